@@ -1,4 +1,4 @@
-/* backend.c - see backend.h. */
+/* This file implements the storage backend harness that backend.h describes. */
 #include "tools/check/backend.h"
 
 #include <inttypes.h>
@@ -11,7 +11,7 @@
 
 #include "core/base/clock.h"
 
-#define PROBE_ONE_IN 512u /* of moves: another thread reads meanwhile */
+#define PROBE_ONE_IN 512u /* During one in this many moves, another thread reads the value. */
 #define PROBE_WAIT_S 20
 #define LABEL_SEED (1ull << 63)
 
@@ -33,7 +33,8 @@ bool backend_wrong(struct backend *b, const char *format, ...)
 
 /* ---- the model ------------------------------------------------------------------------------- */
 
-/* Not by mem_alloc(), whose failures are meant for the plugin. */
+/* The model uses malloc(), because the failures injected into mem_alloc() are meant for the
+ * plugin. */
 static void *model_alloc(size_t bytes)
 {
     void *at = malloc(bytes + (bytes == 0));
@@ -118,7 +119,8 @@ static void unwant(struct backend *b, struct stored *stored)
     pthread_mutex_unlock(&b->lock);
 }
 
-/* pick - one that is wanted, at random or the oldest; NULL: there is none. */
+/* pick() returns a random live value, or the oldest if random is NULL. It returns NULL if there is
+ * no live value. */
 static struct stored *pick(const struct backend *b, struct random *random)
 {
     uint64_t n = b->next_serial - b->oldest;
@@ -150,7 +152,8 @@ void backend_forget(struct backend *b)
     b->n_in_use = b->charged_bytes = 0;
 }
 
-/* named_by - the place that the backend has named, if all that it says of it is right. */
+/* find_reported() returns the stored value that io refers to. It records a violation and returns
+ * NULL if the location, label or lengths in io are wrong. */
 static struct stored *named_by(struct backend *b, const char *function, const struct loom_io *io)
 {
     struct stored *stored = stored_at(b, io->place);
@@ -225,7 +228,8 @@ bool backend_get_all(struct backend *b)
 
 /* ---- moved() --------------------------------------------------------------------------------- */
 
-static struct backend *the_backend; /* moved() has no argument for it */
+/* The harness is global because moved() has no argument to carry it. */
+static struct backend *the_backend;
 
 static void *probe_move(void *both)
 {
@@ -264,7 +268,8 @@ static int on_moved(const struct loom_host *host, const struct loom_io *io, uint
 
 /* ---- the writer ------------------------------------------------------------------------------ */
 
-/* take_unread - out of the model: unwanted ones that no reader has. */
+/* take_unread() removes from the model up to one batch of obsolete values that no thread is
+ * reading. */
 static size_t take_unread(struct backend *b, struct stored *ret[BACKEND_BATCH_MAX])
 {
     size_t n = 0;
@@ -345,7 +350,7 @@ bool backend_put(struct backend *b, struct loom_io *batch, size_t n, bool is_fif
                           io->value_bytes, b->charged_bytes, b->env.capacity_bytes,
                           io->result == LOOM_E_NOSPACE ? "no space; charge() must include the slack"
                                                        : error_name(io->result));
-        /* They were borrowed. */
+        /* The backend only borrowed the buffers. Erasing them exposes a backend that keeps them. */
         explicit_bzero((char *)io->label, io->label_bytes);
         explicit_bzero(io->value, io->value_bytes);
         free((char *)io->label);

@@ -1,8 +1,9 @@
-/* backend.h - a storage backend, used as the core uses it, beside a model of what it holds.
+/* This harness calls a storage backend in the way that the core does, and compares the backend with
+ * a model of the values that it should hold.
  *
- * Each function returns whether all is well so far; the first broken rule stands in `said`.  The
- * model's memory is never given back: a trial is a process.
- */
+ * Each function returns true if no rule has been broken so far. The first violation is recorded in
+ * the backend's `error`. The model's memory is never freed, because each check runs in its own
+ * process. */
 #ifndef TOOLS_CHECK_BACKEND_H
 #define TOOLS_CHECK_BACKEND_H
 
@@ -16,11 +17,13 @@
 #define BACKEND_BATCH_MAX 64u
 #define BACKEND_VALUES_MAX (1u << 16)
 
-/* A place that is in use.  Label and value follow from the serial number. */
+/* The model's record of one stored value. The label and the value are generated from the serial
+ * number. */
 struct stored {
     uint64_t place, serial;
     uint32_t label_bytes, value_bytes;
-    uint32_t n_readers, found_in; /* the latter: which recovery has named it last */
+    /* found_in is the number of the last recovery that reported this value. */
+    uint32_t n_readers, found_in;
     bool is_wanted;
     struct stored *next_unwanted;
 };
@@ -30,19 +33,21 @@ struct backend {
     const struct loom_storage_ops *ops;
     struct plugin_instance *instance;
     struct loom_storage_env env;
-    int64_t idle_bytes; /* of the instance before init() */
+    int64_t idle_bytes; /* Memory that the instance used before init(). */
     struct random random;
     struct error *said;
 
-    uint32_t refuse_one_in; /* of moved(); 0: never */
-    int tolerated;          /* an error that breaks no rule */
+    uint32_t refuse_one_in; /* moved() refuses one in this many calls, or none if this is 0. */
+    int tolerated;          /* An error code that does not count as a violation. */
     uint64_t n_puts, n_failed_puts, n_moved, n_refused, n_found;
     uint32_t n_recoveries;
-    uint64_t put_ns, get_ns; /* in the backend, by the clock */
+    uint64_t put_ns, get_ns; /* Wall-clock time spent in the backend. */
 
-    pthread_mutex_t lock; /* of what follows; the writer reads without it */
-    void *by_place;       /* tsearch() */
-    struct stored *wanted[BACKEND_VALUES_MAX], *unwanted; /* the former by serial number */
+    /* This lock protects the members below. The writer thread reads them without it. */
+    pthread_mutex_t lock;
+    void *by_place; /* A tsearch() tree of struct stored, ordered by location. */
+    /* live is indexed by serial number. obsolete lists the values that await drop(). */
+    struct stored *wanted[BACKEND_VALUES_MAX], *unwanted;
     uint64_t oldest, next_serial, n_in_use, charged_bytes;
 };
 
@@ -50,24 +55,26 @@ struct backend *backend_create(const struct subject *subject, uint64_t capacity_
                                struct error *said);
 bool backend_wrong(struct backend *backend, const char *format, ...) LOOM_PRINTF(2, 3);
 
-/* backend_open - an instance, not yet started; backend_start() makes one if there is none. */
+/* backend_open() creates a plugin instance without starting it. */
 bool backend_open(struct backend *backend);
-/* backend_start - init().  Like backend_recover() false also for the tolerated error. */
+/* backend_start() calls init(), and first creates an instance if there is none. Like
+ * backend_recover(), it also returns false for the tolerated error. */
 bool backend_start(struct backend *backend, bool is_warm);
-/* backend_recover - what is named must be what the model has. */
+/* backend_recover() calls recover(), and checks that it reports exactly the values in the model. */
 bool backend_recover(struct backend *backend);
 bool backend_sync(struct backend *backend);
 bool backend_stop(struct backend *backend);
-/* backend_forget - the model is empty. */
+/* backend_forget() empties the model. */
 void backend_forget(struct backend *backend);
 
-/* backend_put - a batch, of which the lengths are given.  Room is made by charge(): the oldest go,
- * or with is_fifo false any. */
+/* backend_put() stores a batch in which only the lengths are set. It first frees capacity according
+ * to charge(), by discarding the oldest values if is_fifo is true and random values otherwise. */
 bool backend_put(struct backend *backend, struct loom_io *batch, size_t n, bool is_fifo);
-/* backend_get - [any-thread] a batch of those that are wanted. */
+/* backend_get() reads back n random live values and checks them. Any thread may call it. */
 bool backend_get(struct backend *backend, struct random *random, size_t n);
 bool backend_get_all(struct backend *backend);
-/* backend_give_up - one that is wanted is not any more; backend_drop() tells the backend. */
+/* backend_discard() marks one live value as obsolete. backend_drop() passes the obsolete values to
+ * the backend's drop(). */
 void backend_give_up(struct backend *backend, bool is_oldest);
 bool backend_drop(struct backend *backend);
 bool backend_tick(struct backend *backend);

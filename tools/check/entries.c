@@ -1,5 +1,6 @@
-/* entries.c - the trials of an eviction policy: random operations on a
- * store, as clients, the log and operators cause them; then what it costs and what it misses. */
+/* These checks test an eviction policy. They apply random operations to a store, of the kinds that
+ * clients, the WAL and operators cause. The last check measures the policy's CPU cost and miss
+ * ratio. */
 #include <inttypes.h>
 #include <math.h>
 #include <stdio.h>
@@ -22,7 +23,7 @@ struct model {
     struct random random;
     uint64_t now_ms;
     bool fails, swaps;
-    uint32_t claims[CLAIMS_MAX], n_claims; /* keys that were named as victims */
+    uint32_t claims[CLAIMS_MAX], n_claims; /* Keys that were claimed as victims. */
     const char *fault;
 };
 
@@ -82,7 +83,8 @@ static void note_claim(void *arg, const struct loom_key *key)
     if (m->n_claims < CLAIMS_MAX) memcpy(&m->claims[m->n_claims++], key->at, sizeof(uint32_t));
 }
 
-/* step_log - victims are named, and leave or come back much later. */
+/* step_log() imitates a node with a WAL, where a victim is claimed first, and is evicted or
+ * restored much later. */
 static void step_log(struct model *m)
 {
     struct logged_reservation reservation = {0};
@@ -105,7 +107,8 @@ static void step_log(struct model *m)
     }
 }
 
-/* step_swap - to the subject and away from it, with all keys and with those that expire. */
+/* step_swap() swaps to or away from the policy under test, for all keys or only for keys with a
+ * TTL. */
 static void step_swap(struct model *m)
 {
     const struct subject *s = m->subject;
@@ -180,8 +183,8 @@ static int try_failing(const struct subject *s, struct error *said)
 #define OBJECTS 100000u
 #define CAPACITY 5000u
 
-/* replay - popularity by 1/rank, and every tenth thousand requests a scan.  A negative: no
- * store. */
+/* replay() returns the miss ratio on a Zipf workload in which one of every ten blocks of 1,000
+ * requests is a scan. It returns a negative number if the store cannot be opened. */
 static double replay(const struct subject *s, const char *policy, double *ret_hit_ns,
                      struct error *said)
 {

@@ -1,5 +1,5 @@
-/* instance.c - what holds for every kind: it starts, gives back what it took, and does so when
- * memory runs out at any point. */
+/* These checks apply to every kind of plugin. An instance must start, and must free all its memory
+ * when it stops, even if any one allocation fails. */
 #include <inttypes.h>
 
 #include "core/base/mem.h"
@@ -8,7 +8,8 @@
 
 #define ALLOCATIONS_MAX 1000u
 
-/* start_and_stop - *ret_reached: the k-th allocation was asked for, and refused. */
+/* start_and_stop() runs one instance while the k-th allocation fails. It sets *ret_reached if the
+ * plugin made that many allocations. */
 static int start_and_stop(const struct subject *s, uint64_t k, bool *ret_reached,
                           struct error *said)
 {
@@ -57,7 +58,8 @@ const struct trial trials_of_instance[] = {
     {0},
 };
 
-/* A refusal passes: it may be for want of the node's environment, and a node survives it. */
+/* An error from init() passes this check. The plugin may need a real node's environment, and a node
+ * survives such an error. */
 static int try_survival(const struct subject *s, struct error *said)
 {
     struct plugin_instance *instance;

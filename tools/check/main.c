@@ -1,5 +1,5 @@
-/* main.c - the program loomcache-check: runs the trials of what a file offers, and reports in
- * TAP. */
+/* The program loomcache-check runs the conformance checks for each plugin in a shared object, and
+ * reports the results in TAP format. */
 #include <ftw.h>
 #include <limits.h>
 #include <signal.h>
@@ -17,7 +17,7 @@
 #define QUICK_STEPS 20000u
 #define CPU_S 120u
 #define QUICK_CPU_S 2u
-#define WAIT_PER_CPU 10u /* one that sleeps is ended, too */
+#define WAIT_PER_CPU 10u /* The wall-clock limit is this multiple of the CPU limit. */
 #define EXIT_USAGE 2
 
 static const char usage[] =
@@ -57,7 +57,8 @@ static bool parse_arguments(char **argv, struct arguments *ret)
     return true;
 }
 
-/* gather_settings - a key that the plugin lacks may be another offer's. */
+/* gather_settings() collects the plugin's options from the arguments and the environment. It
+ * ignores unknown keys, because they may belong to another plugin in the same file. */
 static size_t gather_settings(const struct plugin *plugin, char **given,
                               struct option_setting ret[OPTIONS_MAX])
 {
@@ -79,7 +80,7 @@ static size_t gather_settings(const struct plugin *plugin, char **given,
     return n;
 }
 
-/* ---- one trial, in a process of its own ------------------------------------------------------ */
+/* ---- one check, in its own process ----------------------------------------------------------- */
 
 static int said_fd;
 
@@ -101,7 +102,8 @@ static _Noreturn void run_child(const struct trial *trial, const struct subject 
     struct error said = {0};
     char where[BLAME_TEXT_BYTES];
 
-    blame_stack(where); /* its first call loads a library, which a handler must not */
+    /* The first call loads a library, which is not safe in a signal handler. */
+    blame_stack(where);
     for (size_t i = 0; i < sizeof signals / sizeof *signals; i++)
         signal(signals[i], on_trial_signal);
     LOOM_ASSERT(*folder == '\0' || chdir(folder) == 0);
@@ -113,7 +115,8 @@ static _Noreturn void run_child(const struct trial *trial, const struct subject 
     _exit(rc == 0 ? EXIT_SUCCESS : EXIT_FAILURE);
 }
 
-/* make_folder - the working directory of a trial that writes files; "": it needs none. */
+/* make_directory() creates the working directory for a check that writes files. It sets ret to ""
+ * if the check needs none. */
 static bool make_folder(const struct subject *subject, char ret[PATH_MAX])
 {
     const char *parent = getenv("TMPDIR");
@@ -156,7 +159,7 @@ static bool run_trial(const struct trial *trial, const struct subject *subject, 
     return status == 0;
 }
 
-/* ---- all of them ----------------------------------------------------------------------------- */
+/* ---- all checks ------------------------------------------------------------------------------ */
 
 struct tally {
     unsigned n, n_failed;

@@ -1,5 +1,6 @@
-/* replicas.c - the trials of a command plugin: random calls of its rows are applied to two stores,
- * as a log is to two replicas, of which one keeps coming back from its own snapshot's bytes. */
+/* These checks test a command plugin. They apply random calls of its commands to two stores, as the
+ * Raft log is applied to two replicas. The second store repeatedly encodes and decodes its values,
+ * as a restart from a snapshot would. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -54,7 +55,7 @@ struct pair {
     uint64_t now_ms;
 };
 
-/* register_callees - what a row with LOOM_CMD_CALLS may call. */
+/* register_callees() registers the commands that a command with LOOM_CMD_CALLS may call. */
 static void register_callees(const struct plugin *subject)
 {
     static const struct command *const tables[] = {command_rows_keys, command_rows_expire};
@@ -100,7 +101,8 @@ static int open_pair(struct pair *pair, const struct subject *s, struct error *s
                : error_set(said, LOOM_E_STATE, "it has no rows");
 }
 
-/* draw_word - now and then one in capitals out of the row's syntax. */
+/* draw_word() returns a random argument. Sometimes it picks an uppercase keyword from the command's
+ * syntax string. */
 static struct slice draw_word(struct pair *pair, const struct command *row)
 {
     static const char capitals[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZ";
@@ -113,7 +115,8 @@ static struct slice draw_word(struct pair *pair, const struct command *row)
 
 static const struct command *draw_call(struct pair *pair)
 {
-    if (pair->n_rows == 0) return NULL; /* a language alone: the trials cannot speak it */
+    /* The plugin is only a scripting language, and the checks cannot generate its scripts. */
+    if (pair->n_rows == 0) return NULL;
     const struct command *row = pair->rows[random_below(&pair->random, pair->n_rows)];
     const char *bar = strchr(row->name, '|');
     uint32_t places[ARGUMENTS_MAX];
@@ -149,7 +152,8 @@ static struct slice apply_call(struct pair *pair, struct replica *r, const struc
     return slice_of(r->reply.at, r->reply.bytes);
 }
 
-/* reload_object - the key gets an object that was made of its pieces. */
+/* reload_object() replaces the key's object with a copy made by encode() and decode(). It returns
+ * NULL, or a description of the failure. */
 static const char *reload_object(const struct store_key *key, loom_entry *e)
 {
     const struct object *from = object_of(e);
@@ -172,7 +176,8 @@ static const char *reload_object(const struct store_key *key, loom_entry *e)
     return rc == 0 ? NULL : "decode() refuses what encode() has written";
 }
 
-/* look_at_key - the hash of its value, or 0.  Returns a fault, or NULL. */
+/* inspect_key() validates the key's value in replica i, and stores its hash, or 0 if the key is
+ * absent. It returns NULL, or a description of the failure. */
 static const char *look_at_key(struct pair *pair, size_t i, const char *name, uint64_t *ret_hash)
 {
     const char *fault = NULL;
@@ -194,7 +199,8 @@ static const char *look_at_key(struct pair *pair, size_t i, const char *name, ui
         value_release(&view);
     }
     if (e != NULL) value_hash(key.partition, e, loom_entry_expires_ms(e), ret_hash);
-    if (e != NULL && pair->now_ms % 512 == 0) partition_remove(&key, e); /* or they only grow */
+    /* Without this, values would only grow. */
+    if (e != NULL && pair->now_ms % 512 == 0) partition_remove(&key, e);
     partition_unlock(key.partition);
     return fault;
 }

@@ -1,6 +1,6 @@
-/* trials.h - loomcache-check: a plugin is held to the rules of its kind, on the node's own store
- * and executor.  Each trial runs in a process of its own, so that a crash or a loop is a result.
- */
+/* A conformance check tests that a plugin follows the rules of its kind, using the node's real
+ * store and executor. Each check runs in its own process, so that a crash or an endless loop is
+ * reported as a failure. */
 #ifndef TOOLS_CHECK_TRIALS_H
 #define TOOLS_CHECK_TRIALS_H
 
@@ -8,26 +8,29 @@
 
 #define TRIAL_NOW_MS 1700000000000ull
 
+/* The plugin under test, with its options. */
 struct subject {
     const struct plugin *plugin;
     const struct option_setting *settings;
     size_t n_settings;
-    uint64_t n_steps; /* of a trial that is made of random ones */
+    uint64_t n_steps; /* Number of operations in a randomized check. */
 };
 
 struct trial {
     const char *title;
-    /* Not 0: the sentence says what is wrong.  With 0 it may say what was measured. */
+    /* run() returns 0 if the check passes, and may then put a measurement into error. Otherwise
+     * error describes the failure. */
     int (*run)(const struct subject *subject, struct error *said);
-    bool is_quick; /* what a node runs before a swap */
+    bool is_quick; /* True if a node runs this check before a plugin swap. */
 };
 
-/* Each up to a zeroed row. */
+/* Each array ends with a zeroed element. */
 extern const struct trial trials_of_policy[], trials_of_commands[], trials_of_instance[];
 extern const struct trial trials_of_values[], trials_of_node_wide[];
 
-/* trial_store - one partition; the subject is its policy, if it is one.  policy: of
- * those that ship, where the subject is none or is not wanted.  NULL with a sentence. */
+/* conformance_store_open() opens a store with one partition. The eviction policy is the bundled one
+ * named by policy. If policy is NULL, it is the plugin under test, or lru if that plugin is of
+ * another kind. The function returns NULL and sets error on failure. */
 struct store *trial_store(const struct subject *subject, const char *policy, uint64_t max_items,
                           uint64_t seed, struct error *error);
 

@@ -1,4 +1,4 @@
-/* values.c - the trials of a storage backend (backend.h). */
+/* These checks test a storage backend, using the harness in backend.h. */
 #include <inttypes.h>
 #include <semaphore.h>
 
@@ -7,13 +7,14 @@
 
 #define SMALL_CAPACITY_BYTES (8u << 20)
 #define LARGE_CAPACITY_BYTES (256u << 20)
-#define STEPS_PER_VALUE 100u /* a disk is so much slower than a policy */
+/* A backend gets fewer steps than a policy, because disks are slow. */
+#define STEPS_PER_VALUE 100u
 #define BATCH_BYTES (SMALL_CAPACITY_BYTES / 128)
 #define READERS 2
 #define ALLOCATIONS_MAX 200u
 #define TIMED_BYTES 1024u
 
-/* put_random - a batch of mostly small values. */
+/* put_random() stores a batch of mostly small values. */
 static bool put_random(struct backend *b, bool is_fifo)
 {
     struct loom_io batch[BACKEND_BATCH_MAX];
@@ -29,7 +30,8 @@ static bool put_random(struct backend *b, bool is_fifo)
     return backend_put(b, batch, n, is_fifo);
 }
 
-/* put_capacities - values of so many times the capacity, of which any leave. */
+/* put_capacities() stores about `times` the backend's capacity, and discards random values to make
+ * space. */
 static bool put_capacities(struct backend *b, double times)
 {
     uint64_t until = b->n_puts + (uint64_t)(times * (double)b->env.capacity_bytes / 3072);
@@ -39,14 +41,16 @@ static bool put_capacities(struct backend *b, double times)
     return true;
 }
 
-/* restart - in order, if the backend can: all is there again. */
+/* restart() stops and starts the backend cleanly, and checks that it recovers every value. It does
+ * nothing if the backend has no sync(). */
 static bool restart(struct backend *b)
 {
     if (b->ops->sync == NULL) return true;
     return backend_sync(b) && backend_stop(b) && backend_start(b, true) && backend_recover(b);
 }
 
-/* finish - leaves no values in a folder that the user has named. */
+/* finish() drops all values before it stops the backend, so that none remain in a directory that
+ * the user chose. */
 static int finish(struct backend *b)
 {
     while (b->said->code == 0 && b->oldest < b->next_serial) backend_give_up(b, true);
@@ -55,7 +59,8 @@ static int finish(struct backend *b)
     return b->said->code;
 }
 
-/* start_empty - warm where the backend can, as only then sync() may be called. */
+/* start_empty() starts an empty backend. It uses a warm start if the backend supports that, because
+ * only then may sync() be called. */
 static bool start_empty(struct backend *b)
 {
     if (!backend_start(b, false)) return false;
@@ -78,11 +83,11 @@ static int try_sizes(const struct subject *subject, struct error *said)
     return finish(b);
 }
 
-/* ---- beside readers -------------------------------------------------------------------------- */
+/* ---- with concurrent readers ----------------------------------------------------------------- */
 
 struct readers {
     struct backend *backend;
-    sem_t turns; /* they read while the writer works, and do not spin */
+    sem_t turns; /* The readers wait on this semaphore, so that they do not spin. */
     bool is_over;
     uint64_t seed;
 };
@@ -122,7 +127,7 @@ static int try_readers(const struct subject *subject, struct error *said)
 
     if (!backend_start(b, false)) return said->code;
     b->refuse_one_in = 8;
-    b->tolerated = LOOM_E_NOSPACE; /* a slow reader holds up drops */
+    b->tolerated = LOOM_E_NOSPACE; /* A slow reader delays drop(), so the backend may fill up. */
     sem_init(&readers.turns, 0, 0);
     for (int i = 0; i < READERS; i++)
         LOOM_ASSERT(pthread_create(&threads[i], NULL, read_along, &readers) == 0);
@@ -138,9 +143,9 @@ static int try_readers(const struct subject *subject, struct error *said)
                      b->n_puts, b->n_moved, b->n_refused);
 }
 
-/* ---- by the writer alone --------------------------------------------------------------------- */
+/* ---- without readers ------------------------------------------------------------------------- */
 
-/* Without tick(): a busy node may put any amount between two of them. */
+/* This check never calls tick(), because a busy node may store any amount between two ticks. */
 static int try_capacity(const struct subject *subject, struct error *said)
 {
     struct backend *b = backend_create(subject, SMALL_CAPACITY_BYTES, said);
@@ -178,7 +183,8 @@ static int try_restarts(const struct subject *subject, struct error *said)
     b->refuse_one_in = 8;
     if (!start_empty(b) || !put_capacities(b, 1.2) || !restart(b) || !backend_get_all(b))
         return said->code;
-    /* As a node does: a drop and a sync after the start, a put between two syncs at the stop. */
+    /* A node calls drop() and sync() after it starts, and put() between two sync() calls when it
+     * stops. */
     backend_give_up(b, false);
     if (!backend_drop(b) || !restart(b) || !put_capacities(b, 0.2) || !backend_tick(b) ||
         !backend_drop(b) || !backend_sync(b) || !put_random(b, true) || !restart(b) ||
@@ -189,7 +195,8 @@ static int try_restarts(const struct subject *subject, struct error *said)
     return finish(b);
 }
 
-/* live_short - *ret_reached: the k-th allocation was asked for, and refused. */
+/* run_with_failure() runs the backend while the k-th allocation fails. It sets *ret_reached if the
+ * backend made that many allocations. */
 static bool live_short(struct backend *b, uint64_t k, bool is_warm, bool *ret_reached)
 {
     if (is_warm && !(start_empty(b) && put_random(b, true) && backend_sync(b) && backend_stop(b)))

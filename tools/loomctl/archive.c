@@ -1,4 +1,4 @@
-/* archive.c - writing an archive, and what its members may be called. */
+/* This file writes archives and validates the names of their members. */
 #include "tools/loomctl/archive.h"
 
 #include "core/base/crc32c.h"

@@ -1,4 +1,4 @@
-/* archive_disk.c - see archive_disk.h. */
+/* This file implements the read-only view of an archive that archive_disk.h describes. */
 #include "tools/loomctl/archive_disk.h"
 
 #include <errno.h>
@@ -9,17 +9,17 @@
 #include "tools/loomctl/archive_private.h"
 
 struct piece {
-    uint64_t from; /* in its member */
-    uint64_t at;   /* in the stream */
+    uint64_t from; /* Offset within the member. */
+    uint64_t at;   /* Offset within the archive. */
     uint32_t bytes;
 };
 struct member {
     char name[ARCHIVE_NAME_BYTES + 1];
     uint64_t bytes;
-    size_t first, n; /* of its pieces */
+    size_t first, n; /* Index of the member's first chunk, and the number of its chunks. */
 };
 struct archive_disk {
-    struct disk disk; /* first */
+    struct disk disk; /* This must be the first member. */
     int fd;
     const char *name;
     struct member *members;
@@ -35,7 +35,7 @@ static int bad(const struct archive_disk *a, uint64_t at, const char *what, stru
     return error_set(error, LOOM_E_CORRUPT, "%s: offset %" PRIu64 ": %s", a->name, at, what);
 }
 
-/* Exactly bytes of the stream. */
+/* get() reads exactly `bytes` bytes from offset `at` of the archive. */
 static int get(const struct archive_disk *a, uint64_t at, void *to, size_t bytes,
                struct error *error)
 {
@@ -129,7 +129,7 @@ static int do_open(struct disk *disk, const char *path, enum disk_how how)
 
 static void do_close(struct disk *disk, int fd) { (void)disk, (void)fd; }
 
-/* The piece that holds offset at of the member. */
+/* chunk_at() returns the chunk that contains offset `at` of the member. */
 static const struct piece *piece_at(const struct archive_disk *a, const struct member *member,
                                     uint64_t at)
 {
@@ -144,7 +144,8 @@ static const struct piece *piece_at(const struct archive_disk *a, const struct m
     return &first[low];
 }
 
-/* As far as its piece goes: short counts are usual (disk_read_all()). */
+/* do_read() reads no further than the end of one chunk. disk_read_all() handles the short
+ * counts. */
 static ssize_t do_read(struct disk *disk, int fd, uint64_t at, void *to, size_t bytes)
 {
     const struct archive_disk *a = of(disk);

@@ -1,10 +1,11 @@
-/* archive_disk.h - an archive in a file, seen as a folder: a struct disk whose files are the
- * members, so that what checks the files of a folder can check those of a backup where they lie.
+/* An archive disk presents an archive file as a read-only directory. It is a struct disk whose
+ * files are the archive's members, so the code that verifies a data directory can verify a backup
+ * in place.
  *
- * Only heads are looked at here, and bounded; that every byte is as it was written is
- * archive_read()'s to say, before.  Nothing can be changed: all that would is -EROFS.  Memory: 24
- * bytes per piece, so about 100 per MiB.  Thread: one.
- */
+ * This code only parses and bounds-checks the headers. Call archive_read() first to verify the
+ * CRCs. Every operation that would write returns -EROFS.
+ * Cost: 24 bytes of memory per chunk, or about 100 bytes per MiB.
+ * Thread: one thread at a time. */
 #ifndef TOOLS_LOOMCTL_ARCHIVE_DISK_H
 #define TOOLS_LOOMCTL_ARCHIVE_DISK_H
 
@@ -12,11 +13,12 @@
 #include "core/base/error.h"
 
 struct archive_disk;
-/* archive_disk_open - fd: of a regular file, read with pread(), kept by the caller; name: for
- * sentences.  LOOM_E_CORRUPT with the offset, LOOM_E_IO, LOOM_E_NOMEM. */
+/* archive_disk_open() indexes the archive in fd, a regular file that the caller keeps open. name
+ * appears in error messages.
+ * Errors: LOOM_E_CORRUPT with the offset, LOOM_E_IO, LOOM_E_NOMEM. */
 int archive_disk_open(int fd, const char *name, struct archive_disk **ret, struct error *error);
-/* archive_disk_of - for paths in any folder: only what is behind the last slash counts. */
+/* archive_disk_of() returns the disk. Its operations use only the last component of a path. */
 struct disk *archive_disk_of(struct archive_disk *archive);
-void archive_disk_close(struct archive_disk *archive); /* NULL is fine */
+void archive_disk_close(struct archive_disk *archive); /* archive may be NULL. */
 
 #endif

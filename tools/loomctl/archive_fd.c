@@ -1,4 +1,4 @@
-/* archive_fd.c - an archive through the descriptor of a file. */
+/* This file reads and writes an archive through a file descriptor. */
 #include <errno.h>
 #include <unistd.h>
 

@@ -1,4 +1,5 @@
-/* archive_private.h - inside archive*.c: the heads in the stream, drawn in README.md. */
+/* These constants define the layout of an archive: a header, the members, and a trailer. Each
+ * member is a member header followed by chunks. All integers are little-endian. */
 #ifndef TOOLS_LOOMCTL_ARCHIVE_PRIVATE_H
 #define TOOLS_LOOMCTL_ARCHIVE_PRIVATE_H
 
@@ -9,10 +10,17 @@
 
 #define ARCHIVE_MARK "LOOMBACK"
 #define ARCHIVE_VERSION 1u
-#define ARCHIVE_HEAD_BYTES 28u          /* mark, version, members, bytes, crc */
-#define ARCHIVE_MEMBER_HEAD_BYTES 16u   /* mark, name's length, bytes; then the name, then a crc */
-#define ARCHIVE_PIECE_HEAD_BYTES 8u     /* length, crc of length and bytes; then the bytes */
-#define ARCHIVE_END_BYTES 20u           /* mark, members, bytes, crc */
+/* The header has the magic string, the version, the number of members, their total size and a
+ * CRC. */
+#define ARCHIVE_HEAD_BYTES 28u
+/* A member header has a magic number, the name's length and the member's size. The name and a CRC
+ * follow it. */
+#define ARCHIVE_MEMBER_HEAD_BYTES 16u
+/* A chunk header has the data's length, and a CRC of the length and the data. The data follows
+ * it. */
+#define ARCHIVE_PIECE_HEAD_BYTES 8u
+/* The trailer has a magic number, the number of members, their total size and a CRC. */
+#define ARCHIVE_END_BYTES 20u
 #define ARCHIVE_MEMBER_MARK 0x424d454du /* "MEMB" */
 #define ARCHIVE_END_MARK 0x4c494154u    /* "TAIL" */
 

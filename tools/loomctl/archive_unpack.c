@@ -1,4 +1,4 @@
-/* archive_unpack.c - an archive into an empty folder, whole or not at all. */
+/* This file unpacks an archive into an empty directory, either completely or not at all. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -14,9 +14,10 @@ struct unpacking {
     const char *dir;
     void (*progress)(void *arg, uint64_t done, uint64_t all);
     void *arg;
-    int fd; /* of the member under way, or -1 */
+    int fd; /* File of the current member, or -1. */
     uint64_t at, unsynced_bytes;
-    char (*names)[ARCHIVE_NAME_BYTES + 1]; /* of files made so far, each as .part */
+    /* Names of the files created so far, without their .part suffix. */
+    char (*names)[ARCHIVE_NAME_BYTES + 1];
     uint32_t n, room, n_renamed;
 };
 
@@ -25,7 +26,8 @@ static void unpacked_path(const struct unpacking *u, const char *name, const cha
 {
     int n = snprintf(ret, PATH_BYTES, "%s/%s%s", u->dir, name, end);
 
-    if (n < 0 || (size_t)n >= PATH_BYTES) ret[0] = '\0'; /* which no system call accepts */
+    /* An empty path makes the following system call fail. */
+    if (n < 0 || (size_t)n >= PATH_BYTES) ret[0] = '\0';
 }
 
 static int unpack_failed(const struct unpacking *u, const char *name, const char *what, int rc,
@@ -57,7 +59,7 @@ static int member(void *arg, const char *name, uint64_t bytes, struct error *err
     if (u->fd == -EEXIST)
         return error_set(error, LOOM_E_CORRUPT, "%s is twice in the backup", name);
     if (u->fd < 0) return unpack_failed(u, name, "create", u->fd, error);
-    strcpy(u->names[u->n++], name); /* its length has been checked with the name */
+    strcpy(u->names[u->n++], name); /* archive_read() has checked the name's length. */
     return 0;
 }
 
@@ -119,7 +121,8 @@ static int rename_all(struct unpacking *u, bool manifests, struct error *error)
     return rc == 0 ? 0 : unpack_failed(u, ".", "sync the folder", rc, error);
 }
 
-/* Undone: under either name, manifests first. */
+/* remove_all() deletes the unpacked files under both their temporary and final names, manifests
+ * first. */
 static void remove_all(struct unpacking *u)
 {
     char path[PATH_BYTES];

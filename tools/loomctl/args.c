@@ -1,4 +1,4 @@
-/* args.c - options may stand before and behind the command; "--" ends them. */
+/* Options may come before or after the command, and "--" ends them. */
 #include "tools/loomctl/args.h"
 
 #include <stddef.h>
@@ -9,19 +9,21 @@
 #include "core/base/pack.h"
 #include "core/base/secret.h"
 
-#define PASSWORD_MAX 512 /* as server.requirepass */
+#define PASSWORD_MAX 512 /* The same limit as server.requirepass. */
 #define PORT_PRESET 7654
-#define SHOW_MAX 1000000 /* frames that wal show prints at most */
+#define SHOW_MAX 1000000 /* Maximum value of --limit. */
 
 #define INTO(member)                                                                               \
     .offset = offsetof(struct ctl_args, member), .bytes = sizeof((struct ctl_args *)NULL)->member
 static const struct flag {
-    const char *name, *value, *help; /* value NULL: takes none, and sets a bool */
-    size_t offset, bytes;            /* of its member of struct ctl_args */
+    /* If value is NULL, the flag takes no value and sets a bool. */
+    const char *name, *value, *help;
+    size_t offset, bytes; /* Location of the flag's member in struct ctl_args. */
     const char *brief;
-    uint64_t min, max;       /* of a number; max 0: the value is a text */
-    bool means_tls;          /* it says --tls too */
-    const char *commands[4]; /* that it is for; none: any */
+    uint64_t min, max; /* Range of a numeric value. If max is 0, the value is a string. */
+    bool means_tls;    /* True if the flag implies --tls. */
+    /* The commands that accept the flag. An empty list means all commands. */
+    const char *commands[4];
 } flags[] = {
     {"--host", "HOST", "the node's name or address (127.0.0.1), or /path of its socket", INTO(host),
      .brief = "-h"},
@@ -126,7 +128,8 @@ static int take_number(const char *name, const char *value, uint64_t min, uint64
     return 0;
 }
 
-/* The copy is what is used; the original is overwritten, since every user can list processes. */
+/* take_password() copies the password and overwrites the original, because every user can read the
+ * process list. */
 static int take_password(struct ctl_args *args, char *value, struct error *error)
 {
     static char copy[PASSWORD_MAX + 1];
@@ -173,7 +176,7 @@ static bool is_for(const struct flag *flag, const char *command)
     return flag->commands[0] == NULL;
 }
 
-/* A flag that the command would ignore is a mistake, perhaps a costly one. */
+/* A flag that the command would ignore is an error, because the mistake could be costly. */
 static int check_flags(const struct ctl_args *args, const bool *given, struct error *error)
 {
     for (size_t i = 0; i < FLAGS; i++)
@@ -183,7 +186,7 @@ static int check_flags(const struct ctl_args *args, const bool *given, struct er
     return 0;
 }
 
-/* "config get" is one name in two words. */
+/* A name such as "config get" has two words. */
 static size_t words_of_name(const char *name) { return strchr(name, ' ') != NULL ? 2 : 1; }
 
 static bool is_named(const char *name, const char *const *words, size_t n_words)
@@ -214,7 +217,7 @@ static int take_command(struct ctl_args *args, const char *const *words, size_t 
     return 0;
 }
 
-/* "-1" is a value, as in config set slowlog-log-slower-than -1. */
+/* A negative number is an operand, as in `config set slowlog-log-slower-than -1`. */
 static bool looks_like_option(const char *arg)
 {
     return arg[0] == '-' && (arg[1] < '0' || arg[1] > '9');
@@ -222,7 +225,7 @@ static bool looks_like_option(const char *arg)
 
 int ctl_args_parse(int argc, char **argv, struct ctl_args *ret, struct error *error)
 {
-    const char *words[CTL_WORDS_MAX + 2]; /* the name's two, and the operands */
+    const char *words[CTL_WORDS_MAX + 2]; /* The command's name has up to two words. */
     struct ctl_args args = {.host = "127.0.0.1",
                             .port = PORT_PRESET,
                             .user = getenv("LOOMCTL_USER"),

@@ -1,4 +1,4 @@
-/* args.h - the command line of loomctl, taken apart. */
+/* This file parses the command line of loomctl. */
 #ifndef TOOLS_LOOMCTL_ARGS_H
 #define TOOLS_LOOMCTL_ARGS_H
 
@@ -10,46 +10,51 @@
 #include "tools/loomctl/link.h"
 
 #define CTL_OK 0
-#define CTL_FAILED 1 /* the node cannot be reached, or refused; files are damaged */
-#define CTL_USAGE 2  /* the command line is not acceptable */
+#define CTL_FAILED 1 /* The node is unreachable or refused the command, or files are damaged. */
+#define CTL_USAGE 2  /* The command line is invalid. */
 
-#define CTL_WORDS_MAX 3 /* operands of one command */
+#define CTL_WORDS_MAX 3 /* Maximum number of operands of a command. */
 
 struct ctl_args;
 
 /* One command of loomctl. */
 struct ctl_command {
-    const char *name, *operands, *help; /* operands: as shown in the usage */
-    int n_min, n_max;                   /* words after the name */
-    bool offline;                       /* about files: there is no link, it is NULL */
-    /* Prints to standard output.  0, or negative with a sentence. */
+    const char *name, *operands, *help; /* operands is the text shown in the usage message. */
+    int n_min, n_max;                   /* Minimum and maximum number of operands. */
+    bool offline; /* True if the command works on files. Its link is then NULL. */
+    /* run() prints its results to standard output. It returns 0, or a negative code with error
+     * set. */
     int (*run)(struct link *link, const struct ctl_args *args, struct error *error);
-    const char *tell[2], *done; /* of one that only passes its operands on: before them; on OK */
+    /* For a command that only forwards its operands: the server command and subcommand to send, and
+     * the text to print on success. */
+    const char *tell[2], *done;
 };
-extern const struct ctl_command ctl_commands[]; /* ends with a NULL name */
+extern const struct ctl_command ctl_commands[]; /* The array ends with a NULL name. */
 
 struct ctl_args {
-    const char *host, *user, *password; /* the latter two: NULL if not given */
+    const char *host, *user, *password; /* user and password are NULL if not given. */
     uint16_t port;
     struct link_tls tls;
     bool json, help, version;
-    uint32_t count;          /* watch: 0: for ever */
-    const char *truncate_at; /* wal repair: SEGMENT:OFFSET as given; NULL: not given */
-    bool yes;             /* wal repair, cluster recover: do not ask; import: keys may be there */
-    bool unsafe;          /* cluster recover: it is meant */
-    bool partial;         /* without groups that the node lacks, or keys that it cannot hold */
-    int32_t group;        /* wal show: -1: all */
-    uint64_t from, limit; /* wal show: a position; how many frames, 0: as it likes */
-    const char *source;   /* import: --from as given; NULL: not given */
-    const char *key_file, *anchor; /* audit verify; NULL: not given */
+    uint32_t count;          /* Number of refreshes for `watch`; 0 means no limit. */
+    const char *truncate_at; /* SEGMENT:OFFSET for `wal repair`, or NULL. */
+    /* True to skip the confirmation, or to let `import` write to a node that has keys. */
+    bool yes;
+    bool unsafe;   /* True if --unsafe was given to `cluster recover`. */
+    bool partial;  /* True to accept an incomplete result instead of failing. */
+    int32_t group; /* Raft group for `wal show`; -1 means all groups. */
+    /* First position and number of frames for `wal show`. A limit of 0 means the default. */
+    uint64_t from, limit;
+    const char *source;            /* The value of --from, or NULL. */
+    const char *key_file, *anchor; /* Options of `audit verify`, or NULL. */
     const struct ctl_command *command;
-    const char *words[CTL_WORDS_MAX]; /* what stands behind the command's name */
+    const char *words[CTL_WORDS_MAX]; /* The operands that follow the command's name. */
     int n_words;
 };
 
-/* ctl_args_parse - LOOM_E_CONFIG: a usage error.  Borrows argv; a password in there is taken out,
- * so that it does not stay in the list of processes.  The caller frees nothing; the environment's
- * LOOMCTL_PASSWORD is the password unless -a is given. */
+/* ctl_args_parse() parses the command line, and returns LOOM_E_CONFIG for a usage error. The result
+ * borrows argv, and the caller frees nothing. A password in argv is overwritten, so that it does
+ * not stay visible in the process list. Without -a, the password comes from LOOMCTL_PASSWORD. */
 int ctl_args_parse(int argc, char **argv, struct ctl_args *ret, struct error *error);
 void ctl_usage(FILE *out);
 

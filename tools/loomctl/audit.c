@@ -1,4 +1,4 @@
-/* audit.c - see commands.h. */
+/* This file implements `loomctl audit verify`, which checks an audit log for tampering. */
 #include "tools/loomctl/commands.h"
 
 #include <inttypes.h>
@@ -8,9 +8,9 @@
 #include "plugins/audit/chain.h"
 #include "tools/loomctl/print.h"
 
-#define KEY_BYTES 516 /* audit.key, and a line's end */
+#define KEY_BYTES 516 /* Enough for audit.key and a line ending. */
 
-/* take_anchors - "changes:8:<seal>,clients:..." */
+/* take_anchors() parses a list such as "changes:8:<seal>,clients:...". */
 static int take_anchors(const char *list, struct chain_reader *readers, struct error *error)
 {
     do {

@@ -1,9 +1,9 @@
-/* backup.c - `loomctl backup FILE`: from a node that runs into a file that is whole or not there.
+/* This file implements `loomctl backup FILE`, which backs up a running node. FILE appears only when
+ * it is complete.
  *
- * LOOM.BACKUP of the node (plugins/wal/cmd_backup.h) takes a snapshot, pins it and hands out
- * its files; here they become an archive (tools/loomctl/archive.h) under FILE.part, which is read
- * back, synced, and then gets its name.
- */
+ * The node's LOOM.BACKUP command (plugins/wal/cmd_backup.h) takes a snapshot, pins it and serves
+ * its files. loomctl writes them as an archive (tools/loomctl/archive.h) to FILE.part, verifies and
+ * syncs that file, and then renames it. */
 #include "tools/loomctl/commands.h"
 
 #include <inttypes.h>
@@ -19,30 +19,31 @@
 #include "tools/loomctl/part_file.h"
 #include "tools/loomctl/print.h"
 
-#define READ_BYTES "524288" /* of each question: a fraction of a millisecond for the node */
+/* Size of each read request. The node serves one in a fraction of a millisecond. */
+#define READ_BYTES "524288"
 #define POLL_MS 100
-#define STUCK_MS 600000 /* the snapshot's percentage did not move for so long */
+#define STUCK_MS 600000 /* The backup fails if the snapshot makes no progress for this long. */
 
 struct backup {
     struct link *link;
     bool partial;
     struct meter meter;
-    redisReply *begun;       /* what BEGIN said in the end */
-    const redisReply *files; /* in that: pairs of name and bytes */
+    redisReply *begun;       /* The final reply to LOOM.BACKUP BEGIN. */
+    const redisReply *files; /* The pairs of file name and size within that reply. */
     uint64_t all_bytes, done_bytes;
     struct part_file file;
     struct archive_writer writer;
     struct archive_totals totals;
 };
 
-/* ---- what the node says ---------------------------------------------------------------------- */
+/* ---- replies --------------------------------------------------------------------------------- */
 
 static int unexpected(const struct backup *backup, struct error *error)
 {
     return link_unexpected(backup->link, "LOOM.BACKUP", error);
 }
 
-/* A name becomes part of an archive that others unpack: what they would refuse is refused here. */
+/* The file names go into the archive, so take_files() rejects names that a restore would reject. */
 static int take_files(struct backup *backup, const redisReply *list, struct error *error)
 {
     if (list == NULL || list->elements == 0 || list->elements > ARCHIVE_MEMBERS_MAX)
@@ -66,7 +67,8 @@ static int take_files(struct backup *backup, const redisReply *list, struct erro
 
 /* ---- the snapshot ---------------------------------------------------------------------------- */
 
-/* One question.  *ret_percent -1: it is there. */
+/* poll_once() asks once for the snapshot's progress. It sets *ret_percent to -1 if the snapshot is
+ * ready. */
 static int poll_once(struct backup *backup, int64_t *ret_percent, struct error *error)
 {
     const redisReply *state, *percent;
@@ -155,7 +157,7 @@ static int fetch(struct backup *backup, struct error *error)
     return rc;
 }
 
-/* ---- all of it ------------------------------------------------------------------------------- */
+/* ---- the command ----------------------------------------------------------------------------- */
 
 static void report(const struct backup *backup, const struct snapshot_found *found, bool json)
 {
@@ -183,7 +185,7 @@ int backup_run(struct link *link, const struct ctl_args *args, struct error *err
     rc = part_file_open(&backup.file, error);
     if (rc == 0) rc = wait_ready(&backup, error);
     if (rc == 0) rc = fetch(&backup, error);
-    /* The node keeps nothing for us any more; if it has gone, that is settled as well. */
+    /* END unpins the snapshot. A failure is harmless, because a closed connection unpins it too. */
     if (rc == 0) link_tell(link, WORDS("LOOM.BACKUP", "END"), &(struct error){0});
     if (rc == 0) rc = backup_check(backup.file.fd, backup.file.part, &found, error);
     if (rc == 0) rc = part_file_commit(&backup.file, error);

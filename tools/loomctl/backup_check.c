@@ -1,4 +1,4 @@
-/* backup_check.c - see backup_check.h. */
+/* This file implements the verification of backups that backup_check.h describes. */
 #include "tools/loomctl/backup_check.h"
 
 #include <errno.h>
@@ -43,7 +43,7 @@ static int check_snapshot(struct disk *disk, const char *name, struct snapshot_f
                           struct error *error)
 {
     struct snapshot_found found[SNAPSHOT_FOUND_MAX];
-    struct error bad = {0}; /* why a manifest does not read well */
+    struct error bad = {0}; /* The reason why a manifest is invalid. */
     struct meter meter;
     size_t n = 0;
     int rc = snapshot_list(disk, name, found, &n, on_bad, &bad, error);

@@ -1,4 +1,4 @@
-/* cluster.c - made from LOOM.CLUSTER of whichever node is asked. */
+/* This file implements the `loomctl cluster` commands, using LOOM.CLUSTER on the connected node. */
 #include "tools/loomctl/commands.h"
 
 #include <stdio.h>
@@ -25,7 +25,7 @@ static const redisReply *list_of(const redisReply *map, const char *name)
     return link_field(map, name, REDIS_REPLY_ARRAY);
 }
 
-/* ask_cluster - a subcommand that answers with a list or a map. */
+/* ask_cluster() sends a subcommand of LOOM.CLUSTER whose reply is a list or a map. */
 static int ask_cluster(struct link *link, const char *subcommand, redisReply **ret,
                        struct error *error)
 {
@@ -71,7 +71,7 @@ int cluster_show_members(struct link *link, const struct ctl_args *args, struct 
 
 #define NOT_WORKING "stands"
 
-/* mark - what a node is in a group. */
+/* mark() returns the character that shows a member's role in a Raft group. */
 static char mark(const redisReply *group, const redisReply *member)
 {
     struct slice name = link_text(member, "name");
@@ -82,7 +82,7 @@ static char mark(const redisReply *group, const redisReply *member)
     return names(list_of(group, "learners"), name) ? '+' : '.';
 }
 
-/* works - it has a leader, and a majority, that can be reached. */
+/* is_available() returns true if the group's leader and a majority of its voters are reachable. */
 static bool works(const redisReply *group, const redisReply *members)
 {
     const redisReply *voters = list_of(group, "voters");
@@ -99,7 +99,8 @@ static bool works(const redisReply *group, const redisReply *members)
     return led && (voters == NULL || voters->elements == 0 || n_there > voters->elements / 2);
 }
 
-/* print_marks - of one node, or of the groups themselves (member NULL); eight stand together. */
+/* print_marks() prints one member's roles in blocks of eight groups. If member is NULL, it marks
+ * the unavailable groups instead. */
 static void print_marks(const redisReply *groups, size_t from, size_t n, const redisReply *members,
                         const redisReply *member)
 {
@@ -125,7 +126,8 @@ static int widest(const redisReply *members)
     return (int)(most < NAME_CELL ? most : NAME_CELL - 1);
 }
 
-/* print_block - so many groups as fit beside each other.  Returns how many do not work. */
+/* print_block() prints the diagram for the n groups that fit on one line. It returns the number of
+ * unavailable groups among them. */
 static size_t print_block(const redisReply *groups, size_t from, size_t n,
                           const redisReply *members)
 {
@@ -159,7 +161,8 @@ static void print_groups(const redisReply *groups, const redisReply *members)
         puts("! no leader, or no majority, can be reached: keys of theirs cannot be used");
 }
 
-/* registry_of - the group that keeps it.  NULL: an older node does not say. */
+/* membership_group_of() returns the Raft group that stores the membership table, or NULL if the
+ * node is too old to report it. */
 static const redisReply *registry_of(const redisReply *status)
 {
     const redisReply *list = list_of(status, "registry");
@@ -180,7 +183,8 @@ static void print_registry(const redisReply *group)
     putchar('\n');
 }
 
-/* print_plans - what leaders do next, or why they wait; groups with the same plan share a line. */
+/* print_plans() prints each leader's next membership step, or its reason for waiting. Groups with
+ * the same plan share a line. */
 static void print_plans(const redisReply *groups, const redisReply *registry)
 {
     const char *title = "\nPLAN\n", *of_registry = PLAIN(256, link_text(registry, "plan"));
@@ -219,7 +223,7 @@ static void print_summary(const redisReply *status)
     printf("snapshots    %lld sent to others\n\n", number_of(status, "transfers"));
 }
 
-/* The node's lines, without a terminal's control characters. */
+/* print_lines() prints text from the node, and replaces control characters. */
 static void print_lines(struct slice text)
 {
     for (size_t i = 0; i < text.bytes; i++) {
@@ -251,9 +255,10 @@ static int print_status(const struct link *link, const redisReply *status, struc
     return 0;
 }
 
-/* ---- the same as JSON: one object ---------------------------------------------------------- */
+/* ---- status as JSON -------------------------------------------------------------------------- */
 
-/* json_value - RESP2 has no maps: a list in a list is one, as is the whole. */
+/* json_value() prints a reply as JSON. RESP2 has no maps, so the top level and every list within a
+ * list are treated as maps. */
 static void json_value(const redisReply *value, bool is_map)
 {
     if (value->type == REDIS_REPLY_INTEGER) {
@@ -336,7 +341,7 @@ int cluster_run_check(struct link *link, const struct ctl_args *args, struct err
     return show_findings(link, "CHECK", args, error);
 }
 
-/* ---- what operators ask for ---------------------------------------------------------------- */
+/* ---- administrative commands ----------------------------------------------------------------- */
 
 int cluster_run_drain(struct link *link, const struct ctl_args *args, struct error *error)
 {
@@ -353,7 +358,7 @@ int cluster_run_drain(struct link *link, const struct ctl_args *args, struct err
                                         "or: loomctl cluster drain NAME off");
 }
 
-/* confirm - the operator has read the warning. */
+/* confirm() prints the risks of a forced recovery, and asks the operator to confirm. */
 static int confirm(const struct link *link, const struct ctl_args *args, struct error *error)
 {
     if (args->yes) return 0;

@@ -1,4 +1,4 @@
-/* commands.c - the table of commands, and those that say little. */
+/* This file holds the table of loomctl's commands, and implements the simplest of them. */
 
 #include "tools/loomctl/commands.h"
 #include "tools/loomctl/args.h"

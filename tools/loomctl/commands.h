@@ -1,72 +1,77 @@
-/* commands.h - the commands of loomctl, file by file; see args.h for their shape. */
+/* This header declares the commands of loomctl, grouped by file. struct ctl_command in args.h
+ * describes their common signature. */
 #ifndef TOOLS_LOOMCTL_COMMANDS_H
 #define TOOLS_LOOMCTL_COMMANDS_H
 
 #include "tools/loomctl/args.h"
 
-/* ---- status.c: what one node is and does right now, on one screen ---------------------------- */
+/* ---- status.c: the status of one node -------------------------------------------------------- */
 
-/* status_run - `loomctl status`. */
+/* status_run() implements `loomctl status`. */
 int status_run(struct link *link, const struct ctl_args *args, struct error *error);
-/* status_watch - `loomctl watch [SECONDS] [--count N]`: the same again and again; ends with the
- * count, with an error, or when standard output is closed. */
+/* status_watch() implements `loomctl watch [SECONDS] [--count N]`. It prints the status repeatedly
+ * until the count is reached, an error occurs or standard output is closed. */
 int status_watch(struct link *link, const struct ctl_args *args, struct error *error);
 
-/* ---- lists.c: those that print tables -------------------------------------------------------- */
+/* ---- lists.c: commands that print tables ----------------------------------------------------- */
 
 int list_plugins(struct link *link, const struct ctl_args *args, struct error *error);
 int list_config(struct link *link, const struct ctl_args *args, struct error *error);
 int list_slowlog(struct link *link, const struct ctl_args *args, struct error *error);
 int list_clients(struct link *link, const struct ctl_args *args, struct error *error);
 
-/* ---- plugin.c: a new one's skeleton, and a swap at one node after the other ------------------ */
+/* ---- plugin.c: creating and swapping plugins ------------------------------------------------- */
 
-/* plugin_run_new - a folder KIND_NAME, made of the installed example of that kind. */
+/* plugin_run_new() creates a directory KIND_NAME from the installed example of that kind. */
 int plugin_run_new(struct link *link, const struct ctl_args *args, struct error *error);
-/* plugin_run_swap - at every member; the next begins when the last has moved all its entries and
- * still answers.  It stops at the first that refuses or is gone. */
+/* plugin_run_swap() swaps a plugin on every member in sequence. It continues only when the previous
+ * member has finished the swap and still responds. It stops at the first member that refuses or is
+ * unreachable. */
 int plugin_run_swap(struct link *link, const struct ctl_args *args, struct error *error);
 
-/* ---- cluster.c: how the cluster is, and what operators ask of it ----------------------------- */
+/* ---- cluster.c: cluster status and administration -------------------------------------------- */
 
 int cluster_show_status(struct link *link, const struct ctl_args *args, struct error *error);
 int cluster_show_members(struct link *link, const struct ctl_args *args, struct error *error);
-/* cluster_run_add - nodes come by themselves: says how, and who is coming. */
+/* cluster_run_add() explains how a node joins, and prints the number of nodes that are joining. */
 int cluster_run_add(struct link *link, const struct ctl_args *args, struct error *error);
 int cluster_run_drain(struct link *link, const struct ctl_args *args, struct error *error);
-/* cluster_run_doctor - LOOM_E_STATE when something is bad: the exit code says so, too. */
+/* cluster_run_doctor() prints the cluster's diagnosis, and returns LOOM_E_STATE if it contains a
+ * problem. */
 int cluster_run_doctor(struct link *link, const struct ctl_args *args, struct error *error);
-/* cluster_run_check - likewise, while a group of the node differs. */
+/* cluster_run_check() prints the results of the replica comparison, and returns LOOM_E_STATE while
+ * one of the node's groups has diverged. */
 int cluster_run_check(struct link *link, const struct ctl_args *args, struct error *error);
 int cluster_run_recover(struct link *link, const struct ctl_args *args, struct error *error);
 
-/* ---- backup.c, restore.c: a node's data, carried away and brought back ----------------------- */
+/* ---- backup.c, restore.c: backup and restore ------------------------------------------------- */
 
-/* A backup is the newest snapshot of a node, files and manifest, in one file: the cut is consistent
- * by itself, the log is not needed.  Both commands check every block before they say that it is
- * done. */
+/* A backup is one file that holds a node's newest snapshot: its data files and its manifest. A
+ * snapshot is consistent by itself, so the WAL is not needed. Both commands verify every block
+ * before they report success. */
 
-/* backup_run - `loomctl backup FILE`: has the node take a snapshot and fetches it.  FILE must not
- * exist; it appears when it is whole and has been read back. */
+/* backup_run() implements `loomctl backup FILE`. It makes the node take a snapshot, and downloads
+ * it. FILE must not exist, and appears only after it has been verified. */
 int backup_run(struct link *link, const struct ctl_args *args, struct error *error);
-/* backup_restore - `loomctl restore FILE DIR`: DIR must be empty or absent. */
+/* backup_restore() implements `loomctl restore FILE DIR`. DIR must be empty or absent. */
 int backup_restore(struct link *link, const struct ctl_args *args, struct error *error);
 
-/* ---- copy.c, follow.c, export.c: keys on their way in and out -------------------------------- */
+/* ---- copy.c, follow.c, export.c: moving keys between servers --------------------------------- */
 
-/* copy_run - `loomctl copy HOST PORT`.  The target's password is LOOMCTL_TARGET_PASSWORD, or else
- * the source's. */
+/* copy_run() implements `loomctl copy HOST PORT`. The target's password is LOOMCTL_TARGET_PASSWORD
+ * if that is set, and otherwise the source's password. */
 int copy_run(struct link *link, const struct ctl_args *args, struct error *error);
-/* follow_run - `loomctl import --from HOST:PORT`.  The source's password is
+/* follow_run() implements `loomctl import --from HOST:PORT`. The source's password is
  * LOOMCTL_SOURCE_PASSWORD. */
 int follow_run(struct link *link, const struct ctl_args *args, struct error *error);
-/* export_run - `loomctl export FILE`, which must not exist. */
+/* export_run() implements `loomctl export FILE`. FILE must not exist. */
 int export_run(struct link *link, const struct ctl_args *args, struct error *error);
 
-/* ---- audit.c: a node's audit record ---------------------------------------------------------- */
+/* ---- audit.c: the audit log ------------------------------------------------------------------ */
 
-/* audit_run_verify - `loomctl audit verify DIR [--key-file FILE] [--anchor LIST] [--partial]`: a
- * line for each chain, with its anchor.  It changes nothing, and the node may run. */
+/* audit_run_verify() implements `loomctl audit verify DIR`. It prints one line for each audit log,
+ * with its anchor (the last sequence number and hash). It changes nothing, so the node may be
+ * running. */
 int audit_run_verify(struct link *link, const struct ctl_args *args, struct error *error);
 
 #endif

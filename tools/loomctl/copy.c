@@ -1,9 +1,9 @@
-/* copy.c - every key of one node or cluster to another, as a client would do it: SCAN, DUMP, PTTL,
- * RESTORE.  So the two may differ in anything, above all in their number of groups.
+/* This file implements `loomctl copy`, which copies all keys to another node or cluster with SCAN,
+ * DUMP, PTTL and RESTORE. Because it uses only client commands, the source and target may differ in
+ * any setting, including their number of Raft groups.
  *
- * It is no snapshot: what is written to the source meanwhile may be missed.  Keys of the same name
- * are replaced, so a copy that failed can be run again.
- */
+ * The copy is not a snapshot, so it may miss concurrent writes to the source. It replaces keys of
+ * the same name, so a failed copy can be run again. */
 #include "tools/loomctl/commands.h"
 
 #include <inttypes.h>
@@ -72,7 +72,8 @@ int copy_run(struct link *link, const struct ctl_args *args, struct error *error
     c.to.tls.sni = NULL;
     link_tls_from_environment(&c.to.tls, "LOOMCTL_TARGET");
     if (link_open(&c.to, args->words[0], (uint16_t)port, password, error) != 0)
-        return error->code = LOOM_E_IO; /* a refused password is no wrong usage */
+        /* A refused password must not give the exit code for invalid usage. */
+        return error->code = LOOM_E_IO;
     rc = copy_all(&c);
     link_close(&c.to);
     if (rc != 0) return rc;

@@ -1,9 +1,10 @@
-/* export.c - every key of a node or cluster into an RDB file that Redis and Valkey load.
+/* This file implements `loomctl export`, which writes all keys of a node or cluster to an RDB file
+ * that Redis and Valkey can load.
  *
- * It is not one moment's copy (walk.h).  The file has the oldest version that holds its values; it
- * is written as FILE.part, read back, synced and then named.  Memory: at most 64 bytes per key of
- * a database, since SCAN may bring a key twice, and a file that has one twice is not loaded.
- */
+ * The export is not a snapshot (see walk.h). The file uses the oldest RDB version that can
+ * represent its values. It is written as FILE.part, verified, synced and renamed. SCAN may return a
+ * key twice, and Redis rejects a file with a duplicate key, so the export keeps up to 64 bytes of
+ * memory per key of the current database. */
 #include "tools/loomctl/commands.h"
 
 #include <errno.h>
@@ -25,8 +26,8 @@
 #define WRITE_BYTES (1u << 20)
 #define CHECKSUM_BYTES 8
 
-struct written {            /* a key, by where it lies in the file */
-    struct index_node node; /* first */
+struct written {            /* A key that has been written, identified by its offset in the file. */
+    struct index_node node; /* This must be the first member. */
     struct written *older;
     uint64_t offset;
 };
@@ -35,10 +36,11 @@ struct export
 {
     struct part_file file;
     struct error *error;
-    struct text pending, scratch; /* what belongs at offset; a key that is read back */
+    /* pending holds bytes not yet written at offset. scratch holds a key read from the file. */
+    struct text pending, scratch;
     uint64_t offset, n_keys;
     unsigned version, db;
-    struct index keys; /* of this database */
+    struct index keys; /* The keys written for the current database. */
     struct written *newest;
 };
 
@@ -69,7 +71,7 @@ static void put_little_endian(struct export *e, uint64_t value, size_t bytes)
     if (at != NULL) le_put(at, value, bytes);
 }
 
-/* ---- keys that came before ------------------------------------------------------------------- */
+/* ---- duplicate keys -------------------------------------------------------------------------- */
 
 static void forget_written(struct export *e)
 {
@@ -79,7 +81,8 @@ static void forget_written(struct export *e)
     }
 }
 
-/* 1: the file has these bytes there; 0: others; negative: a failure. */
+/* file_matches() returns 1 if the file has the bytes `stored` at offset, 0 if it has other bytes,
+ * or a negative error code. */
 static int lies_at(struct export *e, struct slice stored, uint64_t offset)
 {
     int rc = write_pending(e);
@@ -97,7 +100,8 @@ static int lies_at(struct export *e, struct slice stored, uint64_t offset)
     return slice_equal(slice_of(at, (size_t)n), stored);
 }
 
-/* stored: a key as the file has it.  1: it is there; 0: it is e->newest now, without an offset. */
+/* note_written() looks up a key in its RDB encoding. It returns 1 if the key was already written.
+ * Otherwise it adds the key as e->newest, whose offset the caller sets, and returns 0. */
 static int note_written(struct export *e, struct slice stored)
 {
     uint64_t hash = hash_key(stored.at, stored.bytes, 0, 0);
@@ -136,7 +140,7 @@ static int export_key(void *arg, const struct walk_key *key)
     if (key->name.bytes > UINT16_MAX || payload.bytes <= RDB_TAIL_BYTES ||
         !(rdb_verify(payload) || rdb_is_newer(payload)))
         return error_set(e->error, LOOM_E_CORRUPT, "the node sent a damaged key or value");
-    /* A key is spelled as a string's value is. */
+    /* RDB encodes a key in the same way as a string value. */
     struct slice stored = slice_of(dump + 1, rdb_dump(dump, key->name) - 1 - RDB_TAIL_BYTES);
     unsigned version = (unsigned)le_get(payload.at + payload.bytes - RDB_TAIL_BYTES, 2);
 
@@ -157,7 +161,8 @@ static int export_key(void *arg, const struct walk_key *key)
     return e->pending.used >= WRITE_BYTES || e->pending.failed ? write_pending(e) : 0;
 }
 
-/* A payload of FUNCTION DUMP is the file's records of libraries, and a tail. */
+/* The payload of FUNCTION DUMP consists of the RDB records for the libraries, followed by a
+ * trailer. */
 static int export_libraries(struct export *e, struct walk *walk)
 {
     redisReply *reply;
@@ -170,7 +175,8 @@ static int export_libraries(struct export *e, struct walk *walk)
     return 0;
 }
 
-/* The checksum covers the head, which is known last; so it comes of reading the file back. */
+/* read_back() verifies the file and computes its checksum. The checksum covers the header, which is
+ * known only after all keys have been written. */
 static int read_back(struct export *e, uint64_t *ret_crc)
 {
     struct input input = {.fd = e->file.fd};

@@ -1,4 +1,4 @@
-/* feed.c - see feed.h. */
+/* This file implements the pipelined writes that feed.h describes. */
 #include "tools/loomctl/feed.h"
 
 #include <time.h>
@@ -11,9 +11,9 @@
 
 struct change {
     uint64_t db, n_replies;
-    size_t at, bytes; /* in the feed's wire */
+    size_t at, bytes; /* Location of the write's RESP bytes in feed->wire. */
     bool restores, selects, expects_key;
-    bool after_select; /* one went before it, whose reply comes first */
+    bool after_select; /* True if a SELECT was sent first, whose reply must be skipped. */
     bool done;
     char place[FEED_PLACE_BYTES];
 };
@@ -33,7 +33,8 @@ void feed_leave_out(struct feed *feed, const char *place, const char *why)
 
 /* ---- replies --------------------------------------------------------------------------------- */
 
-/* An error in the reply of EXEC is one of a transaction that has been done. */
+/* find_refusal() returns the first error in a reply, or NULL. An error inside the reply to EXEC
+ * means that the transaction ran. */
 static const redisReply *find_refusal(const redisReply *reply)
 {
     for (size_t i = 0; i < reply->elements; i++)
@@ -49,7 +50,8 @@ static bool may_repeat(const struct change *change, const redisReply *reply)
            (change->restores && slice_begins(bulk_of(reply), "UNCERTAIN"));
 }
 
-/* The reply that counts: the first refusal, or else the last. */
+/* receive_outcome() reads all replies to a write, and keeps the first error, or else the last
+ * reply. */
 static int receive_outcome(struct feed *feed, const struct change *change, redisReply **ret)
 {
     redisReply *reply = NULL;
@@ -67,7 +69,8 @@ static int receive_outcome(struct feed *feed, const struct change *change, redis
     return rc;
 }
 
-/* 0 without change->done: it is to be repeated, and the feed's error says why. */
+/* handle_outcome() evaluates a write's reply. If it returns 0 without setting write->done, the
+ * write must be retried, and the feed's error holds the reason. */
 static int judge_outcome(struct feed *feed, struct change *change, const redisReply *reply)
 {
     const redisReply *refusal = find_refusal(reply);
@@ -105,7 +108,8 @@ static int send_change(struct feed *feed, struct change *change)
                          feed->error);
 }
 
-/* All that is not done, once.  *ret_undone: the first that is to be repeated, or NULL. */
+/* try_batch() sends each unfinished write once. It sets *ret_undone to the first write that must be
+ * retried, or to NULL. */
 static int try_batch(struct feed *feed, const struct change **ret_undone)
 {
     struct change *first = changes_of(feed), *end = first + count_changes(feed);
@@ -149,7 +153,8 @@ int feed_flush(struct feed *feed)
     return feed->rc = rc;
 }
 
-/* Its bytes are the end of the feed's wire, from change.at on. */
+/* add_write() adds a write to the batch. Its RESP bytes are the end of feed->wire, starting at
+ * write->at. */
 static int add_change(struct feed *feed, struct change *change, const char *place)
 {
     change->bytes = feed->wire.used - change->at;

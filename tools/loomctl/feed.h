@@ -1,11 +1,13 @@
-/* feed.h - changes on their way to a node, pipelined in batches, and repeated where that is safe.
+/* A feed sends writes to a node in pipelined batches, and retries them where that is safe.
  *
- * While a cluster has no leader (-TRYAGAIN, -CLUSTERDOWN, -UNCERTAIN), for up to a minute:
- *   - a RESTORE is repeated: it replaces, so neither order nor a second time matters;
- *   - a command is repeated if it was surely not done, and no later one was.
- * Any other refusal is a failure, whose sentence begins with the change's place; others of its
- * batch may have been done.  Memory: FEED_BATCH_BYTES and the largest change, twice.
- */
+ * While a cluster has no leader (-TRYAGAIN, -CLUSTERDOWN, -UNCERTAIN), the feed retries for up to a
+ * minute:
+ * - A RESTORE is always retried. It replaces the key, so order and repetition do not matter.
+ * - Another command is retried only if neither it nor any later command was executed.
+ *
+ * Any other error reply is a failure, whose message begins with the write's origin. Other writes in
+ * the same batch may have been executed.
+ * Cost: memory for twice FEED_BATCH_BYTES plus the largest write. */
 #ifndef TOOLS_LOOMCTL_FEED_H
 #define TOOLS_LOOMCTL_FEED_H
 
@@ -18,43 +20,48 @@
 #define FEED_PLACE_BYTES 192
 
 struct feed {
-    struct link *link; /* in database 0 at first, and the feed's alone */
+    struct link *link; /* The link must start in database 0, and only the feed may use it. */
     struct error *error;
-    struct meter *meter; /* is cleared before a line on standard error; may be NULL */
-    bool partial;        /* a value that the node cannot read is named there, and left out */
+    struct meter *meter; /* The progress bar to clear before a line is printed, or NULL. */
+    bool partial;        /* True to report and skip values that the node cannot read. */
     uint64_t n_done, n_left_out;
-    /* the rest is private, and zero at first */
+    /* The remaining members are private, and must be zero initially. */
     struct text changes, wire;
     int rc;
-    uint64_t db; /* of the link, once all that is sent has been done */
+    uint64_t db; /* The link's database after all sent commands have run. */
 };
 
 struct feed_key {
     uint64_t db;
     struct slice name, payload;
-    int64_t expiry_ms; /* 0: never */
-    bool absolute;     /* a unix time, not a time to live */
+    int64_t expiry_ms; /* 0 means no expiry. */
+    bool absolute;     /* True if expiry_ms is a Unix time, false if it is a time to live. */
     const char *place;
 };
 
 /* One command, or a whole transaction. */
 struct feed_commands {
     uint64_t db;
-    struct slice wire; /* RESP */
+    struct slice wire; /* The commands, encoded as RESP. */
     uint64_t count;
-    bool selects;     /* another database on its way */
-    bool expects_key; /* a reply of 0 says that the key is gone: it is named as left out */
+    bool selects; /* True if the commands include a SELECT. */
+    /* True if a reply of 0 means that the key is missing. The feed reports such a key as
+     * skipped. */
+    bool expects_key;
     const char *place;
 };
 
-/* All is copied, and sent when the batch is full.  feed_flush() stands between the two kinds. */
+/* feed_restore() and feed_send() copy their arguments into the batch, and send the batch when it is
+ * full. Call feed_flush() when switching from one function to the other. */
 int feed_restore(struct feed *feed, const struct feed_key *key);
 int feed_send(struct feed *feed, const struct feed_commands *commands);
-/* feed_libraries - a payload of FUNCTION DUMP, sent at once; they replace those of their names. */
+/* feed_libraries() immediately sends a payload of FUNCTION DUMP. It replaces libraries of the same
+ * names. */
 int feed_libraries(struct feed *feed, struct slice payload, const char *place);
-/* feed_flush - 0: all has been done.  A failure stays. */
+/* feed_flush() sends the batch, and returns 0 once all writes have been executed. After a failure
+ * it keeps returning the error. */
 int feed_flush(struct feed *feed);
-/* feed_leave_out - one line on standard error, and one more of n_left_out. */
+/* feed_skip() reports a skipped record on standard error, and increments n_skipped. */
 void feed_leave_out(struct feed *feed, const char *place, const char *why);
 void feed_close(struct feed *feed);
 

@@ -1,4 +1,5 @@
-/* files.c - `loomctl wal verify`, and what the commands about a folder share. */
+/* This file implements `loomctl wal verify`, and the helpers that the `loomctl wal` commands
+ * share. */
 #include "tools/loomctl/files.h"
 
 #include <errno.h>
@@ -20,7 +21,7 @@
 #include "tools/loomctl/print.h"
 #include "tools/loomctl/scan.h"
 
-/* ---- what they share ------------------------------------------------------------------------- */
+/* ---- shared helpers -------------------------------------------------------------------------- */
 
 const char *files_dir(const struct ctl_args *args)
 {
@@ -29,7 +30,7 @@ const char *files_dir(const struct ctl_args *args)
     return dir != NULL && *dir != '\0' ? dir : "./data";
 }
 
-/* Digits of a segment's number, as in its file's name: hexadecimal. */
+/* take_segment() parses a segment number, which is hexadecimal as in the segment's file name. */
 static bool take_segment(const char *text, size_t bytes, uint64_t *ret)
 {
     if (bytes > 4 && memcmp(text + bytes - 4, ".dat", 4) == 0) bytes -= 4;
@@ -71,25 +72,25 @@ int files_lock(const char *dir, struct error *error)
 
 /* ---- verify ---------------------------------------------------------------------------------- */
 
-/* What is said last, and with what to do, is the gravest; of equals the first. */
-enum gravity { SOUND, COVERED /* a start steps over it */, SNAPSHOT_OR_FOLDER, LOG };
+/* The final error message reports the first fault of the highest severity. */
+enum gravity { SOUND, COVERED /* Recovery skips this damage. */, SNAPSHOT_OR_FOLDER, LOG };
 
 struct verify {
-    struct meter meter; /* first: for meter_progress() */
+    struct meter meter; /* meter_progress() needs this to be the first member. */
     struct disk *disk;
     const char *dir;
     bool json;
     enum gravity gravity;
     struct error gravest;
     uint32_t n_lines;
-    uint64_t snapshot_position; /* of the newest sound one */
-    uint64_t log_end;           /* 0: not known */
-    uint64_t *segments;         /* their numbers, rising */
+    uint64_t snapshot_position; /* WAL position of the newest valid snapshot. */
+    uint64_t log_end;           /* WAL position of the end, or 0 if unknown. */
+    uint64_t *segments;         /* Segment numbers in ascending order. */
     size_t n_segments;
     bool has_snapshot;
 };
 
-/* "file: text" */
+/* print_finding() prints a line of the form "file: text", as it is or as JSON. */
 static void say(struct verify *verify, const char *line)
 {
     const char *colon = strstr(line, ": ");
@@ -112,7 +113,8 @@ static void damaged(struct verify *verify, enum gravity gravity, const struct er
     verify->gravity = gravity;
 }
 
-/* report_fault - of a snapshot or the folder: a line now, and perhaps the last word. */
+/* report_fault() prints a fault in a snapshot or in the directory, and records it for the final
+ * error. */
 static void report_fault(struct verify *verify, const struct error *why)
 {
     say(verify, why->text);
@@ -182,7 +184,7 @@ static int verify_log(struct verify *verify, struct error *error)
     return rc == 0 ? 0 : error_set(error, rc, "%s", why.text);
 }
 
-/* Does the log begin where the newest snapshot ends, or before? */
+/* verify_begin() checks that the WAL begins at or before the position of the newest snapshot. */
 static void verify_begin(struct verify *verify)
 {
     struct error why = {0};
@@ -200,7 +202,7 @@ static void verify_begin(struct verify *verify)
     report_fault(verify, &why);
 }
 
-/* Does it reach that far? */
+/* verify_end() checks that the WAL reaches the position of the newest snapshot. */
 static void verify_end(struct verify *verify)
 {
     struct error why = {0};
@@ -213,7 +215,7 @@ static void verify_end(struct verify *verify)
     report_fault(verify, &why);
 }
 
-/* Nothing can be started without the file that says whose log it is. */
+/* verify_owner() checks for the node identity file, without which a node cannot start. */
 static void verify_owner(struct verify *verify)
 {
     char path[SEGMENT_PATH_BYTES];
@@ -229,7 +231,8 @@ static void verify_owner(struct verify *verify)
     report_fault(verify, &why);
 }
 
-/* Looking on while a node writes: what changes meanwhile is no damage. */
+/* warn_if_used() warns and returns true if a node is using the directory, because concurrent writes
+ * can look like damage. */
 static bool warn_if_used(const char *dir)
 {
     char path[SEGMENT_PATH_BYTES];
@@ -260,7 +263,7 @@ static int verdict(struct verify *verify, struct error *error)
     return 0;
 }
 
-/* A backup is verified as it is restored, but for the writing. */
+/* verify_backup() runs the same checks as a restore, but writes nothing. */
 static int verify_backup(struct verify *verify, struct error *error)
 {
     char line[640];
@@ -295,7 +298,8 @@ int files_verify(struct link *link, const struct ctl_args *args, struct error *e
         return error_set(error, LOOM_E_IO, "%.300s: there is no such folder", verify.dir);
     if (S_ISREG(about.st_mode)) return verify_backup(&verify, error);
     used = warn_if_used(verify.dir);
-    meter_begin(&verify.meter, "verifying snapshots"); /* first: what they hold, the log need not */
+    /* Snapshots come first, because damage in the WAL before a valid snapshot is harmless. */
+    meter_begin(&verify.meter, "verifying snapshots");
     rc = verify_snapshots(&verify, error);
     meter_clear(&verify.meter);
     if (rc == 0)
@@ -304,7 +308,7 @@ int files_verify(struct link *link, const struct ctl_args *args, struct error *e
     meter_begin(&verify.meter, "verifying the log");
     if (rc == 0) rc = verify_log(&verify, error);
     meter_clear(&verify.meter);
-    if (used) verify.log_end = 0; /* a start would find another one */
+    if (used) verify.log_end = 0; /* The end moves while the node runs, so it is not checked. */
     if (rc == 0) verify_end(&verify);
     if (rc == 0) verify_owner(&verify);
     mem_free(MEM_BUFFER, verify.segments);

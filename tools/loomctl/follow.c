@@ -1,11 +1,12 @@
-/* follow.c - a running Redis or Valkey, followed as its replica until control-C.
+/* This file implements `loomctl import --from`, which acts as a replica of a running Redis or
+ * Valkey server until Ctrl-C, and forwards the writes to the target.
  *
  *   PSYNC ? -1  ->  +FULLRESYNC id offset, an RDB file ($length, or $EOF:mark ... mark), commands
  *
- * An offset is acknowledged when the target has done all before it, so WAIT at the source waits for
- * the target.  Control-C ends it once the target has what the source had then.  A lost connection
- * or a command that the target refuses ends it with a failure: it cannot be resumed.
- */
+ * loomctl acknowledges a replication offset only when the target has executed all writes before it,
+ * so WAIT on the source waits for the target. After Ctrl-C the import continues until the target
+ * has all the writes that the source had at that moment. A lost connection, or a command that the
+ * target refuses, ends the import with an error. An import cannot be resumed. */
 #include "tools/loomctl/commands.h"
 
 #include <errno.h>
@@ -22,25 +23,28 @@
 
 #define TICK_MS 100
 #define REPORT_NS 500000000ull
-#define SILENCE_NS 120000000000ull /* a source sends PING every 10 s, unless it is told otherwise */
+#define SILENCE_NS 120000000000ull /* By default a source sends PING every 10 s. */
 #define LINE_BYTES 256
 #define MARK_BYTES 40
 #define TRANSACTION_BYTES_MAX (1ull << 30)
 
 struct follow {
-    struct link source, aside; /* the replica's connection, and one for questions */
+    /* source is the replication connection, and aside is a second connection for INFO. */
+    struct link source, aside;
     struct input input;
     struct feed feed;
     struct meter meter;
     struct error *error;
     bool streaming, ending, ended;
     uint64_t reported_ns, n_keys, n_commands;
-    /* Offsets of replication: the input's less its own; behind the last whole command or
-     * transaction; done by the target; of the source, as last asked (frozen when ending). */
+    /* These are replication offsets. shift converts the input's offset to the source's. taken is
+     * the end of the last complete command or transaction. The target has executed everything up to
+     * applied. newest is the source's offset at the last query, and stops changing after Ctrl-C. */
     uint64_t shift, taken, applied, newest;
     uint64_t db;
     struct text command, transaction;
-    struct feed_commands queued; /* of the transaction; count 0: it has no change yet */
+    /* The current transaction. Its count is 0 until it contains a write. */
+    struct feed_commands queued;
     bool in_transaction;
     char place[FEED_PLACE_BYTES];
 };
@@ -50,7 +54,7 @@ static int not_replication(const struct follow *f, const char *expected)
     return error_set(f->error, LOOM_E_CORRUPT, "expected %s from the source", expected);
 }
 
-/* ---- talking back ---------------------------------------------------------------------------- */
+/* ---- acknowledgements ------------------------------------------------------------------------ */
 
 static int tell_source(struct follow *f, const char *line)
 {
@@ -99,7 +103,7 @@ static int report_lag(struct follow *f)
     return 0;
 }
 
-/* What is due by the clock or by control-C. */
+/* run_periodic() handles Ctrl-C, and sends the periodic acknowledgement. */
 static int tend(struct follow *f, uint64_t now_ns)
 {
     int rc = 0;
@@ -116,10 +120,12 @@ static int tend(struct follow *f, uint64_t now_ns)
     }
     if (rc != 0 || now_ns - f->reported_ns < REPORT_NS) return rc;
     f->reported_ns = now_ns;
-    return f->streaming ? report_lag(f) : tell_source(f, "\n"); /* an empty line: still here */
+    /* An empty line keeps the connection alive. */
+    return f->streaming ? report_lag(f) : tell_source(f, "\n");
 }
 
-/* The input's wait: a batch goes out as soon as the source has no more to say. */
+/* await_source() is the input's wait function. It sends the current batch as soon as the source has
+ * no more data. */
 static int await_source(void *arg, struct error *error)
 {
     struct follow *f = arg;
@@ -138,9 +144,10 @@ static int await_source(void *arg, struct error *error)
     }
 }
 
-/* ---- the first copy -------------------------------------------------------------------------- */
+/* ---- full synchronization -------------------------------------------------------------------- */
 
-/* One line onto the end of command; *ret is without its end, and good until command grows. */
+/* read_line() appends one line to f->command. *ret is the line without its ending, and is valid
+ * until f->command grows. */
 static int read_line(struct follow *f, struct slice *ret)
 {
     struct text *to = &f->command;
@@ -157,7 +164,8 @@ static int read_line(struct follow *f, struct slice *ret)
     return 0;
 }
 
-/* The source sends empty lines while it prepares its file. */
+/* read_status_line() reads the next non-empty line. The source sends empty lines while it prepares
+ * its RDB file. */
 static int read_sentence(struct follow *f, char ret[LINE_BYTES])
 {
     struct slice line = {0};
@@ -174,7 +182,7 @@ static int read_sentence(struct follow *f, char ret[LINE_BYTES])
 
 static int ask_for_all(struct follow *f)
 {
-    /* Valkey sends hashes with expiring fields only to a replica of a version that has them. */
+    /* Valkey sends hashes with expiring fields only to a replica whose version supports them. */
     const char *const *offers[] = {WORDS("REPLCONF", "capa", "eof"),
                                    WORDS("REPLCONF", "version", "9.0.0")};
     char line[LINE_BYTES];
@@ -182,7 +190,7 @@ static int ask_for_all(struct follow *f)
 
     for (size_t i = 0; rc == 0 && i < sizeof offers / sizeof *offers; i++) {
         rc = link_tell(&f->source, offers[i], f->error);
-        if (rc == LOOM_E_INVALID) rc = 0; /* it does without */
+        if (rc == LOOM_E_INVALID) rc = 0; /* An older source does not support this option. */
     }
     if (rc == 0) rc = tell_source(f, "*3\r\n$5\r\nPSYNC\r\n$1\r\n?\r\n$2\r\n-1\r\n");
     if (rc == 0) rc = read_sentence(f, line);
@@ -230,7 +238,8 @@ static int read_count(struct follow *f, char kind, uint64_t *ret)
     return 0;
 }
 
-/* Into command, as it came; ret: its name and first argument, which may be empty. */
+/* read_command() reads one command into f->command unchanged. ret receives its name and its first
+ * argument, which may be empty. */
 static int read_command(struct follow *f, struct slice ret[2])
 {
     size_t at[2] = {0}, lengths[2] = {0};
@@ -274,13 +283,14 @@ static int take_change(struct follow *f, const struct slice words[2])
     f->n_commands++;
     if (f->queued.count == 0) note_place(f, words);
     if (!f->in_transaction) {
-        /* The source passes these on only where it has the key. */
+        /* The source replicates these commands only for keys that exist. */
         bool expects_key = slice_is(words[0], "pexpireat") || slice_is(words[0], "persist");
 
         return feed_send(&f->feed,
                          &(struct feed_commands){f->db, wire, 1, false, expects_key, f->place});
     }
-    if (f->queued.count == 0) { /* only now: a SELECT right behind MULTI goes before it */
+    /* MULTI is queued late, so that a SELECT directly after it can be sent before it. */
+    if (f->queued.count == 0) {
         f->queued.db = f->db;
         queue_command(f, slice_of_text("*1\r\n$5\r\nMULTI\r\n"));
     }
@@ -315,7 +325,7 @@ static int take_select(struct follow *f, struct slice number)
     return 0;
 }
 
-/* Messages are no data: their subscribers are the source's. */
+/* Published messages are not forwarded, because their subscribers are connected to the source. */
 static bool is_change(struct slice name)
 {
     return !slice_is(name, "ping") && !slice_is(name, "replconf") && !slice_is(name, "publish") &&
@@ -352,7 +362,8 @@ static int follow_source(struct follow *f)
             f->source.where);
     f->shift = f->taken - f->input.offset;
     f->streaming = true;
-    f->reported_ns = 0; /* the source sends no command before the first acknowledgement */
+    /* The source sends no commands until it gets the first acknowledgement. */
+    f->reported_ns = 0;
     meter_begin(&f->meter, "following");
     while (rc == 0) rc = follow_command(f);
     meter_clear(&f->meter);
@@ -364,7 +375,8 @@ static int follow_source(struct follow *f)
         f->source.where, f->applied);
 }
 
-/* A key that the source does not have would stay, and its commands would go on from that value. */
+/* The target must be empty. A key that the source lacks would remain, and replicated commands would
+ * modify its old value. */
 static int check_no_keys(struct link *link, struct error *error)
 {
     struct walk walk = {.from = link, .error = error};
@@ -399,7 +411,8 @@ static int open_source(struct follow *f, const char *address)
     if (strstr(f->error->text, "wants a password") != NULL)
         error_set(f->error, LOOM_E_IO, "%s wants a password: set LOOMCTL_SOURCE_PASSWORD",
                   f->source.where);
-    f->error->code = LOOM_E_IO; /* a refused password is no wrong usage */
+    /* A refused password must not give the exit code for invalid usage. */
+    f->error->code = LOOM_E_IO;
     return error_wrap(f->error, "the source");
 }
 

@@ -1,4 +1,5 @@
-/* grid.c - widths are found by rendering every cell once before printing. */
+/* This file prints tables. It finds the column widths by rendering every cell once before it
+ * prints. */
 #include "tools/loomctl/grid.h"
 
 #include <ctype.h>
@@ -10,7 +11,7 @@
 #include "tools/loomctl/link.h"
 #include "tools/loomctl/print.h"
 
-#define CELL_BYTES 128 /* the longest a cell is shown; JSON has all of it */
+#define CELL_BYTES 128 /* Longer cells are truncated, except in JSON. */
 
 /* --- cells ------------------------------------------------------------------------------------ */
 
@@ -114,7 +115,7 @@ static const char *plain_list(char *at, const redisReply *list, bool pairs)
     return at;
 }
 
-/* plain_cell - into at, which it returns. */
+/* plain_cell() renders a cell into at, and returns at. */
 static const char *plain_cell(char *at, const struct grid_cell *cell, enum grid_form form)
 {
     switch (form) {

@@ -1,4 +1,4 @@
-/* import.c - see import.h. */
+/* This file implements the import of RDB files that import.h describes. */
 #include "tools/loomctl/import.h"
 
 #include <errno.h>
@@ -49,7 +49,8 @@ int import_keys(struct input *input, uint64_t all_bytes, struct feed *feed, uint
 
 /* ---- a file ---------------------------------------------------------------------------------- */
 
-/* Without partial all that is foreign is named here; with it, by import_keys(). */
+/* check_rdb() verifies the file, and reports all unsupported records. With --partial, import_keys()
+ * reports them instead. */
 static int check_rdb(struct input *input, uint64_t all_bytes, struct feed *feed)
 {
     char place[RDB_PLACE_BYTES];

@@ -1,4 +1,4 @@
-/* input.c - see input.h. */
+/* This file implements the buffered reader that input.h describes. */
 #include "tools/loomctl/input.h"
 
 #include <errno.h>

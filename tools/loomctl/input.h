@@ -1,4 +1,4 @@
-/* input.h - a file or a socket, read from front to back through a buffer. */
+/* An input reads a file or a socket sequentially through a buffer. */
 #ifndef TOOLS_LOOMCTL_INPUT_H
 #define TOOLS_LOOMCTL_INPUT_H
 
@@ -8,19 +8,21 @@
 #define INPUT_BUFFER_BYTES 65536u
 
 struct input {
-    int fd; /* the caller's */
-    /* Before each read(): 0 when fd can be read, or a failure, which is passed on.  May be NULL. */
+    int fd; /* The caller owns this descriptor. */
+    /* If wait is not NULL, it is called before each read(). It returns 0 when fd is readable, or an
+     * error code that input_take() passes on. */
     int (*wait)(void *arg, struct error *error);
     void *arg;
-    bool ended;      /* read() has said so */
-    uint64_t offset; /* bytes that have been taken */
-    /* the rest is private, and zero at first */
+    bool ended;      /* True once read() has returned 0. */
+    uint64_t offset; /* Number of bytes consumed. */
+    /* The remaining members are private, and must be zero initially. */
     size_t next, end;
     char buffer[INPUT_BUFFER_BYTES];
 };
 
-/* input_take - exactly so many bytes onto the end of to, which grows only as they come: a length
- * that lies costs no memory.  LOOM_E_IO: they ended before, or cannot be read; LOOM_E_NOMEM. */
+/* input_take() appends exactly `bytes` bytes to the buffer `to`. The buffer grows only as data
+ * arrives, so a corrupt length cannot exhaust memory.
+ * Errors: LOOM_E_IO if the input ends early or cannot be read, LOOM_E_NOMEM. */
 int input_take(struct input *input, uint64_t bytes, struct text *to, struct error *error);
 
 #endif

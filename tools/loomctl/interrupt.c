@@ -1,4 +1,4 @@
-/* interrupt.c - see interrupt.h. */
+/* This file implements the handling of Ctrl-C that interrupt.h describes. */
 #include "tools/loomctl/interrupt.h"
 
 #include <signal.h>

@@ -1,4 +1,5 @@
-/* link.c - hiredis, with every wait bounded and every failure a sentence. */
+/* This file wraps hiredis, so that every wait has a timeout and every failure has a readable
+ * message. */
 #include "tools/loomctl/link.h"
 
 #include <errno.h>
@@ -14,7 +15,7 @@ static struct timeval timeval_of(int ms)
     return (struct timeval){.tv_sec = ms / 1000, .tv_usec = ms % 1000 * 1000};
 }
 
-/* Why hiredis gave up, with errno as it left it. */
+/* broken() converts a failure of hiredis to an error. code is the errno that hiredis left. */
 static int broken(const struct link *link, int code, struct error *error)
 {
     const redisContext *redis = link->redis;
@@ -46,7 +47,8 @@ static int broken(const struct link *link, int code, struct error *error)
 
 static bool has_user(const struct link *link) { return link->user != NULL && *link->user != '\0'; }
 
-/* is_not_now - such an error has nothing to do with the password, and does not repeat it. */
+/* is_temporary_error() returns true for errors that are unrelated to the password, and therefore
+ * cannot contain it. */
 static bool is_not_now(struct slice error)
 {
     return slice_begins(error, "LOADING ") || slice_begins(error, "CLUSTERDOWN ") ||
@@ -61,7 +63,7 @@ static int authenticate(struct link *link, const char *password, struct error *e
     int rc = 0;
 
     if (reply == NULL) return broken(link, errno, error);
-    /* Not the node's own words: they may repeat a secret. */
+    /* The node's own message is not shown, because it may contain the password. */
     if (reply->type == REDIS_REPLY_ERROR && strstr(reply->str, "without any password") != NULL)
         rc = error_set(error, LOOM_E_CONFIG, "%s: a password was given, but the node has none set",
                        link->where);
@@ -73,7 +75,7 @@ static int authenticate(struct link *link, const char *password, struct error *e
     return rc;
 }
 
-/* NULL: not set, or empty. */
+/* variable_of() returns the environment variable PREFIX_NAME, or NULL if it is unset or empty. */
 static const char *variable_of(const char *prefix, const char *name)
 {
     char whole[64];
@@ -106,8 +108,9 @@ void link_tls_from_environment(struct link_tls *tls, const char *prefix)
               !slice_is(word, "0");
 }
 
-/* link_tls_begin - on a link that is connected and has said nothing: from here on its socket is a
- * relay's (tls/relay.h).  LOOM_E_CONFIG: the files; LOOM_E_IO: the handshake. */
+/* link_tls_begin() starts TLS on a newly connected link. From then on hiredis uses a socket of the
+ * TLS relay (tls/relay.h).
+ * Errors: LOOM_E_CONFIG for invalid certificate files, LOOM_E_IO for a failed handshake. */
 static int link_tls_begin(struct link *link, const char *host, struct error *error)
 {
     const struct link_tls *tls = &link->tls;
@@ -137,7 +140,7 @@ int link_open(struct link *link, const char *host, uint16_t port, const char *pa
     link->redis = *host == '/' ? redisConnectUnixWithTimeout(host, timeval_of(LINK_CONNECT_MS))
                                : redisConnectWithTimeout(host, port, timeval_of(LINK_CONNECT_MS));
     if (link->redis == NULL || link->redis->err != 0) rc = broken(link, errno, error);
-    if (*host == '/') link->tls.on = false; /* a Unix socket has none */
+    if (*host == '/') link->tls.on = false; /* A Unix socket never uses TLS. */
     if (rc == 0 && link->tls.on) rc = link_tls_begin(link, host, error);
     if (rc == 0 && redisSetTimeout(link->redis, timeval_of(LINK_REPLY_MS)) != REDIS_OK)
         rc = broken(link, errno, error);
@@ -155,7 +158,7 @@ void link_close(struct link *link)
     link->relay = NULL;
 }
 
-/* The node's words, without a terminal's control characters. */
+/* Control characters in the node's message are replaced, because it is printed to a terminal. */
 int link_refused(const struct link *link, const redisReply *reply, struct error *error)
 {
     int rc;
@@ -275,7 +278,7 @@ int link_shutdown(struct link *link, struct error *error)
     int rc = 0;
 
     if (reply == NULL) {
-        /* Closed, or reset while closing: gone, as asked. */
+        /* A closed or reset connection means that the node is shutting down. */
         bool is_gone = link->redis->err == REDIS_ERR_EOF ||
                        (link->redis->err == REDIS_ERR_IO && errno == ECONNRESET);
 

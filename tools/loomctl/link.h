@@ -1,7 +1,7 @@
-/* link.h - the connection to one node: reach it, authenticate, ask, with deadlines and sentences.
+/* A link is loomctl's connection to one node. It connects, authenticates and sends commands, with
+ * timeouts and readable errors.
  *
- * hiredis speaks the protocol (RESP2: maps arrive as flat lists).  Not here: what a command means.
- */
+ * hiredis implements the protocol. It uses RESP2, so maps arrive as flat lists. */
 #ifndef TOOLS_LOOMCTL_LINK_H
 #define TOOLS_LOOMCTL_LINK_H
 
@@ -15,25 +15,27 @@
 
 #define LINK_CONNECT_MS 3000
 #define LINK_REPLY_MS 10000
-#define LINK_BULK_REPLY_MS 120000 /* a value may have millions of elements */
+#define LINK_BULK_REPLY_MS 120000 /* A value may have millions of elements. */
 #define LINK_WORDS_MAX 8
 
-struct link_tls { /* borrowed; NULL: not given */
+struct link_tls { /* The strings are borrowed, and NULL if not given. */
     bool on;
-    const char *cacert; /* NULL: the system's authorities */
+    const char *cacert; /* If this is NULL, the system's CA certificates are used. */
     const char *cert, *key;
-    const char *sni; /* what the node's certificate must be for, if not the host that is dialled */
+    /* The name expected in the node's certificate, if it is not the host name. */
+    const char *sni;
 };
 
-/* link_tls_from_environment - PREFIX_CACERT, _CERT, _KEY and _SNI replace what is there, and turn
- * TLS on; PREFIX_TLS says yes or, by "no", "off", "false" or "0", no. */
+/* link_tls_from_environment() applies the variables PREFIX_CACERT, _CERT, _KEY and _SNI, each of
+ * which also turns TLS on. PREFIX_TLS turns TLS off if it is "no", "off", "false" or "0", and on
+ * otherwise. */
 void link_tls_from_environment(struct link_tls *tls, const char *prefix);
 struct link {
-    struct link_tls tls; /* set before link_open(); zeroed: none */
+    struct link_tls tls; /* Set this before link_open(). All zeros means no TLS. */
     struct tls_relay *relay;
     redisContext *redis;
-    const char *user; /* set before link_open(); NULL: the default user */
-    char where[160];  /* "HOST port PORT", for sentences */
+    const char *user; /* Set this before link_open(). NULL means the default user. */
+    char where[160];  /* "HOST port PORT", for error messages. */
 };
 
 static inline struct slice bulk_of(const redisReply *reply)
@@ -41,51 +43,61 @@ static inline struct slice bulk_of(const redisReply *reply)
     return slice_of(reply->str, reply->len);
 }
 
-/* link_open - connect and, with a password, authenticate.  LOOM_E_IO: the node cannot be reached;
- * LOOM_E_CONFIG: it refused the password.  No sentence ever holds the password. */
+/* link_open() connects, and authenticates if there is a password. No error message contains the
+ * password.
+ * Errors: LOOM_E_IO if the node is unreachable, LOOM_E_CONFIG if it refuses the password. */
 int link_open(struct link *link, const char *host, uint16_t port, const char *password,
               struct error *error);
 void link_close(struct link *link);
 
-/* A command's words end at the first NULL. */
+/* WORDS() builds the NULL-terminated argument list of a command. */
 #define WORDS(...) ((const char *const[]){__VA_ARGS__, NULL})
 
-/* link_ask - one command.  *ret is the caller's, for freeReplyObject(); it is never an error reply:
- * those are returned as LOOM_E_INVALID with the node's words. */
+/* link_ask() sends one command and waits for its reply. The caller frees *ret with
+ * freeReplyObject(). An error reply is returned as LOOM_E_INVALID with the node's message, and
+ * never in *ret. */
 int link_ask(struct link *link, const char *const *words, redisReply **ret, struct error *error);
-/* link_ask_for - the same of a subcommand whose reply must be of this type (REDIS_REPLY_*); another
- * is link_unexpected(), and the caller's too. */
+/* link_ask_for() is link_ask() for a subcommand whose reply must have the given type
+ * (REDIS_REPLY_*). Another type gives the error of link_unexpected(), and the caller must still
+ * free *ret. */
 int link_ask_for(struct link *link, int type, const char *const *words, redisReply **ret,
                  struct error *error);
-/* link_ask_info - a number of this section of INFO.  LOOM_E_INVALID: it is not there. */
+/* link_ask_info() reads a numeric field from a section of INFO. It returns LOOM_E_INVALID if the
+ * field is missing. */
 int link_ask_info(struct link *link, const char *section, const char *name, uint64_t *ret,
                   struct error *error);
-/* A pipeline.  link_send - one more command, of at most LINK_WORDS_MAX words of any bytes (copied).
- * link_receive - the reply to the oldest one, as link_ask() gives it. */
+/* link_send() adds a command to the pipeline. It copies the arguments, which may be binary and
+ * number at most LINK_WORDS_MAX. link_receive() returns the oldest outstanding reply in the same
+ * way as link_ask(). */
 int link_send(struct link *link, int n_words, const struct slice *words, struct error *error);
 int link_receive(struct link *link, redisReply **ret, struct error *error);
-/* link_send_raw - commands that are RESP already (copied).
- * link_receive_any - as link_receive(), but an error reply is a reply.
- * link_refused - LOOM_E_INVALID, with the words of an error reply. */
+/* link_send_raw() adds commands that are already encoded as RESP. link_receive_any() is
+ * link_receive(), except that it returns an error reply in *ret. link_refused() converts an error
+ * reply to LOOM_E_INVALID. */
 int link_send_raw(struct link *link, struct slice commands, struct error *error);
 int link_receive_any(struct link *link, redisReply **ret, struct error *error);
 int link_refused(const struct link *link, const redisReply *reply, struct error *error);
-/* link_prepare_bulk - before all keys are read or written: replies may take LINK_BULK_REPLY_MS.
- * LOOM_E_INVALID: the node redirects, so it shows and takes only the keys that it leads. */
+/* link_prepare_bulk() prepares the link for reading or writing all keys, and raises the timeout to
+ * LINK_BULK_REPLY_MS. It returns LOOM_E_INVALID if the node redirects clients, because such a node
+ * serves only the keys that it leads. */
 int link_prepare_bulk(struct link *link, struct error *error);
-/* link_tell - one command whose success says no more than OK. */
+/* link_run() sends one command, and discards its reply unless it is an error. */
 int link_tell(struct link *link, const char *const *words, struct error *error);
-/* link_shutdown - SHUTDOWN: success is that the node hangs up. */
+/* link_shutdown() sends SHUTDOWN. It succeeds if the node closes the connection. */
 int link_shutdown(struct link *link, struct error *error);
 
-/* link_field - the value of one name in a reply that is a map; NULL: not there, or not of that
- * type (REDIS_REPLY_*; 0: any). */
+/* link_field() returns the value of a field in a map reply. It returns NULL if the field is missing
+ * or does not have the given type (REDIS_REPLY_*, or 0 for any type). */
 const redisReply *link_field(const redisReply *map, const char *name, int type);
-struct slice link_text(const redisReply *map, const char *name); /* empty: no such string */
-/* link_value_in - of one name in a text like "a=1 b=2", with these two marks; empty: not there. */
+/* link_text() returns a string field, or an empty slice if there is none. */
+struct slice link_text(const redisReply *map, const char *name);
+/* link_value_in() returns the value of name in a text such as "a=1 b=2", given the two separators.
+ * The result is empty if name is missing. */
 struct slice link_value_in(struct slice text, const char *name, char equals, char between);
-struct slice link_info_field(struct slice info, const char *name); /* the same of INFO */
-/* link_unexpected - LOOM_E_INVALID: the reply to a command has another shape than it should. */
+/* link_info_field() does the same for the text of INFO. */
+struct slice link_info_field(struct slice info, const char *name);
+/* link_unexpected() returns LOOM_E_INVALID, with a message that the reply to command has the wrong
+ * structure. */
 int link_unexpected(const struct link *link, const char *command, struct error *error);
 
 #endif

@@ -1,4 +1,4 @@
-/* lists.c - replies into tables: plugins, keys of the configuration, slow commands, clients. */
+/* This file prints the tables of plugins, settings, slow commands and clients. */
 #include "tools/loomctl/commands.h"
 
 #include <string.h>
@@ -41,7 +41,8 @@ int list_plugins(struct link *link, const struct ctl_args *args, struct error *e
 
 /* --- config get ------------------------------------------------------------------------------- */
 
-/* The node tells passwords to an authenticated client; a terminal's history should not. */
+/* The node returns passwords to an authenticated client, but they should not appear on a
+ * terminal. */
 static bool is_secret(struct slice name)
 {
     const char *last = memrchr(name.at, '.', name.bytes);
@@ -122,7 +123,7 @@ static int add_client(struct grid *grid, struct slice line, struct error *error)
 
 int list_clients(struct link *link, const struct ctl_args *args, struct error *error)
 {
-    /* The names are CLIENT LIST's own. */
+    /* The column names are the field names of CLIENT LIST. */
     static const struct grid_column columns[] = {
         {"id", GRID_NUMBER, NULL},  {"addr", GRID_TEXT, NULL},   {"name", GRID_TEXT, NULL},
         {"age", GRID_NUMBER, NULL}, {"idle", GRID_NUMBER, NULL}, {"db", GRID_NUMBER, NULL},

@@ -1,5 +1,4 @@
-/* main.c - the program loomctl: one command, to one node or about its files, for people and for
- * scripts. */
+/* The program loomctl runs one administrative command, against a node or on a node's files. */
 #include <signal.h>
 #include <stdio.h>
 
@@ -34,7 +33,8 @@ int main(int argc, char **argv)
     struct error error = {0};
     int code = CTL_OK;
 
-    signal(SIGPIPE, SIG_IGN); /* a node that hangs up, and `| head`, are errors with a sentence */
+    /* A closed connection or pipe must give an error message instead of killing the program. */
+    signal(SIGPIPE, SIG_IGN);
     if (ctl_args_parse(argc, argv, &args, &error) != 0) return print_failure(&error);
     if (args.help) ctl_usage(stdout);
     else if (args.version) printf("loomctl %s\n", LOOM_VERSION);

@@ -1,4 +1,4 @@
-/* meter.c - see meter.h. */
+/* This file implements the progress bar that meter.h describes. */
 #include "tools/loomctl/meter.h"
 
 #include <stdio.h>
@@ -10,9 +10,9 @@
 #include "tools/loomctl/print.h"
 
 #define BAR_CELLS 24
-#define QUIET_NS 500000000ull  /* a job shorter than this needs no meter */
-#define REDRAW_NS 100000000ull /* of a bar */
-#define LINE_NS 10000000000ull /* between lines, where there is no terminal */
+#define QUIET_NS 500000000ull  /* A shorter job shows no progress. */
+#define REDRAW_NS 100000000ull /* Interval between updates on a terminal. */
+#define LINE_NS 10000000000ull /* Interval between lines without a terminal. */
 
 void meter_begin(struct meter *meter, const char *what)
 {
@@ -23,7 +23,7 @@ void meter_begin(struct meter *meter, const char *what)
     meter->terminal = isatty(STDERR_FILENO) && term != NULL && strcmp(term, "dumb") != 0;
 }
 
-/* "verifying [######..................]  25%" */
+/* bar() formats a line such as "verifying [######..................]  25%". */
 static int bar(char *at, size_t room, const char *what, double share)
 {
     char cells[BAR_CELLS + 1];
@@ -50,7 +50,7 @@ char *meter_line(char *at, size_t room, const char *what, uint64_t done, uint64_
     return at;
 }
 
-/* Is it time for another look? */
+/* is_due() returns true if it is time for the next update. */
 static bool is_due(struct meter *meter, uint64_t now_ns)
 {
     uint64_t wait_ns = !meter->terminal ? LINE_NS : meter->drawn ? REDRAW_NS : QUIET_NS;

@@ -1,8 +1,8 @@
-/* meter.h - how far a long job is: a bar on a terminal, a line now and then elsewhere.
+/* A progress bar shows the progress of a long job. If standard error is not a terminal, it prints a
+ * line every ten seconds instead.
  *
- * On standard error, so that standard output holds results only.  What is quicker than half a
- * second shows nothing.
- */
+ * It writes to standard error, so that standard output holds only results. A job that takes less
+ * than half a second shows nothing. */
 #ifndef TOOLS_LOOMCTL_METER_H
 #define TOOLS_LOOMCTL_METER_H
 
@@ -11,23 +11,25 @@
 #include <stdint.h>
 
 struct meter {
-    const char *what; /* a verb: "verifying"; a string that stays */
+    const char *what; /* A static string such as "verifying". */
     bool terminal, drawn;
     uint64_t began_ns, shown_ns;
 };
 
 void meter_begin(struct meter *meter, const char *what);
-/* meter_show - done of all bytes; cheap to call often.  all 0: not known yet. */
+/* meter_show() reports that `done` of `all` bytes are done. It is cheap to call often. If the total
+ * is unknown, all is 0. */
 void meter_show(struct meter *meter, uint64_t done, uint64_t all);
-void meter_progress(void *meter, uint64_t done, uint64_t all); /* the same, as a callback */
-/* meter_percent - the same of a job that is not about bytes. */
+/* meter_progress() is meter_show() with the signature of a callback. */
+void meter_progress(void *meter, uint64_t done, uint64_t all);
+/* meter_percent() reports the progress of a job that is not measured in bytes. */
 void meter_percent(struct meter *meter, unsigned percent);
-/* meter_say - the same of a job that has no end: any line. */
+/* meter_say() shows an arbitrary status line, for a job that has no end. */
 void meter_say(struct meter *meter, const char *line);
-/* meter_clear - take the bar away: a line is about to be printed, or the job is over. */
+/* meter_clear() erases the bar. Call it before printing a line, and when the job ends. */
 void meter_clear(struct meter *meter);
-/* meter_line - what meter_show() would say, into at; terminated.  Returns at.  took_ns 0: no pace.
- */
+/* meter_line() writes the text that meter_show() would print into at, as a C string, and returns
+ * at. If took_ns is 0, the text has no transfer rate. */
 char *meter_line(char *at, size_t room, const char *what, uint64_t done, uint64_t all,
                  uint64_t took_ns);
 

@@ -1,4 +1,4 @@
-/* part_file.c - see part_file.h. */
+/* This file implements the atomic creation of files that part_file.h describes. */
 #include "tools/loomctl/part_file.h"
 
 #include <errno.h>
@@ -39,7 +39,7 @@ int part_file_commit(struct part_file *file, struct error *error)
     char dir[PART_FILE_PATH_BYTES];
 
     if (fsync(file->fd) != 0) return io_failed(file->part, "cannot be synced", errno, error);
-    /* link(), not rename(): a file that has come meanwhile is not replaced. */
+    /* Unlike rename(), link() does not replace a file that was created in the meantime. */
     if (link(file->part, file->name) != 0 &&
         (errno == EEXIST || rename(file->part, file->name) != 0))
         return io_failed(file->name, "cannot be given its name", errno, error);

@@ -1,4 +1,4 @@
-/* plugin.c - see commands.h. */
+/* This file implements `loomctl plugin new` and `loomctl plugin swap`. */
 #include "tools/loomctl/commands.h"
 
 #include <errno.h>
@@ -10,10 +10,10 @@
 
 #include "tools/loomctl/link.h"
 
-#define NAME_BYTES_MAX 20u /* its commands' names begin with it */
+#define NAME_BYTES_MAX 20u /* The name is also the prefix of the plugin's commands. */
 #define EXAMPLE_BYTES_MAX 16384u
 #define LOOK_EVERY_US 100000u
-#define LOOKS_MAX 6000u /* ten minutes for a node */
+#define LOOKS_MAX 6000u /* The swap may take ten minutes per node. */
 
 /* ---- new ------------------------------------------------------------------------------------- */
 
@@ -27,7 +27,8 @@ static const struct example {
     {"storage", "storage_folder/folder.c", "folder", "storage.backend"},
 };
 
-/* read_example - beside the program in a build, else where it was installed. */
+/* read_example() reads an example's source, from beside the program in a build directory, or else
+ * from the installation. */
 static int read_example(const struct example *example, char ret[EXAMPLE_BYTES_MAX],
                         struct error *error)
 {
@@ -48,7 +49,7 @@ static int read_example(const struct example *example, char ret[EXAMPLE_BYTES_MA
     return 0;
 }
 
-/* write_renamed - the text with another word in the place of one. */
+/* write_renamed() writes text to a new file, and replaces every occurrence of `from` with `to`. */
 static int write_renamed(const char *folder, const char *name, const char *text, const char *from,
                          const char *to, struct error *error)
 {
@@ -111,7 +112,9 @@ int plugin_run_new(struct link *link, const struct ctl_args *args, struct error 
 
 /* ---- swap ------------------------------------------------------------------------------------ */
 
-/* ask_unstarted - of an exporter or a discovery, which start after the reply, or are taken back. */
+/* ask_unstarted() sets *ret to 1 while an exporter or discovery plugin has not started. Such a
+ * plugin starts after the reply to PLUGIN SWAP, and the node reverts the setting if the start
+ * fails. */
 static int ask_unstarted(struct link *link, const char *kind, const char *name, uint64_t *ret,
                          struct error *error)
 {

@@ -1,4 +1,4 @@
-/* print.c - escapes and units. */
+/* This file escapes text and formats sizes and times. */
 #include "tools/loomctl/print.h"
 
 #include <inttypes.h>
@@ -24,7 +24,7 @@ char *print_plain(char *at, size_t room, struct slice text)
         bool printable = c >= ' ' && c < 0x7f;
         size_t n = printable ? 1 : 4;
         bool last = i + 1 == text.bytes;
-        if (used + n + (last ? 1 : 4) > room) { /* the dots and the NUL must fit as well */
+        if (used + n + (last ? 1 : 4) > room) { /* The three dots and the NUL must also fit. */
             snprintf(at + used, room - used, "...");
             return at;
         }

@@ -1,4 +1,5 @@
-/* rdb_file.c - see rdb_file.h.  The first failure stays in rc; every later read gives 0. */
+/* This file implements the RDB reader of rdb_file.h. The first error is kept in rc, and every later
+ * read returns 0. */
 #include "tools/loomctl/rdb_file.h"
 
 #include <inttypes.h>
@@ -12,7 +13,7 @@
 #define REDIS_VERSION_MAX 14
 #define FIRST_CHECKSUMMED_VERSION 5
 #define PIECE_BYTES (1u << 20)
-#define ID_BYTES 16 /* of a stream's entry */
+#define ID_BYTES 16 /* Size of a stream entry's ID. */
 
 enum { TYPE_MODULE = 7, TYPE_HASH_EXPIRING = 22, TYPE_HASH_DRAFT = 23, TYPE_ARRAY = 28 };
 enum { PACKED_INT_32 = 2, PACKED_LZF = 3 };
@@ -24,14 +25,15 @@ static void note_damage(struct rdb_file *f, const char *what)
     if (f->rc == 0) f->rc = error_set(f->error, LOOM_E_CORRUPT, "it is damaged: %s", what);
 }
 
-/* Lets go of what has been read. */
+/* consume_raw() adds the buffered bytes to the checksum, and discards them. */
 static void sum_up(struct rdb_file *f)
 {
     if (f->raw.used > 0) f->crc = rdb_crc64(f->crc, f->raw.at, f->raw.used);
     f->raw.used = 0;
 }
 
-/* Up to PIECE_BYTES lie together at the end of raw afterwards. */
+/* pass_bytes() reads bytes into raw. If there are at most CHUNK_BYTES, they are contiguous at the
+ * end of raw afterwards. */
 static void pass_bytes(struct rdb_file *f, uint64_t bytes)
 {
     while (f->rc == 0 && bytes > 0) {
@@ -87,7 +89,8 @@ static struct string_head read_string_head(struct rdb_file *f)
     return head;
 }
 
-/* The next string into text; of one that is longer than a key may be, the beginning or nothing. */
+/* read_text() reads the next string into text. If the string is longer than a key may be, text
+ * holds a prefix or nothing. */
 static void read_text(struct rdb_file *f)
 {
     struct string_head head = read_string_head(f);
@@ -136,7 +139,8 @@ static void pass_score_text(struct rdb_file *f)
 {
     unsigned bytes = read_byte(f);
 
-    if (bytes < 253) pass_bytes(f, bytes); /* the others are NaN and the infinities */
+    /* The values from 253 up encode NaN and the infinities. */
+    if (bytes < 253) pass_bytes(f, bytes);
 }
 
 static const char *closing_bracket(const char *open)
@@ -147,10 +151,11 @@ static const char *closing_bracket(const char *open)
     }
 }
 
-/* A shape has a letter for each part:
- *   s a string    l a length    1, 4, 8 so many bytes    i a stream's ID    d a score as text
- *   m a module's data    ( ) a count, and so many times what is within
- * Returns at the end of the shape or of its brackets; only the shapes' own depth recurses. */
+/* pass_shape() skips a value whose layout is given by shape, which has one character for each part:
+ *   s a string    l a length    1, 4, 8 that many bytes    i a stream ID    d a score as text
+ *   m module data    ( ) a count, followed by that many repetitions of the enclosed parts
+ * It returns at the end of the shape or at a closing bracket. The depth of the recursion depends
+ * only on the shape, not on the input. */
 static void pass_shape(struct rdb_file *f, const char *shape)
 {
     for (; *shape != '\0' && *shape != ')' && f->rc == 0; shape++) {
@@ -174,7 +179,8 @@ static void pass_array(struct rdb_file *f)
     enum { STRING, INTEGER, DOUBLE, SHORT_STRING };
     uint64_t n = read_length(f);
 
-    if (read_length(f) != 0) read_length(f); /* where the next insertion goes, if that is set */
+    /* The next insertion index follows, if one is set. */
+    if (read_length(f) != 0) read_length(f);
     for (; n > 0 && f->rc == 0; n--) {
         read_length(f);
         uint64_t tag = read_length(f);
@@ -185,7 +191,8 @@ static void pass_array(struct rdb_file *f)
     }
 }
 
-/* Nodes; length and IDs; groups, with their pending entries and consumers. */
+/* A stream has its nodes, its length and IDs, and its groups with their pending entries and
+ * consumers. */
 #define STREAM_3 "(ss)llllllll(slll(i8l)(s88(i))"
 #define STREAM_PRODUCERS "ll(s(sll))ll"
 
@@ -196,7 +203,7 @@ static const char *const shapes[] = {
     [3] = "(sd)",                            /* sorted set */
     [4] = "(ss)",                            /* hash */
     [5] = "(s8)",                            /* sorted set */
-    [TYPE_MODULE] = "lm",                    /* its ID first */
+    [TYPE_MODULE] = "lm",                    /* module value, starting with its ID */
     [9] = "s",                               /* hash, zipmap */
     [10] = "s",                              /* list, ziplist */
     [11] = "s",                              /* set, intset */
@@ -210,15 +217,16 @@ static const char *const shapes[] = {
     [19] = "(ss)llllllll(slll(i8l)(s8(i)))", /* stream of 7.0 */
     [20] = "s",                              /* set, listpack */
     [21] = STREAM_3 ")",                     /* stream of 7.2 */
-    [TYPE_HASH_EXPIRING] = "(lss)",          /* Redis' draft; Valkey's is another */
-    [TYPE_HASH_DRAFT] = "s",                 /* the same, listpack */
+    [TYPE_HASH_EXPIRING] = "(lss)",          /* Redis 7.4 release candidates only */
+    [TYPE_HASH_DRAFT] = "s",                 /* the same, as a listpack */
     [24] = "8(lss)",                         /* hash with expiring fields */
-    [25] = "8s",                             /* the same, listpack */
+    [25] = "8s",                             /* the same, as a listpack */
     [26] = STREAM_3 ")" STREAM_PRODUCERS,    /* stream of 8.6 */
     [27] = STREAM_3 "(i))" STREAM_PRODUCERS, /* stream of 8.8 */
 };
 
-/* Returns what is foreign about the type, or NULL. */
+/* pass_value() skips a value. It returns a description if LoomCache does not support the type, and
+ * otherwise NULL. */
 static const char *pass_value(struct rdb_file *f, unsigned type)
 {
     const char *shape = type < sizeof shapes / sizeof *shapes ? shapes[type] : NULL;
@@ -240,7 +248,8 @@ static const char *pass_value(struct rdb_file *f, unsigned type)
 
 /* ---- records --------------------------------------------------------------------------------- */
 
-/* The type takes the place of the key's last byte, so the value becomes a payload where it lies. */
+/* The type overwrites the key's last byte, so that the value becomes a RESTORE payload without
+ * being copied. */
 static void seal_payload(struct rdb_file *f, unsigned type, size_t value_at, struct rdb_record *ret)
 {
     size_t bytes = f->raw.used - value_at + 1;
@@ -287,7 +296,7 @@ static void read_end(struct rdb_file *f)
     if (said != 0 && said != f->crc) note_damage(f, "the checksum is wrong");
 }
 
-/* 0 stands for never, and what is before 1970 has expired like all that is past. */
+/* An expiry of 0 means none, so a time before 1970 becomes 1, which has also passed. */
 static int64_t expiry_of(int64_t unix_ms) { return unix_ms > 0 ? unix_ms : 1; }
 
 static void read_opcode(struct rdb_file *f, unsigned opcode, struct rdb_record *ret)
@@ -345,7 +354,8 @@ int rdb_file_next(struct rdb_file *f, struct rdb_record *ret)
     } while (f->rc == 0 && ret->key.at == NULL && ret->what == NULL && first != RDB_OPCODE_END &&
              first != RDB_OPCODE_FUNCTION);
     if (f->rc != 0) return error_wrap(f->error, "%s", rdb_record_place(ret, place));
-    f->expires_ms = ret->key.at == NULL ? ret->expires_ms : 0; /* its key is still to come */
+    /* An expiry applies to the next key. */
+    f->expires_ms = ret->key.at == NULL ? ret->expires_ms : 0;
     if (first == RDB_OPCODE_END) ret->kind = RDB_RECORD_END;
     else if (ret->what != NULL) ret->kind = RDB_RECORD_FOREIGN;
     else ret->kind = first == RDB_OPCODE_FUNCTION ? RDB_RECORD_LIBRARY : RDB_RECORD_KEY;

@@ -1,23 +1,27 @@
-/* rdb_file.h - an RDB file of Redis (to version 14, of 8.8) or Valkey (80, of 9), key by key.
+/* This reader parses an RDB file key by key. It supports Redis up to RDB version 14 (Redis 8.8),
+ * and Valkey's version 80 (Valkey 9).
  *
- *   | "REDIS0011" or "VALKEY080" | record ... | 0xff | CRC-64 of all before it, LE; 0: none |
- *   record: an opcode with its operands (database, expiry of the next key), or type, key, value
+ *   | "REDIS0011" or "VALKEY080" | record ... | 0xff | CRC-64, little-endian; 0 if unused |
  *
- * Values are not understood, only their end is found: type and value, sealed, are a payload for
- * RESTORE (plugins/common/rdb.h), which checks the rest.  Memory: the largest record, at most
- * STORE_VALUE_MAX.  Any bytes are safe.
- */
+ * A record is either an opcode with its operands (such as the database, or the next key's expiry),
+ * or a type, a key and a value.
+ *
+ * The reader does not interpret values, and only finds their ends. It turns each type and value
+ * into a payload for RESTORE (plugins/common/rdb.h), which validates the rest. Arbitrary input is
+ * safe.
+ * Cost: memory for the largest record, at most STORE_VALUE_MAX. */
 #ifndef TOOLS_LOOMCTL_RDB_FILE_H
 #define TOOLS_LOOMCTL_RDB_FILE_H
 
 #include "tools/loomctl/input.h"
 
 #define RDB_FILE_HEAD_BYTES 9
-#define RDB_FILE_VALKEY 80 /* versions from this one on are Valkey's, with its name in the head */
+/* Versions from this one on are Valkey's, and their header begins with "VALKEY". */
+#define RDB_FILE_VALKEY 80
 #define RDB_FILE_DATABASES 16u
 
 enum rdb_opcode {
-    RDB_OPCODE_KEY_META = 243, /* in Valkey's files: slots that are being imported */
+    RDB_OPCODE_KEY_META = 243, /* Valkey uses this opcode for slots that are being imported. */
     RDB_OPCODE_SLOT_INFO,
     RDB_OPCODE_FUNCTION,
     RDB_OPCODE_FUNCTION_DRAFT,
@@ -32,40 +36,45 @@ enum rdb_opcode {
     RDB_OPCODE_END
 };
 
-/* Good until the next rdb_file_next(). */
+/* A record is valid until the next call of rdb_file_next(). */
 struct rdb_record {
     enum { RDB_RECORD_KEY, RDB_RECORD_LIBRARY, RDB_RECORD_FOREIGN, RDB_RECORD_END } kind;
-    uint64_t offset; /* in the file */
+    uint64_t offset; /* Offset of the record in the file. */
     uint64_t db;
-    struct slice key;     /* at NULL: what is foreign is no key; one that is too long is cut */
-    struct slice payload; /* KEY: for RESTORE; LIBRARY: for FUNCTION RESTORE */
-    int64_t expires_ms;   /* KEY: unix time; 0: never */
-    const char *what;     /* FOREIGN: why LoomCache cannot hold it; the file goes on behind it */
+    /* key.at is NULL for a record that has no key. An overlong key is truncated. */
+    struct slice key;
+    /* The argument for RESTORE (of a key) or FUNCTION RESTORE (of a library). */
+    struct slice payload;
+    int64_t expires_ms; /* The key's expiry as a Unix time, or 0 for none. */
+    /* The description of an unsupported record. Reading can continue after such a record. */
+    const char *what;
 };
 
 struct rdb_file {
-    uint64_t crc;       /* at the end: what the checksum should be */
-    uint64_t stream_db; /* of the commands that follow, where a replica is the source */
-    /* the rest is private */
+    uint64_t crc; /* After the last record, the checksum computed from the file. */
+    /* The database of the commands that follow the file, if the source is itself a replica. */
+    uint64_t stream_db;
+    /* The remaining members are private. */
     struct input *input;
     struct error *error;
     int rc;
     unsigned version;
     uint64_t origin, db;
     int64_t expires_ms;
-    struct text raw, text; /* the record as it is in the file; its key */
+    struct text raw, text; /* raw is the record as stored in the file, and text is its key. */
     bool oversized, text_cut;
 };
 
-/* rdb_file_open - reads the head.  rdb_file_close() follows also after a failure.
- * rdb_file_next - the next key, or what is foreign, or the end, with the checksum verified.
- * Failures are final, and their sentence has the offset, and the key if it is known: those of the
- * input, LOOM_E_CORRUPT, LOOM_E_UNSUPPORTED (a version or type whose end cannot be found). */
+/* rdb_file_open() reads the header. Call rdb_file_close() even if it fails. rdb_file_next() returns
+ * the next key, library or unsupported record, or the end once the checksum is verified.
+ * Errors: the input's errors, LOOM_E_CORRUPT, or LOOM_E_UNSUPPORTED for an unknown version or type.
+ * Every error is final. Its message has the offset, and the key if that is known. */
 int rdb_file_open(struct rdb_file *file, struct input *input, struct error *error);
 int rdb_file_next(struct rdb_file *file, struct rdb_record *ret);
 void rdb_file_close(struct rdb_file *file);
 
-/* rdb_record_place - 'offset 93, database 0, key "k"' into at; terminated.  Returns at. */
+/* rdb_record_describe() writes a text such as 'offset 93, database 0, key "k"' into at, as a C
+ * string, and returns at. */
 #define RDB_PLACE_BYTES 160
 char *rdb_record_place(const struct rdb_record *record, char at[RDB_PLACE_BYTES]);
 

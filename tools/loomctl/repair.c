@@ -1,9 +1,9 @@
-/* repair.c - `loomctl wal repair`: give up the end of a log, knowing what that costs.
+/* This file implements `loomctl wal repair`, which truncates the WAL after it shows the data that
+ * will be lost.
  *
- * What is taken away is kept in quarantine/.  A log that is cut before the newest snapshot would
- * end where no start can use it: then all of it is set aside, and the node begins with the
- * snapshot.
- */
+ * The removed data is kept in quarantine/. A node cannot start from a WAL that ends before the
+ * newest snapshot. If the truncation point is that early, the whole WAL is moved away, and the node
+ * starts from the snapshot. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -17,20 +17,21 @@
 #include "tools/loomctl/scan.h"
 
 struct repair {
-    struct meter meter; /* first: for meter_progress() */
+    struct meter meter; /* meter_progress() needs this to be the first member. */
     struct disk *disk;
     const char *dir;
     bool json, yes;
-    uint64_t segment, offset;                      /* the first byte to go */
-    uint64_t position;                             /* of that */
-    uint64_t snapshot_position, snapshot_sequence; /* of the newest sound snapshot */
-    bool has_snapshot, whole;                      /* whole: all segments are set aside */
-    /* What will be lost: as far as it can be read, after the snapshot. */
+    uint64_t segment, offset; /* The first byte to discard. */
+    uint64_t position;        /* The WAL position of that byte. */
+    /* Position and number of the newest valid snapshot. */
+    uint64_t snapshot_position, snapshot_sequence;
+    bool has_snapshot, whole; /* whole is true if all segments will be moved away. */
+    /* These members describe the readable data after the snapshot that will be lost. */
     uint64_t n_frames, bytes, first_ms, last_ms;
     uint32_t n_faults;
 };
 
-/* ---- what there is --------------------------------------------------------------------------- */
+/* ---- analysis -------------------------------------------------------------------------------- */
 
 static void ignore_bad(void *arg, const char *sentence)
 {
@@ -38,7 +39,7 @@ static void ignore_bad(void *arg, const char *sentence)
     fprintf(stderr, "%s\n", sentence);
 }
 
-/* The one that a start would take. */
+/* find_snapshot() finds the snapshot that recovery would load. */
 static int find_snapshot(struct repair *repair, struct error *error)
 {
     struct snapshot_found found[SNAPSHOT_FOUND_MAX];
@@ -63,7 +64,8 @@ static int find_place(struct repair *repair, struct error *error)
     uint64_t first = 0;
     int rc = scan_position(repair->disk, repair->dir, repair->segment, &first, error);
 
-    if (rc == LOOM_E_CORRUPT) { /* its head is damaged: nothing of it can be kept */
+    /* The segment's header is damaged, so none of the segment can be kept. */
+    if (rc == LOOM_E_CORRUPT) {
         repair->position = 0;
         repair->whole = repair->has_snapshot;
         return 0;
@@ -110,7 +112,7 @@ static int count_loss(struct repair *repair, struct error *error)
     return rc;
 }
 
-/* ---- asking ---------------------------------------------------------------------------------- */
+/* ---- confirmation ---------------------------------------------------------------------------- */
 
 static void print_loss(const struct repair *repair)
 {
@@ -134,9 +136,10 @@ static void print_loss(const struct repair *repair)
     fflush(stdout);
 }
 
-/* ---- doing it -------------------------------------------------------------------------------- */
+/* ---- truncation ------------------------------------------------------------------------------ */
 
-/* The newest first: wherever this is interrupted, no number is missing in between. */
+/* quarantine_all() moves the newest segment first, so that an interruption leaves no gap in the
+ * segment numbers. */
 static int set_aside(struct repair *repair, struct error *error)
 {
     uint64_t *numbers = NULL;

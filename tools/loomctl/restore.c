@@ -1,10 +1,9 @@
-/* restore.c - `loomctl restore FILE DIR`: a backup into a folder that a node can start with.
+/* This file implements `loomctl restore FILE DIR`, which turns a backup into a data directory that
+ * a node can start from.
  *
- * Nothing of FILE is written before all of it has been checked: the archive's checksums, then every
- * block of the snapshot in it.  Unpacking checks the former once more, since time has passed, and
- * renames the manifest last (tools/loomctl/archive.h): until then a node that looks into DIR finds
- * no data.
- */
+ * It writes nothing until it has verified the archive's checksums and every block of the snapshot.
+ * Unpacking verifies the checksums again, in case the file has changed. The manifest is renamed
+ * last (tools/loomctl/archive.h), so until then a node finds no data in DIR. */
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -24,7 +23,7 @@ static int restore_failed(const char *name, const char *what, int errno_, struct
     return error_set(error, LOOM_E_IO, "%s: %s: %s", name, what, strerror(errno_));
 }
 
-/* lost+found: a volume of its own, freshly made. */
+/* A newly formatted volume contains lost+found, and still counts as empty. */
 static int find_any(void *arg, const char *name)
 {
     if (strcmp(name, "lost+found") == 0) return 0;
@@ -64,7 +63,8 @@ static int unpack(int fd, const char *file, const char *dir, struct error *error
     return rc;
 }
 
-/* The folder is ours meanwhile: a node that is started now is told so. */
+/* unpack_locked() locks the directory while it unpacks, so that a node started meanwhile fails with
+ * a clear error. */
 static int unpack_locked(int fd, const char *file, const char *dir, struct error *error)
 {
     int lock = disk_lock(dir, NULL), rc;
@@ -107,7 +107,7 @@ int backup_restore(struct link *link, const struct ctl_args *args, struct error 
     interrupt_watch();
     rc = check_empty(dir, error);
     if (rc == 0) rc = backup_check(fd, file, &found, error);
-    if (rc != 0 && !there) rmdir(dir); /* it was made to see whether it can be */
+    if (rc != 0 && !there) rmdir(dir); /* check_empty() created the directory. */
     if (rc == 0) rc = unpack_locked(fd, file, dir, error);
     if (rc == 0) report_restore(dir, &found, args->json);
     snapshot_forget(&found);

@@ -1,11 +1,11 @@
-/* scan.c - see scan.h. */
+/* This file implements the diagnostic WAL scan that scan.h describes. */
 #include "tools/loomctl/scan.h"
 
 #include "core/base/mem.h"
 #include "plugins/wal/journal/reader.h"
 #include "plugins/wal/record.h"
 
-#define ENTRY_COMMAND 1 /* struct log_frame: type */
+#define ENTRY_COMMAND 1 /* The value of type in the frame of a command entry. */
 
 struct scan {
     struct disk *disk;
@@ -42,7 +42,8 @@ static int scan_frame(struct scan *scan, uint64_t *offset, uint64_t end, struct 
     return scan->visitor->each(scan->visitor->arg, &found, error);
 }
 
-/* Behind damage that begins at *offset: the next bundle that checks out, before end. */
+/* step_over() skips damage that begins at *offset, and finds the next valid atomic batch before
+ * end. */
 static int step_over(struct scan *scan, uint64_t end, uint64_t *offset, struct bundle *bundle,
                      struct error *error)
 {
@@ -53,8 +54,8 @@ static int step_over(struct scan *scan, uint64_t end, uint64_t *offset, struct b
     return rc;
 }
 
-/* What ends the good frames: a mark, zeros, or something that should not be there.  In the last
- * case there may be good ones behind it: then they are in bundle, at *offset. */
+/* end_of() examines the bytes after the last valid frame, which are an end marker, zeros or damage.
+ * If valid frames follow the damage, it stores their batch in *batch and its offset in *offset. */
 static int end_of(struct scan *scan, uint64_t *offset, struct bundle *bundle, struct error *error)
 {
     const struct scan_visitor *visitor = scan->visitor;
@@ -87,7 +88,8 @@ static int scan_segment(struct scan *scan, uint64_t offset, struct error *error)
     }
 }
 
-/* Does segment i end before the range that is wanted: where the next one begins? */
+/* is_before() returns true if segment i ends before the requested range. A segment ends where the
+ * next one begins. */
 static bool is_before(struct scan *scan, const uint64_t *numbers, size_t n, size_t i)
 {
     uint64_t next;
@@ -107,7 +109,8 @@ static int scan_numbers(struct scan *scan, const uint64_t *numbers, size_t n, ui
         uint64_t from = numbers[i] == segment ? offset : SEGMENT_HEADER_BYTES;
         if (numbers[i] < segment || is_before(scan, numbers, n, i)) continue;
         rc = reader_open(&scan->reader, scan->disk, scan->dir, numbers[i], DISK_READ, &why);
-        if (rc == LOOM_E_CORRUPT) { /* its head: there is no telling what follows */
+        /* The segment's header is damaged, so its frames cannot be read. */
+        if (rc == LOOM_E_CORRUPT) {
             if (scan->visitor->end != NULL)
                 scan->visitor->end(scan->visitor->arg, numbers[i], 0, why.text);
             rc = 0;

@@ -1,33 +1,35 @@
-/* scan.h - the frames of a folder's log, one after the other, for people: nothing is judged and
- * nothing is changed.  What is damaged is stepped over, to the next frame that checks out.
- */
+/* A scan visits the frames of a data directory's WAL in order, for diagnosis. It changes nothing.
+ * After damage it continues at the next frame with a valid checksum. */
 #ifndef TOOLS_LOOMCTL_SCAN_H
 #define TOOLS_LOOMCTL_SCAN_H
 
 #include "plugins/wal/journal/log.h"
 
 struct scan_frame {
-    struct log_frame frame; /* as it was appended; its payload is good until each() returns */
+    struct log_frame frame; /* The payload is valid until each() returns. */
     uint64_t segment, offset, position;
-    uint64_t bytes;    /* in the file */
-    bool last;         /* of its bundle */
-    uint64_t stamp_ms; /* of a command entry: unix; 0: it has none */
+    uint64_t bytes;    /* Size of the frame in the file. */
+    bool last;         /* True for the last frame of an atomic batch. */
+    uint64_t stamp_ms; /* Unix time of a command entry, or 0 if the frame has none. */
 };
 struct scan_visitor {
-    /* Non-zero ends the scan with that code. */
+    /* each() is called for every frame. A non-zero result ends the scan with that code. */
     int (*each)(void *arg, const struct scan_frame *frame, struct error *error);
-    /* The good frames of a segment end here.  fault NULL: in order; else there may be more of them
-     * behind it, and then another end.  May be NULL. */
+    /* end() is called where a run of valid frames ends, and may be NULL. fault is NULL at the
+     * normal end of a segment. After a fault, more valid frames and another call of end() may
+     * follow. */
     void (*end)(void *arg, uint64_t segment, uint64_t offset, const char *fault);
-    void (*progress)(void *arg, uint64_t done, uint64_t all); /* may be NULL */
+    void (*progress)(void *arg, uint64_t done, uint64_t all); /* progress may be NULL. */
     void *arg;
-    uint64_t from; /* segments that end before this position are not read; 0: all are */
+    uint64_t from; /* Segments that end before this WAL position are skipped. */
 };
-/* scan_log - from a place on: segment 0: the first there is.  A place that is not the beginning of
- * a bundle is damage, for what it can tell.  LOOM_E_IO, LOOM_E_NOMEM, or what each() says. */
+/* scan_wal() scans from the given segment and offset. Segment 0 means the oldest one. An offset
+ * that is not the start of an atomic batch is reported as damage.
+ * Errors: LOOM_E_IO, LOOM_E_NOMEM, or the result of each(). */
 int scan_log(struct disk *disk, const char *dir, uint64_t segment, uint64_t offset,
              const struct scan_visitor *visitor, struct error *error);
-/* scan_position - where a segment begins in the log.  LOOM_E_IO, LOOM_E_CORRUPT. */
+/* scan_position() returns the WAL position at which a segment begins.
+ * Errors: LOOM_E_IO, LOOM_E_CORRUPT. */
 int scan_position(struct disk *disk, const char *dir, uint64_t segment, uint64_t *ret,
                   struct error *error);
 

@@ -1,5 +1,5 @@
-/* show.c - `loomctl wal show`: the log, frame by frame, for diagnosis.  Names of
- * commands, no keys and no values: what is shown here gets copied into reports. */
+/* This file implements `loomctl wal show`, which prints the WAL frame by frame. It prints command
+ * names but no keys or values, because people copy the output into bug reports. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -11,14 +11,14 @@
 
 #define LIMIT_PRESET 100
 #define WHAT_BYTES 64
-#define ENOUGH 1 /* ends a scan, no error */
+#define ENOUGH 1 /* This result ends a scan without an error. */
 
 struct show {
     const struct ctl_args *args;
     uint64_t left;
 };
 
-/* ---- what an entry does ---------------------------------------------------------------------- */
+/* ---- summary of an entry --------------------------------------------------------------------- */
 
 static void name_of(const struct record *record, char at[WHAT_BYTES])
 {
@@ -35,7 +35,7 @@ static void name_of(const struct record *record, char at[WHAT_BYTES])
     }
 }
 
-/* "SET", or "SET and more": the first record says most. */
+/* summarize_entry() describes an entry by its first record, as in "SET" or "SET and more". */
 static void command_what(struct slice payload, char at[WHAT_BYTES])
 {
     struct record_reader reader = {0};

@@ -1,4 +1,4 @@
-/* status.c - made from INFO and two keys of CONFIG GET, in one round trip each. */
+/* This file implements `loomctl status` and `loomctl watch`, using one INFO and one CONFIG GET. */
 #include "tools/loomctl/commands.h"
 
 #include <inttypes.h>
@@ -13,16 +13,16 @@
 #define WATCH_MAX_S 86400
 
 struct status {
-    struct slice node, version, policy; /* borrowed from the replies */
-    struct slice sync, refusal;         /* the same; sync is empty: nothing is kept on disk */
-    struct slice loaded;                /* per cent; empty: the data are there */
+    struct slice node, version, policy; /* All slices are borrowed from the replies. */
+    struct slice sync, refusal;         /* sync is empty if the node has no persistence. */
+    struct slice loaded; /* Loading progress in percent, or empty once loading has finished. */
     uint64_t uptime_s, items, used_bytes, limit_bytes, rss_bytes, hits, misses, ops_per_s, clients,
         max_clients, evictions, expired, recovery_ms;
     bool snapshot_failed;
     redisReply *info, *config;
 };
 
-/* --- reading it ------------------------------------------------------------------------------- */
+/* ---- reading --------------------------------------------------------------------------------- */
 
 static uint64_t number(struct slice info, const char *name)
 {
@@ -31,7 +31,7 @@ static uint64_t number(struct slice info, const char *name)
     return bytes_to_u64(link_info_field(info, name), &value) ? value : 0;
 }
 
-/* The sum over "dbN:keys=5,expires=0,..." */
+/* items_of() sums the key counts in the lines "dbN:keys=5,expires=0,...". */
 static uint64_t items_of(struct slice info)
 {
     uint64_t sum = 0, n;
@@ -45,7 +45,7 @@ static uint64_t items_of(struct slice info)
     return sum;
 }
 
-/* The two replies are the caller's, also after a failure. */
+/* status_read() queries the node. The caller frees the two replies, even after a failure. */
 static int status_read(struct link *link, struct status *s, struct error *error)
 {
     struct slice info;
@@ -83,7 +83,7 @@ static int status_read(struct link *link, struct status *s, struct error *error)
     return 0;
 }
 
-/* --- showing it ------------------------------------------------------------------------------- */
+/* ---- printing -------------------------------------------------------------------------------- */
 
 static void print_status_json(const struct status *s)
 {
@@ -186,7 +186,7 @@ int status_run(struct link *link, const struct ctl_args *args, struct error *err
     return rc;
 }
 
-/* --- again and again -------------------------------------------------------------------------- */
+/* ---- watch ----------------------------------------------------------------------------------- */
 
 int status_watch(struct link *link, const struct ctl_args *args, struct error *error)
 {
@@ -204,7 +204,8 @@ int status_watch(struct link *link, const struct ctl_args *args, struct error *e
         if (screen) fputs("\033[H\033[2J", stdout);
         rc = status_run(link, args, error);
         if (rc != 0) return rc;
-        if (fflush(stdout) != 0) return 0; /* the reader has gone, say head; main() knows */
+        /* The reader has closed the pipe. main() reports the error. */
+        if (fflush(stdout) != 0) return 0;
         if (args->count != 0 && n == args->count) return 0;
         sleep((unsigned)every_s);
         if (!screen && !args->json) putchar('\n');

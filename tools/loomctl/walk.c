@@ -1,11 +1,12 @@
-/* walk.c - see walk.h. */
+/* This file implements the walk over all keys that walk.h describes. */
 #include "tools/loomctl/walk.h"
 
 #include "plugins/common/rdb.h"
 #include "tools/loomctl/interrupt.h"
 
 #define BATCH_KEYS 512u
-#define BATCH_BYTES (4u << 20) /* of values asked for at once: a node bounds a client's replies */
+/* Total size of the values requested in one batch. A node limits a client's output buffer. */
+#define BATCH_BYTES (4u << 20)
 
 static const char *expiry_command(const struct walk *w)
 {
@@ -25,7 +26,7 @@ static int send_about(struct walk *w, const char *command, const redisReply *key
     return link_send(w->from, 2, words, w->error);
 }
 
-/* receive_number - null leaves *ret as it is. */
+/* receive_number() reads an integer reply. A nil reply leaves *ret unchanged. */
 static int receive_number(struct walk *w, const char *command, int64_t *ret)
 {
     redisReply *reply = NULL;
@@ -40,7 +41,8 @@ static int receive_number(struct walk *w, const char *command, int64_t *ret)
 
 /* ---- keys ------------------------------------------------------------------------------------ */
 
-/* visit_key - with the replies to its two questions, unless it has gone. */
+/* visit_key() reads the key's expiry and DUMP replies, and visits the key unless it has been
+ * deleted. */
 static int visit_key(struct walk *w, const redisReply *key)
 {
     redisReply *dump = NULL;
@@ -72,7 +74,7 @@ static int walk_batch(struct walk *w, redisReply *const *keys, size_t n)
     return rc;
 }
 
-/* walk_keys - at most BATCH_KEYS, in batches by the sizes of their values. */
+/* walk_keys() visits at most BATCH_KEYS keys, split into batches by the sizes of their values. */
 static int walk_keys(struct walk *w, redisReply *const *keys, size_t n)
 {
     int64_t lengths[BATCH_KEYS] = {0};
@@ -96,7 +98,7 @@ static int walk_keys(struct walk *w, redisReply *const *keys, size_t n)
     return rc;
 }
 
-/* walk_page - a reply of SCAN; cursor becomes its own. */
+/* walk_page() visits the keys in a SCAN reply, and copies the reply's cursor to cursor. */
 static int walk_page(struct walk *w, const redisReply *page, char *cursor, size_t room)
 {
     int rc = 0;
@@ -128,7 +130,7 @@ static int walk_database(struct walk *w, unsigned db)
 {
     char cursor[24] = "0";
     const char *const *words =
-        WORDS("SCAN", cursor, "COUNT", "480"); /* a page may have a few more */
+        WORDS("SCAN", cursor, "COUNT", "480"); /* SCAN may return a few more keys than COUNT. */
     int rc = select_database(w->from, db, w->error);
 
     w->db = db;
@@ -150,7 +152,8 @@ int walk_count(struct walk *w)
     for (unsigned db = 0; db < WALK_DATABASES; db++) {
         int rc = select_database(w->from, db, w->error);
 
-        if (rc == LOOM_E_INVALID && db == 1) break; /* a cluster of an older release has one */
+        /* A cluster of an older release has only one database. */
+        if (rc == LOOM_E_INVALID && db == 1) break;
         if (rc == 0) rc = link_send(w->from, 1, &dbsize, w->error);
         if (rc == 0) rc = receive_number(w, "DBSIZE", &w->n_keys[db]);
         if (rc != 0) return rc;

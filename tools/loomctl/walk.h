@@ -1,8 +1,8 @@
-/* walk.h - every key of every database of a node or cluster, as a client sees them: SCAN and DUMP.
+/* A walk visits every key of every database of a node or cluster, using SCAN and DUMP.
  *
- * It is no snapshot.  A key that is there all the while is visited, perhaps twice; one that comes
- * or goes meanwhile may be missed.  Memory: a few MiB of values, or the largest one.
- */
+ * It is not a snapshot. A key that exists during the whole walk is visited at least once. A key
+ * that is created or deleted meanwhile may be missed.
+ * Cost: memory for a few MiB of values, or for the largest value. */
 #ifndef TOOLS_LOOMCTL_WALK_H
 #define TOOLS_LOOMCTL_WALK_H
 
@@ -11,20 +11,21 @@
 
 #define WALK_DATABASES 16u
 
-struct walk_key { /* borrowed for the visit */
-    unsigned db;  /* never lower than the one before */
+struct walk_key { /* The slices are valid only during visit(). */
+    unsigned db;  /* Databases are visited in ascending order. */
     struct slice name, payload;
-    int64_t expiry_ms; /* 0: never */
+    int64_t expiry_ms; /* 0 means no expiry. */
 };
 
 struct walk {
     struct link *from;
-    bool absolute; /* expiry_ms is a unix time, not a time to live */
-    int (*visit)(void *arg, const struct walk_key *key); /* a failure ends the walk */
+    bool absolute; /* True to report expiry_ms as a Unix time, false for a time to live. */
+    /* An error from visit() ends the walk. */
+    int (*visit)(void *arg, const struct walk_key *key);
     void *arg;
     struct error *error;
-    uint64_t n_expected; /* by walk_count() */
-    /* the rest is private, and zero at first */
+    uint64_t n_expected; /* Number of keys, as counted by walk_count(). */
+    /* The remaining members are private, and must be zero initially. */
     int64_t n_keys[WALK_DATABASES];
     uint64_t n_visited;
     unsigned db;
@@ -32,10 +33,12 @@ struct walk {
 };
 
 int walk_count(struct walk *walk);
-/* walk_run - after walk_count(), with a meter that says what.  Heeds interrupt_check(). */
+/* walk_run() visits the keys, and shows a progress bar with the given label. Call walk_count()
+ * first. Ctrl-C stops the walk (see interrupt.h). */
 int walk_run(struct walk *walk, const char *what);
-/* walk_libraries - the payload of FUNCTION DUMP, for freeReplyObject().  *ret NULL: the source has
- * no library, or no such command. */
+/* walk_libraries() returns the reply to FUNCTION DUMP, which the caller frees with
+ * freeReplyObject(). *ret is NULL if the source has no libraries or does not support the
+ * command. */
 int walk_libraries(struct walk *walk, redisReply **ret);
 
 #endif

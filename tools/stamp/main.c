@@ -1,6 +1,6 @@
-/* main.c - loomcache-stamp FILE: write the checksum of a bundled plugin into its stamp
- * (core/plugin/elf.h).  The build runs it after linking.  A packager who changes the code or the
- * dynamic section of such a file afterwards runs it again; stripping needs no new checksum. */
+/* `loomcache-stamp FILE` writes the checksum of a bundled plugin into the plugin's ELF note
+ * (core/plugin/elf.h). The build runs it after linking. A packager who later changes the file's
+ * code or dynamic section must run it again. Stripping does not change the checksum. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
