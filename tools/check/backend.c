@@ -15,7 +15,7 @@
 #define PROBE_WAIT_S 20
 #define LABEL_SEED (1ull << 63)
 
-static bool is_well(const struct backend *b)
+static bool is_ok(const struct backend *b)
 {
     return __atomic_load_n(&b->said->code, __ATOMIC_RELAXED) == 0;
 }
@@ -43,7 +43,7 @@ static void *model_alloc(size_t bytes)
     return at;
 }
 
-static char *text_of(uint64_t seed, size_t bytes)
+static char *generate_text(uint64_t seed, size_t bytes)
 {
     char *text = model_alloc(bytes);
     uint64_t word = (seed + 1) * 0x9e3779b97f4a7c15u;
@@ -55,25 +55,26 @@ static char *text_of(uint64_t seed, size_t bytes)
     return text;
 }
 
-static bool is_text_of(uint64_t seed, const char *text, size_t bytes)
+static bool matches_generated_text(uint64_t seed, const char *text, size_t bytes)
 {
-    char *expected = text_of(seed, bytes);
+    char *expected = generate_text(seed, bytes);
     bool is_same = text != NULL && memcmp(expected, text, bytes) == 0;
 
     free(expected);
     return is_same;
 }
 
-static int compare_places(const void *a, const void *b)
+static int compare_locations(const void *a, const void *b)
 {
     uint64_t x = ((const struct stored *)a)->place, y = ((const struct stored *)b)->place;
 
     return (x > y) - (x < y);
 }
 
-static struct stored *stored_at(const struct backend *b, uint64_t place)
+static struct stored *stored_at(const struct backend *b, uint64_t location)
 {
-    struct stored **node = tfind(&(struct stored){.place = place}, &b->by_place, compare_places);
+    struct stored **node =
+        tfind(&(struct stored){.place = location}, &b->by_place, compare_locations);
 
     return node != NULL ? *node : NULL;
 }
@@ -84,20 +85,23 @@ static uint64_t charge_of(const struct backend *b, uint32_t label_bytes, uint32_
     return b->ops->charge(b->instance->self, label_bytes, value_bytes);
 }
 
-static bool is_new_place(struct backend *b, const char *function, uint64_t place)
+static bool is_new_location(struct backend *b, const char *function, uint64_t location)
 {
-    if (place == 0) return backend_wrong(b, "%s gives the place 0", function);
-    if (stored_at(b, place) == NULL) return true;
-    return backend_wrong(b, "%s gives the place %#" PRIx64 ", which is in use", function, place);
+    if (location == 0) return backend_wrong(b, "%s returned the invalid location 0", function);
+    if (stored_at(b, location) == NULL) return true;
+    return backend_wrong(b, "%s returned the location %#" PRIx64 ", which is already in use",
+                         function, location);
 }
 
-static void want(struct backend *b, const struct loom_io *io, uint64_t place, uint64_t serial)
+static void add_live(struct backend *b, const struct loom_io *io, uint64_t location,
+                     uint64_t serial)
 {
     struct stored *stored = model_alloc(sizeof *stored);
 
-    *stored = (struct stored){place, serial, io->label_bytes, io->value_bytes, .is_wanted = true};
+    *stored =
+        (struct stored){location, serial, io->label_bytes, io->value_bytes, .is_wanted = true};
     pthread_mutex_lock(&b->lock);
-    LOOM_ASSERT(tsearch(stored, &b->by_place, compare_places) != NULL);
+    LOOM_ASSERT(tsearch(stored, &b->by_place, compare_locations) != NULL);
     b->wanted[serial % BACKEND_VALUES_MAX] = stored;
     if (serial < b->oldest) b->oldest = serial;
     if (serial >= b->next_serial) b->next_serial = serial + 1;
@@ -106,7 +110,7 @@ static void want(struct backend *b, const struct loom_io *io, uint64_t place, ui
     pthread_mutex_unlock(&b->lock);
 }
 
-static void unwant(struct backend *b, struct stored *stored)
+static void mark_obsolete(struct backend *b, struct stored *stored)
 {
     pthread_mutex_lock(&b->lock);
     b->wanted[stored->serial % BACKEND_VALUES_MAX] = NULL;
@@ -140,7 +144,7 @@ void backend_give_up(struct backend *b, bool is_oldest)
 {
     struct stored *stored = pick(b, is_oldest ? NULL : &b->random);
 
-    if (stored != NULL) unwant(b, stored);
+    if (stored != NULL) mark_obsolete(b, stored);
 }
 
 void backend_forget(struct backend *b)
@@ -154,18 +158,20 @@ void backend_forget(struct backend *b)
 
 /* find_reported() returns the stored value that io refers to. It records a violation and returns
  * NULL if the location, label or lengths in io are wrong. */
-static struct stored *named_by(struct backend *b, const char *function, const struct loom_io *io)
+static struct stored *find_reported(struct backend *b, const char *function,
+                                    const struct loom_io *io)
 {
     struct stored *stored = stored_at(b, io->place);
 
     if (io->struct_size < offsetof(struct loom_io, value_bytes) + sizeof io->value_bytes)
         backend_wrong(b, "%s: struct_size is not set", function);
     else if (stored == NULL)
-        backend_wrong(b, "%s names the place %#" PRIx64 ", which is not in use", function,
+        backend_wrong(b, "%s reported the location %#" PRIx64 ", which is not in use", function,
                       io->place);
     else if (io->label_bytes != stored->label_bytes || io->value_bytes != stored->value_bytes ||
-             !is_text_of(LABEL_SEED | stored->serial, io->label, io->label_bytes))
-        backend_wrong(b, "%s names a place with another label or length than it was put", function);
+             !matches_generated_text(LABEL_SEED | stored->serial, io->label, io->label_bytes))
+        backend_wrong(b, "%s reported a label or length that differs from the one given to put()",
+                      function);
     else return stored;
     return NULL;
 }
@@ -184,7 +190,7 @@ static bool read_back(struct backend *b, struct stored *const *which, size_t n, 
 {
     struct loom_io ios[BACKEND_BATCH_MAX], *all[BACKEND_BATCH_MAX];
 
-    if (n == 0) return is_well(b);
+    if (n == 0) return is_ok(b);
     for (size_t i = 0; i < n; i++) {
         *(all[i] = &ios[i]) = io_of(which[i]);
         ios[i].value = memset(model_alloc(ios[i].value_bytes), 0, ios[i].value_bytes);
@@ -194,12 +200,14 @@ static bool read_back(struct backend *b, struct stored *const *which, size_t n, 
     b->ops->get(b->instance->self, all, n);
     __atomic_fetch_add(&b->get_ns, clock_monotonic_ns() - began_ns, __ATOMIC_RELAXED);
     for (size_t i = 0; i < n; i++) {
-        if (ios[i].result != 0 || !is_text_of(which[i]->serial, ios[i].value, ios[i].value_bytes))
-            backend_wrong(b, "get() of %" PRIu32 " bytes%s: %s", ios[i].value_bytes, when,
-                          ios[i].result != 0 ? error_name(ios[i].result) : "not what was put");
+        if (ios[i].result != 0 ||
+            !matches_generated_text(which[i]->serial, ios[i].value, ios[i].value_bytes))
+            backend_wrong(b, "get() of %" PRIu32 " bytes%s failed: %s", ios[i].value_bytes, when,
+                          ios[i].result != 0 ? error_name(ios[i].result)
+                                             : "the value differs from the one given to put()");
         free(ios[i].value);
     }
-    return is_well(b);
+    return is_ok(b);
 }
 
 bool backend_get(struct backend *b, struct random *random, size_t n)
@@ -215,15 +223,15 @@ bool backend_get(struct backend *b, struct random *random, size_t n)
     pthread_mutex_lock(&b->lock);
     while (n_picked > 0) which[--n_picked]->n_readers--;
     pthread_mutex_unlock(&b->lock);
-    return is_well(b);
+    return is_ok(b);
 }
 
 bool backend_get_all(struct backend *b)
 {
-    for (uint64_t serial = b->oldest; serial < b->next_serial && is_well(b); serial++)
+    for (uint64_t serial = b->oldest; serial < b->next_serial && is_ok(b); serial++)
         if (b->wanted[serial % BACKEND_VALUES_MAX] != NULL)
             read_back(b, &b->wanted[serial % BACKEND_VALUES_MAX], 1, "");
-    return is_well(b);
+    return is_ok(b);
 }
 
 /* ---- moved() --------------------------------------------------------------------------------- */
@@ -237,7 +245,7 @@ static void *probe_move(void *both)
     return NULL;
 }
 
-static void read_beside(struct backend *b, struct stored *from, struct stored *to)
+static void read_concurrently(struct backend *b, struct stored *from, struct stored *to)
 {
     static struct stored *both[2];
     struct timespec until = {time(NULL) + PROBE_WAIT_S, 0};
@@ -246,23 +254,24 @@ static void read_beside(struct backend *b, struct stored *from, struct stored *t
     both[0] = from, both[1] = to;
     LOOM_ASSERT(pthread_create(&thread, NULL, probe_move, both) == 0);
     if (pthread_timedjoin_np(thread, NULL, &until) != 0)
-        backend_wrong(b, "moved() is called with a lock that get() takes");
+        backend_wrong(b, "moved() was called while holding a lock that get() needs");
 }
 
 static int on_moved(const struct loom_host *host, const struct loom_io *io, uint64_t to)
 {
     struct backend *b = the_backend;
-    struct stored *from = is_well(b) ? named_by(b, "moved()", io) : NULL;
+    struct stored *from = is_ok(b) ? find_reported(b, "moved()", io) : NULL;
 
-    if (host != &b->instance->host) backend_wrong(b, "moved() is called with another host");
-    if (from == NULL || !is_new_place(b, "moved()", to) || !from->is_wanted) return LOOM_E_STATE;
-    unwant(b, from);
+    if (host != &b->instance->host)
+        backend_wrong(b, "moved() was called with the wrong host pointer");
+    if (from == NULL || !is_new_location(b, "moved()", to) || !from->is_wanted) return LOOM_E_STATE;
+    mark_obsolete(b, from);
     if (b->refuse_one_in != 0 && random_below(&b->random, b->refuse_one_in) == 0) {
         b->n_refused++;
         return LOOM_E_STATE;
     }
-    want(b, io, to, from->serial);
-    if (b->n_moved++ % PROBE_ONE_IN == 0) read_beside(b, from, stored_at(b, to));
+    add_live(b, io, to, from->serial);
+    if (b->n_moved++ % PROBE_ONE_IN == 0) read_concurrently(b, from, stored_at(b, to));
     return 0;
 }
 
@@ -280,7 +289,7 @@ static size_t take_unread(struct backend *b, struct stored *ret[BACKEND_BATCH_MA
             link = &(*link)->next_unwanted;
             continue;
         }
-        tdelete(ret[n++] = *link, &b->by_place, compare_places);
+        tdelete(ret[n++] = *link, &b->by_place, compare_locations);
         *link = (*link)->next_unwanted;
         b->n_in_use--;
     }
@@ -293,31 +302,35 @@ bool backend_drop(struct backend *b)
     struct stored *which[BACKEND_BATCH_MAX];
     struct loom_io ios[BACKEND_BATCH_MAX], *all[BACKEND_BATCH_MAX];
 
-    for (size_t n; is_well(b) && (n = take_unread(b, which)) > 0;) {
-        read_back(b, &which[random_below(&b->random, n)], 1, " that wait for their drop()");
+    for (size_t n; is_ok(b) && (n = take_unread(b, which)) > 0;) {
+        read_back(b, &which[random_below(&b->random, n)], 1, " awaiting drop()");
         for (size_t i = 0; i < n; i++) {
             *(all[i] = &ios[i]) = io_of(which[i]);
             free(which[i]);
         }
         b->ops->drop(b->instance->self, all, n);
     }
-    return is_well(b);
+    return is_ok(b);
 }
 
-static bool make_room_for(struct backend *b, const struct loom_io *batch, size_t n, bool is_fifo)
+static bool free_capacity_for(struct backend *b, const struct loom_io *batch, size_t n,
+                              bool is_fifo)
 {
     uint64_t bytes = 0;
 
     for (size_t i = 0; i < n; i++)
         bytes += charge_of(b, batch[i].label_bytes, batch[i].value_bytes);
     if (bytes > b->env.capacity_bytes)
-        return backend_wrong(b, "charge() asks %" PRIu64 " bytes for a batch of %zu", bytes, n);
+        return backend_wrong(b,
+                             "charge() exceeds the capacity: it returned %" PRIu64
+                             " bytes for a batch of %zu values",
+                             bytes, n);
     while (b->next_serial + n - b->oldest > BACKEND_VALUES_MAX && pick(b, NULL) != NULL)
         backend_give_up(b, true);
     while (b->charged_bytes + bytes > b->env.capacity_bytes && pick(b, NULL) != NULL)
         backend_give_up(b, is_fifo);
     if (pick(b, NULL) == NULL && b->charged_bytes != 0)
-        return backend_wrong(b, "charge() is not always the same for the same lengths");
+        return backend_wrong(b, "charge() returned different results for the same lengths");
     return backend_drop(b);
 }
 
@@ -326,12 +339,12 @@ bool backend_put(struct backend *b, struct loom_io *batch, size_t n, bool is_fif
     struct loom_io *all[BACKEND_BATCH_MAX];
     uint64_t first = b->next_serial;
 
-    if (!make_room_for(b, batch, n, is_fifo)) return false;
+    if (!free_capacity_for(b, batch, n, is_fifo)) return false;
     for (size_t i = 0; i < n; i++) {
         all[i] = &batch[i];
         batch[i].struct_size = sizeof *batch;
-        batch[i].label = text_of(LABEL_SEED | (first + i), batch[i].label_bytes);
-        batch[i].value = text_of(first + i, batch[i].value_bytes);
+        batch[i].label = generate_text(LABEL_SEED | (first + i), batch[i].label_bytes);
+        batch[i].value = generate_text(first + i, batch[i].value_bytes);
     }
     uint64_t began_ns = clock_monotonic_ns();
 
@@ -342,39 +355,41 @@ bool backend_put(struct backend *b, struct loom_io *batch, size_t n, bool is_fif
         struct loom_io *io = &batch[i];
 
         b->n_failed_puts += io->result != 0;
-        if (io->result == 0 && is_new_place(b, "put()", io->place))
-            want(b, io, io->place, first + i);
+        if (io->result == 0 && is_new_location(b, "put()", io->place))
+            add_live(b, io, io->place, first + i);
         else if (io->result != 0 && io->result != b->tolerated)
             backend_wrong(b,
-                          "put() of %" PRIu32 " bytes, with %" PRIu64 " of %" PRIu64 " charged: %s",
+                          "put() of %" PRIu32 " bytes failed with %" PRIu64 " of %" PRIu64
+                          " bytes charged: %s",
                           io->value_bytes, b->charged_bytes, b->env.capacity_bytes,
-                          io->result == LOOM_E_NOSPACE ? "no space; charge() must include the slack"
-                                                       : error_name(io->result));
+                          io->result == LOOM_E_NOSPACE
+                              ? "no space left; charge() must include the backend's overhead"
+                              : error_name(io->result));
         /* The backend only borrowed the buffers. Erasing them exposes a backend that keeps them. */
         explicit_bzero((char *)io->label, io->label_bytes);
         explicit_bzero(io->value, io->value_bytes);
         free((char *)io->label);
         free(io->value);
     }
-    return is_well(b);
+    return is_ok(b);
 }
 
 bool backend_tick(struct backend *b)
 {
     if (b->ops->tick != NULL) b->ops->tick(b->instance->self);
-    return is_well(b);
+    return is_ok(b);
 }
 
 /* ---- start and stop -------------------------------------------------------------------------- */
 
 struct backend *backend_create(const struct subject *subject, uint64_t capacity_bytes,
-                               struct error *said)
+                               struct error *error)
 {
     struct backend *b = memset(model_alloc(sizeof *b), 0, sizeof *b);
 
     b->subject = subject;
     b->ops = subject->plugin->ops;
-    b->said = said;
+    b->said = error;
     b->env = (struct loom_storage_env){
         .struct_size = sizeof b->env, .capacity_bytes = capacity_bytes, .moved = on_moved};
     random_seed(&b->random, capacity_bytes);
@@ -388,8 +403,9 @@ static bool end_instance(struct backend *b, const char *when)
 
     plugin_instance_destroy(b->instance);
     b->instance = NULL;
-    if (kept != 0) backend_wrong(b, "it keeps %" PRId64 " bytes after %s", kept, when);
-    return is_well(b);
+    if (kept != 0)
+        backend_wrong(b, "memory leak: %" PRId64 " bytes are still allocated after %s", kept, when);
+    return is_ok(b);
 }
 
 bool backend_open(struct backend *b)
@@ -411,7 +427,7 @@ bool backend_start(struct backend *b, bool is_warm)
     int rc = b->ops->init(b->instance->self, &b->instance->host, &b->env);
 
     if (rc == 0) return true;
-    if (rc == b->tolerated) end_instance(b, "init() has failed");
+    if (rc == b->tolerated) end_instance(b, "a failed init()");
     else plugin_instance_failed(b->instance, rc, b->said);
     b->instance = NULL;
     return false;
@@ -427,17 +443,17 @@ bool backend_sync(struct backend *b)
 {
     int rc = b->ops->sync(b->instance->self);
 
-    return rc == 0 ? is_well(b) : backend_wrong(b, "sync(): %s", error_name(rc));
+    return rc == 0 ? is_ok(b) : backend_wrong(b, "sync() failed: %s", error_name(rc));
 }
 
 static int on_found(void *to, const struct loom_io *io)
 {
     struct backend *b = to;
-    struct stored *stored = named_by(b, "recover()", io);
+    struct stored *stored = find_reported(b, "recover()", io);
 
     if (stored != NULL && stored->found_in == b->n_recoveries)
-        backend_wrong(b, "recover() names a place twice");
-    if (!is_well(b)) return LOOM_E_STATE;
+        backend_wrong(b, "recover() reported the same location twice");
+    if (!is_ok(b)) return LOOM_E_STATE;
     stored->found_in = b->n_recoveries;
     b->n_found++;
     return 0;
@@ -449,8 +465,9 @@ bool backend_recover(struct backend *b)
     b->n_found = 0;
     int rc = b->ops->recover(b->instance->self, on_found, b);
 
-    if (rc != 0) return rc != b->tolerated && backend_wrong(b, "recover(): %s", error_name(rc));
-    if (b->n_found == b->n_in_use) return is_well(b);
-    return backend_wrong(b, "recover() names %" PRIu64 " of %" PRIu64 " places that were in use",
+    if (rc != 0)
+        return rc != b->tolerated && backend_wrong(b, "recover() failed: %s", error_name(rc));
+    if (b->n_found == b->n_in_use) return is_ok(b);
+    return backend_wrong(b, "recover() reported only %" PRIu64 " of the %" PRIu64 " stored values",
                          b->n_found, b->n_in_use);
 }

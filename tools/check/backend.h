@@ -52,7 +52,7 @@ struct backend {
 };
 
 struct backend *backend_create(const struct subject *subject, uint64_t capacity_bytes,
-                               struct error *said);
+                               struct error *error);
 bool backend_wrong(struct backend *backend, const char *format, ...) LOOM_PRINTF(2, 3);
 
 /* backend_open() creates a plugin instance without starting it. */

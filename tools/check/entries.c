@@ -50,7 +50,7 @@ static void step_read(struct model *m, const struct store_key *key)
     uint64_t n_allocations = mem_count();
 
     partition_find(key, STORE_READ);
-    if (e != NULL && mem_count() != n_allocations) m->fault = "a hit has allocated memory";
+    if (e != NULL && mem_count() != n_allocations) m->fault = "a cache hit allocated memory";
 }
 
 static void step_client(struct model *m)
@@ -58,7 +58,7 @@ static void step_client(struct model *m)
     static const char zeros[2048];
     const uint32_t number = (uint32_t)draw(m, draw(m, 2) ? KEYS / 16 : KEYS);
     const struct store_key key = key_of(m->store, &number);
-    uint64_t what = draw(m, 100);
+    uint64_t percent = draw(m, 100);
 
     if (store_logged(m->store)) partition_apply(m->p, m->now_ms);
     else partition_lock(m->p, m->now_ms);
@@ -67,9 +67,9 @@ static void step_client(struct model *m)
                                   .expires_ms = draw_expiry(m),
                                   .old = e};
 
-    if (what < 55) step_read(m, &key);
-    else if (what < 88) partition_put(&key, &put, NULL);
-    else if (e != NULL && what < 94) partition_expire(&key, e, put.expires_ms, NULL);
+    if (percent < 55) step_read(m, &key);
+    else if (percent < 88) partition_put(&key, &put, NULL);
+    else if (e != NULL && percent < 94) partition_expire(&key, e, put.expires_ms, NULL);
     else if (e != NULL) partition_remove(&key, e);
     else if (draw(m, 1000) == 0) partition_clear(m->p, -1);
     partition_unlock(m->p);
@@ -118,10 +118,10 @@ static void step_swap(struct model *m)
     if (s->plugin->kind != PLUGIN_EVICTION || draw(m, 3) == 0) {
         choice.n_settings = 0;
         if (registry_find(s->plugin->registry, PLUGIN_EVICTION, "lru", &choice.plugin, &error) != 0)
-            m->fault = "lru, which it is swapped with, is not found: say --path";
+            m->fault = "cannot find the lru policy to swap with; give its directory with --path";
     }
     if (m->fault == NULL && store_swap_policy(m->store, &choice, &error) != 0)
-        m->fault = "init() has refused a swap";
+        m->fault = "init() failed during a policy swap";
 }
 
 static void verify_model(struct model *m)
@@ -130,17 +130,18 @@ static void verify_model(struct model *m)
     const struct policy *policy = p->policy;
 
     if (policy->instance->n_faults > 0 || (p->former != NULL && p->former->instance->n_faults > 0))
-        m->fault = "evict() has given an entry that is not its own, or is claimed";
+        m->fault =
+            "evict() returned an entry that the policy does not hold, or that is already claimed";
     else if (p->former == NULL && policy->ops.verify != NULL &&
              !policy->ops.verify(policy->self, policy->n_items - (uint64_t)p->claimed_items))
-        m->fault = "its verify() is false";
+        m->fault = "verify() returned false";
 }
 
-static int run_model(struct model *m, bool logged, struct error *said)
+static int run_model(struct model *m, bool logged, struct error *error)
 {
     uint64_t before = mem_used(MEM_PLUGIN), i;
 
-    if ((m->store = trial_store(m->subject, NULL, KEYS / 3, 1, said)) == NULL) return said->code;
+    if ((m->store = trial_store(m->subject, NULL, KEYS / 3, 1, error)) == NULL) return error->code;
     if (logged) store_set_logged(m->store);
     m->p = store_partition(m->store, 0);
     m->now_ms = TRIAL_NOW_MS;
@@ -156,26 +157,28 @@ static int run_model(struct model *m, bool logged, struct error *said)
         if (i % VERIFY_EVERY == 0 || m->p->policy->n_faults > 0) verify_model(m);
     }
     mem_fail_at(0);
-    if (m->fault != NULL) return error_set(said, LOOM_E_STATE, "step %" PRIu64 ": %s", i, m->fault);
+    if (m->fault != NULL)
+        return error_set(error, LOOM_E_STATE, "step %" PRIu64 ": %s", i, m->fault);
     store_close(m->store);
     if (mem_used(MEM_PLUGIN) == before) return 0;
-    return error_set(said, LOOM_E_STATE, "it keeps %" PRIu64 " bytes after fini()",
+    return error_set(error, LOOM_E_STATE,
+                     "memory leak: %" PRIu64 " bytes are still allocated after fini()",
                      mem_used(MEM_PLUGIN) - before);
 }
 
-static int try_operations(const struct subject *s, struct error *said)
+static int try_operations(const struct subject *s, struct error *error)
 {
-    return run_model(&(struct model){.subject = s, .swaps = true}, false, said);
+    return run_model(&(struct model){.subject = s, .swaps = true}, false, error);
 }
 
-static int try_claims(const struct subject *s, struct error *said)
+static int try_claims(const struct subject *s, struct error *error)
 {
-    return run_model(&(struct model){.subject = s, .swaps = true}, true, said);
+    return run_model(&(struct model){.subject = s, .swaps = true}, true, error);
 }
 
-static int try_failing(const struct subject *s, struct error *said)
+static int try_failing(const struct subject *s, struct error *error)
 {
-    return run_model(&(struct model){.subject = s, .fails = true}, false, said);
+    return run_model(&(struct model){.subject = s, .fails = true}, false, error);
 }
 
 /* ---- cost and miss ratio --------------------------------------------------------------------- */
@@ -186,9 +189,9 @@ static int try_failing(const struct subject *s, struct error *said)
 /* replay() returns the miss ratio on a Zipf workload in which one of every ten blocks of 1,000
  * requests is a scan. It returns a negative number if the store cannot be opened. */
 static double replay(const struct subject *s, const char *policy, double *ret_hit_ns,
-                     struct error *said)
+                     struct error *error)
 {
-    struct store *store = trial_store(s, policy, CAPACITY, 1, said);
+    struct store *store = trial_store(s, policy, CAPACITY, 1, error);
     uint32_t number, scanned = OBJECTS, resident[CAPACITY / 2], n_resident = 0;
     uint64_t n_misses = 0, n = s->n_steps / 2 + 1;
     struct random random;
@@ -226,25 +229,24 @@ static double replay(const struct subject *s, const char *policy, double *ret_hi
     return (double)n_misses / (double)n;
 }
 
-static int try_measures(const struct subject *s, struct error *said)
+static int try_measures(const struct subject *s, struct error *error)
 {
     const char *const names[] = {NULL, "lru", "fifo"};
     double ratios[3], hit_ns[3];
 
     for (size_t i = 0; i < 3; i++)
-        if ((ratios[i] = replay(s, names[i], &hit_ns[i], said)) < 0) return said->code;
-    snprintf(
-        said->text, sizeof said->text,
-        "%.0f ns per hit, with hash and index (lru %.0f, fifo %.0f); miss ratio %.4f (lru %.4f, "
-        "fifo %.4f)",
-        hit_ns[0], hit_ns[1], hit_ns[2], ratios[0], ratios[1], ratios[2]);
+        if ((ratios[i] = replay(s, names[i], &hit_ns[i], error)) < 0) return error->code;
+    snprintf(error->text, sizeof error->text,
+             "%.0f ns per hit, including the hash and the index lookup (lru %.0f, fifo %.0f); miss "
+             "ratio %.4f (lru %.4f, fifo %.4f)",
+             hit_ns[0], hit_ns[1], hit_ns[2], ratios[0], ratios[1], ratios[2]);
     return 0;
 }
 
 const struct trial trials_of_policy[] = {
-    {"bears random operations, limits and swaps", try_operations, true},
-    {"bears victims that leave late, or come back", try_claims, true},
-    {"goes on when allocations fail", try_failing, false},
-    {"is measured", try_measures, false},
+    {"handles random operations, limit changes and policy swaps", try_operations, true},
+    {"handles victims that are evicted late or restored", try_claims, true},
+    {"keeps working when allocations fail", try_failing, false},
+    {"performance", try_measures, false},
     {0},
 };

@@ -11,11 +11,11 @@
 /* start_and_stop() runs one instance while the k-th allocation fails. It sets *ret_reached if the
  * plugin made that many allocations. */
 static int start_and_stop(const struct subject *s, uint64_t k, bool *ret_reached,
-                          struct error *said)
+                          struct error *error)
 {
     struct plugin_instance *instance;
 
-    if (idle_open(s->plugin, s->settings, s->n_settings, &instance, said) != 0) return said->code;
+    if (idle_open(s->plugin, s->settings, s->n_settings, &instance, error) != 0) return error->code;
     int64_t before = instance->used_bytes;
 
     mem_fail_at(k);
@@ -24,47 +24,48 @@ static int start_and_stop(const struct subject *s, uint64_t k, bool *ret_reached
     *ret_reached = k != 0 && mem_count() >= k;
     mem_fail_at(0);
     if (rc != 0 && !*ret_reached) {
-        plugin_instance_failed(instance, rc, said);
-        return error_wrap(said, "check() has accepted what init() refuses");
+        plugin_instance_failed(instance, rc, error);
+        return error_wrap(error, "init() failed with options that check() accepted");
     }
     if (rc == 0) plugin_instance_stop(instance);
     if (instance->used_bytes != before)
-        return error_set(said, LOOM_E_STATE, "it keeps %" PRId64 " bytes after %s",
-                         instance->used_bytes - before, rc == 0 ? "fini()" : "init() has failed");
+        return error_set(error, LOOM_E_STATE,
+                         "memory leak: %" PRId64 " bytes are still allocated after %s",
+                         instance->used_bytes - before, rc == 0 ? "fini()" : "a failed init()");
     plugin_instance_destroy(instance);
     return 0;
 }
 
-static int try_life(const struct subject *subject, struct error *said)
+static int try_lifecycle(const struct subject *subject, struct error *error)
 {
     bool reached;
 
-    return start_and_stop(subject, 0, &reached, said);
+    return start_and_stop(subject, 0, &reached, error);
 }
 
-static int try_short_memory(const struct subject *subject, struct error *said)
+static int try_allocation_failures(const struct subject *subject, struct error *error)
 {
     bool reached = true;
 
     for (uint64_t k = 1; reached && k <= ALLOCATIONS_MAX; k++)
-        if (start_and_stop(subject, k, &reached, said) != 0)
-            return error_wrap(said, "allocation %" PRIu64 " refused", k);
+        if (start_and_stop(subject, k, &reached, error) != 0)
+            return error_wrap(error, "after allocation %" PRIu64 " failed", k);
     return 0;
 }
 
 const struct trial trials_of_instance[] = {
-    {"starts, and gives back what it took", try_life, false},
-    {"does so whichever allocation fails", try_short_memory, false},
+    {"starts, and frees its memory when it stops", try_lifecycle, false},
+    {"frees its memory when any allocation fails", try_allocation_failures, false},
     {0},
 };
 
 /* An error from init() passes this check. The plugin may need a real node's environment, and a node
  * survives such an error. */
-static int try_survival(const struct subject *s, struct error *said)
+static int try_survival(const struct subject *s, struct error *error)
 {
     struct plugin_instance *instance;
 
-    if (idle_open(s->plugin, s->settings, s->n_settings, &instance, said) != 0) return said->code;
+    if (idle_open(s->plugin, s->settings, s->n_settings, &instance, error) != 0) return error->code;
     if (idle_start(instance) == 0) plugin_instance_stop(instance);
     plugin_instance_destroy(instance);
     return 0;

@@ -21,15 +21,17 @@
 #define EXIT_USAGE 2
 
 static const char usage[] =
-    "usage: loomcache-check [--quick] [--steps N] [--only KIND.NAME] [--path FOLDERS]\n"
+    "usage: loomcache-check [--quick] [--steps N] [--only KIND.NAME] [--path DIRECTORIES]\n"
     "                       FILE [KEY=VALUE ...]\n"
-    "Loads a plugin and holds what it offers to the rules of its kind; reports in TAP.\n"
-    "  --quick   only what a node tries before a swap, in a moment\n"
-    "  --steps   random operations of one trial (2000000)\n"
-    "  --path    where the plugins that ship lie, if not beside this program or installed\n"
-    "Options of the plugin: KEY=VALUE, or LOOMCACHE_<KIND>_<NAME>_<KEY> in the environment.\n"
-    "A storage backend runs in a folder below TMPDIR that is removed: relative paths lead there.\n"
-    "Exit code 0: all is well; 1: something is not; 2: usage.\n";
+    "Checks that each plugin in FILE follows the rules of its kind. The output is in TAP format.\n"
+    "  --quick   run only the short checks that a node runs before it swaps a plugin\n"
+    "  --steps   number of random operations in each check (default 2000000)\n"
+    "  --only    check only the plugin with this kind and name\n"
+    "  --path    directories of the bundled plugins, if they are not in the default location\n"
+    "Set plugin options with KEY=VALUE, or with the variables LOOMCACHE_<KIND>_<NAME>_<KEY>.\n"
+    "A storage backend runs in a temporary directory under TMPDIR, and relative paths start "
+    "there.\n"
+    "The exit code is 0 if all checks pass, 1 if a check fails, and 2 for invalid usage.\n";
 
 struct arguments {
     bool is_quick;
@@ -75,49 +77,50 @@ static size_t gather_settings(const struct plugin *plugin, char **given,
             if (strncmp(*word, option->key, bytes) == 0 && (*word)[bytes] == '=')
                 value = *word + bytes + 1;
         if (value == NULL && (option->flags & LOOM_REQUIRED)) value = option->preset;
-        if (value != NULL) ret[n++] = (struct option_setting){option->key, value, "as given"};
+        if (value != NULL)
+            ret[n++] = (struct option_setting){option->key, value, "command line or environment"};
     }
     return n;
 }
 
 /* ---- one check, in its own process ----------------------------------------------------------- */
 
-static int said_fd;
+static int result_fd;
 
-static void on_trial_signal(int number)
+static void on_check_signal(int number)
 {
     char where[BLAME_TEXT_BYTES];
-    bool is_late = number == SIGXCPU || number == SIGALRM;
+    bool is_timeout = number == SIGXCPU || number == SIGALRM;
 
-    if (is_late) dprintf(said_fd, "it does not end");
-    else dprintf(said_fd, "killed by SIG%s", sigabbrev_np(number));
-    if (blame_stack(where) != NULL) dprintf(said_fd, "; on the stack: %s", where);
+    if (is_timeout) dprintf(result_fd, "timed out");
+    else dprintf(result_fd, "killed by SIG%s", sigabbrev_np(number));
+    if (blame_stack(where) != NULL) dprintf(result_fd, "; stack: %s", where);
     _exit(EXIT_FAILURE);
 }
 
-static _Noreturn void run_child(const struct trial *trial, const struct subject *subject,
-                                uint32_t cpu_s, const char *folder)
+static _Noreturn void run_child(const struct trial *check, const struct subject *subject,
+                                uint32_t cpu_s, const char *directory)
 {
     static const int signals[] = {SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGABRT, SIGXCPU, SIGALRM};
-    struct error said = {0};
+    struct error result = {0};
     char where[BLAME_TEXT_BYTES];
 
     /* The first call loads a library, which is not safe in a signal handler. */
     blame_stack(where);
     for (size_t i = 0; i < sizeof signals / sizeof *signals; i++)
-        signal(signals[i], on_trial_signal);
-    LOOM_ASSERT(*folder == '\0' || chdir(folder) == 0);
+        signal(signals[i], on_check_signal);
+    LOOM_ASSERT(*directory == '\0' || chdir(directory) == 0);
     setrlimit(RLIMIT_CPU, &(struct rlimit){cpu_s, cpu_s + 1});
     alarm(cpu_s * WAIT_PER_CPU);
-    int rc = trial->run(subject, &said);
+    int rc = check->run(subject, &result);
 
-    dprintf(said_fd, "%s", said.text);
+    dprintf(result_fd, "%s", result.text);
     _exit(rc == 0 ? EXIT_SUCCESS : EXIT_FAILURE);
 }
 
 /* make_directory() creates the working directory for a check that writes files. It sets ret to ""
  * if the check needs none. */
-static bool make_folder(const struct subject *subject, char ret[PATH_MAX])
+static bool make_directory(const struct subject *subject, char ret[PATH_MAX])
 {
     const char *parent = getenv("TMPDIR");
 
@@ -134,28 +137,30 @@ static int remove_one(const char *path, const struct stat *status, int type, str
     return 0;
 }
 
-static bool run_trial(const struct trial *trial, const struct subject *subject, uint32_t cpu_s,
-                      char *said, size_t room)
+static bool run_check(const struct trial *check, const struct subject *subject, uint32_t cpu_s,
+                      char *result, size_t capacity)
 {
     int ends[2], status = -1;
-    char folder[PATH_MAX];
+    char directory[PATH_MAX];
     size_t bytes = 0;
     pid_t pid;
 
     fflush(stdout);
-    if (!make_folder(subject, folder) || pipe(ends) != 0 || (pid = fork()) < 0) {
+    if (!make_directory(subject, directory) || pipe(ends) != 0 || (pid = fork()) < 0) {
         perror("loomcache-check");
         exit(EXIT_FAILURE);
     }
-    said_fd = ends[1];
-    if (pid == 0) run_child(trial, subject, cpu_s, folder);
+    result_fd = ends[1];
+    if (pid == 0) run_child(check, subject, cpu_s, directory);
     close(ends[1]);
-    for (ssize_t n; (n = read(ends[0], said + bytes, room - 1 - bytes)) > 0;) bytes += (size_t)n;
-    said[bytes] = '\0';
+    for (ssize_t n; (n = read(ends[0], result + bytes, capacity - 1 - bytes)) > 0;)
+        bytes += (size_t)n;
+    result[bytes] = '\0';
     close(ends[0]);
     waitpid(pid, &status, 0);
-    if (*folder != '\0') nftw(folder, remove_one, 16, FTW_DEPTH | FTW_PHYS | FTW_MOUNT);
-    if (status != 0 && bytes == 0) snprintf(said, room, "its process has ended without a word");
+    if (*directory != '\0') nftw(directory, remove_one, 16, FTW_DEPTH | FTW_PHYS | FTW_MOUNT);
+    if (status != 0 && bytes == 0)
+        snprintf(result, capacity, "the check's process exited without a message");
     return status == 0;
 }
 
@@ -165,7 +170,7 @@ struct tally {
     unsigned n, n_failed;
 };
 
-static void run_trials(const struct plugin *plugin, const struct arguments *args,
+static void run_checks(const struct plugin *plugin, const struct arguments *args,
                        struct tally *tally)
 {
     static const struct trial *const of_kind[PLUGIN_KINDS] = {
@@ -176,21 +181,21 @@ static void run_trials(const struct plugin *plugin, const struct arguments *args
         [PLUGIN_COMMAND] = trials_of_commands};
     const struct trial *const lists[] = {trials_of_instance, of_kind[plugin->kind], NULL};
     struct option_setting settings[OPTIONS_MAX];
-    char said[1024];
+    char result[1024];
 
     if (args->only != NULL && strcmp(args->only, plugin->section) != 0) return;
     const struct subject subject = {
         plugin, settings, gather_settings(plugin, args->settings, settings), args->n_steps};
 
     for (size_t i = 0; lists[i] != NULL; i++)
-        for (const struct trial *trial = lists[i]; trial->title != NULL; trial++) {
-            if (args->is_quick && !trial->is_quick) continue;
-            bool good =
-                run_trial(trial, &subject, args->is_quick ? QUICK_CPU_S : CPU_S, said, sizeof said);
+        for (const struct trial *check = lists[i]; check->title != NULL; check++) {
+            if (args->is_quick && !check->is_quick) continue;
+            bool good = run_check(check, &subject, args->is_quick ? QUICK_CPU_S : CPU_S, result,
+                                  sizeof result);
 
             tally->n_failed += !good;
             printf("%sok %u - %s %s%s%s\n", good ? "" : "not ", ++tally->n, plugin->section,
-                   trial->title, *said != '\0' ? ": " : "", said);
+                   check->title, *result != '\0' ? ": " : "", result);
         }
 }
 
@@ -203,24 +208,24 @@ int main(int argc, char **argv)
     char file[OPTION_TEXT_MAX];
 
     if (!parse_arguments(argv, &args)) {
-        bool is_asked = argc == 2 && strcmp(argv[1], "--help") == 0;
+        bool is_help = argc == 2 && strcmp(argv[1], "--help") == 0;
 
-        fputs(usage, is_asked ? stdout : stderr);
-        return is_asked ? EXIT_SUCCESS : EXIT_USAGE;
+        fputs(usage, is_help ? stdout : stderr);
+        return is_help ? EXIT_SUCCESS : EXIT_USAGE;
     }
     snprintf(file, sizeof file, "%s%s", strchr(args.file, '/') != NULL ? "" : "./", args.file);
     puts("TAP version 13");
     if (registry_create(args.path, &registry, &error) != 0 ||
         registry_load(registry, file, &error) != 0) {
-        printf("not ok 1 - it loads: %s\n1..1\n", error.text);
+        printf("not ok 1 - loads: %s\n1..1\n", error.text);
         registry_destroy(registry);
         return EXIT_FAILURE;
     }
-    printf("ok 1 - it loads\n");
+    printf("ok 1 - loads\n");
     for (size_t i = 0; i < registry_count(registry); i++)
-        run_trials(registry_at(registry, i), &args, &tally);
+        run_checks(registry_at(registry, i), &args, &tally);
     if (tally.n == 1 && args.only != NULL) {
-        printf("not ok %u - it offers %s\n", ++tally.n, args.only);
+        printf("not ok %u - the file contains no plugin named %s\n", ++tally.n, args.only);
         tally.n_failed++;
     }
     printf("1..%u\n", tally.n);

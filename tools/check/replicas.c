@@ -18,7 +18,7 @@
 #include "tools/check/trials.h"
 
 #define ARGUMENTS_MAX 12u
-#define ROWS_MAX 512u
+#define PLUGIN_COMMANDS_MAX 512u
 #define REPLY_BYTES_MAX (1u << 20)
 
 static const char *const keys[] = {"a", "b", "c", "d"};
@@ -47,7 +47,7 @@ struct replica {
 struct pair {
     struct replica replicas[2];
     struct plugin_instance *instance;
-    const struct command *rows[ROWS_MAX];
+    const struct command *rows[PLUGIN_COMMANDS_MAX];
     size_t n_rows;
     struct random random;
     struct slice argv[ARGUMENTS_MAX];
@@ -69,46 +69,46 @@ static void register_callees(const struct plugin *subject)
     door_register_bundled();
 }
 
-static int open_pair(struct pair *pair, const struct subject *s, struct error *said)
+static int open_pair(struct pair *pair, const struct subject *s, struct error *error)
 {
-    int rc = idle_open(s->plugin, s->settings, s->n_settings, &pair->instance, said);
+    int rc = idle_open(s->plugin, s->settings, s->n_settings, &pair->instance, error);
 
     if (rc == 0 && (rc = idle_start(pair->instance)) != 0)
-        return plugin_instance_failed(pair->instance, rc, said);
+        return plugin_instance_failed(pair->instance, rc, error);
     register_callees(s->plugin);
     const size_t n_callees = command_count();
 
-    if (rc == 0) rc = door_register_plugin(pair->instance, said);
+    if (rc == 0) rc = door_register_plugin(pair->instance, error);
     for (size_t i = n_callees; rc == 0 && i < command_count(); i++) {
-        const struct command *row = command_at(i);
+        const struct command *command = command_at(i);
 
-        if (row->children == NULL) pair->rows[pair->n_rows++] = row;
-        for (row = row->children; row != NULL && row->name != NULL && pair->n_rows < ROWS_MAX / 2;
-             row++)
-            pair->rows[pair->n_rows++] = row;
+        if (command->children == NULL) pair->rows[pair->n_rows++] = command;
+        for (command = command->children;
+             command != NULL && command->name != NULL && pair->n_rows < PLUGIN_COMMANDS_MAX / 2; command++)
+            pair->rows[pair->n_rows++] = command;
     }
     for (size_t i = 0; rc == 0 && i < 2; i++) {
         struct replica *r = &pair->replicas[i];
 
-        if ((r->store = trial_store(s, "lru", 0, i + 1, said)) == NULL) return said->code;
+        if ((r->store = trial_store(s, "lru", 0, i + 1, error)) == NULL) return error->code;
         store_set_logged(r->store);
-        rc = executor_open(&r->executor, r->store, said);
+        rc = executor_open(&r->executor, r->store, error);
     }
     random_seed(&pair->random, 1);
     if (rc != 0 || pair->n_rows > 0) return rc;
     return LOOM_HAS((const struct loom_command_ops *)s->plugin->ops, language)
                ? 0
-               : error_set(said, LOOM_E_STATE, "it has no rows");
+               : error_set(error, LOOM_E_STATE, "the plugin defines no commands");
 }
 
 /* draw_word() returns a random argument. Sometimes it picks an uppercase keyword from the command's
  * syntax string. */
-static struct slice draw_word(struct pair *pair, const struct command *row)
+static struct slice draw_word(struct pair *pair, const struct command *command)
 {
     static const char capitals[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZ";
-    const char *at = row->syntax + random_below(&pair->random, strlen(row->syntax) + 1);
+    const char *at = command->syntax + random_below(&pair->random, strlen(command->syntax) + 1);
 
-    while (at > row->syntax && strchr(capitals, at[-1]) != NULL) at--;
+    while (at > command->syntax && strchr(capitals, at[-1]) != NULL) at--;
     if (strspn(at, capitals) > 0) return slice_of(at, strspn(at, capitals));
     return slice_of_text(words[random_below(&pair->random, COUNT(words))]);
 }
@@ -117,25 +117,26 @@ static const struct command *draw_call(struct pair *pair)
 {
     /* The plugin is only a scripting language, and the checks cannot generate its scripts. */
     if (pair->n_rows == 0) return NULL;
-    const struct command *row = pair->rows[random_below(&pair->random, pair->n_rows)];
-    const char *bar = strchr(row->name, '|');
-    uint32_t places[ARGUMENTS_MAX];
+    const struct command *command = pair->rows[random_below(&pair->random, pair->n_rows)];
+    const char *bar = strchr(command->name, '|');
+    uint32_t positions[ARGUMENTS_MAX];
 
     pair->argc =
-        (uint32_t)(row->arity > 0 ? row->arity : -row->arity + (int)random_below(&pair->random, 4));
+        (uint32_t)(command->arity > 0 ? command->arity
+                                      : -command->arity + (int)random_below(&pair->random, 4));
     if (pair->argc > ARGUMENTS_MAX) return NULL;
-    for (uint32_t i = 1; i < pair->argc; i++) pair->argv[i] = draw_word(pair, row);
-    pair->argv[0] = slice_of(row->name, strcspn(row->name, "|"));
+    for (uint32_t i = 1; i < pair->argc; i++) pair->argv[i] = draw_word(pair, command);
+    pair->argv[0] = slice_of(command->name, strcspn(command->name, "|"));
     if (bar != NULL) pair->argv[1] = slice_of_text(bar + 1);
-    for (int i = command_keys(row, pair->argc, pair->argv, places, ARGUMENTS_MAX); i-- > 0;)
-        pair->argv[places[i]] = slice_of_text(keys[random_below(&pair->random, COUNT(keys))]);
-    return row;
+    for (int i = command_keys(command, pair->argc, pair->argv, positions, ARGUMENTS_MAX); i-- > 0;)
+        pair->argv[positions[i]] = slice_of_text(keys[random_below(&pair->random, COUNT(keys))]);
+    return command;
 }
 
-static struct slice apply_call(struct pair *pair, struct replica *r, const struct command *row)
+static struct slice apply_call(struct pair *pair, struct replica *r, const struct command *command)
 {
     struct session session;
-    struct call call = {.command = row,
+    struct call call = {.command = command,
                         .executor = &r->executor,
                         .store = r->store,
                         .session = &session,
@@ -173,12 +174,12 @@ static const char *reload_object(const struct store_key *key, loom_entry *e)
                                           .kind = LOOM_TYPE_OBJECT},
                       NULL);
     loom_blob_drop(&to->blob);
-    return rc == 0 ? NULL : "decode() refuses what encode() has written";
+    return rc == 0 ? NULL : "decode() rejected the output of encode()";
 }
 
 /* inspect_key() validates the key's value in replica i, and stores its hash, or 0 if the key is
  * absent. It returns NULL, or a description of the failure. */
-static const char *look_at_key(struct pair *pair, size_t i, const char *name, uint64_t *ret_hash)
+static const char *inspect_key(struct pair *pair, size_t i, const char *name, uint64_t *ret_hash)
 {
     const char *fault = NULL;
     struct store_key key;
@@ -195,7 +196,7 @@ static const char *look_at_key(struct pair *pair, size_t i, const char *name, ui
         e = partition_find(&key, STORE_PEEK);
     } else if (type != NULL && type->check != NULL && value_read(key.partition, e, &view) == 0) {
         if (!type->check((struct loom_span){view.at, view.bytes}))
-            fault = "check() refuses what it wrote";
+            fault = "check() rejected a value that the plugin wrote";
         value_release(&view);
     }
     if (e != NULL) value_hash(key.partition, e, loom_entry_expires_ms(e), ret_hash);
@@ -207,82 +208,83 @@ static const char *look_at_key(struct pair *pair, size_t i, const char *name, ui
 
 static const char *step_pair(struct pair *pair)
 {
-    const struct command *row = draw_call(pair);
+    const struct command *command = draw_call(pair);
     const char *fault = NULL;
     uint64_t hashes[2];
 
-    if (row == NULL) return NULL;
-    struct slice first = apply_call(pair, &pair->replicas[0], row);
-    struct slice second = apply_call(pair, &pair->replicas[1], row);
+    if (command == NULL) return NULL;
+    struct slice first = apply_call(pair, &pair->replicas[0], command);
+    struct slice second = apply_call(pair, &pair->replicas[1], command);
 
     if (pair->instance->n_faults > 0)
-        return "it has broken a rule of the call, as the line above says";
-    if ((row->flags & COMMAND_WRITE) && !slice_equal(first, second))
-        return "two replicas have answered differently";
+        return "a command violated the plugin API (see the log line above)";
+    if ((command->flags & COMMAND_WRITE) && !slice_equal(first, second))
+        return "two replicas returned different replies";
     for (size_t k = 0; fault == NULL && pair->now_ms % 8 == 0 && k < COUNT(keys); k++) {
-        fault = look_at_key(pair, 0, keys[k], &hashes[0]);
-        if (fault == NULL) fault = look_at_key(pair, 1, keys[k], &hashes[1]);
+        fault = inspect_key(pair, 0, keys[k], &hashes[0]);
+        if (fault == NULL) fault = inspect_key(pair, 1, keys[k], &hashes[1]);
         if (fault == NULL && hashes[0] != hashes[1]) fault = "two replicas hold different values";
     }
     return fault;
 }
 
-static int say_call(const struct pair *pair, const char *fault, struct error *said)
+static int report_call(const struct pair *pair, const char *fault, struct error *error)
 {
     char line[300] = "";
 
     for (size_t i = 0, n = 0; i < pair->argc && n < sizeof line; i++)
         n += (size_t)snprintf(line + n, sizeof line - n, " \"%.*s\"", (int)pair->argv[i].bytes,
                               pair->argv[i].at);
-    return error_set(said, LOOM_E_STATE, "%s, at or shortly before%s", fault, line);
+    return error_set(error, LOOM_E_STATE, "%s, at or shortly before the command%s", fault, line);
 }
 
-static int close_pair(struct pair *pair, uint64_t before, struct error *said)
+static int close_pair(struct pair *pair, uint64_t before, struct error *error)
 {
     store_close(pair->replicas[0].store);
     store_close(pair->replicas[1].store);
     if (mem_used(MEM_BLOB) == before) return 0;
-    return error_set(said, LOOM_E_STATE, "release() has left %" PRIu64 " bytes",
+    return error_set(error, LOOM_E_STATE,
+                     "memory leak: %" PRIu64 " bytes are still allocated after release()",
                      mem_used(MEM_BLOB) - before);
 }
 
-static int try_replicas(const struct subject *s, struct error *said)
+static int try_replicas(const struct subject *s, struct error *error)
 {
     static struct pair pair = {.now_ms = TRIAL_NOW_MS};
     uint64_t before = mem_used(MEM_BLOB);
 
-    if (open_pair(&pair, s, said) != 0) return said->code;
+    if (open_pair(&pair, s, error) != 0) return error->code;
     for (uint64_t i = 0; i < s->n_steps / 4; i++, pair.now_ms++) {
         const char *fault = step_pair(&pair);
 
-        if (fault != NULL) return say_call(&pair, fault, said);
+        if (fault != NULL) return report_call(&pair, fault, error);
     }
-    return close_pair(&pair, before, said);
+    return close_pair(&pair, before, error);
 }
 
-static int try_starving(const struct subject *s, struct error *said)
+static int try_allocation_failures(const struct subject *s, struct error *error)
 {
     static struct pair pair = {.now_ms = TRIAL_NOW_MS};
     uint64_t before = mem_used(MEM_BLOB), hash;
 
-    if (open_pair(&pair, s, said) != 0) return said->code;
+    if (open_pair(&pair, s, error) != 0) return error->code;
     for (uint64_t i = 0; i < s->n_steps / 8; i++, pair.now_ms++) {
-        const struct command *row = draw_call(&pair);
+        const struct command *command = draw_call(&pair);
 
         mem_fail_at(random_below(&pair.random, 8));
-        if (row != NULL) apply_call(&pair, &pair.replicas[1], row);
+        if (command != NULL) apply_call(&pair, &pair.replicas[1], command);
         mem_fail_at(0);
         for (size_t k = 0; pair.now_ms % 8 == 0 && k < COUNT(keys); k++) {
-            const char *fault = look_at_key(&pair, 1, keys[k], &hash);
+            const char *fault = inspect_key(&pair, 1, keys[k], &hash);
 
-            if (fault != NULL) return say_call(&pair, fault, said);
+            if (fault != NULL) return report_call(&pair, fault, error);
         }
     }
-    return close_pair(&pair, before, said);
+    return close_pair(&pair, before, error);
 }
 
 const struct trial trials_of_commands[] = {
     {"keeps two replicas equal under random calls", try_replicas, true},
-    {"leaves sound values when allocations fail", try_starving, false},
+    {"leaves valid values when allocations fail", try_allocation_failures, false},
     {0},
 };

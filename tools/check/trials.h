@@ -20,7 +20,7 @@ struct trial {
     const char *title;
     /* run() returns 0 if the check passes, and may then put a measurement into error. Otherwise
      * error describes the failure. */
-    int (*run)(const struct subject *subject, struct error *said);
+    int (*run)(const struct subject *subject, struct error *error);
     bool is_quick; /* True if a node runs this check before a plugin swap. */
 };
 

@@ -68,10 +68,10 @@ static bool start_empty(struct backend *b)
            (backend_stop(b) && backend_start(b, true) && backend_recover(b));
 }
 
-static int try_sizes(const struct subject *subject, struct error *said)
+static int try_sizes(const struct subject *subject, struct error *error)
 {
     static const uint32_t sizes[] = {0, 1, 0, 15, 4095, 4096, 4097, 0, 65537, 1000000, 9999999, 7};
-    struct backend *b = backend_create(subject, LARGE_CAPACITY_BYTES, said);
+    struct backend *b = backend_create(subject, LARGE_CAPACITY_BYTES, error);
     struct loom_io batch[sizeof sizes / sizeof *sizes];
     const size_t n = sizeof batch / sizeof *batch;
 
@@ -92,7 +92,7 @@ struct readers {
     uint64_t seed;
 };
 
-static void *read_along(void *arg)
+static void *run_reader(void *arg)
 {
     struct readers *readers = arg;
     struct random random;
@@ -119,18 +119,18 @@ static bool write_at_random(struct backend *b)
     }
 }
 
-static int try_readers(const struct subject *subject, struct error *said)
+static int try_readers(const struct subject *subject, struct error *error)
 {
-    struct backend *b = backend_create(subject, SMALL_CAPACITY_BYTES, said);
+    struct backend *b = backend_create(subject, SMALL_CAPACITY_BYTES, error);
     struct readers readers = {.backend = b};
     pthread_t threads[READERS];
 
-    if (!backend_start(b, false)) return said->code;
+    if (!backend_start(b, false)) return error->code;
     b->refuse_one_in = 8;
     b->tolerated = LOOM_E_NOSPACE; /* A slow reader delays drop(), so the backend may fill up. */
     sem_init(&readers.turns, 0, 0);
     for (int i = 0; i < READERS; i++)
-        LOOM_ASSERT(pthread_create(&threads[i], NULL, read_along, &readers) == 0);
+        LOOM_ASSERT(pthread_create(&threads[i], NULL, run_reader, &readers) == 0);
     do {
         for (int i = 0; i < READERS; i++) sem_post(&readers.turns);
     } while (write_at_random(b) && b->n_puts < subject->n_steps / STEPS_PER_VALUE);
@@ -138,66 +138,67 @@ static int try_readers(const struct subject *subject, struct error *said)
     for (int i = 0; i < READERS; i++) sem_post(&readers.turns);
     for (int i = 0; i < READERS; i++) pthread_join(threads[i], NULL);
     backend_get_all(b);
-    if (finish(b) != 0) return said->code;
-    return error_set(said, 0, "%" PRIu64 " put, %" PRIu64 " moved, %" PRIu64 " moves refused",
+    if (finish(b) != 0) return error->code;
+    return error_set(error, 0,
+                     "%" PRIu64 " values stored, %" PRIu64 " moved, %" PRIu64 " moves refused",
                      b->n_puts, b->n_moved, b->n_refused);
 }
 
 /* ---- without readers ------------------------------------------------------------------------- */
 
 /* This check never calls tick(), because a busy node may store any amount between two ticks. */
-static int try_capacity(const struct subject *subject, struct error *said)
+static int try_capacity(const struct subject *subject, struct error *error)
 {
-    struct backend *b = backend_create(subject, SMALL_CAPACITY_BYTES, said);
-    bool is_well = backend_start(b, false) && put_capacities(b, 1.5);
+    struct backend *b = backend_create(subject, SMALL_CAPACITY_BYTES, error);
+    bool is_ok = backend_start(b, false) && put_capacities(b, 1.5);
 
-    while (is_well && b->n_puts < subject->n_steps / STEPS_PER_VALUE)
-        is_well = put_random(b, b->n_puts / 4096 % 3 == 2);
-    if (is_well) backend_get_all(b);
-    if (finish(b) != 0) return said->code;
-    return error_set(said, 0, "%.2f moves per put", (double)b->n_moved / (double)b->n_puts);
+    while (is_ok && b->n_puts < subject->n_steps / STEPS_PER_VALUE)
+        is_ok = put_random(b, b->n_puts / 4096 % 3 == 2);
+    if (is_ok) backend_get_all(b);
+    if (finish(b) != 0) return error->code;
+    return error_set(error, 0, "%.2f moves per put", (double)b->n_moved / (double)b->n_puts);
 }
 
-static int stop_at_once(void *to, const struct loom_io *io)
+static int stop_immediately(void *to, const struct loom_io *io)
 {
     (void)io;
     ++*(unsigned *)to;
     return LOOM_E_CANCELLED;
 }
 
-static bool heeds_found(struct backend *b)
+static bool stops_on_found_error(struct backend *b)
 {
     unsigned n = 0;
 
     if (!backend_sync(b) || !backend_stop(b) || !backend_start(b, true)) return false;
-    if (b->ops->recover(b->instance->self, stop_at_once, &n) != LOOM_E_CANCELLED || n != 1)
-        return backend_wrong(b, "recover() does not stop with the error of found()");
+    if (b->ops->recover(b->instance->self, stop_immediately, &n) != LOOM_E_CANCELLED || n != 1)
+        return backend_wrong(b, "recover() did not stop and return the error from found()");
     return backend_stop(b);
 }
 
-static int try_restarts(const struct subject *subject, struct error *said)
+static int try_restarts(const struct subject *subject, struct error *error)
 {
-    struct backend *b = backend_create(subject, SMALL_CAPACITY_BYTES, said);
+    struct backend *b = backend_create(subject, SMALL_CAPACITY_BYTES, error);
 
-    if (b->ops->sync == NULL) return error_set(said, 0, "# SKIP it has no sync()");
+    if (b->ops->sync == NULL) return error_set(error, 0, "# SKIP the backend has no sync()");
     b->refuse_one_in = 8;
     if (!start_empty(b) || !put_capacities(b, 1.2) || !restart(b) || !backend_get_all(b))
-        return said->code;
+        return error->code;
     /* A node calls drop() and sync() after it starts, and put() between two sync() calls when it
      * stops. */
     backend_give_up(b, false);
     if (!backend_drop(b) || !restart(b) || !put_capacities(b, 0.2) || !backend_tick(b) ||
         !backend_drop(b) || !backend_sync(b) || !put_random(b, true) || !restart(b) ||
-        !backend_get_all(b) || !heeds_found(b))
-        return said->code;
+        !backend_get_all(b) || !stops_on_found_error(b))
+        return error->code;
     backend_forget(b);
-    if (!start_empty(b)) return error_wrap(said, "after a start that was not warm");
+    if (!start_empty(b)) return error_wrap(error, "after a cold start");
     return finish(b);
 }
 
 /* run_with_failure() runs the backend while the k-th allocation fails. It sets *ret_reached if the
  * backend made that many allocations. */
-static bool live_short(struct backend *b, uint64_t k, bool is_warm, bool *ret_reached)
+static bool run_with_failure(struct backend *b, uint64_t k, bool is_warm, bool *ret_reached)
 {
     if (is_warm && !(start_empty(b) && put_random(b, true) && backend_sync(b) && backend_stop(b)))
         return false;
@@ -216,27 +217,27 @@ static bool live_short(struct backend *b, uint64_t k, bool is_warm, bool *ret_re
     return b->said->code == 0;
 }
 
-static int try_refusals(const struct subject *subject, struct error *said)
+static int try_allocation_failures(const struct subject *subject, struct error *error)
 {
-    struct backend *b = backend_create(subject, SMALL_CAPACITY_BYTES, said);
+    struct backend *b = backend_create(subject, SMALL_CAPACITY_BYTES, error);
 
     for (int is_warm = b->ops->sync != NULL; is_warm >= 0; is_warm--) {
         bool reached = true;
 
         for (uint64_t k = 1; reached && k <= ALLOCATIONS_MAX; k++)
-            if (!live_short(b, k, is_warm, &reached))
-                return error_wrap(said, "allocation %" PRIu64 " refused", k);
+            if (!run_with_failure(b, k, is_warm, &reached))
+                return error_wrap(error, "after allocation %" PRIu64 " failed", k);
     }
     return 0;
 }
 
-static int time_values(const struct subject *subject, struct error *said)
+static int time_values(const struct subject *subject, struct error *error)
 {
-    struct backend *b = backend_create(subject, LARGE_CAPACITY_BYTES, said);
+    struct backend *b = backend_create(subject, LARGE_CAPACITY_BYTES, error);
     struct loom_io batch[BACKEND_BATCH_MAX];
     uint64_t n_gets = 0;
 
-    if (!backend_start(b, false)) return said->code;
+    if (!backend_start(b, false)) return error->code;
     do {
         for (size_t i = 0; i < BACKEND_BATCH_MAX; i++)
             batch[i] = (struct loom_io){.label_bytes = 32, .value_bytes = TIMED_BYTES};
@@ -246,17 +247,19 @@ static int time_values(const struct subject *subject, struct error *said)
     while (n_gets < b->n_puts / 8 && backend_get(b, &b->random, 1)) n_gets++;
     double put_us = (double)b->put_ns / 1e3 / (double)b->n_puts, get_us = (double)b->get_ns / 1e3;
 
-    if (finish(b) != 0) return said->code;
-    return error_set(said, 0, "%.1f us per put in batches of %u, %.1f us per get, of %u bytes",
+    if (finish(b) != 0) return error->code;
+    return error_set(error, 0,
+                     "%.1f us per put in batches of %u, %.1f us per get, with values of %u bytes",
                      put_us, BACKEND_BATCH_MAX, get_us / (double)n_gets, TIMED_BYTES);
 }
 
 const struct trial trials_of_values[] = {
-    {"gives back values of all sizes", try_sizes, true},
-    {"does so beside readers, whatever is dropped and moved", try_readers, false},
-    {"has room for what charge() admits", try_capacity, false},
-    {"names after a restart what was in use, or begins empty", try_restarts, false},
-    {"goes on, or says so, whichever allocation fails", try_refusals, false},
-    {"takes", time_values, false},
+    {"returns stored values of all sizes", try_sizes, true},
+    {"returns correct values to concurrent readers during drops and moves", try_readers, false},
+    {"has capacity for everything that charge() allows", try_capacity, false},
+    {"recovers its values after a warm start, and is empty after a cold start", try_restarts,
+     false},
+    {"keeps working or returns an error when any allocation fails", try_allocation_failures, false},
+    {"performance", time_values, false},
     {0},
 };

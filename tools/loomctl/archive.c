@@ -36,49 +36,49 @@ static int put(struct archive_writer *w, const void *at, size_t bytes, struct er
 int archive_begin(struct archive_writer *w, const struct archive_sink *sink, uint32_t n_members,
                   uint64_t bytes, struct error *error)
 {
-    uint8_t head[ARCHIVE_HEAD_BYTES];
+    uint8_t header[ARCHIVE_HEAD_BYTES];
 
     LOOM_ASSERT(n_members <= ARCHIVE_MEMBERS_MAX);
     *w = (struct archive_writer){.sink = *sink, .n_announced = n_members, .bytes_announced = bytes};
-    memcpy(head, ARCHIVE_MARK, 8);
-    le_put(head + 8, ARCHIVE_VERSION, 4);
-    le_put(head + 12, n_members, 4);
-    le_put(head + 16, bytes, 8);
-    w->crc = crc32c(0, head, 24);
-    le_put(head + 24, w->crc, 4);
-    return put(w, head, sizeof head, error);
+    memcpy(header, ARCHIVE_MARK, 8);
+    le_put(header + 8, ARCHIVE_VERSION, 4);
+    le_put(header + 12, n_members, 4);
+    le_put(header + 16, bytes, 8);
+    w->crc = crc32c(0, header, 24);
+    le_put(header + 24, w->crc, 4);
+    return put(w, header, sizeof header, error);
 }
 
 int archive_member(struct archive_writer *w, const char *name, uint64_t bytes, struct error *error)
 {
-    uint8_t head[ARCHIVE_MEMBER_HEAD_BYTES + ARCHIVE_NAME_BYTES + 4];
-    size_t name_bytes = strlen(name), head_bytes = ARCHIVE_MEMBER_HEAD_BYTES + name_bytes;
+    uint8_t header[ARCHIVE_MEMBER_HEAD_BYTES + ARCHIVE_NAME_BYTES + 4];
+    size_t name_bytes = strlen(name), header_bytes = ARCHIVE_MEMBER_HEAD_BYTES + name_bytes;
 
     LOOM_ASSERT(w->member_left == 0 && w->n_members < w->n_announced);
     LOOM_ASSERT(bytes <= w->bytes_announced - w->bytes);
     if (!archive_name_good(slice_of(name, name_bytes)))
-        return error_set(error, LOOM_E_INVALID, "\"%.100s\" is no name for a member of a backup",
+        return error_set(error, LOOM_E_INVALID, "invalid name for a file in a backup: \"%.100s\"",
                          name);
-    le_put(head, ARCHIVE_MEMBER_MARK, 4);
-    le_put(head + 4, (uint32_t)name_bytes, 4);
-    le_put(head + 8, bytes, 8);
-    memcpy(head + ARCHIVE_MEMBER_HEAD_BYTES, name, name_bytes);
-    w->crc = crc32c(w->crc, head, head_bytes);
-    le_put(head + head_bytes, w->crc, 4);
+    le_put(header, ARCHIVE_MEMBER_MARK, 4);
+    le_put(header + 4, (uint32_t)name_bytes, 4);
+    le_put(header + 8, bytes, 8);
+    memcpy(header + ARCHIVE_MEMBER_HEAD_BYTES, name, name_bytes);
+    w->crc = crc32c(w->crc, header, header_bytes);
+    le_put(header + header_bytes, w->crc, 4);
     w->n_members++;
     w->member_left = bytes;
-    return put(w, head, head_bytes + 4, error);
+    return put(w, header, header_bytes + 4, error);
 }
 
-static int put_piece(struct archive_writer *w, const void *at, uint32_t bytes, struct error *error)
+static int put_chunk(struct archive_writer *w, const void *at, uint32_t bytes, struct error *error)
 {
-    uint8_t head[ARCHIVE_PIECE_HEAD_BYTES];
+    uint8_t header[ARCHIVE_PIECE_HEAD_BYTES];
     int rc;
 
-    le_put(head, bytes, 4);
-    w->crc = crc32c(crc32c(w->crc, head, 4), at, bytes);
-    le_put(head + 4, w->crc, 4);
-    rc = put(w, head, sizeof head, error);
+    le_put(header, bytes, 4);
+    w->crc = crc32c(crc32c(w->crc, header, 4), at, bytes);
+    le_put(header + 4, w->crc, 4);
+    rc = put(w, header, sizeof header, error);
     if (rc == 0) rc = put(w, at, bytes, error);
     return rc;
 }
@@ -92,7 +92,7 @@ int archive_data(struct archive_writer *w, const void *at, size_t bytes, struct 
     while (bytes > 0 && rc == 0) {
         uint32_t n = bytes < ARCHIVE_PIECE_BYTES ? (uint32_t)bytes : ARCHIVE_PIECE_BYTES;
 
-        rc = put_piece(w, from, n, error);
+        rc = put_chunk(w, from, n, error);
         from += n;
         bytes -= n;
         w->member_left -= n;

@@ -30,9 +30,10 @@ struct archive_disk {
 
 /* ---- the index ------------------------------------------------------------------------------- */
 
-static int bad(const struct archive_disk *a, uint64_t at, const char *what, struct error *error)
+static int bad(const struct archive_disk *a, uint64_t at, const char *reason, struct error *error)
 {
-    return error_set(error, LOOM_E_CORRUPT, "%s: offset %" PRIu64 ": %s", a->name, at, what);
+    return error_set(error, LOOM_E_CORRUPT, "invalid backup %s: offset %" PRIu64 ": %s", a->name,
+                     at, reason);
 }
 
 /* get() reads exactly `bytes` bytes from offset `at` of the archive. */
@@ -42,52 +43,53 @@ static int get(const struct archive_disk *a, uint64_t at, void *to, size_t bytes
     ssize_t n = disk_read_all(disk_real(), a->fd, at, to, bytes);
 
     if (n < 0)
-        return error_set(error, LOOM_E_IO, "%s: offset %" PRIu64 ": cannot be read: %s", a->name,
+        return error_set(error, LOOM_E_IO, "cannot read backup %s: offset %" PRIu64 ": %s", a->name,
                          at, strerror((int)-n));
-    return (size_t)n == bytes ? 0 : bad(a, at, "the backup ends here, it is cut off", error);
+    return (size_t)n == bytes ? 0 : bad(a, at, "the file is truncated", error);
 }
 
-static int add_piece(struct archive_disk *a, const struct piece *piece, struct error *error)
+static int add_chunk(struct archive_disk *a, const struct piece *chunk, struct error *error)
 {
     if (a->n_pieces == a->room) {
-        size_t room = a->room * 2 + 64;
-        void *grown = mem_realloc(MEM_OTHER, a->pieces, room * sizeof *a->pieces);
-        if (grown == NULL) return error_set(error, LOOM_E_NOMEM, "%s: no memory", a->name);
+        size_t capacity = a->room * 2 + 64;
+        void *grown = mem_realloc(MEM_OTHER, a->pieces, capacity * sizeof *a->pieces);
+        if (grown == NULL)
+            return error_set(error, LOOM_E_NOMEM, "cannot read backup %s: out of memory", a->name);
         a->pieces = grown;
-        a->room = room;
+        a->room = capacity;
     }
-    a->pieces[a->n_pieces++] = *piece;
+    a->pieces[a->n_pieces++] = *chunk;
     return 0;
 }
 
 static int index_member(struct archive_disk *a, struct member *member, uint64_t *at,
                         struct error *error)
 {
-    uint8_t head[ARCHIVE_MEMBER_HEAD_BYTES], piece_head[ARCHIVE_PIECE_HEAD_BYTES];
+    uint8_t header[ARCHIVE_MEMBER_HEAD_BYTES], chunk_header[ARCHIVE_PIECE_HEAD_BYTES];
     uint32_t name_bytes;
-    int rc = get(a, *at, head, sizeof head, error);
+    int rc = get(a, *at, header, sizeof header, error);
 
     if (rc != 0) return rc;
-    name_bytes = le_get(head + 4, 4);
-    if (le_get(head, 4) != ARCHIVE_MEMBER_MARK || name_bytes > ARCHIVE_NAME_BYTES)
-        return bad(a, *at, "there is no member's head", error);
-    rc = get(a, *at + sizeof head, member->name, name_bytes, error);
+    name_bytes = le_get(header + 4, 4);
+    if (le_get(header, 4) != ARCHIVE_MEMBER_MARK || name_bytes > ARCHIVE_NAME_BYTES)
+        return bad(a, *at, "expected a member header", error);
+    rc = get(a, *at + sizeof header, member->name, name_bytes, error);
     if (rc == 0 && !archive_name_good(slice_of(member->name, name_bytes)))
-        rc = bad(a, *at, "a member's name is not acceptable", error);
-    member->bytes = le_get(head + 8, 8);
+        rc = bad(a, *at, "invalid member name", error);
+    member->bytes = le_get(header + 8, 8);
     member->first = a->n_pieces;
-    *at += sizeof head + name_bytes + 4;
+    *at += sizeof header + name_bytes + 4;
     for (uint64_t done = 0; done < member->bytes && rc == 0;) {
-        struct piece piece = {done, *at + sizeof piece_head, 0};
-        rc = get(a, *at, piece_head, sizeof piece_head, error);
+        struct piece chunk = {done, *at + sizeof chunk_header, 0};
+        rc = get(a, *at, chunk_header, sizeof chunk_header, error);
         if (rc != 0) return rc;
-        piece.bytes = le_get(piece_head, 4);
-        if (piece.bytes == 0 || piece.bytes > ARCHIVE_PIECE_BYTES ||
-            piece.bytes > member->bytes - done)
-            return bad(a, *at, "a piece has a length that cannot be", error);
-        rc = add_piece(a, &piece, error);
-        done += piece.bytes;
-        *at = piece.at + piece.bytes;
+        chunk.bytes = le_get(chunk_header, 4);
+        if (chunk.bytes == 0 || chunk.bytes > ARCHIVE_PIECE_BYTES ||
+            chunk.bytes > member->bytes - done)
+            return bad(a, *at, "invalid chunk length", error);
+        rc = add_chunk(a, &chunk, error);
+        done += chunk.bytes;
+        *at = chunk.at + chunk.bytes;
     }
     member->n = a->n_pieces - member->first;
     return rc;
@@ -95,18 +97,20 @@ static int index_member(struct archive_disk *a, struct member *member, uint64_t 
 
 static int make_index(struct archive_disk *a, struct error *error)
 {
-    uint8_t head[ARCHIVE_HEAD_BYTES];
-    uint64_t at = sizeof head;
+    uint8_t header[ARCHIVE_HEAD_BYTES];
+    uint64_t at = sizeof header;
     size_t n;
-    int rc = get(a, 0, head, sizeof head, error);
+    int rc = get(a, 0, header, sizeof header, error);
 
     if (rc != 0) return rc;
-    n = le_get(head + 12, 4);
-    if (memcmp(head, ARCHIVE_MARK, 8) != 0) return bad(a, 0, "this is no backup", error);
-    if (le_get(head + 8, 4) != ARCHIVE_VERSION || n > ARCHIVE_MEMBERS_MAX)
-        return bad(a, 8, "a version that this program does not know", error);
+    n = le_get(header + 12, 4);
+    if (memcmp(header, ARCHIVE_MARK, 8) != 0)
+        return bad(a, 0, "the file is not a LoomCache backup", error);
+    if (le_get(header + 8, 4) != ARCHIVE_VERSION || n > ARCHIVE_MEMBERS_MAX)
+        return bad(a, 8, "unsupported format version", error);
     a->members = mem_zalloc(MEM_OTHER, (n + 1) * sizeof *a->members);
-    if (a->members == NULL) return error_set(error, LOOM_E_NOMEM, "%s: no memory", a->name);
+    if (a->members == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot read backup %s: out of memory", a->name);
     for (; a->n_members < n && rc == 0; a->n_members++)
         rc = index_member(a, &a->members[a->n_members], &at, error);
     return rc;
@@ -130,7 +134,7 @@ static int do_open(struct disk *disk, const char *path, enum disk_how how)
 static void do_close(struct disk *disk, int fd) { (void)disk, (void)fd; }
 
 /* chunk_at() returns the chunk that contains offset `at` of the member. */
-static const struct piece *piece_at(const struct archive_disk *a, const struct member *member,
+static const struct piece *chunk_at(const struct archive_disk *a, const struct member *member,
                                     uint64_t at)
 {
     const struct piece *first = &a->pieces[member->first];
@@ -150,13 +154,13 @@ static ssize_t do_read(struct disk *disk, int fd, uint64_t at, void *to, size_t 
 {
     const struct archive_disk *a = of(disk);
     const struct member *member = &a->members[fd];
-    const struct piece *piece;
+    const struct piece *chunk;
     ssize_t n;
 
     if (at >= member->bytes || bytes == 0) return 0;
-    piece = piece_at(a, member, at);
-    if (bytes > piece->bytes - (at - piece->from)) bytes = piece->bytes - (at - piece->from);
-    n = pread(a->fd, to, bytes, (off_t)(piece->at + (at - piece->from)));
+    chunk = chunk_at(a, member, at);
+    if (bytes > chunk->bytes - (at - chunk->from)) bytes = chunk->bytes - (at - chunk->from);
+    n = pread(a->fd, to, bytes, (off_t)(chunk->at + (at - chunk->from)));
     return n >= 0 ? n : -errno;
 }
 
@@ -223,7 +227,8 @@ int archive_disk_open(int fd, const char *name, struct archive_disk **ret, struc
     struct archive_disk *a = mem_zalloc(MEM_OTHER, sizeof *a);
     int rc;
 
-    if (a == NULL) return error_set(error, LOOM_E_NOMEM, "%s: no memory", name);
+    if (a == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot read backup %s: out of memory", name);
     a->disk.ops = &ops;
     a->fd = fd;
     a->name = name;

@@ -4,11 +4,11 @@
 
 #include "tools/loomctl/archive_private.h"
 
-static int failed(const struct archive_fd *fd, const char *what, struct error *error)
+static int failed(const struct archive_fd *fd, const char *operation, struct error *error)
 {
     int code = errno == ENOSPC || errno == EDQUOT ? LOOM_E_NOSPACE : LOOM_E_IO;
 
-    return error_set(error, code, "%s: cannot %s: %s", fd->name, what, strerror(errno));
+    return error_set(error, code, "%s: cannot %s: %s", fd->name, operation, strerror(errno));
 }
 
 int archive_fd_put(void *arg, const void *at, size_t bytes, struct error *error)

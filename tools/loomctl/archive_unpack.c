@@ -30,13 +30,13 @@ static void unpacked_path(const struct unpacking *u, const char *name, const cha
     if (n < 0 || (size_t)n >= PATH_BYTES) ret[0] = '\0';
 }
 
-static int unpack_failed(const struct unpacking *u, const char *name, const char *what, int rc,
+static int unpack_failed(const struct unpacking *u, const char *name, const char *operation, int rc,
                          struct error *error)
 {
     int code = rc == -ENOSPC || rc == -EDQUOT ? LOOM_E_NOSPACE : LOOM_E_IO;
 
     return error_set(error, code, "%s/%s: offset %" PRIu64 ": cannot %s: %s", u->dir, name, u->at,
-                     what, strerror(-rc));
+                     operation, strerror(-rc));
 }
 
 static int member(void *arg, const char *name, uint64_t bytes, struct error *error)
@@ -47,17 +47,18 @@ static int member(void *arg, const char *name, uint64_t bytes, struct error *err
     (void)bytes;
     u->at = u->unsynced_bytes = 0;
     if (u->n == u->room) {
-        uint32_t room = u->room ? 2 * u->room : 64;
-        void *names = mem_realloc(MEM_OTHER, u->names, room * sizeof *u->names);
+        uint32_t capacity = u->room ? 2 * u->room : 64;
+        void *names = mem_realloc(MEM_OTHER, u->names, capacity * sizeof *u->names);
 
-        if (names == NULL) return error_set(error, LOOM_E_NOMEM, "%s: no memory for it", name);
+        if (names == NULL)
+            return error_set(error, LOOM_E_NOMEM, "cannot unpack %s: out of memory", name);
         u->names = names;
-        u->room = room;
+        u->room = capacity;
     }
     unpacked_path(u, name, ".part", path);
     u->fd = u->disk->ops->open(u->disk, path, DISK_CREATE);
     if (u->fd == -EEXIST)
-        return error_set(error, LOOM_E_CORRUPT, "%s is twice in the backup", name);
+        return error_set(error, LOOM_E_CORRUPT, "invalid backup: it contains %s twice", name);
     if (u->fd < 0) return unpack_failed(u, name, "create", u->fd, error);
     strcpy(u->names[u->n++], name); /* archive_read() has checked the name's length. */
     return 0;
@@ -114,11 +115,11 @@ static int rename_all(struct unpacking *u, bool manifests, struct error *error)
         unpacked_path(u, u->names[i], ".part", from);
         unpacked_path(u, u->names[i], "", to);
         rc = u->disk->ops->rename(u->disk, from, to);
-        if (rc != 0) return unpack_failed(u, u->names[i], "rename to it", rc, error);
+        if (rc != 0) return unpack_failed(u, u->names[i], "rename the file", rc, error);
         u->n_renamed++;
     }
     rc = u->disk->ops->sync_dir(u->disk, u->dir);
-    return rc == 0 ? 0 : unpack_failed(u, ".", "sync the folder", rc, error);
+    return rc == 0 ? 0 : unpack_failed(u, ".", "sync the directory", rc, error);
 }
 
 /* remove_all() deletes the unpacked files under both their temporary and final names, manifests
@@ -143,18 +144,19 @@ static int see_name(void *arg, const char *name)
     return *(bool *)arg;
 }
 
-static int folder_make(struct unpacking *u, struct error *error)
+static int create_directory(struct unpacking *u, struct error *error)
 {
     bool taken = false;
     int rc = u->disk->ops->make_dir(u->disk, u->dir);
 
-    if (rc != 0) return unpack_failed(u, ".", "make the folder", rc, error);
+    if (rc != 0) return unpack_failed(u, ".", "create the directory", rc, error);
     rc = u->disk->ops->list(u->disk, u->dir, see_name, &taken);
-    if (rc < 0) return unpack_failed(u, ".", "list the folder", rc, error);
+    if (rc < 0) return unpack_failed(u, ".", "list the directory", rc, error);
     if (taken)
-        return error_set(
-            error, LOOM_E_BUSY,
-            "%s is not empty: restore into an empty folder, or move what is there away", u->dir);
+        return error_set(error, LOOM_E_BUSY,
+                         "cannot restore into %s: the directory is not empty. Choose an empty one, "
+                         "or move its contents away",
+                         u->dir);
     return 0;
 }
 
@@ -166,7 +168,7 @@ int archive_unpack(const struct archive_source *source, struct disk *disk, const
         .disk = disk, .dir = dir, .progress = progress_or_null, .arg = arg, .fd = -1};
     struct archive_visitor visitor = {member, data, member_end, unpack_progress, &u};
     struct archive_totals totals;
-    int rc = folder_make(&u, error);
+    int rc = create_directory(&u, error);
 
     if (rc == 0) rc = archive_read(source, &visitor, &totals, error);
     if (u.fd >= 0) disk->ops->close(disk, u.fd);

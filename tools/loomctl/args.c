@@ -10,7 +10,7 @@
 #include "core/base/secret.h"
 
 #define PASSWORD_MAX 512 /* The same limit as server.requirepass. */
-#define PORT_PRESET 7654
+#define DEFAULT_PORT 7654
 #define SHOW_MAX 1000000 /* Maximum value of --limit. */
 
 #define INTO(member)                                                                               \
@@ -21,51 +21,55 @@ static const struct flag {
     size_t offset, bytes; /* Location of the flag's member in struct ctl_args. */
     const char *brief;
     uint64_t min, max; /* Range of a numeric value. If max is 0, the value is a string. */
-    bool means_tls;    /* True if the flag implies --tls. */
+    bool implies_tls;    /* True if the flag implies --tls. */
     /* The commands that accept the flag. An empty list means all commands. */
     const char *commands[4];
 } flags[] = {
-    {"--host", "HOST", "the node's name or address (127.0.0.1), or /path of its socket", INTO(host),
-     .brief = "-h"},
-    {"--port", "PORT", "its port for clients (7654)", INTO(port), .brief = "-p", .min = 1,
-     .max = UINT16_MAX},
-    {"--user", "NAME", "log in as this user, or as LOOMCTL_USER (default)", INTO(user)},
-    {"--password", "PASSWORD", "instead of LOOMCTL_PASSWORD in the environment", INTO(password),
+    {"--host", "HOST", "host name, address or Unix socket path of the node (default 127.0.0.1)",
+     INTO(host), .brief = "-h"},
+    {"--port", "PORT", "client port of the node (default 7654)", INTO(port), .brief = "-p",
+     .min = 1, .max = UINT16_MAX},
+    {"--user", "NAME", "ACL user to authenticate as (default: LOOMCTL_USER, or \"default\")",
+     INTO(user)},
+    {"--password", "PASSWORD", "password (default: LOOMCTL_PASSWORD)", INTO(password),
      .brief = "-a"},
-    {"--tls", NULL, "use TLS; the next four say so too", INTO(tls.on)},
-    {"--cacert", "FILE", "who signs the node's certificate (the system's list)", INTO(tls.cacert),
-     .means_tls = true},
-    {"--cert", "FILE", "a certificate to show to the node", INTO(tls.cert), .means_tls = true},
-    {"--key", "FILE", "its private key, if that is not in the same file", INTO(tls.key),
-     .means_tls = true},
-    {"--sni", "NAME", "what the node's certificate is for, if not HOST", INTO(tls.sni),
-     .means_tls = true},
-    {"--json", NULL, "print JSON: one value per line", INTO(json)},
-    {"--count", "N", "watch: stop after N times", INTO(count), .min = 1, .max = UINT32_MAX,
+    {"--tls", NULL, "connect with TLS; each of the next four options implies this", INTO(tls.on)},
+    {"--cacert", "FILE", "CA certificates that verify the node (default: the system's)",
+     INTO(tls.cacert), .implies_tls = true},
+    {"--cert", "FILE", "client certificate to present to the node", INTO(tls.cert),
+     .implies_tls = true},
+    {"--key", "FILE", "private key of the client certificate, if it is in a separate file",
+     INTO(tls.key), .implies_tls = true},
+    {"--sni", "NAME", "name to expect in the node's certificate (default: HOST)", INTO(tls.sni),
+     .implies_tls = true},
+    {"--json", NULL, "print JSON, one value per line", INTO(json)},
+    {"--count", "N", "watch: stop after N refreshes", INTO(count), .min = 1, .max = UINT32_MAX,
      .commands = {"watch"}},
-    {"--truncate-at", "SEGMENT:OFFSET", "wal repair: the first byte to drop", INTO(truncate_at),
+    {"--truncate-at", "SEGMENT:OFFSET", "wal repair: the first byte to discard", INTO(truncate_at),
      .commands = {"wal repair"}},
     {"--yes", NULL,
-     "wal repair, cluster recover: do not ask; import --from: the node may have keys", INTO(yes),
-     .commands = {"wal repair", "cluster recover", "import"}},
-    {"--group", "N", "wal show: frames of this group only", INTO(group), .min = 0,
+     "wal repair, cluster recover: skip the confirmation; import --from: allow a node that has "
+     "keys",
+     INTO(yes), .commands = {"wal repair", "cluster recover", "import"}},
+    {"--group", "N", "wal show: print only the frames of this Raft group", INTO(group), .min = 0,
      .max = UINT16_MAX, .commands = {"wal show"}},
     {"--from", "POSITION | HOST:PORT",
-     "wal show: from this position on; import: follow this Redis or Valkey", INTO(source),
-     .commands = {"wal show", "import"}},
-    {"--limit", "N", "wal show: at most N frames (100)", INTO(limit), .min = 1, .max = SHOW_MAX,
-     .commands = {"wal show"}},
-    {"--unsafe", NULL, "cluster recover: give up what only the lost nodes have", INTO(unsafe),
-     .commands = {"cluster recover"}},
+     "wal show: start at this position; import: replicate from this Redis or Valkey server",
+     INTO(source), .commands = {"wal show", "import"}},
+    {"--limit", "N", "wal show: print at most N frames (default 100)", INTO(limit), .min = 1,
+     .max = SHOW_MAX, .commands = {"wal show"}},
+    {"--unsafe", NULL, "cluster recover: accept the loss of writes that only the lost nodes have",
+     INTO(unsafe), .commands = {"cluster recover"}},
     {"--partial", NULL,
-     "backup, cluster recover: content with the groups the node has; import: with what it can "
-     "hold; audit verify: older files were taken away",
+     "backup, cluster recover: use only the Raft groups on this node; import: skip unsupported "
+     "records; audit verify: allow deleted older files",
      INTO(partial), .commands = {"backup", "cluster recover", "import", "audit verify"}},
-    {"--key-file", "FILE", "audit verify: holds audit.key", INTO(key_file),
-     .commands = {"audit verify"}},
-    {"--anchor", "LIST", "audit verify: what INFO, or an earlier run, has said of the last lines",
+    {"--key-file", "FILE", "audit verify: file that contains the value of audit.key",
+     INTO(key_file), .commands = {"audit verify"}},
+    {"--anchor", "LIST",
+     "audit verify: expected last records, from audit_anchor in INFO or from an earlier run",
      INTO(anchor), .commands = {"audit verify"}},
-    {"--help", NULL, "print this", INTO(help)},
+    {"--help", NULL, "print this help", INTO(help)},
     {"--version", NULL, "print the version", INTO(version)},
 };
 #define FLAGS (sizeof flags / sizeof flags[0])
@@ -92,9 +96,12 @@ void ctl_usage(FILE *out)
                  flags[i].value ? flags[i].value : "");
         usage_line(out, text, flags[i].help);
     }
-    fputs("\nDIR is a node's persistence.dir; without it LOOMCACHE_PERSISTENCE_DIR, or ./data.\n"
-          "Exit code: 0 done, 1 the node cannot be reached or refused, or files are damaged, 2\n"
-          "wrong usage.\n",
+    fputs("\nDIR is a node's data directory (persistence.dir). The default is "
+          "LOOMCACHE_PERSISTENCE_DIR,\n"
+          "or ./data.\n"
+          "Exit codes: 0 success; 1 the node is unreachable or refused the command, or files are "
+          "damaged;\n"
+          "2 invalid usage.\n",
           out);
 }
 
@@ -110,9 +117,9 @@ static const struct flag *find_flag(const char *arg, const char **ret_value)
     return NULL;
 }
 
-static int usage(struct error *error, const char *what, const char *name)
+static int usage(struct error *error, const char *problem, const char *name)
 {
-    return error_set(error, LOOM_E_CONFIG, "%s%.60s; see loomctl --help", what, name);
+    return error_set(error, LOOM_E_CONFIG, "%s%.60s; see loomctl --help", problem, name);
 }
 
 static int take_number(const char *name, const char *value, uint64_t min, uint64_t max,
@@ -122,8 +129,8 @@ static int take_number(const char *name, const char *value, uint64_t min, uint64
 
     if (!bytes_to_u64(slice_of_text(value), &n) || n < min || n > max)
         return error_set(error, LOOM_E_CONFIG,
-                         "%s: expected a whole number from %llu to %llu, not %.40s", name,
-                         (unsigned long long)min, (unsigned long long)max, value);
+                         "invalid value for %s: expected an integer from %llu to %llu, not %.40s",
+                         name, (unsigned long long)min, (unsigned long long)max, value);
     *ret = n;
     return 0;
 }
@@ -159,7 +166,7 @@ static int take_flag(struct ctl_args *args, const struct flag *flag, char *value
     void *member = (char *)args + flag->offset;
     uint64_t n = 0;
 
-    if (flag->means_tls) args->tls.on = true;
+    if (flag->implies_tls) args->tls.on = true;
     if (member == &args->password) return take_password(args, value, error);
     if (flag->value == NULL) *(bool *)member = true;
     else if (flag->max == 0) *(const char **)member = value;
@@ -181,7 +188,8 @@ static int check_flags(const struct ctl_args *args, const bool *given, struct er
 {
     for (size_t i = 0; i < FLAGS; i++)
         if (given[i] && !is_for(&flags[i], args->command->name))
-            return error_set(error, LOOM_E_CONFIG, "%s is for loomctl %s, not for loomctl %s",
+            return error_set(error, LOOM_E_CONFIG,
+                             "invalid option: %s applies to loomctl %s, not to loomctl %s",
                              flags[i].name, flags[i].commands[0], args->command->name);
     return 0;
 }
@@ -205,13 +213,14 @@ static int take_command(struct ctl_args *args, const char *const *words, size_t 
     const struct ctl_command *c = ctl_commands;
     size_t n_name;
 
-    if (n_words == 0) return usage(error, "which command?", "");
+    if (n_words == 0) return usage(error, "missing command", "");
     while (c->name != NULL && !is_named(c->name, words, n_words)) c++;
-    if (c->name == NULL) return usage(error, "there is no such command: ", words[0]);
+    if (c->name == NULL) return usage(error, "unknown command: ", words[0]);
     n_name = words_of_name(c->name);
     args->n_words = (int)(n_words - n_name);
     if (args->n_words < c->n_min || args->n_words > c->n_max)
-        return error_set(error, LOOM_E_CONFIG, "expected loomctl %s %s", c->name, c->operands);
+        return error_set(error, LOOM_E_CONFIG, "invalid arguments: expected loomctl %s %s", c->name,
+                         c->operands);
     for (int i = 0; i < args->n_words; i++) args->words[i] = words[n_name + (size_t)i];
     args->command = c;
     return 0;
@@ -227,7 +236,7 @@ int ctl_args_parse(int argc, char **argv, struct ctl_args *ret, struct error *er
 {
     const char *words[CTL_WORDS_MAX + 2]; /* The command's name has up to two words. */
     struct ctl_args args = {.host = "127.0.0.1",
-                            .port = PORT_PRESET,
+                            .port = DEFAULT_PORT,
                             .user = getenv("LOOMCTL_USER"),
                             .password = getenv("LOOMCTL_PASSWORD"),
                             .group = -1};
@@ -246,7 +255,7 @@ int ctl_args_parse(int argc, char **argv, struct ctl_args *ret, struct error *er
         }
         if (!options || !looks_like_option(argv[i])) {
             if (n_words == sizeof words / sizeof words[0])
-                return usage(error, "too many words: ", argv[i]);
+                return usage(error, "too many arguments: ", argv[i]);
             words[n_words++] = argv[i];
             continue;
         }

@@ -25,9 +25,10 @@ static int take_anchors(const char *list, struct chain_reader *readers, struct e
         if (chain == CHAINS || strlen(seal) != CHAIN_SEAL_BYTES || readers[chain].anchor.seq != 0 ||
             !bytes_to_u64(slice_of_text(digits), &seq) || seq == 0 ||
             (*list != ',' && *list != '\0'))
-            return error_set(error, LOOM_E_CONFIG,
-                             "--anchor: expected CHAIN:SEQ:SEAL, for each chain at most once, "
-                             "separated by commas: as audit_anchor of INFO");
+            return error_set(
+                error, LOOM_E_CONFIG,
+                "invalid value for --anchor: expected the format of audit_anchor in INFO, a "
+                "comma-separated list of LOG:SEQUENCE:HASH with each log at most once");
         readers[chain].anchor.seq = seq;
         memcpy(readers[chain].anchor.seal, seal, sizeof seal);
     } while (*list++ == ',');
@@ -49,12 +50,12 @@ static void print_chain(const struct chain_reader *reader, const char *fault, bo
                ",\"files\":%" PRIu64 ",\"torn_bytes\":%zu,\"anchor\":\"%s\"}\n",
                name, reader->oldest, reader->head.seq, reader->n_files, reader->torn_bytes, anchor);
     } else if (fault != NULL) {
-        printf("%s: FAULT: %s\n", name, fault);
+        printf("%s: FAILED: %s\n", name, fault);
     } else {
-        printf("%s: sound, seq %" PRIu64 " to %" PRIu64 " in %" PRIu64 " file%s%s\n  anchor %s\n",
+        printf("%s: valid, seq %" PRIu64 " to %" PRIu64 " in %" PRIu64 " file%s%s\n  anchor %s\n",
                name, reader->oldest, reader->head.seq, reader->n_files,
                reader->n_files == 1 ? "" : "s",
-               reader->torn_bytes != 0 ? ", then an unfinished line" : "", anchor);
+               reader->torn_bytes != 0 ? ", followed by an incomplete line" : "", anchor);
     }
 }
 
@@ -77,11 +78,11 @@ int audit_run_verify(struct link *link, const struct ctl_args *args, struct erro
     }
     if (rc != 0) return rc;
     if (n_faults > 0)
-        return error_set(error, LOOM_E_CORRUPT, "%d of %d chains cannot be trusted", n_faults,
-                         CHAINS);
+        return error_set(error, LOOM_E_CORRUPT, "verification failed for %d of %d audit logs",
+                         n_faults, CHAINS);
     if (!args->json && args->anchor == NULL)
-        puts(*key != '\0' ? "Without --anchor, lines cut off at the end are not found."
-                          : "Without --key-file and --anchor, a chain that was sealed anew or cut "
-                            "off at its end is not found.");
+        puts(*key != '\0' ? "Without --anchor, lines removed from the end cannot be detected."
+                          : "Without --key-file and --anchor, a log that was rewritten with new "
+                            "hashes or truncated cannot be detected.");
     return 0;
 }

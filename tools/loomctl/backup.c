@@ -27,7 +27,7 @@
 struct backup {
     struct link *link;
     bool partial;
-    struct meter meter;
+    struct meter progress;
     redisReply *begun;       /* The final reply to LOOM.BACKUP BEGIN. */
     const redisReply *files; /* The pairs of file name and size within that reply. */
     uint64_t all_bytes, done_bytes;
@@ -97,20 +97,21 @@ static int wait_ready(struct backup *backup, struct error *error)
     int64_t percent = 0, last = 0;
     int rc = 0;
 
-    meter_begin(&backup->meter, "the node takes a snapshot");
+    meter_begin(&backup->progress, "waiting for the snapshot");
     while (rc == 0 && percent >= 0) {
         rc = poll_once(backup, &percent, error);
         if (rc != 0 || percent < 0) break;
-        meter_percent(&backup->meter, (unsigned)percent);
+        meter_percent(&backup->progress, (unsigned)percent);
         if (percent != last) moved_ns = clock_monotonic_ns();
         last = percent;
         rc = interrupt_check(error);
         if (rc == 0 && clock_monotonic_ns() - moved_ns > STUCK_MS * 1000000ull)
-            rc = error_set(error, LOOM_E_TIMEOUT, "%s: the snapshot has not advanced for %d s",
+            rc = error_set(error, LOOM_E_TIMEOUT,
+                           "backup timed out: the snapshot on %s has made no progress for %d s",
                            backup->link->where, STUCK_MS / 1000);
         if (rc == 0) usleep(POLL_MS * 1000);
     }
-    meter_clear(&backup->meter);
+    meter_clear(&backup->progress);
     return rc;
 }
 
@@ -123,19 +124,19 @@ static int fetch_file(struct backup *backup, const char *name, uint64_t bytes, s
     int rc = archive_member(&backup->writer, name, bytes, error);
 
     for (uint64_t at = 0; rc == 0 && at < bytes;) {
-        redisReply *piece = NULL;
+        redisReply *chunk = NULL;
 
         snprintf(offset, sizeof offset, "%" PRIu64, at);
         rc = interrupt_check(error);
-        if (rc == 0) rc = link_ask(backup->link, words, &piece, error);
+        if (rc == 0) rc = link_ask(backup->link, words, &chunk, error);
         if (rc != 0) break;
-        if (piece->type != REDIS_REPLY_STRING || piece->len == 0 || piece->len > bytes - at)
+        if (chunk->type != REDIS_REPLY_STRING || chunk->len == 0 || chunk->len > bytes - at)
             rc = unexpected(backup, error);
-        else rc = archive_data(&backup->writer, piece->str, piece->len, error);
-        at += piece->len;
-        backup->done_bytes += piece->len;
-        freeReplyObject(piece);
-        if (rc == 0) meter_show(&backup->meter, backup->done_bytes, backup->all_bytes);
+        else rc = archive_data(&backup->writer, chunk->str, chunk->len, error);
+        at += chunk->len;
+        backup->done_bytes += chunk->len;
+        freeReplyObject(chunk);
+        if (rc == 0) meter_show(&backup->progress, backup->done_bytes, backup->all_bytes);
     }
     return rc;
 }
@@ -146,14 +147,14 @@ static int fetch(struct backup *backup, struct error *error)
     int rc = archive_begin(&backup->writer, &(struct archive_sink){archive_fd_put, &to},
                            (uint32_t)backup->files->elements, backup->all_bytes, error);
 
-    meter_begin(&backup->meter, "fetching");
+    meter_begin(&backup->progress, "fetching");
     for (size_t i = 0; i < backup->files->elements && rc == 0; i++) {
         redisReply *const *pair = backup->files->element[i]->element;
 
         rc = fetch_file(backup, pair[0]->str, (uint64_t)pair[1]->integer, error);
     }
     if (rc == 0) rc = archive_end(&backup->writer, &backup->totals, error);
-    meter_clear(&backup->meter);
+    meter_clear(&backup->progress);
     return rc;
 }
 
@@ -169,7 +170,7 @@ static void report(const struct backup *backup, const struct snapshot_found *fou
                found->cut.sequence, found->taken_ms);
         return;
     }
-    printf("%s: %" PRIu64 " items, %s, the node as of %s; read back, every block is sound\n",
+    printf("backup written and verified: %s, %" PRIu64 " keys, %s, taken at %s\n",
            backup->file.name, found->totals.n_records,
            print_bytes(backup->totals.stream_bytes).text, print_time(found->taken_ms).text);
 }

@@ -20,23 +20,23 @@ ssize_t backup_get(void *from, void *to, size_t bytes, struct error *error)
 static int check_archive(int fd, const char *name, struct error *error)
 {
     struct archive_fd from = {.fd = fd, .name = name};
-    struct meter meter;
-    const struct archive_visitor visitor = {.progress = meter_progress, .arg = &meter};
+    struct meter progress;
+    const struct archive_visitor visitor = {.progress = meter_progress, .arg = &progress};
     struct archive_totals totals;
     int rc;
 
     if (lseek(fd, 0, SEEK_SET) != 0)
-        return error_set(error, LOOM_E_IO, "%s: cannot be read from its start: %s", name,
+        return error_set(error, LOOM_E_IO, "cannot seek to the start of %s: %s", name,
                          strerror(errno));
-    meter_begin(&meter, "reading back");
+    meter_begin(&progress, "verifying checksums");
     rc = archive_read(&(struct archive_source){backup_get, &from}, &visitor, &totals, error);
-    meter_clear(&meter);
+    meter_clear(&progress);
     return rc == 0 ? 0 : error_wrap(error, "%s", name);
 }
 
-static void on_bad(void *bad, const char *sentence)
+static void on_bad(void *bad, const char *message)
 {
-    error_set(bad, LOOM_E_CORRUPT, "%s", sentence);
+    error_set(bad, LOOM_E_CORRUPT, "%s", message);
 }
 
 static int check_snapshot(struct disk *disk, const char *name, struct snapshot_found *ret,
@@ -44,18 +44,17 @@ static int check_snapshot(struct disk *disk, const char *name, struct snapshot_f
 {
     struct snapshot_found found[SNAPSHOT_FOUND_MAX];
     struct error bad = {0}; /* The reason why a manifest is invalid. */
-    struct meter meter;
+    struct meter progress;
     size_t n = 0;
     int rc = snapshot_list(disk, name, found, &n, on_bad, &bad, error);
 
     if (rc == 0 && n != 1)
         rc = error_set(error, LOOM_E_CORRUPT,
-                       "%.160s holds %zu snapshots and not one: it is no "
-                       "backup made by loomctl%s%.200s",
-                       name, n, *bad.text ? ": " : "", bad.text);
-    meter_begin(&meter, "checking");
-    if (rc == 0) rc = snapshot_verify(disk, name, &found[0], meter_progress, &meter, error);
-    meter_clear(&meter);
+                       "invalid backup %.160s: it contains %zu snapshots, expected 1%s%.200s", name,
+                       n, *bad.text ? ": " : "", bad.text);
+    meter_begin(&progress, "checking");
+    if (rc == 0) rc = snapshot_verify(disk, name, &found[0], meter_progress, &progress, error);
+    meter_clear(&progress);
     if (rc == 0) rc = interrupt_check(error);
     for (size_t i = rc == 0 ? 1 : 0; i < n; i++) snapshot_forget(&found[i]);
     if (rc == 0) *ret = found[0];

@@ -49,12 +49,12 @@ static int print_members(const redisReply *list, bool json, struct error *error)
         {"name", GRID_TEXT, NULL},      {"host", GRID_TEXT, NULL},    {"port", GRID_NUMBER, NULL},
         {"state", GRID_TEXT, NULL},     {"leads", GRID_NUMBER, NULL}, {"groups", GRID_NUMBER, NULL},
         {"behind", GRID_NUMBER, "lag"}, {"phi", GRID_TEXT, NULL},     {"breaker", GRID_TEXT, NULL}};
-    struct grid grid = GRID_OF(columns);
+    struct grid table = GRID_OF(columns);
     int rc = 0;
 
     for (size_t i = 0; rc == 0 && list != NULL && i < list->elements; i++)
-        rc = grid_add_map(&grid, list->element[i], error);
-    return grid_end(&grid, rc, json);
+        rc = grid_add_map(&table, list->element[i], error);
+    return grid_end(&table, rc, json);
 }
 
 int cluster_show_members(struct link *link, const struct ctl_args *args, struct error *error)
@@ -69,7 +69,7 @@ int cluster_show_members(struct link *link, const struct ctl_args *args, struct 
 
 /* ---- status: a diagram of nodes and groups -------------------------------------------------- */
 
-#define NOT_WORKING "stands"
+#define UNAVAILABLE_LABEL "down"
 
 /* mark() returns the character that shows a member's role in a Raft group. */
 static char mark(const redisReply *group, const redisReply *member)
@@ -83,10 +83,10 @@ static char mark(const redisReply *group, const redisReply *member)
 }
 
 /* is_available() returns true if the group's leader and a majority of its voters are reachable. */
-static bool works(const redisReply *group, const redisReply *members)
+static bool is_available(const redisReply *group, const redisReply *members)
 {
     const redisReply *voters = list_of(group, "voters");
-    size_t n_there = 0;
+    size_t n_reachable = 0;
     bool led = false;
 
     for (size_t i = 0; i < members->elements; i++) {
@@ -94,9 +94,9 @@ static bool works(const redisReply *group, const redisReply *members)
 
         if (slice_is(link_text(member, "state"), "unreachable")) continue;
         led |= mark(group, member) == '#';
-        n_there += names(voters, link_text(member, "name"));
+        n_reachable += names(voters, link_text(member, "name"));
     }
-    return led && (voters == NULL || voters->elements == 0 || n_there > voters->elements / 2);
+    return led && (voters == NULL || voters->elements == 0 || n_reachable > voters->elements / 2);
 }
 
 /* print_marks() prints one member's roles in blocks of eight groups. If member is NULL, it marks
@@ -109,14 +109,14 @@ static void print_marks(const redisReply *groups, size_t from, size_t n, const r
 
         if (i % 8 == 0) fputs("  ", stdout);
         if (member != NULL) putchar(mark(group, member));
-        else putchar(works(group, members) ? ' ' : '!');
+        else putchar(is_available(group, members) ? ' ' : '!');
     }
     putchar('\n');
 }
 
 static int widest(const redisReply *members)
 {
-    size_t most = sizeof NOT_WORKING - 1;
+    size_t most = sizeof UNAVAILABLE_LABEL - 1;
 
     for (size_t i = 0; i < members->elements; i++) {
         size_t n = link_text(members->element[i], "name").bytes;
@@ -140,9 +140,9 @@ static size_t print_block(const redisReply *groups, size_t from, size_t n,
         printf("%-*s", width, PLAIN(NAME_CELL, link_text(members->element[i], "name")));
         print_marks(groups, from, n, members, members->element[i]);
     }
-    for (size_t i = 0; i < n; i++) n_bad += !works(groups->element[from + i], members);
+    for (size_t i = 0; i < n; i++) n_bad += !is_available(groups->element[from + i], members);
     if (n_bad == 0) return 0;
-    printf("%-*s", width, NOT_WORKING);
+    printf("%-*s", width, UNAVAILABLE_LABEL);
     print_marks(groups, from, n, members, NULL);
     return n_bad;
 }
@@ -156,27 +156,27 @@ static void print_groups(const redisReply *groups, const redisReply *members)
 
         n_bad += print_block(groups, from, left < GROUPS_IN_LINE ? left : GROUPS_IN_LINE, members);
     }
-    puts("\n# leads, o follows, + learns, . has nothing of it, x led it and cannot be reached");
+    puts("\n# leader, o follower, + learner, . no replica, x unreachable leader");
     if (n_bad > 0)
-        puts("! no leader, or no majority, can be reached: keys of theirs cannot be used");
+        puts("! the group has no reachable leader or no majority, so its keys are unavailable");
 }
 
 /* membership_group_of() returns the Raft group that stores the membership table, or NULL if the
  * node is too old to report it. */
-static const redisReply *registry_of(const redisReply *status)
+static const redisReply *membership_group_of(const redisReply *status)
 {
     const redisReply *list = list_of(status, "registry");
 
     return list != NULL && list->elements > 0 ? list->element[0] : NULL;
 }
 
-static void print_registry(const redisReply *group)
+static void print_membership_group(const redisReply *group)
 {
     const redisReply *voters = list_of(group, "voters");
     const char *leader = PLAIN(NAME_CELL, link_text(group, "leader"));
 
     if (group == NULL) return;
-    printf("registry     led by %s; voters:", *leader != '\0' ? leader : "nobody");
+    printf("membership   leader %s; voters:", *leader != '\0' ? leader : "unknown");
     for (size_t i = 0; voters != NULL && i < voters->elements; i++)
         if (voters->element[i]->type == REDIS_REPLY_STRING)
             printf(" %s", PLAIN(NAME_CELL, bulk_of(voters->element[i])));
@@ -185,9 +185,9 @@ static void print_registry(const redisReply *group)
 
 /* print_plans() prints each leader's next membership step, or its reason for waiting. Groups with
  * the same plan share a line. */
-static void print_plans(const redisReply *groups, const redisReply *registry)
+static void print_plans(const redisReply *groups, const redisReply *membership)
 {
-    const char *title = "\nPLAN\n", *of_registry = PLAIN(256, link_text(registry, "plan"));
+    const char *title = "\nPLAN\n", *membership_plan = PLAIN(256, link_text(membership, "plan"));
 
     for (size_t i = 0; i < groups->elements; i++) {
         struct slice plan = link_text(groups->element[i], "plan");
@@ -201,7 +201,7 @@ static void print_plans(const redisReply *groups, const redisReply *registry)
         printf(" %s\n", PLAIN(256, plan));
         title = "";
     }
-    if (*of_registry != '\0') printf("%sthe registry %s\n", title, of_registry);
+    if (*membership_plan != '\0') printf("%smembership group %s\n", title, membership_plan);
 }
 
 static void print_summary(const redisReply *status)
@@ -214,13 +214,13 @@ static void print_summary(const redisReply *status)
     else
         printf("state        %s: %s\n", formed ? "not every group has a leader" : "not formed",
                PLAIN(256, link_text(status, "why")));
-    print_registry(registry_of(status));
+    print_membership_group(membership_group_of(status));
     printf("commands     %lld forwarded, %lld uncertain\n", number_of(status, "forwards"),
            number_of(status, "uncertain"));
     printf("reads        %lld confirmed by a majority, %lld by a lease\n",
            number_of(status, "reads_index"), number_of(status, "reads_lease"));
-    printf("elections    %lld begun by this node\n", number_of(status, "elections"));
-    printf("snapshots    %lld sent to others\n\n", number_of(status, "transfers"));
+    printf("elections    %lld started by this node\n", number_of(status, "elections"));
+    printf("snapshots    %lld sent to other nodes\n\n", number_of(status, "transfers"));
 }
 
 /* print_lines() prints text from the node, and replaces control characters. */
@@ -248,10 +248,10 @@ static int print_status(const struct link *link, const redisReply *status, struc
     putchar('\n');
     print_groups(groups, members);
     if (progress.bytes > 0) {
-        puts("\nUNDER WAY");
+        puts("\nIN PROGRESS");
         print_lines(progress);
     }
-    print_plans(groups, registry_of(status));
+    print_plans(groups, membership_group_of(status));
     return 0;
 }
 
@@ -326,8 +326,7 @@ static int show_findings(struct link *link, const char *subcommand, const struct
     }
     freeReplyObject(list);
     if (rc == 0 && n_bad > 0)
-        rc = error_set(error, LOOM_E_STATE, "%zu of these need%s somebody", n_bad,
-                       n_bad == 1 ? "s" : "");
+        rc = error_set(error, LOOM_E_STATE, "%zu problem%s found", n_bad, n_bad == 1 ? "" : "s");
     return rc;
 }
 
@@ -353,9 +352,10 @@ int cluster_run_drain(struct link *link, const struct ctl_args *args, struct err
         link_tell(link, WORDS("LOOM.CLUSTER", "DRAIN", args->words[0], off ? "OFF" : "ON"), error);
 
     if (rc != 0) return rc;
-    return print_done(args->json, off ? "OK"
-                                      : "OK; it leads nothing soon, until it is started again "
-                                        "or: loomctl cluster drain NAME off");
+    return print_done(args->json,
+                      off ? "OK"
+                          : "OK. The node is transferring its leaderships. It leads no group until "
+                            "it restarts, or until you run: loomctl cluster drain NAME off");
 }
 
 /* confirm() prints the risks of a forced recovery, and asks the operator to confirm. */
@@ -364,15 +364,17 @@ static int confirm(const struct link *link, const struct ctl_args *args, struct 
     if (args->yes) return 0;
     fprintf(
         stderr,
-        "%s is to go on alone with what it has, where a majority is lost:\n"
-        "  - writes that only other nodes have are gone, answered ones too;\n"
-        "  - if the registry has lost its majority, too, this node is a new cluster, and every\n"
-        "    other member is given up for good: its folder must be wiped before it is started\n"
-        "    again, and then it joins as a new node;\n"
-        "  - if the others are alive and only cannot be reached from here, there are two\n"
-        "    clusters from then on, each with writes that the other lacks.\n",
+        "%s will continue alone, with its own data, in every Raft group that has lost its "
+        "majority.\n"
+        "  - Writes that only other nodes have are lost, including acknowledged writes.\n"
+        "  - If the membership group has also lost its majority, this node becomes a new cluster "
+        "and\n"
+        "    all other members are removed permanently. Delete their data directories before you\n"
+        "    start them again. They then join as new nodes.\n"
+        "  - If the other nodes are running and only unreachable from here, there will be two\n"
+        "    clusters, and each will have writes that the other lacks.\n",
         link->where);
-    return print_question("to go on, type: alone\n", "alone\n", error);
+    return print_question("To continue, type: alone\n", "alone\n", error);
 }
 
 int cluster_run_recover(struct link *link, const struct ctl_args *args, struct error *error)
@@ -381,15 +383,16 @@ int cluster_run_recover(struct link *link, const struct ctl_args *args, struct e
     int rc;
 
     if (!args->unsafe)
-        return error_set(error, LOOM_E_CONFIG,
-                         "cluster recover gives up for good what only the lost nodes have, and "
-                         "those must never be started again; if so, add --unsafe");
+        return error_set(
+            error, LOOM_E_CONFIG,
+            "cluster recover requires --unsafe: it permanently discards writes that only the lost "
+            "nodes have, and those nodes must never be started with their old data");
     rc = confirm(link, args, error);
     if (rc == 0) rc = link_tell(link, WORDS("LOOM.CLUSTER", "RECOVER", "UNSAFE", partial), error);
     if (rc != 0) return rc;
     return print_done(args->json,
-                      "OK; the node ends now, and goes on alone when it is started again; "
-                      "wipe the lost nodes' folders, and they join it");
+                      "OK. The node is exiting, and will run as a single-node cluster after a "
+                      "restart. Delete the lost nodes' data directories before they join it.");
 }
 
 int cluster_run_add(struct link *link, const struct ctl_args *args, struct error *error)
@@ -406,8 +409,10 @@ int cluster_run_add(struct link *link, const struct ctl_args *args, struct error
         printf("{\"joining\":%zu}\n", n_joining);
         return 0;
     }
-    puts("A node joins by itself: start it with an empty folder, the same cluster.secret, and a\n"
-         "discovery that names a member.  It gets its groups from the others, then votes.");
-    printf("Joining now: %zu; loomctl cluster status shows them.\n", n_joining);
+    puts("A node joins automatically. Start it with an empty data directory, the same "
+         "cluster.secret,\n"
+         "and discovery settings that list a member. It copies its Raft groups, and then votes.");
+    printf("Nodes joining now: %zu. Follow their progress with loomctl cluster status.\n",
+           n_joining);
     return 0;
 }

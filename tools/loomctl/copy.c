@@ -24,12 +24,12 @@ struct copy {
 static int copy_key(void *arg, const struct walk_key *key)
 {
     struct copy *c = arg;
-    char place[FEED_PLACE_BYTES];
+    char origin[FEED_PLACE_BYTES];
 
-    snprintf(place, sizeof place, "database %u, key \"%s\"", key->db, PLAIN(80, key->name));
+    snprintf(origin, sizeof origin, "database %u, key \"%s\"", key->db, PLAIN(80, key->name));
     c->bytes += key->name.bytes + key->payload.bytes;
     return feed_restore(&c->feed, &(struct feed_key){key->db, key->name, key->payload,
-                                                     key->expiry_ms, false, place});
+                                                     key->expiry_ms, false, origin});
 }
 
 static int copy_all(struct copy *c)
@@ -44,14 +44,13 @@ static int copy_all(struct copy *c)
     interrupt_watch();
     c->feed = (struct feed){.link = &c->to, .error = error};
     rc = walk_libraries(&c->walk, &libraries);
-    if (libraries != NULL)
-        rc = feed_libraries(&c->feed, bulk_of(libraries), "the libraries of functions");
+    if (libraries != NULL) rc = feed_libraries(&c->feed, bulk_of(libraries), "function libraries");
     freeReplyObject(libraries);
     if (rc == 0) rc = walk_run(&c->walk, "copying");
     if (rc == 0) rc = feed_flush(&c->feed);
     feed_close(&c->feed);
     if (rc == 0) return 0;
-    return error_wrap(error, "the copy ended after %" PRIu64 " of %" PRIu64 " keys", c->feed.n_done,
+    return error_wrap(error, "copy failed after %" PRIu64 " of %" PRIu64 " keys", c->feed.n_done,
                       c->walk.n_expected);
 }
 
@@ -63,7 +62,8 @@ int copy_run(struct link *link, const struct ctl_args *args, struct error *error
     int rc;
 
     if (!bytes_to_u64(slice_of_text(args->words[1]), &port) || port == 0 || port > UINT16_MAX)
-        return error_set(error, LOOM_E_CONFIG, "expected a port from 1 to 65535, not %.40s",
+        return error_set(error, LOOM_E_CONFIG,
+                         "invalid port: expected a number from 1 to 65535, not %.40s",
                          args->words[1]);
     c.to.user = getenv("LOOMCTL_TARGET_USER");
     if (c.to.user == NULL && password == NULL) c.to.user = args->user;

@@ -51,7 +51,7 @@ static int write_at(struct export *e, struct slice bytes, uint64_t offset)
     int rc = disk_write_all(disk_real(), e->file.fd, offset, bytes.at, bytes.bytes);
 
     if (rc == 0) return 0;
-    return error_set(e->error, LOOM_E_IO, "%s: cannot be written: %s", e->file.part, strerror(-rc));
+    return error_set(e->error, LOOM_E_IO, "cannot write %s: %s", e->file.part, strerror(-rc));
 }
 
 static int write_pending(struct export *e)
@@ -83,7 +83,7 @@ static void forget_written(struct export *e)
 
 /* file_matches() returns 1 if the file has the bytes `stored` at offset, 0 if it has other bytes,
  * or a negative error code. */
-static int lies_at(struct export *e, struct slice stored, uint64_t offset)
+static int file_matches(struct export *e, struct slice stored, uint64_t offset)
 {
     int rc = write_pending(e);
 
@@ -95,8 +95,7 @@ static int lies_at(struct export *e, struct slice stored, uint64_t offset)
     ssize_t n = pread(e->file.fd, at, stored.bytes, (off_t)offset);
 
     if (n < 0)
-        return error_set(e->error, LOOM_E_IO, "%s: cannot be read: %s", e->file.part,
-                         strerror(errno));
+        return error_set(e->error, LOOM_E_IO, "cannot read %s: %s", e->file.part, strerror(errno));
     return slice_equal(slice_of(at, (size_t)n), stored);
 }
 
@@ -109,7 +108,7 @@ static int note_written(struct export *e, struct slice stored)
     int rc;
 
     for (struct index_node *at = index_chain(&e->keys, hash); at != NULL; at = at->next)
-        if (at->hash == hash && (rc = lies_at(e, stored, ((struct written *)at)->offset)) != 0)
+        if (at->hash == hash && (rc = file_matches(e, stored, ((struct written *)at)->offset)) != 0)
             return rc;
     if ((key = malloc(sizeof *key)) != NULL)
         *key = (struct written){.node.hash = hash, .older = e->newest};
@@ -139,7 +138,8 @@ static int export_key(void *arg, const struct walk_key *key)
 
     if (key->name.bytes > UINT16_MAX || payload.bytes <= RDB_TAIL_BYTES ||
         !(rdb_verify(payload) || rdb_is_newer(payload)))
-        return error_set(e->error, LOOM_E_CORRUPT, "the node sent a damaged key or value");
+        return error_set(e->error, LOOM_E_CORRUPT,
+                         "export failed: the node sent an invalid key or value");
     /* RDB encodes a key in the same way as a string value. */
     struct slice stored = slice_of(dump + 1, rdb_dump(dump, key->name) - 1 - RDB_TAIL_BYTES);
     unsigned version = (unsigned)le_get(payload.at + payload.bytes - RDB_TAIL_BYTES, 2);
@@ -182,36 +182,37 @@ static int read_back(struct export *e, uint64_t *ret_crc)
     struct input input = {.fd = e->file.fd};
     struct rdb_file file;
     struct rdb_record record;
-    struct meter meter;
+    struct meter progress;
     uint64_t n_keys = 0;
     int rc = rdb_file_open(&file, &input, e->error);
 
-    meter_begin(&meter, "reading back");
+    meter_begin(&progress, "verifying");
     while (rc == 0 && (rc = rdb_file_next(&file, &record)) == 0 && record.kind != RDB_RECORD_END) {
-        meter_show(&meter, record.offset, e->offset);
+        meter_show(&progress, record.offset, e->offset);
         rc = interrupt_check(e->error);
         n_keys += record.kind == RDB_RECORD_KEY;
     }
-    meter_clear(&meter);
+    meter_clear(&progress);
     *ret_crc = file.crc;
     rdb_file_close(&file);
     if (rc == 0 && (n_keys != e->n_keys || input.offset != e->offset))
-        rc = error_set(e->error, LOOM_E_CORRUPT, "it does not hold what was written");
+        rc = error_set(e->error, LOOM_E_CORRUPT,
+                       "verification failed: the file differs from the data written");
     return rc == 0 ? 0 : error_wrap(e->error, "%s", e->file.part);
 }
 
 static int finish_file(struct export *e)
 {
-    char head[24];
+    char header[24];
     uint64_t crc = 0;
     int rc;
 
     put_little_endian(e, RDB_OPCODE_END, 1);
     put_little_endian(e, 0, CHECKSUM_BYTES);
-    snprintf(head, sizeof head, e->version >= RDB_FILE_VALKEY ? "VALKEY%03u" : "REDIS%04u",
+    snprintf(header, sizeof header, e->version >= RDB_FILE_VALKEY ? "VALKEY%03u" : "REDIS%04u",
              e->version);
     rc = write_pending(e);
-    if (rc == 0) rc = write_at(e, slice_of(head, RDB_FILE_HEAD_BYTES), 0);
+    if (rc == 0) rc = write_at(e, slice_of(header, RDB_FILE_HEAD_BYTES), 0);
     if (rc == 0) rc = read_back(e, &crc);
     if (rc != 0) return rc;
     e->offset -= CHECKSUM_BYTES;
@@ -246,8 +247,8 @@ int export_run(struct link *link, const struct ctl_args *args, struct error *err
         printf("{\"keys\":%" PRIu64 ",\"bytes\":%" PRIu64 ",\"version\":%u}\n", e.n_keys, e.offset,
                e.version);
     else
-        printf("%s: %" PRIu64
-               " keys, %s, RDB version %u; read key by key, so not one moment's copy\n",
+        printf("%s: %" PRIu64 " keys, %s, RDB version %u. Keys were read one by one, so this is "
+               "not a point-in-time snapshot.\n",
                e.file.name, e.n_keys, print_bytes(e.offset).text, e.version);
     return 0;
 }

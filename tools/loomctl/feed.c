@@ -5,7 +5,7 @@
 
 #include "core/base/clock.h"
 
-#define PATIENCE_NS 60000000000ull
+#define RETRY_TIMEOUT_NS 60000000000ull
 #define PAUSE_NS 100000000L
 #define DB_UNKNOWN UINT64_MAX
 
@@ -18,16 +18,16 @@ struct change {
     char place[FEED_PLACE_BYTES];
 };
 
-static struct change *changes_of(const struct feed *feed) { return (void *)feed->changes.at; }
-static size_t count_changes(const struct feed *feed)
+static struct change *writes_of(const struct feed *feed) { return (void *)feed->changes.at; }
+static size_t count_writes(const struct feed *feed)
 {
     return feed->changes.used / sizeof(struct change);
 }
 
-void feed_leave_out(struct feed *feed, const char *place, const char *why)
+void feed_leave_out(struct feed *feed, const char *origin, const char *why)
 {
     if (feed->meter != NULL) meter_clear(feed->meter);
-    fprintf(stderr, "left out: %s: %s\n", place, why);
+    fprintf(stderr, "skipped: %s: %s\n", origin, why);
     feed->n_left_out++;
 }
 
@@ -42,23 +42,23 @@ static const redisReply *find_refusal(const redisReply *reply)
     return reply->type == REDIS_REPLY_ERROR ? reply : NULL;
 }
 
-static bool may_repeat(const struct change *change, const redisReply *reply)
+static bool may_repeat(const struct change *write, const redisReply *reply)
 {
     if (reply->type != REDIS_REPLY_ERROR) return false;
     return slice_begins(bulk_of(reply), "TRYAGAIN") ||
            slice_begins(bulk_of(reply), "CLUSTERDOWN") ||
-           (change->restores && slice_begins(bulk_of(reply), "UNCERTAIN"));
+           (write->restores && slice_begins(bulk_of(reply), "UNCERTAIN"));
 }
 
 /* receive_outcome() reads all replies to a write, and keeps the first error, or else the last
  * reply. */
-static int receive_outcome(struct feed *feed, const struct change *change, redisReply **ret)
+static int receive_outcome(struct feed *feed, const struct change *write, redisReply **ret)
 {
     redisReply *reply = NULL;
-    int rc = change->after_select ? link_receive(feed->link, &reply, feed->error) : 0;
+    int rc = write->after_select ? link_receive(feed->link, &reply, feed->error) : 0;
 
     freeReplyObject(reply);
-    for (uint64_t i = 0; rc == 0 && i < change->n_replies; i++) {
+    for (uint64_t i = 0; rc == 0 && i < write->n_replies; i++) {
         rc = link_receive_any(feed->link, &reply, feed->error);
         if (rc != 0) break;
         bool settled = *ret != NULL && find_refusal(*ret) != NULL;
@@ -71,40 +71,41 @@ static int receive_outcome(struct feed *feed, const struct change *change, redis
 
 /* handle_outcome() evaluates a write's reply. If it returns 0 without setting write->done, the
  * write must be retried, and the feed's error holds the reason. */
-static int judge_outcome(struct feed *feed, struct change *change, const redisReply *reply)
+static int handle_outcome(struct feed *feed, struct change *write, const redisReply *reply)
 {
     const redisReply *refusal = find_refusal(reply);
 
     if (refusal == NULL) {
-        if (change->expects_key && reply->type == REDIS_REPLY_INTEGER && reply->integer == 0)
-            feed_leave_out(feed, change->place, "the key has expired or been evicted here before");
+        if (write->expects_key && reply->type == REDIS_REPLY_INTEGER && reply->integer == 0)
+            feed_leave_out(feed, write->place,
+                           "the key has already expired or been evicted on the target");
         feed->n_done++;
-    } else if (feed->partial && change->restores &&
+    } else if (feed->partial && write->restores &&
                slice_begins(bulk_of(refusal), "ERR Bad data format")) {
-        feed_leave_out(feed, change->place, "a value that the node cannot read");
+        feed_leave_out(feed, write->place, "the node cannot read this value");
     } else {
         int rc = link_refused(feed->link, refusal, feed->error);
 
-        return may_repeat(change, reply) ? 0 : rc;
+        return may_repeat(write, reply) ? 0 : rc;
     }
-    change->done = true;
+    write->done = true;
     return 0;
 }
 
 /* ---- batches --------------------------------------------------------------------------------- */
 
-static int send_change(struct feed *feed, struct change *change)
+static int send_write(struct feed *feed, struct change *write)
 {
     char digits[24];
     const struct slice words[] = {slice_of_text("SELECT"),
-                                  slice_of(digits, bytes_from_u64(digits, change->db))};
+                                  slice_of(digits, bytes_from_u64(digits, write->db))};
     int rc = 0;
 
-    change->after_select = change->db != feed->db;
-    if (change->after_select) rc = link_send(feed->link, 2, words, feed->error);
-    feed->db = change->selects ? DB_UNKNOWN : change->db;
+    write->after_select = write->db != feed->db;
+    if (write->after_select) rc = link_send(feed->link, 2, words, feed->error);
+    feed->db = write->selects ? DB_UNKNOWN : write->db;
     if (rc != 0) return rc;
-    return link_send_raw(feed->link, slice_of(feed->wire.at + change->at, change->bytes),
+    return link_send_raw(feed->link, slice_of(feed->wire.at + write->at, write->bytes),
                          feed->error);
 }
 
@@ -112,24 +113,24 @@ static int send_change(struct feed *feed, struct change *change)
  * retried, or to NULL. */
 static int try_batch(struct feed *feed, const struct change **ret_undone)
 {
-    struct change *first = changes_of(feed), *end = first + count_changes(feed);
+    struct change *first = writes_of(feed), *end = first + count_writes(feed);
     int rc = 0;
 
     *ret_undone = NULL;
     for (struct change *c = first; rc == 0 && c < end; c++)
-        if (!c->done) rc = send_change(feed, c);
+        if (!c->done) rc = send_write(feed, c);
     for (struct change *c = first; rc == 0 && c < end; c++) {
         redisReply *reply = NULL;
 
         if (c->done) continue;
         rc = receive_outcome(feed, c, &reply);
-        if (rc == 0 && reply != NULL) rc = judge_outcome(feed, c, reply);
+        if (rc == 0 && reply != NULL) rc = handle_outcome(feed, c, reply);
         freeReplyObject(reply);
         if (rc != 0) return error_wrap(feed->error, "%s", c->place);
         if (!c->done && *ret_undone == NULL) *ret_undone = c;
         if (c->done && !c->restores && *ret_undone != NULL)
             return error_wrap(feed->error,
-                              "%s cannot be repeated, as later commands have been done",
+                              "cannot retry %s, because later commands have already run",
                               (*ret_undone)->place);
     }
     return rc;
@@ -143,8 +144,8 @@ int feed_flush(struct feed *feed)
 
     if (feed->changes.used == 0) return feed->rc;
     while ((rc = try_batch(feed, &undone)) == 0 && undone != NULL) {
-        if (clock_monotonic_ns() - began_ns > PATIENCE_NS) {
-            rc = error_wrap(feed->error, "%s, tried for a minute", undone->place);
+        if (clock_monotonic_ns() - began_ns > RETRY_TIMEOUT_NS) {
+            rc = error_wrap(feed->error, "timed out after retrying %s for a minute", undone->place);
             break;
         }
         nanosleep(&(struct timespec){0, PAUSE_NS}, NULL);
@@ -155,14 +156,14 @@ int feed_flush(struct feed *feed)
 
 /* add_write() adds a write to the batch. Its RESP bytes are the end of feed->wire, starting at
  * write->at. */
-static int add_change(struct feed *feed, struct change *change, const char *place)
+static int add_write(struct feed *feed, struct change *write, const char *origin)
 {
-    change->bytes = feed->wire.used - change->at;
-    snprintf(change->place, sizeof change->place, "%s", place);
-    if (!feed->wire.failed) text_add_bytes(&feed->changes, change, sizeof *change);
+    write->bytes = feed->wire.used - write->at;
+    snprintf(write->place, sizeof write->place, "%s", origin);
+    if (!feed->wire.failed) text_add_bytes(&feed->changes, write, sizeof *write);
     if (feed->wire.failed || feed->changes.failed)
-        return error_set(feed->error, LOOM_E_NOMEM, "%s: out of memory", place);
-    if (count_changes(feed) < FEED_BATCH_CHANGES && feed->wire.used < FEED_BATCH_BYTES) return 0;
+        return error_set(feed->error, LOOM_E_NOMEM, "%s: out of memory", origin);
+    if (count_writes(feed) < FEED_BATCH_CHANGES && feed->wire.used < FEED_BATCH_BYTES) return 0;
     return feed_flush(feed);
 }
 
@@ -178,7 +179,7 @@ static void add_command(struct text *wire, size_t n_words, const struct slice *w
 
 int feed_restore(struct feed *feed, const struct feed_key *key)
 {
-    struct change change = {.db = key->db, .n_replies = 1, .at = feed->wire.used, .restores = true};
+    struct change write = {.db = key->db, .n_replies = 1, .at = feed->wire.used, .restores = true};
     char digits[24];
     const struct slice expiry = slice_of(digits, bytes_from_i64(digits, key->expiry_ms));
     const struct slice words[] = {
@@ -186,32 +187,32 @@ int feed_restore(struct feed *feed, const struct feed_key *key)
         slice_of_text("ABSTTL")};
 
     add_command(&feed->wire, key->absolute && key->expiry_ms != 0 ? 6 : 5, words);
-    return add_change(feed, &change, key->place);
+    return add_write(feed, &write, key->place);
 }
 
 int feed_send(struct feed *feed, const struct feed_commands *commands)
 {
-    struct change change = {.db = commands->db,
-                            .n_replies = commands->count,
-                            .at = feed->wire.used,
-                            .selects = commands->selects,
-                            .expects_key = commands->expects_key};
+    struct change write = {.db = commands->db,
+                           .n_replies = commands->count,
+                           .at = feed->wire.used,
+                           .selects = commands->selects,
+                           .expects_key = commands->expects_key};
 
     text_add_bytes(&feed->wire, commands->wire.at, commands->wire.bytes);
-    return add_change(feed, &change, commands->place);
+    return add_write(feed, &write, commands->place);
 }
 
-int feed_libraries(struct feed *feed, struct slice payload, const char *place)
+int feed_libraries(struct feed *feed, struct slice payload, const char *origin)
 {
     const struct slice words[] = {slice_of_text("FUNCTION"), slice_of_text("RESTORE"), payload,
                                   slice_of_text("REPLACE")};
     int rc = feed_flush(feed);
     const uint64_t n_keys = feed->n_done;
-    struct change change = {.db = feed->db, .n_replies = 1, .at = feed->wire.used};
+    struct change write = {.db = feed->db, .n_replies = 1, .at = feed->wire.used};
 
     if (rc != 0) return rc;
     add_command(&feed->wire, 4, words);
-    rc = add_change(feed, &change, place);
+    rc = add_write(feed, &write, origin);
     if (rc == 0) rc = feed_flush(feed);
     feed->n_done = n_keys;
     return rc;

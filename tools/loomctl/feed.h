@@ -57,12 +57,12 @@ int feed_restore(struct feed *feed, const struct feed_key *key);
 int feed_send(struct feed *feed, const struct feed_commands *commands);
 /* feed_libraries() immediately sends a payload of FUNCTION DUMP. It replaces libraries of the same
  * names. */
-int feed_libraries(struct feed *feed, struct slice payload, const char *place);
+int feed_libraries(struct feed *feed, struct slice payload, const char *origin);
 /* feed_flush() sends the batch, and returns 0 once all writes have been executed. After a failure
  * it keeps returning the error. */
 int feed_flush(struct feed *feed);
 /* feed_skip() reports a skipped record on standard error, and increments n_skipped. */
-void feed_leave_out(struct feed *feed, const char *place, const char *why);
+void feed_leave_out(struct feed *feed, const char *origin, const char *why);
 void feed_close(struct feed *feed);
 
 #endif

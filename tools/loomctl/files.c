@@ -47,7 +47,7 @@ int files_place(const char *text, uint64_t *ret_segment, uint64_t *ret_offset, s
     if (colon == NULL || !take_segment(text, (size_t)(colon - text), &segment) ||
         !bytes_to_u64(slice_of_text(colon + 1), &offset))
         return error_set(error, LOOM_E_CONFIG,
-                         "expected SEGMENT:OFFSET, such as "
+                         "invalid WAL position: expected SEGMENT:OFFSET, such as "
                          "0000000000000004.dat:8192 or 4:8192, not %.60s",
                          text);
     *ret_segment = segment;
@@ -60,20 +60,25 @@ int files_lock(const char *dir, struct error *error)
     int pid = 0, fd;
 
     if (access(dir, F_OK) != 0)
-        return error_set(error, LOOM_E_IO, "%.300s: there is no such folder", dir);
+        return error_set(error, LOOM_E_IO, "cannot open %.300s: no such directory", dir);
     fd = disk_lock(dir, &pid);
     if (fd == -EWOULDBLOCK)
-        return error_set(error, LOOM_E_BUSY, "%.300s is in use by process %d: stop that node first",
+        return error_set(error, LOOM_E_BUSY,
+                         "cannot lock %.300s: it is in use by process %d. Stop that node first",
                          dir, pid);
-    if (fd < 0)
-        return error_set(error, LOOM_E_IO, "%.300s: cannot be locked: %s", dir, strerror(-fd));
+    if (fd < 0) return error_set(error, LOOM_E_IO, "cannot lock %.300s: %s", dir, strerror(-fd));
     return fd;
 }
 
 /* ---- verify ---------------------------------------------------------------------------------- */
 
 /* The final error message reports the first fault of the highest severity. */
-enum gravity { SOUND, COVERED /* Recovery skips this damage. */, SNAPSHOT_OR_FOLDER, LOG };
+enum gravity {
+    SEVERITY_NONE,
+    SEVERITY_SKIPPED /* Recovery skips this damage. */,
+    SEVERITY_SNAPSHOT,
+    SEVERITY_WAL
+};
 
 struct verify {
     struct meter meter; /* meter_progress() needs this to be the first member. */
@@ -91,7 +96,7 @@ struct verify {
 };
 
 /* print_finding() prints a line of the form "file: text", as it is or as JSON. */
-static void say(struct verify *verify, const char *line)
+static void print_finding(struct verify *verify, const char *line)
 {
     const char *colon = strstr(line, ": ");
 
@@ -106,30 +111,30 @@ static void say(struct verify *verify, const char *line)
     puts("}");
 }
 
-static void damaged(struct verify *verify, enum gravity gravity, const struct error *error)
+static void damaged(struct verify *verify, enum gravity severity, const struct error *error)
 {
-    if (gravity <= verify->gravity) return;
+    if (severity <= verify->gravity) return;
     verify->gravest = *error;
-    verify->gravity = gravity;
+    verify->gravity = severity;
 }
 
 /* report_fault() prints a fault in a snapshot or in the directory, and records it for the final
  * error. */
 static void report_fault(struct verify *verify, const struct error *why)
 {
-    say(verify, why->text);
-    damaged(verify, SNAPSHOT_OR_FOLDER, why);
+    print_finding(verify, why->text);
+    damaged(verify, SEVERITY_SNAPSHOT, why);
 }
 
-static void on_line(void *arg, const char *line) { say(arg, line); }
+static void on_line(void *arg, const char *line) { print_finding(arg, line); }
 
-static void on_bad_manifest(void *arg, const char *sentence)
+static void on_bad_manifest(void *arg, const char *message)
 {
     struct error error = {0};
 
-    error_set(&error, LOOM_E_CORRUPT, "%s; a start takes an older snapshot", sentence);
-    say(arg, sentence);
-    damaged(arg, SNAPSHOT_OR_FOLDER, &error);
+    error_set(&error, LOOM_E_CORRUPT, "%s; recovery will use an older snapshot", message);
+    print_finding(arg, message);
+    damaged(arg, SEVERITY_SNAPSHOT, &error);
 }
 
 static int verify_snapshot(struct verify *verify, const struct snapshot_found *found,
@@ -147,14 +152,13 @@ static int verify_snapshot(struct verify *verify, const struct snapshot_found *f
         return 0;
     }
     snprintf(line, sizeof line,
-             "%s: %" PRIu32 " groups, %" PRIu64 " items, %s, taken %s, "
-             "position %" PRIu64,
+             "%s: %" PRIu32 " groups, %" PRIu64 " keys, %s, taken %s, position %" PRIu64,
              found->name, found->cut.n_groups, found->totals.n_records,
              print_bytes(found->totals.disk_bytes).text, print_time(found->taken_ms).text,
              found->cut.position);
     if (!verify->has_snapshot) verify->snapshot_position = found->cut.position;
     verify->has_snapshot = true;
-    say(verify, line);
+    print_finding(verify, line);
     return 0;
 }
 
@@ -171,14 +175,14 @@ static int verify_snapshots(struct verify *verify, struct error *error)
     return rc;
 }
 
-static int verify_log(struct verify *verify, struct error *error)
+static int verify_wal(struct verify *verify, struct error *error)
 {
     struct error why = {0};
     int rc = log_verify(verify->disk, verify->dir, verify->snapshot_position, on_line,
                         meter_progress, verify, &verify->log_end, &why);
 
     if (rc == LOOM_E_CORRUPT) {
-        damaged(verify, verify->log_end != 0 ? COVERED : LOG, &why);
+        damaged(verify, verify->log_end != 0 ? SEVERITY_SKIPPED : SEVERITY_WAL, &why);
         return 0;
     }
     return rc == 0 ? 0 : error_set(error, rc, "%s", why.text);
@@ -195,9 +199,10 @@ static void verify_begin(struct verify *verify)
         first <= verify->snapshot_position)
         return;
     error_set(&why, LOOM_E_CORRUPT,
-              "%016" PRIx64 ".dat: the log begins at position %" PRIu64
-              ", but is needed from %" PRIu64 " on: an older segment or a snapshot is missing; "
-              "bring it back, or restore a backup",
+              "%016" PRIx64
+              ".dat: WAL segment or snapshot missing: the WAL begins at position %" PRIu64
+              ", but recovery needs it from position %" PRIu64
+              ". Put the missing file back, or restore a backup",
               verify->segments[0], first, verify->snapshot_position);
     report_fault(verify, &why);
 }
@@ -226,8 +231,8 @@ static void verify_owner(struct verify *verify)
         access(path, F_OK) == 0)
         return;
     error_set(&why, LOOM_E_CORRUPT,
-              "node: the file is missing, which says whose log this is: put back the one of a copy "
-              "of this folder, or restore a backup into an empty one");
+              "node: the node identity file is missing. Copy it back from a copy of this data "
+              "directory, or restore a backup into an empty directory");
     report_fault(verify, &why);
 }
 
@@ -244,22 +249,22 @@ static bool warn_if_used(const char *dir)
     if (fd >= 0) disk_unlock(fd);
     if (fd == -EWOULDBLOCK)
         fprintf(stderr,
-                "process %d uses this folder: what it changes meanwhile may look like "
-                "damage\n",
+                "warning: process %d is using this data directory, so concurrent writes may be "
+                "reported as damage\n",
                 pid);
     return fd == -EWOULDBLOCK;
 }
 
-static int verdict(struct verify *verify, struct error *error)
+static int report_result(struct verify *verify, struct error *error)
 {
-    if (verify->gravity != SOUND)
-        return error_set(error, LOOM_E_CORRUPT, "damaged: %s", verify->gravest.text);
+    if (verify->gravity != SEVERITY_NONE)
+        return error_set(error, LOOM_E_CORRUPT, "verification failed: %s", verify->gravest.text);
     if (verify->n_lines == 0)
         return error_set(error, LOOM_E_INVALID,
-                         "%.300s holds neither segments nor snapshots: is "
-                         "it the persistence.dir of a node?",
+                         "no WAL segments or snapshots found in %.300s. Check that it is a node's "
+                         "persistence.dir",
                          verify->dir);
-    if (!verify->json) printf("%s: sound\n", verify->dir);
+    if (!verify->json) printf("%s: no damage found\n", verify->dir);
     return 0;
 }
 
@@ -271,19 +276,17 @@ static int verify_backup(struct verify *verify, struct error *error)
     int fd = open(verify->dir, O_RDONLY | O_CLOEXEC), rc;
 
     if (fd < 0)
-        return error_set(error, LOOM_E_IO, "%.300s: cannot be read: %s", verify->dir,
-                         strerror(errno));
+        return error_set(error, LOOM_E_IO, "cannot read %.300s: %s", verify->dir, strerror(errno));
     rc = backup_check(fd, verify->dir, &found, error);
     close(fd);
     if (rc != 0) return rc;
     snprintf(line, sizeof line,
-             "%.300s: a backup of %" PRIu64 " items in %" PRIu32 " groups, %s, "
-             "the node as of %s",
+             "%.300s: a backup of %" PRIu64 " keys in %" PRIu32 " groups, %s, taken at %s",
              verify->dir, found.totals.n_records, found.cut.n_groups,
              print_bytes(found.totals.disk_bytes).text, print_time(found.taken_ms).text);
     snapshot_forget(&found);
-    say(verify, line);
-    return verdict(verify, error);
+    print_finding(verify, line);
+    return report_result(verify, error);
 }
 
 int files_verify(struct link *link, const struct ctl_args *args, struct error *error)
@@ -295,7 +298,8 @@ int files_verify(struct link *link, const struct ctl_args *args, struct error *e
 
     (void)link;
     if (stat(verify.dir, &about) != 0)
-        return error_set(error, LOOM_E_IO, "%.300s: there is no such folder", verify.dir);
+        return error_set(error, LOOM_E_IO, "cannot open %.300s: no such file or directory",
+                         verify.dir);
     if (S_ISREG(about.st_mode)) return verify_backup(&verify, error);
     used = warn_if_used(verify.dir);
     /* Snapshots come first, because damage in the WAL before a valid snapshot is harmless. */
@@ -305,12 +309,12 @@ int files_verify(struct link *link, const struct ctl_args *args, struct error *e
     if (rc == 0)
         rc = segment_list(verify.disk, verify.dir, &verify.segments, &verify.n_segments, error);
     if (rc == 0) verify_begin(&verify);
-    meter_begin(&verify.meter, "verifying the log");
-    if (rc == 0) rc = verify_log(&verify, error);
+    meter_begin(&verify.meter, "verifying the WAL");
+    if (rc == 0) rc = verify_wal(&verify, error);
     meter_clear(&verify.meter);
     if (used) verify.log_end = 0; /* The end moves while the node runs, so it is not checked. */
     if (rc == 0) verify_end(&verify);
     if (rc == 0) verify_owner(&verify);
     mem_free(MEM_BUFFER, verify.segments);
-    return rc != 0 ? rc : verdict(&verify, error);
+    return rc != 0 ? rc : report_result(&verify, error);
 }

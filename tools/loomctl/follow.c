@@ -23,7 +23,7 @@
 
 #define TICK_MS 100
 #define REPORT_NS 500000000ull
-#define SILENCE_NS 120000000000ull /* By default a source sends PING every 10 s. */
+#define READ_TIMEOUT_NS 120000000000ull /* By default a source sends PING every 10 s. */
 #define LINE_BYTES 256
 #define MARK_BYTES 40
 #define TRANSACTION_BYTES_MAX (1ull << 30)
@@ -51,12 +51,13 @@ struct follow {
 
 static int not_replication(const struct follow *f, const char *expected)
 {
-    return error_set(f->error, LOOM_E_CORRUPT, "expected %s from the source", expected);
+    return error_set(f->error, LOOM_E_CORRUPT,
+                     "invalid replication stream: expected %s from the source", expected);
 }
 
 /* ---- acknowledgements ------------------------------------------------------------------------ */
 
-static int tell_source(struct follow *f, const char *line)
+static int send_to_source(struct follow *f, const char *line)
 {
     size_t bytes = strlen(line);
     ssize_t n;
@@ -64,7 +65,7 @@ static int tell_source(struct follow *f, const char *line)
     do n = write(f->source.redis->fd, line, bytes);
     while (n < 0 && errno == EINTR);
     if (n == (ssize_t)bytes) return 0;
-    return error_set(f->error, LOOM_E_IO, "the source takes no more: %s", strerror(errno));
+    return error_set(f->error, LOOM_E_IO, "cannot write to the source: %s", strerror(errno));
 }
 
 static int catch_up(struct follow *f)
@@ -82,7 +83,7 @@ static int acknowledge(struct follow *f)
 
     n = snprintf(digits, sizeof digits, "%" PRIu64, f->applied);
     snprintf(line, sizeof line, "*3\r\n$8\r\nREPLCONF\r\n$3\r\nACK\r\n$%d\r\n%s\r\n", n, digits);
-    return rc == 0 ? tell_source(f, line) : rc;
+    return rc == 0 ? send_to_source(f, line) : rc;
 }
 
 static int ask_newest(struct follow *f)
@@ -104,7 +105,7 @@ static int report_lag(struct follow *f)
 }
 
 /* run_periodic() handles Ctrl-C, and sends the periodic acknowledgement. */
-static int tend(struct follow *f, uint64_t now_ns)
+static int run_periodic(struct follow *f, uint64_t now_ns)
 {
     int rc = 0;
 
@@ -121,7 +122,7 @@ static int tend(struct follow *f, uint64_t now_ns)
     if (rc != 0 || now_ns - f->reported_ns < REPORT_NS) return rc;
     f->reported_ns = now_ns;
     /* An empty line keeps the connection alive. */
-    return f->streaming ? report_lag(f) : tell_source(f, "\n");
+    return f->streaming ? report_lag(f) : send_to_source(f, "\n");
 }
 
 /* await_source() is the input's wait function. It sends the current batch as soon as the source has
@@ -134,12 +135,13 @@ static int await_source(void *arg, struct error *error)
 
     for (int wait_ms = 0;; wait_ms = TICK_MS) {
         uint64_t now_ns = clock_monotonic_ns();
-        int rc = tend(f, now_ns);
+        int rc = run_periodic(f, now_ns);
 
         if (rc != 0) return rc;
         if (poll(&readable, 1, wait_ms) > 0) return 0;
-        if (now_ns - began_ns > SILENCE_NS)
-            return error_set(error, LOOM_E_TIMEOUT, "the source has been silent for two minutes");
+        if (now_ns - began_ns > READ_TIMEOUT_NS)
+            return error_set(error, LOOM_E_TIMEOUT,
+                             "timed out: the source has sent nothing for two minutes");
         if (f->streaming && (rc = catch_up(f)) != 0) return rc;
     }
 }
@@ -166,7 +168,7 @@ static int read_line(struct follow *f, struct slice *ret)
 
 /* read_status_line() reads the next non-empty line. The source sends empty lines while it prepares
  * its RDB file. */
-static int read_sentence(struct follow *f, char ret[LINE_BYTES])
+static int read_status_line(struct follow *f, char ret[LINE_BYTES])
 {
     struct slice line = {0};
 
@@ -180,7 +182,7 @@ static int read_sentence(struct follow *f, char ret[LINE_BYTES])
     return 0;
 }
 
-static int ask_for_all(struct follow *f)
+static int request_full_sync(struct follow *f)
 {
     /* Valkey sends hashes with expiring fields only to a replica whose version supports them. */
     const char *const *offers[] = {WORDS("REPLCONF", "capa", "eof"),
@@ -192,13 +194,12 @@ static int ask_for_all(struct follow *f)
         rc = link_tell(&f->source, offers[i], f->error);
         if (rc == LOOM_E_INVALID) rc = 0; /* An older source does not support this option. */
     }
-    if (rc == 0) rc = tell_source(f, "*3\r\n$5\r\nPSYNC\r\n$1\r\n?\r\n$2\r\n-1\r\n");
-    if (rc == 0) rc = read_sentence(f, line);
+    if (rc == 0) rc = send_to_source(f, "*3\r\n$5\r\nPSYNC\r\n$1\r\n?\r\n$2\r\n-1\r\n");
+    if (rc == 0) rc = read_status_line(f, line);
     if (rc != 0) return rc;
     if (strncmp(line, "+FULLRESYNC ", 12) != 0 ||
         !bytes_to_u64(slice_of_text(strrchr(line, ' ') + 1), &f->taken))
-        return error_set(f->error, LOOM_E_INVALID, "the source takes no replica; it says: %s",
-                         line);
+        return error_set(f->error, LOOM_E_INVALID, "the source refused replication: %s", line);
     return 0;
 }
 
@@ -206,7 +207,7 @@ static int load_all(struct follow *f)
 {
     char line[LINE_BYTES];
     uint64_t bytes = 0;
-    int rc = read_sentence(f, line);
+    int rc = read_status_line(f, line);
 
     if (rc != 0) return rc;
     bool marked = strncmp(line, "$EOF:", 5) == 0 && strlen(line + 5) == MARK_BYTES;
@@ -263,7 +264,7 @@ static int read_command(struct follow *f, struct slice ret[2])
     return n_words > 0 ? 0 : not_replication(f, "a command");
 }
 
-static void note_place(struct follow *f, const struct slice words[2])
+static void note_origin(struct follow *f, const struct slice words[2])
 {
     snprintf(f->place, sizeof f->place, "%s%s \"%s\" in database %" PRIu64,
              f->in_transaction ? "the transaction that begins with " : "", PLAIN(24, words[0]),
@@ -276,12 +277,12 @@ static void queue_command(struct follow *f, struct slice wire)
     f->queued.count++;
 }
 
-static int take_change(struct follow *f, const struct slice words[2])
+static int take_write(struct follow *f, const struct slice words[2])
 {
     struct slice wire = text_bytes(&f->command);
 
     f->n_commands++;
-    if (f->queued.count == 0) note_place(f, words);
+    if (f->queued.count == 0) note_origin(f, words);
     if (!f->in_transaction) {
         /* The source replicates these commands only for keys that exist. */
         bool expects_key = slice_is(words[0], "pexpireat") || slice_is(words[0], "persist");
@@ -326,7 +327,7 @@ static int take_select(struct follow *f, struct slice number)
 }
 
 /* Published messages are not forwarded, because their subscribers are connected to the source. */
-static bool is_change(struct slice name)
+static bool is_write(struct slice name)
 {
     return !slice_is(name, "ping") && !slice_is(name, "replconf") && !slice_is(name, "publish") &&
            !slice_is(name, "spublish");
@@ -341,7 +342,7 @@ static int follow_command(struct follow *f)
     if (slice_is(words[0], "multi")) f->in_transaction = true;
     else if (slice_is(words[0], "exec")) rc = take_exec(f);
     else if (slice_is(words[0], "select")) rc = take_select(f, words[1]);
-    else if (is_change(words[0])) rc = take_change(f, words);
+    else if (is_write(words[0])) rc = take_write(f, words);
     if (rc != 0 || f->in_transaction) return rc;
     f->taken = f->input.offset + f->shift;
     return slice_is(words[0], "replconf") && slice_is(words[1], "getack") ? acknowledge(f) : 0;
@@ -351,14 +352,14 @@ static int follow_command(struct follow *f)
 
 static int follow_source(struct follow *f)
 {
-    int rc = ask_for_all(f);
+    int rc = request_full_sync(f);
 
     if (rc == 0) rc = load_all(f);
     f->n_keys = f->feed.n_done;
     if (rc != 0)
-        return error_wrap(f->error, "the import from %s ended after %" PRIu64 " keys",
-                          f->source.where, f->n_keys);
-    fprintf(stderr, "%" PRIu64 " keys imported; following %s until control-C\n", f->n_keys,
+        return error_wrap(f->error, "import from %s failed after %" PRIu64 " keys", f->source.where,
+                          f->n_keys);
+    fprintf(stderr, "%" PRIu64 " keys imported; following %s until Ctrl-C\n", f->n_keys,
             f->source.where);
     f->shift = f->taken - f->input.offset;
     f->streaming = true;
@@ -369,9 +370,10 @@ static int follow_source(struct follow *f)
     meter_clear(&f->meter);
     if (f->ended) return 0;
     if (f->input.ended && catch_up(f) == 0)
-        error_set(f->error, LOOM_E_IO, "it has closed the connection");
+        error_set(f->error, LOOM_E_IO, "the source closed the connection");
     return error_wrap(
-        f->error, "%s is no longer followed, and the target lacks what came after offset %" PRIu64,
+        f->error,
+        "replication from %s stopped, and the target lacks the writes after offset %" PRIu64,
         f->source.where, f->applied);
 }
 
@@ -383,10 +385,11 @@ static int check_no_keys(struct link *link, struct error *error)
     int rc = walk_count(&walk);
 
     if (rc == 0 && walk.n_expected > 0)
-        return error_set(error, LOOM_E_INVALID,
-                         "%s: it has %" PRIu64 " keys, and those that the source lacks would stay: "
-                         "FLUSHALL there, or say --yes",
-                         link->where, walk.n_expected);
+        return error_set(
+            error, LOOM_E_INVALID,
+            "cannot import into %s: it already has %" PRIu64
+            " keys, and any that the source lacks would remain. Run FLUSHALL on it, or use --yes",
+            link->where, walk.n_expected);
     return rc == 0 ? link_tell(link, WORDS("SELECT", "0"), error) : rc;
 }
 
@@ -398,7 +401,8 @@ static int open_source(struct follow *f, const char *address)
 
     if (colon == NULL || colon == address || !bytes_to_u64(slice_of_text(colon + 1), &port) ||
         port == 0 || port > UINT16_MAX)
-        return error_set(f->error, LOOM_E_CONFIG, "--from: expected HOST:PORT, not %.60s", address);
+        return error_set(f->error, LOOM_E_CONFIG,
+                         "invalid value for --from: expected HOST:PORT, not %.60s", address);
     int brackets = address[0] == '[' && colon[-1] == ']';
 
     f->source.user = f->aside.user = getenv("LOOMCTL_SOURCE_USER");
@@ -408,12 +412,12 @@ static int open_source(struct follow *f, const char *address)
     if (link_open(&f->source, host, (uint16_t)port, password, f->error) == 0 &&
         link_open(&f->aside, host, (uint16_t)port, password, f->error) == 0 && ask_newest(f) == 0)
         return 0;
-    if (strstr(f->error->text, "wants a password") != NULL)
-        error_set(f->error, LOOM_E_IO, "%s wants a password: set LOOMCTL_SOURCE_PASSWORD",
+    if (strstr(f->error->text, "authentication required") != NULL)
+        error_set(f->error, LOOM_E_IO, "authentication required by %s: set LOOMCTL_SOURCE_PASSWORD",
                   f->source.where);
     /* A refused password must not give the exit code for invalid usage. */
     f->error->code = LOOM_E_IO;
-    return error_wrap(f->error, "the source");
+    return error_wrap(f->error, "cannot connect to the source");
 }
 
 int follow_run(struct link *link, const struct ctl_args *args, struct error *error)
@@ -441,7 +445,7 @@ int follow_run(struct link *link, const struct ctl_args *args, struct error *err
     printf(args->json ? "{\"keys\":%" PRIu64 ",\"commands\":%" PRIu64 ",\"left_out\":%" PRIu64
                         ",\"offset\":%" PRIu64 "}\n"
                       : "%" PRIu64 " keys and %" PRIu64 " commands imported, %" PRIu64
-                        " left out; level with the source at offset %" PRIu64 "\n",
+                        " skipped; caught up with the source at offset %" PRIu64 "\n",
            f.n_keys, f.n_commands, f.feed.n_left_out, f.applied);
     return 0;
 }

@@ -32,30 +32,31 @@ struct grid_cell grid_cell_of(const redisReply *reply)
     return cell;
 }
 
-int grid_add(struct grid *grid, const struct grid_cell *row, struct error *error)
+int grid_add(struct grid *table, const struct grid_cell *row, struct error *error)
 {
-    LOOM_ASSERT(grid->n_columns <= GRID_COLUMNS_MAX);
-    text_add_bytes(&grid->cells, row, grid->n_columns * sizeof *row);
-    grid->n_rows++;
-    if (!grid->cells.failed) return 0;
-    return error_set(error, LOOM_E_NOMEM, "out of memory for a table of %zu rows", grid->n_rows);
+    LOOM_ASSERT(table->n_columns <= GRID_COLUMNS_MAX);
+    text_add_bytes(&table->cells, row, table->n_columns * sizeof *row);
+    table->n_rows++;
+    if (!table->cells.failed) return 0;
+    return error_set(error, LOOM_E_NOMEM, "cannot build a table of %zu rows: out of memory",
+                     table->n_rows);
 }
 
-static const struct grid_cell *cell_at(const struct grid *grid, size_t row, size_t column)
+static const struct grid_cell *cell_at(const struct grid *table, size_t row, size_t column)
 {
-    return (const struct grid_cell *)(void *)grid->cells.at + row * grid->n_columns + column;
+    return (const struct grid_cell *)(void *)table->cells.at + row * table->n_columns + column;
 }
 
-int grid_add_map(struct grid *grid, const redisReply *map, struct error *error)
+int grid_add_map(struct grid *table, const redisReply *map, struct error *error)
 {
     struct grid_cell row[GRID_COLUMNS_MAX];
 
-    for (size_t i = 0; i < grid->n_columns; i++) {
-        const struct grid_column *column = &grid->columns[i];
+    for (size_t i = 0; i < table->n_columns; i++) {
+        const struct grid_column *column = &table->columns[i];
 
         row[i] = grid_cell_of(link_field(map, column->field ? column->field : column->name, 0));
     }
-    return grid_add(grid, row, error);
+    return grid_add(table, row, error);
 }
 
 /* --- JSON ------------------------------------------------------------------------------------- */
@@ -84,12 +85,12 @@ static void json_cell(const struct grid_cell *cell, enum grid_form form)
     }
 }
 
-static void print_json(const struct grid *grid)
+static void print_json(const struct grid *table)
 {
-    for (size_t row = 0; row < grid->n_rows; row++) {
-        for (size_t i = 0; i < grid->n_columns; i++) {
-            printf("%s\"%s\":", i == 0 ? "{" : ",", grid->columns[i].name);
-            json_cell(cell_at(grid, row, i), grid->columns[i].form);
+    for (size_t row = 0; row < table->n_rows; row++) {
+        for (size_t i = 0; i < table->n_columns; i++) {
+            printf("%s\"%s\":", i == 0 ? "{" : ",", table->columns[i].name);
+            json_cell(cell_at(table, row, i), table->columns[i].form);
         }
         puts("}");
     }
@@ -130,47 +131,47 @@ static const char *plain_cell(char *at, const struct grid_cell *cell, enum grid_
 
 static bool is_right(enum grid_form form) { return form == GRID_NUMBER || form == GRID_BYTES; }
 
-static void print_cell(const struct grid *grid, size_t column, const char *text, size_t width)
+static void print_cell(const struct grid *table, size_t column, const char *text, size_t width)
 {
-    bool last = column + 1 == grid->n_columns, right = is_right(grid->columns[column].form);
+    bool last = column + 1 == table->n_columns, right = is_right(table->columns[column].form);
 
     if (column > 0) fputs("  ", stdout);
     printf("%*s", last && !right ? 0 : right ? (int)width : -(int)width, text);
 }
 
-static void print_table(const struct grid *grid)
+static void print_table(const struct grid *table)
 {
     size_t widths[GRID_COLUMNS_MAX];
     char text[CELL_BYTES];
 
-    for (size_t i = 0; i < grid->n_columns; i++) {
-        const struct grid_column *column = &grid->columns[i];
+    for (size_t i = 0; i < table->n_columns; i++) {
+        const struct grid_column *column = &table->columns[i];
         widths[i] = strlen(column->name);
-        for (size_t row = 0; row < grid->n_rows; row++) {
-            size_t n = strlen(plain_cell(text, cell_at(grid, row, i), column->form));
+        for (size_t row = 0; row < table->n_rows; row++) {
+            size_t n = strlen(plain_cell(text, cell_at(table, row, i), column->form));
             if (n > widths[i]) widths[i] = n;
         }
     }
-    for (size_t i = 0; i < grid->n_columns; i++) {
+    for (size_t i = 0; i < table->n_columns; i++) {
         size_t n = 0;
-        for (const char *c = grid->columns[i].name; *c != '\0'; c++)
+        for (const char *c = table->columns[i].name; *c != '\0'; c++)
             text[n++] = (char)toupper((unsigned char)*c);
         text[n] = '\0';
-        print_cell(grid, i, text, widths[i]);
+        print_cell(table, i, text, widths[i]);
     }
     putchar('\n');
-    for (size_t row = 0; row < grid->n_rows; row++) {
-        for (size_t i = 0; i < grid->n_columns; i++)
-            print_cell(grid, i, plain_cell(text, cell_at(grid, row, i), grid->columns[i].form),
+    for (size_t row = 0; row < table->n_rows; row++) {
+        for (size_t i = 0; i < table->n_columns; i++)
+            print_cell(table, i, plain_cell(text, cell_at(table, row, i), table->columns[i].form),
                        widths[i]);
         putchar('\n');
     }
 }
 
-int grid_end(struct grid *grid, int rc, bool json)
+int grid_end(struct grid *table, int rc, bool json)
 {
-    if (rc == 0 && json) print_json(grid);
-    else if (rc == 0) print_table(grid);
-    text_free(&grid->cells);
+    if (rc == 0 && json) print_json(table);
+    else if (rc == 0) print_table(table);
+    text_free(&table->cells);
     return rc;
 }

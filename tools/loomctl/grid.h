@@ -42,10 +42,10 @@ struct grid {
 
 /* grid_add() appends a row, and copies one cell for each column. grid_add_map() appends a row from
  * the fields of a map reply. Both can fail with LOOM_E_NOMEM. */
-int grid_add(struct grid *grid, const struct grid_cell *row, struct error *error);
-int grid_add_map(struct grid *grid, const redisReply *map, struct error *error);
+int grid_add(struct grid *table, const struct grid_cell *row, struct error *error);
+int grid_add_map(struct grid *table, const redisReply *map, struct error *error);
 /* grid_end() prints the table if rc is 0, frees it, and returns rc. */
-int grid_end(struct grid *grid, int rc, bool json);
+int grid_end(struct grid *table, int rc, bool json);
 
 /* grid_cell_of() converts a reply, which may be NULL, to a cell. In a column of another type the
  * cell is an empty string or 0. */

@@ -12,18 +12,17 @@
 
 static int take_record(struct feed *feed, const struct rdb_record *record)
 {
-    char place[RDB_PLACE_BYTES];
+    char origin[RDB_PLACE_BYTES];
 
-    rdb_record_place(record, place);
+    rdb_record_place(record, origin);
     if (record->kind == RDB_RECORD_KEY)
         return feed_restore(feed, &(struct feed_key){record->db, record->key, record->payload,
-                                                     record->expires_ms, true, place});
-    if (record->kind == RDB_RECORD_LIBRARY) return feed_libraries(feed, record->payload, place);
+                                                     record->expires_ms, true, origin});
+    if (record->kind == RDB_RECORD_LIBRARY) return feed_libraries(feed, record->payload, origin);
     if (!feed->partial)
         return error_set(feed->error, LOOM_E_UNSUPPORTED,
-                         "%s: LoomCache cannot hold %s; --partial leaves it out", place,
-                         record->what);
-    feed_leave_out(feed, place, record->what);
+                         "%s: cannot import %s. Use --partial to skip it", origin, record->what);
+    feed_leave_out(feed, origin, record->what);
     return 0;
 }
 
@@ -53,10 +52,10 @@ int import_keys(struct input *input, uint64_t all_bytes, struct feed *feed, uint
  * reports them instead. */
 static int check_rdb(struct input *input, uint64_t all_bytes, struct feed *feed)
 {
-    char place[RDB_PLACE_BYTES];
+    char origin[RDB_PLACE_BYTES];
     struct rdb_file file;
     struct rdb_record record;
-    uint64_t n_foreign = 0;
+    uint64_t n_unsupported = 0;
     int rc = rdb_file_open(&file, input, feed->error);
 
     meter_begin(feed->meter, "checking");
@@ -64,19 +63,21 @@ static int check_rdb(struct input *input, uint64_t all_bytes, struct feed *feed)
         meter_show(feed->meter, record.offset, all_bytes);
         if (record.kind != RDB_RECORD_FOREIGN || feed->partial) continue;
         meter_clear(feed->meter);
-        fprintf(stderr, "cannot be held: %s: %s\n", rdb_record_place(&record, place), record.what);
-        n_foreign++;
+        fprintf(stderr, "unsupported record: %s: %s\n", rdb_record_place(&record, origin),
+                record.what);
+        n_unsupported++;
     }
     meter_clear(feed->meter);
     rdb_file_close(&file);
     if (rc == 0 && input->offset < all_bytes)
         return error_set(feed->error, LOOM_E_CORRUPT,
-                         "offset %" PRIu64 ": more follows its end; is it an append-only file?",
+                         "unexpected data after the end of the RDB file, at offset %" PRIu64
+                         ". Append-only files are not supported",
                          input->offset);
-    if (rc != 0 || n_foreign == 0) return rc;
+    if (rc != 0 || n_unsupported == 0) return rc;
     return error_set(feed->error, LOOM_E_UNSUPPORTED,
-                     "LoomCache cannot hold %" PRIu64 " of its records; --partial leaves them out",
-                     n_foreign);
+                     "%" PRIu64 " of its records are unsupported. Use --partial to skip them",
+                     n_unsupported);
 }
 
 static int import_file(int fd, const char *name, struct feed *feed)
@@ -85,30 +86,30 @@ static int import_file(int fd, const char *name, struct feed *feed)
     struct stat about;
 
     if (fstat(fd, &about) != 0 || !S_ISREG(about.st_mode))
-        return error_set(feed->error, LOOM_E_IO, "%s: expected a file, which can be read twice",
+        return error_set(feed->error, LOOM_E_IO,
+                         "cannot import %s: expected a regular file, because it is read twice",
                          name);
     if (check_rdb(&input, (uint64_t)about.st_size, feed) != 0)
-        return error_wrap(feed->error, "%s: nothing was imported", name);
+        return error_wrap(feed->error, "cannot import %s, so nothing was imported", name);
     if (lseek(fd, 0, SEEK_SET) != 0)
-        return error_set(feed->error, LOOM_E_IO, "%s: %s", name, strerror(errno));
+        return error_set(feed->error, LOOM_E_IO, "cannot seek in %s: %s", name, strerror(errno));
     input = (struct input){.fd = fd};
     interrupt_watch();
     if (import_keys(&input, (uint64_t)about.st_size, feed, &(uint64_t){0}) == 0) return 0;
-    return error_wrap(feed->error, "%s: the import ended after %" PRIu64 " keys", name,
+    return error_wrap(feed->error, "import of %s failed after %" PRIu64 " keys", name,
                       feed->n_done);
 }
 
 int import_run(struct link *link, const struct ctl_args *args, struct error *error)
 {
     const char *name = args->words[0];
-    struct meter meter;
-    struct feed feed = {.link = link, .error = error, .meter = &meter, .partial = args->partial};
+    struct meter progress;
+    struct feed feed = {.link = link, .error = error, .meter = &progress, .partial = args->partial};
     int fd, rc = link_prepare_bulk(link, error);
 
     if (rc != 0) return rc;
     fd = open(name, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
-    if (fd < 0)
-        return error_set(error, LOOM_E_IO, "%s: cannot be opened: %s", name, strerror(errno));
+    if (fd < 0) return error_set(error, LOOM_E_IO, "cannot open %s: %s", name, strerror(errno));
     rc = import_file(fd, name, &feed);
     close(fd);
     feed_close(&feed);
@@ -116,7 +117,7 @@ int import_run(struct link *link, const struct ctl_args *args, struct error *err
     if (args->json)
         printf("{\"keys\":%" PRIu64 ",\"left_out\":%" PRIu64 "}\n", feed.n_done, feed.n_left_out);
     else
-        printf("%" PRIu64 " keys imported into %s, %" PRIu64 " left out\n", feed.n_done,
-               link->where, feed.n_left_out);
+        printf("%" PRIu64 " keys imported into %s, %" PRIu64 " skipped\n", feed.n_done, link->where,
+               feed.n_left_out);
     return 0;
 }

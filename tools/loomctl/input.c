@@ -15,9 +15,9 @@ static int input_refill(struct input *input, struct error *error)
         if (rc != 0) return rc;
         n = read(input->fd, input->buffer, sizeof input->buffer);
     } while (n < 0 && errno == EINTR);
-    if (n < 0) return error_set(error, LOOM_E_IO, "it cannot be read: %s", strerror(errno));
+    if (n < 0) return error_set(error, LOOM_E_IO, "read failed: %s", strerror(errno));
     input->ended = n == 0;
-    if (n == 0) return error_set(error, LOOM_E_IO, "it is cut off");
+    if (n == 0) return error_set(error, LOOM_E_IO, "unexpected end of input");
     input->next = 0;
     input->end = (size_t)n;
     return 0;

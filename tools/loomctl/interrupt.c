@@ -27,5 +27,6 @@ bool interrupt_is_noted(void) { return noted != 0; }
 int interrupt_check(struct error *error)
 {
     if (!noted) return 0;
-    return error_set(error, LOOM_E_CANCELLED, "interrupted; what was begun has been removed");
+    return error_set(error, LOOM_E_CANCELLED,
+                     "interrupted; the incomplete output has been removed");
 }

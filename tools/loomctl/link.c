@@ -20,36 +20,38 @@ static int broken(const struct link *link, int code, struct error *error)
 {
     const redisContext *redis = link->redis;
 
-    if (redis == NULL) return error_set(error, LOOM_E_NOMEM, "%s: out of memory", link->where);
+    if (redis == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot connect to %s: out of memory", link->where);
     if (tls_relay_failure(link->relay) != NULL)
-        return error_set(error, LOOM_E_IO, "%s: TLS: %s", link->where,
+        return error_set(error, LOOM_E_IO, "TLS connection to %s failed: %s", link->where,
                          tls_relay_failure(link->relay));
     if (redis->err == REDIS_ERR_IO && code == ECONNREFUSED)
         return error_set(error, LOOM_E_IO,
-                         "%s: connection refused: nobody listens there; is loomcache running, and "
-                         "are -h and -p its [server] bind and port?",
+                         "cannot connect to %s: connection refused. Check that loomcache is "
+                         "running, and that -h and -p match its server.bind and server.port",
                          link->where);
     if (redis->err == REDIS_ERR_IO && (code == EAGAIN || code == ETIMEDOUT))
-        return error_set(error, LOOM_E_IO,
-                         "%s: no answer in time: is the address right, does a firewall drop "
-                         "packets, or is the node overloaded?",
-                         link->where);
+        return error_set(
+            error, LOOM_E_IO,
+            "connection to %s timed out. Check the address, any firewall, and the load on the node",
+            link->where);
     if (redis->err == REDIS_ERR_EOF || (redis->err == REDIS_ERR_IO && code == ECONNRESET))
-        return error_set(error, LOOM_E_IO, "%s: the node closed the connection%s", link->where,
-                         link->tls.on ? "" : "; if it has TLS, say --tls or --cacert");
+        return error_set(error, LOOM_E_IO, "connection to %s lost: the node closed it%s",
+                         link->where,
+                         link->tls.on ? "" : ". If the node requires TLS, use --tls or --cacert");
     if (redis->err == REDIS_ERR_PROTOCOL)
         return error_set(error, LOOM_E_IO,
-                         "%s: what answers does not speak the Redis protocol; is this the port for "
-                         "clients?",
+                         "invalid reply from %s: it does not use the Redis protocol. Check that "
+                         "this is the client port",
                          link->where);
-    return error_set(error, LOOM_E_IO, "%s: %s", link->where, redis->errstr);
+    return error_set(error, LOOM_E_IO, "connection to %s failed: %s", link->where, redis->errstr);
 }
 
 static bool has_user(const struct link *link) { return link->user != NULL && *link->user != '\0'; }
 
 /* is_temporary_error() returns true for errors that are unrelated to the password, and therefore
  * cannot contain it. */
-static bool is_not_now(struct slice error)
+static bool is_temporary_error(struct slice error)
 {
     return slice_begins(error, "LOADING ") || slice_begins(error, "CLUSTERDOWN ") ||
            slice_begins(error, "TRYAGAIN ");
@@ -65,12 +67,15 @@ static int authenticate(struct link *link, const char *password, struct error *e
     if (reply == NULL) return broken(link, errno, error);
     /* The node's own message is not shown, because it may contain the password. */
     if (reply->type == REDIS_REPLY_ERROR && strstr(reply->str, "without any password") != NULL)
-        rc = error_set(error, LOOM_E_CONFIG, "%s: a password was given, but the node has none set",
-                       link->where);
-    else if (reply->type == REDIS_REPLY_ERROR && is_not_now(bulk_of(reply)))
+        rc = error_set(
+            error, LOOM_E_CONFIG,
+            "authentication to %s failed: a password was given, but the node has none set",
+            link->where);
+    else if (reply->type == REDIS_REPLY_ERROR && is_temporary_error(bulk_of(reply)))
         rc = link_refused(link, reply, error);
     else if (reply->type == REDIS_REPLY_ERROR)
-        rc = error_set(error, LOOM_E_CONFIG, "%s: the node refused the password", link->where);
+        rc = error_set(error, LOOM_E_CONFIG,
+                       "authentication to %s failed: the node refused the password", link->where);
     freeReplyObject(reply);
     return rc;
 }
@@ -165,7 +170,7 @@ int link_refused(const struct link *link, const redisReply *reply, struct error 
 
     if (strncmp(reply->str, "NOAUTH", 6) == 0)
         return error_set(error, LOOM_E_INVALID,
-                         "%s: the node wants a password: set LOOMCTL_PASSWORD, or use -a",
+                         "authentication required by %s: set LOOMCTL_PASSWORD, or use -a",
                          link->where);
     rc = error_set(error, LOOM_E_INVALID, "%s: %.*s", link->where, (int)reply->len, reply->str);
     for (char *c = error->text; *c != '\0'; c++)
@@ -201,7 +206,8 @@ int link_ask_info(struct link *link, const char *section, const char *name, uint
     int rc = link_ask_for(link, REDIS_REPLY_STRING, WORDS("INFO", section), &info, error);
 
     if (rc == 0 && !bytes_to_u64(link_info_field(bulk_of(info), name), ret))
-        rc = error_set(error, LOOM_E_INVALID, "%s: expected %s in INFO", link->where, name);
+        rc = error_set(error, LOOM_E_INVALID, "unexpected reply from %s: INFO has no field %s",
+                       link->where, name);
     freeReplyObject(info);
     return rc;
 }
@@ -255,7 +261,8 @@ int link_prepare_bulk(struct link *link, struct error *error)
     if (rc != 0) return rc;
     if (reply->elements == 2 && slice_is(bulk_of(reply->element[1]), "redirect"))
         rc = error_set(error, LOOM_E_INVALID,
-                       "%s: it redirects clients; this needs a node with cluster.routing = forward",
+                       "cannot transfer keys through %s: it redirects clients. Use a node with "
+                       "cluster.routing = forward",
                        link->where);
     else if (redisSetTimeout(link->redis, timeval_of(LINK_BULK_REPLY_MS)) != REDIS_OK)
         rc = broken(link, errno, error);
@@ -334,8 +341,8 @@ struct slice link_info_field(struct slice info, const char *name)
 
 int link_unexpected(const struct link *link, const char *command, struct error *error)
 {
-    return error_set(error, LOOM_E_INVALID,
-                     "%s: the reply to %s is not as expected; are loomctl "
-                     "and the node of the same version?",
-                     link->where, command);
+    return error_set(
+        error, LOOM_E_INVALID,
+        "unexpected reply from %s to %s. Check that loomctl and the node have the same version",
+        link->where, command);
 }

@@ -20,7 +20,7 @@ int list_plugins(struct link *link, const struct ctl_args *args, struct error *e
                                                  {"options", GRID_PAIRS, NULL},
                                                  {"counters", GRID_PAIRS, NULL}};
     redisReply *list = NULL, *infos[PLUGINS_MAX] = {0};
-    struct grid grid = GRID_OF(columns);
+    struct grid table = GRID_OF(columns);
     int rc = link_ask_for(link, REDIS_REPLY_ARRAY, WORDS("PLUGIN", "LIST"), &list, error);
 
     if (rc == 0 && list->elements > PLUGINS_MAX) rc = link_unexpected(link, "PLUGIN LIST", error);
@@ -31,9 +31,9 @@ int list_plugins(struct link *link, const struct ctl_args *args, struct error *e
         snprintf(full, sizeof full, "%.*s.%.*s", (int)kind.bytes, kind.at, (int)name.bytes,
                  name.at);
         rc = link_ask(link, WORDS("PLUGIN", "INFO", full), &infos[i], error);
-        if (rc == 0) rc = grid_add_map(&grid, infos[i], error);
+        if (rc == 0) rc = grid_add_map(&table, infos[i], error);
     }
-    rc = grid_end(&grid, rc, args->json);
+    rc = grid_end(&table, rc, args->json);
     for (size_t i = 0; i < PLUGINS_MAX; i++) freeReplyObject(infos[i]);
     freeReplyObject(list);
     return rc;
@@ -58,7 +58,7 @@ int list_config(struct link *link, const struct ctl_args *args, struct error *er
     static const struct grid_column columns[] = {{"key", GRID_TEXT, NULL},
                                                  {"value", GRID_TEXT, NULL}};
     const char *const *words = WORDS("CONFIG", "GET", args->words[0]);
-    struct grid grid = GRID_OF(columns);
+    struct grid table = GRID_OF(columns);
     redisReply *list = NULL;
     int rc = link_ask_for(link, REDIS_REPLY_ARRAY, words, &list, error);
 
@@ -67,19 +67,21 @@ int list_config(struct link *link, const struct ctl_args *args, struct error *er
                                   grid_cell_of(list->element[i + 1])};
 
         if (is_secret(row[0].text) && row[1].text.bytes > 0) row[1].text = slice_of_text("***");
-        rc = grid_add(&grid, row, error);
+        rc = grid_add(&table, row, error);
     }
-    if (rc == 0 && grid.n_rows == 0)
-        rc = error_set(error, LOOM_E_INVALID, "%s: no key matches %.100s; try config get '*'",
-                       link->where, args->words[0]);
-    rc = grid_end(&grid, rc, args->json);
+    if (rc == 0 && table.n_rows == 0)
+        rc = error_set(
+            error, LOOM_E_INVALID,
+            "%s: no setting matches %.100s. List all settings with: loomctl config get '*'",
+            link->where, args->words[0]);
+    rc = grid_end(&table, rc, args->json);
     freeReplyObject(list);
     return rc;
 }
 
 /* --- slowlog ---------------------------------------------------------------------------------- */
 
-static int add_slow(struct grid *grid, const struct link *link, const redisReply *entry,
+static int add_slow(struct grid *table, const struct link *link, const redisReply *entry,
                     struct error *error)
 {
     if (entry->type != REDIS_REPLY_ARRAY || entry->elements < 6)
@@ -88,7 +90,7 @@ static int add_slow(struct grid *grid, const struct link *link, const redisReply
     const struct grid_cell row[] = {grid_cell_of(e[0]), grid_cell_of(e[1]), grid_cell_of(e[2]),
                                     grid_cell_of(e[4]), grid_cell_of(e[5]), grid_cell_of(e[3])};
 
-    return grid_add(grid, row, error);
+    return grid_add(table, row, error);
 }
 
 int list_slowlog(struct link *link, const struct ctl_args *args, struct error *error)
@@ -97,28 +99,28 @@ int list_slowlog(struct link *link, const struct ctl_args *args, struct error *e
         {"id", GRID_NUMBER, NULL},   {"time", GRID_TIME, NULL}, {"microseconds", GRID_NUMBER, NULL},
         {"client", GRID_TEXT, NULL}, {"name", GRID_TEXT, NULL}, {"command", GRID_WORDS, NULL}};
     const char *const *words = WORDS("SLOWLOG", "GET", args->n_words > 0 ? args->words[0] : "10");
-    struct grid grid = GRID_OF(columns);
+    struct grid table = GRID_OF(columns);
     redisReply *list = NULL;
     int rc = link_ask_for(link, REDIS_REPLY_ARRAY, words, &list, error);
 
     for (size_t i = 0; rc == 0 && i < list->elements; i++)
-        rc = add_slow(&grid, link, list->element[i], error);
-    rc = grid_end(&grid, rc, args->json);
+        rc = add_slow(&table, link, list->element[i], error);
+    rc = grid_end(&table, rc, args->json);
     freeReplyObject(list);
     return rc;
 }
 
 /* --- clients ---------------------------------------------------------------------------------- */
 
-static int add_client(struct grid *grid, struct slice line, struct error *error)
+static int add_client(struct grid *table, struct slice line, struct error *error)
 {
     struct grid_cell row[GRID_COLUMNS_MAX];
 
-    for (size_t i = 0; i < grid->n_columns; i++) {
-        row[i] = (struct grid_cell){.text = link_value_in(line, grid->columns[i].name, '=', ' ')};
+    for (size_t i = 0; i < table->n_columns; i++) {
+        row[i] = (struct grid_cell){.text = link_value_in(line, table->columns[i].name, '=', ' ')};
         bytes_to_i64(row[i].text, &row[i].number);
     }
-    return grid_add(grid, row, error);
+    return grid_add(table, row, error);
 }
 
 int list_clients(struct link *link, const struct ctl_args *args, struct error *error)
@@ -128,16 +130,16 @@ int list_clients(struct link *link, const struct ctl_args *args, struct error *e
         {"id", GRID_NUMBER, NULL},  {"addr", GRID_TEXT, NULL},   {"name", GRID_TEXT, NULL},
         {"age", GRID_NUMBER, NULL}, {"idle", GRID_NUMBER, NULL}, {"db", GRID_NUMBER, NULL},
         {"cmd", GRID_TEXT, NULL}};
-    struct grid grid = GRID_OF(columns);
+    struct grid table = GRID_OF(columns);
     redisReply *list = NULL;
     int rc = link_ask_for(link, REDIS_REPLY_STRING, WORDS("CLIENT", "LIST"), &list, error);
 
     for (const char *at = rc == 0 ? list->str : ""; rc == 0 && *at != '\0';) {
         size_t n = strcspn(at, "\n");
-        if (n > 0) rc = add_client(&grid, slice_of(at, n), error);
+        if (n > 0) rc = add_client(&table, slice_of(at, n), error);
         at += n + (at[n] == '\n');
     }
-    rc = grid_end(&grid, rc, args->json);
+    rc = grid_end(&table, rc, args->json);
     freeReplyObject(list);
     return rc;
 }

@@ -40,7 +40,7 @@ int main(int argc, char **argv)
     else if (args.version) printf("loomctl %s\n", LOOM_VERSION);
     else code = run(&args);
     if (fflush(stdout) != 0 || ferror(stdout)) {
-        fputs("loomctl: standard output cannot be written\n", stderr);
+        fputs("loomctl: cannot write to standard output\n", stderr);
         return CTL_FAILED;
     }
     return code;

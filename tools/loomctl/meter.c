@@ -14,17 +14,17 @@
 #define REDRAW_NS 100000000ull /* Interval between updates on a terminal. */
 #define LINE_NS 10000000000ull /* Interval between lines without a terminal. */
 
-void meter_begin(struct meter *meter, const char *what)
+void meter_begin(struct meter *progress, const char *label)
 {
     const char *term = getenv("TERM");
     uint64_t now_ns = clock_monotonic_ns();
 
-    *meter = (struct meter){.what = what, .began_ns = now_ns, .shown_ns = now_ns};
-    meter->terminal = isatty(STDERR_FILENO) && term != NULL && strcmp(term, "dumb") != 0;
+    *progress = (struct meter){.what = label, .began_ns = now_ns, .shown_ns = now_ns};
+    progress->terminal = isatty(STDERR_FILENO) && term != NULL && strcmp(term, "dumb") != 0;
 }
 
 /* bar() formats a line such as "verifying [######..................]  25%". */
-static int bar(char *at, size_t room, const char *what, double share)
+static int bar(char *at, size_t capacity, const char *label, double share)
 {
     char cells[BAR_CELLS + 1];
 
@@ -32,71 +32,75 @@ static int bar(char *at, size_t room, const char *what, double share)
     memset(cells, '.', BAR_CELLS);
     memset(cells, '#', (size_t)(share * BAR_CELLS));
     cells[BAR_CELLS] = '\0';
-    return snprintf(at, room, "%s [%s] %3.0f%%", what, cells, 100 * share);
+    return snprintf(at, capacity, "%s [%s] %3.0f%%", label, cells, 100 * share);
 }
 
-char *meter_line(char *at, size_t room, const char *what, uint64_t done, uint64_t all,
+char *meter_line(char *at, size_t capacity, const char *label, uint64_t done, uint64_t all,
                  uint64_t took_ns)
 {
-    int n = all == 0 ? snprintf(at, room, "%s: %s", what, print_bytes(done).text)
-                     : bar(at, room, what, (double)done / (double)all);
+    int n = all == 0 ? snprintf(at, capacity, "%s: %s", label, print_bytes(done).text)
+                     : bar(at, capacity, label, (double)done / (double)all);
 
-    if (all != 0 && n > 0 && (size_t)n < room)
-        n += snprintf(at + n, room - (size_t)n, "  %s of %s", print_bytes(done).text,
+    if (all != 0 && n > 0 && (size_t)n < capacity)
+        n += snprintf(at + n, capacity - (size_t)n, "  %s of %s", print_bytes(done).text,
                       print_bytes(all).text);
-    if (took_ns > 0 && n > 0 && (size_t)n < room)
-        snprintf(at + n, room - (size_t)n, ", %s/s",
+    if (took_ns > 0 && n > 0 && (size_t)n < capacity)
+        snprintf(at + n, capacity - (size_t)n, ", %s/s",
                  print_bytes((uint64_t)((double)done * 1e9 / (double)took_ns)).text);
     return at;
 }
 
 /* is_due() returns true if it is time for the next update. */
-static bool is_due(struct meter *meter, uint64_t now_ns)
+static bool is_due(struct meter *progress, uint64_t now_ns)
 {
-    uint64_t wait_ns = !meter->terminal ? LINE_NS : meter->drawn ? REDRAW_NS : QUIET_NS;
+    uint64_t wait_ns = !progress->terminal ? LINE_NS : progress->drawn ? REDRAW_NS : QUIET_NS;
 
-    if (now_ns - meter->shown_ns < wait_ns) return false;
-    meter->shown_ns = now_ns;
+    if (now_ns - progress->shown_ns < wait_ns) return false;
+    progress->shown_ns = now_ns;
     return true;
 }
 
-static void draw(struct meter *meter, const char *line)
+static void draw(struct meter *progress, const char *line)
 {
-    if (meter->terminal) fprintf(stderr, "\r\033[K%s", line);
+    if (progress->terminal) fprintf(stderr, "\r\033[K%s", line);
     else fprintf(stderr, "%s\n", line);
     fflush(stderr);
-    meter->drawn = meter->terminal;
+    progress->drawn = progress->terminal;
 }
 
-void meter_show(struct meter *meter, uint64_t done, uint64_t all)
+void meter_show(struct meter *progress, uint64_t done, uint64_t all)
 {
     uint64_t now_ns = clock_monotonic_ns();
     char line[160];
 
-    if (!is_due(meter, now_ns)) return;
-    draw(meter, meter_line(line, sizeof line, meter->what, done, all, now_ns - meter->began_ns));
+    if (!is_due(progress, now_ns)) return;
+    draw(progress,
+         meter_line(line, sizeof line, progress->what, done, all, now_ns - progress->began_ns));
 }
 
-void meter_progress(void *meter, uint64_t done, uint64_t all) { meter_show(meter, done, all); }
+void meter_progress(void *progress, uint64_t done, uint64_t all)
+{
+    meter_show(progress, done, all);
+}
 
-void meter_percent(struct meter *meter, unsigned percent)
+void meter_percent(struct meter *progress, unsigned percent)
 {
     char line[160];
 
-    if (!is_due(meter, clock_monotonic_ns())) return;
-    bar(line, sizeof line, meter->what, percent / 100.0);
-    draw(meter, line);
+    if (!is_due(progress, clock_monotonic_ns())) return;
+    bar(line, sizeof line, progress->what, percent / 100.0);
+    draw(progress, line);
 }
 
-void meter_say(struct meter *meter, const char *line)
+void meter_say(struct meter *progress, const char *line)
 {
-    if (is_due(meter, clock_monotonic_ns())) draw(meter, line);
+    if (is_due(progress, clock_monotonic_ns())) draw(progress, line);
 }
 
-void meter_clear(struct meter *meter)
+void meter_clear(struct meter *progress)
 {
-    if (!meter->drawn) return;
+    if (!progress->drawn) return;
     fputs("\r\033[K", stderr);
     fflush(stderr);
-    meter->drawn = false;
+    progress->drawn = false;
 }

@@ -12,8 +12,8 @@
 
 #define NAME_BYTES_MAX 20u /* The name is also the prefix of the plugin's commands. */
 #define EXAMPLE_BYTES_MAX 16384u
-#define LOOK_EVERY_US 100000u
-#define LOOKS_MAX 6000u /* The swap may take ten minutes per node. */
+#define POLL_INTERVAL_US 100000u
+#define POLLS_MAX 6000u /* The swap may take ten minutes per node. */
 
 /* ---- new ------------------------------------------------------------------------------------- */
 
@@ -42,52 +42,54 @@ static int read_example(const struct example *example, char ret[EXAMPLE_BYTES_MA
         file = fopen(path, "re");
     }
     if (file == NULL)
-        return error_set(error, LOOM_E_IO, "%.300s: %s: is LoomCache installed whole?", path,
-                         strerror(errno));
+        return error_set(error, LOOM_E_IO,
+                         "cannot read the plugin template %.300s: %s. Check that LoomCache's "
+                         "examples are installed",
+                         path, strerror(errno));
     ret[fread(ret, 1, EXAMPLE_BYTES_MAX - 1, file)] = '\0';
     fclose(file);
     return 0;
 }
 
 /* write_renamed() writes text to a new file, and replaces every occurrence of `from` with `to`. */
-static int write_renamed(const char *folder, const char *name, const char *text, const char *from,
-                         const char *to, struct error *error)
+static int write_renamed(const char *directory, const char *name, const char *text,
+                         const char *from, const char *to, struct error *error)
 {
     char path[PATH_MAX];
 
-    snprintf(path, sizeof path, "%s/%s", folder, name);
+    snprintf(path, sizeof path, "%s/%s", directory, name);
     FILE *file = fopen(path, "wxe");
 
     for (const char *at; file != NULL && (at = strstr(text, from)) != NULL;
          text = at + strlen(from))
         fprintf(file, "%.*s%s", (int)(at - text), text, to);
     if (file != NULL && (fputs(text, file) < 0) + (fclose(file) != 0) == 0) return 0;
-    return error_set(error, LOOM_E_IO, "%.300s cannot be written: %s", path, strerror(errno));
+    return error_set(error, LOOM_E_IO, "cannot write %.300s: %s", path, strerror(errno));
 }
 
 static int write_skeleton(const struct example *example, const char *name, struct error *error)
 {
-    char source[EXAMPLE_BYTES_MAX], folder[64], file[64], recipe[512];
+    char source[EXAMPLE_BYTES_MAX], directory[64], file[64], cmake_text[512];
 
-    snprintf(folder, sizeof folder, "%s_%s", example->kind, name);
+    snprintf(directory, sizeof directory, "%s_%s", example->kind, name);
     snprintf(file, sizeof file, "%s.c", name);
-    snprintf(recipe, sizeof recipe,
-             "cmake_minimum_required(VERSION 3.20)\nproject(FOLDER LANGUAGES C)\n\n"
+    snprintf(cmake_text, sizeof cmake_text,
+             "cmake_minimum_required(VERSION 3.20)\nproject(DIRECTORY LANGUAGES C)\n\n"
              "if(NOT CMAKE_BUILD_TYPE)\n    set(CMAKE_BUILD_TYPE RelWithDebInfo)\nendif()\n"
-             "find_package(LoomCache 1 REQUIRED)\nloomcache_add_plugin(FOLDER %s)\n",
+             "find_package(LoomCache 1 REQUIRED)\nloomcache_add_plugin(DIRECTORY %s)\n",
              file);
     if (read_example(example, source, error) != 0) return LOOM_E_IO;
-    if (mkdir(folder, 0777) != 0)
-        return error_set(error, LOOM_E_IO, "the folder %s cannot be made: %s", folder,
+    if (mkdir(directory, 0777) != 0)
+        return error_set(error, LOOM_E_IO, "cannot create the directory %s: %s", directory,
                          strerror(errno));
-    if (write_renamed(folder, file, source, example->name, name, error) != 0 ||
-        write_renamed(folder, "CMakeLists.txt", recipe, "FOLDER", folder, error) != 0)
+    if (write_renamed(directory, file, source, example->name, name, error) != 0 ||
+        write_renamed(directory, "CMakeLists.txt", cmake_text, "DIRECTORY", directory, error) != 0)
         return LOOM_E_IO;
-    printf("%s/%s is a whole plugin: make it yours.\n\n"
+    printf("Created %s/%s, a complete plugin for you to edit. Build, check and run it with:\n\n"
            "    cd %s && cmake -B build && cmake --build build\n"
            "    loomcache-check build/%s.so\n"
            "    loomcache --set plugins.load=$PWD/build/%s.so --set %s=%s",
-           folder, file, folder, folder, folder, example->setting, name);
+           directory, file, directory, directory, directory, example->setting, name);
     if (strcmp(example->kind, "storage") == 0) printf(" --set storage.%s.dir=values", name);
     putchar('\n');
     return 0;
@@ -101,13 +103,14 @@ int plugin_run_new(struct link *link, const struct ctl_args *args, struct error 
     if (*name == '\0' || strlen(name) > NAME_BYTES_MAX ||
         name[strspn(name, "abcdefghijklmnopqrstuvwxyz0123456789_")] != '\0')
         return error_set(error, LOOM_E_CONFIG,
-                         "expected a name of 1 to %u characters out of a-z, 0-9 and _",
+                         "invalid plugin name: expected 1 to %u characters from a-z, 0-9 and _",
                          NAME_BYTES_MAX);
     for (size_t i = 0; i < sizeof examples / sizeof *examples; i++)
         if (strcmp(examples[i].kind, args->words[0]) == 0)
             return write_skeleton(&examples[i], name, error);
-    return error_set(error, LOOM_E_CONFIG,
-                     "expected the kind eviction, command, discovery, exporter or storage");
+    return error_set(
+        error, LOOM_E_CONFIG,
+        "invalid plugin kind: expected eviction, command, discovery, exporter or storage");
 }
 
 /* ---- swap ------------------------------------------------------------------------------------ */
@@ -132,7 +135,8 @@ static int ask_unstarted(struct link *link, const char *kind, const char *name, 
     if (n == NULL || chosen == NULL)
         rc = rc != 0 ? rc : link_unexpected(link, "PLUGIN INFO", error);
     else if (strcmp(chosen->str, name) != 0)
-        rc = error_set(error, LOOM_E_CONFIG, "%s: %s %s has not started; its log says why",
+        rc = error_set(error, LOOM_E_CONFIG,
+                       "swap failed on %s: %s %s did not start. See the node's log for the reason",
                        link->where, kind, name);
     else *ret = n->integer == 0;
     freeReplyObject(info);
@@ -147,13 +151,13 @@ static int swap_at_node(struct link *link, const struct ctl_args *args, struct e
     int rc = link_tell(link, WORDS("PLUGIN", "SWAP", args->words[0], args->words[1]), error);
 
     for (uint32_t n = 0; rc == 0 && left > 0; n++) {
-        if (n == LOOKS_MAX)
-            return error_set(error, LOOM_E_TIMEOUT, "%s has not finished the swap", link->where);
-        usleep(LOOK_EVERY_US);
+        if (n == POLLS_MAX)
+            return error_set(error, LOOM_E_TIMEOUT, "swap timed out on %s", link->where);
+        usleep(POLL_INTERVAL_US);
         rc = is_policy ? link_ask_info(link, "loomcache", "eviction_swap_left", &left, error)
                        : ask_unstarted(link, args->words[0], args->words[1], &left, error);
         if (rc == 0 && is_policy && left > 0 && n % 10 == 9)
-            fprintf(stderr, "%s: %" PRIu64 " entries to move\n", link->where, left);
+            fprintf(stderr, "%s: %" PRIu64 " entries left to move\n", link->where, left);
     }
     if (rc == 0) printf("%s: %s is %s\n", link->where, args->words[0], args->words[1]);
     return rc;
@@ -167,7 +171,7 @@ static int swap_at_member(const redisReply *member, const struct ctl_args *args,
     struct link link = {.tls = args->tls, .user = args->user};
 
     if (host == NULL || port == NULL)
-        return error_set(error, LOOM_E_INVALID, "a member has no address");
+        return error_set(error, LOOM_E_INVALID, "unexpected reply: a member has no address");
     int rc = link_open(&link, host->str, (uint16_t)port->integer, args->password, error);
 
     if (rc != 0) return rc;
@@ -186,10 +190,11 @@ int plugin_run_swap(struct link *link, const struct ctl_args *args, struct error
     for (size_t i = 0; is_cluster && rc == 0 && i < members->elements; i++) {
         if (slice_is(link_text(members->element[i], "state"), "removed")) continue;
         if ((rc = swap_at_member(members->element[i], args, error)) != 0)
-            error_wrap(error, "stopped; the members that are not named above are as they were");
+            error_wrap(error, "swap stopped, and the members not listed above are unchanged");
     }
     freeReplyObject(members);
     if (rc == 0)
-        puts("A restart brings back what the file says: change it, or loomctl config rewrite.");
+        puts("The swap lasts until a restart. To keep it, edit the configuration file or run: "
+             "loomctl config rewrite");
     return rc;
 }

@@ -15,7 +15,7 @@ void print_json_text(const char *before, struct slice text)
     json_string(&json, before, text);
 }
 
-char *print_plain(char *at, size_t room, struct slice text)
+char *print_plain(char *at, size_t capacity, struct slice text)
 {
     size_t used = 0;
 
@@ -24,12 +24,12 @@ char *print_plain(char *at, size_t room, struct slice text)
         bool printable = c >= ' ' && c < 0x7f;
         size_t n = printable ? 1 : 4;
         bool last = i + 1 == text.bytes;
-        if (used + n + (last ? 1 : 4) > room) { /* The three dots and the NUL must also fit. */
-            snprintf(at + used, room - used, "...");
+        if (used + n + (last ? 1 : 4) > capacity) { /* The three dots and the NUL must also fit. */
+            snprintf(at + used, capacity - used, "...");
             return at;
         }
         if (printable) at[used] = (char)c;
-        else snprintf(at + used, room - used, "\\x%02x", c);
+        else snprintf(at + used, capacity - used, "\\x%02x", c);
         used += n;
     }
     at[used] = '\0';
@@ -48,11 +48,11 @@ int print_question(const char *question, const char *wanted, struct error *error
 
     if (!isatty(STDIN_FILENO))
         return error_set(error, LOOM_E_CANCELLED,
-                         "nothing was changed: there is nobody to ask; if that is what you want, "
-                         "say --yes");
+                         "cannot ask for confirmation, because standard input is not a terminal; "
+                         "nothing was changed. Use --yes to confirm");
     fputs(question, stderr);
     if (fgets(answer, sizeof answer, stdin) != NULL && strcmp(answer, wanted) == 0) return 0;
-    return error_set(error, LOOM_E_CANCELLED, "nothing was changed");
+    return error_set(error, LOOM_E_CANCELLED, "cancelled; nothing was changed");
 }
 
 struct printed print_bytes(uint64_t bytes)

@@ -14,8 +14,8 @@ void print_json_text(const char *before, struct slice text);
 /* print_plain() writes text into at as a C string, and returns at. Bytes other than printable ASCII
  * become \xNN, and truncated text ends with "...". PLAIN() does the same with a temporary buffer
  * that lasts until the end of the enclosing block. */
-char *print_plain(char *at, size_t room, struct slice text);
-#define PLAIN(room, text) print_plain((char[room]){0}, room, text)
+char *print_plain(char *at, size_t capacity, struct slice text);
+#define PLAIN(capacity, text) print_plain((char[capacity]){0}, capacity, text)
 /* print_done() reports a command's success, with text or as JSON. It returns 0. */
 int print_done(bool json, const char *text);
 /* print_question() prints a question to standard error, and reads one line. It returns

@@ -12,7 +12,7 @@
 
 #define REDIS_VERSION_MAX 14
 #define FIRST_CHECKSUMMED_VERSION 5
-#define PIECE_BYTES (1u << 20)
+#define CHUNK_BYTES (1u << 20)
 #define ID_BYTES 16 /* Size of a stream entry's ID. */
 
 enum { TYPE_MODULE = 7, TYPE_HASH_EXPIRING = 22, TYPE_HASH_DRAFT = 23, TYPE_ARRAY = 28 };
@@ -20,13 +20,13 @@ enum { PACKED_INT_32 = 2, PACKED_LZF = 3 };
 
 /* ---- numbers and strings --------------------------------------------------------------------- */
 
-static void note_damage(struct rdb_file *f, const char *what)
+static void note_damage(struct rdb_file *f, const char *reason)
 {
-    if (f->rc == 0) f->rc = error_set(f->error, LOOM_E_CORRUPT, "it is damaged: %s", what);
+    if (f->rc == 0) f->rc = error_set(f->error, LOOM_E_CORRUPT, "invalid RDB data: %s", reason);
 }
 
 /* consume_raw() adds the buffered bytes to the checksum, and discards them. */
-static void sum_up(struct rdb_file *f)
+static void consume_raw(struct rdb_file *f)
 {
     if (f->raw.used > 0) f->crc = rdb_crc64(f->crc, f->raw.at, f->raw.used);
     f->raw.used = 0;
@@ -37,10 +37,10 @@ static void sum_up(struct rdb_file *f)
 static void pass_bytes(struct rdb_file *f, uint64_t bytes)
 {
     while (f->rc == 0 && bytes > 0) {
-        uint64_t n = bytes < PIECE_BYTES ? bytes : PIECE_BYTES;
+        uint64_t n = bytes < CHUNK_BYTES ? bytes : CHUNK_BYTES;
 
         if (f->raw.used + n + RDB_TAIL_BYTES > STORE_VALUE_MAX) f->oversized = true;
-        if (f->oversized) sum_up(f);
+        if (f->oversized) consume_raw(f);
         f->rc = input_take(f->input, n, &f->raw, f->error);
         bytes -= n;
     }
@@ -94,7 +94,7 @@ static struct string_head read_string_head(struct rdb_file *f)
 static void read_text(struct rdb_file *f)
 {
     struct string_head head = read_string_head(f);
-    uint64_t n = head.stored_bytes < PIECE_BYTES ? head.stored_bytes : PIECE_BYTES;
+    uint64_t n = head.stored_bytes < CHUNK_BYTES ? head.stored_bytes : CHUNK_BYTES;
 
     f->text.used = 0;
     f->text_cut = head.bytes > STORE_KEY_MAX || n < head.stored_bytes;
@@ -112,11 +112,11 @@ static void read_text(struct rdb_file *f)
 
     if (head.form == STRING_PLAIN) {
         text_add_bytes(&f->text, stored.at, stored.bytes);
-    } else if (head.bytes <= PIECE_BYTES && n == head.stored_bytes) {
+    } else if (head.bytes <= CHUNK_BYTES && n == head.stored_bytes) {
         char *to = text_extend(&f->text, head.bytes);
 
         if (to != NULL && lzf_unpack(stored, to, head.bytes) != 0)
-            note_damage(f, "a name cannot be unpacked");
+            note_damage(f, "cannot decompress a key");
     }
     pass_bytes(f, head.stored_bytes - n);
 }
@@ -240,7 +240,7 @@ static const char *pass_value(struct rdb_file *f, unsigned type)
     if (shape != NULL) pass_shape(f, shape);
     else if (f->rc == 0)
         f->rc = error_set(f->error, LOOM_E_UNSUPPORTED,
-                          "type %u is unknown, so the end of its value cannot be found", type);
+                          "unknown RDB value type %u: the rest of the file cannot be parsed", type);
     if (!valkey && (type == TYPE_HASH_EXPIRING || type == TYPE_HASH_DRAFT))
         return "a hash in the format of a release candidate of Redis 7.4";
     return type == TYPE_MODULE ? "a value of a module" : NULL;
@@ -254,7 +254,7 @@ static void seal_payload(struct rdb_file *f, unsigned type, size_t value_at, str
 {
     size_t bytes = f->raw.used - value_at + 1;
 
-    sum_up(f);
+    consume_raw(f);
     if (text_extend(&f->raw, value_at - 1 + bytes + RDB_TAIL_BYTES) == NULL) return;
     char *at = f->raw.at + value_at - 1;
 
@@ -290,10 +290,10 @@ static void read_aux(struct rdb_file *f)
 
 static void read_end(struct rdb_file *f)
 {
-    sum_up(f);
-    uint64_t said = f->version >= FIRST_CHECKSUMMED_VERSION ? read_little_endian(f, 8) : 0;
+    consume_raw(f);
+    uint64_t stored_crc = f->version >= FIRST_CHECKSUMMED_VERSION ? read_little_endian(f, 8) : 0;
 
-    if (said != 0 && said != f->crc) note_damage(f, "the checksum is wrong");
+    if (stored_crc != 0 && stored_crc != f->crc) note_damage(f, "the checksum is wrong");
 }
 
 /* An expiry of 0 means none, so a time before 1970 becomes 1, which has also passed. */
@@ -304,8 +304,8 @@ static void read_opcode(struct rdb_file *f, unsigned opcode, struct rdb_record *
     switch (opcode) {
     case RDB_OPCODE_KEY_META:
         pass_shape(f, f->version >= RDB_FILE_VALKEY ? "s(ll)" : "(4m)");
-        ret->what = f->version >= RDB_FILE_VALKEY ? "a migration of slots that is under way"
-                                                  : "a module's notes on the next key";
+        ret->what = f->version >= RDB_FILE_VALKEY ? "a slot migration in progress"
+                                                  : "module metadata for the next key";
         break;
     case RDB_OPCODE_SLOT_INFO: pass_shape(f, "lll"); break;
     case RDB_OPCODE_FUNCTION:
@@ -315,7 +315,7 @@ static void read_opcode(struct rdb_file *f, unsigned opcode, struct rdb_record *
         break;
     case RDB_OPCODE_MODULE_AUX:
         pass_shape(f, "lm");
-        ret->what = "a module's own data";
+        ret->what = "auxiliary data of a module";
         break;
     case RDB_OPCODE_IDLE: pass_shape(f, "l"); break;
     case RDB_OPCODE_FREQUENCY: pass_shape(f, "1"); break;
@@ -331,18 +331,18 @@ static void read_opcode(struct rdb_file *f, unsigned opcode, struct rdb_record *
     case RDB_OPCODE_END: read_end(f); break;
     default:
         f->rc = error_set(f->error, LOOM_E_UNSUPPORTED,
-                          "functions in the format of a release candidate of Redis 7.0");
+                          "unsupported function format of a Redis 7.0 release candidate");
     }
 }
 
 int rdb_file_next(struct rdb_file *f, struct rdb_record *ret)
 {
-    char place[RDB_PLACE_BYTES];
+    char description[RDB_PLACE_BYTES];
     unsigned first;
 
     *ret = (struct rdb_record){.expires_ms = f->expires_ms};
     do {
-        sum_up(f);
+        consume_raw(f);
         f->oversized = false;
         ret->offset = f->input->offset - f->origin;
         ret->db = f->db;
@@ -353,7 +353,7 @@ int rdb_file_next(struct rdb_file *f, struct rdb_record *ret)
             f->rc = error_set(f->error, LOOM_E_NOMEM, "out of memory");
     } while (f->rc == 0 && ret->key.at == NULL && ret->what == NULL && first != RDB_OPCODE_END &&
              first != RDB_OPCODE_FUNCTION);
-    if (f->rc != 0) return error_wrap(f->error, "%s", rdb_record_place(ret, place));
+    if (f->rc != 0) return error_wrap(f->error, "%s", rdb_record_place(ret, description));
     /* An expiry applies to the next key. */
     f->expires_ms = ret->key.at == NULL ? ret->expires_ms : 0;
     if (first == RDB_OPCODE_END) ret->kind = RDB_RECORD_END;
@@ -374,11 +374,14 @@ int rdb_file_open(struct rdb_file *f, struct input *input, struct error *error)
         known = f->raw.at[i] >= '0' && f->raw.at[i] <= '9';
         f->version = f->version * 10 + (unsigned)(f->raw.at[i] - '0');
     }
-    if (!known) return error_set(error, LOOM_E_CORRUPT, "offset 0: it is no RDB file");
+    if (!known)
+        return error_set(error, LOOM_E_CORRUPT,
+                         "invalid header at offset 0: the file is not an RDB file");
     if (valkey ? f->version != RDB_FILE_VALKEY : f->version == 0 || f->version > REDIS_VERSION_MAX)
-        return error_set(error, LOOM_E_UNSUPPORTED,
-                         "offset 0: it is of version %u; known are Redis' 1 to %d and Valkey's %d",
-                         f->version, REDIS_VERSION_MAX, RDB_FILE_VALKEY);
+        return error_set(
+            error, LOOM_E_UNSUPPORTED,
+            "unsupported RDB version %u at offset 0: expected 1 to %d (Redis) or %d (Valkey)",
+            f->version, REDIS_VERSION_MAX, RDB_FILE_VALKEY);
     return 0;
 }
 

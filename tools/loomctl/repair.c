@@ -33,10 +33,10 @@ struct repair {
 
 /* ---- analysis -------------------------------------------------------------------------------- */
 
-static void ignore_bad(void *arg, const char *sentence)
+static void ignore_bad(void *arg, const char *message)
 {
     (void)arg;
-    fprintf(stderr, "%s\n", sentence);
+    fprintf(stderr, "%s\n", message);
 }
 
 /* find_snapshot() finds the snapshot that recovery would load. */
@@ -59,7 +59,7 @@ static int find_snapshot(struct repair *repair, struct error *error)
     return rc;
 }
 
-static int find_place(struct repair *repair, struct error *error)
+static int find_position(struct repair *repair, struct error *error)
 {
     uint64_t first = 0;
     int rc = scan_position(repair->disk, repair->dir, repair->segment, &first, error);
@@ -106,7 +106,7 @@ static int count_loss(struct repair *repair, struct error *error)
         .each = count, .end = count_fault, .progress = meter_progress, .arg = repair};
     int rc;
 
-    meter_begin(&repair->meter, "reading what would be lost");
+    meter_begin(&repair->meter, "scanning the data to discard");
     rc = scan_log(repair->disk, repair->dir, repair->segment, repair->offset, &visitor, error);
     meter_clear(&repair->meter);
     return rc;
@@ -118,21 +118,20 @@ static void print_loss(const struct repair *repair)
 {
     if (repair->json) return;
     if (repair->whole)
-        printf("%s: snapshot %" PRIu64 " holds everything up to position %" PRIu64 ", which is "
-               "behind this place:\nthe whole log is set aside, and the node begins with the "
-               "snapshot\n",
+        printf("%s: snapshot %" PRIu64 " covers the WAL up to position %" PRIu64
+               ", past the truncation point.\nThe whole WAL will be moved away, and the node will "
+               "start from the snapshot.\n",
                repair->dir, repair->snapshot_sequence, repair->snapshot_position);
     else
-        printf("%s: everything from %016" PRIx64 ".dat, offset %" PRIu64 " on is dropped from the "
-               "log\n",
+        printf("%s: the WAL will be truncated at %016" PRIx64 ".dat, offset %" PRIu64 ".\n",
                repair->dir, repair->segment, repair->offset);
-    printf("lost are %" PRIu64 " frames that can be read, %s", repair->n_frames,
+    printf("Data that will be lost: %" PRIu64 " readable frames, %s", repair->n_frames,
            print_bytes(repair->bytes).text);
     if (repair->last_ms != 0)
         printf(", written from %s to %s", print_time(repair->first_ms).text,
                print_time(repair->last_ms).text);
-    printf("%s\nthe bytes are kept in %s/" SEGMENT_QUARANTINE "\n",
-           repair->n_faults > 0 ? ", and what cannot be read" : "", repair->dir);
+    printf("%s\nThe removed data is kept in %s/" SEGMENT_QUARANTINE "\n",
+           repair->n_faults > 0 ? ", and some unreadable data" : "", repair->dir);
     fflush(stdout);
 }
 
@@ -140,7 +139,7 @@ static void print_loss(const struct repair *repair)
 
 /* quarantine_all() moves the newest segment first, so that an interruption leaves no gap in the
  * segment numbers. */
-static int set_aside(struct repair *repair, struct error *error)
+static int quarantine_all(struct repair *repair, struct error *error)
 {
     uint64_t *numbers = NULL;
     size_t n = 0;
@@ -151,17 +150,16 @@ static int set_aside(struct repair *repair, struct error *error)
     mem_free(MEM_BUFFER, numbers);
     if (rc != 0) return rc;
     rc = repair->disk->ops->sync_dir(repair->disk, repair->dir);
-    return rc == 0 ? 0
-                   : error_set(error, LOOM_E_IO, "%.300s: cannot be synced: %s", repair->dir,
-                               strerror(-rc));
+    return rc == 0
+               ? 0
+               : error_set(error, LOOM_E_IO, "cannot sync %.300s: %s", repair->dir, strerror(-rc));
 }
 
 static void report_repair(const struct repair *repair)
 {
     if (!repair->json) {
-        printf(
-            "done; start the node, and look at what is there before you delete " SEGMENT_QUARANTINE
-            "/\n");
+        printf("Repair complete. Start the node and check its data before you "
+               "delete " SEGMENT_QUARANTINE "/\n");
         return;
     }
     printf("{\"segment\":\"%" PRIx64 "\",\"offset\":%" PRIu64 ",\"position\":%" PRIu64
@@ -175,13 +173,13 @@ static int do_repair(struct repair *repair, struct error *error)
 {
     int rc = find_snapshot(repair, error);
 
-    if (rc == 0) rc = find_place(repair, error);
+    if (rc == 0) rc = find_position(repair, error);
     if (rc == 0) rc = count_loss(repair, error);
     if (rc != 0) return rc;
     print_loss(repair);
-    if (!repair->yes) rc = print_question("go on? [yes/no] ", "yes\n", error);
+    if (!repair->yes) rc = print_question("Continue? [yes/no] ", "yes\n", error);
     if (rc != 0) return rc;
-    rc = repair->whole ? set_aside(repair, error)
+    rc = repair->whole ? quarantine_all(repair, error)
                        : log_cut(repair->disk, repair->dir, repair->segment, repair->offset, error);
     if (rc == 0) report_repair(repair);
     return rc;
@@ -196,8 +194,8 @@ int files_repair(struct link *link, const struct ctl_args *args, struct error *e
     (void)link;
     if (args->truncate_at == NULL)
         return error_set(error, LOOM_E_CONFIG,
-                         "wal repair needs --truncate-at SEGMENT:OFFSET: "
-                         "loomctl wal verify says where the damage is");
+                         "missing option: wal repair needs --truncate-at SEGMENT:OFFSET. Run "
+                         "loomctl wal verify to find the damage");
     rc = files_place(args->truncate_at, &repair.segment, &repair.offset, error);
     if (rc != 0) return rc;
     lock = files_lock(repair.dir, error);

@@ -18,9 +18,9 @@
 #include "tools/loomctl/meter.h"
 #include "tools/loomctl/print.h"
 
-static int restore_failed(const char *name, const char *what, int errno_, struct error *error)
+static int restore_failed(const char *name, const char *failure, int errno_, struct error *error)
 {
-    return error_set(error, LOOM_E_IO, "%s: %s: %s", name, what, strerror(errno_));
+    return error_set(error, LOOM_E_IO, "%s: %s: %s", name, failure, strerror(errno_));
 }
 
 /* A newly formatted volume contains lost+found, and still counts as empty. */
@@ -37,29 +37,29 @@ static int check_empty(const char *dir, struct error *error)
     char name[80] = "";
     int rc = disk->ops->make_dir(disk, dir);
 
-    if (rc != 0) return restore_failed(dir, "cannot be made", -rc, error);
+    if (rc != 0) return restore_failed(dir, "cannot create the directory", -rc, error);
     rc = disk->ops->list(disk, dir, find_any, name);
     if (*name != '\0')
         return error_set(error, LOOM_E_INVALID,
-                         "%.300s is not empty, it holds %s: a backup is "
-                         "restored into an empty folder only",
+                         "cannot restore into %.300s: the directory is not empty (it contains %s). "
+                         "Choose an empty directory",
                          dir, name);
-    return rc == 0 ? 0 : restore_failed(dir, "cannot be read", -rc, error);
+    return rc == 0 ? 0 : restore_failed(dir, "cannot read the directory", -rc, error);
 }
 
 static int unpack(int fd, const char *file, const char *dir, struct error *error)
 {
     struct archive_fd from = {.fd = fd, .name = file};
     struct archive_totals totals;
-    struct meter meter;
+    struct meter progress;
     int rc;
 
     if (lseek(fd, 0, SEEK_SET) != 0)
-        return restore_failed(file, "cannot be read again", errno, error);
-    meter_begin(&meter, "restoring");
+        return restore_failed(file, "cannot seek to the start", errno, error);
+    meter_begin(&progress, "restoring");
     rc = archive_unpack(&(struct archive_source){backup_get, &from}, disk_real(), dir,
-                        meter_progress, &meter, &totals, error);
-    meter_clear(&meter);
+                        meter_progress, &progress, &totals, error);
+    meter_clear(&progress);
     return rc;
 }
 
@@ -70,7 +70,7 @@ static int unpack_locked(int fd, const char *file, const char *dir, struct error
     int lock = disk_lock(dir, NULL), rc;
     char path[4096];
 
-    if (lock < 0) return restore_failed(dir, "cannot be locked", -lock, error);
+    if (lock < 0) return restore_failed(dir, "cannot lock the directory", -lock, error);
     rc = unpack(fd, file, dir, error);
     snprintf(path, sizeof path, "%s/lock", dir);
     unlink(path);
@@ -88,8 +88,8 @@ static void report_restore(const char *dir, const struct snapshot_found *found, 
                found->taken_ms);
         return;
     }
-    printf("%s: %" PRIu64 " items in %" PRIu32 " groups, %s, the node as of %s; every block is "
-           "sound\nstart a node with persistence.dir = %s\n",
+    printf("backup verified and restored: %s, %" PRIu64 " keys in %" PRIu32
+           " groups, %s, taken at %s\nStart a node with persistence.dir = %s\n",
            dir, found->totals.n_records, found->cut.n_groups,
            print_bytes(found->totals.disk_bytes).text, print_time(found->taken_ms).text, dir);
 }
@@ -98,16 +98,16 @@ int backup_restore(struct link *link, const struct ctl_args *args, struct error 
 {
     const char *file = args->words[0], *dir = args->words[1];
     struct snapshot_found found = {0};
-    bool there = access(dir, F_OK) == 0;
+    bool existed = access(dir, F_OK) == 0;
     int fd = open(file, O_RDONLY | O_CLOEXEC);
     int rc;
 
     (void)link;
-    if (fd < 0) return restore_failed(file, "cannot be read", errno, error);
+    if (fd < 0) return restore_failed(file, "cannot read the file", errno, error);
     interrupt_watch();
     rc = check_empty(dir, error);
     if (rc == 0) rc = backup_check(fd, file, &found, error);
-    if (rc != 0 && !there) rmdir(dir); /* check_empty() created the directory. */
+    if (rc != 0 && !existed) rmdir(dir); /* check_empty() created the directory. */
     if (rc == 0) rc = unpack_locked(fd, file, dir, error);
     if (rc == 0) report_restore(dir, &found, args->json);
     snapshot_forget(&found);

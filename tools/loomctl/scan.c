@@ -15,15 +15,15 @@ struct scan {
     uint64_t done, all;
 };
 
-static uint64_t stamp_of(const struct log_frame *frame)
+static uint64_t timestamp_of(const struct log_frame *frame)
 {
     struct record_reader records = {0};
-    uint64_t stamp_ms = 0;
+    uint64_t timestamp_ms = 0;
 
     if (frame->kind != LOG_ENTRY || frame->type != ENTRY_COMMAND) return 0;
-    if (record_read_begin(&records, frame->payload, NULL) == 0) stamp_ms = records.stamp_ms;
+    if (record_read_begin(&records, frame->payload, NULL) == 0) timestamp_ms = records.stamp_ms;
     record_reader_free(&records);
-    return stamp_ms;
+    return timestamp_ms;
 }
 
 static int scan_frame(struct scan *scan, uint64_t *offset, uint64_t end, struct error *error)
@@ -33,41 +33,41 @@ static int scan_frame(struct scan *scan, uint64_t *offset, uint64_t end, struct 
 
     if (rc != 0)
         return error_set(error, rc,
-                         rc == LOOM_E_NOMEM ? "no memory for a frame"
-                                            : "a payload that does not unpack");
+                         rc == LOOM_E_NOMEM ? "cannot read a WAL frame: out of memory"
+                                            : "cannot decompress the payload of a WAL frame");
     found.position = found.frame.position;
     found.bytes = *offset - found.offset;
     found.last = *offset == end;
-    found.stamp_ms = stamp_of(&found.frame);
+    found.stamp_ms = timestamp_of(&found.frame);
     return scan->visitor->each(scan->visitor->arg, &found, error);
 }
 
 /* step_over() skips damage that begins at *offset, and finds the next valid atomic batch before
  * end. */
-static int step_over(struct scan *scan, uint64_t end, uint64_t *offset, struct bundle *bundle,
+static int step_over(struct scan *scan, uint64_t end, uint64_t *offset, struct bundle *batch,
                      struct error *error)
 {
     int rc = 0;
 
-    while (rc == 0 && bundle->bytes == 0 && !bundle->mark && *offset + 8 < end)
-        rc = reader_bundle(&scan->reader, *offset += 8, bundle, error);
+    while (rc == 0 && batch->bytes == 0 && !batch->mark && *offset + 8 < end)
+        rc = reader_bundle(&scan->reader, *offset += 8, batch, error);
     return rc;
 }
 
 /* end_of() examines the bytes after the last valid frame, which are an end marker, zeros or damage.
  * If valid frames follow the damage, it stores their batch in *batch and its offset in *offset. */
-static int end_of(struct scan *scan, uint64_t *offset, struct bundle *bundle, struct error *error)
+static int end_of(struct scan *scan, uint64_t *offset, struct bundle *batch, struct error *error)
 {
     const struct scan_visitor *visitor = scan->visitor;
     struct rest rest = {.used_end = *offset};
     int rc = 0;
 
-    if (!bundle->mark) rc = reader_rest(&scan->reader, *offset, &rest, error);
+    if (!batch->mark) rc = reader_rest(&scan->reader, *offset, &rest, error);
     if (rc != 0) return rc;
     if (visitor->end != NULL)
         visitor->end(visitor->arg, scan->reader.segment.number, *offset,
-                     rest.used_end > *offset ? bundle->fault : NULL);
-    return rest.n_frames > 0 ? step_over(scan, rest.used_end, offset, bundle, error) : 0;
+                     rest.used_end > *offset ? batch->fault : NULL);
+    return rest.n_frames > 0 ? step_over(scan, rest.used_end, offset, batch, error) : 0;
 }
 
 static int scan_segment(struct scan *scan, uint64_t offset, struct error *error)
@@ -76,11 +76,11 @@ static int scan_segment(struct scan *scan, uint64_t offset, struct error *error)
     int rc = 0;
 
     for (;;) {
-        struct bundle bundle;
-        rc = reader_bundle(&scan->reader, offset, &bundle, error);
-        if (rc == 0 && bundle.bytes == 0) rc = end_of(scan, &offset, &bundle, error);
-        if (rc != 0 || bundle.bytes == 0) return rc;
-        for (uint64_t end = offset + bundle.bytes; offset < end && rc == 0;)
+        struct bundle batch;
+        rc = reader_bundle(&scan->reader, offset, &batch, error);
+        if (rc == 0 && batch.bytes == 0) rc = end_of(scan, &offset, &batch, error);
+        if (rc != 0 || batch.bytes == 0) return rc;
+        for (uint64_t end = offset + batch.bytes; offset < end && rc == 0;)
             rc = scan_frame(scan, &offset, end, error);
         if (rc != 0) return rc;
         if (visitor->progress != NULL)

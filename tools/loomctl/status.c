@@ -58,7 +58,8 @@ static int status_read(struct link *link, struct status *s, struct error *error)
     info = bulk_of(s->info);
     if (s->info->type != REDIS_REPLY_STRING || s->config->type != REDIS_REPLY_ARRAY ||
         link_info_field(info, "loomcache_version").bytes == 0)
-        return error_set(error, LOOM_E_INVALID, "%s: what answers is not a LoomCache node",
+        return error_set(error, LOOM_E_INVALID,
+                         "unexpected reply from %s: the server is not a LoomCache node",
                          link->where);
     s->node = link_text(s->config, "node.id");
     s->policy = link_text(s->config, "eviction.policy");
@@ -144,15 +145,15 @@ static void print_memory(const struct status *s)
 static void print_disk(const struct status *s)
 {
     if (s->sync.bytes == 0) {
-        puts("disk         nothing is kept there (server.persistence_enabled = false)");
+        puts("disk         persistence is disabled (server.persistence_enabled = false)");
     } else if (s->loaded.bytes > 0) {
-        printf("disk         the data are being read from it: %s %%\n", PLAIN(512, s->loaded));
+        printf("disk         loading data: %s %%\n", PLAIN(512, s->loaded));
     } else {
-        printf("disk         sync %s; the last start took %.1f s%s\n", PLAIN(512, s->sync),
+        printf("disk         sync %s; recovery took %.1f s%s\n", PLAIN(512, s->sync),
                (double)s->recovery_ms / 1000,
                s->snapshot_failed ? "; THE LAST SNAPSHOT FAILED: see the node's log" : "");
         if (s->refusal.bytes > 0)
-            printf("             CHANGES ARE REFUSED: %s\n", PLAIN(512, s->refusal));
+            printf("             WRITES ARE REFUSED: %s\n", PLAIN(512, s->refusal));
     }
 }
 
@@ -164,7 +165,7 @@ static void print_status_text(const struct status *s)
     print_line("policy", s->policy);
     printf("items        %" PRIu64 "\n", s->items);
     print_memory(s);
-    if (s->hits + s->misses == 0) puts("hit ratio    - (nothing was asked for yet)");
+    if (s->hits + s->misses == 0) puts("hit ratio    - (no reads yet)");
     else
         printf("hit ratio    %.2f%%  (%" PRIu64 " hits, %" PRIu64 " misses)\n",
                100 * (double)s->hits / (double)(s->hits + s->misses), s->hits, s->misses);
@@ -197,8 +198,8 @@ int status_watch(struct link *link, const struct ctl_args *args, struct error *e
     if (word != NULL &&
         (!bytes_to_u64(slice_of_text(word), &every_s) || every_s < 1 || every_s > WATCH_MAX_S))
         return error_set(error, LOOM_E_CONFIG,
-                         "watch: expected whole seconds from 1 to %d, not %.40s", WATCH_MAX_S,
-                         word);
+                         "invalid interval for watch: expected 1 to %d seconds, not %.40s",
+                         WATCH_MAX_S, word);
     for (uint32_t n = 1;; n++) {
         int rc;
         if (screen) fputs("\033[H\033[2J", stdout);

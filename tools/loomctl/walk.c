@@ -15,8 +15,8 @@ static const char *expiry_command(const struct walk *w)
 
 static int unexpected_source_reply(const struct walk *w, const char *command)
 {
-    return error_set(w->error, LOOM_E_INVALID, "%s: what it says is no answer to %s",
-                     w->from->where, command);
+    return error_set(w->error, LOOM_E_INVALID, "unexpected reply from %s to %s", w->from->where,
+                     command);
 }
 
 static int send_about(struct walk *w, const char *command, const redisReply *key)
@@ -99,17 +99,17 @@ static int walk_keys(struct walk *w, redisReply *const *keys, size_t n)
 }
 
 /* walk_page() visits the keys in a SCAN reply, and copies the reply's cursor to cursor. */
-static int walk_page(struct walk *w, const redisReply *page, char *cursor, size_t room)
+static int walk_page(struct walk *w, const redisReply *page, char *cursor, size_t capacity)
 {
     int rc = 0;
 
     if (page->type != REDIS_REPLY_ARRAY || page->elements != 2 ||
-        page->element[0]->type != REDIS_REPLY_STRING || page->element[0]->len >= room ||
+        page->element[0]->type != REDIS_REPLY_STRING || page->element[0]->len >= capacity ||
         page->element[1]->type != REDIS_REPLY_ARRAY)
         return unexpected_source_reply(w, "SCAN");
     const redisReply *keys = page->element[1];
 
-    snprintf(cursor, room, "%s", page->element[0]->str);
+    snprintf(cursor, capacity, "%s", page->element[0]->str);
     for (size_t i = 0; rc == 0 && i < keys->elements; i += BATCH_KEYS)
         rc = walk_keys(w, keys->element + i,
                        keys->elements - i < BATCH_KEYS ? keys->elements - i : BATCH_KEYS);
@@ -162,11 +162,11 @@ int walk_count(struct walk *w)
     return 0;
 }
 
-int walk_run(struct walk *w, const char *what)
+int walk_run(struct walk *w, const char *label)
 {
     int rc = 0;
 
-    meter_begin(&w->meter, what);
+    meter_begin(&w->meter, label);
     for (unsigned db = 0; rc == 0 && db < WALK_DATABASES; db++)
         if (w->n_keys[db] > 0) rc = walk_database(w, db);
     meter_clear(&w->meter);

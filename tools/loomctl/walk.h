@@ -35,7 +35,7 @@ struct walk {
 int walk_count(struct walk *walk);
 /* walk_run() visits the keys, and shows a progress bar with the given label. Call walk_count()
  * first. Ctrl-C stops the walk (see interrupt.h). */
-int walk_run(struct walk *walk, const char *what);
+int walk_run(struct walk *walk, const char *label);
 /* walk_libraries() returns the reply to FUNCTION DUMP, which the caller frees with
  * freeReplyObject(). *ret is NULL if the source has no libraries or does not support the
  * command. */

@@ -11,12 +11,13 @@
 
 static int write_checksum(const char *path, const struct elf_stamp *stamp, struct error *error)
 {
-    if (stamp->checksum_offset == 0) return error_set(error, LOOM_E_INVALID, "has no stamp");
+    if (stamp->checksum_offset == 0)
+        return error_set(error, LOOM_E_INVALID, "the file has no LoomCache ELF note");
     int fd = open(path, O_WRONLY | O_CLOEXEC), rc = 0;
 
     if (fd < 0 || pwrite(fd, &stamp->checksum, sizeof stamp->checksum,
                          (off_t)stamp->checksum_offset) != sizeof stamp->checksum)
-        rc = error_set(error, LOOM_E_IO, "cannot be written: %s", strerror(errno));
+        rc = error_set(error, LOOM_E_IO, "write failed: %s", strerror(errno));
     if (fd >= 0) close(fd);
     return rc;
 }
@@ -33,6 +34,6 @@ int main(int argc, char **argv)
     if (elf_read_stamp(argv[1], &stamp, &error) == 0 &&
         write_checksum(argv[1], &stamp, &error) == 0)
         return 0;
-    fprintf(stderr, "loomcache-stamp: %s %s\n", argv[1], error.text);
+    fprintf(stderr, "loomcache-stamp: cannot stamp %s: %s\n", argv[1], error.text);
     return 1;
 }
