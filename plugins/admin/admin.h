@@ -1,4 +1,4 @@
-/* admin.h - what the files of this module share: first the rows of their commands. */
+/* This header holds the declarations that the files of the admin plugin share. */
 #ifndef PLUGINS_ADMIN_ADMIN_H
 #define PLUGINS_ADMIN_ADMIN_H
 
@@ -11,26 +11,28 @@ extern const struct command cmd_rows_client[], cmd_rows_config[], cmd_rows_debug
 
 extern const struct module admin_module;
 
-struct pause { /* the module's state; the time is server->paused_until_ms */
+struct pause { /* The module's state for CLIENT PAUSE. The deadline is server->paused_until_ms. */
     pthread_mutex_t lock;
-    bool all; /* METRIC_READ() without the lock */
+    bool all; /* True if reads are paused too. METRIC_READ() needs no lock. */
 };
 void client_pause(struct call *call);
 void client_unpause(struct call *call);
-/* The module's events. */
+/* These two functions are hooks of the module. pause_admits() returns false if the command must
+ * wait. */
 bool pause_lets_through(struct call *call, bool again);
 void pause_tick(struct server *server, uint64_t every_ms);
 
-/* ---- what CLIENT's files and HELLO share ----------------------------------------------------- */
+/* ---- shared by CLIENT and HELLO -------------------------------------------------------------- */
 
-#define CLIENT_TEXT_MAX 1024u /* bytes of a client's name, or of its library's */
-#define CLIENT_LINE_BYTES (3 * CLIENT_TEXT_MAX + 1024) /* of CLIENT LIST */
+#define CLIENT_TEXT_MAX 1024u /* Maximum length of a client's name or its library's name. */
+#define CLIENT_LINE_BYTES (3 * CLIENT_TEXT_MAX + 1024) /* One line of CLIENT LIST. */
 
-/* client_text_check - may this be shown in a line of CLIENT LIST?  Writes the error when not, about
- * "Client names" or such. */
+/* client_text_check() returns true if text may appear in a line of CLIENT LIST. Otherwise it
+ * replies with an error that begins with label, such as "Client names". */
 bool client_text_check(struct call *call, const char *what, struct slice text);
-/* client_text_set - a checked text into session->name or one of the others; empty: unset.  Takes
- * the lock under which CLIENT LIST reads.  false: no memory, said so. */
+/* client_text_set() copies a checked text into a field of the session, such as session->name. An
+ * empty text clears the field. It takes the lock under which CLIENT LIST reads. If memory is
+ * exhausted, it replies with an error and returns false. */
 bool client_text_set(struct call *call, char **field, struct slice text);
 
 void client_list(struct call *call);

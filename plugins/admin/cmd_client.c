@@ -1,5 +1,5 @@
-/* cmd_client.c - CLIENT: a connection looks at itself and changes how it is served.  Looking at
- * the others, and closing them: cmd_client_list.c. */
+/* This file implements the subcommands of CLIENT that inspect or configure the calling connection.
+ * CLIENT LIST and CLIENT KILL are in cmd_client_list.c. */
 
 #include <string.h>
 
@@ -74,7 +74,7 @@ static void run_setinfo(struct call *call)
         reply_ok(call->reply);
 }
 
-/* ---- looking at oneself ---------------------------------------------------------------------- */
+/* ---- ID and INFO ----------------------------------------------------------------------------- */
 
 static void run_id(struct call *call) { reply_int(call->reply, (int64_t)call->session->id); }
 
@@ -87,7 +87,7 @@ static void run_info(struct call *call)
     pthread_mutex_lock(&conn->loop->conns_lock);
     n = conn_describe(conn, line, sizeof line);
     pthread_mutex_unlock(&conn->loop->conns_lock);
-    line[n] = '\n'; /* in the place of its NUL */
+    line[n] = '\n'; /* The newline replaces the NUL. */
     reply_verbatim(call->reply, "txt", slice_of(line, n + 1));
 }
 
@@ -108,7 +108,7 @@ static void set_switch(struct call *call, bool *which)
 static void run_no_evict(struct call *call) { set_switch(call, &call->session->no_evict); }
 static void run_no_touch(struct call *call) { set_switch(call, &call->session->no_touch); }
 
-/* OFF and SKIP are not answered themselves. */
+/* CLIENT REPLY OFF and CLIENT REPLY SKIP send no reply themselves. */
 static void run_reply(struct call *call)
 {
     struct session *session = call->session;
@@ -125,7 +125,7 @@ static void run_reply(struct call *call)
     }
 }
 
-/* ---- others ---------------------------------------------------------------------------------- */
+/* ---- UNBLOCK --------------------------------------------------------------------------------- */
 
 static void run_unblock(struct call *call)
 {

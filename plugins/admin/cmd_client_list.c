@@ -1,7 +1,7 @@
-/* cmd_client_list.c - CLIENT LIST and CLIENT KILL: all connections, or those that filters fit.
+/* This file implements CLIENT LIST and CLIENT KILL, with their filters.
  *
- * The lists of the loops are walked under their locks; what is to be closed is gathered first and
- * closed afterwards, by the loops themselves. */
+ * Each event loop's list of connections is read under that loop's lock. CLIENT KILL first collects
+ * the IDs, and the owning loops close the connections afterwards. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -11,9 +11,9 @@
 #include "core/server/login.h"
 #include "plugins/admin/admin.h"
 
-/* ---- numbers of connections ------------------------------------------------------------------ */
+/* ---- client IDs ------------------------------------------------------------------------------ */
 
-/* A set of them is a text of uint64_t. */
+/* A set of IDs is a struct text used as an array of uint64_t. */
 static void ids_add(struct text *ids, uint64_t id) { text_add_bytes(ids, &id, sizeof id); }
 
 static int compare(const void *a, const void *b)
@@ -42,7 +42,7 @@ enum filter_kind {
     FILTER_LIB_VER,
     FILTER_DB,
     FILTER_FLAGS,
-    FILTER_MAXAGE, /* from here on there is no opposite */
+    FILTER_MAXAGE, /* This filter and the later ones have no NOT- form. */
     FILTER_IDLE,
     FILTER_SKIPME,
     FILTER_KINDS
@@ -56,20 +56,21 @@ struct filter {
 };
 
 struct choice {
-    struct filter filters[2][FILTER_KINDS]; /* what must fit, and (NOT-) what must not */
+    /* filters[0] must match, and filters[1] (the NOT- forms) must not. */
+    struct filter filters[2][FILTER_KINDS];
     uint64_t me, now_ms;
-    struct text text;  /* LIST: the lines */
-    struct text found; /* KILL */
+    struct text text;  /* The output of CLIENT LIST. */
+    struct text found; /* The IDs that CLIENT KILL will close. */
 };
 
-/* Other nodes are no clients here: Redis' types for replication fit none. */
+/* Other nodes are not clients here, so Redis' replication types are accepted but match nothing. */
 static bool is_type(struct slice text)
 {
     return slice_is(text, "normal") || slice_is(text, "pubsub") || slice_is(text, "master") ||
            slice_is(text, "primary") || slice_is(text, "replica") || slice_is(text, "slave");
 }
 
-/* parse_ids - as many as follow; *arg is left at the last. */
+/* parse_ids() parses consecutive IDs, and leaves *arg at the last one. */
 static bool parse_ids(struct call *call, uint32_t *arg, struct text *ids)
 {
     bool kills = slice_is(call->argv[1], "kill");
@@ -240,7 +241,8 @@ static void kill_one(void *arg, struct conn *conn)
     if (is_chosen(choice, conn)) ids_add(&choice->found, conn->session.id);
 }
 
-/* Who is closed by now does not count. */
+/* kill_chosen() closes the matching connections. A connection that has closed in the meantime is
+ * not counted. */
 static void kill_chosen(struct call *call, struct choice *choice)
 {
     size_t n = 0;

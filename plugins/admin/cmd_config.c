@@ -1,7 +1,7 @@
-/* cmd_config.c - CONFIG: the configuration, read and changed while the node runs.
+/* This file implements CONFIG, which reads and changes settings on a running node.
  *
- * Inside MULTI it runs before the other commands: EXEC holds locks of partitions, and a change of
- * the memory limit wants them while it holds the configuration's. */
+ * Inside MULTI, CONFIG runs before the other commands. EXEC holds partition locks, and a change of
+ * the memory limit takes them while it holds the configuration lock. */
 #include <string.h>
 
 #include "core/base/mem.h"
@@ -14,7 +14,7 @@
 
 struct got {
     struct reply *reply;
-    struct text names; /* of those replied so far, each with its NUL */
+    struct text names; /* The names already in the reply, each NUL-terminated. */
     uint64_t n;
 };
 
@@ -92,7 +92,7 @@ static void run_set(struct call *call)
     mem_free(MEM_CONFIG, pairs);
 }
 
-/* ---- the others ------------------------------------------------------------------------------ */
+/* ---- REWRITE and RESETSTAT ------------------------------------------------------------------- */
 
 static void run_rewrite(struct call *call)
 {

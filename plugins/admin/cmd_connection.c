@@ -1,4 +1,4 @@
-/* cmd_connection.c - commands about the connection itself: PING ECHO QUIT RESET HELLO AUTH. */
+/* This file implements the connection commands PING, ECHO, QUIT, RESET, HELLO and AUTH. */
 #include <string.h>
 
 #include "core/command/transaction.h"
@@ -39,7 +39,7 @@ static void run_reset(struct call *call)
     struct session *session = call->session;
     struct loop *loop = conn_of(session)->loop;
 
-    /* Before the lock: giving up WATCHes locks partitions. */
+    /* Releasing watched keys locks partitions, so it must happen before conns_lock is taken. */
     transaction_free(session);
     if (session->subscriber != NULL) MODULES_TELL(subscriber_ended, conn_of(session));
     if (METRIC_READ(conn_of(session)->tracker) != NULL)
@@ -53,7 +53,7 @@ static void run_reset(struct call *call)
     reply_simple(call->reply, "RESET");
 }
 
-/* ---- who are you ----------------------------------------------------------------------------- */
+/* ---- AUTH ------------------------------------------------------------------------------------ */
 
 static void run_auth(struct call *call)
 {
@@ -61,7 +61,7 @@ static void run_auth(struct call *call)
         call_syntax_error(call);
         return;
     }
-    /* While it loads, the log may yet give the default user a password. */
+    /* During recovery, the WAL may still give the default user a password. */
     if (call->argc == 2 && !server_password_wanted(server_of(call)) &&
         !METRIC_READ(call->executor->loading)) {
         call_error(call, "AUTH <password> called without any password configured for the default "
@@ -77,9 +77,9 @@ static void run_auth(struct call *call)
 /* ---- HELLO ----------------------------------------------------------------------------------- */
 
 struct hello {
-    int64_t proto;            /* 0: stays */
-    const struct slice *auth; /* user, password; NULL: not given */
-    const struct slice *name; /* NULL: not given */
+    int64_t proto;            /* 0 keeps the current protocol. */
+    const struct slice *auth; /* The user and the password, or NULL. */
+    const struct slice *name; /* The client name, or NULL. */
 };
 
 static bool parse_hello(struct call *call, struct hello *hello)
@@ -109,7 +109,7 @@ static bool parse_hello(struct call *call, struct hello *hello)
     return true;
 }
 
-/* As INFO has it: a node of a cluster that leads nothing. */
+/* is_replica() returns true for a cluster node that leads no Raft group, as INFO reports it. */
 static bool is_replica(struct server *server)
 {
     static const char line[] = "role:slave\r\n";

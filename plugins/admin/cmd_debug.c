@@ -1,5 +1,6 @@
-/* cmd_debug.c - DEBUG: what the test suites of Redis and of client libraries use.  Nothing here can
- * bring the node down; SLEEP holds up one I/O thread, for at most a minute. */
+/* This file implements the subcommands of DEBUG that the test suites of Redis and its client
+ * libraries use. None of them can crash the node. DEBUG SLEEP blocks one I/O thread for at most a
+ * minute. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -14,7 +15,7 @@
 #include "plugins/keyspace/keyspace.h"
 
 #define SLEEP_MAX_S 60
-#define SLEEP_SLICE_MS 50 /* how soon a shutdown ends it */
+#define SLEEP_SLICE_MS 50 /* A shutdown ends the sleep within this time. */
 #define STRINGMATCH_MAX (16u << 20)
 
 static void run_sleep(struct call *call)
@@ -101,11 +102,12 @@ static void run_reload(struct call *call)
 
 /* ---- DIGEST ---------------------------------------------------------------------------------- */
 
-/* 160 bits that depend on what is stored and not on the order: sums of keyed hashes, by xor. */
+/* The digest has 160 bits. It is the XOR of one hash per key, so it does not depend on the order of
+ * the keys. */
 struct digest {
     uint64_t words[3];
-    int failed;                /* LOOM_E_*: a value could not be read */
-    int8_t logical[STORE_DBS]; /* of each physical database */
+    int failed;                /* A LOOM_E_* code if a value could not be read. */
+    int8_t logical[STORE_DBS]; /* The logical number of each physical database. */
     struct partition *partition;
 };
 
@@ -139,7 +141,8 @@ static void digest_print(const uint64_t words[3], char ret[41])
              (uint32_t)words[2]);
 }
 
-/* Each partition under one hold of its lock: a key comes once. */
+/* run_digest() scans each partition without releasing its lock, so it sees every key exactly
+ * once. */
 static void run_digest(struct call *call)
 {
     struct digest digest = {0};
@@ -185,7 +188,7 @@ static void run_digest_value(struct call *call)
 
 /* ---- PROTOCOL -------------------------------------------------------------------------------- */
 
-/* As in Redis: clients' tests of their parsers know these values. */
+/* The values are the same as in Redis, because the parser tests of client libraries expect them. */
 static void run_protocol(struct call *call)
 {
     struct slice type = call->argv[2];

@@ -1,5 +1,6 @@
-/* cmd_pause.c - CLIENT PAUSE and UNPAUSE: the commands of this node's clients wait, unread and in
- * their order.  What has been let through before goes on, also a command that blocks. */
+/* This file implements CLIENT PAUSE and CLIENT UNPAUSE. During a pause, new commands from this
+ * node's clients wait in order. Commands that have already started continue, including blocking
+ * commands. */
 #include "core/command/transaction.h"
 #include "core/server/cmd_rows.h"
 #include "core/server/conn_requests.h"
@@ -12,8 +13,9 @@ static struct pause *pause_of(const struct server *server)
     return module_state(server, &admin_module);
 }
 
-/* pause_set - until_ms 0: it ends, if force or its time is over.  A longer or stricter one stays.
- * */
+/* pause_set() starts, extends or ends a pause. An active pause is never shortened or weakened
+ * unless force is set. If until_ms is 0, the pause ends when force is set or its deadline has
+ * passed. */
 static void pause_set(struct server *server, uint64_t until_ms, bool all, bool force)
 {
     struct pause *pause = pause_of(server);

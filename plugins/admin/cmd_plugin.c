@@ -1,6 +1,7 @@
-/* cmd_plugin.c - PLUGIN: which plugins are loaded, with what settings, what they count, and swaps.
+/* This file implements PLUGIN, which lists, describes, loads and swaps plugins.
  *
- * A plugin has as many instances as there are partitions, or one; numbers are sums over them. */
+ * A plugin has either one instance or one per partition. The reported numbers are sums over its
+ * instances. */
 #include <ctype.h>
 #include <stdio.h>
 #include <string.h>
@@ -15,10 +16,11 @@
 
 #define SWAP_OPTIONS_MAX 32u
 
-/* ---- what the instances say ------------------------------------------------------------------ */
+/* ---- sums over the instances ----------------------------------------------------------------- */
 
 struct counted {
-    char name[PLUGIN_COUNTER_NAME_MAX]; /* a copy: the instance may end meanwhile */
+    /* This is a copy, because the instance may be destroyed. */
+    char name[PLUGIN_COUNTER_NAME_MAX];
     uint64_t value;
 };
 
@@ -104,7 +106,8 @@ static void reply_plugin(struct reply *reply, const struct config *config,
     }
 }
 
-/* The loaded plugins: those of the registry, then the bundled ones.  NULL: i is past the last. */
+/* loaded_plugin_at() returns the i-th loaded plugin, or NULL after the last. The registry's plugins
+ * come before the bundled ones. */
 static const struct plugin *loaded_plugin_at(const struct config *config, size_t i)
 {
     if (i < registry_count(config->registry)) return registry_at(config->registry, i);
@@ -129,7 +132,7 @@ static void run_list(struct call *call)
     config_unlock(config);
 }
 
-/* "sieve" or "eviction.sieve". */
+/* A plugin can be named as "sieve" or as "eviction.sieve". */
 static bool is_named(const struct plugin *plugin, struct slice name)
 {
     return slice_is(name, plugin->name) || slice_is(name, plugin->section);
@@ -151,7 +154,8 @@ static void run_plugin_info(struct call *call)
 
 /* ---- loading and swapping -------------------------------------------------------------------- */
 
-/* take_word - a client names files in [plugins] path only: what lies there is the operator's. */
+/* take_word() accepts only a plain name, so that a client can load only the files that the operator
+ * put in plugins.path. */
 static bool take_word(struct call *call, uint32_t arg, char ret[OPTION_KEY_MAX * 2])
 {
     struct slice word = call->argv[arg];
@@ -180,7 +184,8 @@ static void run_plugin_load(struct call *call)
     else call_error(call, "%s", error.text);
 }
 
-/* swap_plugin - one CONFIG SET of its options and of the key that chooses it: all or none. */
+/* swap_plugin() sets the plugin's options and the setting that selects it in one atomic CONFIG
+ * SET. */
 static int swap_plugin(struct call *call, enum plugin_kind kind, const char *name,
                        struct error *error)
 {
@@ -235,7 +240,8 @@ static void run_plugin_swap(struct call *call)
     else call_error(call, "%s", error.text);
 }
 
-/* NO_MULTI: the configuration's lock comes before those of partitions. */
+/* These commands are not allowed in MULTI, because the configuration lock must be taken before
+ * partition locks. */
 #define ROW(name, run, arity, flags, syntax, summary)                                              \
     CMD_ROW("plugin|" name, run, arity,                                                            \
             COMMAND_ADMIN | COMMAND_LOADING | COMMAND_NO_MULTI | (flags), "server", "1.0.0",       \

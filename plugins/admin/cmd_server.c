@@ -1,4 +1,4 @@
-/* cmd_server.c - commands about the node as a whole: its clock, its version, stopping it. */
+/* This file implements TIME, LOLWUT, SHUTDOWN and MODULE, and defines the server commands. */
 
 #include "core/base/clock.h"
 #include "core/base/text.h"
@@ -24,7 +24,7 @@ static void run_lolwut(struct call *call)
 
 /* ---- SHUTDOWN -------------------------------------------------------------------------------- */
 
-/* Success is not answered: the connection ends, as clients expect. */
+/* On success there is no reply. The connection closes, as Redis clients expect. */
 static void run_shutdown(struct call *call)
 {
     bool save = false, no_save = false, cancel = false, unknown = false;

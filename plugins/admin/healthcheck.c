@@ -1,4 +1,4 @@
-/* healthcheck.c - one bounded request, with plain sockets: no loop is running here. */
+/* The health check uses plain sockets with a deadline, because its process runs no event loop. */
 #include "plugins/admin/healthcheck.h"
 
 #include <errno.h>
@@ -14,12 +14,12 @@
 #include "core/server/module.h"
 #include "plugins/tls/api.h"
 
-#define STATUS_BYTES 12 /* "HTTP/1.1 200" */
+#define STATUS_BYTES 12 /* The length of "HTTP/1.1 200". */
 
 struct method {
-    const char *name, *expected; /* for messages */
+    const char *name, *expected; /* Both appear in error messages. */
     const char *request;
-    size_t reply_bytes; /* to read; at most STATUS_BYTES */
+    size_t reply_bytes; /* Bytes to read, at most STATUS_BYTES. */
     bool (*is_alive)(const char *reply);
 };
 
@@ -57,7 +57,7 @@ struct probe {
     const struct method *method;
     int fd;
     uint64_t end_ns;
-    char where[80]; /* for sentences */
+    char where[80]; /* The address, for error messages. */
 };
 
 static int failed(const struct probe *probe, struct error *error, const char *what, int code)
@@ -68,7 +68,8 @@ static int failed(const struct probe *probe, struct error *error, const char *wh
                      probe->where, what, strerror(code));
 }
 
-/* Any address means all of them, loopback included; "::" may be IPv4 on a machine without IPv6. */
+/* address_of() replaces a wildcard address with loopback. A dual-stack wildcard uses IPv4, because
+ * the machine may have no IPv6. */
 static socklen_t address_of(const struct config_address *at, uint32_t port,
                             struct sockaddr_storage *ret)
 {
@@ -80,7 +81,7 @@ static socklen_t address_of(const struct config_address *at, uint32_t port,
     return listen_sockaddr(at, port, ret);
 }
 
-/* 0, or an errno. */
+/* wait_for() waits for the events until the deadline, and returns 0 or an errno. */
 static int wait_for(const struct probe *probe, short events)
 {
     struct pollfd one = {.fd = probe->fd, .events = events};
@@ -119,7 +120,7 @@ static int ask(const struct probe *probe, struct error *error)
     char said[STATUS_BYTES + 1] = "";
     size_t n = 0;
 
-    /* A few bytes always fit into a fresh socket's buffer. */
+    /* A few bytes always fit into a new socket's buffer. */
     if (send(probe->fd, method->request, request_bytes, MSG_NOSIGNAL) != (ssize_t)request_bytes)
         return failed(probe, error, "send", errno);
     while (n < method->reply_bytes) {
@@ -138,8 +139,8 @@ static int ask(const struct probe *probe, struct error *error)
                      method->expected, said);
 }
 
-/* The certificate is not looked at: the question is whether the node lives, it is asked on this
- * machine, and a restart would not renew a certificate. */
+/* The certificate is not verified. The check is local and only tests liveness, and a restart would
+ * not renew an expired certificate. */
 static int ask_by_tls(const struct tls_api *tls, struct probe *probe, struct error *error)
 {
     struct tls_context *context = NULL;
@@ -156,7 +157,7 @@ static int ask_by_tls(const struct tls_api *tls, struct probe *probe, struct err
     return rc;
 }
 
-/* There is no server here, and so no server->tls. */
+/* This process has no struct server, so find_tls() looks up the TLS module itself. */
 static const struct tls_api *find_tls(void)
 {
     MODULES_EACH (module)
@@ -172,7 +173,7 @@ static int probe_target(const struct target *target, struct error *error)
     int n = config_addresses(target->bind, all, CONFIG_ADDRESSES_MAX, error), rc = LOOM_E_IO;
 
     if (n < 0) return n;
-    /* A machine may lack one of localhost's two; what is said is about the first. */
+    /* A machine may have only one of localhost's two addresses. The error refers to the first. */
     for (int i = 0; i < n && rc != 0; i++) {
         struct probe probe = {.method = target->method, .fd = -1, .end_ns = end_ns};
         struct error *said = i == 0 ? error : NULL;

@@ -1,4 +1,5 @@
-/* introspect.c - COMMAND: clients ask which commands there are, what they take, where keys are. */
+/* This file implements COMMAND, with which clients discover the commands, their arguments and their
+ * key positions. */
 #include "plugins/admin/introspect.h"
 
 #include <string.h>
@@ -14,7 +15,7 @@ static void run_command(struct call *call)
 
 static void run_count(struct call *call) { reply_int(call->reply, (int64_t)command_count()); }
 
-/* "config|get" names a subcommand. */
+/* find_by_name() finds a command, or a subcommand if the name has the form "config|get". */
 static const struct command *row_of(struct slice name)
 {
     const char *bar = name.bytes != 0 ? memchr(name.at, '|', name.bytes) : NULL;
@@ -59,13 +60,14 @@ static void run_docs(struct call *call)
 
 #define ROW_NAME_MAX_BYTES 128
 
-/* The names of a row and its children that the call's filter lets through; how many. */
+/* list_names() writes the names of a command and its subcommands that pass the call's filter, and
+ * returns their number. */
 static uint64_t list_row(struct call *call, struct glob *glob, const struct command *row)
 {
     uint64_t n = 1;
 
     if (glob != NULL) n = glob_match(glob, slice_of(row->name, strlen(row->name)));
-    else if (call->argc > 2) /* no command is of a MODULE in Redis' sense */
+    else if (call->argc > 2) /* No command belongs to a Redis module. */
         n = slice_is(call->argv[3], "aclcat") &&
             (category_bits(row) >> category_find(call->argv[4]) & 1);
     if (n > 0) reply_text(call->reply, row->name);
@@ -100,7 +102,8 @@ static void run_command_list(struct call *call)
 
 /* ---- GETKEYS --------------------------------------------------------------------------------- */
 
-/* The row of the command that begins with argument 2, and its keys; NULL: replied. */
+/* keys_of() finds the command that begins at argument 2, and its keys. It returns NULL after it
+ * replies with an error. */
 static const struct command *keys_of(struct call *call, struct key_places *ret)
 {
     const struct command *row = command_find(call->argv[2]);

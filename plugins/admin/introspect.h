@@ -1,4 +1,4 @@
-/* introspect.h - the table of commands, told to clients and to readers. */
+/* These functions describe the command table, for the COMMAND command and for the documentation. */
 #ifndef PLUGINS_ADMIN_INTROSPECT_H
 #define PLUGINS_ADMIN_INTROSPECT_H
 
@@ -6,18 +6,18 @@
 
 #include "core/command/command.h"
 
-extern const struct command command_rows_introspect[]; /* COMMAND */
+extern const struct command command_rows_introspect[]; /* Defines COMMAND. */
 
-/* command_document - docs/commands.md: every registered command as markdown, by group. */
+/* command_document() writes the command reference as Markdown, with one section per group. */
 void command_document(FILE *to);
 
 size_t introspect_n_children(const struct command *row);
 
-/* introspect_reply_row - one element of COMMAND's reply, children included. */
+/* introspect_reply_command() writes one element of COMMAND's reply, including its subcommands. */
 void introspect_reply_row(struct reply *reply, const struct command *row);
-/* introspect_reply_access - what a key of this command is used for: a set of RO, RW, access ... */
+/* introspect_reply_access() writes the flags of a command's keys, such as RO, RW and access. */
 void introspect_reply_access(struct reply *reply, const struct command *row);
-/* introspect_reply_docs - a row's name and map in COMMAND DOCS' reply. */
+/* introspect_reply_docs() writes a command's name and its map for COMMAND DOCS. */
 void introspect_reply_docs(struct reply *reply, const struct command *row);
 
 #endif

@@ -1,5 +1,5 @@
-/* introspect_docs.c - what is written about commands: COMMAND DOCS for clients (redis-cli makes
- * its hints from it) and docs/commands.md for people, both from the rows. */
+/* This file generates the documentation of commands from their definitions. It produces the reply
+ * to COMMAND DOCS, which redis-cli uses for its hints, and the command reference in Markdown. */
 #include <ctype.h>
 #include <string.h>
 
@@ -8,7 +8,7 @@
 
 /* ---- COMMAND DOCS ---------------------------------------------------------------------------- */
 
-/* An argument's type follows from its name. */
+/* argument_type() infers an argument's type from its name. */
 static const char *argument_type(enum syntax_kind kind, const char *name)
 {
     static const char keys[] = " key key1 key2 newkey source destkey destination ";
@@ -25,7 +25,7 @@ static const char *argument_type(enum syntax_kind kind, const char *name)
     return strcmp(name, "pattern") == 0 ? "pattern" : "string";
 }
 
-/* In lower case; a group is called by its first member. */
+/* argument_name() writes a node's name in lowercase. A group takes the name of its first member. */
 static void argument_name(struct syntax_node node, char *ret, size_t bytes)
 {
     struct syntax_node first;
@@ -89,7 +89,7 @@ void introspect_reply_docs(struct reply *reply, const struct command *row)
 
 /* ---- docs/commands.md ------------------------------------------------------------------------ */
 
-/* Markdown would take < and > for tags, and | for the end of a table's cell. */
+/* Markdown would read < and > as tags, and | as the end of a table cell. */
 static void print_escaped(FILE *to, const char *text)
 {
     for (; *text != '\0'; text++) {
@@ -101,7 +101,7 @@ static void print_escaped(FILE *to, const char *text)
 static void print_row(FILE *to, const struct command *row)
 {
     fputs("| **", to);
-    for (const char *c = row->name; *c != '\0'; c++) /* CONFIG GET for config|get */
+    for (const char *c = row->name; *c != '\0'; c++) /* config|get is printed as CONFIG GET. */
         fputc(*c == '|' ? ' ' : toupper((unsigned char)*c), to);
     fputs("**", to);
     if (row->syntax[0] != '\0') fputc(' ', to);
@@ -123,7 +123,7 @@ static void print_group(FILE *to, const char *group)
     }
 }
 
-/* The commands of Valkey 9.1 that have no row: tests/e2e/suites/missing.py checks that. */
+/* These commands of Valkey 9.1 are not implemented. tests/e2e/suites/missing.py checks the list. */
 static const struct {
     const char *names, *why;
 } missing[] = {
@@ -162,8 +162,8 @@ static void print_missing(FILE *to)
           to);
 }
 
-/* next_group - returns the group that follows in the alphabet, or NULL.  Sorting keeps the order of
- * the sections independent of the order in which the plugins are loaded. */
+/* next_group() returns the next group in alphabetical order, or NULL. Sorting makes the order of
+ * the sections independent of the order in which plugins are loaded. */
 static const char *next_group(const char *previous)
 {
     const char *next = NULL;

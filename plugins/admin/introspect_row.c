@@ -1,7 +1,7 @@
-/* introspect_row.c - one row as COMMAND INFO tells it.
+/* This file writes one command's entry in the reply to COMMAND INFO.
  *
- * Clients take two things from it: where the keys are, to route in a cluster, and whether the
- * command only reads.  Everything is derived from the row; nothing is kept twice. */
+ * Cluster clients use the entry to find the keys for routing, and to learn whether the command only
+ * reads. All of it is derived from the command's definition. */
 #include <string.h>
 
 #include "plugins/acl/category.h"
@@ -67,7 +67,7 @@ void introspect_reply_access(struct reply *reply, const struct command *row)
     else reply_words(reply, reads, 2);
 }
 
-/* The head of a {type, spec} map; the spec's fields follow. */
+/* reply_spec() begins a {type, spec} map. The caller writes the spec's fields. */
 static void reply_spec(struct reply *reply, const char *type, uint64_t n_fields)
 {
     reply_map(reply, 2);
@@ -76,7 +76,8 @@ static void reply_spec(struct reply *reply, const char *type, uint64_t n_fields)
     reply_map(reply, n_fields);
 }
 
-/* Where a group of keys is: from an index or a word on, a range or as many as an argument says. */
+/* reply_key_spec() describes one group of keys. The group begins at an index or a keyword, and its
+ * size is a range or is given by an argument. */
 static void reply_key_spec(struct reply *reply, const struct command *row,
                            const struct loom_keys *group)
 {
@@ -118,7 +119,7 @@ static void reply_key_specs(struct reply *reply, const struct command *row)
     for (size_t i = 0; i < n; i++) reply_key_spec(reply, row, groups ? &groups[i] : &plain);
 }
 
-/* reply_key_range - what older clients go by: the keys whose places are fixed. */
+/* reply_key_range() writes the fixed key positions, which older clients use. */
 static void reply_key_range(struct reply *reply, const struct command *row)
 {
     const struct loom_keys *group = row->key_groups;
@@ -140,7 +141,7 @@ void introspect_reply_row(struct reply *reply, const struct command *row)
     reply_words(reply, words, introspect_flags(row, words));
     reply_key_range(reply, row);
     reply_categories(reply, category_bits(row));
-    reply_array(reply, 0); /* tips */
+    reply_array(reply, 0); /* The list of tips is empty. */
     reply_key_specs(reply, row);
     reply_array(reply, n_children);
     for (size_t i = 0; i < n_children; i++) introspect_reply_row(reply, &row->children[i]);

@@ -1,10 +1,11 @@
-/* introspect_syntax.c - see introspect_syntax.h. */
+/* This file implements the parser of syntax strings that introspect_syntax.h describes. */
 #include "plugins/admin/introspect_syntax.h"
 
 #include <ctype.h>
 #include <string.h>
 
-/* Takes the text up to the first separator outside brackets, that separator, and blanks. */
+/* syntax_take() returns the text before the first separator outside brackets. It also consumes that
+ * separator and any following spaces. */
 static struct slice syntax_take(struct slice *rest, char separator)
 {
     struct slice piece = slice_of(rest->at, 0);
@@ -19,7 +20,8 @@ static struct slice syntax_take(struct slice *rest, char separator)
     return piece;
 }
 
-/* Takes "x [x ...]" and returns x; or, if the text does not begin so, nothing. */
+/* syntax_take_repeated() consumes "x [x ...]" and returns x. It returns an empty slice if the text
+ * does not begin that way. */
 static struct slice syntax_take_repeated(struct slice *rest)
 {
     for (struct slice after = *rest; after.bytes > 0;) {
@@ -35,7 +37,7 @@ static struct slice syntax_take_repeated(struct slice *rest)
     return slice_of("", 0);
 }
 
-/* One node for all of the text. */
+/* syntax_group() returns one node for the whole text. */
 static struct syntax_node syntax_group(struct slice text)
 {
     struct slice rest = text, repeated = syntax_take_repeated(&rest);
@@ -51,14 +53,16 @@ static struct syntax_node syntax_group(struct slice text)
     return node;
 }
 
-/* A token with the arguments after it: "GET", "EX seconds", "GET encoding offset". */
+/* syntax_take_arguments() parses a keyword and the arguments after it, as in "GET", "EX seconds" or
+ * "GET encoding offset". */
 static struct syntax_node syntax_take_arguments(struct slice token, struct slice *rest)
 {
     struct slice words = slice_of(rest->at, 0);
     size_t n = 0;
 
     for (; rest->bytes > 0 && islower((unsigned char)*rest->at); n++) {
-        struct slice word = syntax_take_repeated(rest); /* "ID id [id ...]" is told as "ID id" */
+        /* "ID id [id ...]" is reported as "ID id". */
+        struct slice word = syntax_take_repeated(rest);
         if (word.bytes == 0) word = syntax_take(rest, ' ');
         words.bytes = (size_t)(word.at + word.bytes - words.at);
     }
@@ -86,7 +90,7 @@ bool syntax_next(struct syntax_node *parent, struct syntax_node *ret)
     } else {
         *ret = (struct syntax_node){.kind = SYNTAX_ARGUMENT, .name = syntax_take(rest, ' ')};
     }
-    if (rest->bytes > 0 && *rest->at == '.') { /* "x ..." */
+    if (rest->bytes > 0 && *rest->at == '.') { /* This handles the form "x ...". */
         syntax_take(rest, ' ');
         ret->multiple = true;
     }

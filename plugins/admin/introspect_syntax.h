@@ -1,36 +1,37 @@
-/* introspect_syntax.h - a row's syntax line as the tree of arguments that COMMAND DOCS tells.
+/* This parser turns a command's syntax string into the argument tree of COMMAND DOCS.
  *
  *   key [NX | XX] [EX seconds | KEEPTTL] [name ...]
  *
- *   lower case      an argument           [...]          optional
- *   UPPER CASE      a word as it stands   <a | b>        one of
- *   WORD argument   an argument after a word             [x ...]   once more, any number of times
+ *   lowercase       an argument                    [...]     optional
+ *   UPPERCASE       a keyword                      <a | b>   alternatives
+ *   WORD argument   an argument after a keyword    [x ...]   any number of repetitions
  *
- * The tree is not built: a node is a piece of the line, and its children are read off that piece.
- * Lines are constants of the program; a test asks syntax_is_valid() of each.
- */
+ * No tree is stored. A node is a substring of the syntax, and its children are parsed from that
+ * substring on demand. A test checks every built-in syntax string with syntax_is_valid(). */
 #ifndef PLUGINS_ADMIN_INTROSPECT_SYNTAX_H
 #define PLUGINS_ADMIN_INTROSPECT_SYNTAX_H
 
 #include "core/base/bytes.h"
 
 enum syntax_kind {
-    SYNTAX_ARGUMENT, /* name; token when a word stands before it */
-    SYNTAX_TOKEN,    /* a word alone */
-    SYNTAX_ONE_OF,   /* children are alternatives */
-    SYNTAX_BLOCK     /* children follow each other */
+    SYNTAX_ARGUMENT, /* An argument. token is set if a keyword precedes it. */
+    SYNTAX_TOKEN,    /* A keyword without an argument. */
+    SYNTAX_ONE_OF,   /* The children are alternatives. */
+    SYNTAX_BLOCK     /* The children form a sequence. */
 };
 
 struct syntax_node {
     enum syntax_kind kind;
-    struct slice name, token; /* of the line; empty: none */
+    struct slice name, token; /* Substrings of the syntax, which may be empty. */
     bool optional, multiple;
-    struct slice children; /* their text; empty: none.  A whole line is that of a SYNTAX_BLOCK */
+    /* The unparsed text of the children. A whole syntax string is the text of a SYNTAX_BLOCK. */
+    struct slice children;
 };
 
-/* syntax_next - takes the first child off parent; false: none is left. */
+/* syntax_next() removes the first child from parent and stores it in *ret. It returns false if no
+ * child is left. */
 bool syntax_next(struct syntax_node *parent, struct syntax_node *ret);
-/* syntax_is_valid - brackets match, and alternatives stand inside them. */
+/* syntax_is_valid() returns true if the brackets match and all alternatives are inside brackets. */
 bool syntax_is_valid(const char *line);
 
 #endif

@@ -1,4 +1,4 @@
-/* module.c - what the module "admin" hands to the server. */
+/* This file registers the admin plugin's commands and hooks with the server. */
 #include "plugins/admin/admin.h"
 #include "plugins/admin/healthcheck.h"
 #include "plugins/admin/introspect.h"

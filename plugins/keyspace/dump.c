@@ -1,4 +1,5 @@
-/* dump.c - DUMP and RESTORE: values that travel between us and Redis, in its format (rdb.h). */
+/* This file implements DUMP and RESTORE. Payloads use Redis' RDB format (rdb.h), so values can move
+ * between LoomCache and Redis. */
 #include "core/base/blob.h"
 #include "core/base/mem.h"
 #include "core/command/call.h"
@@ -78,7 +79,8 @@ struct restore {
     struct access access;
 };
 
-/* For OBJECT alone: the policies keep their own account, and begin anew. */
+/* IDLETIME and FREQ affect only the replies of OBJECT. Eviction policies keep their own statistics,
+ * and treat a restored key as new. */
 static bool parse_usage(struct call *call, uint32_t arg, bool idle, struct access *ret)
 {
     int64_t value;
@@ -130,7 +132,7 @@ static bool parse_ttl(struct call *call, struct restore *ret)
     return true;
 }
 
-/* reuse_payload - a large one becomes the value where it lies. */
+/* reuse_payload() turns a large payload's buffer into the value, to avoid a copy. */
 static void reuse_payload(const struct call *call, struct store_put *put)
 {
     struct loom_blob *blob = call_spare_blob(call, 3);
@@ -141,7 +143,8 @@ static void reuse_payload(const struct call *call, struct store_put *put)
     put->blob = blob;
 }
 
-/* notify_restored - one that has expired long ago has only removed what was there. */
+/* notify_restored() sends the keyspace event. Restoring a key that has already expired only deletes
+ * the old value. */
 static void notify_restored(const struct call *call, const struct restore *restore, bool replaced)
 {
     if (call->unannounced) return;
@@ -170,7 +173,7 @@ static int store_restored(struct call *call, const struct restore *restore,
     }
     put.old = partition_find(key, STORE_PEEK);
     if (put.expires_ms == 0 || put.expires_ms > call->now_ms) rc = partition_put(key, &put, NULL);
-    else if (put.old != NULL) /* long gone: what was there goes, nothing comes */
+    else if (put.old != NULL) /* The key has already expired, so only the old value is deleted. */
         partition_remove(key, put.old);
     if (rc == 0) notify_restored(call, restore, put.old != NULL);
 out:
@@ -206,8 +209,9 @@ static void restore_typed(struct call *call, const struct restore *restore)
     else reply_restored(call, restore);
 }
 
-/* is_busy - a key may be gone when the entry is applied, so a dry run for the log measures a
- * collection all the same. */
+/* is_busy() returns true if the key exists. In a dry run before logging it returns false for a
+ * collection, because the key may be deleted before the entry is applied, and the memory must then
+ * be available. */
 static bool is_busy(const struct call *call)
 {
     const struct partition *p = call->keys[0].partition;
@@ -235,7 +239,8 @@ static void run_restore(struct call *call)
         return;
     }
     rc = rdb_parse(call->argv[3], STORE_VALUE_MAX, &string);
-    /* one_db: members of the release before may apply this entry too, and know only strings. */
+    /* With one_db, members of the previous release may also apply this entry, and they support only
+     * strings. */
     if (rc == LOOM_E_UNSUPPORTED && !call->session->one_db) {
         restore_typed(call, &restore);
         return;
@@ -254,8 +259,9 @@ static bool is_of_missing_type(struct slice payload)
            (rdb_verify(payload) || rdb_is_newer(payload));
 }
 
-/* void_payload - RESTORE fails while the plugin of its type is disabled.  The log gets a payload of
- * no type instead, so that the command fails in the same way in a recovery with that plugin. */
+/* void_payload() replaces the payload with one of an invalid type. RESTORE fails while the plugin
+ * for its type is disabled, and must fail in the same way if the WAL is later replayed with that
+ * plugin enabled. */
 static int void_payload(struct call *call, struct normalized *n, uint32_t arg)
 {
     n->payload = blob_new(1 + RDB_TAIL_BYTES);
@@ -266,8 +272,9 @@ static int void_payload(struct call *call, struct normalized *n, uint32_t arg)
     return normalize_replace(call, n, arg, slice_of(at, rdb_seal(at, 1, 0)), n->payload);
 }
 
-/* normalize_restore - gives the payload a version that every release of ours accepts.  That is safe
- * because an encoding is the same in all versions that have it, and RESTORE checks the content. */
+/* normalize_restore() gives the payload an RDB version that every LoomCache release accepts. That
+ * is safe because an encoding is the same in all versions that have it, and RESTORE validates the
+ * content. */
 static int normalize_restore(struct call *call, struct normalized *n)
 {
     uint32_t key = (uint32_t)call->command->first_key;

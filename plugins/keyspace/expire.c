@@ -1,7 +1,7 @@
-/* expire.c - how long keys live.  Times are milliseconds of the steady clock: see normalize.h.
+/* This file implements the commands that set and query the expiry of keys. Times are milliseconds
+ * of the steady clock (see normalize.h).
  *
- * SET, GETEX and friends set expiries too; theirs are in the string commands.
- */
+ * SET, GETEX and related commands also set expiry times. They are in the strings plugin. */
 #include "core/command/execute.h"
 #include "core/command/normalize.h"
 #include "plugins/keyspace/keyspace.h"
@@ -30,7 +30,7 @@ static bool parse_conditions(struct call *call, unsigned *ret)
     return true;
 }
 
-/* Unlike SET's, this time may be negative: the past, which deletes. */
+/* Unlike in SET, the time may be negative. A time in the past deletes the key. */
 static bool parse_when(struct call *call, int64_t unit_ms, uint64_t from_ms, int64_t *ret)
 {
     int64_t when;
@@ -43,7 +43,7 @@ static bool parse_when(struct call *call, int64_t unit_ms, uint64_t from_ms, int
     return true;
 }
 
-/* A key without an expiry lives for ever: nothing is later than that. */
+/* conditions_hold() treats a key without an expiry as expiring later than any time. */
 static bool wanted(unsigned conditions, uint64_t now_set_ms, int64_t when)
 {
     bool some = now_set_ms != 0;
@@ -110,10 +110,10 @@ static void run_persist(struct call *call)
     else reply_int(call->reply, 1);
 }
 
-/* ---- asking --------------------------------------------------------------------------------- */
+/* ---- queries --------------------------------------------------------------------------------- */
 
-/* -2: no such key, -1: it lives for ever; else its time less from_ms, in units rounded to the
- * nearest. */
+/* reply_expiry() replies -2 for a missing key and -1 for a key without an expiry. Otherwise it
+ * replies with the expiry time minus from_ms, rounded to the nearest unit. */
 static void tell(struct call *call, uint64_t unit_ms, uint64_t from_ms)
 {
     loom_entry *e = partition_find(&call->keys[0], STORE_PEEK);
@@ -128,7 +128,8 @@ static void tell(struct call *call, uint64_t unit_ms, uint64_t from_ms)
 static void run_ttl(struct call *call) { tell(call, 1000, call->now_ms); }
 static void run_pttl(struct call *call) { tell(call, 1, call->now_ms); }
 
-/* unix_epoch_ms - when the system's clock began, by the steady one; it may wrap. */
+/* unix_epoch_ms() returns the Unix epoch as a time of the steady clock. The value may wrap
+ * around. */
 static uint64_t unix_epoch_ms(const struct call *call)
 {
     return (uint64_t)executor_clock_skew_s(call->executor) * 1000;

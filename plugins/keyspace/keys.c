@@ -1,7 +1,7 @@
-/* keys.c - whole keys: whether they exist, what they are, under which name, in which database.
+/* This file implements the commands that delete, test, rename, copy and move keys, and the commands
+ * on whole databases.
  *
- * Walking over all keys is scan.c; how long they live is expire.c.
- */
+ * Iteration is in scan.c, and expiry is in expire.c. */
 #include "core/base/mem.h"
 #include "core/command/allowance.h"
 #include "core/command/call.h"
@@ -12,7 +12,7 @@
 
 #define CARRY_SMALL_BYTES 256
 
-/* ---- being there ---------------------------------------------------------------------------- */
+/* ---- DEL, EXISTS, TOUCH and TYPE ------------------------------------------------------------- */
 
 static void run_del(struct call *call)
 {
@@ -50,13 +50,14 @@ static void run_type(struct call *call)
     reply_simple(call->reply, e != NULL ? value_type_name(e) : "none");
 }
 
-/* ---- other names, other databases ----------------------------------------------------------- */
+/* ---- RENAME, COPY and MOVE ------------------------------------------------------------------- */
 
-/* carry - e's value, with its expiry, takes the place of what another key holds: RENAME, COPY,
- * MOVE.  borrow as in struct store_put.  Errors as value_read() and partition_put().
+/* copy_value() stores e's value and expiry under another key, for RENAME, COPY and MOVE. borrow has
+ * the same meaning as in struct store_put. The errors are the same as for value_read() and
+ * partition_put().
  *
- * What an entry holds may move or leave as soon as anything is put into its partition, so a small
- * value is copied.  A large one (a blob, an object) is held and travels without a copy. */
+ * Any write to a partition may move or evict e, so a small value is copied to a temporary buffer
+ * first. A large value (a blob or an object) is shared by reference instead. */
 static int carry(struct partition *p, loom_entry *e, const struct store_key *to, bool borrow)
 {
     char small[CARRY_SMALL_BYTES], *copy = small;
@@ -70,7 +71,8 @@ static int carry(struct partition *p, loom_entry *e, const struct store_key *to,
                             .borrow = borrow,
                             .kind = call_is_string(e) ? LOOM_TYPE_STRING : loom_entry_type(e)};
 
-    if (view.blob == NULL && view.unpacked == NULL) { /* it lies in the entry */
+    /* The value is stored inline in the entry. */
+    if (view.blob == NULL && view.unpacked == NULL) {
         if (view.bytes > sizeof small) copy = mem_alloc(MEM_OTHER, view.bytes);
         if (copy == NULL) return LOOM_E_NOMEM;
         put.value.at = memcpy(copy, view.at, view.bytes);
@@ -83,9 +85,10 @@ static int carry(struct partition *p, loom_entry *e, const struct store_key *to,
     return rc;
 }
 
-/* Take e away from one key and put it at another.  For a moment it is there twice, over this
- * partition's limit if need be: the node holds no more afterwards, so nothing is pushed out for it.
- * On failure nothing has changed.  events: the names of what happens to the two. */
+/* move_entry() moves e from one key to another, and changes nothing on failure. The value briefly
+ * exists twice, which may exceed the partition's limit. Nothing is evicted for that, because the
+ * node's total is unchanged afterwards. events names the keyspace events for the source and the
+ * destination. */
 static int move_entry(const struct store_key *from, loom_entry *e, const struct store_key *to,
                       const char *const events[2])
 {
@@ -125,7 +128,8 @@ static void rename_key(struct call *call, bool only_new)
 static void run_rename(struct call *call) { rename_key(call, false); }
 static void run_renamenx(struct call *call) { rename_key(call, true); }
 
-/* A database's number.  not_a_number: the sentence, NULL for the usual two. */
+/* parse_db() parses a database number. not_a_number is the error message for invalid text, or NULL
+ * for the default messages. */
 static bool parse_db(struct call *call, uint32_t arg, const char *not_a_number, uint8_t *ret)
 {
     int64_t n;
@@ -142,8 +146,8 @@ static bool parse_db(struct call *call, uint32_t arg, const char *not_a_number, 
     return true;
 }
 
-/* one_db - true: members of the release before may apply this entry too, and they refuse to reach
- * into another database.  The reply has been written. */
+/* one_db() replies with an error and returns true if members of the previous release may also apply
+ * this entry, because they refuse commands across databases. */
 static bool one_db(struct call *call, const char *what)
 {
     if (!call->session->one_db) return false;
@@ -186,14 +190,15 @@ static void run_copy(struct call *call)
         same_objects(call);
         return;
     }
-    /* The same slot in every database, hence a partition that is locked. */
+    /* A key has the same slot in every database, so the destination's partition is locked. */
     store_key_make(call->store, call->argv[2], db, &to);
     e = partition_find(&call->keys[0], STORE_READ);
     if (e == NULL || (partition_find(&to, STORE_PEEK) != NULL && !replace)) {
         reply_int(call->reply, 0);
         return;
     }
-    /* A string's copy becomes a whole one at its first change; an object's shares the rest. */
+    /* A copied string is duplicated in full at its first change. A copied object keeps sharing its
+     * unchanged parts. */
     if (call_is_string(e) && !allowance_admits(call)) return;
     if (call_is_string(e)) allowance_spend(call, value_bytes(e));
     rc = carry(call->keys[0].partition, e, &to, false);
@@ -236,8 +241,8 @@ static void run_select(struct call *call)
     reply_ok(call->reply);
 }
 
-/* forget_versions - a whole database changes.  Only a cluster has versions, and there a call is
- * about one group. */
+/* forget_versions() invalidates the WATCH versions of a whole database. Only a cluster keeps
+ * versions, and there a call covers one Raft group. */
 static void forget_versions(const struct call *call, int db, bool absent_too)
 {
     struct versions *versions = store_partition(call->store, call_first(call))->versions;
@@ -261,7 +266,7 @@ static void run_swapdb(struct call *call)
     reply_ok(call->reply);
 }
 
-/* ASYNC and SYNC are the same here: an entry is given back in well under a microsecond. */
+/* ASYNC and SYNC behave the same, because freeing an entry takes well under a microsecond. */
 static void flush(struct call *call, int db)
 {
     if (call->argc > 2 || (call->argc == 2 && !slice_is(call->argv[1], "async") &&

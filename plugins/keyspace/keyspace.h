@@ -1,9 +1,9 @@
-/* keyspace.h - the commands that work on keys of any type.
+/* The keyspace plugin implements the commands that work on keys of any type.
  *
- * The tables need nothing of core/server, so tools and tests can register them without a server.
+ * The command tables do not depend on core/server, so tools and tests can register them without a
+ * server.
  *
- * Thread: the functions run inside a command, while the partition of its first key is locked.
- */
+ * Thread: the functions run inside a command, while the partition of its first key is locked. */
 #ifndef PLUGINS_KEYSPACE_KEYSPACE_H
 #define PLUGINS_KEYSPACE_KEYSPACE_H
 
@@ -15,10 +15,10 @@ extern const struct command command_rows_scan[];
 extern const struct command command_rows_dump[];
 extern const struct command command_rows_object[];
 
-/* command_memory_usage - runs MEMORY USAGE, for the plugin that registers MEMORY. */
+/* command_memory_usage() runs MEMORY USAGE, for the plugin that registers MEMORY. */
 void command_memory_usage(struct call *call);
-/* command_encoding - returns the name of the encoding that Redis would have chosen for e, which is
- * key 0 of the call.  The caller does not free it.  NULL means that an error reply was written. */
+/* command_encoding() returns the name of the encoding that Redis would have chosen for e, which is
+ * key 0 of the call. The caller does not free it. NULL means that an error reply was written. */
 const char *command_encoding(struct call *call, loom_entry *e);
 
 #endif

@@ -1,4 +1,5 @@
-/* module.c - registers the keyspace commands.  Only this file of the plugin needs core/server. */
+/* This file registers the keyspace commands. It is the only file of the plugin that depends on
+ * core/server. */
 #include "core/server/module.h"
 
 #include "plugins/keyspace/keyspace.h"

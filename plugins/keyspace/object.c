@@ -1,8 +1,7 @@
-/* object.c - looking at one key from the inside: OBJECT, and MEMORY USAGE.
+/* This file implements OBJECT and MEMORY USAGE, which inspect how a key is stored.
  *
- * The encodings are those that Redis would have chosen for the value: clients' tests ask for them,
- * although a value here is always kept in the same way.
- */
+ * OBJECT ENCODING reports the encoding that Redis would have chosen, because the tests of client
+ * libraries check it. LoomCache does not use Redis' encodings internally. */
 #include "core/command/call.h"
 #include "core/command/door.h"
 #include "core/store/access.h"
@@ -50,7 +49,8 @@ static void run_refcount(struct call *call)
     if (find_or_null(call) != NULL) reply_int(call->reply, 1);
 }
 
-/* Redis too answers only one of IDLETIME and FREQ, and tools know how this sentence begins. */
+/* Redis also supports only one of IDLETIME and FREQ at a time, and tools match the beginning of
+ * this error message. */
 static void run_idletime(struct call *call)
 {
     struct partition *p = call->keys[0].partition;
@@ -63,7 +63,8 @@ static void run_idletime(struct call *call)
                          "LoomCache with storage.track_access = true to have it.");
 }
 
-/* Untracked: hits, up to 15; a policy that goes by this count has a lower bound for it. */
+/* Without storage.track_access, the reply is the entry's hit count, which stops at 15. It is a
+ * lower bound if the eviction policy decrements that count. */
 static void run_freq(struct call *call)
 {
     struct partition *p = call->keys[0].partition;
@@ -73,7 +74,8 @@ static void run_freq(struct call *call)
     reply_int(call->reply, p->tracks ? access_get(p, e).count : e->touch & LOOM_TOUCH_COUNT_MASK);
 }
 
-/* parse_samples - accepted, and not needed: every value's weight is known. */
+/* parse_samples() validates the SAMPLES option and ignores it, because the exact size of every
+ * value is known. */
 static bool parse_samples(struct call *call)
 {
     for (uint32_t i = 3; i < call->argc; i += 2) {
@@ -112,7 +114,7 @@ static const struct command object_children[] = {
     {.name = NULL},
 };
 
-/* The container's own row is never run: one word is too few, two choose a child. */
+/* The container's own function never runs. One argument is too few, and two select a subcommand. */
 const struct command command_rows_object[] = {
     CMD_ROW("object", call_wrong_args, -2, COMMAND_READ | COMMAND_SUBCOMMANDS, "generic", "2.2.3",
             "subcommand [key]", "Looks at one key from the inside.", .children = object_children),

@@ -1,23 +1,24 @@
-/* scan.c - walking over all keys: SCAN, KEYS, RANDOMKEY, DBSIZE.
+/* This file implements SCAN, KEYS, RANDOMKEY and DBSIZE.
  *
- * These lock one partition at a time, so the node goes on while they walk.  A cursor of SCAN is a
- * partition and that partition's own cursor:
+ * These commands lock one partition at a time, so the node keeps serving while they run. A SCAN
+ * cursor combines a partition with the cursor of that partition's index. It is below 2^53, so a
+ * double can hold it:
  *
- *   | partition, 8 bits | of the index, 40 bits |      under 2^53: a double holds it
+ *   | partition, 8 bits | index cursor, 40 bits |
  *
- * A key that is there from the first call to the last is in exactly one partition, and the walk
- * leaves a partition only when the index says that it is through: the index's guarantee, of
- * visiting such a key at least once whatever grows or goes meanwhile, holds for the whole.
+ * A key that exists during the whole scan stays in one partition, and the scan leaves a partition
+ * only after its index is finished. The index visits such a key at least once even if it is
+ * resized, so the whole scan does too.
  *
- * In a cluster a call walks over one group, on whichever node leads it, and stores differ:
+ * In a cluster, one call scans one Raft group on the group's leader. The next call may reach
+ * another node, whose index differs:
  *
- *   | mark, 5 bits | place, 8 bits, in 1/256 of the slots | of the index, 40 bits |
+ *   | mark, 5 bits | position, 8 bits, in 1/256 of the slots | index cursor, 40 bits |
  *
- * The place is that of a partition, however many of them a node has.  The mark is the store's:
- * where another store goes on, it begins the partition again; then keys may come twice, but none is
- * missing. (One of 31 stores has the same mark as another: a scan that a change of leaders meets
- * there may miss keys, as every scan of Redis does that a failover meets.)
- */
+ * The position identifies a partition independently of the node's number of partitions. The mark
+ * identifies the store. A store with another mark restarts the partition, so keys may be returned
+ * twice but none is missed. One in 31 stores has the same mark as another. A scan across a leader
+ * change between two such stores may miss keys, as every scan across a Redis failover may. */
 #include "core/base/glob.h"
 #include "core/command/command.h"
 #include "core/command/session.h"
@@ -30,17 +31,20 @@
 #define PLACE_MASK ((1u << PLACE_BITS) - 1)
 #define MARK_SHIFT (CURSOR_BITS + PLACE_BITS)
 
-/* What one SCAN may do, whatever COUNT says: the thread has other clients. */
+/* These limits apply to one SCAN regardless of COUNT, because the thread also serves other
+ * clients. */
 #define SCAN_KEYS_MAX 16384u
-#define SCAN_STEPS_MIN 4096u   /* empty places cost little: small databases go at once */
-#define SCAN_STEPS_PER_KEY 10u /* a sparse table takes more steps than it has keys */
+/* Empty buckets are cheap, so a small database is scanned in one call. */
+#define SCAN_STEPS_MIN 4096u
+#define SCAN_STEPS_PER_KEY 10u /* A sparse index needs more steps than it has keys. */
 #define SCAN_STEPS_MAX 65536u
 #define SCAN_OUTPUT_BYTES (1u << 20)
 
 #define RANDOM_DRAWS 8u
 #define SEARCH_STEPS_PER_LOCK 256u
 
-/* SWAPDB holds every lock: under one of them the number stays. */
+/* SWAPDB holds all partition locks, so the result is stable while the caller holds any one of
+ * them. */
 static uint8_t physical_db(const struct call *call)
 {
     return store_db(call->store, call->session->db);
@@ -54,27 +58,28 @@ static struct slice key_of(const loom_entry *e)
 /* ---- SCAN ----------------------------------------------------------------------------------- */
 
 struct scan {
-    /* asked for */
-    uint64_t cursor; /* of the index, in this partition */
+    /* The first members come from the command's arguments. */
+    uint64_t cursor; /* The index cursor within the partition. */
     uint32_t partition;
     uint32_t count;
-    struct slice type; /* at NULL: any */
+    struct slice type; /* type.at is NULL to match any type. */
     struct slice pattern;
-    /* while walking */
+    /* The remaining members are the state of the scan. */
     struct glob *glob;
     uint8_t db;
     uint32_t n_visited, n_steps;
     uint64_t n_found;
-    struct reply *keys; /* where they are written */
+    struct reply *keys; /* The buffer for the matching keys. */
 };
 
-/* place_width - how many places a partition has: of a cluster's cursor only. */
+/* positions_per_partition() returns the number of cursor positions that one partition covers. It is
+ * 1 outside a cluster. */
 static uint32_t place_width(const struct call *call)
 {
     return call->n_partitions != 0 ? STORE_PARTITIONS_MAX / store_n_partitions(call->store) : 1;
 }
 
-/* parse_cursor - where to go on.  false: no such cursor. */
+/* parse_cursor() decodes the client's cursor, and returns false if it is invalid. */
 static bool parse_cursor(const struct call *call, struct scan *scan)
 {
     uint64_t cursor;
@@ -97,7 +102,7 @@ static bool parse_cursor(const struct call *call, struct scan *scan)
     return true;
 }
 
-/* cursor_of - for the client; 0: that was all. */
+/* cursor_of() encodes the cursor for the client. It returns 0 when the scan is complete. */
 static uint64_t cursor_of(const struct call *call, const struct scan *scan)
 {
     uint64_t mark = call->n_partitions != 0 ? store_mark(call->store) : 0;
@@ -154,11 +159,12 @@ static bool scan_enough(const struct scan *scan)
            reply_waiting(scan->keys) >= SCAN_OUTPUT_BYTES || scan->keys->failed;
 }
 
-/* Steps in one partition; the cursor where to go on, 0 when through with it. */
+/* scan_partition() continues the scan in one partition. It returns the next index cursor, or 0 when
+ * the partition is finished. */
 static uint64_t scan_partition(struct call *call, struct scan *scan, struct partition *p,
                                uint64_t cursor)
 {
-    /* What has nothing now holds no key that stays throughout. */
+    /* An empty partition cannot hold a key that exists during the whole scan. */
     if (cursor == 0 && METRIC_READ(p->stats.n_items) == 0) return 0;
     call_lock(call, p);
     scan->db = physical_db(call);
@@ -205,7 +211,7 @@ static void run_scan(struct call *call)
 
 /* ---- KEYS ----------------------------------------------------------------------------------- */
 
-/* Each partition is listed under one hold of its lock, so no key comes twice. */
+/* run_keys() lists each partition without releasing its lock, so no key appears twice. */
 static void run_keys(struct call *call)
 {
     struct scan scan = {.keys = call->reply,
@@ -222,7 +228,8 @@ static void run_keys(struct call *call)
         uint64_t cursor = 0;
 
         if (METRIC_READ(p->stats.n_items) == 0) continue;
-        if (call->reply->failed) break; /* the reply's limit: the connection is as good as closed */
+        /* The reply has exceeded its limit, and the connection will be closed. */
+        if (call->reply->failed) break;
         call_lock(call, p);
         scan.db = physical_db(call);
         do cursor = partition_scan(p, cursor, scan_each, &scan);
@@ -245,7 +252,7 @@ static uint64_t draw_below(const struct call *call, uint64_t n)
     return n;
 }
 
-/* items_of - how many keys of the chosen database there are. */
+/* items_of() returns the number of keys in the selected database. */
 static uint64_t items_of(const struct call *call)
 {
     uint8_t db = physical_db(call);
@@ -256,7 +263,8 @@ static uint64_t items_of(const struct call *call)
     return n;
 }
 
-/* A partition, each as likely as it has keys; NULL: none has any. */
+/* draw_partition() picks a random partition, weighted by its number of keys. It returns NULL if all
+ * are empty. */
 static struct partition *draw_partition(const struct call *call, uint8_t db)
 {
     uint64_t n = items_of(call), skip;
@@ -271,7 +279,7 @@ static struct partition *draw_partition(const struct call *call, uint8_t db)
         if (has == 0) continue;
         if (skip < has) return p;
         skip -= has;
-        some = p; /* the counts may have shrunk meanwhile */
+        some = p; /* This is the fallback if the counts shrink concurrently. */
     }
     return some;
 }
@@ -299,7 +307,8 @@ static void search_each(void *arg, loom_entry *e)
     if (loom_entry_db(e) == search->db) search->found = e;
 }
 
-/* Where keys are rare among others, or most have expired: look everywhere, lock by lock. */
+/* reply_searched() scans a whole partition for a key, and releases the lock between steps. It is
+ * the fallback when the database's keys are rare or mostly expired. */
 static bool reply_searched(struct call *call, struct partition *p)
 {
     struct search search = {0};
@@ -341,7 +350,7 @@ static void run_randomkey(struct call *call)
 
 /* ---- DBSIZE --------------------------------------------------------------------------------- */
 
-/* As in Redis, keys that have expired but are not yet removed count. */
+/* As in Redis, the count includes expired keys that have not been removed yet. */
 static void run_dbsize(struct call *call) { reply_int(call->reply, (int64_t)items_of(call)); }
 
 /* ---- the table ------------------------------------------------------------------------------ */

@@ -1,4 +1,4 @@
-/* cmd_migrate.c - MIGRATE: its arguments, its thread and its reply. */
+/* This file parses MIGRATE, runs the migration on its own thread, and sends the reply. */
 #include <stdio.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -11,22 +11,23 @@
 
 #define MIGRATIONS_MAX 16u
 #define TIMEOUT_DEFAULT_MS 1000
-#define LOOK_MS 1 /* whether the thread has ended */
+#define LOOK_MS 1 /* Interval for checking whether the thread has ended. */
 
 struct migrator {
     struct migration migration;
     struct loop *loop;
     struct promise *request;
     pthread_t thread;
-    uv_timer_t timer; /* keeps the loop from ending before the thread, which a stop cancels */
-    bool ended;       /* atomic */
+    /* The timer keeps the event loop alive until the thread ends. A shutdown cancels the thread. */
+    uv_timer_t timer;
+    bool ended; /* Accessed atomically. */
     char own_db[4];
     uint32_t argc;
     struct loom_blob **blobs;
-    struct slice argv[]; /* copies */
+    struct slice argv[]; /* Copies of the command's arguments. */
 };
 
-static uint32_t n_migrations; /* atomic; of the process */
+static uint32_t n_migrations; /* Migrations running in this process; atomic. */
 
 /* ---- arguments ------------------------------------------------------------------------------- */
 
@@ -132,7 +133,7 @@ static void on_migrator_timer(uv_timer_t *timer)
     uv_close((uv_handle_t *)timer, on_migrator_closed);
 }
 
-/* migrator_start - false: nothing runs. */
+/* migrator_start() starts the thread, and returns false if it could not. */
 static bool migrator_start(struct migrator *g, struct call *call)
 {
     int pair[2];

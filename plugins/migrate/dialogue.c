@@ -1,4 +1,4 @@
-/* dialogue.c - see dialogue.h. */
+/* This file implements the blocking RESP2 client that dialogue.h describes. */
 #include "plugins/migrate/dialogue.h"
 
 #include <errno.h>
@@ -16,8 +16,8 @@
 #include "core/base/mem.h"
 #include "core/base/metric.h"
 
-#define HANDSHAKE_MS 3000 /* it cannot be cancelled */
-#define LOOK_MS 20        /* between two looks at the clock and at cancel */
+#define HANDSHAKE_MS 3000 /* The TLS handshake cannot be cancelled. */
+#define LOOK_MS 20        /* Interval for checking the timeout and cancel. */
 
 static bool await_socket(const struct dialogue *d, short events)
 {
@@ -81,7 +81,7 @@ void dialogue_close(struct dialogue *d)
     d->bulk = NULL;
 }
 
-/* ---- saying ---------------------------------------------------------------------------------- */
+/* ---- sending --------------------------------------------------------------------------------- */
 
 static void send_all(struct dialogue *d, const char *at, size_t bytes, int flags)
 {
@@ -110,9 +110,9 @@ void dialogue_say(struct dialogue *d, uint32_t argc, const struct slice *argv)
     send_all(d, "\r\n", 2, 0);
 }
 
-/* ---- hearing --------------------------------------------------------------------------------- */
+/* ---- receiving ------------------------------------------------------------------------------- */
 
-/* receive_some - 0: it has failed. */
+/* receive_some() returns the number of bytes received, or 0 on failure. */
 static size_t receive_some(struct dialogue *d, char *to, size_t room)
 {
     while (d->failed == NULL) {

@@ -1,7 +1,6 @@
-/* dialogue.h - the client's side of a connection to a server: RESP2, one reply at a time.
+/* This is a minimal RESP2 client that reads one reply at a time.
  *
- * Calls block, so this is for a thread of its own.  After the first failure all of them fail.
- */
+ * Its calls block, so it needs its own thread. After the first failure, all later calls fail. */
 #ifndef PLUGINS_MIGRATE_DIALOGUE_H
 #define PLUGINS_MIGRATE_DIALOGUE_H
 
@@ -11,33 +10,34 @@
 #define DIALOGUE_LINE_BYTES 1024
 
 struct dialogue {
-    int fd;                 /* not blocking; -1: none */
-    uint64_t timeout_ms;    /* without progress; 0: none */
-    const uint32_t *cancel; /* relaxed: once it is set, every wait fails */
-    const char *failed;     /* NULL, or at what: "connecting", "writing", "reading" */
+    int fd;                 /* A non-blocking socket, or -1. */
+    uint64_t timeout_ms;    /* Timeout without progress; 0 means none. */
+    const uint32_t *cancel; /* Once this flag is set, every wait fails. */
+    /* NULL, or the operation that failed: "connecting", "writing" or "reading". */
+    const char *failed;
     size_t bulk_max_bytes;
-    struct tls_context *tls;       /* borrowed; NULL: plaintext */
-    const struct tls_api *tls_api; /* needed only with a context */
+    struct tls_context *tls;       /* Borrowed, or NULL for plaintext. */
+    const struct tls_api *tls_api; /* Needed only if tls is set. */
 
-    /* the rest is private */
+    /* The remaining members are private. */
     struct tls_relay *relay;
     char *bulk;
     size_t n_buffered;
     char buffer[DIALOGUE_LINE_BYTES];
 };
 
-/* A reply, or the head of an array.  kind 0: the dialogue has failed. */
+/* A reply, or the header of an array. kind is 0 if the connection has failed. */
 struct heard {
-    char kind;                      /* + - : $ * */
-    int64_t number;                 /* the integer, or the length; -1: null */
-    struct slice bulk;              /* good until the next one is heard */
-    char line[DIALOGUE_LINE_BYTES]; /* without its kind */
+    char kind;                      /* The RESP type byte: + - : $ or *. */
+    int64_t number;                 /* The integer or the length; -1 for null. */
+    struct slice bulk;              /* Valid until the next reply is read. */
+    char line[DIALOGUE_LINE_BYTES]; /* The first line without its type byte. */
 };
 
-/* dialogue_connect - false: error has the reason if that is TLS. */
+/* dialogue_connect() returns false on failure. It sets error only if the TLS handshake failed. */
 bool dialogue_connect(struct dialogue *d, const char *host, const char *port, struct error *error);
 void dialogue_say(struct dialogue *d, uint32_t argc, const struct slice *argv);
-/* dialogue_hear - returns ret->kind. */
+/* dialogue_hear() reads one reply, and returns ret->kind. */
 char dialogue_hear(struct dialogue *d, struct heard *ret);
 void dialogue_close(struct dialogue *d);
 

@@ -1,4 +1,4 @@
-/* migration.c - see migration.h. */
+/* This file implements the migration that migration.h describes. */
 #include "plugins/migrate/migration.h"
 
 #include <stdio.h>
@@ -9,7 +9,7 @@
 #define WORDS(...)                                                                                 \
     sizeof((struct slice[]){__VA_ARGS__}) / sizeof(struct slice), (struct slice[]) { __VA_ARGS__ }
 
-/* note_failure - the first one is the reply. */
+/* note_failure() records a failure and returns false. The first failure becomes the reply. */
 static bool note_failure(struct migration *m, const char *before, const char *text,
                          const char *after)
 {
@@ -36,7 +36,7 @@ static bool ask_target(struct migration *m, uint32_t argc, const struct slice *a
            note_failure(m, "IOERR error or timeout ", m->target.failed, " to target instance");
 }
 
-/* reach_target - not before there is a key to send. */
+/* reach_target() connects to the target. It is called only when there is a key to send. */
 static bool reach_target(struct migration *m)
 {
     struct error why = {0};
@@ -52,7 +52,8 @@ static bool reach_target(struct migration *m)
     return false;
 }
 
-/* send_key - false: no further key is to be tried. */
+/* send_key() sends key i to the target. It returns false if the migration must not try further
+ * keys. */
 static bool send_key(struct migration *m, uint32_t i)
 {
     struct slice key = m->keys[i];
@@ -64,8 +65,8 @@ static bool send_key(struct migration *m, uint32_t i)
     bool had = m->sent[i];
 
     m->sent[i] = false;
-    if (ttl.number == -2 || dump.number < 0) /* what an earlier round has sent is deleted since */
-        return !had || ask_target(m, WORDS(WORD("DEL"), key));
+    /* The key has been deleted, so a copy sent in an earlier round must be deleted too. */
+    if (ttl.number == -2 || dump.number < 0) return !had || ask_target(m, WORDS(WORD("DEL"), key));
     if (!reach_target(m)) return false;
     int64_t ttl_ms = ttl.number < 0 ? 0 : ttl.number == 0 ? 1 : ttl.number;
     const struct slice restore[] = {WORD("RESTORE"), key,
@@ -76,7 +77,8 @@ static bool send_key(struct migration *m, uint32_t i)
     return m->target.failed == NULL;
 }
 
-/* ask_about_keys - a command with all keys, or with those that are sent. */
+/* ask_about_keys() sends a command to this node, with all keys or only the sent keys as its
+ * arguments. */
 static bool ask_about_keys(struct migration *m, struct slice name, bool all)
 {
     struct heard heard;
@@ -88,7 +90,8 @@ static bool ask_about_keys(struct migration *m, struct slice name, bool all)
     return ask_own(m, &heard, n, m->words);
 }
 
-/* delete_sent - false: a key has changed since it was sent, and none is deleted. */
+/* delete_sent() deletes the sent keys from this node. If one has changed since it was sent, it
+ * deletes none and returns false. */
 static bool delete_sent(struct migration *m)
 {
     struct heard heard;
@@ -101,14 +104,15 @@ static bool delete_sent(struct migration *m)
     return true;
 }
 
-/* run_round - false: it has to be done again. */
+/* run_round() makes one attempt at the migration, and returns false if it must be repeated. */
 static bool run_round(struct migration *m)
 {
     uint32_t i = 0, n_sent = 0;
 
     if (!m->copy && !ask_about_keys(m, WORD("WATCH"), true)) return true;
     for (; i < m->n_keys && send_key(m, i); i++) n_sent += m->sent[i];
-    /* What the target has from an earlier round may be out of date: those keys stay. */
+    /* The target's copies from an earlier round may be stale, so the remaining keys are not
+     * deleted. */
     for (; i < m->n_keys; i++) m->sent[i] = false;
     if (n_sent > 0) return m->copy || delete_sent(m) || m->reply[0] != '\0';
     if (m->reply[0] == '\0') strcpy(m->reply, "+NOKEY");

@@ -1,5 +1,5 @@
-/* migration.h - one MIGRATE, from its arguments to its reply; README.md says how it goes.
- * Thread: one of its own while migration_run() runs; before and after that, its client's loop. */
+/* A migration carries out one MIGRATE command. README.md describes the algorithm.
+ * Thread: its own thread during migration_run(), and the client's I/O thread before and after. */
 #ifndef PLUGINS_MIGRATE_MIGRATION_H
 #define PLUGINS_MIGRATE_MIGRATION_H
 
@@ -11,20 +11,20 @@ extern const struct command command_rows_migrate[];
 #define MIGRATION_REPLY_BYTES (DIALOGUE_LINE_BYTES + 64)
 
 struct migration {
-    struct dialogue own, target; /* own is connected already */
+    struct dialogue own, target; /* own is an established connection to this node. */
     char host[256], port[24];
     struct slice own_db, target_db;
-    struct slice auth[3]; /* the command */
-    uint32_t n_auth;      /* 0: none */
+    struct slice auth[3]; /* The AUTH command for the target. */
+    uint32_t n_auth;      /* Number of its arguments, or 0 for no AUTH. */
     bool copy, replace;
     uint32_t n_keys;
     const struct slice *keys;
-    bool *sent;          /* for each key, false at first: the target has it from this migration */
-    struct slice *words; /* room for n_keys + 1 */
-    char reply[MIGRATION_REPLY_BYTES]; /* "+OK" or "-ERR ...", without its CRLF */
+    bool *sent;          /* For each key, true once this migration has sent it to the target. */
+    struct slice *words; /* Space for n_keys + 1 arguments. */
+    char reply[MIGRATION_REPLY_BYTES]; /* "+OK" or "-ERR ...", without CRLF. */
 };
 
-/* migration_run - blocks; closes both dialogues. */
+/* migration_run() blocks until the migration ends, and closes both connections. */
 void migration_run(struct migration *m);
 
 #endif

@@ -1,4 +1,4 @@
-/* module.c - what the module "migrate" hands to the server. */
+/* This file registers the MIGRATE command with the server. */
 #include "core/server/module.h"
 
 #include "plugins/migrate/migration.h"

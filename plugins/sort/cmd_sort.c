@@ -1,4 +1,4 @@
-/* cmd_sort.c - SORT and SORT_RO. */
+/* This file implements SORT and SORT_RO. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -17,12 +17,13 @@
 struct sort_item {
     struct slice element;
     double score;
-    size_t weight_at, weight_bytes; /* ALPHA with BY: in weights, or NO_WEIGHT */
+    /* For ALPHA with BY: the weight's offset in weights, or NO_WEIGHT, and its size. */
+    size_t weight_at, weight_bytes;
 };
 
 struct sort {
     struct source source;
-    uint32_t by, store; /* arguments; 0: not given */
+    uint32_t by, store; /* Argument indexes of the BY pattern and the STORE key, or 0. */
     uint32_t n_gets;
     bool descending, alpha, unsorted;
     int64_t offset, count;
@@ -32,7 +33,8 @@ struct sort {
 
 /* ---- options --------------------------------------------------------------------------------- */
 
-/* sort_option_width - how many arguments the option at i has, with its name; 0: it is none. */
+/* sort_option_width() returns the number of arguments that the option at index i takes, including
+ * its name. It returns 0 for an invalid option. */
 static uint32_t sort_option_width(const struct call *call, uint32_t i)
 {
     struct slice word = call->argv[i];
@@ -77,7 +79,8 @@ static bool sort_has_room(struct sort *s, const struct object_buffer *buffer)
 {
     struct call *call = s->source.call;
     struct partition *p = store_partition(call->store, call_first(call));
-    bool is_applied = p->logged && p->dry_run == NULL; /* then no limit of this node counts */
+    /* A logged entry must not depend on this node's memory limit. */
+    bool is_applied = p->logged && p->dry_run == NULL;
     uint64_t max_bytes = is_applied || s->store == 0 ? 0 : store_max_memory(call->store);
 
     if (buffer->failed) return source_fail(&s->source, NULL);
@@ -102,11 +105,13 @@ static bool sort_weigh(struct sort *s, struct sort_item *item)
     item->weight_at = s->weights.bytes;
     item->weight_bytes = weight.bytes;
     if (weight.bytes > 0) object_buffer_write(&s->weights.writer, weight.at, weight.bytes);
-    object_buffer_write(&s->weights.writer, "", 1); /* so that an empty one has an address */
+    /* The extra byte gives an empty weight a valid address. */
+    object_buffer_write(&s->weights.writer, "", 1);
     return sort_has_room(s, &s->weights);
 }
 
-/* Items that compare equal have equal elements: so any algorithm gives the same reply. */
+/* Items compare equal only if their elements are equal, so every sorting algorithm gives the same
+ * reply. */
 static int sort_compare(const void *left, const void *right, void *weights)
 {
     const struct sort_item *a = left, *b = right;
@@ -121,13 +126,14 @@ static int sort_compare(const void *left, const void *right, void *weights)
                         span_of(b->element.at, b->element.bytes));
 }
 
-/* sort_arrange - ascending. */
+/* sort_arrange() sorts the items in ascending order. */
 static bool sort_arrange(struct sort *s)
 {
     uint64_t n = s->source.n_elements;
 
     if (n == 0) return true;
-    /* A set has no order to keep or to reverse; what is stored or given to a script gets one. */
+    /* A set has no order to keep or reverse. It is sorted anyway if the result is stored or
+     * returned to a script, so that the result is deterministic. */
     if (s->unsorted && s->source.kind == SOURCE_SET) {
         s->unsorted = s->store == 0 && s->source.call->ordinal == 0;
         s->descending &= !s->unsorted;

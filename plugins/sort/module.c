@@ -1,4 +1,4 @@
-/* module.c - what the module "sort" hands to the server. */
+/* This file registers SORT and SORT_RO with the server. */
 #include "core/server/module.h"
 
 #include "plugins/sort/sort.h"

@@ -1,8 +1,8 @@
-/* sort.h - what SORT reads, under the locks of its call.
+/* A source reads the collection that SORT sorts, and the keys that its patterns name, under the
+ * call's partition locks.
  *
- * Functions that return bool have put an error in the place of the call's reply when they return
- * false.  Thread: the call's.
- */
+ * A function that returns false has replaced the call's reply with an error.
+ * Thread: the thread that runs the call. */
 #ifndef PLUGINS_SORT_SORT_H
 #define PLUGINS_SORT_SORT_H
 
@@ -16,27 +16,31 @@ struct source {
     struct call *call;
     enum source_kind kind;
     uint64_t n_elements;
-    size_t reply_start; /* of the call's reply */
+    size_t reply_start; /* Offset at which the call's reply begins. */
 
-    /* the rest is private */
+    /* The remaining members are private. */
     struct reply elements, said;
-    struct loom_span next; /* in elements */
+    struct loom_span next; /* The unread part of elements. */
     struct value_view view;
-    char *name; /* STORE_KEY_MAX bytes, when a pattern has needed them */
+    char *name; /* A buffer of STORE_KEY_MAX bytes, allocated when a pattern first needs it. */
 };
 
-/* source_open - reads all elements of the key in argument 1.  source_close() follows always. */
+/* source_open() reads all elements of the key in argument 1. Call source_close() even if it
+ * fails. */
 bool source_open(struct source *s, struct call *call);
 void source_close(struct source *s);
-/* source_next - n_elements times, in the type's own order.  Good until source_close(). */
+/* source_next() returns the next of the n_elements elements, in the type's own order. The slice is
+ * valid until source_close(). */
 struct slice source_next(struct source *s);
-/* source_lookup - what "weight_*", "object_*->field" or "#" names for an element; at NULL: nothing,
- * or a key of another type.  Good until the next call. */
+/* source_lookup() returns the value that a pattern such as "weight_*", "object_*->field" or "#"
+ * names for an element. ret->at is NULL if the key is missing or has another type. The slice is
+ * valid until the next call. */
 bool source_lookup(struct source *s, struct slice pattern, struct slice element, struct slice *ret);
-/* source_restore - a payload of RESTORE in the place of whatever a key holds, or nothing changes.
- * Without a payload the key is removed. */
+/* source_restore() atomically replaces a key's value with a RESTORE payload. An empty payload
+ * deletes the key. */
 bool source_restore(struct source *s, struct slice key, struct slice payload);
-/* source_fail - text NULL: no memory.  Returns false. */
+/* source_fail() replies with the error text, or with the out-of-memory error if text is NULL. It
+ * returns false. */
 bool source_fail(struct source *s, const char *text);
 
 #endif

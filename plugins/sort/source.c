@@ -1,4 +1,4 @@
-/* source.c - see sort.h. */
+/* This file implements the reading of SORT's input that sort.h describes. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -20,7 +20,7 @@ bool source_fail(struct source *s, const char *text)
     return false;
 }
 
-/* source_key - it must lie in the partitions that are locked. */
+/* source_key() resolves a key name, and fails unless the key is in a locked partition. */
 static bool source_key(struct source *s, struct slice name, struct store_key *ret)
 {
     const struct call *call = s->call;
@@ -33,8 +33,9 @@ static bool source_key(struct source *s, struct slice name, struct store_key *re
                           "than the sorted one: give them the same {hash tag}");
 }
 
-/* source_find - SORT_RO in a transaction runs on one member only, so it leaves what has expired.
- * What is found has not, and a command that then reads it removes nothing. */
+/* source_find() looks up a key without removing it if it has expired, because SORT_RO in a
+ * transaction runs on only one member. A key that is found has not expired, so a nested command
+ * that reads it removes nothing either. */
 static loom_entry *source_find(const struct source *s, const struct store_key *key,
                                enum store_look look)
 {
@@ -54,7 +55,8 @@ static bool source_is(loom_entry *e, const char *type_name)
     return type != NULL && strcmp(type->name, type_name) == 0;
 }
 
-/* source_run - a command of one key.  Its reply is in one piece, as the door copies. */
+/* source_run() runs a nested command on one key. The reply is contiguous, because the plugin API
+ * copies values into it. */
 static bool source_run(struct source *s, const struct store_key *key, uint32_t argc,
                        const struct slice *argv, struct reply *to)
 {
@@ -77,7 +79,7 @@ static bool source_run(struct source *s, const struct store_key *key, uint32_t a
     return source_fail(s, to->at + 1);
 }
 
-/* take_bulk - of a reply in RESP2; at NULL: null. */
+/* take_bulk() parses one RESP2 bulk string. For a null, the result's `at` is NULL. */
 static struct slice take_bulk(struct loom_span *rest)
 {
     struct loom_element bulk;
@@ -125,7 +127,7 @@ void source_close(struct source *s)
 
 struct slice source_next(struct source *s) { return take_bulk(&s->next); }
 
-/* source_read - a string, or with field.at not NULL a field of a hash. */
+/* source_read() reads a string value, or a hash field if field.at is not NULL. */
 static bool source_read(struct source *s, struct slice name, struct slice field, struct slice *ret)
 {
     struct store_key key;
