@@ -29,7 +29,7 @@ void pause_tick(struct server *server, uint64_t every_ms);
 
 /* client_text_check() returns true if text may appear in a line of CLIENT LIST. Otherwise it
  * replies with an error that begins with label, such as "Client names". */
-bool client_text_check(struct call *call, const char *what, struct slice text);
+bool client_text_check(struct call *call, const char *label, struct slice text);
 /* client_text_set() copies a checked text into a field of the session, such as session->name. An
  * empty text clears the field. It takes the lock under which CLIENT LIST reads. If memory is
  * exhausted, it replies with an error and returns false. */

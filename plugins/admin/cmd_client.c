@@ -11,15 +11,15 @@
 
 /* ---- names ----------------------------------------------------------------------------------- */
 
-bool client_text_check(struct call *call, const char *what, struct slice text)
+bool client_text_check(struct call *call, const char *label, struct slice text)
 {
     if (text.bytes > CLIENT_TEXT_MAX) {
-        call_error(call, "%s cannot be longer than %u bytes", what, CLIENT_TEXT_MAX);
+        call_error(call, "%s cannot be longer than %u bytes", label, CLIENT_TEXT_MAX);
         return false;
     }
     for (size_t i = 0; i < text.bytes; i++) {
         if (text.at[i] >= '!' && text.at[i] <= '~') continue;
-        call_error(call, "%s cannot contain spaces, newlines or special characters.", what);
+        call_error(call, "%s cannot contain spaces, newlines or special characters.", label);
         return false;
     }
     return true;
@@ -149,33 +149,36 @@ static void run_unblock(struct call *call)
     "[ID client-id [client-id ...]] [TYPE <NORMAL | MASTER | REPLICA | PUBSUB>] [USER username] "  \
     "[ADDR ip:port] [LADDR ip:port] [IP ip] [NAME name] [LIB-NAME name] [LIB-VER version] "        \
     "[DB db] [FLAGS flags] [MAXAGE seconds] [IDLE seconds]"
-#define ROW(name, run, arity, flags, since, syntax, summary)                                       \
+#define SUBCOMMAND(name, run, arity, flags, since, syntax, summary)                                \
     CMD_ROW("client|" name, run, arity, COMMAND_LOADING | (flags), "connection", since, syntax,    \
             summary)
 
 const struct command cmd_rows_client[] = {
-    ROW("getname", run_getname, 2, 0, "2.6.9", "", "Replies the name of this connection."),
-    ROW("help", cmd_help, 2, 0, "5.0.0", "", "Lists the subcommands."),
-    ROW("id", run_id, 2, 0, "5.0.0", "", "Replies the id of this connection."),
-    ROW("info", run_info, 2, 0, "6.2.0", "", "Describes this connection."),
-    ROW("kill", client_kill, -3, COMMAND_ADMIN, "2.4.0",
-        "<ip:port | [SKIPME <YES | NO>] " FILTERS ">",
-        "Closes the connections that all of the filters fit; NOT-ID and so on are opposites."),
-    ROW("list", client_list, -2, COMMAND_ADMIN, "2.4.0", FILTERS,
-        "Describes the connections that the same filters fit, a line each."),
-    ROW("no-evict", run_no_evict, 3, COMMAND_ADMIN, "7.0.0", "<ON | OFF>",
-        "Noted: no client is ever evicted for memory here."),
-    ROW("no-touch", run_no_touch, 3, 0, "7.2.0", "<ON | OFF>",
-        "Whether commands of this connection count as accesses."),
-    ROW("pause", client_pause, -3, COMMAND_ADMIN, "3.0.0", "timeout [WRITE | ALL]",
-        "Lets the commands of this node's clients wait, or those that write; no key expires."),
-    ROW("reply", run_reply, 3, 0, "3.2.0", "<ON | OFF | SKIP>",
-        "Whether commands of this connection are answered."),
-    ROW("setinfo", run_setinfo, 4, 0, "7.2.0", "<LIB-NAME libname | LIB-VER libver>",
-        "Notes the client library's name or version."),
-    ROW("setname", run_setname, 3, 0, "2.6.9", "connection-name", "Names this connection."),
-    ROW("unblock", run_unblock, -3, COMMAND_ADMIN, "5.0.0", "client-id [TIMEOUT | ERROR]",
-        "Ends the wait of a blocked client."),
-    ROW("unpause", client_unpause, 2, COMMAND_ADMIN, "6.2.0", "", "Ends CLIENT PAUSE."),
+    SUBCOMMAND("getname", run_getname, 2, 0, "2.6.9", "", "Returns the name of this connection."),
+    SUBCOMMAND("help", cmd_help, 2, 0, "5.0.0", "", "Lists the subcommands."),
+    SUBCOMMAND("id", run_id, 2, 0, "5.0.0", "", "Returns the ID of this connection."),
+    SUBCOMMAND("info", run_info, 2, 0, "6.2.0", "", "Returns information about this connection."),
+    SUBCOMMAND("kill", client_kill, -3, COMMAND_ADMIN, "2.4.0",
+               "<ip:port | [SKIPME <YES | NO>] " FILTERS ">",
+               "Closes the connections that match all filters. A NOT- prefix, as in NOT-ID, "
+               "inverts a filter."),
+    SUBCOMMAND("list", client_list, -2, COMMAND_ADMIN, "2.4.0", FILTERS,
+               "Lists the connections that match the filters, one per line."),
+    SUBCOMMAND("no-evict", run_no_evict, 3, COMMAND_ADMIN, "7.0.0", "<ON | OFF>",
+               "Sets the no-evict flag. It has no effect, because clients are never evicted."),
+    SUBCOMMAND("no-touch", run_no_touch, 3, 0, "7.2.0", "<ON | OFF>",
+               "Controls whether this connection's commands count as key accesses."),
+    SUBCOMMAND("pause", client_pause, -3, COMMAND_ADMIN, "3.0.0", "timeout [WRITE | ALL]",
+               "Suspends all commands, or only writes, from this node's clients. Keys do not "
+               "expire meanwhile."),
+    SUBCOMMAND("reply", run_reply, 3, 0, "3.2.0", "<ON | OFF | SKIP>",
+               "Controls whether the server replies to this connection's commands."),
+    SUBCOMMAND("setinfo", run_setinfo, 4, 0, "7.2.0", "<LIB-NAME libname | LIB-VER libver>",
+               "Records the name or version of the client library."),
+    SUBCOMMAND("setname", run_setname, 3, 0, "2.6.9", "connection-name",
+               "Sets the name of this connection."),
+    SUBCOMMAND("unblock", run_unblock, -3, COMMAND_ADMIN, "5.0.0", "client-id [TIMEOUT | ERROR]",
+               "Unblocks a client that is waiting in a blocking command."),
+    SUBCOMMAND("unpause", client_unpause, 2, COMMAND_ADMIN, "6.2.0", "", "Ends CLIENT PAUSE."),
     CMD_END,
 };

@@ -144,7 +144,7 @@ static bool text_is(struct slice wanted, const char *text)
     return text != NULL && slice_equal_text(wanted, text);
 }
 
-static bool address_fits(struct conn *conn, enum filter_kind kind, struct slice wanted)
+static bool address_matches(struct conn *conn, enum filter_kind kind, struct slice wanted)
 {
     char text[64];
 
@@ -155,7 +155,7 @@ static bool address_fits(struct conn *conn, enum filter_kind kind, struct slice 
     return text_is(wanted, text + (text[0] == '['));
 }
 
-static bool flags_fit(const struct conn *conn, struct slice wanted)
+static bool flags_match(const struct conn *conn, struct slice wanted)
 {
     char flags[CONN_FLAGS_BYTES];
 
@@ -170,8 +170,8 @@ static uint64_t seconds_since(const struct choice *choice, uint64_t ms)
     return choice->now_ms > ms ? (choice->now_ms - ms) / 1000 : 0;
 }
 
-static bool filter_fits(const struct choice *choice, enum filter_kind kind,
-                        const struct filter *filter, struct conn *conn)
+static bool filter_matches(const struct choice *choice, enum filter_kind kind,
+                           const struct filter *filter, struct conn *conn)
 {
     const struct session *s = &conn->session;
 
@@ -183,11 +183,11 @@ static bool filter_fits(const struct choice *choice, enum filter_kind kind,
     case FILTER_LIB_NAME: return text_is(filter->text, s->lib_name);
     case FILTER_LIB_VER: return text_is(filter->text, s->lib_version);
     case FILTER_DB: return METRIC_READ(s->db) == filter->number;
-    case FILTER_FLAGS: return flags_fit(conn, filter->text);
+    case FILTER_FLAGS: return flags_match(conn, filter->text);
     case FILTER_MAXAGE: return seconds_since(choice, conn->created_ms) >= filter->number;
     case FILTER_IDLE: return seconds_since(choice, METRIC_READ(conn->active_ms)) >= filter->number;
     case FILTER_SKIPME: return s->id != choice->me || slice_is(filter->text, "no");
-    default: return address_fits(conn, kind, filter->text);
+    default: return address_matches(conn, kind, filter->text);
     }
 }
 
@@ -197,7 +197,8 @@ static bool is_chosen(const struct choice *choice, struct conn *conn)
         for (int negated = 0; negated < 2; negated++) {
             const struct filter *filter = &choice->filters[negated][kind];
 
-            if (filter->given && filter_fits(choice, kind, filter, conn) == negated) return false;
+            if (filter->given && filter_matches(choice, kind, filter, conn) == negated)
+                return false;
         }
     return true;
 }

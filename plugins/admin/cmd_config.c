@@ -18,9 +18,9 @@ struct got {
     uint64_t n;
 };
 
-static bool seen(const struct got *got, const char *name)
+static bool seen(const struct got *matches, const char *name)
 {
-    const char *at = got->names.at, *end = at + got->names.used;
+    const char *at = matches->names.at, *end = at + matches->names.used;
 
     for (; at < end; at += strlen(at) + 1)
         if (strcmp(at, name) == 0) return true;
@@ -29,31 +29,31 @@ static bool seen(const struct got *got, const char *name)
 
 static void get_one(void *arg, const char *name, const char *value)
 {
-    struct got *got = arg;
+    struct got *matches = arg;
 
-    if (seen(got, name)) return;
-    text_add_bytes(&got->names, name, strlen(name) + 1);
-    reply_text(got->reply, name);
-    reply_text(got->reply, value);
-    got->n++;
+    if (seen(matches, name)) return;
+    text_add_bytes(&matches->names, name, strlen(name) + 1);
+    reply_text(matches->reply, name);
+    reply_text(matches->reply, value);
+    matches->n++;
 }
 
 static void run_get(struct call *call)
 {
-    struct got got = {.reply = call->reply};
+    struct got matches = {.reply = call->reply};
     size_t before = call->reply->bytes;
-    size_t place = reply_later(call->reply);
+    size_t header_at = reply_later(call->reply);
     int rc = 0;
 
     for (uint32_t i = 2; rc == 0 && i < call->argc; i++)
-        rc = config_get(server_of(call)->config, call->argv[i], get_one, &got);
-    if (rc != 0 || got.names.failed) {
+        rc = config_get(server_of(call)->config, call->argv[i], get_one, &matches);
+    if (rc != 0 || matches.names.failed) {
         reply_rewind(call->reply, before);
         call_failed(call, LOOM_E_NOMEM);
     } else {
-        reply_map_at(call->reply, place, got.n);
+        reply_map_at(call->reply, header_at, matches.n);
     }
-    text_free(&got.names);
+    text_free(&matches.names);
 }
 
 /* ---- SET ------------------------------------------------------------------------------------- */
@@ -119,20 +119,20 @@ static void run_resetstat(struct call *call)
     else call_failed(call, rc);
 }
 
-#define ROW(name, run, arity, flags, syntax, ...)                                                  \
+#define SUBCOMMAND(name, run, arity, flags, syntax, ...)                                           \
     CMD_ROW("config|" name, run, arity, COMMAND_ADMIN | COMMAND_LOADING | (flags), "server",       \
             "2.0.0", syntax, __VA_ARGS__)
 
 const struct command cmd_rows_config[] = {
-    ROW("get", run_get, -3, COMMAND_UNLOCKED, "parameter [parameter ...]",
-        "Replies the settings that glob patterns match, by our names and by Redis'."),
-    ROW("help", cmd_help, 2, 0, "", "Lists the subcommands.",
-        .excluded_categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
-    ROW("resetstat", run_resetstat, 2, COMMAND_UNLOCKED, "",
-        "Counts what INFO shows from zero again."),
-    ROW("rewrite", run_rewrite, 2, COMMAND_UNLOCKED, "",
-        "Writes what CONFIG SET changed into the configuration file."),
-    ROW("set", run_set, -4, COMMAND_UNLOCKED | COMMAND_NO_SLOWLOG,
-        "parameter value [parameter value ...]", "Changes settings: all of them or none."),
+    SUBCOMMAND("get", run_get, -3, COMMAND_UNLOCKED, "parameter [parameter ...]",
+               "Returns the settings that match glob patterns, by their LoomCache or Redis names."),
+    SUBCOMMAND("help", cmd_help, 2, 0, "", "Lists the subcommands.",
+               .excluded_categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
+    SUBCOMMAND("resetstat", run_resetstat, 2, COMMAND_UNLOCKED, "",
+               "Resets the statistics that INFO shows."),
+    SUBCOMMAND("rewrite", run_rewrite, 2, COMMAND_UNLOCKED, "",
+               "Writes the changes made by CONFIG SET to the configuration file."),
+    SUBCOMMAND("set", run_set, -4, COMMAND_UNLOCKED | COMMAND_NO_SLOWLOG,
+               "parameter value [parameter value ...]", "Changes one or more settings atomically."),
     CMD_END,
 };

@@ -166,22 +166,23 @@ static void run_hello(struct call *call)
 
 #define OPEN (COMMAND_FAST | COMMAND_LOADING | COMMAND_NO_AUTH)
 #define ANYWHERE (OPEN | COMMAND_IN_MULTI | COMMAND_SUBSCRIBED)
-#define ROW(name, run, arity, flags, since, syntax, summary)                                       \
+#define DEFINE(name, run, arity, flags, since, syntax, summary)                                    \
     CMD_ROW(name, run, arity, flags, "connection", since, syntax, summary)
 
 const struct command command_rows_connection[] = {
-    ROW("ping", run_ping, -1, COMMAND_FAST | COMMAND_SUBSCRIBED, "1.0.0", "[message]",
-        "Replies PONG, or the message."),
-    ROW("echo", run_echo, 2, COMMAND_FAST | COMMAND_LOADING, "1.0.0", "message",
-        "Replies the message."),
-    ROW("quit", run_quit, -1, ANYWHERE, "1.0.0", "", "Closes the connection."),
-    ROW("reset", run_reset, 1, ANYWHERE | COMMAND_OWN_LOCKS, "6.2.0", "",
-        "Makes the connection as it was when new."),
-    ROW("auth", run_auth, -2, OPEN | COMMAND_NO_SLOWLOG, "1.0.0", "[username] password",
-        "Authenticates the connection."),
-    ROW("hello", run_hello, -1, OPEN | COMMAND_NO_SLOWLOG, "6.0.0",
-        "[protover [AUTH username password] [SETNAME clientname]]",
-        "Shakes hands: chooses RESP2 or RESP3, authenticates, names the connection."),
-    CMD_CONTAINER("client", cmd_rows_client, "connection", "2.4.0", "Commands about connections."),
+    DEFINE("ping", run_ping, -1, COMMAND_FAST | COMMAND_SUBSCRIBED, "1.0.0", "[message]",
+           "Returns PONG, or the given message."),
+    DEFINE("echo", run_echo, 2, COMMAND_FAST | COMMAND_LOADING, "1.0.0", "message",
+           "Returns the given message."),
+    DEFINE("quit", run_quit, -1, ANYWHERE, "1.0.0", "", "Closes the connection."),
+    DEFINE("reset", run_reset, 1, ANYWHERE | COMMAND_OWN_LOCKS, "6.2.0", "",
+           "Resets the connection to its initial state."),
+    DEFINE("auth", run_auth, -2, OPEN | COMMAND_NO_SLOWLOG, "1.0.0", "[username] password",
+           "Authenticates the connection."),
+    DEFINE("hello", run_hello, -1, OPEN | COMMAND_NO_SLOWLOG, "6.0.0",
+           "[protover [AUTH username password] [SETNAME clientname]]",
+           "Selects RESP2 or RESP3, and optionally authenticates and names the connection."),
+    CMD_CONTAINER("client", cmd_rows_client, "connection", "2.4.0",
+                  "A container for commands about client connections."),
     CMD_END,
 };

@@ -24,7 +24,7 @@ static void run_sleep(struct call *call)
     struct timespec slice = {0, SLEEP_SLICE_MS * 1000000L};
 
     if (!bytes_to_long_double(call->argv[2], &seconds) || seconds < 0 || seconds > SLEEP_MAX_S) {
-        call_error(call, "DEBUG SLEEP takes seconds, 0 to %d", SLEEP_MAX_S);
+        call_error(call, "invalid duration for DEBUG SLEEP: expected 0 to %d seconds", SLEEP_MAX_S);
         return;
     }
     for (int64_t left_ms = (int64_t)(seconds * 1000); left_ms > 0; left_ms -= SLEEP_SLICE_MS) {
@@ -68,7 +68,8 @@ static void run_stringmatch(struct call *call)
 
     if (!call_i64(call, 2, &bytes)) return;
     if (bytes < 0 || bytes > (int64_t)STRINGMATCH_MAX) {
-        call_error(call, "DEBUG STRINGMATCH-LEN takes a length of at most %u", STRINGMATCH_MAX);
+        call_error(call, "invalid length for DEBUG STRINGMATCH-LEN: expected at most %u",
+                   STRINGMATCH_MAX);
         return;
     }
     text = mem_alloc(MEM_BUFFER, (size_t)bytes);
@@ -93,11 +94,11 @@ static void run_error(struct call *call)
 static void run_reload(struct call *call)
 {
     if (server_of(call)->log != NULL)
-        call_error(call, "DEBUG RELOAD is not supported: start the node again to load what is on "
-                         "disk");
+        call_error(call,
+                   "DEBUG RELOAD is not supported: restart the node to load its data from disk");
     else
-        call_error(call, "DEBUG RELOAD is not supported: persistence is off in this configuration, "
-                         "there is nothing to load from");
+        call_error(
+            call, "DEBUG RELOAD is not supported: persistence is off, so there is no data to load");
 }
 
 /* ---- DIGEST ---------------------------------------------------------------------------------- */
@@ -222,27 +223,32 @@ static void run_protocol(struct call *call)
 
 /* ---- the table ------------------------------------------------------------------------------- */
 
-#define ROW(name, run, arity, flags, syntax, summary)                                              \
+#define SUBCOMMAND(name, run, arity, flags, syntax, summary)                                       \
     CMD_ROW("debug|" name, run, arity, COMMAND_ADMIN | COMMAND_LOADING | (flags), "server",        \
             "1.0.0", syntax, summary)
-#define KEY_ROW(name_, run_, arity_, last_, syntax_, summary_)                                     \
+#define KEY_SUBCOMMAND(name_, run_, arity_, last_, syntax_, summary_)                              \
     CMD_ROW("debug|" name_, run_, arity_, COMMAND_ADMIN, "server", "1.0.0", syntax_, summary_,     \
             CMD_KEYS(2, last_, 1))
 
 const struct command cmd_rows_debug[] = {
-    ROW("digest", run_digest, 2, COMMAND_OWN_LOCKS, "",
-        "Replies 40 hex digits that depend on every key, value and whether it expires."),
-    KEY_ROW("digest-value", run_digest_value, -3, -1, "key [key ...]",
-            "Replies the same of single values."),
-    ROW("error", run_error, 3, 0, "message", "Replies the message as an error."),
-    ROW("help", cmd_help, 2, 0, "", "Lists the subcommands."),
-    KEY_ROW("object", run_object, 3, 2, "key", "Describes the inside of a value."),
-    ROW("protocol", run_protocol, 3, 0, "type", "Replies an example of a protocol type."),
-    ROW("reload", run_reload, -2, 0, "[option ...]", "Not supported: nothing is kept on disk."),
-    ROW("set-active-expire", run_active_expire, 3, 0, "<0 | 1>",
-        "Whether expired keys that nobody asks for are looked for."),
-    ROW("sleep", run_sleep, 3, COMMAND_NO_MULTI, "seconds", "Holds up this I/O thread."),
-    ROW("stringmatch-len", run_stringmatch, 4, 0, "length pattern",
-        "Matches a glob pattern against so many letters a."),
+    SUBCOMMAND(
+        "digest", run_digest, 2, COMMAND_OWN_LOCKS, "",
+        "Returns a digest of all keys, their values and whether they expire, as 40 hex digits."),
+    KEY_SUBCOMMAND("digest-value", run_digest_value, -3, -1, "key [key ...]",
+                   "Returns a digest of each given key's value."),
+    SUBCOMMAND("error", run_error, 3, 0, "message", "Returns the given message as an error."),
+    SUBCOMMAND("help", cmd_help, 2, 0, "", "Lists the subcommands."),
+    KEY_SUBCOMMAND("object", run_object, 3, 2, "key",
+                   "Returns internal information about a value."),
+    SUBCOMMAND("protocol", run_protocol, 3, 0, "type",
+               "Returns an example of the given RESP type."),
+    SUBCOMMAND("reload", run_reload, -2, 0, "[option ...]",
+               "Not supported. Restart the node instead."),
+    SUBCOMMAND("set-active-expire", run_active_expire, 3, 0, "<0 | 1>",
+               "Turns the background removal of expired keys on or off."),
+    SUBCOMMAND("sleep", run_sleep, 3, COMMAND_NO_MULTI, "seconds",
+               "Blocks this connection's I/O thread."),
+    SUBCOMMAND("stringmatch-len", run_stringmatch, 4, 0, "length pattern",
+               "Matches a glob pattern against a string of that many letters a."),
     CMD_END,
 };

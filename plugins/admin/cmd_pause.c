@@ -6,7 +6,7 @@
 #include "core/server/conn_requests.h"
 #include "plugins/admin/admin.h"
 
-#define CHANGES (COMMAND_WRITE | COMMAND_PUBLISHES)
+#define WRITE_FLAGS (COMMAND_WRITE | COMMAND_PUBLISHES)
 
 static struct pause *pause_of(const struct server *server)
 {
@@ -49,7 +49,7 @@ bool pause_lets_through(struct call *call, bool again)
     if (until_ms == 0 || again || clock_boot_ms() >= until_ms || METRIC_READ(server->stopping))
         return true;
     if (strcmp(call->command->name, "exec") == 0) flags = transaction_flags(call->session);
-    return !METRIC_READ(pause_of(server)->all) && !(flags & CHANGES);
+    return !METRIC_READ(pause_of(server)->all) && !(flags & WRITE_FLAGS);
 }
 
 void client_pause(struct call *call)

@@ -163,8 +163,8 @@ static bool take_word(struct call *call, uint32_t arg, char ret[OPTION_KEY_MAX *
     snprintf(ret, OPTION_KEY_MAX * 2, "%.*s", CMD_SHOWN(word, OPTION_KEY_MAX * 2 - 1));
     if (strspn(ret, CONFIG_ID_LETTERS) == word.bytes) return true;
     call_error(call,
-               "'%s' is no name: expected letters, digits, dots, dashes and underscores; a "
-               "plugin's file must lie in [plugins] path",
+               "invalid name '%s': expected letters, digits, dots, dashes and underscores. A "
+               "plugin's file must be in a directory of plugins.path",
                ret);
     return false;
 }
@@ -199,9 +199,10 @@ static int swap_plugin(struct call *call, enum plugin_kind kind, const char *nam
     size_t n = 0, at;
 
     if (choosers[kind] == NULL)
-        return error_set(error, LOOM_E_UNSUPPORTED,
-                         "a %s cannot be swapped: name it in the file and restart",
-                         plugin_kind_noun(kind));
+        return error_set(
+            error, LOOM_E_UNSUPPORTED,
+            "the %s cannot be swapped at run time: set it in the configuration file and restart",
+            plugin_kind_noun(kind));
     config_lock(config);
     int rc = config_load_plugin(
         config, kind, kind == PLUGIN_EVICTION ? config_policy_plugin(name) : name, &plugin, error);
@@ -229,8 +230,8 @@ static void run_plugin_swap(struct call *call)
     if (!plugin_kind_of(kind_name, &kind) || call->argc % 2 != 0 ||
         call->argc > 4 + 2 * SWAP_OPTIONS_MAX) {
         call_error(call,
-                   "expected eviction, discovery or exporter, a name, and up to %u options "
-                   "with their values",
+                   "invalid arguments for PLUGIN SWAP: expected eviction, discovery or exporter, a "
+                   "plugin name, and up to %u options with their values",
                    SWAP_OPTIONS_MAX);
         return;
     }
@@ -242,20 +243,21 @@ static void run_plugin_swap(struct call *call)
 
 /* These commands are not allowed in MULTI, because the configuration lock must be taken before
  * partition locks. */
-#define ROW(name, run, arity, flags, syntax, summary)                                              \
+#define SUBCOMMAND(name, run, arity, flags, syntax, summary)                                       \
     CMD_ROW("plugin|" name, run, arity,                                                            \
             COMMAND_ADMIN | COMMAND_LOADING | COMMAND_NO_MULTI | (flags), "server", "1.0.0",       \
             syntax, summary)
 
 const struct command cmd_rows_plugin[] = {
-    ROW("help", cmd_help, 2, 0, "", "Lists the subcommands."),
-    ROW("info", run_plugin_info, 3, 0, "name",
-        "Replies one plugin's settings, memory and counters; name as sieve or eviction.sieve."),
-    ROW("list", run_list, 2, 0, "", "Replies which plugins are loaded."),
-    ROW("load", run_plugin_load, 3, 0, "file",
-        "Loads a file of [plugins] path, so that what it offers can be chosen."),
-    ROW("swap", run_plugin_swap, -4, COMMAND_NO_SLOWLOG,
-        "kind name [option value [option value ...]]",
-        "Puts another eviction policy, discovery plugin or exporter in charge at this node."),
+    SUBCOMMAND("help", cmd_help, 2, 0, "", "Lists the subcommands."),
+    SUBCOMMAND("info", run_plugin_info, 3, 0, "name",
+               "Returns a plugin's options, memory use and counters. The name is sieve or "
+               "eviction.sieve, for example."),
+    SUBCOMMAND("list", run_list, 2, 0, "", "Lists the loaded plugins."),
+    SUBCOMMAND("load", run_plugin_load, 3, 0, "file",
+               "Loads a shared object from plugins.path, so that its plugins can be selected."),
+    SUBCOMMAND("swap", run_plugin_swap, -4, COMMAND_NO_SLOWLOG,
+               "kind name [option value [option value ...]]",
+               "Replaces this node's eviction policy, discovery plugin or exporter."),
     CMD_END,
 };

@@ -44,8 +44,7 @@ static void run_shutdown(struct call *call)
         return;
     }
     if (save && server_of(call)->log == NULL) {
-        call_error(call, "SHUTDOWN SAVE is not possible: persistence is off "
-                         "(server.persistence_enabled)");
+        call_error(call, "SHUTDOWN SAVE failed: persistence is off (server.persistence_enabled)");
         return;
     }
     METRIC_SET(server_of(call)->stop_save, save);
@@ -57,34 +56,38 @@ static void run_shutdown(struct call *call)
 
 static void run_modules(struct call *call) { reply_array(call->reply, 0); }
 
-static const struct command cmd_rows_module[] = {
+static const struct command module_subcommands[] = {
     CMD_ROW("module|help", cmd_help, 2, COMMAND_LOADING, "server", "5.0.0", "",
             "Lists the subcommands."),
     CMD_ROW("module|list", run_modules, 2, COMMAND_ADMIN, "server", "4.0.0", "",
-            "Replies an empty list: see PLUGIN LIST."),
+            "Returns an empty list. Use PLUGIN LIST instead."),
     CMD_END,
 };
 
 /* ---- the table ------------------------------------------------------------------------------- */
 
-#define ROW(name, run, arity, flags, since, syntax, ...)                                           \
+#define DEFINE(name, run, arity, flags, since, syntax, ...)                                        \
     CMD_ROW(name, run, arity, flags, "server", since, syntax, __VA_ARGS__)
 #define ADMIN COMMAND_ADMIN
 #define LOADING COMMAND_LOADING
 #define FAST (COMMAND_FAST | COMMAND_LOADING)
 
 const struct command command_rows_server[] = {
-    ROW("time", run_time, 1, FAST, "2.6.0", "",
-        "Replies the clock: seconds since 1970, and microseconds."),
-    ROW("lolwut", run_lolwut, -1, COMMAND_FAST, "5.0.0", "[VERSION version]",
-        "Replies the version.", .acl.categories = LOOM_CATEGORY_READ),
-    ROW("shutdown", run_shutdown, -1, ADMIN | LOADING | COMMAND_NO_MULTI, "1.0.0",
-        "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]",
-        "Stops the node in order; SAVE takes a snapshot before."),
-    CMD_CONTAINER("config", cmd_rows_config, "server", "2.0.0", "Reads and changes settings."),
-    CMD_CONTAINER("debug", cmd_rows_debug, "server", "1.0.0", "For test suites.",
+    DEFINE("time", run_time, 1, FAST, "2.6.0", "",
+           "Returns the Unix time as seconds and microseconds."),
+    DEFINE("lolwut", run_lolwut, -1, COMMAND_FAST, "5.0.0", "[VERSION version]",
+           "Returns the version.", .acl.categories = LOOM_CATEGORY_READ),
+    DEFINE("shutdown", run_shutdown, -1, ADMIN | LOADING | COMMAND_NO_MULTI, "1.0.0",
+           "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]",
+           "Shuts the node down gracefully. SAVE takes a snapshot first."),
+    CMD_CONTAINER("config", cmd_rows_config, "server", "2.0.0",
+                  "A container for commands that read and change settings."),
+    CMD_CONTAINER("debug", cmd_rows_debug, "server", "1.0.0",
+                  "A container for commands that test suites use.",
                   .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
-    CMD_CONTAINER("module", cmd_rows_module, "server", "4.0.0", "There are none: see PLUGIN."),
-    CMD_CONTAINER("plugin", cmd_rows_plugin, "server", "1.0.0", "Which plugins are loaded."),
+    CMD_CONTAINER("module", module_subcommands, "server", "4.0.0",
+                  "A container for compatibility. Redis modules are not supported; see PLUGIN."),
+    CMD_CONTAINER("plugin", cmd_rows_plugin, "server", "1.0.0",
+                  "A container for commands that inspect, load and swap plugins."),
     CMD_END,
 };

@@ -60,12 +60,12 @@ struct probe {
     char where[80]; /* The address, for error messages. */
 };
 
-static int failed(const struct probe *probe, struct error *error, const char *what, int code)
+static int failed(const struct probe *probe, struct error *error, const char *step, int code)
 {
-    return error_set(error, LOOM_E_IO,
-                     "health check: %s: %s: %s; is the node running, with this "
-                     "configuration?",
-                     probe->where, what, strerror(code));
+    return error_set(
+        error, LOOM_E_IO,
+        "health check failed: %s: %s: %s. Check that the node is running with this configuration",
+        probe->where, step, strerror(code));
 }
 
 /* address_of() replaces a wildcard address with loopback. A dual-stack wildcard uses IPv4, because
@@ -113,11 +113,11 @@ static int reach(struct probe *probe, const struct config_address *at, uint32_t 
     return code == 0 ? 0 : failed(probe, error, "connect", code);
 }
 
-static int ask(const struct probe *probe, struct error *error)
+static int send_probe(const struct probe *probe, struct error *error)
 {
     const struct method *method = probe->method;
     const size_t request_bytes = strlen(method->request);
-    char said[STATUS_BYTES + 1] = "";
+    char response[STATUS_BYTES + 1] = "";
     size_t n = 0;
 
     /* A few bytes always fit into a new socket's buffer. */
@@ -125,23 +125,23 @@ static int ask(const struct probe *probe, struct error *error)
         return failed(probe, error, "send", errno);
     while (n < method->reply_bytes) {
         int code = wait_for(probe, POLLIN);
-        ssize_t got = code == 0 ? recv(probe->fd, said + n, method->reply_bytes - n, 0) : -1;
-        if (code != 0) return failed(probe, error, "no answer", code);
+        ssize_t got = code == 0 ? recv(probe->fd, response + n, method->reply_bytes - n, 0) : -1;
+        if (code != 0) return failed(probe, error, "no reply", code);
         if (got < 0 && (errno == EAGAIN || errno == EINTR)) continue;
         if (got < 0) return failed(probe, error, "receive", errno);
-        if (got == 0) return failed(probe, error, "no answer", ECONNRESET);
+        if (got == 0) return failed(probe, error, "no reply", ECONNRESET);
         n += (size_t)got;
     }
-    if (method->is_alive(said)) return 0;
-    for (char *c = said; *c != '\0'; c++)
+    if (method->is_alive(response)) return 0;
+    for (char *c = response; *c != '\0'; c++)
         if (*c < ' ' || *c > '~') *c = '?';
-    return error_set(error, LOOM_E_IO, "health check: %s: expected %s, got \"%s\"", probe->where,
-                     method->expected, said);
+    return error_set(error, LOOM_E_IO, "health check failed: %s: expected %s, got \"%s\"",
+                     probe->where, method->expected, response);
 }
 
 /* The certificate is not verified. The check is local and only tests liveness, and a restart would
  * not renew an expired certificate. */
-static int ask_by_tls(const struct tls_api *tls, struct probe *probe, struct error *error)
+static int send_probe_with_tls(const struct tls_api *tls, struct probe *probe, struct error *error)
 {
     struct tls_context *context = NULL;
     struct tls_relay *relay = NULL;
@@ -150,8 +150,8 @@ static int ask_by_tls(const struct tls_api *tls, struct probe *probe, struct err
     if (rc != 0) return rc;
     probe->fd = -1;
     rc = tls->relay_open(context, fd, NULL, HEALTHCHECK_MS, &relay, &probe->fd, error);
-    if (rc == 0) rc = ask(probe, error);
-    else if (error != NULL) error_wrap(error, "health check: %s", probe->where);
+    if (rc == 0) rc = send_probe(probe, error);
+    else if (error != NULL) error_wrap(error, "health check failed: %s", probe->where);
     tls->relay_close(relay);
     tls->context_release(context);
     return rc;
@@ -176,11 +176,13 @@ static int probe_target(const struct target *target, struct error *error)
     /* A machine may have only one of localhost's two addresses. The error refers to the first. */
     for (int i = 0; i < n && rc != 0; i++) {
         struct probe probe = {.method = target->method, .fd = -1, .end_ns = end_ns};
-        struct error *said = i == 0 ? error : NULL;
+        struct error *first_error = i == 0 ? error : NULL;
         snprintf(probe.where, sizeof probe.where, "%.45s port %u %s", all[i].text, target->port,
                  target->method->name);
-        rc = reach(&probe, &all[i], target->port, said);
-        if (rc == 0) rc = tls != NULL ? ask_by_tls(tls, &probe, said) : ask(&probe, said);
+        rc = reach(&probe, &all[i], target->port, first_error);
+        if (rc == 0)
+            rc = tls != NULL ? send_probe_with_tls(tls, &probe, first_error)
+                             : send_probe(&probe, first_error);
         if (probe.fd >= 0) close(probe.fd);
     }
     return rc;
@@ -195,7 +197,7 @@ static int probe_health_port(const struct config *config, uint32_t port, struct 
 
     if (port == 0)
         return error_set(error, LOOM_E_CONFIG,
-                         "health check: there is no health listener: [health] port is 0");
+                         "health check failed: the health listener is disabled (health.port is 0)");
     return probe_target(&target, error);
 }
 
@@ -211,8 +213,8 @@ static int probe_client_port(const struct config *config, struct error *error)
 
     if (!config->server.enabled || target.port == 0)
         return error_set(error, LOOM_E_CONFIG,
-                         "health check: there is no port to probe: the monitoring plugin is "
-                         "disabled and no client port is open. Enable one of them");
+                         "health check failed: there is no port to probe, because the monitoring "
+                         "plugin is disabled and no client port is open. Enable one of them");
     return probe_target(&target, error);
 }
 

@@ -16,16 +16,16 @@ static void run_command(struct call *call)
 static void run_count(struct call *call) { reply_int(call->reply, (int64_t)command_count()); }
 
 /* find_by_name() finds a command, or a subcommand if the name has the form "config|get". */
-static const struct command *row_of(struct slice name)
+static const struct command *find_by_name(struct slice name)
 {
     const char *bar = name.bytes != 0 ? memchr(name.at, '|', name.bytes) : NULL;
-    const struct command *row;
+    const struct command *command;
     size_t bytes;
 
     if (bar == NULL) return command_find(name);
     bytes = (size_t)(bar - name.at);
-    row = command_find(slice_of(name.at, bytes));
-    return row ? command_child(row, slice_of(bar + 1, name.bytes - bytes - 1)) : NULL;
+    command = command_find(slice_of(name.at, bytes));
+    return command ? command_child(command, slice_of(bar + 1, name.bytes - bytes - 1)) : NULL;
 }
 
 static void run_command_info(struct call *call)
@@ -36,43 +36,43 @@ static void run_command_info(struct call *call)
     }
     reply_array(call->reply, call->argc - 2);
     for (uint32_t i = 2; i < call->argc; i++) {
-        const struct command *row = row_of(call->argv[i]);
-        if (row != NULL) introspect_reply_row(call->reply, row);
+        const struct command *command = find_by_name(call->argv[i]);
+        if (command != NULL) introspect_reply_row(call->reply, command);
         else reply_null(call->reply);
     }
 }
 
 static void run_docs(struct call *call)
 {
-    size_t place = reply_later(call->reply), n = 0;
+    size_t header_at = reply_later(call->reply), n = 0;
 
     for (; call->argc == 2 && n < command_count(); n++)
         introspect_reply_docs(call->reply, command_at(n));
     for (uint32_t i = 2; i < call->argc; i++) {
-        const struct command *row = row_of(call->argv[i]);
-        if (row != NULL) introspect_reply_docs(call->reply, row);
-        n += row != NULL;
+        const struct command *command = find_by_name(call->argv[i]);
+        if (command != NULL) introspect_reply_docs(call->reply, command);
+        n += command != NULL;
     }
-    reply_map_at(call->reply, place, n);
+    reply_map_at(call->reply, header_at, n);
 }
 
 /* ---- LIST ------------------------------------------------------------------------------------ */
 
-#define ROW_NAME_MAX_BYTES 128
+#define COMMAND_NAME_MAX_BYTES 128
 
 /* list_names() writes the names of a command and its subcommands that pass the call's filter, and
  * returns their number. */
-static uint64_t list_row(struct call *call, struct glob *glob, const struct command *row)
+static uint64_t list_names(struct call *call, struct glob *glob, const struct command *command)
 {
     uint64_t n = 1;
 
-    if (glob != NULL) n = glob_match(glob, slice_of(row->name, strlen(row->name)));
+    if (glob != NULL) n = glob_match(glob, slice_of(command->name, strlen(command->name)));
     else if (call->argc > 2) /* No command belongs to a Redis module. */
         n = slice_is(call->argv[3], "aclcat") &&
-            (category_bits(row) >> category_find(call->argv[4]) & 1);
-    if (n > 0) reply_text(call->reply, row->name);
-    for (size_t i = 0; i < introspect_n_children(row); i++)
-        n += list_row(call, glob, &row->children[i]);
+            (category_bits(command) >> category_find(call->argv[4]) & 1);
+    if (n > 0) reply_text(call->reply, command->name);
+    for (size_t i = 0; i < introspect_n_children(command); i++)
+        n += list_names(call, glob, &command->children[i]);
     return n;
 }
 
@@ -81,11 +81,11 @@ static void run_command_list(struct call *call)
     bool filtered = call->argc == 5 && slice_is(call->argv[2], "filterby");
     struct slice by = filtered ? call->argv[3] : slice_of("", 0);
     struct glob *glob = NULL;
-    size_t place;
+    size_t header_at;
     uint64_t n = 0;
 
     if (slice_is(by, "pattern")) {
-        glob = glob_compile(call->argv[4], ROW_NAME_MAX_BYTES, true);
+        glob = glob_compile(call->argv[4], COMMAND_NAME_MAX_BYTES, true);
         if (glob == NULL) {
             call_failed(call, LOOM_E_NOMEM);
             return;
@@ -94,10 +94,10 @@ static void run_command_list(struct call *call)
         call_syntax_error(call);
         return;
     }
-    place = reply_later(call->reply);
-    for (size_t i = 0; i < command_count(); i++) n += list_row(call, glob, command_at(i));
+    header_at = reply_later(call->reply);
+    for (size_t i = 0; i < command_count(); i++) n += list_names(call, glob, command_at(i));
     glob_free(glob);
-    reply_array_at(call->reply, place, n);
+    reply_array_at(call->reply, header_at, n);
 }
 
 /* ---- GETKEYS --------------------------------------------------------------------------------- */
@@ -106,62 +106,63 @@ static void run_command_list(struct call *call)
  * replies with an error. */
 static const struct command *keys_of(struct call *call, struct key_places *ret)
 {
-    const struct command *row = command_find(call->argv[2]);
+    const struct command *command = command_find(call->argv[2]);
     uint32_t argc = call->argc - 2;
 
-    if (row != NULL && row->children != NULL && argc > 1) row = command_child(row, call->argv[3]);
-    if (row == NULL) {
+    if (command != NULL && command->children != NULL && argc > 1)
+        command = command_child(command, call->argv[3]);
+    if (command == NULL) {
         call_error(call, "Invalid command specified");
-    } else if (row->first_key <= 0) {
+    } else if (command->first_key <= 0) {
         call_error(call, "The command has no key arguments");
-    } else if (!command_takes(row, argc)) {
+    } else if (!command_takes(command, argc)) {
         call_error(call, "Invalid number of arguments specified for command");
-    } else if (!command_key_places(row, argc, call->argv + 2, ret) ||
-               (ret->n == 0 && command_is_of_type(row))) {
+    } else if (!command_key_places(command, argc, call->argv + 2, ret) ||
+               (ret->n == 0 && command_is_of_type(command))) {
         call_error(call, "Invalid arguments specified for command");
     } else {
-        return row;
+        return command;
     }
     return NULL;
 }
 
 static void reply_keys(struct call *call, bool with_flags)
 {
-    struct key_places places;
-    const struct command *row = keys_of(call, &places);
+    struct key_places positions;
+    const struct command *command = keys_of(call, &positions);
 
-    if (row == NULL) return;
-    reply_array(call->reply, places.n);
-    for (uint32_t i = 0; i < places.n; i++) {
-        uint32_t at = 2 + key_places_at(&places, i);
+    if (command == NULL) return;
+    reply_array(call->reply, positions.n);
+    for (uint32_t i = 0; i < positions.n; i++) {
+        uint32_t at = 2 + key_places_at(&positions, i);
 
         if (with_flags) reply_array(call->reply, 2);
         reply_bulk(call->reply, call->argv[at].at, call->argv[at].bytes);
-        if (with_flags) introspect_reply_access(call->reply, row);
+        if (with_flags) introspect_reply_access(call->reply, command);
     }
 }
 
 static void run_getkeys(struct call *call) { reply_keys(call, false); }
 static void run_getkeysandflags(struct call *call) { reply_keys(call, true); }
 
-#define ROW(name_, run_, arity_, since_, syntax_, summary_)                                        \
+#define SUBCOMMAND(name_, run_, arity_, since_, syntax_, summary_)                                 \
     CMD_ROW("command|" name_, run_, arity_, COMMAND_LOADING, "server", since_, syntax_, summary_,  \
             .acl.categories = LOOM_CATEGORY_CONNECTION)
 
 static const struct command children[] = {
-    ROW("count", run_count, 2, "2.8.13", "", "Returns how many commands there are."),
-    ROW("docs", run_docs, -2, "7.0.0", "[command-name [command-name ...]]",
-        "Returns what is documented about commands."),
-    ROW("getkeys", run_getkeys, -4, "2.8.13", "command [arg [arg ...]]",
-        "Returns the keys in a command."),
-    ROW("getkeysandflags", run_getkeysandflags, -4, "7.0.0", "command [arg [arg ...]]",
-        "Returns the keys in a command and what they are used for."),
-    ROW("help", cmd_help, 2, "5.0.0", "", "Returns a text about the subcommands."),
-    ROW("info", run_command_info, -2, "2.8.13", "[command-name [command-name ...]]",
-        "Returns the details of some or all commands."),
-    ROW("list", run_command_list, -2, "7.0.0",
-        "[FILTERBY <MODULE module-name | ACLCAT category | PATTERN pattern>]",
-        "Returns the names of commands."),
+    SUBCOMMAND("count", run_count, 2, "2.8.13", "", "Returns the number of commands."),
+    SUBCOMMAND("docs", run_docs, -2, "7.0.0", "[command-name [command-name ...]]",
+               "Returns the documentation of commands."),
+    SUBCOMMAND("getkeys", run_getkeys, -4, "2.8.13", "command [arg [arg ...]]",
+               "Returns the keys in the given command line."),
+    SUBCOMMAND("getkeysandflags", run_getkeysandflags, -4, "7.0.0", "command [arg [arg ...]]",
+               "Returns the keys in the given command line, with their access flags."),
+    SUBCOMMAND("help", cmd_help, 2, "5.0.0", "", "Lists the subcommands."),
+    SUBCOMMAND("info", run_command_info, -2, "2.8.13", "[command-name [command-name ...]]",
+               "Returns the details of some or all commands."),
+    SUBCOMMAND("list", run_command_list, -2, "7.0.0",
+               "[FILTERBY <MODULE module-name | ACLCAT category | PATTERN pattern>]",
+               "Returns the names of commands."),
     {0},
 };
 

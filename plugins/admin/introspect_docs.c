@@ -40,11 +40,11 @@ static void argument_name(struct syntax_node node, char *ret, size_t bytes)
 static void reply_arguments(struct reply *reply, struct syntax_node parent)
 {
     struct syntax_node node;
-    size_t place, n = 0;
+    size_t header_at, n = 0;
     char name[64];
 
     reply_text(reply, "arguments");
-    for (place = reply_later(reply); syntax_next(&parent, &node); n++) {
+    for (header_at = reply_later(reply); syntax_next(&parent, &node); n++) {
         argument_name(node, name, sizeof name);
         const char *type = argument_type(node.kind, name);
         bool key = strcmp(type, "key") == 0, flags = node.optional || node.multiple;
@@ -65,25 +65,26 @@ static void reply_arguments(struct reply *reply, struct syntax_node parent)
         }
         if (node.children.bytes != 0) reply_arguments(reply, node);
     }
-    reply_array_at(reply, place, n);
+    reply_array_at(reply, header_at, n);
 }
 
-void introspect_reply_docs(struct reply *reply, const struct command *row)
+void introspect_reply_docs(struct reply *reply, const struct command *command)
 {
-    struct syntax_node all = {.kind = SYNTAX_BLOCK, .children = {row->syntax, strlen(row->syntax)}};
-    size_t n_children = introspect_n_children(row);
-    bool arguments = *row->syntax != '\0' && syntax_is_valid(row->syntax);
+    struct syntax_node all = {.kind = SYNTAX_BLOCK,
+                              .children = {command->syntax, strlen(command->syntax)}};
+    size_t n_children = introspect_n_children(command);
+    bool arguments = *command->syntax != '\0' && syntax_is_valid(command->syntax);
 
-    reply_text(reply, row->name);
+    reply_text(reply, command->name);
     reply_map(reply, 3u + arguments + (n_children != 0));
-    reply_pair_text(reply, "summary", row->summary);
-    reply_pair_text(reply, "since", row->since);
-    reply_pair_text(reply, "group", row->group);
+    reply_pair_text(reply, "summary", command->summary);
+    reply_pair_text(reply, "since", command->since);
+    reply_pair_text(reply, "group", command->group);
     if (arguments) reply_arguments(reply, all);
     if (n_children != 0) {
         reply_text(reply, "subcommands");
         reply_map(reply, n_children);
-        for (size_t i = 0; i < n_children; i++) introspect_reply_docs(reply, &row->children[i]);
+        for (size_t i = 0; i < n_children; i++) introspect_reply_docs(reply, &command->children[i]);
     }
 }
 
@@ -98,28 +99,29 @@ static void print_escaped(FILE *to, const char *text)
     }
 }
 
-static void print_row(FILE *to, const struct command *row)
+static void print_command(FILE *to, const struct command *command)
 {
     fputs("| **", to);
-    for (const char *c = row->name; *c != '\0'; c++) /* config|get is printed as CONFIG GET. */
+    for (const char *c = command->name; *c != '\0'; c++) /* config|get is printed as CONFIG GET. */
         fputc(*c == '|' ? ' ' : toupper((unsigned char)*c), to);
     fputs("**", to);
-    if (row->syntax[0] != '\0') fputc(' ', to);
-    print_escaped(to, row->syntax);
+    if (command->syntax[0] != '\0') fputc(' ', to);
+    print_escaped(to, command->syntax);
     fputs(" | ", to);
-    print_escaped(to, row->summary);
-    fprintf(to, " | %s |\n", row->since);
+    print_escaped(to, command->summary);
+    fprintf(to, " | %s |\n", command->since);
 }
 
 static void print_group(FILE *to, const char *group)
 {
-    fprintf(to, "\n## %c%s\n\n| Command | What it does | As in Redis |\n|---|---|---|\n",
+    fprintf(to, "\n## %c%s\n\n| Command | Description | Since Redis |\n|---|---|---|\n",
             group[0] - 32, group + 1);
     for (size_t i = 0; i < command_count(); i++) {
-        const struct command *row = command_at(i);
-        if (strcmp(row->group, group) != 0) continue;
-        if (introspect_n_children(row) == 0 || row->arity == -1) print_row(to, row);
-        for (size_t j = 0; j < introspect_n_children(row); j++) print_row(to, &row->children[j]);
+        const struct command *command = command_at(i);
+        if (strcmp(command->group, group) != 0) continue;
+        if (introspect_n_children(command) == 0 || command->arity == -1) print_command(to, command);
+        for (size_t j = 0; j < introspect_n_children(command); j++)
+            print_command(to, &command->children[j]);
     }
 }
 
@@ -128,37 +130,39 @@ static const struct {
     const char *names, *why;
 } missing[] = {
     {"SCRIPT DEBUG",
-     "There is no debugger: a script that stands still would stop its whole group."},
+     "There is no script debugger, because a paused script would block its whole Raft group."},
     {"RESTORE-ASKING", "Slots never move key by key. MIGRATE sends RESTORE."},
     {"SYNC, PSYNC, REPLCONF, FAILOVER, CLIENT IMPORT-SOURCE",
-     "Nodes replicate by Raft, not by Valkey's protocol. LOOM.CLUSTER TRANSFER moves a leader."},
+     "Nodes replicate with Raft instead of Valkey's protocol. LOOM.CLUSTER TRANSFER moves the "
+     "leadership."},
     {"CLUSTER MIGRATESLOTS, CLUSTER CANCELSLOTMIGRATIONS, CLUSTER GETSLOTMIGRATIONS, "
      "CLUSTER SYNCSLOTS, CLUSTER FLUSHSLOT",
-     "Slots stay in their Raft group, and whole groups move: LOOM.CLUSTER REBALANCE."},
-    {"CLUSTER SLOT-STATS", "Nothing is counted by slot."},
-    {"CLUSTERSCAN", "Not written yet. Use SCAN."},
-    {"CLIENT CAPA", "Not written yet. Its one capability is about Valkey's replicas."},
+     "Slots stay in their Raft group. LOOM.CLUSTER REBALANCE moves whole groups."},
+    {"CLUSTER SLOT-STATS", "There are no per-slot statistics."},
+    {"CLUSTERSCAN", "Not implemented. Use SCAN."},
+    {"CLIENT CAPA", "Not implemented. Its only capability concerns Valkey's replicas."},
     {"MODULE LOAD, MODULE LOADEX, MODULE UNLOAD",
-     "Valkey's modules do not run here. Plugins are named in the settings."},
-    {"COMMANDLOG", "Not written yet. SLOWLOG has the slow commands; large ones are not recorded."},
-    {"LATENCY GRAPH", "Not written yet. LATENCY HISTORY has the numbers."},
-    {"PFDEBUG, PFSELFTEST", "They serve Valkey's own tests."},
+     "Valkey modules are not supported. Plugins are selected in the configuration."},
+    {"COMMANDLOG",
+     "Not implemented. SLOWLOG records slow commands, but large commands are not recorded."},
+    {"LATENCY GRAPH", "Not implemented. LATENCY HISTORY returns the same data."},
+    {"PFDEBUG, PFSELFTEST", "These commands exist only for Valkey's own tests."},
 };
 
 static void print_missing(FILE *to)
 {
-    fputs("\n## What is missing\n\nThese commands of Valkey 9.1 are unknown to LoomCache.\n\n"
-          "| Commands | Why |\n|---|---|\n",
+    fputs("\n## Unsupported commands\n\nLoomCache does not implement these commands of Valkey "
+          "9.1.\n\n| Commands | Reason |\n|---|---|\n",
           to);
     for (size_t i = 0; i < sizeof missing / sizeof *missing; i++) {
         fputs("| ", to);
         print_escaped(to, missing[i].names);
         fprintf(to, " | %s |\n", missing[i].why);
     }
-    fputs("\nOf what only Redis 8.8 has, XDELEX and XACKDEL are here. Not written yet: "
-          "DELEX (use DELIFEQ), DIGEST,\nINCREX, XNACK, XCFGSET, and the options that only "
-          "Redis gives to older commands, such as XADD's IDMP and\nXTRIM's ACKED. Arrays, vector "
-          "sets, JSON, search, time series and Bloom filters are not planned.\n",
+    fputs("\nOf the commands that only Redis 8.8 has, XDELEX and XACKDEL are implemented. DELEX "
+          "(use DELIFEQ), DIGEST,\nINCREX, XNACK and XCFGSET are not. Neither are the options that "
+          "only Redis adds to older commands, such as\nIDMP of XADD and ACKED of XTRIM. Arrays, "
+          "vector sets, JSON, search, time series and Bloom filters are not planned.\n",
           to);
 }
 
@@ -178,9 +182,8 @@ static const char *next_group(const char *previous)
 
 void command_document(FILE *to)
 {
-    fputs("# Commands\n\n"
-          "Made from the table of commands by `loomcache --commands`; do not edit.\n"
-          "The last column is the version of Redis in which the command first appeared.\n",
+    fputs("# Commands\n\nThis page is generated by `loomcache --commands`. Do not edit it.\nThe "
+          "last column is the Redis version that introduced the command.\n",
           to);
     for (const char *group = next_group(""); group != NULL; group = next_group(group))
         print_group(to, group);

@@ -8,16 +8,16 @@
  * separator and any following spaces. */
 static struct slice syntax_take(struct slice *rest, char separator)
 {
-    struct slice piece = slice_of(rest->at, 0);
+    struct slice taken = slice_of(rest->at, 0);
     size_t n = 0;
 
     for (int depth = 0; n < rest->bytes && (depth > 0 || rest->at[n] != separator); n++) {
         depth += (strchr("[<", rest->at[n]) != NULL) - (strchr("]>", rest->at[n]) != NULL);
-        if (rest->at[n] != ' ') piece.bytes = n + 1;
+        if (rest->at[n] != ' ') taken.bytes = n + 1;
     }
     while (n < rest->bytes && (rest->at[n] == separator || rest->at[n] == ' ')) n++;
     *rest = slice_of(rest->at + n, rest->bytes - n);
-    return piece;
+    return taken;
 }
 
 /* syntax_take_repeated() consumes "x [x ...]" and returns x. It returns an empty slice if the text

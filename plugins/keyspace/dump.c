@@ -19,15 +19,15 @@
 
 static int reply_dump(struct call *call, struct slice value)
 {
-    size_t room = rdb_dump_bytes(value);
+    size_t capacity = rdb_dump_bytes(value);
     struct loom_blob *blob;
     char small[DUMP_SMALL_BYTES];
 
-    if (room <= sizeof small) {
+    if (capacity <= sizeof small) {
         reply_bulk(call->reply, small, rdb_dump(small, value));
         return 0;
     }
-    blob = blob_new(room);
+    blob = blob_new(capacity);
     if (blob == NULL) return LOOM_E_NOMEM;
     reply_blob(call->reply, blob, loom_blob_at(blob), rdb_dump(loom_blob_at(blob), value));
     loom_blob_drop(blob);
@@ -300,13 +300,14 @@ static int normalize_restore(struct call *call, struct normalized *n)
 
 const struct command command_rows_dump[] = {
     CMD_ROW("dump", run_dump, 2, COMMAND_READ, "generic", "2.6.0", "key",
-            "Replies a value in Redis' portable form, for RESTORE.", CMD_KEYS(1, 1, 1)),
+            "Returns a value serialized in Redis' format, for use with RESTORE.",
+            CMD_KEYS(1, 1, 1)),
     CMD_ROW("restore", run_restore, -4,
             COMMAND_WRITE | COMMAND_GROWS | COMMAND_EXPANDS | COMMAND_NORMALIZED | COMMAND_BLIND,
             "generic", "2.6.0",
             "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
-            "Makes a key from what DUMP replied, here or at a Redis.", CMD_KEYS(1, 1, 1),
-            LOOM_USES(LOOM_USE_WRITE), .acl.categories = LOOM_CATEGORY_DANGEROUS,
+            "Creates a key from a value that DUMP serialized in LoomCache or Redis.",
+            CMD_KEYS(1, 1, 1), LOOM_USES(LOOM_USE_WRITE), .acl.categories = LOOM_CATEGORY_DANGEROUS,
             .normalize = normalize_restore),
     {.name = NULL},
 };

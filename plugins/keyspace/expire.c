@@ -44,14 +44,14 @@ static bool parse_when(struct call *call, int64_t unit_ms, uint64_t from_ms, int
 }
 
 /* conditions_hold() treats a key without an expiry as expiring later than any time. */
-static bool wanted(unsigned conditions, uint64_t now_set_ms, int64_t when)
+static bool conditions_hold(unsigned conditions, uint64_t current_ms, int64_t when)
 {
-    bool some = now_set_ms != 0;
+    bool has_expiry = current_ms != 0;
 
-    if ((conditions & ONLY_IF_NONE) && some) return false;
-    if ((conditions & ONLY_IF_SOME) && !some) return false;
-    if ((conditions & ONLY_LATER) && (!some || when <= (int64_t)now_set_ms)) return false;
-    if ((conditions & ONLY_SOONER) && some && when >= (int64_t)now_set_ms) return false;
+    if ((conditions & ONLY_IF_NONE) && has_expiry) return false;
+    if ((conditions & ONLY_IF_SOME) && !has_expiry) return false;
+    if ((conditions & ONLY_LATER) && (!has_expiry || when <= (int64_t)current_ms)) return false;
+    if ((conditions & ONLY_SOONER) && has_expiry && when >= (int64_t)current_ms) return false;
     return true;
 }
 
@@ -66,7 +66,7 @@ static void expire(struct call *call, int64_t unit_ms, uint64_t from_ms)
     if (!parse_conditions(call, &conditions)) return;
     if (!parse_when(call, unit_ms, from_ms, &when)) return;
     e = partition_find(key, STORE_WRITE);
-    if (e == NULL || !wanted(conditions, value_expiry(e), when)) {
+    if (e == NULL || !conditions_hold(conditions, value_expiry(e), when)) {
         reply_int(call->reply, 0);
         return;
     }
@@ -114,7 +114,7 @@ static void run_persist(struct call *call)
 
 /* reply_expiry() replies -2 for a missing key and -1 for a key without an expiry. Otherwise it
  * replies with the expiry time minus from_ms, rounded to the nearest unit. */
-static void tell(struct call *call, uint64_t unit_ms, uint64_t from_ms)
+static void reply_expiry(struct call *call, uint64_t unit_ms, uint64_t from_ms)
 {
     loom_entry *e = partition_find(&call->keys[0], STORE_PEEK);
     uint64_t at = e != NULL ? value_expiry(e) : 0;
@@ -125,8 +125,8 @@ static void tell(struct call *call, uint64_t unit_ms, uint64_t from_ms)
     else reply_int(call->reply, (int64_t)((at - from_ms + unit_ms / 2) / unit_ms));
 }
 
-static void run_ttl(struct call *call) { tell(call, 1000, call->now_ms); }
-static void run_pttl(struct call *call) { tell(call, 1, call->now_ms); }
+static void run_ttl(struct call *call) { reply_expiry(call, 1000, call->now_ms); }
+static void run_pttl(struct call *call) { reply_expiry(call, 1, call->now_ms); }
 
 /* unix_epoch_ms() returns the Unix epoch as a time of the steady clock. The value may wrap
  * around. */
@@ -135,36 +135,37 @@ static uint64_t unix_epoch_ms(const struct call *call)
     return (uint64_t)executor_clock_skew_s(call->executor) * 1000;
 }
 
-static void run_expiretime(struct call *call) { tell(call, 1000, unix_epoch_ms(call)); }
-static void run_pexpiretime(struct call *call) { tell(call, 1, unix_epoch_ms(call)); }
+static void run_expiretime(struct call *call) { reply_expiry(call, 1000, unix_epoch_ms(call)); }
+static void run_pexpiretime(struct call *call) { reply_expiry(call, 1, unix_epoch_ms(call)); }
 
 /* ---- the table ------------------------------------------------------------------------------ */
 
-#define EXPIRE_ROW(name_, run_, normalize_, since_, unit_, summary_)                               \
+#define EXPIRE_COMMAND(name_, run_, normalize_, since_, unit_, summary_)                           \
     CMD_ROW(name_, run_, -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_BLIND | COMMAND_NORMALIZED,    \
             "generic", since_, "key " unit_ " [NX | XX | GT | LT]", summary_, CMD_KEYS(1, 1, 1),   \
             LOOM_USES(LOOM_USE_WRITE), .normalize = normalize_)
-#define ASK_ROW(name_, run_, since_, summary_)                                                     \
+#define QUERY_COMMAND(name_, run_, since_, summary_)                                               \
     CMD_ROW(name_, run_, 2, COMMAND_READ | COMMAND_FAST | COMMAND_BLIND, "generic", since_, "key", \
             summary_, CMD_KEYS(1, 1, 1))
 
 const struct command command_rows_expire[] = {
-    EXPIRE_ROW("expire", run_expire, NULL, "1.0.0", "seconds",
-               "Lets a key expire in so many seconds."),
-    EXPIRE_ROW("pexpire", run_pexpire, NULL, "2.6.0", "milliseconds",
-               "Lets a key expire in so many milliseconds."),
-    EXPIRE_ROW("expireat", run_expireat, normalize_expireat, "1.2.0", "unix-time-seconds",
-               "Lets a key expire at a second of unix time."),
-    EXPIRE_ROW("pexpireat", run_pexpireat, normalize_pexpireat, "2.6.0", "unix-time-milliseconds",
-               "Lets a key expire at a millisecond of unix time."),
+    EXPIRE_COMMAND("expire", run_expire, NULL, "1.0.0", "seconds",
+                   "Sets a key's time to live in seconds."),
+    EXPIRE_COMMAND("pexpire", run_pexpire, NULL, "2.6.0", "milliseconds",
+                   "Sets a key's time to live in milliseconds."),
+    EXPIRE_COMMAND("expireat", run_expireat, normalize_expireat, "1.2.0", "unix-time-seconds",
+                   "Sets a key's expiry as a Unix time in seconds."),
+    EXPIRE_COMMAND("pexpireat", run_pexpireat, normalize_pexpireat, "2.6.0",
+                   "unix-time-milliseconds", "Sets a key's expiry as a Unix time in milliseconds."),
     CMD_ROW("persist", run_persist, 2, COMMAND_WRITE | COMMAND_FAST | COMMAND_BLIND, "generic",
-            "2.2.0", "key", "Takes a key's expiry away.", CMD_KEYS(1, 1, 1),
+            "2.2.0", "key", "Removes a key's expiry.", CMD_KEYS(1, 1, 1),
             LOOM_USES(LOOM_USE_WRITE)),
-    ASK_ROW("ttl", run_ttl, "1.0.0", "Replies in how many seconds a key expires."),
-    ASK_ROW("pttl", run_pttl, "2.6.0", "Replies in how many milliseconds a key expires."),
-    ASK_ROW("expiretime", run_expiretime, "7.0.0",
-            "Replies at which second of unix time a key expires."),
-    ASK_ROW("pexpiretime", run_pexpiretime, "7.0.0",
-            "Replies at which millisecond of unix time a key expires."),
+    QUERY_COMMAND("ttl", run_ttl, "1.0.0", "Returns a key's remaining time to live in seconds."),
+    QUERY_COMMAND("pttl", run_pttl, "2.6.0",
+                  "Returns a key's remaining time to live in milliseconds."),
+    QUERY_COMMAND("expiretime", run_expiretime, "7.0.0",
+                  "Returns a key's expiry as a Unix time in seconds."),
+    QUERY_COMMAND("pexpiretime", run_pexpiretime, "7.0.0",
+                  "Returns a key's expiry as a Unix time in milliseconds."),
     {.name = NULL},
 };

@@ -10,7 +10,7 @@
 #include "core/store/versions.h"
 #include "plugins/keyspace/keyspace.h"
 
-#define CARRY_SMALL_BYTES 256
+#define COPY_SMALL_BYTES 256
 
 /* ---- DEL, EXISTS, TOUCH and TYPE ------------------------------------------------------------- */
 
@@ -58,9 +58,9 @@ static void run_type(struct call *call)
  *
  * Any write to a partition may move or evict e, so a small value is copied to a temporary buffer
  * first. A large value (a blob or an object) is shared by reference instead. */
-static int carry(struct partition *p, loom_entry *e, const struct store_key *to, bool borrow)
+static int copy_value(struct partition *p, loom_entry *e, const struct store_key *to, bool borrow)
 {
-    char small[CARRY_SMALL_BYTES], *copy = small;
+    char small[COPY_SMALL_BYTES], *copy = small;
     struct value_view view;
     int rc = value_read(p, e, &view);
 
@@ -92,7 +92,7 @@ static int carry(struct partition *p, loom_entry *e, const struct store_key *to,
 static int move_entry(const struct store_key *from, loom_entry *e, const struct store_key *to,
                       const char *const events[2])
 {
-    int rc = carry(from->partition, e, to, true);
+    int rc = copy_value(from->partition, e, to, true);
 
     if (rc != 0) return rc;
     e = partition_find(from, STORE_PEEK);
@@ -148,10 +148,10 @@ static bool parse_db(struct call *call, uint32_t arg, const char *not_a_number, 
 
 /* one_db() replies with an error and returns true if members of the previous release may also apply
  * this entry, because they refuse commands across databases. */
-static bool one_db(struct call *call, const char *what)
+static bool one_db(struct call *call, const char *operation)
 {
     if (!call->session->one_db) return false;
-    call_error(call, "%s is not allowed until all nodes of the cluster are upgraded", what);
+    call_error(call, "%s is not allowed until all nodes of the cluster are upgraded", operation);
     return true;
 }
 
@@ -201,7 +201,7 @@ static void run_copy(struct call *call)
      * unchanged parts. */
     if (call_is_string(e) && !allowance_admits(call)) return;
     if (call_is_string(e)) allowance_spend(call, value_bytes(e));
-    rc = carry(call->keys[0].partition, e, &to, false);
+    rc = copy_value(call->keys[0].partition, e, &to, false);
     if (rc == 0) observer_event(&to, LOOM_EVENT_GENERIC, "copy_to");
     if (rc != 0) call_failed(call, rc);
     else reply_int(call->reply, 1);
@@ -291,43 +291,44 @@ static void run_flushall(struct call *call) { flush(call, -1); }
 
 const struct command command_rows_keys[] = {
     CMD_ROW("del", run_del, -2, COMMAND_WRITE | COMMAND_BLIND, "generic", "1.0.0", "key [key ...]",
-            "Removes keys; replies how many there were.", CMD_KEYS(1, -1, 1),
+            "Deletes keys, and returns the number that existed.", CMD_KEYS(1, -1, 1),
             LOOM_USES(LOOM_USE_WRITE)),
     CMD_ROW("unlink", run_del, -2, COMMAND_WRITE | COMMAND_FAST | COMMAND_BLIND, "generic", "4.0.0",
-            "key [key ...]", "The same as DEL.", CMD_KEYS(1, -1, 1), LOOM_USES(LOOM_USE_WRITE)),
+            "key [key ...]", "Deletes keys, in the same way as DEL.", CMD_KEYS(1, -1, 1),
+            LOOM_USES(LOOM_USE_WRITE)),
     CMD_ROW("exists", run_exists, -2, COMMAND_READ | COMMAND_FAST | COMMAND_BLIND, "generic",
             "1.0.0", "key [key ...]",
-            "Counts those of the keys that exist; a key named twice counts twice.",
+            "Returns the number of given keys that exist. A key given twice counts twice.",
             CMD_KEYS(1, -1, 1), LOOM_USES(LOOM_USE_METADATA)),
     CMD_ROW("touch", run_touch, -2, COMMAND_READ | COMMAND_FAST | COMMAND_BLIND, "generic", "3.2.1",
-            "key [key ...]", "Counts those of the keys that exist, and is an access of each.",
+            "key [key ...]", "Marks keys as accessed, and returns the number that exist.",
             CMD_KEYS(1, -1, 1), LOOM_USES(LOOM_USE_METADATA), .always_touches = true),
     CMD_ROW("type", run_type, 2, COMMAND_READ | COMMAND_FAST | COMMAND_BLIND, "generic", "1.0.0",
-            "key", "Replies what kind of value a key holds, or none.", CMD_KEYS(1, 1, 1),
+            "key", "Returns the type of a key's value, or none.", CMD_KEYS(1, 1, 1),
             LOOM_USES(LOOM_USE_METADATA)),
     CMD_ROW("rename", run_rename, 3, COMMAND_WRITE, "generic", "1.0.0", "key newkey",
-            "Gives a key another name, overwriting what had it.", CMD_KEYS(1, 2, 1),
+            "Renames a key, and overwrites any key with the new name.", CMD_KEYS(1, 2, 1),
             LOOM_USES_KEYS(LOOM_USE_READ_WRITE, LOOM_USE_WRITE)),
     CMD_ROW("renamenx", run_renamenx, 3, COMMAND_WRITE | COMMAND_FAST, "generic", "1.0.0",
-            "key newkey", "Gives a key another name, unless something has it.", CMD_KEYS(1, 2, 1),
-            LOOM_USES_KEYS(LOOM_USE_READ_WRITE, LOOM_USE_WRITE)),
+            "key newkey", "Renames a key, unless a key with the new name exists.",
+            CMD_KEYS(1, 2, 1), LOOM_USES_KEYS(LOOM_USE_READ_WRITE, LOOM_USE_WRITE)),
     CMD_ROW("copy", run_copy, -3, COMMAND_WRITE | COMMAND_GROWS | COMMAND_EXPANDS, "generic",
             "6.2.0", "source destination [DB destination-db] [REPLACE]",
             "Copies a value and its expiry to another key.", CMD_KEYS(1, 2, 1),
             LOOM_USES_KEYS(LOOM_USE_READ, LOOM_USE_WRITE), .shape = SHAPE_DB_OPTION),
     CMD_ROW("move", run_move, 3, COMMAND_WRITE | COMMAND_FAST, "generic", "1.0.0", "key db",
-            "Moves a key to another database, unless it is there already.", CMD_KEYS(1, 1, 1),
+            "Moves a key to another database, unless it already exists there.", CMD_KEYS(1, 1, 1),
             .shape = SHAPE_TARGET_DB),
     CMD_ROW("select", run_select, 2, COMMAND_FAST | COMMAND_LOADING, "connection", "1.0.0", "index",
-            "Chooses the database, 0 to 15, of this connection.", .shape = SHAPE_CHOOSES_DB),
+            "Selects this connection's database, from 0 to 15.", .shape = SHAPE_CHOOSES_DB),
     CMD_ROW("swapdb", run_swapdb, 3, COMMAND_WRITE | COMMAND_FAST | COMMAND_ALL_KEYS, "server",
-            "4.0.0", "index1 index2", "Exchanges two databases for every connection.",
+            "4.0.0", "index1 index2", "Swaps two databases for all connections.",
             .acl.categories = LOOM_CATEGORY_DANGEROUS, .shape = SHAPE_TWO_DBS, .swaps_dbs = true),
     CMD_ROW("flushdb", run_flushdb, -1, COMMAND_WRITE | COMMAND_ALL_KEYS, "server", "1.0.0",
-            "[ASYNC | SYNC]", "Removes every key of the chosen database.",
+            "[ASYNC | SYNC]", "Deletes all keys of the selected database.",
             .acl.categories = LOOM_CATEGORY_DANGEROUS),
     CMD_ROW("flushall", run_flushall, -1, COMMAND_WRITE | COMMAND_ALL_KEYS, "server", "1.0.0",
-            "[ASYNC | SYNC]", "Removes every key of every database.",
+            "[ASYNC | SYNC]", "Deletes all keys of all databases.",
             .acl.categories = LOOM_CATEGORY_DANGEROUS, .shape = SHAPE_ALL_DBS),
     {.name = NULL},
 };

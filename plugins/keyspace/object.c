@@ -60,7 +60,7 @@ static void run_idletime(struct call *call)
     if (p->tracks) reply_int(call->reply, (int64_t)access_get(p, e).idle_s);
     else
         call_error(call, "An LFU maxmemory policy is selected, idle time not tracked. Start "
-                         "LoomCache with storage.track_access = true to have it.");
+                         "LoomCache with storage.track_access = true to track it.");
 }
 
 /* Without storage.track_access, the reply is the entry's hit count, which stops at 15. It is a
@@ -98,17 +98,20 @@ void command_memory_usage(struct call *call)
 
 /* ---- the table ------------------------------------------------------------------------------ */
 
-#define OBJECT_ROW(name_, run_, since_, summary_)                                                  \
+#define OBJECT_SUBCOMMAND(name_, run_, since_, summary_)                                           \
     CMD_ROW("object|" name_, run_, 3, COMMAND_READ, "generic", since_, "key", summary_,            \
             CMD_KEYS(2, 2, 1), LOOM_USES(LOOM_USE_METADATA))
 
 static const struct command object_children[] = {
-    OBJECT_ROW("encoding", run_encoding, "2.2.3", "Replies how Redis would encode a value."),
-    OBJECT_ROW("refcount", run_refcount, "2.2.3", "Replies 1 for a key that exists."),
-    OBJECT_ROW("idletime", run_idletime, "2.2.3",
-               "Replies the seconds since a key was used; needs storage.track_access."),
-    OBJECT_ROW("freq", run_freq, "4.0.0",
-               "Replies a count of the hits on a key; up to 15 without storage.track_access."),
+    OBJECT_SUBCOMMAND("encoding", run_encoding, "2.2.3",
+                      "Returns the encoding that Redis would use for a value."),
+    OBJECT_SUBCOMMAND("refcount", run_refcount, "2.2.3", "Returns 1 if the key exists."),
+    OBJECT_SUBCOMMAND(
+        "idletime", run_idletime, "2.2.3",
+        "Returns the seconds since a key's last access. It requires storage.track_access."),
+    OBJECT_SUBCOMMAND(
+        "freq", run_freq, "4.0.0",
+        "Returns a key's access count, which stops at 15 without storage.track_access."),
     CMD_ROW("object|help", cmd_help, 2, COMMAND_LOADING, "generic", "6.2.0", "",
             "Lists the subcommands."),
     {.name = NULL},
@@ -117,6 +120,7 @@ static const struct command object_children[] = {
 /* The container's own function never runs. One argument is too few, and two select a subcommand. */
 const struct command command_rows_object[] = {
     CMD_ROW("object", call_wrong_args, -2, COMMAND_READ | COMMAND_SUBCOMMANDS, "generic", "2.2.3",
-            "subcommand [key]", "Looks at one key from the inside.", .children = object_children),
+            "subcommand [key]", "A container for commands that inspect how a key is stored.",
+            .children = object_children),
     {.name = NULL},
 };

@@ -27,9 +27,9 @@
 
 #define CURSOR_BITS 40
 #define CURSOR_MASK ((UINT64_C(1) << CURSOR_BITS) - 1)
-#define PLACE_BITS 8
-#define PLACE_MASK ((1u << PLACE_BITS) - 1)
-#define MARK_SHIFT (CURSOR_BITS + PLACE_BITS)
+#define POSITION_BITS 8
+#define POSITION_MASK ((1u << POSITION_BITS) - 1)
+#define MARK_SHIFT (CURSOR_BITS + POSITION_BITS)
 
 /* These limits apply to one SCAN regardless of COUNT, because the thread also serves other
  * clients. */
@@ -74,7 +74,7 @@ struct scan {
 
 /* positions_per_partition() returns the number of cursor positions that one partition covers. It is
  * 1 outside a cluster. */
-static uint32_t place_width(const struct call *call)
+static uint32_t positions_per_partition(const struct call *call)
 {
     return call->n_partitions != 0 ? STORE_PARTITIONS_MAX / store_n_partitions(call->store) : 1;
 }
@@ -90,14 +90,15 @@ static bool parse_cursor(const struct call *call, struct scan *scan)
         scan->partition = (uint32_t)(cursor >> CURSOR_BITS);
         return cursor >> CURSOR_BITS < store_n_partitions(call->store);
     }
-    uint32_t place = cursor >> CURSOR_BITS & PLACE_MASK, width = place_width(call);
+    uint32_t position = cursor >> CURSOR_BITS & POSITION_MASK,
+             width = positions_per_partition(call);
 
-    scan->partition = place / width;
+    scan->partition = position / width;
     if (cursor >> MARK_SHIFT > 31) return false;
-    bool ours = scan->partition >= call_first(call) && scan->partition < call_end(call);
+    bool is_in_group = scan->partition >= call_first(call) && scan->partition < call_end(call);
 
-    if (!ours) scan->partition = call_first(call);
-    if (!ours || place % width != 0 || cursor >> MARK_SHIFT != store_mark(call->store))
+    if (!is_in_group) scan->partition = call_first(call);
+    if (!is_in_group || position % width != 0 || cursor >> MARK_SHIFT != store_mark(call->store))
         scan->cursor = 0;
     return true;
 }
@@ -109,7 +110,8 @@ static uint64_t cursor_of(const struct call *call, const struct scan *scan)
 
     if (scan->partition >= store_n_partitions(call->store)) return 0;
     if (scan->cursor == 0) mark = 0;
-    return mark << MARK_SHIFT | (uint64_t)(scan->partition * place_width(call)) << CURSOR_BITS |
+    return mark << MARK_SHIFT |
+           (uint64_t)(scan->partition * positions_per_partition(call)) << CURSOR_BITS |
            scan->cursor;
 }
 
@@ -221,7 +223,7 @@ static void run_keys(struct call *call)
         call_failed(call, LOOM_E_NOMEM);
         return;
     }
-    size_t place = reply_later(call->reply);
+    size_t header_at = reply_later(call->reply);
 
     for (uint32_t i = call_first(call); i < call_end(call); i++) {
         struct partition *p = store_partition(call->store, i);
@@ -236,7 +238,7 @@ static void run_keys(struct call *call)
         while (cursor != 0 && !call->reply->failed);
         call_unlock(call, p);
     }
-    reply_array_at(call->reply, place, scan.n_found);
+    reply_array_at(call->reply, header_at, scan.n_found);
     glob_free(scan.glob);
 }
 
@@ -358,13 +360,13 @@ static void run_dbsize(struct call *call) { reply_int(call->reply, (int64_t)item
 const struct command command_rows_scan[] = {
     CMD_ROW("scan", run_scan, -2, COMMAND_READ | COMMAND_OWN_LOCKS, "generic", "2.8.0",
             "cursor [MATCH pattern] [COUNT count] [TYPE type]",
-            "Walks over the keys, some at a time, without stopping the node."),
+            "Iterates over the keys incrementally, without blocking the node."),
     CMD_ROW("keys", run_keys, 2, COMMAND_READ | COMMAND_OWN_LOCKS, "generic", "1.0.0", "pattern",
-            "Lists every key that matches; SCAN is kinder.",
+            "Returns all keys that match a pattern. Prefer SCAN on a large database.",
             .acl.categories = LOOM_CATEGORY_DANGEROUS),
     CMD_ROW("randomkey", run_randomkey, 1, COMMAND_READ | COMMAND_OWN_LOCKS, "generic", "1.0.0", "",
-            "Replies one key drawn at random."),
+            "Returns a random key."),
     CMD_ROW("dbsize", run_dbsize, 1, COMMAND_READ | COMMAND_FAST | COMMAND_OWN_LOCKS, "server",
-            "1.0.0", "", "Counts the keys of the chosen database."),
+            "1.0.0", "", "Returns the number of keys in the selected database."),
     {.name = NULL},
 };

@@ -11,7 +11,7 @@
 
 #define MIGRATIONS_MAX 16u
 #define TIMEOUT_DEFAULT_MS 1000
-#define LOOK_MS 1 /* Interval for checking whether the thread has ended. */
+#define POLL_INTERVAL_MS 1 /* Interval for checking whether the thread has ended. */
 
 struct migrator {
     struct migration migration;
@@ -155,7 +155,7 @@ static bool migrator_start(struct migrator *g, struct call *call)
     conn_open_trusted(g->loop, pair[1]);
     uv_timer_init(&g->loop->uv, &g->timer);
     g->timer.data = g;
-    uv_timer_start(&g->timer, on_migrator_timer, LOOK_MS, LOOK_MS);
+    uv_timer_start(&g->timer, on_migrator_timer, POLL_INTERVAL_MS, POLL_INTERVAL_MS);
     return true;
 }
 
@@ -173,9 +173,10 @@ static void run_migrate(struct call *call)
         goto out;
     }
     if (__atomic_add_fetch(&n_migrations, 1, __ATOMIC_RELAXED) > MIGRATIONS_MAX)
-        reply_error(call->reply, "TRYAGAIN %u migrations are under way already", MIGRATIONS_MAX);
+        reply_error(call->reply, "TRYAGAIN too many migrations in progress (the limit is %u)",
+                    MIGRATIONS_MAX);
     else if (migrator_start(g, call)) return;
-    else call_error(call, "no thread, socket or memory for a migration");
+    else call_error(call, "cannot start the migration: out of threads, sockets or memory");
     __atomic_fetch_sub(&n_migrations, 1, __ATOMIC_RELAXED);
 out:
     migrator_free(g);
@@ -187,7 +188,7 @@ const struct command command_rows_migrate[] = {
             "2.6.0",
             "host port key destination-db timeout [COPY] [REPLACE] [AUTH password | "
             "AUTH2 username password] [KEYS key [key ...]]",
-            "Moves keys to another server; only this client waits meanwhile.",
+            "Moves keys to another server. Only the calling client waits for the transfer.",
             .acl.categories = LOOM_CATEGORY_WRITE, .excluded_categories = LOOM_CATEGORY_ADMIN,
             .shape = SHAPE_KEYS_OPTION),
     CMD_END,

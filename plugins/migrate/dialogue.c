@@ -16,8 +16,8 @@
 #include "core/base/mem.h"
 #include "core/base/metric.h"
 
-#define HANDSHAKE_MS 3000 /* The TLS handshake cannot be cancelled. */
-#define LOOK_MS 20        /* Interval for checking the timeout and cancel. */
+#define HANDSHAKE_MS 3000   /* The TLS handshake cannot be cancelled. */
+#define POLL_INTERVAL_MS 20 /* Interval for checking the timeout and cancel. */
 
 static bool await_socket(const struct dialogue *d, short events)
 {
@@ -25,7 +25,7 @@ static bool await_socket(const struct dialogue *d, short events)
     struct pollfd wanted = {.fd = d->fd, .events = events};
 
     while (!METRIC_READ(*d->cancel)) {
-        if (poll(&wanted, 1, LOOK_MS) > 0) return true;
+        if (poll(&wanted, 1, POLL_INTERVAL_MS) > 0) return true;
         if (d->timeout_ms != 0 && clock_boot_ms() - start_ms >= d->timeout_ms) break;
     }
     return false;
@@ -113,10 +113,10 @@ void dialogue_say(struct dialogue *d, uint32_t argc, const struct slice *argv)
 /* ---- receiving ------------------------------------------------------------------------------- */
 
 /* receive_some() returns the number of bytes received, or 0 on failure. */
-static size_t receive_some(struct dialogue *d, char *to, size_t room)
+static size_t receive_some(struct dialogue *d, char *to, size_t capacity)
 {
     while (d->failed == NULL) {
-        ssize_t n = room > 0 ? recv(d->fd, to, room, 0) : 0;
+        ssize_t n = capacity > 0 ? recv(d->fd, to, capacity, 0) : 0;
 
         if (n > 0) return (size_t)n;
         if (n == 0 || (errno != EAGAIN && errno != EINTR) || !await_socket(d, POLLIN))
@@ -131,7 +131,7 @@ static void take_buffered(struct dialogue *d, char *to, size_t bytes)
     memmove(d->buffer, d->buffer + bytes, d->n_buffered -= bytes);
 }
 
-static bool hear_bulk(struct dialogue *d, struct heard *ret)
+static bool receive_bulk(struct dialogue *d, struct heard *ret)
 {
     size_t bytes = (size_t)ret->number + 2, n = d->n_buffered < bytes ? d->n_buffered : bytes;
 
@@ -144,7 +144,7 @@ static bool hear_bulk(struct dialogue *d, struct heard *ret)
     return d->failed == NULL;
 }
 
-static bool hear_line(struct dialogue *d, struct heard *ret)
+static bool receive_line(struct dialogue *d, struct heard *ret)
 {
     const char *end = NULL;
 
@@ -164,7 +164,7 @@ static bool hear_line(struct dialogue *d, struct heard *ret)
 
 char dialogue_hear(struct dialogue *d, struct heard *ret)
 {
-    if (hear_line(d, ret) && (ret->kind != '$' || ret->number < 0 || hear_bulk(d, ret)))
+    if (receive_line(d, ret) && (ret->kind != '$' || ret->number < 0 || receive_bulk(d, ret)))
         return ret->kind;
     if (d->failed == NULL) d->failed = "reading";
     return ret->kind = '\0';

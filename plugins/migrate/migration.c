@@ -22,17 +22,17 @@ static bool ask_own(struct migration *m, struct heard *ret, uint32_t argc, const
     dialogue_say(&m->own, argc, argv);
     if (dialogue_hear(&m->own, ret) == '-') return note_failure(m, "", ret->line, "");
     return ret->kind != '\0' ||
-           note_failure(m, "IOERR the migration has lost its connection to this node", "", "");
+           note_failure(m, "IOERR migration failed: its connection to this node was lost", "", "");
 }
 
 static bool ask_target(struct migration *m, uint32_t argc, const struct slice *argv)
 {
-    struct heard heard;
+    struct heard reply;
 
     dialogue_say(&m->target, argc, argv);
-    if (dialogue_hear(&m->target, &heard) == '-')
-        return note_failure(m, "ERR Target instance replied with error: ", heard.line, "");
-    return heard.kind != '\0' ||
+    if (dialogue_hear(&m->target, &reply) == '-')
+        return note_failure(m, "ERR Target instance replied with error: ", reply.line, "");
+    return reply.kind != '\0' ||
            note_failure(m, "IOERR error or timeout ", m->target.failed, " to target instance");
 }
 
@@ -81,26 +81,26 @@ static bool send_key(struct migration *m, uint32_t i)
  * arguments. */
 static bool ask_about_keys(struct migration *m, struct slice name, bool all)
 {
-    struct heard heard;
+    struct heard reply;
     uint32_t n = 1;
 
     m->words[0] = name;
     for (uint32_t i = 0; i < m->n_keys; i++)
         if (all || m->sent[i]) m->words[n++] = m->keys[i];
-    return ask_own(m, &heard, n, m->words);
+    return ask_own(m, &reply, n, m->words);
 }
 
 /* delete_sent() deletes the sent keys from this node. If one has changed since it was sent, it
  * deletes none and returns false. */
 static bool delete_sent(struct migration *m)
 {
-    struct heard heard;
+    struct heard reply;
 
-    if (!ask_own(m, &heard, WORDS(WORD("MULTI"))) || !ask_about_keys(m, WORD("DEL"), false) ||
-        !ask_own(m, &heard, WORDS(WORD("EXEC"))))
+    if (!ask_own(m, &reply, WORDS(WORD("MULTI"))) || !ask_about_keys(m, WORD("DEL"), false) ||
+        !ask_own(m, &reply, WORDS(WORD("EXEC"))))
         return true;
-    if (heard.number < 0) return false;
-    if (dialogue_hear(&m->own, &heard) == '-') note_failure(m, "", heard.line, "");
+    if (reply.number < 0) return false;
+    if (dialogue_hear(&m->own, &reply) == '-') note_failure(m, "", reply.line, "");
     return true;
 }
 
@@ -121,13 +121,13 @@ static bool run_round(struct migration *m)
 
 void migration_run(struct migration *m)
 {
-    struct heard heard;
-    bool done = !ask_own(m, &heard, WORDS(WORD("SELECT"), m->own_db));
+    struct heard reply;
+    bool done = !ask_own(m, &reply, WORDS(WORD("SELECT"), m->own_db));
 
     for (int round = 0; !done && round < ROUNDS_MAX; round++) done = run_round(m);
     if (!done)
-        note_failure(m, "TRYAGAIN the keys kept changing while they were sent: ",
-                     "they are still here, and the target has older copies", "");
+        note_failure(m, "TRYAGAIN migration failed because the keys kept changing: ",
+                     "they are still on this node, and the target has older copies", "");
     if (m->reply[0] == '\0') strcpy(m->reply, "+OK");
     dialogue_close(&m->own);
     dialogue_close(&m->target);

@@ -75,7 +75,7 @@ static bool sort_parse(struct call *call, struct sort *s)
 
 /* ---- the order ------------------------------------------------------------------------------- */
 
-static bool sort_has_room(struct sort *s, const struct object_buffer *buffer)
+static bool sort_buffer_fits(struct sort *s, const struct object_buffer *buffer)
 {
     struct call *call = s->source.call;
     struct partition *p = store_partition(call->store, call_first(call));
@@ -107,7 +107,7 @@ static bool sort_weigh(struct sort *s, struct sort_item *item)
     if (weight.bytes > 0) object_buffer_write(&s->weights.writer, weight.at, weight.bytes);
     /* The extra byte gives an empty weight a valid address. */
     object_buffer_write(&s->weights.writer, "", 1);
-    return sort_has_room(s, &s->weights);
+    return sort_buffer_fits(s, &s->weights);
 }
 
 /* Items compare equal only if their elements are equal, so every sorting algorithm gives the same
@@ -159,7 +159,7 @@ static bool sort_put(struct sort *s, struct slice value)
 
     if (s->store != 0) {
         rdb_write_string(&s->payload.writer, span_of(value.at, value.bytes));
-        return sort_has_room(s, &s->payload);
+        return sort_buffer_fits(s, &s->payload);
     }
     if (value.at == NULL) reply_null(reply);
     else reply_bulk(reply, value.at, value.bytes);
@@ -187,7 +187,7 @@ static void sort_store(struct sort *s, uint64_t n_values)
     struct call *call = s->source.call;
 
     object_buffer_write(&s->payload.writer, tail, sizeof tail);
-    if (!sort_has_room(s, &s->payload)) return;
+    if (!sort_buffer_fits(s, &s->payload)) return;
     size_t bytes = n_values > 0 ? rdb_seal(s->payload.at, s->payload.bytes - sizeof tail, 0) : 0;
 
     allowance_spend(call, bytes);
@@ -195,7 +195,7 @@ static void sort_store(struct sort *s, uint64_t n_values)
         reply_int(call->reply, (int64_t)n_values);
 }
 
-static void sort_answer(struct sort *s)
+static void sort_reply(struct sort *s)
 {
     uint64_t n = s->source.n_elements, first = s->offset > 0 ? (uint64_t)s->offset : 0;
     uint64_t count = first < n ? n - first : 0;
@@ -219,7 +219,7 @@ static void run_sort(struct call *call)
     struct sort s = {.count = -1, .weights = OBJECT_BUFFER, .payload = OBJECT_BUFFER};
 
     if (!sort_parse(call, &s) || (s.store != 0 && !allowance_admits(call))) return;
-    if (source_open(&s.source, call) && sort_arrange(&s)) sort_answer(&s);
+    if (source_open(&s.source, call) && sort_arrange(&s)) sort_reply(&s);
     source_close(&s.source);
     mem_free(MEM_BUFFER, s.items);
     mem_free(MEM_BUFFER, s.weights.at);
@@ -238,13 +238,13 @@ static const struct loom_keys sort_keys[LOOM_KEY_GROUPS] = {
 const struct command command_rows_sort[] = {
     CMD_ROW("sort", run_sort, -2, COMMAND_WRITE | COMMAND_GROWS | COMMAND_EXPANDS | LIKE_A_SCRIPT,
             "generic", "1.0.0", SYNTAX " [STORE destination]",
-            "Sorts the elements of a list, set or sorted set; replies or stores them.",
+            "Sorts the elements of a list, set or sorted set, and returns or stores them.",
             CMD_KEYS(1, -1, 1), .key_groups = sort_keys,
             .acl.categories = LOOM_CATEGORY_DANGEROUS | LOOM_CATEGORY_LIST | LOOM_CATEGORY_SET |
                               LOOM_CATEGORY_SORTEDSET,
             .excluded_categories = LOOM_CATEGORY_KEYSPACE, .shape = SHAPE_KEY_PATTERNS),
     CMD_ROW("sort_ro", run_sort, -2, COMMAND_READ | LIKE_A_SCRIPT, "generic", "7.0.0", SYNTAX,
-            "Replies the elements of a list, set or sorted set, sorted.", CMD_KEYS(1, 1, 1),
+            "Returns the sorted elements of a list, set or sorted set.", CMD_KEYS(1, 1, 1),
             .acl.categories = LOOM_CATEGORY_DANGEROUS | LOOM_CATEGORY_LIST | LOOM_CATEGORY_SET |
                               LOOM_CATEGORY_SORTEDSET,
             .excluded_categories = LOOM_CATEGORY_KEYSPACE, .shape = SHAPE_KEY_PATTERNS),

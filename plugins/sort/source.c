@@ -29,8 +29,8 @@ static bool source_key(struct source *s, struct slice name, struct store_key *re
     store_key_make(call->store, name, call->session->db, ret);
     if (ret->partition->index >= call_first(call) && ret->partition->index < call_end(call))
         return true;
-    return source_fail(s, "ERR SORT attempted to access a key in another Raft group "
-                          "than the sorted one: give them the same {hash tag}");
+    return source_fail(s, "ERR SORT cannot access a key in a different Raft group than the sorted "
+                          "key: give both keys the same {hash tag}");
 }
 
 /* source_find() looks up a key without removing it if it has expired, because SORT_RO in a
