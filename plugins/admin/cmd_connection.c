@@ -1,4 +1,4 @@
-/* cmd_connection.c - commands about the connection itself: PING ECHO QUIT RESET HELLO AUTH. */
+/* This file implements the connection commands PING, ECHO, QUIT, RESET, HELLO and AUTH. */
 #include <string.h>
 
 #include "core/command/transaction.h"
@@ -39,7 +39,7 @@ static void run_reset(struct call *call)
     struct session *session = call->session;
     struct loop *loop = conn_of(session)->loop;
 
-    /* Before the lock: giving up WATCHes locks partitions. */
+    /* Releasing watched keys locks partitions, so it must happen before conns_lock is taken. */
     transaction_free(session);
     if (session->subscriber != NULL) MODULES_TELL(subscriber_ended, conn_of(session));
     if (METRIC_READ(conn_of(session)->tracker) != NULL)
@@ -53,7 +53,7 @@ static void run_reset(struct call *call)
     reply_simple(call->reply, "RESET");
 }
 
-/* ---- who are you ----------------------------------------------------------------------------- */
+/* ---- AUTH ------------------------------------------------------------------------------------ */
 
 static void run_auth(struct call *call)
 {
@@ -61,7 +61,7 @@ static void run_auth(struct call *call)
         call_syntax_error(call);
         return;
     }
-    /* While it loads, the log may yet give the default user a password. */
+    /* During recovery, the WAL may still give the default user a password. */
     if (call->argc == 2 && !server_password_wanted(server_of(call)) &&
         !METRIC_READ(call->executor->loading)) {
         call_error(call, "AUTH <password> called without any password configured for the default "
@@ -77,9 +77,9 @@ static void run_auth(struct call *call)
 /* ---- HELLO ----------------------------------------------------------------------------------- */
 
 struct hello {
-    int64_t proto;            /* 0: stays */
-    const struct slice *auth; /* user, password; NULL: not given */
-    const struct slice *name; /* NULL: not given */
+    int64_t proto;            /* 0 keeps the current protocol. */
+    const struct slice *auth; /* The user and the password, or NULL. */
+    const struct slice *name; /* The client name, or NULL. */
 };
 
 static bool parse_hello(struct call *call, struct hello *hello)
@@ -109,7 +109,7 @@ static bool parse_hello(struct call *call, struct hello *hello)
     return true;
 }
 
-/* As INFO has it: a node of a cluster that leads nothing. */
+/* is_replica() returns true for a cluster node that leads no Raft group, as INFO reports it. */
 static bool is_replica(struct server *server)
 {
     static const char line[] = "role:slave\r\n";
@@ -166,22 +166,23 @@ static void run_hello(struct call *call)
 
 #define OPEN (COMMAND_FAST | COMMAND_LOADING | COMMAND_NO_AUTH)
 #define ANYWHERE (OPEN | COMMAND_IN_MULTI | COMMAND_SUBSCRIBED)
-#define ROW(name, run, arity, flags, since, syntax, summary)                                       \
+#define DEFINE(name, run, arity, flags, since, syntax, summary)                                    \
     CMD_ROW(name, run, arity, flags, "connection", since, syntax, summary)
 
 const struct command command_rows_connection[] = {
-    ROW("ping", run_ping, -1, COMMAND_FAST | COMMAND_SUBSCRIBED, "1.0.0", "[message]",
-        "Replies PONG, or the message."),
-    ROW("echo", run_echo, 2, COMMAND_FAST | COMMAND_LOADING, "1.0.0", "message",
-        "Replies the message."),
-    ROW("quit", run_quit, -1, ANYWHERE, "1.0.0", "", "Closes the connection."),
-    ROW("reset", run_reset, 1, ANYWHERE | COMMAND_OWN_LOCKS, "6.2.0", "",
-        "Makes the connection as it was when new."),
-    ROW("auth", run_auth, -2, OPEN | COMMAND_NO_SLOWLOG, "1.0.0", "[username] password",
-        "Authenticates the connection."),
-    ROW("hello", run_hello, -1, OPEN | COMMAND_NO_SLOWLOG, "6.0.0",
-        "[protover [AUTH username password] [SETNAME clientname]]",
-        "Shakes hands: chooses RESP2 or RESP3, authenticates, names the connection."),
-    CMD_CONTAINER("client", cmd_rows_client, "connection", "2.4.0", "Commands about connections."),
+    DEFINE("ping", run_ping, -1, COMMAND_FAST | COMMAND_SUBSCRIBED, "1.0.0", "[message]",
+           "Returns PONG, or the given message."),
+    DEFINE("echo", run_echo, 2, COMMAND_FAST | COMMAND_LOADING, "1.0.0", "message",
+           "Returns the given message."),
+    DEFINE("quit", run_quit, -1, ANYWHERE, "1.0.0", "", "Closes the connection."),
+    DEFINE("reset", run_reset, 1, ANYWHERE | COMMAND_OWN_LOCKS, "6.2.0", "",
+           "Resets the connection to its initial state."),
+    DEFINE("auth", run_auth, -2, OPEN | COMMAND_NO_SLOWLOG, "1.0.0", "[username] password",
+           "Authenticates the connection."),
+    DEFINE("hello", run_hello, -1, OPEN | COMMAND_NO_SLOWLOG, "6.0.0",
+           "[protover [AUTH username password] [SETNAME clientname]]",
+           "Selects RESP2 or RESP3, and optionally authenticates and names the connection."),
+    CMD_CONTAINER("client", cmd_rows_client, "connection", "2.4.0",
+                  "A container for commands about client connections."),
     CMD_END,
 };

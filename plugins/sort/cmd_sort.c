@@ -1,4 +1,4 @@
-/* cmd_sort.c - SORT and SORT_RO. */
+/* This file implements SORT and SORT_RO. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -17,12 +17,13 @@
 struct sort_item {
     struct slice element;
     double score;
-    size_t weight_at, weight_bytes; /* ALPHA with BY: in weights, or NO_WEIGHT */
+    /* For ALPHA with BY: the weight's offset in weights, or NO_WEIGHT, and its size. */
+    size_t weight_at, weight_bytes;
 };
 
 struct sort {
     struct source source;
-    uint32_t by, store; /* arguments; 0: not given */
+    uint32_t by, store; /* Argument indexes of the BY pattern and the STORE key, or 0. */
     uint32_t n_gets;
     bool descending, alpha, unsorted;
     int64_t offset, count;
@@ -32,7 +33,8 @@ struct sort {
 
 /* ---- options --------------------------------------------------------------------------------- */
 
-/* sort_option_width - how many arguments the option at i has, with its name; 0: it is none. */
+/* sort_option_width() returns the number of arguments that the option at index i takes, including
+ * its name. It returns 0 for an invalid option. */
 static uint32_t sort_option_width(const struct call *call, uint32_t i)
 {
     struct slice word = call->argv[i];
@@ -73,11 +75,12 @@ static bool sort_parse(struct call *call, struct sort *s)
 
 /* ---- the order ------------------------------------------------------------------------------- */
 
-static bool sort_has_room(struct sort *s, const struct object_buffer *buffer)
+static bool sort_buffer_fits(struct sort *s, const struct object_buffer *buffer)
 {
     struct call *call = s->source.call;
     struct partition *p = store_partition(call->store, call_first(call));
-    bool is_applied = p->logged && p->dry_run == NULL; /* then no limit of this node counts */
+    /* A logged entry must not depend on this node's memory limit. */
+    bool is_applied = p->logged && p->dry_run == NULL;
     uint64_t max_bytes = is_applied || s->store == 0 ? 0 : store_max_memory(call->store);
 
     if (buffer->failed) return source_fail(&s->source, NULL);
@@ -102,11 +105,13 @@ static bool sort_weigh(struct sort *s, struct sort_item *item)
     item->weight_at = s->weights.bytes;
     item->weight_bytes = weight.bytes;
     if (weight.bytes > 0) object_buffer_write(&s->weights.writer, weight.at, weight.bytes);
-    object_buffer_write(&s->weights.writer, "", 1); /* so that an empty one has an address */
-    return sort_has_room(s, &s->weights);
+    /* The extra byte gives an empty weight a valid address. */
+    object_buffer_write(&s->weights.writer, "", 1);
+    return sort_buffer_fits(s, &s->weights);
 }
 
-/* Items that compare equal have equal elements: so any algorithm gives the same reply. */
+/* Items compare equal only if their elements are equal, so every sorting algorithm gives the same
+ * reply. */
 static int sort_compare(const void *left, const void *right, void *weights)
 {
     const struct sort_item *a = left, *b = right;
@@ -121,13 +126,14 @@ static int sort_compare(const void *left, const void *right, void *weights)
                         span_of(b->element.at, b->element.bytes));
 }
 
-/* sort_arrange - ascending. */
+/* sort_arrange() sorts the items in ascending order. */
 static bool sort_arrange(struct sort *s)
 {
     uint64_t n = s->source.n_elements;
 
     if (n == 0) return true;
-    /* A set has no order to keep or to reverse; what is stored or given to a script gets one. */
+    /* A set has no order to keep or reverse. It is sorted anyway if the result is stored or
+     * returned to a script, so that the result is deterministic. */
     if (s->unsorted && s->source.kind == SOURCE_SET) {
         s->unsorted = s->store == 0 && s->source.call->ordinal == 0;
         s->descending &= !s->unsorted;
@@ -153,7 +159,7 @@ static bool sort_put(struct sort *s, struct slice value)
 
     if (s->store != 0) {
         rdb_write_string(&s->payload.writer, span_of(value.at, value.bytes));
-        return sort_has_room(s, &s->payload);
+        return sort_buffer_fits(s, &s->payload);
     }
     if (value.at == NULL) reply_null(reply);
     else reply_bulk(reply, value.at, value.bytes);
@@ -181,7 +187,7 @@ static void sort_store(struct sort *s, uint64_t n_values)
     struct call *call = s->source.call;
 
     object_buffer_write(&s->payload.writer, tail, sizeof tail);
-    if (!sort_has_room(s, &s->payload)) return;
+    if (!sort_buffer_fits(s, &s->payload)) return;
     size_t bytes = n_values > 0 ? rdb_seal(s->payload.at, s->payload.bytes - sizeof tail, 0) : 0;
 
     allowance_spend(call, bytes);
@@ -189,7 +195,7 @@ static void sort_store(struct sort *s, uint64_t n_values)
         reply_int(call->reply, (int64_t)n_values);
 }
 
-static void sort_answer(struct sort *s)
+static void sort_reply(struct sort *s)
 {
     uint64_t n = s->source.n_elements, first = s->offset > 0 ? (uint64_t)s->offset : 0;
     uint64_t count = first < n ? n - first : 0;
@@ -213,7 +219,7 @@ static void run_sort(struct call *call)
     struct sort s = {.count = -1, .weights = OBJECT_BUFFER, .payload = OBJECT_BUFFER};
 
     if (!sort_parse(call, &s) || (s.store != 0 && !allowance_admits(call))) return;
-    if (source_open(&s.source, call) && sort_arrange(&s)) sort_answer(&s);
+    if (source_open(&s.source, call) && sort_arrange(&s)) sort_reply(&s);
     source_close(&s.source);
     mem_free(MEM_BUFFER, s.items);
     mem_free(MEM_BUFFER, s.weights.at);
@@ -232,13 +238,13 @@ static const struct loom_keys sort_keys[LOOM_KEY_GROUPS] = {
 const struct command command_rows_sort[] = {
     CMD_ROW("sort", run_sort, -2, COMMAND_WRITE | COMMAND_GROWS | COMMAND_EXPANDS | LIKE_A_SCRIPT,
             "generic", "1.0.0", SYNTAX " [STORE destination]",
-            "Sorts the elements of a list, set or sorted set; replies or stores them.",
+            "Sorts the elements of a list, set or sorted set, and returns or stores them.",
             CMD_KEYS(1, -1, 1), .key_groups = sort_keys,
             .acl.categories = LOOM_CATEGORY_DANGEROUS | LOOM_CATEGORY_LIST | LOOM_CATEGORY_SET |
                               LOOM_CATEGORY_SORTEDSET,
             .excluded_categories = LOOM_CATEGORY_KEYSPACE, .shape = SHAPE_KEY_PATTERNS),
     CMD_ROW("sort_ro", run_sort, -2, COMMAND_READ | LIKE_A_SCRIPT, "generic", "7.0.0", SYNTAX,
-            "Replies the elements of a list, set or sorted set, sorted.", CMD_KEYS(1, 1, 1),
+            "Returns the sorted elements of a list, set or sorted set.", CMD_KEYS(1, 1, 1),
             .acl.categories = LOOM_CATEGORY_DANGEROUS | LOOM_CATEGORY_LIST | LOOM_CATEGORY_SET |
                               LOOM_CATEGORY_SORTEDSET,
             .excluded_categories = LOOM_CATEGORY_KEYSPACE, .shape = SHAPE_KEY_PATTERNS),

@@ -1,4 +1,5 @@
-/* link.c - hiredis, with every wait bounded and every failure a sentence. */
+/* This file wraps hiredis, so that every wait has a timeout and every failure has a readable
+ * message. */
 #include "tools/loomctl/link.h"
 
 #include <errno.h>
@@ -14,40 +15,43 @@ static struct timeval timeval_of(int ms)
     return (struct timeval){.tv_sec = ms / 1000, .tv_usec = ms % 1000 * 1000};
 }
 
-/* Why hiredis gave up, with errno as it left it. */
+/* broken() converts a failure of hiredis to an error. code is the errno that hiredis left. */
 static int broken(const struct link *link, int code, struct error *error)
 {
     const redisContext *redis = link->redis;
 
-    if (redis == NULL) return error_set(error, LOOM_E_NOMEM, "%s: out of memory", link->where);
+    if (redis == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot connect to %s: out of memory", link->where);
     if (tls_relay_failure(link->relay) != NULL)
-        return error_set(error, LOOM_E_IO, "%s: TLS: %s", link->where,
+        return error_set(error, LOOM_E_IO, "TLS connection to %s failed: %s", link->where,
                          tls_relay_failure(link->relay));
     if (redis->err == REDIS_ERR_IO && code == ECONNREFUSED)
         return error_set(error, LOOM_E_IO,
-                         "%s: connection refused: nobody listens there; is loomcache running, and "
-                         "are -h and -p its [server] bind and port?",
+                         "cannot connect to %s: connection refused. Check that loomcache is "
+                         "running, and that -h and -p match its server.bind and server.port",
                          link->where);
     if (redis->err == REDIS_ERR_IO && (code == EAGAIN || code == ETIMEDOUT))
-        return error_set(error, LOOM_E_IO,
-                         "%s: no answer in time: is the address right, does a firewall drop "
-                         "packets, or is the node overloaded?",
-                         link->where);
+        return error_set(
+            error, LOOM_E_IO,
+            "connection to %s timed out. Check the address, any firewall, and the load on the node",
+            link->where);
     if (redis->err == REDIS_ERR_EOF || (redis->err == REDIS_ERR_IO && code == ECONNRESET))
-        return error_set(error, LOOM_E_IO, "%s: the node closed the connection%s", link->where,
-                         link->tls.on ? "" : "; if it has TLS, say --tls or --cacert");
+        return error_set(error, LOOM_E_IO, "connection to %s lost: the node closed it%s",
+                         link->where,
+                         link->tls.on ? "" : ". If the node requires TLS, use --tls or --cacert");
     if (redis->err == REDIS_ERR_PROTOCOL)
         return error_set(error, LOOM_E_IO,
-                         "%s: what answers does not speak the Redis protocol; is this the port for "
-                         "clients?",
+                         "invalid reply from %s: it does not use the Redis protocol. Check that "
+                         "this is the client port",
                          link->where);
-    return error_set(error, LOOM_E_IO, "%s: %s", link->where, redis->errstr);
+    return error_set(error, LOOM_E_IO, "connection to %s failed: %s", link->where, redis->errstr);
 }
 
 static bool has_user(const struct link *link) { return link->user != NULL && *link->user != '\0'; }
 
-/* is_not_now - such an error has nothing to do with the password, and does not repeat it. */
-static bool is_not_now(struct slice error)
+/* is_temporary_error() returns true for errors that are unrelated to the password, and therefore
+ * cannot contain it. */
+static bool is_temporary_error(struct slice error)
 {
     return slice_begins(error, "LOADING ") || slice_begins(error, "CLUSTERDOWN ") ||
            slice_begins(error, "TRYAGAIN ");
@@ -61,19 +65,22 @@ static int authenticate(struct link *link, const char *password, struct error *e
     int rc = 0;
 
     if (reply == NULL) return broken(link, errno, error);
-    /* Not the node's own words: they may repeat a secret. */
+    /* The node's own message is not shown, because it may contain the password. */
     if (reply->type == REDIS_REPLY_ERROR && strstr(reply->str, "without any password") != NULL)
-        rc = error_set(error, LOOM_E_CONFIG, "%s: a password was given, but the node has none set",
-                       link->where);
-    else if (reply->type == REDIS_REPLY_ERROR && is_not_now(bulk_of(reply)))
+        rc = error_set(
+            error, LOOM_E_CONFIG,
+            "authentication to %s failed: a password was given, but the node has none set",
+            link->where);
+    else if (reply->type == REDIS_REPLY_ERROR && is_temporary_error(bulk_of(reply)))
         rc = link_refused(link, reply, error);
     else if (reply->type == REDIS_REPLY_ERROR)
-        rc = error_set(error, LOOM_E_CONFIG, "%s: the node refused the password", link->where);
+        rc = error_set(error, LOOM_E_CONFIG,
+                       "authentication to %s failed: the node refused the password", link->where);
     freeReplyObject(reply);
     return rc;
 }
 
-/* NULL: not set, or empty. */
+/* variable_of() returns the environment variable PREFIX_NAME, or NULL if it is unset or empty. */
 static const char *variable_of(const char *prefix, const char *name)
 {
     char whole[64];
@@ -106,8 +113,9 @@ void link_tls_from_environment(struct link_tls *tls, const char *prefix)
               !slice_is(word, "0");
 }
 
-/* link_tls_begin - on a link that is connected and has said nothing: from here on its socket is a
- * relay's (tls/relay.h).  LOOM_E_CONFIG: the files; LOOM_E_IO: the handshake. */
+/* link_tls_begin() starts TLS on a newly connected link. From then on hiredis uses a socket of the
+ * TLS relay (tls/relay.h).
+ * Errors: LOOM_E_CONFIG for invalid certificate files, LOOM_E_IO for a failed handshake. */
 static int link_tls_begin(struct link *link, const char *host, struct error *error)
 {
     const struct link_tls *tls = &link->tls;
@@ -137,7 +145,7 @@ int link_open(struct link *link, const char *host, uint16_t port, const char *pa
     link->redis = *host == '/' ? redisConnectUnixWithTimeout(host, timeval_of(LINK_CONNECT_MS))
                                : redisConnectWithTimeout(host, port, timeval_of(LINK_CONNECT_MS));
     if (link->redis == NULL || link->redis->err != 0) rc = broken(link, errno, error);
-    if (*host == '/') link->tls.on = false; /* a Unix socket has none */
+    if (*host == '/') link->tls.on = false; /* A Unix socket never uses TLS. */
     if (rc == 0 && link->tls.on) rc = link_tls_begin(link, host, error);
     if (rc == 0 && redisSetTimeout(link->redis, timeval_of(LINK_REPLY_MS)) != REDIS_OK)
         rc = broken(link, errno, error);
@@ -155,14 +163,14 @@ void link_close(struct link *link)
     link->relay = NULL;
 }
 
-/* The node's words, without a terminal's control characters. */
+/* Control characters in the node's message are replaced, because it is printed to a terminal. */
 int link_refused(const struct link *link, const redisReply *reply, struct error *error)
 {
     int rc;
 
     if (strncmp(reply->str, "NOAUTH", 6) == 0)
         return error_set(error, LOOM_E_INVALID,
-                         "%s: the node wants a password: set LOOMCTL_PASSWORD, or use -a",
+                         "authentication required by %s: set LOOMCTL_PASSWORD, or use -a",
                          link->where);
     rc = error_set(error, LOOM_E_INVALID, "%s: %.*s", link->where, (int)reply->len, reply->str);
     for (char *c = error->text; *c != '\0'; c++)
@@ -198,7 +206,8 @@ int link_ask_info(struct link *link, const char *section, const char *name, uint
     int rc = link_ask_for(link, REDIS_REPLY_STRING, WORDS("INFO", section), &info, error);
 
     if (rc == 0 && !bytes_to_u64(link_info_field(bulk_of(info), name), ret))
-        rc = error_set(error, LOOM_E_INVALID, "%s: expected %s in INFO", link->where, name);
+        rc = error_set(error, LOOM_E_INVALID, "unexpected reply from %s: INFO has no field %s",
+                       link->where, name);
     freeReplyObject(info);
     return rc;
 }
@@ -252,7 +261,8 @@ int link_prepare_bulk(struct link *link, struct error *error)
     if (rc != 0) return rc;
     if (reply->elements == 2 && slice_is(bulk_of(reply->element[1]), "redirect"))
         rc = error_set(error, LOOM_E_INVALID,
-                       "%s: it redirects clients; this needs a node with cluster.routing = forward",
+                       "cannot transfer keys through %s: it redirects clients. Use a node with "
+                       "cluster.routing = forward",
                        link->where);
     else if (redisSetTimeout(link->redis, timeval_of(LINK_BULK_REPLY_MS)) != REDIS_OK)
         rc = broken(link, errno, error);
@@ -275,7 +285,7 @@ int link_shutdown(struct link *link, struct error *error)
     int rc = 0;
 
     if (reply == NULL) {
-        /* Closed, or reset while closing: gone, as asked. */
+        /* A closed or reset connection means that the node is shutting down. */
         bool is_gone = link->redis->err == REDIS_ERR_EOF ||
                        (link->redis->err == REDIS_ERR_IO && errno == ECONNRESET);
 
@@ -331,8 +341,8 @@ struct slice link_info_field(struct slice info, const char *name)
 
 int link_unexpected(const struct link *link, const char *command, struct error *error)
 {
-    return error_set(error, LOOM_E_INVALID,
-                     "%s: the reply to %s is not as expected; are loomctl "
-                     "and the node of the same version?",
-                     link->where, command);
+    return error_set(
+        error, LOOM_E_INVALID,
+        "unexpected reply from %s to %s. Check that loomctl and the node have the same version",
+        link->where, command);
 }
