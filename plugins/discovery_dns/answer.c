@@ -1,11 +1,11 @@
-/* answer.c - see answer.h. */
+/* This file parses the answer section of a DNS message. See answer.h. */
 #include "answer.h"
 
 #include <arpa/inet.h>
 
 #include "../common/peers.h"
 
-/* A cursor that cannot leave the message. */
+/* This struct is a bounds-checked cursor over a DNS message. */
 struct reader {
     const unsigned char *at;
     size_t bytes, next;
@@ -34,7 +34,7 @@ static bool take32(struct reader *r, uint32_t *ret)
     return true;
 }
 
-/* A name ends at a zero label or at its first pointer. */
+/* skip_name() skips an encoded name, which ends with an empty label or a compression pointer. */
 static bool skip_name(struct reader *r)
 {
     for (;;) {
@@ -48,8 +48,8 @@ static bool skip_name(struct reader *r)
 
 static char lower(unsigned char c) { return (char)(c >= 'A' && c <= 'Z' ? c + 32 : c); }
 
-/* Write the name of a host out.  A pointer leads strictly backwards from where it stands, so there
- * are no loops to fall into. */
+/* take_target() decodes a host name into ret. Each compression pointer must point before the
+ * previous one, which rules out loops. */
 static bool take_target(struct reader r, char *ret, size_t room)
 {
     size_t n = 0, before = r.next;
@@ -67,12 +67,14 @@ static bool take_target(struct reader r, char *ret, size_t room)
         }
         if (length >= 0x40 || !skip(&r, length) || n + length + 1 >= room) return false;
         for (size_t i = r.next - length; i < r.next; i++) {
-            if (r.at[i] == '.' || r.at[i] == '\0') return false; /* not part of a host name */
+            /* These bytes are invalid in a label. */
+            if (r.at[i] == '.' || r.at[i] == '\0') return false;
             ret[n++] = lower(r.at[i]);
         }
         ret[n++] = '.';
     }
-    if (n == 0) return false; /* RFC 2782: a target of "." says that there is no such service */
+    /* A target of "." means that the service is not available (RFC 2782). */
+    if (n == 0) return false;
     ret[n - 1] = '\0';
     return true;
 }
@@ -109,7 +111,8 @@ static int take_answer(struct reader *r, uint16_t type, uint32_t *ret_ttl_s,
     if (!skip(r, length)) return LOOM_E_INVALID;
     data.bytes = r->next;
     if (class_in != 1 || (found != type && found != ANSWER_CNAME)) return 0;
-    if (ttl_s > INT32_MAX) ttl_s = 0; /* RFC 2181, section 8 */
+    /* A TTL with the top bit set means 0 (RFC 2181, section 8). */
+    if (ttl_s > INT32_MAX) ttl_s = 0;
     if (ttl_s < *ret_ttl_s) *ret_ttl_s = ttl_s;
     if (found != type) return 0;
     rc = take_record(data, type, &record);

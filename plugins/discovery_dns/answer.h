@@ -1,15 +1,16 @@
-/* answer.h - the records of one type in the answer section of a DNS message.
+/* This header declares a parser for the records of one type in the answer section of a DNS message.
  *
- *   header 12 bytes | questions | answers | authority, additional: not looked at
+ *   header 12 bytes | questions | answers | authority and additional sections (ignored)
  *   record = owner name | type 2 | class 2 | TTL 4 | length 2 | data
  *
- * RFC 1035, section 4; RFC 2782 (SRV); RFC 3596 (AAAA).  c-ares has matched id and question and
- * turned the response code into its status; its own parsers lose the TTL of SRV records, and differ
- * between the versions that we meet.  Not a resolver; addresses of SRV targets (glue) are not read,
- * since addresses are looked up again at each connection.
+ * c-ares has already matched the id and the question, and converted the response code to its
+ * status. Its own parsers are not used, because they drop the TTL of SRV records and differ between
+ * the supported versions. The addresses of SRV targets (glue records) are not read, because a
+ * target is resolved again for each connection.
  *
- * Thread: pure functions.  Cost: one pass, no allocation; bounded by the message and PEERS_MAX.
- */
+ * Source: RFC 1035, section 4; RFC 2782 (SRV); RFC 3596 (AAAA).
+ * Thread: any; the functions are pure.
+ * Cost: one pass without allocation, bounded by the message size and PEERS_MAX. */
 #ifndef PLUGINS_DISCOVERY_DNS_ANSWER_H
 #define PLUGINS_DISCOVERY_DNS_ANSWER_H
 
@@ -18,18 +19,20 @@
 
 enum { ANSWER_A = 1, ANSWER_CNAME = 5, ANSWER_AAAA = 28, ANSWER_SRV = 33 };
 
-#define ANSWER_TEXT_MAX 256 /* a name or an address written out, NUL included */
+#define ANSWER_TEXT_MAX 256 /* Maximum size of a name or an address as text, including the NUL. */
 
 struct answer_record {
-    char text[ANSWER_TEXT_MAX]; /* the address; SRV: the target, lower case, no dot at the end */
-    uint16_t port;              /* SRV */
+    /* The address or, for SRV, the target in lower case without a trailing dot. */
+    char text[ANSWER_TEXT_MAX];
+    uint16_t port; /* Port of an SRV record, otherwise 0. */
 };
 
-/* answer_each - call each() for every record of this type (class IN), in the message's order.
- * Stops when each() returns other than 0 and returns that.
- *   ret_ttl_s  lowered to the least TTL of the records and the aliases that led to them
- * LOOM_E_INVALID: the message is malformed, or a target is not a host name (".", odd bytes);
- * LOOM_E_LIMIT: it claims more than PEERS_MAX records.  each() may have run by then. */
+/* answer_each() calls each() for every record of the given type and class IN, in the order of the
+ * message. If each() returns a non-zero value, it stops and returns that value. *ret_ttl_s is
+ * lowered to the smallest TTL of the records and of the CNAME aliases.
+ * Errors: LOOM_E_INVALID if the message is malformed or a target is not a host name (for example
+ * "."). LOOM_E_LIMIT if the header declares more than PEERS_MAX records. each() may already have
+ * been called when an error is returned. */
 int answer_each(const unsigned char *message, size_t bytes, uint16_t type, uint32_t *ret_ttl_s,
                 int (*each)(void *arg, const struct answer_record *record), void *arg);
 

@@ -1,15 +1,15 @@
-/* dns.c - peers from DNS: SRV, and where there is no SRV, A and AAAA.
+/* This plugin discovers peers through DNS. A lookup first queries SRV records. The target of each
+ * record is both a peer's name and its host. If no SRV records exist, the lookup queries A and then
+ * AAAA records. Each address is then a peer's host, and the queried name is its name. If these
+ * records do not exist either, the lookup fails.
  *
- *   look -> SRV? --records--> found            name and host: the target
- *             \--none--> A -> AAAA --any--> found    name: the name asked for, host: an address
- *                               \--none--> failed
+ * Only one query is in flight at a time, because some packet filters lose simultaneous A and AAAA
+ * queries from one socket. "No such name" is a failure and never an empty set of peers. A
+ * Kubernetes headless service without ready pods gives that answer, and the known peers must not be
+ * forgotten because of it.
  *
- * One chain of questions at a time, one after the other: A and AAAA at once from one socket are
- * what some packet filters lose.  "No such name" is a failure here, never an empty set: a headless
- * service without ready pods answers so, and its peers must not be forgotten for it.
- *
- * Not a cache: the host keeps the last good set, the resolver keeps nothing (common/resolver.h).
- */
+ * Neither this plugin nor the resolver (common/resolver.h) caches results. The host keeps the last
+ * successful set of peers. */
 #include <loomcache/discovery.h>
 
 #include <arpa/inet.h>
@@ -34,7 +34,7 @@ enum { FAMILY_ANY, FAMILY_IPV4, FAMILY_IPV6 };
 static const char *const families[] = {"any", "ipv4", "ipv6", NULL};
 
 struct dns {
-    /* options */
+    /* These fields are set from the options. */
     const char *name, *service, *server;
     uint32_t family;
     uint32_t port, timeout_ms, tries, min_refresh_ms, max_refresh_ms;
@@ -43,28 +43,28 @@ struct dns {
     const struct loom_loop *loop;
     struct loom_discovery_sink sink;
     uint64_t *n_lookups, *n_failed;
-    char domain[PEER_DNS_MAX + 1]; /* name without a dot at the end */
+    char domain[PEER_DNS_MAX + 1]; /* The option name without a trailing dot. */
     char question[2 * PEER_TEXT_MAX + 2];
     char servers[SERVERS_MAX * 64];
     bool ipv4, ipv6;
 
     struct resolver resolver;
-    struct peers peers; /* of the look-up under way */
+    struct peers peers; /* Peers found by the lookup in progress. */
     enum step step;
-    uint32_t ttl_s; /* least seen in this look-up */
+    uint32_t ttl_s; /* Smallest TTL seen in this lookup. */
     uint64_t began_ms;
 
-    bool has_srv;        /* SRV has answered once: its absence is a failure from then on */
-    uint32_t n_failures; /* in a row */
+    bool has_srv; /* True once SRV records were found. From then on their absence is a failure. */
+    uint32_t n_failures; /* Number of consecutive failed lookups. */
     uint64_t timer, due_ms, random;
 };
 
 static void look(void *arg);
 static void ask(struct dns *dns);
 
-/* --- when ----------------------------------------------------------------------------------------
- * The timer repeats, and a new one is made before the old one goes: should there be no memory for
- * it, the old one looks again within max_refresh. */
+/* arm() schedules the next lookup in ms milliseconds. The timer repeats, and the new timer is
+ * created before the old timer is canceled. So if memory is exhausted, the old timer still starts a
+ * lookup within max_refresh. */
 
 static bool arm(struct dns *dns, uint32_t ms)
 {
@@ -77,7 +77,8 @@ static bool arm(struct dns *dns, uint32_t ms)
     return true;
 }
 
-/* xorshift64 (Marsaglia, 2003): nodes that failed together must not come back together. */
+/* random_below() supplies the jitter that keeps nodes that failed together from retrying together.
+ * The generator is xorshift64 (Marsaglia, 2003). */
 static uint32_t random_below(struct dns *dns, uint32_t n)
 {
     dns->random ^= dns->random << 13;
@@ -86,7 +87,8 @@ static uint32_t random_below(struct dns *dns, uint32_t n)
     return n != 0 ? (uint32_t)(dns->random % n) : 0;
 }
 
-/* Between half and all of min * 2^failures, at least min, at most max. */
+/* back_off_ms() returns a random delay between half and all of min_refresh * 2^failures, limited to
+ * the range from min_refresh to max_refresh. */
 static uint32_t back_off_ms(struct dns *dns)
 {
     uint32_t doublings = dns->n_failures < 20 ? dns->n_failures : 20;
@@ -107,7 +109,7 @@ static uint32_t refresh_ms(const struct dns *dns)
     return ms > dns->max_refresh_ms ? dns->max_refresh_ms : (uint32_t)ms;
 }
 
-/* --- what ------------------------------------------------------------------------------------ */
+/* --- lookups ---------------------------------------------------------------------------------- */
 
 static int fail_look(struct dns *dns, int code, const char *format, ...) LOOM_PRINTF(3, 4);
 static int fail_look(struct dns *dns, int code, const char *format, ...)
@@ -138,8 +140,9 @@ static void finish_look(struct dns *dns)
     peers_free(&dns->peers);
 }
 
-/* CoreDNS names a pod that has no hostname after its address, 10-0-0-7.service.ns... or
- * fd00--7.service.ns...: a name that goes with the address to whichever pod has it next. */
+/* names_an_address() returns true if the first label of target encodes an IP address. CoreDNS gives
+ * such names (10-0-0-7.service.ns... or fd00--7.service.ns...) to pods without a hostname. They do
+ * not identify a peer, because another pod can get the same address. */
 static bool names_an_address(const char *target)
 {
     char v4[INET6_ADDRSTRLEN], v6[INET6_ADDRSTRLEN];
@@ -163,7 +166,7 @@ static int keep(void *arg, const struct answer_record *record)
     return peers_add(&dns->peers, own_name ? record->text : dns->domain, record->text, port);
 }
 
-/* This step has no records; that is no failure yet. */
+/* next_step() continues with the next record type, or ends the lookup if none remains. */
 static void go_on(struct dns *dns)
 {
     if (dns->step == STEP_SRV && dns->has_srv) {
@@ -242,7 +245,8 @@ static void look(void *arg)
     struct dns *dns = arg;
     int rc;
 
-    if (resolver_busy(&dns->resolver)) return; /* the old timer, while timers are short of memory */
+    /* The repeating timer can fire during a lookup, for example after arm() has failed. */
+    if (resolver_busy(&dns->resolver)) return;
     loom_count(dns->n_lookups, 1);
     peers_init(&dns->peers, dns->host);
     dns->ttl_s = UINT32_MAX;
@@ -257,7 +261,8 @@ static void look(void *arg)
 
 /* --- the plugin ------------------------------------------------------------------------------ */
 
-/* server = ... becomes what c-ares reads; each element must be an address. */
+/* read_servers() converts the option "server" to the list format of c-ares. Each element must be an
+ * IP address. */
 static int read_servers(struct dns *dns)
 {
     char why[PEERS_WHY_MAX];
@@ -349,8 +354,9 @@ static int init(void *self, const struct loom_host *host, const struct loom_disc
     return 0;
 }
 
-/* Look as soon as min_refresh allows.  While answers fail the back-off stands: it is there for a
- * resolver in trouble, and lost peers come in crowds. */
+/* refresh() schedules a lookup as soon as min_refresh allows. It does not shorten the back-off
+ * after a failure, because the back-off protects an overloaded resolver and many peers are often
+ * lost at the same time. */
 static void refresh(void *self)
 {
     struct dns *dns = self;

@@ -1,11 +1,11 @@
-/* env.c - peers from two environment variables, read once.
+/* This plugin reads the peers from one of two environment variables:
  *
- *   LOOMCACHE_NODES   the members, all of them
- *   LOOMCACHE_SEEDS   some places where members may be asked; not used when NODES is set
+ *   LOOMCACHE_NODES   all members of the cluster
+ *   LOOMCACHE_SEEDS   some nodes to contact for the member list; ignored if LOOMCACHE_NODES is set
  *
- * An environment does not change while a process runs: the answer is given in init(), and
- * refresh() has nothing to add.  Neither set, or both empty: the empty set, a node alone.
- */
+ * The environment does not change while the process runs. So init() reports the peers, and no
+ * refresh() is needed. If neither variable has a value, the set of peers is empty and the node runs
+ * alone. */
 #include <loomcache/discovery.h>
 
 #include <stdlib.h>
@@ -13,7 +13,7 @@
 #include "../common/peers.h"
 
 struct env {
-    char unused; /* an instance has a size */
+    char unused; /* A plugin instance must have a non-zero size. */
 };
 
 static bool is_set(const char *variable)
@@ -23,7 +23,8 @@ static bool is_set(const char *variable)
     return value != NULL && value[0] != '\0';
 }
 
-/* read_peers - peers_free() follows, whatever it returns. */
+/* read_peers() parses the variable into *peers. The caller must call peers_free(), even after an
+ * error. */
 static int read_peers(const struct loom_host *host, struct peers *peers)
 {
     const char *variable = is_set("LOOMCACHE_NODES") ? "LOOMCACHE_NODES" : "LOOMCACHE_SEEDS";

@@ -1,11 +1,10 @@
-/* static.c - peers from the configuration file, read once.
+/* This plugin reads the peers from the configuration file:
  *
  *   [discovery.static]
  *   nodes = a=10.0.0.1:7654, b=10.0.0.2:7654
  *
- * The list is that of common/peers.h.  It does not change while the node runs: the answer is
- * given in init(), and refresh() has nothing to add.  No list is the empty set: a node alone.
- */
+ * common/peers.h defines the syntax. The list does not change while the node runs. So init()
+ * reports the peers, and no refresh() is needed. With an empty list the node runs alone. */
 #include <loomcache/discovery.h>
 
 #include "../common/peers.h"

@@ -1,22 +1,25 @@
-/* arc - the adaptive replacement cache (Megiddo, Modha, FAST 2003).
+/* This plugin implements ARC, the adaptive replacement cache (Megiddo, Modha, FAST 2003).
  *
- *   B1 <- T1: used once        T2 -> B2: used again        B: remembered, by fingerprint
+ * T1 holds the entries that were used once, and T2 the entries that were used again. The ghost
+ * lists B1 and B2 hold fingerprints of the keys that were evicted from T1 and T2.
  *
- * An entry that comes back from B1 says that T1 was too short, one from B2 the opposite; the target
- * for T1's length follows.  The paper adapts before it evicts: so does this where the core names
- * the newcomer, and with a log, where victims are chosen earlier, right after. */
+ * A key that returns from B1 shows that T1 was too short, and a key from B2 shows the opposite. The
+ * target length of T1 adapts accordingly. The paper adapts before it evicts. This plugin does the
+ * same if the core passes the hash of the new key to evict(). With persistence, victims are chosen
+ * earlier, so the plugin adapts when the key is inserted. */
 #include "../common/ghost.h"
 #include "../common/queues.h"
 
-#define TRIMS_MAX 4u /* for one eviction: a smaller limit is reached by and by */
+/* One eviction trims this many ghost entries at most, so a lower limit is reached gradually. */
+#define TRIMS_MAX 4u
 
 enum { T1, T2, NOWHERE };
 
 struct arc {
     struct queues queues;
-    struct ghost ghosts[2]; /* B1, B2 */
+    struct ghost ghosts[2]; /* The ghost lists B1 and B2. */
     double target;
-    uint64_t newcomer; /* its hash, once it has been looked for; 0: none */
+    uint64_t newcomer; /* Hash of the new key that adapt() has already handled, or 0. */
     uint32_t came_from;
 };
 
@@ -38,7 +41,8 @@ static void cleared(void *self)
     queues_cleared(self);
 }
 
-/* adapt - once for each newcomer, however many leave for it. */
+/* adapt() looks up a new key in the ghost lists and adjusts the target. It acts only once per key,
+ * even if several entries are evicted for it. */
 static void adapt(struct arc *a, uint64_t hash)
 {
     double b1 = a->ghosts[T1].n, b2 = a->ghosts[T2].n, n = (double)*a->queues.env->n_items;
@@ -76,7 +80,8 @@ static void trim(struct ghost *ghost, int64_t limit)
     ghost_trim(ghost, limit > 0 ? (uint32_t)limit : 0);
 }
 
-/* T1 and B1 together are no longer than the cache, all four no longer than twice that. */
+/* removed() trims the ghost lists. T1 and B1 together may hold as many keys as the cache, and all
+ * four lists twice as many. */
 static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal why)
 {
     struct arc *a = self;

@@ -1,8 +1,9 @@
-/* clock - CLOCK, or second chance (Corbato, 1968): FIFO, but an entry that was used since it last
- * came by goes round once more.  A hit sets one bit in the entry. */
+/* This plugin implements CLOCK, or second chance (Corbato, 1968). It is FIFO, except that an entry
+ * that was used since it was last examined returns to the back of the queue. A hit sets one bit in
+ * the entry. */
 #include "../common/queues.h"
 
-#define PATIENCE 4096 /* entries examined for one victim, which bounds the lock's time */
+#define PATIENCE 4096 /* Most entries examined per victim. This bounds the time under the lock. */
 
 static void inserted(void *self, loom_entry *e, uint64_t hash)
 {

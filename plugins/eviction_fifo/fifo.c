@@ -1,7 +1,8 @@
-/* fifo - the entry that came first leaves first; hits change nothing.
+/* This plugin implements FIFO eviction: the oldest entry is evicted first, and hits change nothing.
  *
- * One list through the policy words, newest to oldest.  The smallest policy that keeps an order:
- * start here to write your own. */
+ * The entries form one list, linked through their policy words (the eight bytes that each entry
+ * reserves for the eviction policy). This is the smallest policy that keeps an order, so it is a
+ * good starting point for your own. */
 #include <loomcache/eviction.h>
 
 struct fifo {
@@ -43,7 +44,8 @@ static loom_entry *evict(void *self, struct loom_room *room)
     return e;
 }
 
-/* At the newest end, so that the next call is given another entry. */
+/* restored() puts a victim that was not evicted back at the newest end, so that the next evict()
+ * returns a different entry. */
 static void restored(void *self, loom_entry *e)
 {
     struct fifo *f = self;

@@ -1,6 +1,7 @@
-/* gdsf - greedy dual size frequency (Cherkasova, HP Labs 1998): uses per byte decide, so that one
- * large entry leaves for many small ones.  Each victim's priority becomes the floor of all later
- * ones, which is how old popularity fades.  word.mark.stamp counts an entry's uses. */
+/* This plugin implements GDSF, greedy dual size frequency (Cherkasova, HP Labs 1998). It evicts the
+ * entry with the fewest uses per byte, so one large entry is evicted before many small entries.
+ * Each victim's priority becomes the base of all later priorities, which makes old popularity fade.
+ * word.mark.stamp counts an entry's uses. */
 #include "../common/heap.h"
 
 #define SCALE 1e6

@@ -1,24 +1,26 @@
-/* lfu - least frequently used, with ageing: the least of a few drawn at random.
+/* This plugin implements LFU eviction with aging. It evicts the least frequently used entry of a
+ * small random sample.
  *
- * Every hit counts one, and every count halves as accesses to the partition go by (the combined
- * recency and frequency of LRFU: Lee et al., IEEE ToC 2001).  What was popular yesterday leaves;
- * an entry used once long ago leaves before one used once just now.  The entry holds its count as
- * of its last access, and when that was:
+ * Every hit adds one to the entry's count, and all counts decay as the partition is accessed. This
+ * combines recency and frequency as LRFU does (Lee et al., IEEE ToC 2001). So formerly popular
+ * entries are eventually evicted, and an entry that was used once long ago is evicted before an
+ * entry that was used once recently. Each entry stores:
  *
- *      word.mark.stamp  accesses to the partition, then      word.mark.own  count, 20.12 bits
+ *   word.mark.stamp   the partition's access count at the entry's last access
+ *   word.mark.own     the entry's count at that time, in 20.12 fixed point
  *
- * so that ageing costs nothing until the count is read.  The clock counts accesses, not seconds: a
- * quiet night takes no popularity away, and a burst cannot outrun it.  No pool is kept between
- * evictions: with counts that keep changing it was measured to bring nothing. */
+ * The decay is computed only when a count is read. The clock counts accesses and not seconds, so
+ * counts do not decay during idle periods, and they decay faster during a burst. No pool of
+ * candidates is kept between evictions, because measurements showed no benefit. */
 #include <loomcache/eviction.h>
 
-#define ONE 0x1000u /* an access, in counts */
+#define ONE 0x1000u /* One access in fixed-point units. */
 #define MOST (UINT32_MAX - ONE)
 
 struct lfu {
     uint32_t samples;
     double half_life;
-    uint32_t half_life_bits; /* a count halves every 2^this accesses */
+    uint32_t half_life_bits; /* A count halves every 2^half_life_bits accesses. */
     const struct loom_host *host;
     const struct loom_eviction_env *env;
 };
@@ -28,13 +30,14 @@ static int init(void *self, const struct loom_host *host, const struct loom_evic
     struct lfu *l = self;
     l->host = host;
     l->env = env;
-    l->half_life_bits = 31; /* nothing ages before the first eviction */
+    l->half_life_bits = 31; /* Counts hardly decay before the first eviction. */
     return 0;
 }
 
 static void fini(void *self) { (void)self; }
 
-/* What the count is worth now: halvings, and a straight line between them. */
+/* decayed_count() returns the entry's count after age accesses to the partition. It interpolates
+ * linearly between halvings. */
 static uint32_t worth(const struct lfu *l, const loom_entry *e, uint32_t age)
 {
     uint32_t halvings = age >> l->half_life_bits;
@@ -66,7 +69,8 @@ static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal 
     (void)self, (void)e, (void)hash, (void)why;
 }
 
-/* half_life times as many accesses as there are residents, the next power of two. */
+/* bits_of_half_life() returns log2 of the half-life in accesses. That is half_life times the number
+ * of entries, rounded up to a power of two. */
 static uint32_t bits_of_half_life(const struct lfu *l)
 {
     double accesses = l->half_life * (double)*l->env->n_items;

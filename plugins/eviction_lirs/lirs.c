@@ -1,28 +1,32 @@
-/* lirs - low inter-reference recency set (Jiang, Zhang, SIGMETRICS 2002).
+/* This plugin implements LIRS, the low inter-reference recency set (Jiang, Zhang, SIGMETRICS 2002).
  *
- * 99 % of the cache are LIR entries, in LRU order; the rest, HIR, are the next victims.  A key that
- * is used while its last use is younger than that of the oldest LIR entry takes that one's place.
- * The paper keeps a stack for this question.  Here a table keeps when each key was last used, by
- * its fingerprint, and overwrites the oldest: the same answer, with a bound on what is
- * remembered. */
+ * 99 % of the entries are LIR (low inter-reference recency) entries, in LRU order. The others are
+ * HIR (high) entries, which are evicted first. An accessed key replaces the oldest LIR entry if the
+ * key's previous access is more recent than that entry's last access.
+ *
+ * The paper decides this with a stack. This plugin uses a set-associative table of last access
+ * times, indexed by key fingerprint, and overwrites the oldest slot of a set. That gives the same
+ * answer with bounded memory. */
 #include "../common/queues.h"
 
 #define WAYS 4u
-#define PLACES_PER_ENTRY 2u /* the reference bounds its stack likewise */
-#define MOVES_MAX 2         /* for one access: a smaller limit is reached by and by */
+/* The reference implementation bounds its stack by the same factor. */
+#define PLACES_PER_ENTRY 2u
+/* One access demotes this many entries at most, so a lower limit is reached gradually. */
+#define MOVES_MAX 2
 
 enum { HIR, LIR };
 
 struct use {
-    uint32_t fingerprint, time; /* time 0: an empty place */
+    uint32_t fingerprint, time; /* A time of 0 marks an empty slot. */
 };
 
 struct lirs {
     struct queues queues;
     const struct loom_host *host;
-    struct use *uses; /* n_sets of WAYS; NULL until the capacity is known */
+    struct use *uses; /* Table of n_sets * WAYS slots, or NULL until the capacity is known. */
     uint32_t n_sets, time, lir_max;
-    uint32_t horizon; /* last use of the oldest LIR entry, as far as that is known */
+    uint32_t horizon; /* Last known access time of the oldest LIR entry. */
 };
 
 static int init(void *self, const struct loom_host *host, const struct loom_eviction_env *env)
@@ -45,7 +49,8 @@ static void cleared(void *self)
     queues_cleared(self);
 }
 
-/* fit_table - begun anew where the capacity has doubled or halved: nothing large is rehashed. */
+/* fit_table() replaces the table with an empty one if the capacity has doubled or halved.
+ * Discarding the old table avoids a long rehash. */
 static void fit_table(struct lirs *l, uint64_t capacity)
 {
     uint32_t n_sets = (uint32_t)(capacity * PLACES_PER_ENTRY / WAYS + 1);
@@ -56,7 +61,8 @@ static void fit_table(struct lirs *l, uint64_t capacity)
     if (l->uses != NULL) l->n_sets = n_sets;
 }
 
-/* find_use - the key's place, or else the one to overwrite.  NULL: there is no table. */
+/* find_use() returns the key's slot, or else the slot to overwrite. It returns NULL if no table
+ * exists. */
 static struct use *find_use(const struct lirs *l, uint64_t hash)
 {
     if (l->uses == NULL) return NULL;
@@ -74,7 +80,9 @@ static bool is_its(const struct use *use, uint64_t hash)
     return use != NULL && use->time != 0 && use->fingerprint == (uint32_t)hash;
 }
 
-/* note_use - true: the one before was within the horizon, "in the stack". */
+/* note_use() records an access to the key. If check_recency is true, it returns whether the key's
+ * previous access is more recent than the last access of the oldest LIR entry ("in the stack" in
+ * the paper). */
 static bool note_use(struct lirs *l, uint64_t hash, bool asks)
 {
     struct use *use = find_use(l, hash);
@@ -106,7 +114,8 @@ static void inserted(void *self, loom_entry *e, uint64_t hash)
     const struct loom_eviction_env *env = l->queues.env;
     uint32_t capacity = queues_capacity(self);
 
-    /* A limit in bytes says little of how many there will be: then from the first eviction on. */
+    /* With a limit in bytes the number of entries is not known in advance. The table is then
+     * created at the first eviction. */
     if (l->uses == NULL && env->capacity_bytes == 0 && env->capacity_items != 0 &&
         *env->n_items == 1)
         fit_table(l, capacity);

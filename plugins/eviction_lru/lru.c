@@ -1,8 +1,8 @@
-/* lru - the entry that was used longest ago leaves first, exactly.
+/* This plugin implements exact LRU eviction: the least recently used entry is evicted first.
  *
- * One list through the policy words, most recently used first.  A hit moves the entry to the
- * front: it asks for a call, and writes into up to four neighbours' cache lines.  That is the
- * price of exactness; lru_sampled does nearly as well for none of it. */
+ * The entries form one list, linked through their policy words, with the most recently used first.
+ * A hit moves the entry to the front. That needs a callback and writes to the cache lines of up to
+ * four other entries. lru_sampled is nearly as accurate without these costs. */
 #include <loomcache/eviction.h>
 
 struct lru {
@@ -53,7 +53,8 @@ static loom_entry *evict(void *self, struct loom_room *room)
     return e;
 }
 
-/* At the front, so that the next call is given another entry. */
+/* restored() puts a victim that was not evicted back at the front, so that the next evict() returns
+ * a different entry. */
 static void restored(void *self, loom_entry *e)
 {
     struct lru *l = self;

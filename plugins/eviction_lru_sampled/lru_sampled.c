@@ -1,28 +1,28 @@
-/* lru_sampled - nearly the least recently used: the best of a few drawn at random.
+/* This plugin implements approximate LRU eviction by random sampling.
  *
- * A hit stores the partition's access count in the entry, no more: no list, no neighbour's cache
- * line.  To evict, a few residents are drawn and merged into a small pool that keeps the longest
- * unused seen so far (the approach of Redis since 3.0, 2015).  The clock counts accesses, not
- * seconds, so that no two entries tie.
+ * A hit only stores the partition's access count in the entry, so it touches no list and no other
+ * entry. An eviction samples a few entries and merges them into a small pool of the least recently
+ * used candidates seen so far. Redis has done the same since 3.0 (2015). The clock counts accesses
+ * and not seconds, so no two entries tie.
  *
- * The pool refers to entries by reference; POOLED marks those that it holds, so that removed()
- * and moved() look through it only when they must. */
+ * The pool holds references to entries. The POOLED bit marks the entries in the pool, so that
+ * removed() and moved() search the pool only when necessary. */
 #include <loomcache/eviction.h>
 
 #include <string.h>
 
 #define POOL 16u
-#define POOLED 0x10u /* a bit of the touch byte's high half */
+#define POOLED 0x10u /* This bit is in the high half of the entry's touch byte. */
 
 struct candidate {
-    uint32_t stamp; /* as it was when the entry was drawn */
+    uint32_t stamp; /* The entry's last access time when it was sampled. */
     loom_ref ref;
 };
 
 struct lru_sampled {
     uint32_t samples;
     uint32_t n;
-    struct candidate pool[POOL]; /* longest unused last */
+    struct candidate pool[POOL]; /* Sorted by age, with the least recently used last. */
     const struct loom_host *host;
     const struct loom_eviction_env *env;
 };
@@ -44,7 +44,7 @@ static void inserted(void *self, loom_entry *e, uint64_t hash)
     e->word.mark.stamp = *l->env->clock;
 }
 
-/* Where the pool holds this reference; n when it does not. */
+/* find() returns the index of ref in the pool, or l->n if it is absent. */
 static uint32_t find(const struct lru_sampled *l, loom_ref ref)
 {
     uint32_t i = 0;
@@ -59,7 +59,8 @@ static void drop(struct lru_sampled *l, uint32_t i)
     memmove(&l->pool[i], &l->pool[i + 1], (l->n - i) * sizeof l->pool[0]);
 }
 
-/* Into its place by age; a full pool loses its youngest to it. */
+/* consider() inserts e into the pool in order of age. A full pool drops its most recently used
+ * candidate, unless e is more recent still. */
 static void consider(struct lru_sampled *l, loom_entry *e)
 {
     uint32_t now = *l->env->clock, age = now - e->word.mark.stamp, i = 0;
@@ -82,7 +83,8 @@ static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal 
     if (e->touch & POOLED) drop(l, find(l, loom_ref_of(&l->env->space, e)));
 }
 
-/* Who was used since it was drawn goes back to where it belongs now, once at most. */
+/* If the best candidate was accessed after it was sampled, evict() reinserts it with its new age.
+ * This happens at most once per candidate. */
 static loom_entry *evict(void *self, struct loom_room *room)
 {
     struct lru_sampled *l = self;

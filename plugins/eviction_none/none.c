@@ -1,6 +1,6 @@
-/* none - never evict.  A write beyond the limit is refused with -OOM, as in a database.
+/* This plugin never evicts. A write that would exceed the limit is refused with -OOM.
  *
- * A policy without evict() is how a plugin says so: there is nothing else to write. */
+ * A policy selects this behavior simply by leaving evict() NULL. */
 #include <loomcache/eviction.h>
 
 struct none {

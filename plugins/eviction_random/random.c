@@ -1,7 +1,7 @@
-/* random - any entry may leave, all with the same chance.
+/* This plugin evicts an entry that is chosen uniformly at random.
  *
- * No state at all: the host draws the victim.  Hits cost nothing and the eight bytes of the
- * policy word stay unused. */
+ * It keeps no state, because the host samples the victim. Hits cost nothing, and the eight bytes
+ * that each entry reserves for the policy stay unused. */
 #include <loomcache/eviction.h>
 
 struct uniform {

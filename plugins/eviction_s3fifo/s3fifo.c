@@ -1,25 +1,29 @@
-/* s3fifo - S3-FIFO (Yang, Zhang, Qiu, Yue, Rashmi, SOSP 2023): three FIFO queues.
+/* This plugin implements S3-FIFO (Yang, Zhang, Qiu, Yue, Rashmi, SOSP 2023), which has three FIFO
+ * queues:
  *
- *            not remembered                used move_threshold times
- *    new  -------------------->  small  ------------------------------>  main  <--+
- *      \                           |                                     |  |     | used since:
- *       \  remembered              v  not used enough                    |  +-----+ once round
- *        \                       ghost  (fingerprints only)              v
- *         +-------------------------------------------------> main     leaves
+ * - small receives new entries. An entry that reaches its end with at least move_threshold hits
+ *   moves to main. Other entries are evicted.
+ * - ghost holds only the fingerprints of the keys that were evicted from small. A new entry with a
+ *   key in ghost goes directly to main.
+ * - main reinserts an entry that reaches its end with a non-zero hit count, and decrements that
+ *   count. Other entries are evicted.
  *
- * Most new entries of a skewed workload are never used again: they leave through the small queue
- * without ever displacing what main holds.  A hit only counts to three, in the entry itself.
+ * In a skewed workload most new entries are never used again. They are evicted from small and never
+ * displace the entries in main. A hit only increments a counter in the entry, up to three.
  *
- * The sizes follow the number of residents at the time of an eviction.  With a limit in entries
- * that is the limit; with one in bytes, or a share that drifts, it is what the partition holds now.
- * Small may be larger than its share while main has not filled its own: a cold cache is a FIFO. */
+ * The queue sizes are fractions of the number of entries at the time of an eviction. With a limit
+ * on the number of entries, that number is the limit. With a limit in bytes, or when the
+ * partition's share of the limit changes, it is the partition's current size. small may exceed its
+ * share until main has filled its own, so a cold cache behaves like FIFO. */
 #include <loomcache/eviction.h>
 
 #include "../common/ghost.h"
 
-#define IN_MAIN 0x10u    /* a bit of the touch byte's high half; clear: in small */
-#define PATIENCE 4096    /* entries examined for one victim, which bounds the lock's time */
-#define GHOST_SLACK 1024 /* evictions for one insert, before the ghost is trimmed early */
+/* This bit of the touch byte's high half is set in main and clear in small. */
+#define IN_MAIN 0x10u
+#define PATIENCE 4096 /* Most entries examined per victim. This bounds the time under the lock. */
+/* Between two inserts, the ghost queue may exceed its limit by this many keys. */
+#define GHOST_SLACK 1024
 
 struct s3fifo {
     double small_ratio, ghost_ratio;
@@ -27,7 +31,7 @@ struct s3fifo {
     const struct loom_eviction_env *env;
     struct loom_list small, main;
     struct ghost ghost;
-    uint32_t ghost_limit; /* as of the last eviction */
+    uint32_t ghost_limit; /* Size limit of the ghost queue, computed at the last eviction. */
     uint64_t *n_promoted, *n_ghost_hits;
 };
 
@@ -52,8 +56,8 @@ static struct loom_list *queue_of(struct s3fifo *s, const loom_entry *e)
     return (e->touch & IN_MAIN) ? &s->main : &s->small;
 }
 
-/* Who was evicted to make room for e may still be one too many in the ghost: it is trimmed only
- * now, since e itself may be the oldest there. */
+/* The evictions that made space for e may have left the ghost queue above its limit. It is trimmed
+ * only after the lookup, because e's key may be the oldest in it. */
 static void inserted(void *self, loom_entry *e, uint64_t hash)
 {
     struct s3fifo *s = self;
@@ -76,7 +80,7 @@ static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal 
     }
 }
 
-/* The oldest of a queue, taken out of it. */
+/* pop() removes and returns the oldest entry of a non-empty queue. */
 static loom_entry *pop(struct s3fifo *s, struct loom_list *queue)
 {
     loom_entry *e = loom_at(&s->env->space, queue->oldest);
@@ -90,7 +94,8 @@ static void push_main(struct s3fifo *s, loom_entry *e, uint32_t count)
     loom_list_push(&s->env->space, &s->main, e);
 }
 
-/* The first that was not used enough; the others move to main.  NULL: all of them did. */
+/* evict_small() returns the oldest entry of small that has too few hits, and promotes the entries
+ * before it to main. It returns NULL if all entries were promoted. */
 static loom_entry *evict_small(struct s3fifo *s, uint32_t *patience)
 {
     while (s->small.n > 0) {
@@ -102,7 +107,8 @@ static loom_entry *evict_small(struct s3fifo *s, uint32_t *patience)
     return NULL;
 }
 
-/* The first whose count has run out; the others go round once more for one less. */
+/* evict_main() returns the oldest entry of main with a hit count of 0. It reinserts the entries
+ * before it with their counts decremented. */
 static loom_entry *evict_main(struct s3fifo *s, uint32_t *patience)
 {
     while (s->main.n > 0) {
@@ -120,9 +126,9 @@ static uint64_t share(double ratio, uint64_t of)
     return n > 0 ? n : 1;
 }
 
-/* Each step of the walks was paid for by a hit, so they cost O(1) per request; PATIENCE bounds the
- * rare long one.  The paper has no such bound: on the traces it is met once in 90,000 evictions at
- * most, and no miss ratio changes by more than 0.0001. */
+/* Each step of a scan corresponds to an earlier hit, so the amortized cost is O(1) per request.
+ * SCAN_MAX bounds the rare long scan. The paper has no such bound. On the test traces it is reached
+ * at most once in 90,000 evictions, and changes no miss ratio by more than 0.0001. */
 static loom_entry *evict(void *self, struct loom_room *room)
 {
     struct s3fifo *s = self;
@@ -137,7 +143,8 @@ static loom_entry *evict(void *self, struct loom_room *room)
     return e != NULL ? e : evict_main(s, &patience);
 }
 
-/* At the newest end of its queue, so that the next call is given another entry. */
+/* restored() puts a victim that was not evicted back at the newest end of its queue, so that the
+ * next evict() returns a different entry. */
 static void restored(void *self, loom_entry *e)
 {
     struct s3fifo *s = self;

@@ -1,20 +1,20 @@
-/* sieve - SIEVE (Zhang, Yang, Yue, Vigfusson, Rashmi, NSDI 2024).
+/* This plugin implements SIEVE (Zhang, Yang, Yue, Vigfusson, Rashmi, NSDI 2024).
  *
- * A FIFO list, one bit per entry, one hand.  A hit sets the bit, nothing moves.  The hand walks
- * from old to new: it clears bits that are set and takes the first entry whose bit is clear.  New
- * entries arrive at the far end of its walk, so what is never used again leaves quickly.
+ * It has a FIFO list, one visited bit per entry, and a cursor that the paper calls the hand. A hit
+ * sets the bit and does not move the entry. The hand moves from old entries to new entries. It
+ * clears the bits that are set, and evicts the first entry that has a clear bit. New entries are
+ * inserted ahead of the hand, so an entry that is never used again is evicted quickly.
  *
- *      newest                         hand                     oldest
- *      [ new ] [ 0 ] [ 1 ] [ 0 ] [ 1 ] <-- [ survivors, bits cleared ]
- */
+ *   newest                         hand                     oldest
+ *   [ new ] [ 0 ] [ 1 ] [ 0 ] [ 1 ] <-- [ survivors, bits cleared ] */
 #include <loomcache/eviction.h>
 
-#define PATIENCE 4096 /* entries examined for one victim, which bounds the time under the lock */
+#define PATIENCE 4096 /* Most entries examined per victim. This bounds the time under the lock. */
 
 struct sieve {
     struct loom_space space;
     struct loom_list list;
-    loom_ref hand; /* the next to examine; 0: start at the oldest */
+    loom_ref hand; /* Next entry to examine, or 0 to start at the oldest. */
 };
 
 static int init(void *self, const struct loom_host *host, const struct loom_eviction_env *env)
@@ -27,7 +27,8 @@ static int init(void *self, const struct loom_host *host, const struct loom_evic
 
 static void fini(void *self) { (void)self; }
 
-/* Out of the list, and not under the hand: that moves on to the next newer entry. */
+/* unlink_entry() removes e from the list. If the hand points to e, it advances to the next newer
+ * entry. */
 static void unlink_entry(struct sieve *s, loom_entry *e)
 {
     if (s->hand == loom_ref_of(&s->space, e)) s->hand = e->word.link.newer;
@@ -49,9 +50,10 @@ static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal 
     if (why != LOOM_EVICTED) unlink_entry(s, e);
 }
 
-/* Each bit that the hand clears was set by a hit, so the walk costs O(1) per request; but it may
- * come all at once, after very many hits.  PATIENCE bounds it.  The paper has no such bound: on the
- * traces it is met once in 100,000 evictions, and no miss ratio changes by more than 0.0001. */
+/* Each bit that the hand clears was set by a hit, so the amortized cost is O(1) per request. A
+ * single scan can still be long after very many hits, so SCAN_MAX bounds it. The paper has no such
+ * bound. On the test traces it is reached once in 100,000 evictions, and changes no miss ratio by
+ * more than 0.0001. */
 static loom_entry *evict(void *self, struct loom_room *room)
 {
     struct sieve *s = self;
@@ -69,7 +71,8 @@ static loom_entry *evict(void *self, struct loom_room *room)
     }
 }
 
-/* At the newest end, so that the next call is given another entry. */
+/* restored() puts a victim that was not evicted back at the newest end, so that the next evict()
+ * returns a different entry. */
 static void restored(void *self, loom_entry *e)
 {
     struct sieve *s = self;

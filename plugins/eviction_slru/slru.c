@@ -1,18 +1,20 @@
-/* slru - segmented LRU (Karedla, Love, Wherry, IEEE Computer 1994), with four segments of equal
- * size (Huang et al., SOSP 2013).  A hit lifts an entry by one segment, which pushes that one's
- * oldest down; victims come from the lowest.  What is used once never displaces what was used
- * twice. */
+/* This plugin implements segmented LRU (Karedla, Love, Wherry, IEEE Computer 1994) with four
+ * segments of equal size (Huang et al., SOSP 2013). A hit promotes an entry by one segment. If that
+ * segment is full, its oldest entry is demoted. Victims come from the lowest segment, so an entry
+ * that was used once never displaces an entry that was used twice. */
 #include "../common/queues.h"
 
 #define TOP (QUEUES_MAX - 1)
-#define MOVES_MAX 2 /* of one segment for one hit: a smaller limit is reached by and by */
+/* One hit demotes this many entries per segment at most, so a lower limit is reached gradually. */
+#define MOVES_MAX 2
 
 struct slru {
     struct queues queues;
-    uint32_t segment_max; /* as of the last insert */
+    uint32_t segment_max; /* Size limit of one segment, computed at the last insert. */
 };
 
-/* While the cache fills, into the lowest segment that has room. */
+/* While the cache is filling, a new entry goes to the lowest segment that is not full. Afterward it
+ * goes to segment 0. */
 static void inserted(void *self, loom_entry *e, uint64_t hash)
 {
     struct slru *s = self;

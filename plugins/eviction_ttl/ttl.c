@@ -1,5 +1,6 @@
-/* ttl - the entry that would expire next leaves first, exactly; those without an expiry last, the
- * oldest first.  As volatile-ttl it does not have those at all. */
+/* This plugin evicts the entry with the earliest expiry time first, without sampling. Entries
+ * without a TTL are evicted last, oldest first. When the policy is selected as volatile-ttl, it
+ * never receives entries without a TTL. */
 #include "../common/heap.h"
 
 static void restored(void *self, loom_entry *e)

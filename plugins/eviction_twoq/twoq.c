@@ -1,17 +1,19 @@
-/* twoq - 2Q (Johnson, Shasha, VLDB 1994).  New entries pass through a FIFO of a quarter of the
- * cache, where hits do not count, and are remembered when they leave it.  Who comes back while it
- * is remembered enters the main LRU list. */
+/* This plugin implements 2Q (Johnson, Shasha, VLDB 1994). New entries pass through a FIFO queue
+ * (A1in) that holds a quarter of the cache and ignores hits. A ghost queue (A1out) remembers the
+ * keys that were evicted from it. A key that is inserted again while it is in the ghost queue
+ * enters the main LRU list. */
 #include "../common/ghost.h"
 #include "../common/queues.h"
 
-#define GHOST_SLACK 1024 /* evictions for one insert, before the ghost is trimmed early */
+/* Between two inserts, the ghost queue may exceed its limit by this many keys. */
+#define GHOST_SLACK 1024
 
 enum { A1_IN, A_MAIN };
 
 struct twoq {
     struct queues queues;
     struct ghost a1_out;
-    uint32_t capacity; /* as of the last eviction */
+    uint32_t capacity; /* Number of entries at the last eviction. */
 };
 
 static int init(void *self, const struct loom_host *host, const struct loom_eviction_env *env)
@@ -26,7 +28,8 @@ static void cleared(void *self)
     queues_cleared(self);
 }
 
-/* The ghost is trimmed only now: e itself may be the oldest there. */
+/* inserted() trims the ghost queue only after the lookup, because e's key may be the oldest in
+ * it. */
 static void inserted(void *self, loom_entry *e, uint64_t hash)
 {
     struct twoq *t = self;

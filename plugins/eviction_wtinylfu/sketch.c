@@ -1,12 +1,14 @@
-/* sketch.c - see sketch.h. */
+/* This file implements the count-min frequency sketch. See sketch.h. */
 #include "sketch.h"
 
 #define ROWS 4u
-#define LINE_WORDS 8u /* two for each row; one for each entry */
+/* 64-bit words per cache line: two for each of the ROWS hash functions. The sketch has one word per
+ * entry. */
+#define LINE_WORDS 8u
 #define BLOCK_LINES 64u
 #define COUNT_MAX 15u
 #define USES_PER_ENTRY 10u
-#define HALVED_AT_ONCE 32u /* lines */
+#define HALVED_AT_ONCE 32u /* Number of lines halved per use. */
 
 static size_t directory_bytes(uint32_t n_lines)
 {
@@ -32,7 +34,8 @@ void sketch_fit(struct sketch *s, uint64_t n_entries)
 {
     uint32_t n_lines = (uint32_t)(n_entries / LINE_WORDS + 1);
 
-    /* It is kept within a wide band: a limit in bytes lets the number of entries wander. */
+    /* Resize only after a large change, because the number of entries varies under a limit in
+     * bytes. */
     if (n_lines > s->n_lines + s->n_lines / 2 || n_lines < s->n_lines / 3) {
         sketch_clear(s);
         if ((s->blocks = s->host->alloc(s->host, directory_bytes(n_lines))) == NULL) return;
@@ -50,7 +53,8 @@ static uint64_t *line_at(const struct sketch *s, uint32_t line)
     return s->blocks[line / BLOCK_LINES] + line % BLOCK_LINES * LINE_WORDS;
 }
 
-/* The high half of a hash chooses the line; a byte of the low half each row's word and place. */
+/* The high half of the hash selects the cache line. Each byte of the low half selects the word and
+ * the bit position of one of the key's counters. */
 static uint64_t *line_of(const struct sketch *s, uint64_t hash)
 {
     return line_at(s, (uint32_t)((hash >> 32) * s->n_lines >> 32));

@@ -1,36 +1,48 @@
-/* wtinylfu - W-TinyLFU (Einziger, Friedman, Manes, ACM ToS 2017), with a window that adapts by hill
- * climbing (Einziger, Eytan, Friedman, Manes, Middleware 2018).
+/* This plugin implements W-TinyLFU (Einziger, Friedman, Manes, ACM ToS 2017), with a window size
+ * that adapts by hill climbing (Einziger, Eytan, Friedman, Manes, Middleware 2018).
  *
- *   new -> window -> used there, or more frequent than the oldest on probation?
- *                       no: it leaves       yes: probation <-> protected
+ *   new -> window -> hit in the window, or more frequent than the oldest entry on probation?
+ *                       no: evicted       yes: probation <-> protected
  *
- * Frequencies are a sketch's, which also counts keys that have left.  A large window suits
- * workloads where recency counts: every ten accesses per entry its size takes a step, the same way
- * if the hit ratio has risen, back if not.
+ * Frequencies come from a sketch (sketch.h), which also counts evicted keys. A large window suits
+ * workloads in which recency matters. After every ten accesses per entry the window size changes by
+ * one step: in the same direction if the hit ratio has risen, and otherwise in the opposite
+ * direction.
  *
- * Unlike the papers', the lists are queues, and a hit only counts in the entry.  The sketch hears
- * of it, and the entry moves, when an eviction finds it at the end of its queue.  And what was
- * written must be there to be read back: the window has a least size, and only a key that was
- * written after a miss has to be frequent.  Another has yet to be asked for, and is admitted. */
+ * The plugin differs from the papers in two ways:
+ * - The lists are FIFO queues, and a hit only increments a counter in the entry. The sketch is
+ *   updated and the entry is moved when an eviction finds the entry at the end of its queue.
+ * - A value that was just written should stay long enough to be read. So the window has a minimum
+ *   size, and only a key that was written after a miss must pass the frequency test. Any other key
+ *   has not been requested yet and is always admitted. */
 #include "../common/queues.h"
 #include "sketch.h"
 
-#define MOVES_MAX 2        /* for one insert: a new size is reached by and by */
-#define PATIENCE 1024      /* entries examined for one victim, which bounds the lock's time */
-#define SWAP_PATIENCE 64   /* a swap asks for many under one hold */
-#define FAVOURED_SHARE 0.8 /* window and protected together */
+/* One insert moves this many entries at most, so a new window size is reached gradually. */
+#define MOVES_MAX 2
+#define PATIENCE 1024 /* Most entries examined per victim. This bounds the time under the lock. */
+/* Smaller scan limit during a change of policy, which requests many victims under one lock. */
+#define SWAP_PATIENCE 64
+#define FAVOURED_SHARE 0.8 /* Combined share of the window and the protected queue. */
 #define SLACK_PART 16u
 #define SAMPLE_PER_ENTRY 10u
 #define FIRST_STEP 0.0625
 #define STEP_DECAY 0.98
 #define RESTART_CHANGE 0.05
-#define WARM 6u     /* a candidate so frequent is admitted now and then, whatever the victim: */
-#define JITTER 128u /* who raises a victim's count by collisions must not shut the cache */
-#define MISSES_KEPT 512u /* that wait for their write; one that is forgotten is admitted */
+/* A candidate with a frequency of at least WARM is admitted once in JITTER times, regardless of the
+ * victim. */
+#define WARM 6u
+/* This keeps an attacker from blocking admission by inflating the victim's count with hash
+ * collisions. */
+#define JITTER 128u
+/* Number of recent misses that are remembered. A key is admitted without the frequency test if its
+ * miss was forgotten. */
+#define MISSES_KEPT 512u
 
-/* Of the touch byte, beside the queue. */
-#define UNTOLD 0x40u  /* its insert came before the sketch */
-#define UNASKED 0x80u /* it came without a miss */
+/* These flags are stored in the entry's touch byte, next to its queue number. */
+/* The entry was inserted before the sketch existed, so the insert is not counted yet. */
+#define UNTOLD 0x40u
+#define UNASKED 0x80u /* The entry was inserted without a preceding miss. */
 
 enum { WINDOW, PROBATION, PROTECTED };
 
@@ -38,12 +50,17 @@ struct wtinylfu {
     struct queues queues;
     double window_min;
     struct sketch sketch;
-    double window, step, last_ratio; /* a share of the entries; the hit ratio of the last sample */
-    uint64_t n_hits, n_accesses;     /* of this sample */
-    uint32_t clock;                  /* at the last insert */
+    /* The window's share of the entries, its next change, and the hit ratio of the last sampling
+     * period. */
+    double window, step, last_ratio;
+    uint64_t n_hits, n_accesses; /* Counts for the current sampling period. */
+    uint32_t clock;              /* The partition's access count at the last insert. */
     uint32_t n_ties;
-    bool may_grow;                /* the sketch: by a block for each write after a miss */
-    uint16_t misses[MISSES_KEPT]; /* some bits of their hashes; 0: none */
+    /* True after a write that followed a miss. The next eviction may then grow the sketch by one
+     * block. */
+    bool may_grow;
+    /* Fingerprints of recently missed keys. 0 marks an empty slot. */
+    uint16_t misses[MISSES_KEPT];
 };
 
 static void changed(void *self, const struct loom_option *option)
@@ -70,7 +87,8 @@ static void cleared(void *self)
     queues_cleared(self);
 }
 
-/* Sizes follow the number of entries, so that a limit in bytes works as one in entries. */
+/* share() returns ratio times the current number of entries, and at least 1. Sizing the queues this
+ * way works for a limit in bytes too. */
 static uint32_t share(const struct wtinylfu *w, double ratio)
 {
     uint32_t n = (uint32_t)(ratio * (double)(uint32_t)*w->queues.env->n_items);
@@ -116,7 +134,9 @@ static void inserted(void *self, loom_entry *e, uint64_t hash)
     else e->touch |= UNASKED;
     if (w->sketch.n_blocks == 0) e->touch |= UNTOLD;
     queues_push(q, WINDOW, e);
-    /* With slack: where sizes differ, many an insert evicts nothing, and would admit unasked. */
+    /* The window may exceed its size by some slack. When values differ in size, many inserts evict
+     * nothing, and without slack they would move entries to probation without the frequency
+     * test. */
     for (int n = 0; n < MOVES_MAX && q->lists[WINDOW].n > window + window / SLACK_PART; n++)
         queues_move(q, PROBATION, queues_oldest(q, WINDOW));
     w->clock = *q->env->clock;
@@ -131,7 +151,8 @@ static uint64_t hash_of(const struct wtinylfu *w, const loom_entry *e)
     return w->queues.env->hash(w->sketch.host, e);
 }
 
-/* take_hits - from the entry into the sketch.  false: it has had none. */
+/* take_hits() moves the entry's hit count into the sketch. It returns true if the entry had any
+ * hits. */
 static bool take_hits(struct wtinylfu *w, loom_entry *e)
 {
     if (e == NULL || (e->touch & (LOOM_TOUCH_COUNT_MASK | UNTOLD)) == 0) return false;
@@ -143,7 +164,8 @@ static bool take_hits(struct wtinylfu *w, loom_entry *e)
     return n_hits > 0;
 }
 
-/* coldest - outside the window; NULL: there is none.  Each step was paid for by a hit. */
+/* coldest() returns the best victim outside the window, or NULL if all entries are in the window.
+ * Each step of the scan corresponds to an earlier hit, so the amortized cost is O(1). */
 static loom_entry *coldest(struct wtinylfu *w, uint32_t patience)
 {
     struct queues *q = &w->queues;
@@ -164,7 +186,8 @@ static bool admits(struct wtinylfu *w, loom_entry *candidate, const loom_entry *
 {
     if (take_hits(w, candidate) || (candidate->touch & UNASKED)) return true;
     uint32_t frequency = sketch_estimate(&w->sketch, hash_of(w, candidate));
-    uint32_t n_hits = victim->touch & LOOM_TOUCH_COUNT_MASK; /* where patience has run out */
+    /* This is non-zero only if coldest() reached its scan limit. */
+    uint32_t n_hits = victim->touch & LOOM_TOUCH_COUNT_MASK;
 
     return frequency > sketch_estimate(&w->sketch, hash_of(w, victim)) + n_hits ||
            (frequency >= WARM && ++w->n_ties % JITTER == 0);
@@ -181,7 +204,8 @@ static loom_entry *evict(void *self, struct loom_room *room)
     w->may_grow = false;
     loom_entry *candidate = queues_oldest(q, WINDOW);
     loom_entry *victim = coldest(w, is_swap ? SWAP_PATIENCE : PATIENCE);
-    /* Victims that are claimed and still there stand for the newcomers that will replace them. */
+    /* Victims that were already chosen but not yet removed count as part of the window, in place of
+     * the new entries that will replace them. */
     uint64_t n_window = n_items - q->lists[PROBATION].n - q->lists[PROTECTED].n;
 
     if (victim == NULL) return queues_take(q, candidate);

@@ -1,14 +1,16 @@
-/* prometheus.c - the metrics as a page, in Prometheus' text format 0.0.4, for a scraper.
+/* This plugin serves the metrics over HTTP in Prometheus' text format 0.0.4:
  *
- *   # HELP name sentence
+ *   # HELP name description
  *   # TYPE name counter|gauge|histogram
  *   name{labels} value
  *
- * A page is rejected whole for one bad line, so what would spoil it is left out and counted: a
- * name that is none, a kind that is unknown, a series or a name that was there before.
- * Listener, parser and their limits are the host's; nothing is kept between two pages but the
- * table that finds duplicates.  Thread: [control].  Cost: O(series) per scrape, one sample.
- */
+ * Prometheus rejects a whole page if one line is invalid. So metrics with an invalid name, an
+ * unknown kind, or a duplicate name or series are omitted and counted. The host provides the HTTP
+ * listener, the request parser and their limits. Only the table that detects duplicates is kept
+ * between scrapes.
+ *
+ * Thread: the control thread.
+ * Cost: one sample of the metrics and O(series) work per scrape. */
 #include <loomcache/exporter.h>
 
 #include <string.h>
@@ -18,7 +20,7 @@
 #define CONTENT_TYPE "text/plain; version=0.0.4; charset=utf-8"
 
 struct prometheus {
-    /* options */
+    /* These fields are set from the options. */
     uint32_t port;
     const char *bind, *path;
 
@@ -26,14 +28,14 @@ struct prometheus {
     const struct loom_metric *const *(*sample)(void *from, size_t *ret_n);
     void *from;
     uint64_t *n_scrapes, *n_refused;
-    struct series seen; /* names and series of the page being written */
+    struct series seen; /* Names and series already written to the current page. */
 };
 
 /* --- a page ---------------------------------------------------------------------------------- */
 
 struct page {
     const struct loom_sink *out;
-    int rc; /* LOOM_E_NOMEM once and for all */
+    int rc; /* First write error (LOOM_E_NOMEM). Nothing is written after it. */
     size_t n;
     char buffer[4096];
 };
@@ -70,7 +72,8 @@ static void put_help(struct page *page, const char *help)
     }
 }
 
-/* One sample; le is NULL but for buckets. */
+/* put_line() writes one sample. le is the upper bound for a histogram bucket, and otherwise
+ * NULL. */
 static void put_line(struct page *page, const struct loom_metric *m, const char *suffix,
                      const char *le, double value)
 {
@@ -91,7 +94,8 @@ static void put_line(struct page *page, const struct loom_metric *m, const char 
     put(page, "\n");
 }
 
-/* Counted while others count: a bucket is never less than the one before, nor the whole. */
+/* Other threads update the buckets while they are sampled. So put_histogram() forces the cumulative
+ * counts to be non-decreasing, up to and including the total. */
 static void put_histogram(struct page *page, const struct loom_metric *m)
 {
     size_t n = series_n_buckets(m);
@@ -128,7 +132,7 @@ static bool is_name(const char *text)
     return n != 0 && text[n] == '\0' && !(text[0] >= '0' && text[0] <= '9');
 }
 
-/* The metrics of one name, which stand next to each other. */
+/* put_group() writes n metrics that share a name, with their HELP and TYPE lines. */
 static void put_group(struct prometheus *prometheus, struct page *page,
                       const struct loom_metric *const *group, size_t n)
 {
@@ -174,7 +178,7 @@ static int body(void *arg, const struct loom_sink *out)
         flush(&page);
         return 503;
     }
-    /* Without memory for it the page is as good as the sample. */
+    /* If the table cannot be allocated, the page is written without the check for duplicates. */
     (void)series_reset(&prometheus->seen, prometheus->host, 2 * n);
     for (size_t i = 0; i < n; i = end) {
         for (end = i + 1; end < n && strcmp(all[end]->name, all[i]->name) == 0;) end++;

@@ -1,4 +1,4 @@
-/* lines.c - see lines.h. */
+/* This file formats metrics as StatsD lines. See lines.h. */
 #include "lines.h"
 
 #include <math.h>
@@ -6,7 +6,8 @@
 #include <stdio.h>
 #include <string.h>
 
-/* Parts of a histogram that are remembered, next to its buckets. */
+/* These numbers identify the values of a metric that are kept between samples. Bucket i of a
+ * histogram is PART_BUCKETS + i. */
 enum { PART_VALUE = 0, PART_COUNT, PART_SUM, PART_BUCKETS };
 
 struct text {
@@ -27,15 +28,15 @@ static void put_bytes(struct text *text, const char *at, size_t bytes)
 
 static void put(struct text *text, const char *string) { put_bytes(text, string, strlen(string)); }
 
-/* A label's value between its quotes, with what the protocol would misread made '_'.  Returns what
- * follows the closing quote. */
+/* put_value() copies a label's value up to its closing quote, and replaces characters that are
+ * special in StatsD with '_'. It returns a pointer past the closing quote. */
 static const char *put_value(struct text *text, const char *at, bool dogstatsd)
 {
     for (; *at != '\0' && *at != '"'; at++) {
         char c = *at;
         bool plain = (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') ||
                      c == '_' || c == '-';
-        if (c == '\\' && at[1] != '\0') at++; /* an escaped character is none of the plain ones */
+        if (c == '\\' && at[1] != '\0') at++; /* An escape sequence becomes one '_'. */
         else if (plain || (dogstatsd && (c == '.' || c == '/' || c == ':'))) {
             put_bytes(text, &c, 1);
             continue;
@@ -45,7 +46,7 @@ static const char *put_value(struct text *text, const char *at, bool dogstatsd)
     return *at == '"' ? at + 1 : at;
 }
 
-/* labels: key="value",key="value" */
+/* put_labels() converts labels of the form key="value",key="value". */
 static void put_labels(struct text *text, const char *labels, bool dogstatsd)
 {
     const char *between = dogstatsd ? "|#" : ".";
@@ -101,8 +102,8 @@ static void write_one(struct lines *lines, const struct loom_metric *m, const ch
     emit(lines, &text);
 }
 
-/* What was added since the last sample.  A value that fell has begun again at 0; one that is new
- * has begun since then.  A series that stands there twice adds nothing the second time. */
+/* delta() returns the increase of a value since the previous sample. A value that is new or has
+ * decreased is assumed to have started from 0. For a duplicate series it returns 0. */
 static double delta(struct lines *lines, const struct loom_metric *m, uint64_t part, double value)
 {
     uint64_t key = series_key(m->name, m->labels, part);
@@ -120,7 +121,7 @@ static const struct {
     const char *suffix;
 } quantiles[QUANTILES] = {{0.5, ".p50"}, {0.99, ".p99"}};
 
-/* Where between the bounds of bucket i does the rank lie? */
+/* between() interpolates the value of the given rank between the bounds of bucket i. */
 static double between(const struct loom_metric *m, size_t i, double rank, double below,
                       double up_to)
 {
@@ -147,7 +148,8 @@ static void write_histogram(struct lines *lines, const struct loom_metric *m)
     if (added <= 0) return;
     write_one(lines, m, ".count", added, "|c");
     write_one(lines, m, ".sum", sum, "|c");
-    for (size_t q = 0; q < QUANTILES && n > 0; q++) /* beyond the last bound: that bound */
+    /* A quantile above the last bound is reported as that bound. */
+    for (size_t q = 0; q < QUANTILES && n > 0; q++)
         write_one(lines, m, quantiles[q].suffix, isnan(at[q]) ? m->bounds[n - 1] : at[q], "|g");
 }
 
@@ -174,7 +176,7 @@ void lines_write(struct lines *lines, const struct loom_metric *m)
         break;
     case LOOM_GAUGE: write_one(lines, m, "", m->value, "|g"); break;
     case LOOM_HISTOGRAM: write_histogram(lines, m); break;
-    default: /* of a host newer than this plugin */ break;
+    default: /* Ignore kinds that a newer host may add. */ break;
     }
 }
 

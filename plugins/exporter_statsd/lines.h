@@ -1,40 +1,42 @@
-/* lines.h - metrics as StatsD lines: what was added since the last sample, and what stands now.
+/* These functions format metrics as StatsD lines.
  *
- *   counter     name:DELTA|c                 nothing when the delta is 0
- *   gauge       name:VALUE|g                 below 0 without tags: name:0|g first, since a sign
- *                                            alone means "change by" there
- *   histogram   name.count:DELTA|c  name.sum:DELTA|c  name.p50:Q|g  name.p99:Q|g
- *               quantiles of the observations since the last sample, linear inside a bucket (as
- *               Prometheus' histogram_quantile); nothing when there were none
- *   labels      dogstatsd: |#key:value,key:value      none: .value.value behind the name
+ * - A counter becomes name:DELTA|c, where DELTA is the increase since the previous sample. No line
+ *   is written if it is 0.
+ * - A gauge becomes name:VALUE|g. In plain StatsD a signed value means a relative change, so a
+ *   negative value is preceded by name:0|g.
+ * - A histogram becomes name.count:DELTA|c, name.sum:DELTA|c, name.p50:Q|g and name.p99:Q|g. The
+ *   quantiles cover the observations since the previous sample. They are interpolated linearly
+ *   within a bucket, as in Prometheus' histogram_quantile. No lines are written without new
+ *   observations.
+ * - With dogstatsd, labels become |#key:value,key:value. Otherwise their values are appended to the
+ *   name as .value.value.
  *
- * "loomcache_" at the head of a metric's name gives way to the configured prefix.  What is no
- * number (NaN, infinite) is left out.  Not a socket: lines go to emit(), without a newline.
- */
+ * The configured prefix replaces "loomcache_" at the start of a name. NaN and infinite values are
+ * omitted. The functions do no I/O: they pass each line to emit(), without a trailing newline. */
 #ifndef PLUGINS_EXPORTER_STATSD_LINES_H
 #define PLUGINS_EXPORTER_STATSD_LINES_H
 
 #include "../common/series.h"
 
-#define LINE_MAX_BYTES 2048 /* lines that would be longer are not sent and counted in n_cut */
+#define LINE_MAX_BYTES 2048 /* Longer lines are dropped and counted in n_cut. */
 
 struct lines {
     const char *prefix;
     bool dogstatsd;
-    struct series last, now; /* values of the sample before, and of this one */
+    struct series last, now; /* Values of the previous sample and of the current sample. */
     uint64_t n_cut;
-    /* One line, or two that belong together. */
+    /* emit() receives one line, or two lines that must stay in the same datagram. */
     void (*emit)(void *arg, const char *at, size_t bytes);
     void *arg;
 };
 
-/* lines_begin - before the metrics of a sample.  On LOOM_E_NOMEM or LOOM_E_LIMIT the sample is to
- * be left out; deltas then reach back to the one before. */
+/* lines_begin() starts a sample of the n metrics in all. If it returns LOOM_E_NOMEM or
+ * LOOM_E_LIMIT, the caller must skip this sample. The next deltas then cover both intervals. */
 int lines_begin(struct lines *lines, const struct loom_host *host,
                 const struct loom_metric *const *all, size_t n);
-/* lines_write - each metric of the sample. */
+/* lines_write() emits the lines for one metric of the current sample. */
 void lines_write(struct lines *lines, const struct loom_metric *m);
-/* lines_end - this sample is the last one from now on. */
+/* lines_end() makes the current sample the base for the next deltas. */
 void lines_end(struct lines *lines);
 void lines_free(struct lines *lines, const struct loom_host *host);
 

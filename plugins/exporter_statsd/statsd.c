@@ -1,12 +1,12 @@
-/* statsd.c - the metrics to a StatsD server, by UDP, every interval.
+/* This plugin periodically sends the metrics to a StatsD server over UDP.
  *
- *   timer -> sample -> lines (lines.h) -> datagrams of at most mtu bytes -> send, never waiting
+ *   timer -> sample -> lines (lines.h) -> datagrams of at most mtu bytes -> non-blocking send
  *
- * What cannot be sent is dropped and counted: a cache does not wait for its metrics.  As long as
- * there is no address to send to, no sample is taken, so nothing is lost but its time.  A target
- * given by name is looked up by c-ares on the host's loop and again every `resolve`; when that
- * fails the last address stays.  Not here: percentiles kept by the server (|ms, |h), sample rates.
- */
+ * A datagram that cannot be sent is dropped and counted, so the node never waits for its metrics.
+ * No sample is taken until the server's address is known, so the counts of that period are sent
+ * late but are not lost. A host name is resolved with c-ares on the host's event loop, and again
+ * after every `resolve` interval. If that fails, the previous address stays in use. StatsD timers
+ * and histograms (|ms, |h) and sample rates are not used. */
 #include <loomcache/exporter.h>
 
 #include <arpa/inet.h>
@@ -20,13 +20,13 @@
 
 #define LOOKUP_MS 2000
 #define LOOKUP_TRIES 2
-#define ASK_AGAIN_MS 1000 /* after a look-up, however short the interval */
+#define ASK_AGAIN_MS 1000 /* Minimum time between DNS lookups, even with a shorter interval. */
 
 enum { TAGS_NONE, TAGS_DOGSTATSD };
 static const char *const tags_choices[] = {"none", "dogstatsd", NULL};
 
 struct statsd {
-    /* options */
+    /* These fields are set from the options. */
     const char *target, *prefix;
     uint32_t tags;
     uint32_t port, interval_ms, resolve_ms, mtu;
@@ -39,19 +39,20 @@ struct statsd {
 
     struct resolver resolver;
     bool by_name;
-    uint64_t timer, asked_ms, resolved_ms; /* the last look-up; the last that brought an address */
+    /* The timer's id, and the times of the last lookup and of the last successful lookup. */
+    uint64_t timer, asked_ms, resolved_ms;
     struct sockaddr_storage address;
-    socklen_t address_bytes; /* 0: not known yet */
-    int fd;                  /* connected to address; -1: not open */
+    socklen_t address_bytes; /* Size of address, or 0 until the address is known. */
+    int fd;                  /* UDP socket connected to address, or -1. */
 
     struct lines lines;
-    char *datagram; /* mtu bytes */
+    char *datagram; /* Buffer of mtu bytes. */
     size_t n;
-    int error;                 /* errno of what was dropped in this sample; 0: nothing */
-    bool dropping, unresolved; /* has been said in the log */
+    int error;                 /* errno of the last datagram dropped in this sample, or 0. */
+    bool dropping, unresolved; /* True if the condition has already been logged. */
 };
 
-/* --- where to -------------------------------------------------------------------------------- */
+/* --- the server's address --------------------------------------------------------------------- */
 
 static void use_address(struct statsd *statsd, const struct sockaddr *address, socklen_t bytes)
 {
@@ -63,7 +64,8 @@ static void use_address(struct statsd *statsd, const struct sockaddr *address, s
     statsd->address_bytes = bytes;
 }
 
-/* The first address in the order of RFC 6724, as connect() would be given them. */
+/* resolved() uses the first IPv4 or IPv6 address of the reply. c-ares sorts the addresses according
+ * to RFC 6724. */
 static void resolved(void *arg, const struct resolver_reply *reply)
 {
     struct statsd *statsd = arg;
@@ -134,7 +136,8 @@ static bool open_socket(struct statsd *statsd)
     return false;
 }
 
-/* A refusal belongs to a datagram sent before: that one is lost, this one has not been sent yet. */
+/* ECONNREFUSED reports the loss of an earlier datagram, and means that the current datagram was not
+ * sent. So send_datagram() counts one drop and sends again. */
 static void send_datagram(struct statsd *statsd)
 {
     bool sent = open_socket(statsd) && send(statsd->fd, statsd->datagram, statsd->n, 0) >= 0;
@@ -166,7 +169,7 @@ static void append(void *arg, const char *at, size_t bytes)
     statsd->n += bytes;
 }
 
-/* A server that is away is news once, and once more when it is back. */
+/* report_state_change() logs once when sending begins to fail, and once when it works again. */
 static void tell(struct statsd *statsd)
 {
     bool dropping = statsd->error != 0;
@@ -218,7 +221,7 @@ static int check(const void *self, const struct loom_host *host)
 {
     struct statsd trial = *(const struct statsd *)self;
 
-    trial.fd = -1; /* read_address() closes the socket of a former address */
+    trial.fd = -1; /* Keep read_address() from closing a socket that the copy does not own. */
     if (trial.target[0] == '\0' || (!read_address(&trial) && strpbrk(trial.target, ":[]/@ \t")))
         return host->fail(host, LOOM_E_CONFIG, "host",
                           "expected an address (IPv6 without brackets) or a DNS name");
@@ -228,7 +231,7 @@ static int check(const void *self, const struct loom_host *host)
     return 0;
 }
 
-/* The prefix or the tags: from the next sample on. */
+/* changed() applies a new prefix or tag format from the next sample on. */
 static void changed(void *self, const struct loom_option *option)
 {
     struct statsd *statsd = self;

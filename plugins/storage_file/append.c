@@ -1,5 +1,6 @@
-/* append.c - writing records; see log.h.  A run is as many as go into one segment at once.  It
- * counts when both files have it: after an error the segment is as it was. */
+/* This file appends records to the value log (see value_log.h). A run is a sequence of records that
+ * is written to one segment in one step. A run takes effect only when both files have been written.
+ * After an error the segment is unchanged. */
 #include <fcntl.h>
 #include <string.h>
 #include <sys/param.h>
@@ -7,7 +8,8 @@
 
 #include "log.h"
 
-#define RUN_SLACK_BYTES (3 * BLOCK_BYTES) /* the last blocks of two files, and their names */
+/* Extra space per run, for the last block of both files and for their names. */
+#define RUN_SLACK_BYTES (3 * BLOCK_BYTES)
 
 void append_close(struct log *log, struct head *head)
 {
@@ -48,13 +50,15 @@ static bool is_full(const struct log *log, const struct cursor *end)
     return end->values_at + end->labels_at >= log->segment_bytes || end->record == RECORDS_MAX;
 }
 
-/* Such a value has a segment to itself, and is never compacted. */
+/* is_large() returns true for a value that gets a segment of its own. Such a segment is never
+ * compacted. */
 static bool is_large(const struct log *log, const struct loom_io *io)
 {
     return record_bytes(io->label_bytes, io->value_bytes) >= log->segment_bytes;
 }
 
-/* run_length - 0: there is no room for the first. */
+/* run_length() returns how many of the n values fit into the next run, or 0 if not even the first
+ * fits. */
 static size_t run_length(const struct log *log, const struct head *head, struct loom_io *const *all,
                          size_t n, uint64_t keep_bytes)
 {
@@ -70,7 +74,8 @@ static size_t run_length(const struct log *log, const struct head *head, struct 
     return i;
 }
 
-/* What values_out holds, and where in the file it belongs: at the beginning of a block. */
+/* This struct describes the contents of values_out: bytes of data for the block-aligned file offset
+ * at. */
 struct output {
     const struct segment *segment;
     uint64_t at;
@@ -150,7 +155,8 @@ static int write_labels(struct log *log, const struct head *head, struct loom_io
     return 0;
 }
 
-/* undo_run - gives the disk back what a failed run may have taken, or else counts it. */
+/* undo_run() truncates both files to their size before a failed run. If that fails, it counts the
+ * space as used and closes the head. */
 static void undo_run(struct log *log, struct head *head, struct loom_io *const *all, size_t n)
 {
     struct segment *segment = head->segment;
@@ -172,7 +178,7 @@ static int write_run(struct log *log, struct head *head, struct loom_io *const *
     if (rc == 0) rc = segment_grow(log, segment, segment->end.record + (uint32_t)n);
     if (rc != 0) return rc;
     segment->is_dirty = true;
-    /* Values last: their success changes the tail. */
+    /* Write the values last, because a successful write_values() changes head->tail. */
     if ((rc = write_labels(log, head, all, n)) != 0 ||
         (rc = write_values(log, head, all, n)) != 0) {
         undo_run(log, head, all, n);

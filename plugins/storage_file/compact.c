@@ -1,15 +1,17 @@
-/* compact.c - copies what is in use out of the emptiest segment; see log.h.  The segment itself
- * goes later, when the core has dropped the places that were moved: so compaction takes room before
- * it gives any, and must begin while there is some. */
+/* This file implements compaction, which copies the live records out of the emptiest segment (see
+ * value_log.h). That segment is deleted later, when the core has dropped the old addresses. So
+ * compaction uses space before it frees any, and must begin while some is still free. */
 #include <fcntl.h>
 #include <unistd.h>
 
 #include "log.h"
 
-#define WORTH_BELOW (15.0 / 16) /* in use, of a segment */
+/* Only a segment with a smaller fraction of live data is compacted. */
+#define WORTH_BELOW (15.0 / 16)
 #define REST_TICKS 100u
 
-/* promised_bytes - of a segment under way its share, so that a step is paid for at once. */
+/* reclaimable_bytes() estimates the space that will become free through the compaction done so far.
+ * A partly compacted segment counts in proportion, so that every step counts immediately. */
 static uint64_t promised_bytes(const struct log *log)
 {
     double sum = 0;
@@ -42,13 +44,15 @@ static struct segment *choose_victim(const struct log *log, uint64_t below_id)
     return best;
 }
 
-/* The next records of the victim, and copies of those that are in use. */
+/* This struct holds the next records of the segment that is being compacted, and the copies of the
+ * live records among them. */
 struct step {
     struct loom_io records[RECORDS_AT_ONCE], copies[RECORDS_AT_ONCE], *all[RECORDS_AT_ONCE];
     size_t n_records, n_copies;
 };
 
-/* read_step - as many as the window holds.  A value beyond its size is a step, and is not read. */
+/* read_step() reads as many live values as fit into the window buffer. A value that is larger than
+ * the buffer forms a step of its own and is not read here; append_all() copies it from the file. */
 static int read_step(struct log *log, const struct segment *victim, struct step *step)
 {
     char name[NAME_BYTES];
@@ -76,7 +80,8 @@ static int read_step(struct log *log, const struct segment *victim, struct step 
     return bytes <= WINDOW_BYTES ? segment_read(log, victim, log->window, bytes, from) : 0;
 }
 
-/* offer_step - up to the first copy that has failed, whose error it returns. */
+/* offer_step() reports the new address of each copy to the core with moved(). It stops advancing at
+ * the first copy that failed, drops the later copies, and returns that copy's error. */
 static int offer_step(struct log *log, struct segment *victim, const struct step *step)
 {
     const struct loom_io *copy = step->copies;

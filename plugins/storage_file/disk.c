@@ -1,4 +1,4 @@
-/* disk.c - the system's calls, with their errors said; see log.h. */
+/* This file wraps the file system calls of the value log and logs their errors. See value_log.h. */
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -99,7 +99,7 @@ int disk_sweep(const struct log *log)
     }
     while (rc == 0) {
         errno = 0;
-        /* cppcheck-suppress readdirCalled ; the listing is this call's own */
+        /* cppcheck-suppress readdirCalled ; No other thread uses this directory stream. */
         const struct dirent *file = readdir(listing);
 
         if (file == NULL && errno == 0) break;

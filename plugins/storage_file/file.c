@@ -1,18 +1,18 @@
-/* file.c - the storage backend `file`: values in a log on a local disk (log.h).
+/* This file implements the storage backend "file", which keeps values in a log on a local disk (see
+ * value_log.h).
  *
- * Of the capacity, values are three quarters at most.  A twelfth is kept free, so that put() finds
- * room and compaction has some to work in; the rest may be dead records.  While values leave in the
- * order in which they came, whole segments die and nothing is ever copied.
- */
+ * Live values use at most three quarters of the capacity. A twelfth is kept free for put() and for
+ * compaction. The rest may be dead records. If values are dropped in the order in which they were
+ * written, whole segments become dead and nothing is ever copied. */
 #include <sys/param.h>
 #include <unistd.h>
 
 #include "../common/folder.h"
 #include "log.h"
 
-#define SEGMENTS 128u /* in a full log: each has a descriptor */
+#define SEGMENTS 128u /* Number of segments in a full log. Each needs a file descriptor. */
 #define SEGMENT_MIN_BYTES (128u << 10)
-#define SMALL_BYTES (64u << 20) /* a log below it has few segments, and needs more slack */
+#define SMALL_BYTES (64u << 20) /* A smaller log has few segments and needs more slack. */
 #define WRITE_MAX_BYTES (1u << 20)
 #define FOLDER_BYTES (32u << 10)
 
@@ -33,9 +33,11 @@ static void put(void *self, struct loom_io *const *all, size_t n)
 {
     struct log *log = self;
     uint64_t wanted_bytes = reserve_bytes(log) + log->segment_bytes;
-    /* Between two syncs of a stop a move would leave a value in two places. */
+    /* Do not compact between two syncs of a shutdown, because a moved value would be recorded at
+     * two addresses. */
     bool may_compact = !log->has_manifest;
-    /* The core does not know the places of this batch yet: they cannot be moved. */
+    /* The values of this batch must not be moved, because the core does not have their addresses
+     * yet. */
     uint64_t first_id = log->fresh.segment != NULL ? log->fresh.segment->id : log->last_id + 1;
 
     manifest_retire(log);
@@ -62,7 +64,8 @@ static void drop(void *self, struct loom_io *const *all, size_t n)
     for (size_t i = 0; i < n; i++) segment_drop(self, all[i]);
 }
 
-/* tick - works a little ahead of put(), which then seldom has to. */
+/* tick() starts compaction a little earlier than put() would, so that put() rarely has to
+ * compact. */
 static bool tick(void *self)
 {
     struct log *log = self;
@@ -86,7 +89,7 @@ static size_t buffers_bytes(const struct log *log)
     return BLOCK_BYTES + log->values_out_bytes + 2 * LABELS_BUFFER_BYTES + WINDOW_BYTES;
 }
 
-/* fini - files that no start could use are not left behind. */
+/* fini() deletes the segment files unless a manifest makes them usable for a warm start. */
 static void fini(void *self)
 {
     struct log *log = self;
@@ -104,7 +107,7 @@ static void fini(void *self)
 static void measure(struct log *log, uint64_t capacity_bytes)
 {
     uint64_t least = MIN(SEGMENT_MIN_BYTES, capacity_bytes / 32);
-    /* The file system's own: the folder, trees of extents. */
+    /* Allow for the file system's own metadata: the directory and the extent trees. */
     uint64_t overhead = FOLDER_BYTES + capacity_bytes / 128;
 
     log->segment_bytes =
@@ -113,7 +116,8 @@ static void measure(struct log *log, uint64_t capacity_bytes)
     log->values_out_bytes = MIN(2 * log->segment_bytes, WRITE_MAX_BYTES);
 }
 
-/* begin_empty - for good: after a power cut the old manifest must not be back. */
+/* begin_empty() deletes the manifest and all segments. It syncs the directory first, so that the
+ * old manifest cannot reappear after a power failure. */
 static int begin_empty(struct log *log)
 {
     int rc = disk_remove(log, MANIFEST);

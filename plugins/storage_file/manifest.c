@@ -1,11 +1,12 @@
-/* manifest.c - which segments there are, and what is in use of them; see log.h.
+/* This file writes and reads the manifest, which lists the segments and their live records for a
+ * warm start (see value_log.h).
  *
  *   loom.manifest    struct manifest_head, then for each segment, oldest first:
- *                    struct manifest_row, and a bit per record
+ *                    struct manifest_entry, and one bit per record
  *
- * Numbers are in the machine's order; another machine's fail as another version.  The file is
- * written when all that it names is on the disk.  One that is torn fails its checks.
- */
+ * Integers are in native byte order, so a manifest in the other byte order fails the version check.
+ * The manifest is written after all its segments have been synced. A partly written manifest fails
+ * its checksums. */
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
@@ -15,7 +16,7 @@
 #include "log.h"
 
 #define MAGIC "loomfile"
-#define VERSION 1u /* of the segments' files, too */
+#define VERSION 1u /* This version also covers the format of the segment files. */
 
 struct manifest_head {
     char magic[8];
@@ -25,7 +26,8 @@ struct manifest_head {
 struct manifest_row {
     uint64_t id, labels_bytes, values_bytes;
     uint32_t slot, n_records, live_check;
-    uint32_t check; /* of the above; seeded with which row it is, of how many */
+    /* Checksum of the fields above, seeded with the entry's index and the entry count. */
+    uint32_t check;
 };
 
 static uint32_t row_check(const struct manifest_row *row, uint32_t i, uint32_t n_segments)
@@ -35,7 +37,7 @@ static uint32_t row_check(const struct manifest_row *row, uint32_t i, uint32_t n
 
 static size_t bitmap_bytes(uint32_t n_records) { return round_up(n_records, 8) / 8; }
 
-/* next_in_use - the oldest segment after that id. */
+/* next_in_use() returns the oldest segment that has live records and an id above id, or NULL. */
 static struct segment *next_in_use(const struct log *log, uint64_t id)
 {
     struct segment *next = NULL;
@@ -130,7 +132,8 @@ static bool is_possible(const struct log *log, const struct manifest_row *row)
            row->id > log->last_id && row->n_records > 0 && row->n_records <= RECORDS_MAX;
 }
 
-/* read_segment - the i-th, whose row is at *at. */
+/* read_segment() reads entry i of the manifest at the offset *at, opens its segment and advances
+ * *at. */
 static int read_segment(struct log *log, int fd, uint64_t *at, uint32_t i, uint32_t n_segments,
                         struct segment **ret)
 {

@@ -1,4 +1,4 @@
-/* segment.c - the life of a segment, and reading it; see log.h. */
+/* This file creates, reads and deletes the segments of the value log. See value_log.h. */
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -9,8 +9,8 @@
 
 #include "log.h"
 
-#define NAMES_BYTES 256u               /* of a segment in the folder and in the manifest */
-#define BOUNCE_STACK_BYTES (72u << 10) /* 64 KiB, wherever they begin */
+#define NAMES_BYTES 256u /* Space for a segment's entries in the directory and in the manifest. */
+#define BOUNCE_STACK_BYTES (72u << 10) /* Enough for 64 KiB at any alignment. */
 #define BOUNCE_HEAP_BYTES (2u << 20)
 #define LABELS_READ_BYTES (32u << 10)
 
@@ -107,7 +107,8 @@ void segment_drop(struct log *log, const struct loom_io *io)
     segment_reap(log, segment);
 }
 
-/* read_blocks - O_DIRECT reads whole blocks into aligned memory; files end with a whole one. */
+/* read_blocks() reads through an aligned bounce buffer, because O_DIRECT can read only whole blocks
+ * into aligned memory. A values file always ends with a whole block. */
 static int read_blocks(int fd, char *to, size_t bytes, uint64_t at)
 {
     _Alignas(BLOCK_BYTES) char stack[BOUNCE_STACK_BYTES];
@@ -138,7 +139,8 @@ int segment_read(const struct log *log, const struct segment *segment, char *to,
     return rc == 0 ? 0 : disk_failed(log, "read", segment_name(segment->id, VALUES, name));
 }
 
-/* parse_labels - the whole records among bytes of labels_in; none, if the first is damaged. */
+/* parse_labels() parses the complete records in the first bytes bytes of labels_in. It returns
+ * their number, which is 0 if the first record is incomplete or corrupt. */
 static int parse_labels(const struct log *log, const struct segment *segment, struct cursor from,
                         size_t bytes, struct loom_io ret[RECORDS_AT_ONCE])
 {

@@ -1,4 +1,4 @@
-/* guard.c - see guard.h. */
+/* This file catches faults inside LMDB. See guard.h. */
 #include "guard.h"
 
 #include <setjmp.h>
@@ -7,7 +7,8 @@
 
 static const int signals[] = {SIGBUS, SIGSEGV};
 static struct sigaction former[2];
-/* initial-exec: another model may allocate when a handler looks first. */
+/* The initial-exec TLS model is required, because other models may allocate memory on the first
+ * access, which may be in a signal handler. */
 static _Thread_local sigjmp_buf *volatile way_out __attribute__((tls_model("initial-exec")));
 
 static void on_fault(int number, siginfo_t *info, void *context)
@@ -17,9 +18,11 @@ static void on_fault(int number, siginfo_t *info, void *context)
 
     (void)context;
     if (way_out != NULL && info->si_code > 0) siglongjmp(*way_out, 1);
-    /* Not by a call: the node blames the plugins on the stack.  The instruction faults again. */
+    /* Reinstall the previous handler and let the instruction fault again. Calling the handler
+     * directly would put this plugin on the stack, and the node would attribute the crash to it. */
     sigaction(number, next, NULL);
-    *next = (struct sigaction){.sa_handler = SIG_DFL}; /* that handler may hand it back */
+    /* That handler may pass the signal back to this one. */
+    *next = (struct sigaction){.sa_handler = SIG_DFL};
     if (info->si_code > 0) return;
     sigemptyset(&until_return);
     sigaddset(&until_return, number);
@@ -29,7 +32,8 @@ static void on_fault(int number, siginfo_t *info, void *context)
 
 void guard_install(void)
 {
-    /* SA_NODEFER: so the jump need not restore the mask, which would cost every run a call. */
+    /* With SA_NODEFER, siglongjmp() need not restore the signal mask. Saving the mask would cost a
+     * system call in every guard_run(). */
     struct sigaction own = {.sa_sigaction = on_fault,
                             .sa_flags = SA_SIGINFO | SA_NODEFER | SA_ONSTACK};
 

@@ -1,9 +1,12 @@
-/* lmdb.c - the storage backend `lmdb`: values in a B+tree (records.h), written in batches.
+/* This file implements the storage backend "lmdb", which keeps values in a B+tree (records.h) and
+ * writes them in batches.
  *
- * Commits are not synced, and a power cut may leave any mixture of pages.  So a database is opened
- * again only beside the file CLEAN, which sync() makes and the next change takes away first.
- * A delete needs free pages like any write: puts leave a reserve, of the capacity and on the disk.
- */
+ * Commits are not synced, so a power failure may leave any mixture of old and new pages. A database
+ * is therefore reopened only if the marker file CLEAN exists. sync() creates that file, and the
+ * next write first deletes it.
+ *
+ * A delete needs free pages, like any write. So puts leave a reserve, both in the map and on the
+ * disk. */
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -20,38 +23,42 @@
 
 #define DATA "loom.mdb"
 #define LOCK DATA "-lock"
-#define CLEAN "loom.mdb-clean-1" /* the version of records.h */
-#define READERS_MAX 254u         /* at the same moment */
-#define FOLDER_BYTES (64u << 10) /* with the file of locks */
+#define CLEAN "loom.mdb-clean-1" /* The number is the version of the format in records.h. */
+#define READERS_MAX 254u         /* Maximum number of concurrent readers. */
+#define FOLDER_BYTES (64u << 10) /* Space for the directory and the lock file. */
 #define MAP_MIN_BYTES (256u << 10)
 #define RESERVE_MAX_BYTES (64u << 20)
-#define PIECES_MAX 512u /* of a commit: LMDB keeps the memory of its dirty pages for good */
+/* Limit per commit, because LMDB never frees the memory of its dirty pages. */
+#define PIECES_MAX 512u
 #define DROPS_MIN 1024u
-#define DELETES_MAX 256u /* of a commit: the list of pages that it frees should fit one */
+#define DELETES_MAX 256u /* Limit per commit, so that the list of freed pages fits in one page. */
 
 struct keys {
     uint64_t first, end;
 };
 
 struct lmdb {
-    const char *dir; /* option */
+    const char *dir; /* Value of the option "dir". */
 
     const struct loom_host *host;
     uint64_t *n_errors, *used_gauge, *disk_gauge;
     int dir_fd, data_fd;
-    pthread_rwlock_t env_lock; /* readers hold it, so that env can be replaced */
+    /* Readers hold this lock, so that the writer can safely replace env. */
+    pthread_rwlock_t env_lock;
     MDB_env *env;
     MDB_dbi dbi;
     uint64_t map_bytes, reserve_bytes, disk_bytes, used_bytes, last_place;
 
-    struct keys *drops; /* not yet deleted */
+    struct keys *drops; /* Key ranges that were dropped but are not deleted yet. */
     size_t n_drops, drops_room;
-    bool is_clean;  /* CLEAN may be there */
-    bool is_unsafe; /* a drop was lost, or a sync has failed: no later one can be believed */
-    bool is_broken; /* a fault has left a transaction that can be neither ended nor begun again */
+    bool is_clean; /* True if the file CLEAN may exist. */
+    /* True if a drop was lost or a sync failed. No later sync can then be trusted. */
+    bool is_unsafe;
+    /* True if a fault left a write transaction that can be neither ended nor restarted. */
+    bool is_broken;
 };
 
-/* A transaction, under the guard. */
+/* This struct describes one transaction, which runs inside guard_run(). */
 struct work {
     struct lmdb *lmdb;
     int (*run)(struct work *work);
@@ -61,11 +68,12 @@ struct work {
     struct loom_io *const *all;
     size_t n;
     uint64_t piece;
-    struct keys rest; /* of the last of n drops that are left */
+    struct keys rest; /* Undeleted part of the last of the n remaining drops. */
     char *label;
 };
 
-/* failed - [any-thread] logs and counts an errno or a code of LMDB; returns ours. */
+/* failed() logs and counts rc, which is an errno or an LMDB error code. It returns the matching
+ * LOOM_E_* code. Any thread may call it. */
 static int failed(const struct lmdb *lmdb, const char *verb, int rc)
 {
     if (rc == MDB_MAP_FULL || rc == MDB_TXN_FULL) return LOOM_E_NOSPACE;
@@ -98,7 +106,8 @@ static int open_database(void *self)
     return rc;
 }
 
-/* close_database - one that is broken still holds its mutex, which must stay mapped. */
+/* close_database() leaks a broken environment, because that still holds its mutex, which must stay
+ * mapped. */
 static void close_database(struct lmdb *lmdb)
 {
     if (lmdb->env != NULL && !lmdb->is_broken) mdb_env_close(lmdb->env);
@@ -148,7 +157,8 @@ static int write_work(struct work *work)
     struct lmdb *lmdb = work->lmdb;
     int rc = transact(work), again = 0;
 
-    /* After a meta page could not be written, LMDB refuses even to read until it is opened anew. */
+    /* After a failed write of a meta page, LMDB refuses even reads until the database is
+     * reopened. */
     if (rc != 0 && rc != GUARD_FAULT &&
         transact(&(struct work){.lmdb = lmdb, .run = do_nothing, .flags = MDB_RDONLY}) ==
             MDB_PANIC) {
@@ -190,7 +200,8 @@ static int begin_change(struct lmdb *lmdb)
 static int delete_some(struct work *work)
 {
     const struct lmdb *lmdb = work->lmdb;
-    /* Each may copy a leaf and its neighbour, whose old pages are free two commits later. */
+    /* Each delete may copy a leaf page and its neighbor. The old pages become free only two commits
+     * later. */
     uint64_t left = MIN(1 + lmdb->reserve_bytes / page_bytes() / 8, DELETES_MAX);
 
     work->n = lmdb->n_drops;
@@ -205,7 +216,7 @@ static int delete_some(struct work *work)
     return 0;
 }
 
-/* flush_drops - what fails is tried again by the next call. */
+/* flush_drops() deletes the queued key ranges. The next call retries any that fail. */
 static int flush_drops(struct lmdb *lmdb)
 {
     while (lmdb->n_drops > 0 && !lmdb->is_broken) {
@@ -252,21 +263,22 @@ static void drop(void *self, struct loom_io *const *all, size_t n)
 
 static bool tick(void *self)
 {
-    guard_install(); /* the node may have set its own handlers since init() */
+    guard_install(); /* The node may have installed its own signal handlers since init(). */
     flush_drops(self);
     return false;
 }
 
 /* ---- put() and get() ------------------------------------------------------------------------- */
 
-/* charge - LMDB merges leaves only when they are less than a quarter full. */
+/* charge() assumes leaf pages that are a quarter full, because LMDB merges only emptier pages. */
 static uint64_t charge(const void *self, uint32_t label_bytes, uint32_t value_bytes)
 {
     (void)self;
     return record_weight(label_bytes, value_bytes, 4) * 6 / 5;
 }
 
-/* claim_disk - a full disk is met here, and not by the deletes that could relieve it. */
+/* claim_disk() allocates disk space before a put. So a full disk makes a put fail, and not one of
+ * the deletes that could free space. */
 static int claim_disk(struct lmdb *lmdb, uint64_t bytes)
 {
     if (bytes <= lmdb->disk_bytes) return 0;
@@ -276,7 +288,8 @@ static int claim_disk(struct lmdb *lmdb, uint64_t bytes)
     return 0;
 }
 
-/* put_some - all, n and piece say where to begin, and afterwards what is left. */
+/* put_some() writes up to CHUNKS_MAX chunks. work->all, work->n and work->chunk give the starting
+ * point, and are advanced past the written chunks. */
 static int put_some(struct work *work)
 {
     for (unsigned n_pieces = 0; work->n > 0; work->all++, work->n--, work->piece = 0) {
@@ -292,7 +305,8 @@ static int put_some(struct work *work)
     return 0;
 }
 
-/* admit - gives places to those that fit; returns what the file must then hold, or 0. */
+/* admit() assigns addresses to the values that fit, and sets an error for the others. It returns
+ * the file size that the accepted values need, or 0 if none was accepted. */
 static uint64_t admit(struct lmdb *lmdb, struct loom_io *const *all, size_t n)
 {
     uint64_t before = lmdb->used_bytes + lmdb->reserve_bytes, needed = before;
@@ -334,7 +348,8 @@ static void put(void *self, struct loom_io *const *all, size_t n)
 
 static int get_one(struct work *work) { return record_get(work->cursor, *work->all); }
 
-/* get - a transaction for each: while one is open, no page that was freed is used again. */
+/* get() uses a separate transaction for each value, because LMDB cannot reuse freed pages while a
+ * read transaction is open. */
 static void get(void *self, struct loom_io *const *all, size_t n)
 {
     struct lmdb *lmdb = self;
@@ -372,7 +387,8 @@ static int find_next(struct work *work)
     return record_next(work->cursor, *work->all, work->label);
 }
 
-/* recover - found() is called outside of the guard: a fault of the core is not ours to catch. */
+/* recover() calls found() outside guard_run(), so that the guard does not catch faults in the
+ * core. */
 static int recover(void *self, int (*found)(void *to, const struct loom_io *io), void *to)
 {
     struct lmdb *lmdb = self;
@@ -391,7 +407,7 @@ static int recover(void *self, int (*found)(void *to, const struct loom_io *io),
     }
     if (next.label != NULL) lmdb->host->free(lmdb->host, next.label, LOOM_LABEL_MAX);
     lmdb->last_place = io.place;
-    /* This counts the pages in use. */
+    /* An empty write transaction updates used_bytes. */
     if (rc == MDB_NOTFOUND) rc = write_work(&(struct work){.lmdb = lmdb, .run = do_nothing});
     return rc != 0 ? failed(lmdb, "recover", rc) : code;
 }
@@ -408,7 +424,8 @@ static int remove_database(struct lmdb *lmdb)
     return remove_file(lmdb, LOCK);
 }
 
-/* reopen - false: there is none that is clean, fits the capacity, and can be opened. */
+/* reopen() opens the existing database. It returns false unless the database was closed cleanly,
+ * fits the capacity and can be opened. */
 static bool reopen(struct lmdb *lmdb)
 {
     struct stat status;
@@ -442,7 +459,7 @@ static void fini(void *self)
 static int init(void *self, const struct loom_host *host, const struct loom_storage_env *env)
 {
     struct lmdb *lmdb = self;
-    /* The file system's own: the folder, the tree of extents. */
+    /* Allow for the file system's own metadata: the directory and the extent tree. */
     uint64_t overhead = FOLDER_BYTES + env->capacity_bytes / 256;
     int rc;
 
@@ -463,7 +480,7 @@ static int init(void *self, const struct loom_host *host, const struct loom_stor
     else if ((rc = remove_database(lmdb)) == 0 && (rc = guard_run(open_database, lmdb)) == 0)
         return 0;
     lmdb->is_broken = rc == GUARD_FAULT;
-    lmdb->is_clean = true; /* what is there stays */
+    lmdb->is_clean = true; /* This keeps fini() from deleting the existing files. */
     fini(lmdb);
     return host->fail(host, folder_code(rc), "dir", "cannot make " DATA " in it: %s",
                       mdb_strerror(rc == GUARD_FAULT ? EIO : rc));

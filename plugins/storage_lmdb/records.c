@@ -1,4 +1,4 @@
-/* records.c - see records.h. */
+/* This file writes and reads the chunks of a record in LMDB. See records.h. */
 #include "records.h"
 
 #include <string.h>
@@ -8,14 +8,15 @@
 #define XXH_INLINE_ALL
 #include <xxhash.h>
 
-/* LMDB's own. */
+/* These sizes are properties of LMDB's file format. */
 #define PAGE_MAX_BYTES 32768
 #define PAGE_HEAD_BYTES 16u
-#define NODE_BYTES 18u /* with its key, and its index in the page */
+#define NODE_BYTES 18u /* Size of a node with its key and its index entry in the page. */
 #define PAGE_NUMBER_BYTES 8u
 
 struct head {
-    uint32_t check; /* of place, lengths and label; the core has that of the value */
+    /* Checksum of the address, lengths and label. The core checks the value itself. */
+    uint32_t check;
     uint32_t label_bytes, value_bytes;
 };
 
@@ -38,7 +39,7 @@ uint64_t record_weight(uint32_t label_bytes, uint32_t value_bytes, uint32_t leaf
     uint64_t bytes = whole_bytes(label_bytes, value_bytes), rest = bytes % piece_bytes();
     uint64_t paged = page_bytes() + leaf_factor * (NODE_BYTES + PAGE_NUMBER_BYTES);
 
-    /* A piece of more than half a page has one to itself. */
+    /* A chunk of more than half a page gets a page of its own. */
     return bytes / piece_bytes() * paged +
            (rest > 0 ? MIN(leaf_factor * (NODE_BYTES + rest), paged) : 0);
 }
@@ -66,7 +67,7 @@ int record_put(MDB_cursor *cursor, const struct loom_io *io, uint64_t piece)
     return rc;
 }
 
-/* copy_out - bytes of a record, from an offset on. */
+/* copy_out() copies bytes bytes of the record at place into to, starting at the offset from. */
 static int copy_out(MDB_cursor *cursor, uint64_t place, uint64_t from, void *to, size_t bytes)
 {
     for (size_t done = 0, n; done < bytes; done += n, from += n) {

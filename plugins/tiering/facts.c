@@ -1,4 +1,4 @@
-/* facts.c - what INFO, the metrics and /health say of the storage backend. */
+/* This file reports the state of the storage backend in INFO, the metrics and /health. */
 #include "core/store/tier.h"
 #include "plugins/tiering/tiering.h"
 

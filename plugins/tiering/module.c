@@ -1,4 +1,6 @@
-/* module.c - the tier's life within the node's: its start, warm or empty, and its end. */
+/* This file starts and stops the storage tier (core/store/tier.h) together with the node. The tier
+ * starts either empty or warm. A warm start reloads the keys that the previous run saved in the
+ * backend. */
 #include <inttypes.h>
 #include <unistd.h>
 
@@ -13,8 +15,9 @@ extern const struct module tiering_module;
 
 struct tiering {
     bool is_warm;
-    uv_async_t loaded;    /* data not NULL: it is open */
-    struct error failure; /* of the warm start */
+    /* Signaled when loading has ended. loaded.data is non-NULL once it is initialized. */
+    uv_async_t loaded;
+    struct error failure; /* Error of the warm start, or code 0. */
 };
 
 static struct tiering *tiering_of(const struct server *server)
@@ -67,7 +70,7 @@ static int tiering_open(struct server *server, struct error *error)
     return tier_open(server->store, &settings, error);
 }
 
-/* Before the recovery of a log begins, which may need it. */
+/* tiering_attach() starts the tier before WAL recovery begins, because recovery may need it. */
 static int tiering_attach(struct server *server, struct error *error)
 {
     struct tiering *own = tiering_of(server);

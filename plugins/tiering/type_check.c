@@ -1,7 +1,7 @@
-/* type_check.c - refuses a warm start that needs the type of a disabled or replaced plugin.
+/* This file refuses a warm start that needs the data type of a disabled or replaced plugin.
  *
- * The backend knows the type of a value only by its position among the types of the last run.  So a
- * value of any type other than string needs all of those types. */
+ * The backend identifies the type of a value only by its position in the previous run's list of
+ * types. So a value of any type other than string needs all types of that list. */
 #include <stdio.h>
 
 #include "core/command/door.h"
@@ -10,7 +10,8 @@
 #include "plugins/common/rdb.h"
 #include "plugins/tiering/tiering.h"
 
-/* It opens no file, because the node goes on if the result is false. */
+/* lacks_bundled_type() returns true if a bundled data type is missing or replaced. It loads no
+ * plugin file, because the node continues to start if the result is false. */
 static bool lacks_bundled_type(void)
 {
     for (unsigned byte = 0; byte <= UINT8_MAX; byte++) {
@@ -24,7 +25,8 @@ static bool lacks_bundled_type(void)
     return false;
 }
 
-/* A plugin whose file cannot be loaded may have a type too. */
+/* may_have_type() returns true if the plugin defines a data type, or if its file cannot be loaded
+ * to find out. */
 static bool may_have_type(const struct config *config, const struct bundled_entry *entry)
 {
     struct error ignored;
@@ -45,7 +47,8 @@ static void list_missing_plugins(const struct config *config, char *ret, size_t 
                                   entry->name, entry->file);
 }
 
-/* Returns the backend's name if it has no option "dir". */
+/* backend_directory() returns the backend's "dir" option, or the backend's name if it has no such
+ * option. */
 static const char *backend_directory(const struct config *config)
 {
     char name[CONFIG_NAME_MAX];

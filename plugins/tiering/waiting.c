@@ -1,5 +1,6 @@
-/* waiting.c - a client's command waits, without a lock or a thread, until its values are in memory;
- * one that adds to the memory, while the writer is behind. */
+/* This file delays a client's command until its values have been read from the storage backend into
+ * memory. The waiting command holds no lock and blocks no thread. A command that uses more memory
+ * also waits while the tier's writer thread has a backlog. */
 #include <string.h>
 
 #include "core/command/fetch.h"
@@ -7,7 +8,8 @@
 #include "core/server/conn_requests.h"
 #include "plugins/tiering/tiering.h"
 
-/* Values may leave again before the command gets to them.  Then it reads them itself. */
+/* A setback occurs when fetched values are evicted again before the command runs. After this many
+ * setbacks the command runs anyway and reads the values synchronously. */
 #define SETBACKS_MAX 16
 
 enum verdict { RUNS, WAITS, REFUSED };
@@ -24,10 +26,12 @@ static bool adds_too_much(const struct call *call)
     return !session_in_multi(call->session) && (call->command->flags & COMMAND_GROWS);
 }
 
-/* refuse - before anything has been done or logged.  EXEC says itself that it was discarded. */
+/* refuse() rejects a command with IOERR before it has been run or logged. EXEC is allowed to run,
+ * because it reports the discarded transaction itself. */
 static enum verdict refuse(struct call *call, const char *why)
 {
-    if (call->session->waiting != SESSION_CLEAR) return WAITS; /* replies keep their order */
+    /* Wait for the earlier commands, so that the replies stay in order. */
+    if (call->session->waiting != SESSION_CLEAR) return WAITS;
     transaction_spoil(call->session);
     if (is_exec(call)) return RUNS;
     reply_error(call->reply, "IOERR storage backend %s %s; the command was not run",
@@ -65,7 +69,7 @@ bool waiting_arrived(struct call *call, bool again)
     return verdict == RUNS;
 }
 
-/* So the values of a pipeline are read side by side. */
+/* Fetching ahead lets the backend read the values of a whole pipeline concurrently. */
 void waiting_held(const struct call *call)
 {
     const struct command *command = call->command;

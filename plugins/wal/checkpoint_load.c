@@ -1,8 +1,9 @@
-/* checkpoint_load.c - the records of a checkpoint into an empty store, in bulk.  Not: commands,
- * victims, the log.
+/* This file loads the records of a checkpoint into an empty store in bulk. Loading bypasses
+ * commands, eviction and the WAL.
  *
- * Records are taken in batches: parsed, hashed and prefetched together, so that their cache misses
- * overlap, then inserted under one hold of the lock per run of records of the same partition. */
+ * Records are processed in batches. A batch is parsed, hashed and prefetched together, so that its
+ * cache misses overlap. Consecutive records of the same partition are then inserted under one
+ * acquisition of its lock. */
 #include "plugins/wal/checkpoint_load.h"
 
 #include <string.h>
@@ -18,16 +19,17 @@
 struct loaded {
     struct store_key key;
     struct loom_value value;
-    struct slice piece; /* at not NULL: it goes into the object that the key has, of this type */
+    /* If chunk.at is not NULL, the record continues the key's existing object of this type. */
+    struct slice piece;
     const struct loom_type *type;
-    size_t offset; /* of its record */
+    size_t offset; /* Offset of the record in the input. */
 };
 
 struct load {
     struct store *store;
     struct slice records;
-    struct unpack rest; /* those that are not parsed yet */
-    uint64_t n, n_done; /* records there should be; that are inserted */
+    struct unpack rest; /* The records that have not been parsed yet. */
+    uint64_t n, n_done; /* Number of records expected, and number processed so far. */
     uint64_t now_ms;
     int (*other)(void *arg, struct slice bytes, struct error *error);
     void *arg;
@@ -45,7 +47,8 @@ static int load_corrupt(const struct load *l, uint64_t i, size_t offset, const c
                      why);
 }
 
-/* load_failed - rc: LOOM_E_NOMEM, or what a type has said of its value. */
+/* load_failed() sets the error for record i. rc is LOOM_E_NOMEM or the error of the data type's
+ * decoder. */
 static int load_failed(const struct load *l, const struct loaded *one, uint64_t i, int rc)
 {
     if (rc != LOOM_E_NOMEM)
@@ -80,7 +83,8 @@ static int load_object(const struct checkpoint_record *record, struct loom_value
     return 0;
 }
 
-/* load_prepare - how this store keeps such a value. */
+/* load_prepare() converts a parsed record to the store's representation of its key and value, and
+ * prefetches the key's index entry. */
 static int load_prepare(struct load *l, const struct checkpoint_record *record, struct loaded *one)
 {
     one->value = (struct loom_value){.at = record->value.at,
@@ -116,7 +120,8 @@ static int take_other(struct load *l)
     return l->other(l->arg, other, l->error);
 }
 
-/* parse_batch - or one record that is not of an entry: those are taken between batches. */
+/* parse_batch() parses up to BATCH records into l->batch. A record that is not a key ends the
+ * batch, and is passed to other() by the next call. */
 static int parse_batch(struct load *l)
 {
     for (; l->n_batch < BATCH && l->n_done + l->n_batch < l->n; l->n_batch++) {
@@ -159,7 +164,8 @@ static int insert_one(struct load *l, const struct loaded *one, uint64_t i)
     if (partition_install(&one->key, NULL, &one->value, ROOM_BORROW, &e) != 0)
         return load_failed(l, one, i, LOOM_E_NOMEM);
     value_account(p, e, 1);
-    if (p->watches.n > 0) watch_bump(p, e, one->key.key.hash, false); /* a client may wait */
+    /* A client may be waiting for this key. */
+    if (p->watches.n > 0) watch_bump(p, e, one->key.key.hash, false);
     return 0;
 }
 

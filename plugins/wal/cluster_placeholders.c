@@ -1,10 +1,11 @@
-/* cluster_placeholders.c - the commands of the cluster plugin, for a node that has disabled it.
+/* This file defines placeholders for the commands of the cluster plugin, for a node that has
+ * disabled that plugin.
  *
- * A logged script runs again at recovery, perhaps after that plugin was enabled or disabled.  The
- * script can learn whether a command exists, its arity and its ACL categories, and it may call WAIT
- * and WAITAOF, which the script host answers itself.  So these properties must not depend on the
- * plugin.  tests/e2e/suites/plugins_data.py fails if they differ from the plugin's own tables.
- */
+ * A script in the WAL runs again during recovery, perhaps after the cluster plugin was enabled or
+ * disabled. The script can query whether a command exists, its arity and its ACL categories. It may
+ * also call WAIT and WAITAOF, which the scripting plugin answers itself. So these properties must
+ * not depend on the cluster plugin. tests/e2e/suites/plugins_data.py fails if they differ from the
+ * plugin's own tables. */
 #include "core/command/command.h"
 #include "core/plugin/bundled.h"
 #include "plugins/wal/plugin_check.h"

@@ -1,4 +1,4 @@
-/* cmd_backup.c - see cmd_backup.h. */
+/* This file implements the LOOM.BACKUP command. See cmd_backup.h. */
 #include "plugins/wal/cmd_backup.h"
 
 #include <errno.h>
@@ -18,11 +18,11 @@
 #include "plugins/wal/replica/cluster.h"
 
 #define NAME_MAX_BYTES 128
-#define BARRIER_MS 30000u /* so long a cluster may take to say where it stands */
+#define BARRIER_MS 30000u /* Time that the node may take to catch up with the cluster. */
 
 static uint64_t now_ms(void) { return clock_monotonic_ns() / 1000000; }
 
-/* ---- who has one under way ------------------------------------------------------------------- */
+/* ---- backups in progress --------------------------------------------------------------------- */
 
 static void drop(struct backup *backup)
 {
@@ -31,7 +31,7 @@ static void drop(struct backup *backup)
     *backup = (struct backup){0};
 }
 
-/* NULL: none. */
+/* find() returns the backup of the client with the id owner, or NULL. */
 static struct backup *find(struct backups *backups, uint64_t owner)
 {
     for (uint32_t i = 0; i < BACKUPS_MAX; i++)
@@ -39,7 +39,8 @@ static struct backup *find(struct backups *backups, uint64_t owner)
     return NULL;
 }
 
-/* A place that is free, or whose client has not been heard of for too long; NULL: none. */
+/* find_free() returns a free slot, or NULL if all are in use. It reclaims a slot if its lease has
+ * expired. */
 static struct backup *find_free(struct backups *backups)
 {
     for (uint32_t i = 0; i < BACKUPS_MAX; i++) {
@@ -50,7 +51,8 @@ static struct backup *find_free(struct backups *backups)
     return NULL;
 }
 
-/* The client's, or a new one; NULL: too many. */
+/* find_or_take() returns the client's backup, and creates it if necessary. It returns NULL if
+ * BACKUPS_MAX other backups are in progress. */
 static struct backup *find_or_take(struct server *server, uint64_t owner)
 {
     struct backups *backups = &durable_of(server)->backups;
@@ -88,10 +90,11 @@ struct file {
 struct files {
     const char *dir;
     uint64_t sequence;
-    struct text all; /* of struct file */
+    struct text all; /* Array of struct file. */
 };
 
-/* 0, or a negative errno. */
+/* add_file() adds name to the list if the file belongs to the snapshot. It returns 0 or a negative
+ * errno. */
 static int add_file(void *arg, const char *name)
 {
     struct files *files = arg;
@@ -110,7 +113,8 @@ static int add_file(void *arg, const char *name)
 
 static bool is_manifest(const char *name) { return strstr(name, ".manifest") != NULL; }
 
-/* The manifest last, as on disk: what has it has everything. */
+/* compare_files() sorts the manifest last, in the order in which the files were written. So a copy
+ * that contains the manifest is complete. */
 static int compare_files(const void *a, const void *b)
 {
     const struct file *left = a, *right = b;
@@ -164,8 +168,9 @@ static void reply_ready(struct call *call, uint64_t sequence)
     text_free(&files.all);
 }
 
-/* catch_up - this node is to hold everything acknowledged before BEGIN, by whichever node.  0: it
- * does; LOOM_E_TIMEOUT: not yet; else the sentence says why not. */
+/* catch_up() checks whether this node has every write that any node acknowledged before BEGIN. It
+ * returns 0 if so, LOOM_E_TIMEOUT if the node is still catching up, or another code with error
+ * set. */
 static int catch_up(struct backup *backup, struct error *error)
 {
     struct cluster *cluster = backup->server->cluster;
@@ -176,7 +181,7 @@ static int catch_up(struct backup *backup, struct error *error)
         backup->barrier = cluster_barrier(cluster);
         backup->begun_ms = now_ms();
     }
-    /* A group that has moved away meanwhile was not waited for. */
+    /* Check again, because the barrier does not wait for a group that moved to another node. */
     if (cluster_barrier_reached(cluster, backup->barrier)) return cluster_holds_all(cluster, error);
     if (now_ms() - backup->begun_ms < BARRIER_MS) return LOOM_E_TIMEOUT;
     return error_set(
@@ -186,8 +191,9 @@ static int catch_up(struct backup *backup, struct error *error)
         BARRIER_MS / 1000);
 }
 
-/* One step towards a pinned snapshot.  0: it is there; LOOM_E_TIMEOUT: not yet; else the sentence
- * says why not.  A snapshot that was running at BEGIN is older than BEGIN: ours comes after it. */
+/* advance() takes the next step toward a pinned snapshot without blocking. It returns 0 when the
+ * snapshot is pinned, LOOM_E_TIMEOUT while it is not ready, or another code with error set. A
+ * snapshot that was already running at BEGIN is too old, so a new one is started after it. */
 static int advance(struct backup *backup, bool partial, struct error *error)
 {
     struct replica *replica = backup->server->replica;
@@ -210,7 +216,8 @@ static int advance(struct backup *backup, bool partial, struct error *error)
                                 &backup->sequence, error);
 }
 
-/* is_recorded - a client asks until the snapshot is there: only the first time is an event. */
+/* is_recorded() writes BEGIN to the audit log. If that fails, it replies with an error and returns
+ * false. A client repeats BEGIN until the snapshot is ready, and only the first call is audited. */
 static bool is_recorded(struct call *call, struct backups *backups, bool partial)
 {
     const struct audit_event event = {AUDIT_BACKUP, AUDIT_ACCEPTED, .session = call->session};
@@ -256,7 +263,8 @@ static void run_begin(struct call *call)
 
 /* ---- READ, END ------------------------------------------------------------------------------- */
 
-/* Is name one of the client's snapshot?  Prolongs its lease. */
+/* may_read() renews the client's lease and returns true if name is a file of its pinned snapshot.
+ * Otherwise it replies with an error. */
 static bool may_read(struct call *call, const char *name)
 {
     struct backups *backups = &durable_of(server_of(call))->backups;
@@ -280,7 +288,9 @@ static bool may_read(struct call *call, const char *name)
     return why == NULL;
 }
 
-/* Straight from the file into the reply: its length is known before, and checked after. */
+/* read_into() reads up to n bytes at the offset at directly into the reply buffer. The length is
+ * computed from the file size in advance and verified after the read. It returns 0 or a negative
+ * errno. */
 static int read_into(struct reply *reply, int fd, uint64_t at, uint64_t n)
 {
     struct disk *disk = disk_real();
@@ -292,7 +302,7 @@ static int read_into(struct reply *reply, int fd, uint64_t at, uint64_t n)
     if (at >= (uint64_t)bytes) n = 0;
     else if (n > (uint64_t)bytes - at) n = (uint64_t)bytes - at;
     to = reply_reserve(reply, n + REPLY_HEAD_BYTES + 2);
-    if (to == NULL) return 0; /* the reply has failed, and its connection ends */
+    if (to == NULL) return 0; /* The reply is marked as failed, which closes the connection. */
     body = reply_head(to, '$', n);
     got = n == 0 ? 0 : disk_read_all(disk, fd, at, body, n);
     if (got < 0) return (int)got;
@@ -314,7 +324,8 @@ static void run_read(struct call *call)
         call_error(call, "value is not an integer or out of range");
         return;
     }
-    /* Cut at NAME_MAX_BYTES or at a zero, it is no name of ours either. */
+    /* A name that is truncated at NAME_MAX_BYTES or at a NUL byte is still checked by
+     * may_read(). */
     snprintf(name, sizeof name, "%.*s", (int)(given.bytes < INT_MAX ? given.bytes : 0), given.at);
     if (!may_read(call, name)) return;
     snprintf(path, sizeof path, "%s/%s", durable_dir(server_of(call)), name);

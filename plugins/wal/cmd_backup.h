@@ -1,20 +1,19 @@
-/* cmd_backup.h - a node's newest snapshot, handed to a client file by file: what `loomctl backup`
- * talks to.
+/* LOOM.BACKUP sends a node's newest snapshot to a client, file by file. `loomctl backup` uses it.
  *
- *   LOOM.BACKUP BEGIN              has a snapshot taken and pins it.  A map: state "pending" and
- *                                  percent until it is there (ask again), then state "ready" with
- *                                  sequence and files: a list of [name, bytes].  On a member of a
- *                                  cluster: refused unless it holds every group, and not before it
- *                                  has all that was acknowledged anywhere.  BEGIN PARTIAL: what it
- *                                  has
- *   LOOM.BACKUP READ name at n     at most n bytes (and at most BACKUP_READ_MAX) of such a file;
- *                                  empty: its end
- *   LOOM.BACKUP END                unpins
+ * LOOM.BACKUP BEGIN takes a snapshot and pins it, so that its files are not deleted. The reply is a
+ * map. While the snapshot is being taken, the map has state "pending" and percent, and the client
+ * repeats the command. Then it has state "ready", sequence, and files, which is a list of [name,
+ * bytes]. A cluster member refuses BEGIN unless it has a replica of every Raft group, and first
+ * catches up with all writes that any node has acknowledged. BEGIN PARTIAL skips both conditions.
  *
- * A backup belongs to its connection, and ends with it, or BACKUP_LEASE_MS after its last word.
- * The files are read on the I/O thread: BACKUP_READ_MAX bytes that were written moments ago and are
- * in the page cache, rarely a disk's own time.  That is the bound on what a backup can hold up.
- */
+ * LOOM.BACKUP READ name offset count returns up to count bytes of one file, and at most
+ * BACKUP_READ_MAX. An empty reply means the end of the file.
+ *
+ * LOOM.BACKUP END unpins the snapshot.
+ *
+ * A backup belongs to its connection. It ends when the connection closes, or BACKUP_LEASE_MS after
+ * its last command. READ runs on the I/O thread, so it can delay other clients for one read of
+ * BACKUP_READ_MAX bytes. The files were just written and are usually in the page cache. */
 #ifndef PLUGINS_WAL_CMD_BACKUP_H
 #define PLUGINS_WAL_CMD_BACKUP_H
 
@@ -22,27 +21,33 @@
 
 #define BACKUP_READ_MAX (1u << 20)
 #define BACKUP_LEASE_MS 300000u
-#define BACKUPS_MAX 4u /* under way at once */
+#define BACKUPS_MAX 4u /* Maximum number of concurrent backups. */
 
 struct backup {
     struct server *server;
-    uint64_t owner; /* client's id; 0: free */
+    uint64_t owner; /* Client id, or 0 if this slot is free. */
     uint64_t touched_ms;
-    uint64_t barrier; /* of the cluster, before the snapshot; 0: not asked for */
+    /* Id of the cluster barrier that must be reached before the snapshot, or 0 if none was
+     * requested yet. */
+    uint64_t barrier;
     uint64_t begun_ms;
-    bool started;      /* the snapshot that will hold everything acknowledged before BEGIN */
-    uint64_t sequence; /* of the pinned snapshot; 0: not there yet */
+    /* True once a snapshot has been started that includes every write acknowledged before BEGIN. */
+    bool started;
+    uint64_t sequence; /* Sequence number of the pinned snapshot, or 0 if it is not ready yet. */
 };
 
-/* Few, seldom, and from any I/O thread: one lock, held for moments, never while reading a file. */
+/* This is the table of backups in progress. Any I/O thread may use it. Backups are rare, so one
+ * mutex is enough. It is held briefly and never while a file is read. */
 struct backups {
     pthread_mutex_t lock;
     struct backup all[BACKUPS_MAX];
-    uint32_t n; /* atomic for backup_client_gone() */
+    /* Number of backups. It is atomic, because backup_client_gone() reads it without the mutex. */
+    uint32_t n;
 };
 
-/* backup_client_gone - a connection has closed.  One relaxed load while there is no backup.
- * [any-thread] */
+/* backup_client_gone() ends the backup of a client, if it has one.
+ * Thread: any.
+ * Cost: one relaxed load while no backup is in progress. */
 void backup_client_gone(struct server *server, uint64_t client_id);
 
 #endif

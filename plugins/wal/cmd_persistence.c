@@ -1,13 +1,14 @@
-/* cmd_persistence.c - commands about what is on disk: LASTSAVE SAVE BGSAVE BGREWRITEAOF.
+/* This file implements LASTSAVE, SAVE, BGSAVE and BGREWRITEAOF.
  *
- * Redis' two files are one thing here: a snapshot lets the log before it be forgotten, so BGSAVE
- * and BGREWRITEAOF both begin one.  Data are safe without: the log has every write. */
+ * A snapshot serves as both Redis' RDB file and its AOF rewrite, because it allows the WAL before
+ * it to be deleted. So BGSAVE and BGREWRITEAOF both start a snapshot. Durability does not depend on
+ * snapshots, because the WAL has every write. */
 #include "core/base/mem.h"
 #include "core/server/cmd_rows.h"
 #include "core/server/conn_requests.h"
 #include "plugins/wal/durable.h"
 
-/* As Redis: when there was none yet, when the node started. */
+/* As in Redis, LASTSAVE returns the node's start time if no snapshot has been taken. */
 static void run_lastsave(struct call *call)
 {
     struct replica_status status = {0};
@@ -17,7 +18,8 @@ static void run_lastsave(struct call *call)
     reply_int(call->reply, (int64_t)(status.snapshot_last_ms / 1000));
 }
 
-/* false: the reply says why not; busy, if one is being taken already. */
+/* begin_snapshot() starts a snapshot. If it cannot, it replies with an error and returns false.
+ * busy is the error text for the case that a snapshot is already in progress. */
 static bool begin_snapshot(struct call *call, const char *busy)
 {
     struct replica *replica = server_of(call)->replica;
@@ -54,12 +56,13 @@ static void run_bgrewriteaof(struct call *call)
 
 #define LOOK_MS 10
 
-/* A client that waits for its snapshot; the others are served meanwhile. */
+/* This struct is the state of a SAVE command that polls for the end of its snapshot. Other clients
+ * are served in the meantime. */
 struct saving {
     uv_timer_t timer;
     struct loop *loop;
     struct promise *request;
-    uint64_t n_taken, n_failed; /* before it */
+    uint64_t n_taken, n_failed; /* Numbers of successful and failed snapshots before this one. */
 };
 
 static void on_closed(uv_handle_t *handle) { mem_free(MEM_CONN, handle->data); }
@@ -84,7 +87,7 @@ static void on_look(uv_timer_t *timer)
     uv_close((uv_handle_t *)timer, on_closed);
 }
 
-/* wait_for - the reply to this call comes when the snapshot that begins now is over. */
+/* wait_for() defers the reply to call until the snapshot that was just started has ended. */
 static void wait_for(struct call *call, const struct replica_status *before)
 {
     struct saving *saving = mem_zalloc(MEM_CONN, sizeof *saving);
@@ -102,14 +105,15 @@ static void wait_for(struct call *call, const struct replica_status *before)
     uv_timer_start(&saving->timer, on_look, LOOK_MS, LOOK_MS);
 }
 
-/* The counters are looked at after it began, so none of an earlier snapshot is taken for it. */
+/* run_save() reads the snapshot counters after its own snapshot has started, so that it cannot
+ * mistake the end of an earlier snapshot for its own. */
 static void run_save(struct call *call)
 {
     struct replica_status status;
 
     if (!begin_snapshot(call, "Background save already in progress")) return;
     replica_status(server_of(call)->replica, &status);
-    if (!status.snapshot_running) { /* it is over already, and counted */
+    if (!status.snapshot_running) { /* The snapshot has already ended and been counted. */
         if (status.snapshot_last_ok) status.snapshots--;
         else status.snapshot_failures--;
     }

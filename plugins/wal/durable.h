@@ -1,5 +1,7 @@
-/* durable.h - what the files of this module share.  On a volatile node server->replica is NULL,
- * and the module only answers that it is off.  Thread: [control], but for what is marked. */
+/* This header declares the state and the functions that the files of the wal plugin share. On an
+ * in-memory node server->replica is NULL, and the plugin only reports that persistence is off.
+ *
+ * Thread: the control thread, unless stated otherwise. */
 #ifndef PLUGINS_WAL_DURABLE_H
 #define PLUGINS_WAL_DURABLE_H
 
@@ -9,20 +11,20 @@
 #include "plugins/wal/replica/replica.h"
 
 struct recovery {
-    struct server *server; /* NULL: never begun */
-    uv_async_t ended;      /* from the recovery thread */
+    struct server *server; /* NULL if recovery was never started. */
+    uv_async_t ended;      /* The recovery thread signals this handle when it has finished. */
     uv_timer_t progress;
     pthread_t thread;
-    bool running;                   /* the thread has not been joined */
-    uint64_t seen_entries, seen_ns; /* when progress was said last */
-    int rc;                         /* the thread's, until it is joined */
+    bool running;                   /* True until the recovery thread has been joined. */
+    uint64_t seen_entries, seen_ns; /* Entry count and time of the last progress report. */
+    int rc; /* Result of recovery. The recovery thread owns rc and error until it is joined. */
     struct error error;
 };
 
-struct durable { /* the module's state */
+struct durable { /* This is the state of the wal plugin. */
     struct recovery recovery;
     struct backups backups;
-    uint32_t sync; /* atomic: persistence.sync */
+    uint32_t sync; /* Atomic copy of the setting persistence.sync. */
 };
 
 extern const struct module wal_module;
@@ -35,24 +37,29 @@ static inline struct durable *durable_of(const struct server *server)
     return module_state(server, &wal_module);
 }
 
-/* recovery_begin - bring the data back on a thread of its own, saying once a second how far it is;
- * then server_loaded(). */
+/* recovery_begin() starts a thread that loads the snapshot and replays the WAL. The progress is
+ * logged once per second. When the thread has finished, server_loaded() is called. */
 int recovery_begin(struct server *server, struct error *error);
-/* recovery_cancel - have it end soon.  recovery_close - and wait for that. */
+/* recovery_cancel() makes a running recovery stop soon. recovery_close() also waits for the thread
+ * to end. */
 void recovery_cancel(struct server *server);
 void recovery_close(struct server *server);
-/* recovery_phase_name - "opening", "loading a snapshot" ..., for people.  [any-thread] */
+/* recovery_phase_name() returns a readable name such as "opening" or "loading a snapshot".
+ * Thread: any. */
 const char *recovery_phase_name(enum replica_phase phase);
 
 static inline const char *durable_dir(const struct server *server)
 {
     return durable_config(server->config)->persistence.dir;
 }
-/* durable_reconfigure - hand the live settings to the log; before the data are there that is left
- * for later.  [any-thread] with the configuration's lock held */
+/* wal_reconfigure() applies the settings that CONFIG SET can change. During recovery it only
+ * records the sync policy, and it is called again afterward.
+ * Thread: any, with the configuration lock held. */
 void durable_reconfigure(struct server *server);
-/* durable_sync - persistence.sync as it is now.  Without the configuration's lock: inside EXEC
- * partitions are held, for which CONFIG SET may be waiting with that lock.  [any-thread] */
+/* wal_sync_policy() returns the current value of persistence.sync. It does not take the
+ * configuration lock. That could deadlock inside EXEC, which holds partition locks that CONFIG SET
+ * may be waiting for while it holds the configuration lock.
+ * Thread: any. */
 enum log_sync durable_sync(const struct server *server);
 
 #endif

@@ -1,10 +1,11 @@
-/* execute_timer.c - how long commands out of the log take; see execute_timer.h. */
+/* This file measures the duration of commands that are applied from the Raft log. See
+ * execute_timer.h. */
 #include "plugins/wal/execute_timer.h"
 
 #include "core/base/clock.h"
 
-#define TIMED_EVERY 32u /* short commands out of the log */
-#define SHORT_NS 20000u /* one that took longer says nothing of the next */
+#define TIMED_EVERY 32u /* One in this many fast commands is timed. */
+#define SHORT_NS 20000u /* A slower sample is an outlier and is not used as an estimate. */
 
 uint64_t execute_timer_start(struct executor *x, const struct command *command)
 {

@@ -1,10 +1,11 @@
-/* facts.c - what a node says of its disk: first in Redis' names, since tools parse them, then in
- * our own.  The log stands in for Redis' append-only file, a snapshot for its RDB file. */
+/* This file reports the persistence section of INFO and the metrics of the WAL and of snapshots.
+ * Redis' field names come first, because tools parse them. In these fields the WAL takes the role
+ * of the append-only file, and a snapshot that of the RDB file. */
 #include <stdio.h>
 
 #include "plugins/wal/durable.h"
 
-/* ---- as Redis says it ------------------------------------------------------------------------ */
+/* ---- Redis-compatible fields ----------------------------------------------------------------- */
 
 static void loading_facts(struct facts *f, const struct replica_status *s)
 {
@@ -59,7 +60,7 @@ static void redis_facts(struct facts *f, const struct replica_status *s,
     facts_zeros(f, "aof_pending_rewrite aof_pending_bio_fsync aof_delayed_fsync");
 }
 
-/* ---- our own --------------------------------------------------------------------------------- */
+/* ---- LoomCache fields ------------------------------------------------------------------------ */
 
 static void log_facts(struct facts *f, const struct replica_status *s, const struct log_stats *log)
 {
@@ -77,7 +78,8 @@ static void log_facts(struct facts *f, const struct replica_status *s, const str
     if (!s->accepts_writes && s->phase == REPLICA_READY)
         facts_problem(f, PROBLEM_WARNING, "%s",
                       *s->refusal ? s->refusal : "the disk is full: writes are refused");
-    if (log == NULL || f->problem != NULL) return; /* a probe has no use for the rest */
+    /* A health check does not need the remaining fields. */
+    if (log == NULL || f->problem != NULL) return;
     FACT(f, "wal_bytes", METRIC_READ(log->bytes),
          COUNTER("loomcache_wal_bytes_total", "Bytes appended to the log."));
     FACT(f, "wal_frames", METRIC_READ(log->frames));

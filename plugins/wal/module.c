@@ -1,4 +1,4 @@
-/* module.c - what the module "durable" hands to the server. */
+/* This file defines the wal plugin's struct module, with its startup and shutdown steps. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <unistd.h>
@@ -12,13 +12,15 @@
 #include "plugins/wal/replica/state/dedup.h"
 
 #define FLUSH_MS 10000
-#define SNAPSHOT_MS 60000 /* of SHUTDOWN SAVE, before the flush */
+/* Time limit for the snapshot of SHUTDOWN SAVE, which precedes the flush. */
+#define SNAPSHOT_MS 60000
 #define REPLICATION_MS 10000
 
 /* ---- opening --------------------------------------------------------------------------------- */
 
-/* The node cannot go on.  Most often the log cannot be written any more: what the kernel kept of it
- * is unknown, so nothing may be answered from here on.  The caller may hold locks. */
+/* on_fatal() exits the process after an unrecoverable error. The usual cause is a failed write to
+ * the WAL. The WAL's contents are then unknown, so no further reply may be sent. The caller may
+ * hold locks. */
 static void on_fatal(void *arg, const struct error *error)
 {
     (void)arg;
@@ -28,7 +30,8 @@ static void on_fatal(void *arg, const struct error *error)
     _exit(EXIT_BROKEN);
 }
 
-/* `loomctl restore` runs without a node: the first start on its folder tells of it. */
+/* `loomctl restore` runs without a node and cannot write to the audit log. So report_restore()
+ * records the restore at the first start on the restored directory. */
 static void report_restore(struct server *server)
 {
     struct replica_status status;
@@ -40,7 +43,8 @@ static void report_restore(struct server *server)
                  durable_dir(server), status.restored_ms);
 }
 
-/* It runs before any plugin opens a port or a directory, so that a refusal leaves no trace. */
+/* wal_module_prepare() checks that no required plugin is disabled. It runs before any plugin opens
+ * a port or a directory, so a refused start changes nothing. */
 static int durable_prepare(struct server *server, struct error *error)
 {
     int rc = plugin_check_directory(server->config, error);
@@ -101,7 +105,7 @@ static int durable_serve(struct server *server, struct error *error)
         LOG_INFO("persistence", "the data are in memory only and end with this process: "
                                 "server.persistence_enabled = false");
     config_lock(server->config);
-    durable_reconfigure(server); /* what CONFIG SET has changed during the recovery */
+    durable_reconfigure(server); /* Apply the changes that CONFIG SET made during recovery. */
     config_unlock(server->config);
     return 0;
 }
@@ -120,7 +124,7 @@ static void flush_log(struct shutdown *s)
     struct error error = {0};
     int rc;
 
-    /* The log has everything that a snapshot has: its failure is no reason to stay. */
+    /* A failed snapshot does not stop the shutdown, because the WAL has all the data. */
     if (METRIC_READ(s->server->stop_save)) {
         rc = replica_snapshot_start(replica, &error);
         if (rc == 0 || rc == LOOM_E_BUSY) rc = replica_snapshot_wait(replica, SNAPSHOT_MS, &error);

@@ -1,4 +1,4 @@
-/* options.c - [persistence] and [snapshot], and Redis' names for them. */
+/* This file defines the [persistence] and [snapshot] settings and their Redis aliases. */
 #include "plugins/wal/options.h"
 
 #include <string.h>
@@ -6,7 +6,7 @@
 
 #include "plugins/wal/durable.h"
 
-#define SNAPSHOT_CHANGES_MIN 10000 /* the default of snapshot.entries */
+#define SNAPSHOT_CHANGES_MIN 10000 /* The default value of snapshot.entries. */
 
 static const char *const sync_choices[] = {[LOG_SYNC_ALWAYS] = "always",
                                            [LOG_SYNC_INTERVAL] = "interval",
@@ -28,7 +28,8 @@ int durable_verify_rate(const struct option_value *value, struct error *error)
                      "not end before the next is due");
 }
 
-/* What is written for a node that keeps nothing on disk may wait for the day it does. */
+/* check_persistence() checks the settings against each other. An in-memory node skips the checks,
+ * because the settings have no effect there. */
 static int check_persistence(const struct config *config, struct error *error)
 {
     const struct durable_config *own = durable_config(config);
@@ -58,14 +59,15 @@ static int apply_to_log(struct server *server, struct error *error)
     return 0;
 }
 
-/* --- Redis' spelling -------------------------------------------------------------------------- */
+/* --- Redis aliases ---------------------------------------------------------------------------- */
 
 static bool is_persistent(const struct config *config)
 {
     return config->server.persistence_enabled;
 }
 
-/* Where the data are; without any, the working directory. */
+/* get_dir() implements CONFIG GET dir. It returns the absolute path of the data directory, or the
+ * working directory on an in-memory node. */
 static void get_dir(const struct config *config, const struct config_key *key, char *ret)
 {
     const char *dir = is_persistent(config) ? key->text : "";
@@ -94,16 +96,20 @@ static int set_appendfsync(const char *value, struct config_translation *ret, st
     return error_set(error, LOOM_E_CONFIG, "expected always, everysec or no");
 }
 
-/* Ours counts writes alone: as Redis would say it, after any second with that many. */
+/* get_save() implements CONFIG GET save. snapshot.entries counts only writes, which Redis'
+ * "<seconds> <changes>" syntax expresses as "1 <entries>". */
 static void get_save(const struct config *config, const struct config_key *key, char *ret)
 {
     if (!is_persistent(config) || key->value.as.whole == 0) *ret = '\0';
     else snprintf(ret, OPTION_TEXT_MAX, "1 %s", key->text);
 }
 
-/* "seconds changes" any number of times: the fewest changes count.  "": by itself never.  A short
- * period with few changes bounds what Redis loses; here the log keeps that, and a snapshot after
- * each change would only cost.  With "1" for the seconds it is our own way to say it. */
+/* set_save() translates Redis' save setting to snapshot.entries. The value is a list of "<seconds>
+ * <changes>" pairs, and the smallest number of changes is used. "" disables automatic snapshots.
+ *
+ * In Redis, a rule with few changes limits data loss. Here the WAL does that, and frequent
+ * snapshots would only be expensive. So the number is raised to SNAPSHOT_CHANGES_MIN, unless
+ * seconds is 1, which is the form that get_save() returns. */
 static int set_save(const char *value, struct config_translation *ret, struct error *error)
 {
     unsigned long long seconds, changes, fewest = 0;
@@ -123,7 +129,7 @@ static int set_save(const char *value, struct config_translation *ret, struct er
     return 0;
 }
 
-/* --- the rows --------------------------------------------------------------------------------- */
+/* --- setting definitions ---------------------------------------------------------------------- */
 
 #define CONFIG_VALUES struct durable_config
 /* clang-format off */

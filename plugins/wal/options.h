@@ -1,4 +1,5 @@
-/* options.h - this module's settings; those marked * are live: see config.h. */
+/* This header declares the settings of the wal plugin. CONFIG SET can change a setting that is
+ * marked "live" at run time; see config.h. */
 #ifndef PLUGINS_WAL_OPTIONS_H
 #define PLUGINS_WAL_OPTIONS_H
 
@@ -6,21 +7,22 @@
 #include "plugins/wal/journal/log.h"
 
 struct durable_config {
-    struct { /* of no effect unless server.persistence_enabled */
+    struct { /* These settings apply only if server.persistence_enabled is true. */
         const char *dir;
-        uint32_t sync;        /* * enum log_sync */
-        uint32_t interval_ms; /* * */
+        uint32_t sync;        /* Sync policy, an enum wal_sync value (live). */
+        uint32_t interval_ms; /* Time between syncs with sync = interval (live). */
         uint64_t segment_bytes;
-        uint64_t reserve_bytes; /* free space to leave on the disk */
-        uint32_t retain_ms;     /* how long an obsolete segment is kept */
-        uint64_t retain_bytes;  /* and how many bytes of them */
+        uint64_t reserve_bytes; /* Free space to leave on the disk. */
+        uint32_t retain_ms;     /* Time for which an obsolete WAL segment is kept. */
+        uint64_t retain_bytes;  /* Maximum total size of the obsolete segments that are kept. */
     } persistence;
     struct {
-        uint32_t entries; /* * 0: only when asked for */
+        uint32_t entries; /* Entries between automatic snapshots; 0 disables them (live). */
         uint64_t memory_bytes;
-        uint64_t rate_bytes; /* a second; 0: no limit */
+        uint64_t rate_bytes; /* Write limit in bytes per second; 0 means no limit. */
     } snapshot;
-    uint32_t groups; /* a power of two; a standalone node has them too */
+    /* Number of Raft groups, a power of two. A standalone node has groups too. */
+    uint32_t groups;
 };
 
 extern const struct config_table durable_options;
@@ -30,6 +32,8 @@ static inline const struct durable_config *durable_config(const struct config *c
     return config_values(config, &durable_options);
 }
 
+/* wal_verify_rate() validates a rate setting in bytes per second. It returns LOOM_E_CONFIG unless
+ * the value is 0 or at least 1 MiB. */
 int durable_verify_rate(const struct option_value *value, struct error *error);
 #define DURABLE_ACCEPTS_RATE "0, or a size of at least 1MiB"
 

@@ -1,4 +1,5 @@
-/* plugin_check.c - see plugin_check.h. */
+/* This file refuses a start if recovery would need a disabled or replaced plugin. See
+ * plugin_check.h. */
 #include "plugins/wal/plugin_check.h"
 
 #include <limits.h>
@@ -25,8 +26,10 @@ static bool is_replaced(const struct config *config, const struct bundled_entry 
 
 /* ---- the configuration ----------------------------------------------------------------------- */
 
-/* A call that failed for want of its plugin would succeed in a later recovery with that plugin.
- * A replacement is safe, because each log entry names the third-party plugins of its writer. */
+/* check_callee() fails if the plugin caller is enabled while callee, which it can call, is
+ * disabled. A call that failed because callee was missing would succeed in a later recovery with
+ * callee enabled. A replaced callee is safe, because each log entry lists the third-party plugins
+ * of the node that wrote it. */
 static int check_callee(const struct config *config, const char *caller,
                         const struct bundled_entry *callee, struct error *error)
 {
@@ -45,7 +48,7 @@ int plugin_check_config(const struct config *config, struct error *error)
     if (!config->server.persistence_enabled) return 0;
     BUNDLED_EACH (entry)
         if (check_callee(config, "scripting", entry, error) != 0) return LOOM_E_CONFIG;
-    /* SORT reads only types that have values, but SORT ... STORE creates a list. */
+    /* SORT can read only types that are loaded, but SORT ... STORE creates a list. */
     return check_callee(config, "sort", bundled_find("lists"), error);
 }
 
@@ -72,7 +75,8 @@ static bool module_provides(const struct module *module, const struct plugin_nee
     return false;
 }
 
-/* NULL: the plugin is a third party's, or its file cannot be loaded. */
+/* find_provider() returns the disabled or replaced bundled plugin that provides need. It returns
+ * NULL if the provider is a third-party plugin or its file cannot be loaded. */
 static const struct bundled_entry *find_provider(const struct config *config,
                                                  const struct plugin_need *need)
 {

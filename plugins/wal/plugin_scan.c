@@ -1,5 +1,6 @@
-/* plugin_scan.c - see plugin_scan.h.  The choice of the snapshot and of the log entries must match
- * that of replica/recovery/recover.c. */
+/* This file scans a data directory for data that needs a missing plugin (see plugin_scan.h). It
+ * must choose the same snapshot and the same log entries as recovery does
+ * (replica/recovery/recover.c). */
 #include "plugins/wal/plugin_scan.h"
 
 #include <stdio.h>
@@ -18,16 +19,16 @@
 #include "plugins/wal/replica/raft/adapter.h"
 #include "plugins/wal/replica/state/dedup.h"
 
-#define ONCE_WORDS 2u      /* LOOM.ONCE and its token stand before the wrapped command. */
-#define RESTORE_PAYLOAD 3u /* RESTORE key ttl payload */
+#define ONCE_WORDS 2u      /* LOOM.ONCE and its token precede the wrapped command. */
+#define RESTORE_PAYLOAD 3u /* Index of the payload in "RESTORE key ttl payload". */
 
 struct scan {
     const char *dir;
     struct plugin_need *need;
-    uint64_t position;                       /* The log is read from here. */
+    uint64_t position;                       /* The WAL is read from this position. */
     uint64_t snapshot_index[LOG_GROUPS_MAX]; /* The snapshot holds the entries up to this one. */
     struct record_reader reader;
-    struct epochs epochs; /* of the entry that is being read */
+    struct epochs epochs; /* Command-set versions (epoch.h) of the entry that is being read. */
 };
 
 static int found_need(struct scan *scan, enum need_kind kind, const char *evidence,
@@ -44,13 +45,14 @@ static int found_need(struct scan *scan, enum need_kind kind, const char *eviden
 
 /* ---- the snapshot ---------------------------------------------------------------------------- */
 
-/* The name of the type in a record that checkpoint_record_parse() has rejected, or empty. */
+/* type_name_in_record() returns the type name in a record that checkpoint_record_parse() has
+ * rejected, or an empty slice if the record has none. */
 static struct slice type_name_in_record(struct unpack record)
 {
     uint8_t kind = unpack_u8(&record), flags = unpack_u8(&record);
     uint64_t key_bytes, value_bytes;
 
-    unpack_u8(&record); /* the database */
+    unpack_u8(&record); /* Skip the database number. */
     if (kind < CHECKPOINT_PACKED || kind > CHECKPOINT_PIECE ||
         !varint_take(&record.at, record.end, &key_bytes) ||
         !varint_take(&record.at, record.end, &value_bytes))
@@ -72,7 +74,7 @@ static int scan_value(struct scan *scan, struct unpack *rest)
     if (name.bytes == 0) return LOOM_E_CORRUPT;
     const struct loom_type *type = types_find(name);
 
-    /* A replacement may have the type's name and still be unable to read the value. */
+    /* A replacement plugin may have a type of this name and still be unable to read the value. */
     if (type != NULL && door_set_of_type(type) == EPOCH_OWN_SET) return LOOM_E_CORRUPT;
     return found_need(scan, NEED_TYPE, "its snapshot holds a value of type", name);
 }
@@ -106,7 +108,8 @@ static int scan_block(void *scan, uint16_t group, struct slice records, uint64_t
     return rc;
 }
 
-/* The second of two groups holds data, or the membership table.  Only its content shows which. */
+/* In a snapshot of two groups, the second holds either data or the membership table.
+ * scan_second_of_two() distinguishes them by their content. */
 static int scan_second_of_two(void *scan, uint16_t group, struct slice records, uint64_t n,
                               struct error *error)
 {
@@ -126,7 +129,8 @@ static int scan_snapshot(struct scan *scan, const struct snapshot_found *found, 
 
     /* The groups are in ascending order. */
     if (n == 0 || n > LOG_GROUPS_MAX || cut->groups[n - 1].group != n - 1) return LOOM_E_CORRUPT;
-    /* Data groups come in powers of two.  A cluster's backup has the membership table too. */
+    /* The number of data groups is a power of two. A cluster's backup has one more group for the
+     * membership table. */
     if ((n & (n - 1)) != 0) n--;
     for (uint16_t i = 0; i < n; i++) {
         int rc = snapshot_load(disk_real(), scan->dir, found, i,
@@ -141,7 +145,8 @@ static int scan_snapshot(struct scan *scan, const struct snapshot_found *found, 
 
 static void ignore_bad_manifest(void *arg, const char *message) { (void)arg, (void)message; }
 
-/* Recovery passes over a damaged snapshot too, and reports it. */
+/* scan_newest_snapshot() silently skips corrupt snapshots. Recovery skips them too and reports
+ * them. */
 static int scan_newest_snapshot(struct scan *scan, struct error *error)
 {
     struct snapshot_found found[SNAPSHOT_FOUND_MAX];
@@ -157,10 +162,10 @@ static int scan_newest_snapshot(struct scan *scan, struct error *error)
     return rc;
 }
 
-/* ---- the log --------------------------------------------------------------------------------- */
+/* ---- the WAL --------------------------------------------------------------------------------- */
 
-/* Did the writer of this entry have that set of commands?  If it did not have a replacement, it ran
- * the bundled plugin instead. */
+/* entry_has_set() returns true if the node that wrote the current entry had the given command set.
+ * A node without a replacement plugin ran the bundled plugin instead. */
 static bool entry_has_set(const struct scan *scan, uint32_t set)
 {
     return set == EPOCH_OWN_SET || scan->epochs.of[set] != 0;
@@ -178,7 +183,8 @@ static int scan_restore(struct scan *scan, struct slice payload)
     return found_need(scan, NEED_TYPE, "its log holds a RESTORE of type", slice_of_text(name));
 }
 
-/* A script may call any command.  plugin_check_config() makes sure that none is disabled. */
+/* A script may call any command, so scan_script() checks every replaced plugin.
+ * plugin_check_config() ensures that none is disabled. */
 static int scan_script(struct scan *scan)
 {
     for (uint32_t set = EPOCH_OWN_SET + 1; epoch_set_at(set) != NULL; set++) {
@@ -247,7 +253,8 @@ static int scan_frame(void *arg, const struct log_frame *frame, uint64_t positio
     return rc == LOOM_E_CORRUPT ? error_wrap(error, "data directory %.160s", scan->dir) : rc;
 }
 
-/* Recovery checks that the log belongs to this node.  Here the first segment names the node. */
+/* read_node_uuid() takes the node's UUID from the first segment. The scan need not check that the
+ * WAL belongs to this node, because recovery does. */
 static int read_node_uuid(struct log_settings *settings, struct error *error)
 {
     struct segment first = {0};

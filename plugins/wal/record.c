@@ -1,4 +1,4 @@
-/* record.c - see record.h. */
+/* This file encodes and decodes the records of a Raft log entry. See record.h for the format. */
 #include "plugins/wal/record.h"
 
 #include <string.h>
@@ -51,7 +51,8 @@ static void add_varint(struct record_buffer *b, uint64_t n)
     if (at != NULL) b->bytes = (size_t)(varint_put(at, n) - b->at);
 }
 
-/* add_marked, add_slice - behind one byte: a kind, or a database. */
+/* add_marked() appends the byte mark and then a varint. add_slice() appends mark and then a string.
+ * mark is a record kind or a database number. */
 static void add_marked(struct record_buffer *b, uint8_t mark, uint64_t n)
 {
     add_fixed(b, mark, 1);
@@ -302,9 +303,11 @@ int record_read_count(struct record_reader *r, uint32_t *ret, struct error *erro
     return 0;
 }
 
-#define NUMBER_MAX (UINT64_C(1) << 62) /* so that the step to any of them can be written again */
+/* This limit ensures that twice the difference between two numbers fits in a varint. */
+#define NUMBER_MAX (UINT64_C(1) << 62)
 
-/* take_number - a NUMBER, and the STREAM before it if there is one. */
+/* take_number() parses an optional SESSION prefix and a NUMBER prefix into r->numbered. It returns
+ * false if they are malformed. */
 static bool take_number(struct record_reader *r)
 {
     struct record_number *n = &r->numbered;
@@ -324,7 +327,8 @@ static bool take_number(struct record_reader *r)
     return true;
 }
 
-/* take_prefixes - what stands before a record and is about it. */
+/* take_prefixes() parses the prefixes that precede a record: QUOTA, SESSION, NUMBER, and
+ * PERMISSIONS or WAIT_ID. */
 static int take_prefixes(struct record_reader *r, struct record *ret, struct error *error)
 {
     if (*r->at == RECORD_ALLOWANCE) {

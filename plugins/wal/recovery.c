@@ -1,4 +1,5 @@
-/* recovery.c - the thread that brings the data back while clients are told to wait. */
+/* This file runs recovery on its own thread and logs its progress. Clients receive -LOADING in the
+ * meantime. */
 #include <inttypes.h>
 
 #include "core/base/log.h"

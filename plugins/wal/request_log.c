@@ -1,4 +1,5 @@
-/* request_log.c - the submit queues of plugins/wal/replica, as the table that the server knows. */
+/* This file implements struct request_log, the interface through which the server proposes
+ * commands, with the submit queues of plugins/wal/replica. */
 #include "core/server/conn_requests.h"
 #include "plugins/wal/durable.h"
 #include "plugins/wal/replica/stream/submit_queue.h"

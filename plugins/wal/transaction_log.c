@@ -1,4 +1,5 @@
-/* transaction_log.c - see transaction_log.h. */
+/* This file encodes, decodes and applies transactions that pass through the Raft log. See
+ * transaction_log.h. */
 #include "plugins/wal/transaction_log.h"
 
 #include <string.h>
@@ -12,9 +13,12 @@
 #include "core/store/versions.h"
 
 #define PRINT_ABSENT 0u
-#define RUN_AT_APPLY (COMMAND_READ | COMMAND_WRITE | COMMAND_PUBLISHES) /* others: run_sides() */
+/* Commands with one of these flags run when the entry is applied. run_sides() runs the others
+ * earlier. */
+#define RUN_AT_APPLY (COMMAND_READ | COMMAND_WRITE | COMMAND_PUBLISHES)
 
-/* print_of - the key's partition is locked. */
+/* fingerprint_of() returns a hash of the key's value and expiry time, or FINGERPRINT_ABSENT if the
+ * key does not exist. The caller holds the partition's lock. */
 static uint64_t print_of(const struct call *exec, const struct store_key *key)
 {
     loom_entry *e = partition_find(key, STORE_PEEK);
@@ -46,8 +50,9 @@ static struct watched_print print_of_watch(const struct call *exec, const struct
     return print;
 }
 
-/* add_print - t->prints has room for it.  The name is borrowed, from a watch or from a message, and
- * the transaction outlives both. */
+/* add_fingerprint() appends a watched key to the transaction's array, which must have a free
+ * element. It copies the key's name, because the transaction outlives the watch or the message that
+ * owns the name. */
 static int add_print(struct transaction *t, struct watched_print print)
 {
     char *name = scratch_take(&t->scratch, print.key.bytes + 1);
@@ -58,7 +63,8 @@ static int add_print(struct transaction *t, struct watched_print print)
     return 0;
 }
 
-/* keep_prints - of every watched key, names copied; the watched partitions are locked. */
+/* keep_fingerprints() records the fingerprint or version of every watched key in t. The caller
+ * holds the locks of the watched partitions. */
 static int keep_prints(const struct call *exec, struct transaction *t)
 {
     const struct watched_set *set = &t->watched;
@@ -81,13 +87,15 @@ void transaction_partitions(const struct call *exec, struct partition_set *ret)
     if (t->wide_data) partition_set_all(ret, exec->store);
     watched_partitions(&t->watched, ret);
     if (!(t->flags & COMMAND_SCRIPT)) return;
-    /* A script may touch any key: of this node, or in a cluster of the group that the keys name. */
+    /* A script may touch any key of a standalone node. In a cluster it may touch any key of the
+     * Raft group that its declared keys belong to. */
     if (!exec->executor->propose_reads) partition_set_all(ret, exec->store);
     else if (memcmp(ret, &(struct partition_set){{0}}, sizeof *ret) == 0) partition_set_add(ret, 0);
 }
 
-/* run_sides - what touches no data (SELECT, PING, CLIENT, INFO) runs now, on its own session:
- * later, the session may be gone, or another thread's. */
+/* run_sides() immediately runs the queued commands that touch no data, such as SELECT, PING, CLIENT
+ * and INFO. They need the client's session, which may be closed or belong to another thread when
+ * the entry is applied. */
 static int run_sides(struct call *exec, struct transaction *t)
 {
     int rc = 0;
@@ -113,7 +121,8 @@ struct transaction *transaction_take(struct call *exec, struct partition_set *re
     if (!changed) rc = keep_prints(exec, t);
     watched_clear(&t->watched, exec->now_ms, true);
     partition_set_unlock(&watched, exec->store);
-    METRIC_SET(exec->session->transaction, NULL); /* its commands see a session outside MULTI */
+    /* The queued commands must run outside MULTI. */
+    METRIC_SET(exec->session->transaction, NULL);
     if (!changed && rc == 0) rc = run_sides(exec, t);
     if (changed) reply_null_array(exec->reply);
     else if (rc != 0) call_failed(exec, rc);
@@ -140,9 +149,10 @@ bool transaction_swaps(const struct transaction *t)
     return false;
 }
 
-/* ---- as bytes -------------------------------------------------------------------------------- */
+/* ---- encoding and decoding ------------------------------------------------------------------- */
 
-/* Only what changes something: the rest of the queue is of interest to its client alone. */
+/* logged() returns true for the write commands. The other commands matter only to the client, so
+ * they are not logged. */
 static bool logged(const struct queued *q)
 {
     return !q->said && (q->command->flags & COMMAND_WRITE);
@@ -170,7 +180,7 @@ void transaction_encode(const struct transaction *t, struct record_buffer *b)
         if (logged(q)) record_inner(b, q->db, q->argc, q->argv);
 }
 
-/* What has been said already stands as a command without a name. */
+/* A command that has already run is encoded as an empty command name followed by its reply. */
 void transaction_encode_whole(const struct transaction *t, struct record_buffer *b)
 {
     encode_watched(t, b);
@@ -204,11 +214,12 @@ static int decode_watched(struct record_reader *r, uint32_t n, struct call *exec
     return 0;
 }
 
-/* add_said - a command that has run where the transaction comes from. */
+/* add_executed() queues the stored reply of a command that already ran on the client's node. */
 static int add_said(struct transaction *t, struct call *call, const struct record *inner,
                     struct error *error)
 {
-    static const struct slice nobody[] = {{"multi", 5}}; /* any row without keys: it is not run */
+    /* Any command without keys will do as a placeholder, because it is never run. */
+    static const struct slice nobody[] = {{"multi", 5}};
 
     call->command = command_find(nobody[0]);
     call->argc = 1;
@@ -238,9 +249,10 @@ static int decode_command(struct record_reader *r, struct call *exec, struct tra
             error, LOOM_E_CORRUPT, "%sa transaction with the unknown or impossible command '%.*s'",
             whole ? "" : "log entry: ", (int)(inner.argv[0].bytes < 64 ? inner.argv[0].bytes : 64),
             inner.argv[0].at);
-        return whole ? 0 : rc; /* other clients' commands follow in the message */
+        /* Keep decoding, because commands of other clients follow in the message. */
+        return whole ? 0 : rc;
     }
-    exec->session->db = inner.db; /* where the queue takes it from */
+    exec->session->db = inner.db; /* transaction_add() takes the database from the session. */
     rc = transaction_add(t, &call);
     if (rc == 0) return 0;
     return error_set(error, rc == LOOM_E_NOMEM ? rc : LOOM_E_CORRUPT,
@@ -303,7 +315,8 @@ static bool key_changed(const struct call *exec, const struct watched_print *wat
 
     store_key_make(exec->store, watched->key, watched->db, &key);
     if (!watched->by_version) return print_of(exec, &key) != watched->print;
-    partition_find(&key, STORE_PEEK); /* removes it if it has expired, which is a change */
+    /* The lookup removes the key if it has expired, which changes its version. */
+    partition_find(&key, STORE_PEEK);
     return version_is_lost(exec->store, watched);
 }
 

@@ -1,4 +1,5 @@
-/* frame.c - see frame.h.  Numbers are little-endian, as on every machine LoomCache runs on. */
+/* This file encodes and decodes WAL frames (see frame.h). Integers are stored in native byte order,
+ * which is little-endian on every supported machine. */
 #include "plugins/wal/journal/frame.h"
 
 #include <lz4.h>
@@ -22,7 +23,8 @@ size_t frame_pack(struct slice payload, char *scratch, struct frame_packed *ret)
     int packed = 0;
 
     *ret = (struct frame_packed){.stored = payload};
-    if (room > 0 && scratch != NULL) /* it was no more than a saving */
+    /* Compression is optional, so it is skipped without a scratch buffer. */
+    if (room > 0 && scratch != NULL)
         packed = LZ4_compress_fast(payload.at, scratch + sizeof raw_bytes, (int)payload.bytes,
                                    (int)(room - sizeof raw_bytes), FRAME_LZ4_HASTE);
     if (packed > 0) {
@@ -61,7 +63,8 @@ void frame_put_mark(char *at, enum frame_kind kind, uint64_t index, uint64_t ter
     memcpy(at, &head, sizeof head);
 }
 
-/* A head's checksum: of where the frame is, then of all that follows it in the head. */
+/* head_crc() computes the checksum of the frame's location (seed and position) and of all fields of
+ * the head after crc. */
 static uint32_t head_crc(const struct frame_head *head, uint32_t seed, uint64_t position)
 {
     return crc32c(crc32c(seed, &position, sizeof position), (const char *)head + sizeof head->crc,
@@ -87,7 +90,8 @@ bool frame_head_get(const char *at, uint32_t seed, uint64_t position, struct fra
 {
     struct frame_head head = frame_head_peek(at);
 
-    /* What cannot be is sorted out before the checksum: a search looks at every eighth byte. */
+    /* Impossible field values are rejected before the checksum is computed, because a scan for
+     * frames calls this function at every eighth byte. */
     if (!kind_known(head.kind) || head.zero[0] | head.zero[1] | head.zero[2] ||
         head.group >= LOG_GROUPS_MAX || head.stored_bytes > LOG_PAYLOAD_MAX ||
         head.flags > (FRAME_LAST | FRAME_LZ4))

@@ -1,4 +1,5 @@
-/* log.c - see log.h: the doors of the log.  Files are log_write.c, the thread is log_thread.c. */
+/* This file implements the public functions of the WAL (see wal.h). File writing is in wal_write.c,
+ * and the WAL thread is in wal_thread.c. */
 #include "plugins/wal/journal/log.h"
 
 #include <string.h>
@@ -12,8 +13,9 @@
 
 /* ---- open and close -------------------------------------------------------------------------- */
 
-/* Without sync the clients' threads write, each a few kilobytes: who comes second waits for less
- * time than it takes to sleep and be woken, so these locks spin a little first. */
+/* mutexes_open() creates adaptive mutexes, which spin briefly before they sleep. With sync =
+ * interval or never, the I/O threads each write a few kilobytes while holding a mutex, and waiting
+ * for that takes less time than sleeping and being woken. */
 static void mutexes_open(struct log *log)
 {
     pthread_mutexattr_t attr;
@@ -91,7 +93,7 @@ static int open_folder(struct log *log, struct error *error)
     return 0;
 }
 
-/* The log goes on where recovery says it ends. */
+/* resume() prepares the WAL for appending at the end position that recovery found. */
 static int resume(struct log *log, struct recovered *recovered, struct error *error)
 {
     struct disk *disk = log->settings.disk;
@@ -105,7 +107,7 @@ static int resume(struct log *log, struct recovered *recovered, struct error *er
         METRIC_ADD(log->stats.disk_bytes, log->segments[i].bytes);
     METRIC_SET(log->stats.segments, log->n_segments);
     log->appended = log->written = log->durable = recovered->end;
-    log->checked_position = UINT64_MAX; /* never */
+    log->checked_position = UINT64_MAX; /* Free space has not been checked yet. */
     log->clean_to = recovered->last.closed ? recovered->end : 0;
     if (log->n_segments > 0) log->oldest = log->segments[0].first;
     if (recovered->begin) return log_begin_first(log, error);
@@ -169,7 +171,8 @@ static bool reserve(struct log_buffer *buffer, uint64_t bytes)
     return true;
 }
 
-/* Behind everything that was appended before; 0 when that is not possible. */
+/* add() copies the frames to the end of the append buffer. It returns the position after them, or 0
+ * if the WAL has failed, is closing or is out of memory. */
 static uint64_t add(struct log *log, struct log_frame *frames, const struct frame_packed *packed,
                     size_t n, uint64_t bytes)
 {
@@ -177,7 +180,8 @@ static uint64_t add(struct log *log, struct log_frame *frames, const struct fram
     bool wake = false;
 
     pthread_mutex_lock(&log->lock);
-    /* After one that could not be kept nothing follows: it would leave a gap. */
+    /* Once a frame has been dropped, no later frame is accepted, because the WAL would have a
+     * gap. */
     if (!log->failed && !log->stop && !log->no_memory) {
         if (reserve(&log->append, bytes)) {
             position = log->appended;
@@ -209,10 +213,11 @@ uint64_t log_append(struct log *log, struct log_frame *frames, size_t n)
     return position;
 }
 
-#define PACK_MISSES_MAX 6 /* then one of 64 is tried */
+#define PACK_MISSES_MAX 6 /* At this limit, compression is tried on one append in 64. */
 
-/* pack_now - is it worth trying?  Payloads that did not shrink are seldom followed by one that
- * does: after each that did not, twice as many go as they are.  (Counts are relaxed: advice.) */
+/* pack_now() returns true if this append should try compression. Incompressible payloads tend to
+ * come in runs, so each failed attempt doubles the number of appends that skip it. The counters are
+ * only a heuristic, so relaxed atomics are enough. */
 static bool pack_now(struct log *log)
 {
     uint32_t skip = METRIC_READ(log->pack_skip);
@@ -266,7 +271,8 @@ uint64_t log_gather(struct log *log, struct log_frame *frames, size_t n)
 
 /* ---- write, flush ---------------------------------------------------------------------------- */
 
-/* Full segments wait for their sync, and this thread for that. */
+/* wait_for_retired() wakes the WAL thread and waits until it has synced some of the full (retired)
+ * segments. The caller holds wal->writing. */
 static void wait_for_retired(struct log *log)
 {
     pthread_mutex_lock(&log->lock);
@@ -329,7 +335,7 @@ int log_flush(struct log *log, uint64_t timeout_ms)
     return rc;
 }
 
-/* ---- positions and the rest ------------------------------------------------------------------ */
+/* ---- accessors and settings ------------------------------------------------------------------ */
 
 uint64_t log_position(const struct log *log) { return log_load(&log->appended); }
 uint64_t log_durable_position(const struct log *log) { return log_load(&log->durable); }

@@ -1,32 +1,36 @@
-/* log.h - the write-ahead log of a node: one sequence of frames, shared by all its Raft groups.
+/* This header declares the write-ahead log (WAL) of a node: one sequence of frames that all its
+ * Raft groups share.
  *
  *   append (any thread, into memory) -> write -> fdatasync -> durable(position)
  *
- * What is appended while an fdatasync is under way goes out with the next one: group commit, over
- * all connections and groups.  A position counts the bytes of frames since the log began; it rises
- * for ever, through all segments.  Files and their bytes are drawn in README.md.
+ * Frames that are appended during an fdatasync are synced by the next one. This is group commit
+ * across all connections and groups. A position is the number of bytes of frames since the WAL
+ * began. It only increases, across all segment files. README.md shows the file format.
  *
- * sync = always     the log's thread writes and syncs as soon as there is something, then calls
- *                   durable(); an entry counts as persisted from then on.
- * sync = interval   log_write() (the caller's thread, at the end of its turn) hands everything to
- *                   the kernel; the log's thread syncs every so many ms.  Survives kill -9, not the
- *                   last interval before a power cut.
- * sync = never      the same, and the kernel decides when.
+ * There are three sync policies:
+ * - always: The WAL thread writes and syncs frames as soon as they are appended, and then calls
+ *   durable(). An entry counts as persisted from then on.
+ * - interval: The caller passes all frames to the kernel with wal_write() at the end of its
+ *   event-loop iteration. The WAL thread syncs every interval_ms. The data survives kill -9, but a
+ *   power failure can lose the last interval.
+ * - never: Frames are written as with interval, and the kernel decides when they reach the disk.
  *
- * The log's thread also prepares the next segment ahead of need (filled with zeros, so that
- * overwriting needs no metadata), seals full ones, and deletes those released.
+ * The WAL thread also preallocates the next segment, seals full segments, and deletes released
+ * segments. The preallocated file is filled with zeros, so writing frames to it changes no file
+ * metadata.
  *
- * A frame's CRC covers its head and payload and is seeded with the segment's number: what an
- * earlier use of the blocks left behind is never taken for a frame.
+ * A frame's CRC covers its head and payload and is seeded with the segment's number. Stale data
+ * from an earlier use of the disk blocks is therefore never mistaken for a frame.
  *
- * Errors.  A failed write or fdatasync is never tried again (what the kernel kept of it is
- * unknown): fatal() is called once with a sentence, from then on the log refuses everything.  No
- * space for the next segment is no failure: log_accepts() says no until there is, and there is room
- * set aside for what has been accepted; should that not suffice, log_write() says so.
+ * Errors: A failed write or fdatasync is never retried, because the state of the kernel's cache is
+ * then unknown. fatal() is called once with a message, and the WAL rejects all later operations. A
+ * lack of space for the next segment is not fatal: wal_accepts() returns false until space is
+ * available. Space is set aside for frames that were already accepted. If it is not enough,
+ * wal_write() returns LOOM_E_NOSPACE.
  *
- * Loans (base/loan.h).  A frame's payload is copied when it is taken.  What is read back (a frame,
- * a snapshot's block) is good until the callback returns, or the next read.
- */
+ * Ownership: Appending copies a frame's payload. Data that is read back (a frame or a snapshot
+ * block) is a borrowed buffer (base/loan.h). It is valid until the callback returns or until the
+ * next read. */
 #ifndef PLUGINS_WAL_JOURNAL_LOG_H
 #define PLUGINS_WAL_JOURNAL_LOG_H
 
@@ -35,90 +39,112 @@
 #include "core/base/error.h"
 #include "core/base/metric.h"
 
-#define LOG_GROUPS_MAX 257u        /* data groups and the one for metadata */
-#define LOG_PAYLOAD_MAX (1u << 30) /* of one frame */
+#define LOG_GROUPS_MAX 257u        /* Up to 256 data groups plus the metadata group. */
+#define LOG_PAYLOAD_MAX (1u << 30) /* Largest payload of one frame, in bytes. */
 #define LOG_SEGMENT_BYTES_MIN (1ull << 20)
 
 enum log_sync { LOG_SYNC_ALWAYS, LOG_SYNC_INTERVAL, LOG_SYNC_NEVER };
 
 enum log_kind {
-    LOG_ENTRY = 1, /* one Raft entry: (group, index, term, type), payload.  Voids every earlier
-                    * entry of this group at this index or above */
-    LOG_META = 2,  /* index: the vote, term: the current term of group; no payload */
-    LOG_RESET = 3, /* a snapshot was installed: the group's log starts after (index, term) */
-    LOG_COMMIT = 4 /* a hint: everything up to index is known to be committed in group */
+    /* One Raft entry, with group, index, term, type and payload. It replaces all earlier entries of
+     * the group at this index or above. */
+    LOG_ENTRY = 1,
+    /* A group's Raft state: index is the vote and term is the current term. It has no payload. */
+    LOG_META = 2,
+    /* A snapshot was installed. The group's Raft log continues after (index, term). */
+    LOG_RESET = 3,
+    LOG_COMMIT = 4 /* A hint that the group's entries up to index are committed. */
 };
 
 struct log_frame {
-    uint8_t kind; /* enum log_kind */
-    uint8_t type; /* of an entry: the engine's, 1 command, 2 barrier, 3 configuration */
+    uint8_t kind; /* An enum wal_kind value. */
+    uint8_t type; /* Type of a Raft entry: 1 command, 2 barrier, 3 configuration. */
     uint16_t group;
     uint64_t index, term;
     struct slice payload;
-    uint64_t position; /* where it begins: filled in when it is appended or read */
+    uint64_t position; /* WAL position of the frame. Appending or reading sets it. */
 };
 
 struct log_settings {
     struct disk *disk;
-    const char *dir; /* exists, and is locked by the caller */
+    const char *dir; /* Data directory. It must exist, and the caller must hold its lock. */
     enum log_sync sync;
     uint32_t interval_ms;
-    bool inline_only; /* no thread: nothing happens but in log_sync_here(), log_flush()
-                       * and log_close(), on the caller's thread.  For simulations */
+    /* If true, no WAL thread is started. Its work then happens only in wal_sync_here(), wal_flush()
+     * and wal_close(), on the caller's thread. Simulations use this. */
+    bool inline_only;
     uint64_t segment_bytes;
-    uint64_t reserve_bytes; /* free space to leave on the disk: below it nothing is accepted */
-    uint64_t retain_ms;     /* a released segment is deleted so much later: a backup may be copying
-                             * the folder; earlier when retain_bytes of them wait, or space is
-                             * short */
+    /* The WAL accepts no writes while the disk has less free space than this. */
+    uint64_t reserve_bytes;
+    /* A released segment is deleted after this delay, because a backup may be copying the
+     * directory. It is deleted earlier if released segments exceed retain_bytes or disk space is
+     * low. */
+    uint64_t retain_ms;
     uint64_t retain_bytes;
-    uint8_t node_uuid[16]; /* of this log; a segment with another one does not belong here */
-    /* [log thread] everything below position is on disk.  sync = always; also once what waited for
-     * space with interval or never (log_write() said LOOM_E_NOSPACE) does not wait any more. */
+    uint8_t node_uuid[16]; /* UUID of this node. A segment with another UUID is rejected. */
+    /* durable() reports that everything before position is on disk. With sync = always it follows
+     * every sync. With interval or never it is called when frames that waited for disk space
+     * (wal_write() returned LOOM_E_NOSPACE) have been written.
+     * Thread: the WAL thread. */
     void (*durable)(void *arg, uint64_t position);
-    /* [log thread, or the caller of log_write()] once: see Errors. */
+    /* fatal() is called once when the WAL fails; see "Errors" above.
+     * Thread: the WAL thread, or the caller of wal_write(). */
     void (*fatal)(void *arg, const struct error *error);
-    /* [log thread] accepting again after no space, or no longer.  May be NULL. */
+    /* space() is called when the result of wal_accepts() changes. It may be NULL.
+     * Thread: the WAL thread. */
     void (*space)(void *arg, bool accepts, const struct error *why);
     void *arg;
 };
 
-/* What log_open() found. */
+/* wal_open() describes the result of recovery in this struct. */
 struct log_report {
     uint64_t n_segments;
-    uint64_t torn_bytes;    /* cut from the tail: a write that power or kill interrupted */
-    uint32_t n_quarantined; /* files of a folder copied while in use, moved to quarantine/ */
-    char note[400];         /* a sentence for the log when anything above is not 0; or "" */
-    struct error covered;   /* damage before the position asked for, which costs nothing; code 0:
-                             * there is none in the way */
+    /* Bytes cut from the tail because a crash or power failure interrupted a write. */
+    uint64_t torn_bytes;
+    /* Files moved to quarantine/, for example because the directory was copied while in use. */
+    uint32_t n_quarantined;
+    /* Message for the diagnostic log if recovery repaired something, otherwise "". */
+    char note[400];
+    /* Corruption before the start position, which loses no data. Its code is 0 if recovery met
+     * none. */
+    struct error covered;
 };
 
-struct log_stats {          /* read with METRIC_READ */
-    uint64_t frames, bytes; /* appended */
+struct log_stats {          /* Read these fields with METRIC_READ. */
+    uint64_t frames, bytes; /* Number and total size of appended frames. */
     uint64_t writes, syncs;
     uint64_t sync_max_ns;
     uint64_t segments, segments_deleted;
-    uint64_t disk_bytes;           /* of all segment files */
-    struct histogram sync_ns;      /* of each fdatasync */
-    struct histogram batch_frames; /* frames per fdatasync (as if they were ns) */
+    uint64_t disk_bytes;           /* Total size of all segment files. */
+    struct histogram sync_ns;      /* Duration of each fdatasync. */
+    struct histogram batch_frames; /* Frames per fdatasync, recorded in place of nanoseconds. */
 };
 
 struct log;
 
-/* log_open - read every frame from position from on, in order, then be ready to append.
- *   each      [caller's thread] one frame, and the position after it; payload is good until it
- *             returns; non-zero ends the opening with that code and its sentence in error.  Frames
- *             of a bundle come together and only if all of them are there: last is set on the last
- *             one (and on any frame that stands alone).
- *   progress  every 50 ms or so: bytes read of bytes there are.  May be NULL.
- * Damage before from, in the segment that holds it, is stepped over if a frame begins at from.
- * An empty folder is a new log that begins at from (with a note, unless that is 0).  A torn tail of
- * the last segment is cut (and counted).  A segment that is not sealed but has a successor belongs
- * to a folder that was copied while in use: the log ends there, later segments go to quarantine/.
- * Anything else that does not check out is LOOM_E_CORRUPT with file, offset, what was expected, and
- * what can be done (loomctl wal verify, loomctl wal repair --truncate-at); nothing has been changed
- * then.  from before the oldest segment: LOOM_E_CORRUPT (a segment is missing); so is from after
- * the end of the log: a caller that keeps a position elsewhere makes it durable first (log_flush).
- */
+/* wal_open() reads every frame from the position recovery->from on, in order, and then opens the
+ * WAL for appending.
+ *
+ * each() runs on the caller's thread and receives one frame and the position after it. The payload
+ * is valid until each() returns. If each() sets error and returns a non-zero code, wal_open() fails
+ * with that code. The frames of an atomic batch are delivered only if the batch is complete. last
+ * is true for the last frame of a batch, and so also for a frame that was appended alone.
+ *
+ * progress() receives the bytes read and the total bytes about every 50 ms. It may be NULL.
+ *
+ * These conditions are handled without an error:
+ * - Corruption before from, in the segment that contains from, is skipped if a frame begins at
+ *   from.
+ * - An empty directory becomes a new WAL that begins at from. The report has a note unless from is
+ *   0.
+ * - A torn write at the end of the last segment is truncated and counted.
+ * - An unsealed segment that has a successor means that the directory was copied while in use. The
+ *   WAL ends there, and later segments are moved to quarantine/.
+ *
+ * Errors: Any other invalid data gives LOOM_E_CORRUPT, and no file is changed. The message has the
+ * file, the offset, the fault and the remedy (loomctl wal verify, loomctl wal repair
+ * --truncate-at). LOOM_E_CORRUPT is also returned if from is before the oldest segment or after the
+ * end of the WAL. So a caller that stores a position elsewhere must call wal_flush() first. */
 struct log_recovery {
     uint64_t from;
     int (*each)(void *arg, const struct log_frame *frame, uint64_t position, bool last,
@@ -128,87 +154,106 @@ struct log_recovery {
 };
 int log_open(const struct log_settings *settings, const struct log_recovery *recovery,
              struct log **ret, struct log_report *ret_report, struct error *error);
-/* log_close - writes and syncs what is left, ends the thread. */
+/* wal_close() writes and syncs the remaining frames, stops the WAL thread and frees wal. */
 void log_close(struct log *log);
 
-/* log_append - n frames that are recovered together or not at all.  They are copied, and each is
- * told its position.  Returns the position after them (0: the log has failed, or does now for want
- * of memory, and nothing follows; or a frame is too large: assertion).  Wakes the log's thread in
- * sync = always.  [any-thread]; about a copy and a CRC. */
+/* wal_append() appends n frames as an atomic batch: recovery delivers all of them or none. It
+ * copies the frames and sets the position of each. With sync = always it wakes the WAL thread. A
+ * payload above WAL_PAYLOAD_MAX fails an assertion.
+ * Returns: the position after the frames, or 0 if the WAL has failed or now fails for lack of
+ * memory. No later frame is accepted in that case.
+ * Thread: any.
+ * Cost: about one copy and one CRC of the payloads. */
 uint64_t log_append(struct log *log, struct log_frame *frames, size_t n);
-/* log_gather - the same, and no thread is woken: more comes in this turn, and then log_write(). */
+/* wal_append_deferred() is like wal_append() but does not wake the WAL thread. The caller may
+ * append more in this event-loop iteration and must then call wal_write(). */
 uint64_t log_gather(struct log *log, struct log_frame *frames, size_t n);
-/* log_write - at the end of a turn: sync = interval or never: hand everything appended to the
- * kernel; always: wake the log's thread, if it sleeps, to write and sync (0; durable() follows).
- * 0; LOOM_E_IO; LOOM_E_NOSPACE, interval and never only: something that was appended before this
- * call, by any thread, is in memory alone, since the disk is full.  Then the caller keeps its
- * answers back, and calls again: each call tries, though not more often than every 250 ms; or waits
- * for durable(), since the log's thread tries as often. */
+/* wal_write() is called at the end of an event-loop iteration. With sync = interval or never it
+ * passes all appended frames to the kernel. With sync = always it only wakes the WAL thread and
+ * returns 0; durable() follows after the sync.
+ * Errors: LOOM_E_IO if the WAL has failed. LOOM_E_NOSPACE (interval and never only) if the disk is
+ * full and a frame that any thread appended before this call is still only in memory. The caller
+ * must then hold back its replies. It can call again, which retries the write at most every 250 ms.
+ * Or it can wait for durable(), because the WAL thread retries at the same rate. */
 int log_write(struct log *log);
-/* log_sync_here - sync = always: write and sync on the caller's thread, which saves two switches
- * between threads where no other client waits for the caller.  The caller then sees to those who
- * wait for durable().  LOOM_E_BUSY: the log's thread is at it (woken, if need be): as after
- * log_write().
- */
+/* wal_sync_here() writes and syncs on the caller's thread, for sync = always. This saves two thread
+ * switches and is meant for a thread that has no other client to serve. durable() is not called, so
+ * the caller must complete the requests that wait for it.
+ * Errors: LOOM_E_BUSY if the WAL thread does the work instead. That thread is woken if necessary,
+ * and durable() follows as after wal_write(). */
 int log_sync_here(struct log *log);
-/* log_sync_soon - whatever sync says: the log's thread writes and syncs what has been appended so
- * far as soon as it can, and then calls durable().  For promises that must not be made before. */
+/* wal_sync_soon() makes the WAL thread write and sync all appended frames as soon as possible and
+ * then call durable(), under any sync policy. It is for state that must be on disk before the node
+ * acts on it. */
 void log_sync_soon(struct log *log);
-/* log_flush - return when everything appended so far is on disk, whatever sync says.  LOOM_E_IO;
- * LOOM_E_TIMEOUT.  Not on a loop's thread. */
+/* wal_flush() blocks until all appended frames are on disk, under any sync policy.
+ * Errors: LOOM_E_IO, LOOM_E_TIMEOUT.
+ * Thread: any but an event-loop thread. */
 int log_flush(struct log *log, uint64_t timeout_ms);
 
-uint64_t log_position(const struct log *log);         /* after what was appended last */
-uint64_t log_durable_position(const struct log *log); /* one acquire load */
-/* log_accepts - is there room on the disk for more?  One relaxed load.  What was accepted before
- * it said no has room. */
+/* wal_position() returns the position after the last appended frame. */
+uint64_t log_position(const struct log *log);
+/* wal_durable_position() returns the position up to which the WAL is on disk. It costs one acquire
+ * load. */
+uint64_t log_durable_position(const struct log *log);
+/* wal_accepts() returns true if the disk has space for more frames. Space is set aside for frames
+ * that were accepted before it began to return false. It costs one relaxed load. */
 bool log_accepts(const struct log *log);
-/* log_refusal - why it did not, just now; space() is told later.  [any-thread] */
+/* wal_refusal() sets *why to the reason why wal_accepts() has just returned false. The space()
+ * callback receives the same reason later.
+ * Thread: any. */
 void log_refusal(struct log *log, struct error *why);
-/* log_release - nothing before position is needed any more. */
+/* wal_release() allows the segments that end at or before position to be deleted. */
 void log_release(struct log *log, uint64_t position);
-/* log_oldest - where the oldest segment begins. */
+/* wal_oldest() returns the first position of the oldest segment. */
 uint64_t log_oldest(const struct log *log);
+/* wal_set_sync() changes the sync policy of a running WAL. */
 void log_set_sync(struct log *log, enum log_sync sync, uint32_t interval_ms);
 const struct log_stats *log_stats(const struct log *log);
 
 /* ---- reading back ---------------------------------------------------------------------------- */
 
-/* What log_read() needs from call to call: a file that is open, and what was read ahead.  Zeroed is
- * empty.  Thread: [owner]. */
+/* This struct is the state that wal_read() keeps between calls: an open segment file and a
+ * read-ahead buffer. Initialize it with zeros.
+ * Thread: only the thread that owns the struct. */
 struct log_reading {
-    struct log_frame frame; /* the one read last; its payload is good until the next call */
+    struct log_frame frame; /* The last frame read. Its payload is valid until the next call. */
     struct disk *disk;
-    uint64_t segment, first; /* of the open file: its number, its first position */
+    uint64_t segment, first; /* Number and first position of the open segment. */
     uint32_t seed;
     int fd;
     bool open;
-    char *at; /* [from, from + n) of the file */
+    char *at; /* Read-ahead buffer with the bytes [from, from + n) of the file. */
     size_t n, room;
     uint64_t from;
     char *unpacked;
     size_t unpacked_room;
 };
 void log_reading_free(struct log_reading *reading);
-/* log_read - the frame that begins at position, which it once was told: out of memory, where it has
- * not been written yet, or out of its file; one after the other is cheap.  0; LOOM_E_INVALID: it
- * was released; LOOM_E_CORRUPT, LOOM_E_IO, LOOM_E_NOMEM, with a sentence.  [any-thread] */
+/* wal_read() reads the frame at position into reading->frame. The position must come from an
+ * earlier append or from recovery. The frame is copied from memory if it has not been written yet,
+ * and otherwise from its segment. Reading consecutive frames is cheap.
+ * Errors: LOOM_E_INVALID if the position was released; LOOM_E_CORRUPT, LOOM_E_IO, LOOM_E_NOMEM.
+ * Each sets error.
+ * Thread: any. */
 int log_read(struct log *log, uint64_t position, struct log_reading *reading, struct error *error);
 
 /* ---- offline: for loomctl ------------------------------------------------------------------ */
 
-/* log_verify - read every segment of a folder without changing anything; each() gets one line per
- * segment and per fault: "00000003.dat: 1204 frames, sealed", "00000004.dat: offset 8192: CRC ...".
- * from: where a start would begin to read, since the newest sound snapshot holds what is before.
- * ret_end, which may be NULL: the position after the last frame that a start would take; not set
- * when it would refuse the log.
- * 0; LOOM_E_CORRUPT, also for damage that a start steps over: then ret_end is set; LOOM_E_IO. */
+/* wal_verify() checks every segment in dir and changes nothing. each() receives one line per
+ * segment and per fault, such as "00000003.dat: 1204 frames, sealed". from is the position of the
+ * newest valid snapshot, where recovery would begin to read. ret_end may be NULL. It receives the
+ * position after the last frame that recovery would accept, and is not set if recovery would reject
+ * the WAL.
+ * Errors: LOOM_E_IO; LOOM_E_CORRUPT, even for corruption that recovery would skip. In that case
+ * *ret_end is set. */
 int log_verify(struct disk *disk, const char *dir, uint64_t from,
                void (*each)(void *arg, const char *line),
                void (*progress)(void *arg, uint64_t done, uint64_t all), void *arg,
                uint64_t *ret_end, struct error *error);
-/* log_cut - drop everything from (segment number, offset) on: later segments are moved to
- * quarantine/, the rest of this one is zeroed (a copy of it is put into quarantine/ first). */
+/* wal_truncate() discards everything from offset in the given segment onward. Later segments are
+ * moved to quarantine/. The given segment is first copied to quarantine/ and then zeroed from
+ * offset on. */
 int log_cut(struct disk *disk, const char *dir, uint64_t segment, uint64_t offset,
             struct error *error);
 

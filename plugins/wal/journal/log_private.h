@@ -1,11 +1,14 @@
-/* log_private.h - what log.c (doors), log_write.c (memory to files) and log_thread.c (when, and
- * chores) share.  No other file includes it.
+/* This header holds the internal state and functions of the WAL. Only the wal*.c files of this
+ * directory include it.
  *
- * Order of locks: writing -> lock; writing -> prepare's.
- *   lock     what has been appended, and what the thread is asked for; held for a copy at most
- *   writing  the files; held for a write, never for a sync unless a segment ends
- * Only the log's thread syncs and closes files, so that it needs no lock while it does.
- */
+ * The WAL has two mutexes:
+ * - lock protects the append buffer and the requests to the WAL thread. It is held for one memory
+ *   copy at most.
+ * - writing protects the segment files. It is held during a write, but during a sync only when a
+ *   segment ends.
+ *
+ * Take writing before lock, and writing before the mutex in struct prepare. Only the WAL thread
+ * syncs and closes files, so it can sync without holding a mutex. */
 #ifndef PLUGINS_WAL_JOURNAL_LOG_PRIVATE_H
 #define PLUGINS_WAL_JOURNAL_LOG_PRIVATE_H
 
@@ -16,11 +19,11 @@
 #include "plugins/wal/journal/recover.h"
 
 #define LOG_RETIRED_MAX 4
-#define LOG_BUFFER_KEEP_BYTES (1u << 20) /* more than this is given back after a burst */
+#define LOG_BUFFER_KEEP_BYTES (1u << 20) /* A larger buffer is freed after a burst of writes. */
 #define LOG_SPACE_CHECK_MS 250u
 #define LOG_NEVER UINT64_MAX
 
-/* Whole bundles, one after the other, as they will lie in the file. */
+/* This buffer holds complete atomic batches back to back, in their on-disk layout. */
 struct log_buffer {
     char *at;
     size_t used, room;
@@ -29,58 +32,70 @@ struct log_buffer {
 struct log {
     struct log_settings settings;
     char *dir;
-    int folder; /* dir, open: names are synced also when there is no descriptor to be had */
+    /* Descriptor of dir. It stays open so that dir can be synced when no descriptor is free. */
+    int folder;
     struct log_stats stats;
 
-    /* ---- lock */
+    /* These fields are protected by lock. */
     pthread_mutex_t lock;
-    pthread_cond_t wake; /* the thread */
-    pthread_cond_t done; /* for a thread that waits for a flush */
+    pthread_cond_t wake; /* Wakes the WAL thread. */
+    pthread_cond_t done; /* Wakes the threads that wait in wal_flush(). */
     struct log_buffer append;
     enum log_sync sync;
     uint32_t interval_ms;
-    bool idle;                       /* the thread waits: it must be woken for anything new */
-    uint32_t pack_skip, pack_misses; /* atomic: how LZ4 fared lately, see log_gather() */
-    bool here;                       /* log_sync_here() does the thread's work */
-    bool waits_here;                 /* and the thread waits for that */
+    bool idle; /* True while the WAL thread sleeps and must be signaled for new work. */
+    /* Atomic counters that throttle compression attempts; see pack_now() in wal.c. */
+    uint32_t pack_skip, pack_misses;
+    bool here;       /* True while wal_sync_here() does the WAL thread's work. */
+    bool waits_here; /* True while the WAL thread waits for wal_sync_here() to finish. */
     bool stop, chores_wanted;
-    bool no_memory; /* a frame is missing: none may follow it, and the thread fails the log */
-    bool failed;    /* atomic reads elsewhere */
+    /* True if a frame was dropped for lack of memory. No frame may follow, and the WAL thread fails
+     * the WAL. */
+    bool no_memory;
+    bool failed; /* True after a fatal error. It is read atomically without the lock. */
     struct error why;
-    uint64_t flush_to;   /* position that log_flush() waits for */
-    uint64_t durable_to; /* appended while sync was always: durable() is owed */
+    uint64_t flush_to; /* Position that wal_flush() waits for. */
+    /* durable() must be called up to this position, even if sync is no longer "always". */
+    uint64_t durable_to;
 
-    /* ---- writing */
+    /* These fields are protected by writing. */
     pthread_mutex_t writing;
     pthread_cond_t retired_less;
     struct log_buffer write;
-    size_t write_at;          /* of it has been written */
-    struct segment *segments; /* the last one is being written */
+    size_t write_at;          /* Bytes of the write buffer that have been written. */
+    struct segment *segments; /* All segments, oldest first. The last is the current segment. */
     size_t n_segments, room_segments;
     int fd;
-    int retired[LOG_RETIRED_MAX]; /* full, not synced yet */
-    size_t n_retired;             /* atomic writes: the thread looks without the lock */
+    int retired[LOG_RETIRED_MAX]; /* Descriptors of full segments that are not synced yet. */
+    /* Number of retired descriptors. It is stored atomically, because the WAL thread reads it
+     * without the mutex. */
+    size_t n_retired;
     bool dir_dirty;
     uint64_t frames_written;
     struct prepare prepare;
 
-    /* ---- atomic */
+    /* These fields are accessed atomically. */
     uint64_t appended, written, durable, released, oldest;
     bool accepts;
-    bool stuck; /* what was appended waits for space */
+    bool stuck; /* True while appended frames wait for disk space. */
     bool below_reserve;
-    /* When the thread wakes by itself; 0: it is awake, and looks before it sleeps; LOG_NEVER too
-     * while it looks.  Set under lock: log_nudge(). */
+    /* Monotonic time at which the WAL thread will wake without a signal. It is 0 while the thread
+     * works, because the thread then checks for new work before it sleeps. It is WAL_NEVER during
+     * that check and during a sleep without a timeout. It is set under lock; see
+     * wal_notify_thread(). */
     uint64_t wakes_ms;
-    uint64_t retry_ms; /* stuck: no write is tried again before */
-    /* Set by the thread (or the caller that does its work), and looked at by log_nudge(). */
+    uint64_t retry_ms; /* While stuck is true, no write is retried before this time. */
+    /* The WAL thread, or a caller that does its work, sets these fields. wal_notify_thread() reads
+     * them. */
     uint64_t next_sync_ms, next_space_ms, checked_position;
 
-    /* ---- the thread's own */
+    /* These fields are private to the WAL thread. */
     pthread_t thread;
-    uint64_t clean_to; /* the close mark found when it was opened says so */
+    /* Position of the close mark that wal_open() found, or 0 if it found none. */
+    uint64_t clean_to;
     uint64_t frames_synced, next_chore_ms, next_prepare_ms;
-    uint64_t delete_by_ms; /* there is a segment to delete: then at the latest; 0: there is none */
+    /* Deadline for deleting the oldest released segment, or 0 if none is due. */
+    uint64_t delete_by_ms;
     bool told_accepts;
 };
 
@@ -98,7 +113,8 @@ static inline void log_flag_set(bool *at, bool value)
     __atomic_store_n(at, value, __ATOMIC_RELEASE);
 }
 static inline bool log_failed(const struct log *log) { return log_flag(&log->failed); }
-/* log_fail - from now on everything is refused.  Tells once.  No lock is held. */
+/* wal_fail() makes the WAL reject all further operations. Only the first call invokes fatal(). The
+ * caller must hold neither mutex. */
 void log_fail(struct log *log, const struct error *why);
 uint64_t log_now_ms(void);
 static inline struct timespec log_timespec(uint64_t ms)
@@ -106,44 +122,55 @@ static inline struct timespec log_timespec(uint64_t ms)
     return (struct timespec){.tv_sec = (time_t)(ms / 1000), .tv_nsec = (long)(ms % 1000) * 1000000};
 }
 
-/* ---- log_write.c */
+/* The following functions are defined in wal_write.c. */
 
-/* log_pending - [writing] write everything that was appended.  strict: this is the log's thread,
- * and a segment that ends is synced before the next one begins.  0; LOOM_E_NOSPACE: stuck, later;
- * LOOM_E_BUSY: too many segments wait for their sync; LOOM_E_IO.  While stuck, at most one try per
- * LOG_SPACE_CHECK_MS is worth it: at retry_ms. */
+/* wal_write_pending() writes all appended frames to segment files. The caller holds writing. strict
+ * is true on the WAL thread, and a full segment is then synced before the next one begins.
+ * Errors: LOOM_E_NOSPACE if the disk is full; retry at wal->retry_ms, which is WAL_SPACE_CHECK_MS
+ * later. LOOM_E_BUSY if too many full segments wait to be synced. LOOM_E_IO. */
 int log_pending(struct log *log, bool strict, struct error *error);
-/* log_rotate - [writing] seal the current segment, begin one with room for so many bytes. */
+/* wal_rotate() seals the current segment and begins a new one with space for at least bytes of
+ * frames. The caller holds writing. */
 int log_rotate(struct log *log, uint64_t bytes, bool strict, struct error *error);
-/* log_begin_first - [log_open()] the segment after those recovered. */
+/* wal_begin_first() creates the segment that follows the recovered segments. Only wal_open() calls
+ * it. */
 int log_begin_first(struct log *log, struct error *error);
-/* log_sync_files - [log thread] what was written so far is on disk afterwards. */
+/* wal_sync_files() syncs everything that has been written and advances wal->durable.
+ * Thread: the WAL thread. */
 int log_sync_files(struct log *log, struct error *error);
-/* log_sync_names - every name given or taken so far is on disk afterwards. */
+/* wal_sync_dir() syncs the data directory, which makes renames and deletions durable. */
 int log_sync_names(struct log *log, struct error *error);
-/* log_close_mark - [log thread] say behind the last frame that the end is in order. */
+/* wal_close_mark() writes and syncs a close mark after the last frame, to record a clean shutdown.
+ * Thread: the WAL thread. */
 int log_close_mark(struct log *log, struct error *error);
 void log_buffer_free(struct log_buffer *buffer);
 
-/* ---- log_space.c: room, and what to delete */
+/* The following functions are defined in wal_space.c. */
 
-/* log_accepts_update - [writing] */
+/* wal_accepts_update() recomputes the result of wal_accepts(). The caller holds writing. */
 void log_accepts_update(struct log *log);
-/* log_room - [writing] before the current segment is full: is there a next one?  Makes it if the
- * thread was not fast enough, and stops accepting if that fails.  LOOM_E_IO. */
+/* wal_ensure_space() makes sure that the next segment file is ready when the current segment is
+ * nearly full. It finishes the file if the WAL thread has not done so yet. If the disk has no space
+ * for it, the WAL stops accepting writes. The caller holds writing.
+ * Errors: LOOM_E_IO. */
 int log_room(struct log *log, struct error *error);
-/* log_chores - [log thread] one small step of what is not urgent; when to come back, in ms of
- * log_now_ms(): 0 at once, LOG_NEVER when something changes. */
+/* wal_maintain() does one small step of background work: checking free space, deleting a released
+ * segment and preallocating the next one. busy means that frames wait to be written. *ret_next_ms
+ * receives the wal_now_ms() time of the next step: 0 means immediately, and WAL_NEVER means that no
+ * step is scheduled.
+ * Thread: the WAL thread. */
 int log_chores(struct log *log, bool busy, uint64_t now_ms, uint64_t *ret_next_ms,
                struct error *error);
 
-/* ---- log_thread.c */
+/* The following functions are defined in wal_thread.c. */
 
 void *log_thread(void *arg);
-/* log_work_inline - what the thread would do now, on the caller's; inline_only. */
+/* wal_work_inline() does the WAL thread's pending work on the caller's thread. It is used when
+ * inline_only is set. */
 int log_work_inline(struct log *log);
-/* log_nudge - something was written, or could not be: wake the thread if it would sleep for longer
- * than that allows.  One atomic look when it would not.  lock is not held. */
+/* wal_notify_thread() is called after a write or a failed attempt to write. It wakes the WAL thread
+ * if that thread would otherwise sleep past its next deadline. The usual case needs only atomic
+ * operations. The caller must not hold lock. */
 void log_nudge(struct log *log);
 
 static inline uint64_t sooner(uint64_t a_ms, uint64_t b_ms) { return a_ms < b_ms ? a_ms : b_ms; }

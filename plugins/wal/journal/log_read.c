@@ -1,8 +1,8 @@
-/* log_read.c - see log.h, "reading back": frames of a log that is being written.
+/* This file implements wal_read(), which reads frames back while the WAL is being written. A frame
+ * is in a segment file, in the write buffer or in the append buffer:
  *
  *   released | in files ............... | write buffer | append buffer
- *            ^ oldest            written ^                             ^ appended
- */
+ *            ^ oldest            written ^                             ^ appended */
 #include <inttypes.h>
 #include <string.h>
 
@@ -36,7 +36,7 @@ static int reading_no_memory(struct error *error)
     return error_set(error, LOOM_E_NOMEM, "no memory to read the log back");
 }
 
-/* unpack - the frame lies whole at at. */
+/* unpack() verifies and decodes the complete frame at at into reading->frame. */
 static int unpack(struct log_reading *reading, const char *at, const struct frame_head *head,
                   uint64_t position, struct error *error)
 {
@@ -50,20 +50,22 @@ static int unpack(struct log_reading *reading, const char *at, const struct fram
     return 0;
 }
 
-/* ---- out of memory --------------------------------------------------------------------------- */
+/* ---- reading from the memory buffers --------------------------------------------------------- */
 
-/* copy_frame - [lock, writing] it begins at offset of a buffer. */
+/* copy_frame() copies the frame at offset in buffer into reading. It returns 1 or LOOM_E_NOMEM. The
+ * caller holds both mutexes. */
 static int copy_frame(struct log_reading *reading, const struct log_buffer *buffer, size_t offset)
 {
     uint64_t bytes = frame_bytes(frame_head_peek(buffer->at + offset).stored_bytes);
 
-    reading->n = 0; /* what was read ahead is overwritten */
+    reading->n = 0; /* The copy overwrites the read-ahead data. */
     if (reserve_reading(reading, bytes) != 0) return LOOM_E_NOMEM;
     memcpy(reading->at, buffer->at + offset, bytes);
     return 1;
 }
 
-/* [writing] 1: copied; 0: it is in a file. */
+/* from_memory() copies the frame at position if it is still in a memory buffer. It returns 1 if it
+ * did, 0 if the frame is in a file, or an error. The caller holds wal->writing. */
 static int from_memory(struct log *log, uint64_t position, struct log_reading *reading)
 {
     uint64_t written = log_load(&log->written), left = log->write.used - log->write_at;
@@ -80,9 +82,9 @@ static int from_memory(struct log *log, uint64_t position, struct log_reading *r
     return rc;
 }
 
-/* ---- out of files ---------------------------------------------------------------------------- */
+/* ---- reading from segment files -------------------------------------------------------------- */
 
-/* find - [writing] the segment that holds a position. */
+/* find() returns the segment that contains position, or NULL. The caller holds wal->writing. */
 static const struct segment *find(const struct log *log, uint64_t position)
 {
     for (size_t i = log->n_segments; i > 0; i--)
@@ -112,8 +114,9 @@ static int open_segment(struct log *log, const struct segment *segment, struct l
     return 0;
 }
 
-/* need_log_bytes - bytes [offset, offset + bytes) of the file are in memory; what lies behind, too,
- * but not beyond end: there nothing had been written yet. */
+/* need_wal_bytes() makes sure that the bytes [offset, offset + bytes) of the file are in the
+ * buffer. It reads ahead, but keeps nothing past the file offset end, because that part had not
+ * been written yet. */
 static int need_log_bytes(struct log_reading *reading, uint64_t offset, size_t bytes, uint64_t end,
                           struct error *error)
 {

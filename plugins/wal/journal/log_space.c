@@ -1,14 +1,17 @@
-/* log_space.c - see log_private.h: is there room, what is prepared, what may be deleted. */
+/* This file manages the WAL's disk space. It decides whether writes are accepted, preallocates the
+ * next segment and deletes released segments. See wal_private.h. */
 #include <errno.h>
 #include <inttypes.h>
 #include <string.h>
 
 #include "plugins/wal/journal/log_private.h"
 
-/* Clients may never leave the log's thread a pause: a segment is deleted all the same. */
+/* Under constant load the WAL thread is never idle. A segment that is due for deletion is deleted
+ * after this delay even then. */
 #define DELETE_LATE_MS 250
 
-/* Bytes that may be accepted by callers who asked before the answer changed. */
+/* margin_of() returns the bytes set aside for callers that checked wal_accepts() just before it
+ * became false. */
 static uint64_t margin_of(const struct log *log) { return log->settings.segment_bytes / 4; }
 
 static bool room_is_low(struct log *log)
@@ -30,7 +33,8 @@ void log_accepts_update(struct log *log)
     log_flag_set(&log->accepts, accepts);
 }
 
-/* The reason may be over by now: then it is the last one that there was. */
+/* The cause of the refusal may have ended by now. In that case the most recent cause is
+ * reported. */
 void log_refusal(struct log *log, struct error *why)
 {
     if (prepare_short(&log->prepare, why) || (why->code != 0 && !log_flag(&log->below_reserve)))
@@ -43,7 +47,8 @@ void log_refusal(struct log *log, struct error *why)
                   log->dir, log->settings.reserve_bytes);
 }
 
-/* The owner's callback runs, on this thread alone. */
+/* report_space() calls the space() callback if the result of wal_accepts() has changed. Only the
+ * WAL thread calls it. */
 static void report_space(struct log *log)
 {
     struct error why = {0};
@@ -53,7 +58,8 @@ static void report_space(struct log *log)
     log_accepts_update(log);
     accepts = log_flag(&log->accepts);
     pthread_mutex_unlock(&log->writing);
-    if (accepts == log->told_accepts || log_failed(log)) return; /* fatal() says more */
+    /* A failure is reported through fatal() instead. */
+    if (accepts == log->told_accepts || log_failed(log)) return;
     log->told_accepts = accepts;
     if (log->settings.space == NULL) return;
     if (!accepts) log_refusal(log, &why);
@@ -70,8 +76,8 @@ static void check_reserve(struct log *log)
 
 /* ---- the next segment ------------------------------------------------------------------------ */
 
-/* The next file should grow twice as fast as this one is used, so that it is there in time: by how
- * many bytes does it lag? */
+/* prepare_lag() returns the number of bytes by which preallocation is behind schedule. The next
+ * file should be filled twice as fast as the current segment, so that it is ready in time. */
 static uint64_t prepare_lag(struct log *log)
 {
     uint64_t used, filled;
@@ -118,7 +124,8 @@ int log_room(struct log *log, struct error *error)
 
 /* ---- segments that are released -------------------------------------------------------------- */
 
-/* The oldest segment, if it may go now; else when it may. */
+/* may_delete() returns true and sets *ret if the oldest segment may be deleted now. If the segment
+ * is released but still retained, *next is lowered to the end of its retention time. */
 static bool may_delete(struct log *log, uint64_t now_ms, uint64_t *next, struct segment *ret)
 {
     uint64_t released = log_load(&log->released), waiting = 0, due;
@@ -138,7 +145,8 @@ static bool may_delete(struct log *log, uint64_t now_ms, uint64_t *next, struct 
     return true;
 }
 
-/* One at a time, each name gone from the disk before the next: a gap would be taken for a loss. */
+/* delete_one() deletes at most one segment and then syncs the directory. Deletions must reach the
+ * disk in order, because recovery treats a gap in the segment numbers as data loss. */
 static int delete_one(struct log *log, bool busy, uint64_t now_ms, uint64_t *next,
                       struct error *error)
 {
@@ -158,7 +166,7 @@ static int delete_one(struct log *log, bool busy, uint64_t now_ms, uint64_t *nex
     rc = segment_path(path, log->dir, segment.number, NULL, error);
     if (rc != 0) return rc;
     rc = log->settings.disk->ops->unlink(log->settings.disk, path);
-    /* An operator may have made room by hand: it is gone, as it should be. */
+    /* ENOENT is not an error: an operator may have deleted the file to free space. */
     if (rc != 0 && rc != -ENOENT)
         return segment_io(error, log->dir, segment.number, "cannot be deleted", rc);
     if ((rc = log_sync_names(log, error)) != 0) return rc;
@@ -170,7 +178,7 @@ static int delete_one(struct log *log, bool busy, uint64_t now_ms, uint64_t *nex
     METRIC_ADD(log->stats.disk_bytes, -segment.bytes);
     pthread_mutex_unlock(&log->writing);
     METRIC_ADD(log->stats.segments_deleted, 1);
-    log->next_prepare_ms = 0; /* there may be space now */
+    log->next_prepare_ms = 0; /* The deletion freed space, so retry preallocation immediately. */
     return 0;
 }
 
@@ -192,7 +200,8 @@ int log_chores(struct log *log, bool busy, uint64_t now_ms, uint64_t *ret_next_m
     rc = delete_one(log, busy, now_ms, &next, error);
     if (rc == 0) rc = prepare_some(log, busy, now_ms, &next, error);
     if (rc == 0) report_space(log);
-    /* From now on this thread may be the only one that looks whether there is room again. */
+    /* While writes are refused, no writer triggers a check of the free space. So the WAL thread
+     * must schedule the next check itself. */
     if (!log->told_accepts) next = sooner(next, log->next_space_ms);
     *ret_next_ms = next;
     return rc;

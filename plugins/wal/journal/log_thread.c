@@ -1,10 +1,12 @@
-/* log_thread.c - see log_private.h: the log's thread decides what is to be done, and does it. */
+/* This file implements the WAL thread, which schedules and performs writes, syncs and maintenance.
+ * See wal_private.h. */
 #include <time.h>
 
 #include "core/base/clock.h"
 #include "plugins/wal/journal/log_private.h"
 
-#define INLINE_CHORES 1024 /* small steps in a row, without a thread */
+/* Maximum number of maintenance steps in one wal_work_inline() call. */
+#define INLINE_CHORES 1024
 
 uint64_t log_now_ms(void) { return clock_monotonic_ns() / 1000000; }
 
@@ -26,12 +28,13 @@ void log_fail(struct log *log, const struct error *why)
     if (first && log->settings.fatal != NULL) log->settings.fatal(log->settings.arg, &log->why);
 }
 
-/* What there is to do. */
+/* This struct lists the work that the WAL thread has to do now. */
 struct work {
     bool write, sync, stop, chores;
 };
 
-/* [any thread] When what was written, or could not be, wants the thread. */
+/* due_ms() returns the time at which earlier writes need the WAL thread for a sync, a retry or a
+ * check of the free space. Any thread may call it. */
 static uint64_t due_ms(struct log *log)
 {
     uint64_t written = log_load(&log->written), due = LOG_NEVER;
@@ -46,9 +49,9 @@ static uint64_t due_ms(struct log *log)
     return due;
 }
 
-/* The thread changes wakes_ms before it looks at what there is, and others change what there is
- * before they look at wakes_ms.  Both with one atomic step, so that the thread that comes second
- * sees what the other one did. */
+/* This function cannot lose a wakeup. The WAL thread updates wakes_ms before it checks for work,
+ * and other threads publish their work before they read wakes_ms. Both access wakes_ms with an
+ * atomic read-modify-write, so the second thread sees the first thread's changes. */
 void log_nudge(struct log *log)
 {
     if (__atomic_fetch_add(&log->wakes_ms, 0, __ATOMIC_ACQ_REL) <= due_ms(log)) return;
@@ -57,7 +60,8 @@ void log_nudge(struct log *log)
     pthread_mutex_unlock(&log->lock);
 }
 
-/* [lock] And when there will be something, if nothing happens until then. */
+/* work_of() returns the work that is due at now_ms. *ret_at_ms receives the time of the next
+ * scheduled work. The caller holds wal->lock. */
 static struct work work_of(struct log *log, uint64_t now_ms, uint64_t *ret_at_ms)
 {
     uint64_t written = log_load(&log->written), durable = log_load(&log->durable);
@@ -97,13 +101,15 @@ static struct work wait_for_work(struct log *log)
     pthread_mutex_lock(&log->lock);
     for (;;) {
         uint64_t at_ms;
-        if (log->here) { /* what is ours is log_sync_here()'s, which wakes us when it has done */
+        /* wal_sync_here() is doing this thread's work and signals when it has finished. */
+        if (log->here) {
             log->waits_here = true;
             wait_until(log, LOG_NEVER);
             log->waits_here = false;
             continue;
         }
-        __atomic_exchange_n(&log->wakes_ms, LOG_NEVER, __ATOMIC_ACQ_REL); /* see log_nudge() */
+        /* This exchange pairs with the read in wal_notify_thread(). */
+        __atomic_exchange_n(&log->wakes_ms, LOG_NEVER, __ATOMIC_ACQ_REL);
         work = work_of(log, log_now_ms(), &at_ms);
         if (work.write || work.sync || work.stop || work.chores || (log->no_memory && !log->failed))
             break;
@@ -121,7 +127,7 @@ static struct work wait_for_work(struct log *log)
     return work;
 }
 
-/* Memory to files, as far as there is space. */
+/* write_all() writes the appended frames to segment files, as far as disk space allows. */
 static int write_all(struct log *log, struct error *error)
 {
     int rc;
@@ -130,11 +136,12 @@ static int write_all(struct log *log, struct error *error)
     rc = log_pending(log, true, error);
     log_accepts_update(log);
     pthread_mutex_unlock(&log->writing);
-    return rc == LOOM_E_NOSPACE ? 0 : rc; /* tried again later */
+    return rc == LOOM_E_NOSPACE ? 0 : rc; /* A write that found no space is retried later. */
 }
 
-/* sync_files - and a thread that waits in log_flush() sees it.  true in ret_owed: a change of sync
- * left entries that wait for durable(). */
+/* sync_files() syncs the written frames and wakes the threads that wait in wal_flush(). *ret_owed
+ * is set to true if durable() must be called under any sync policy, for example for entries that
+ * were appended before the policy changed. */
 static int sync_files(struct log *log, bool *ret_owed, struct error *error)
 {
     uint64_t before = log_load(&log->durable);
@@ -179,7 +186,8 @@ int log_sync_here(struct log *log)
     if (!mine) return LOOM_E_BUSY;
     rc = write_all(log, &error);
     if (rc == 0) rc = sync_files(log, &owed, &error);
-    /* Before the thread may go on: a sync that it tried again would seem to work. */
+    /* The WAL must be marked as failed before the WAL thread resumes. Otherwise that thread would
+     * retry the sync, which could falsely succeed. */
     if (rc != 0) log_fail(log, &error);
     bool chores = log_flag(&log->stuck) || prepare_filled(&log->prepare) != UINT64_MAX;
 
@@ -212,7 +220,7 @@ int log_work_inline(struct log *log)
 
     if (log_failed(log)) return LOOM_E_IO;
     pthread_mutex_lock(&log->lock);
-    log->durable_to = log->appended; /* tell */
+    log->durable_to = log->appended; /* This makes sync_all() call durable(). */
     pthread_mutex_unlock(&log->lock);
     rc = do_work(log, &work, &error);
     for (int i = 0; rc == 0 && i < INLINE_CHORES && log->next_chore_ms == 0; i++)
@@ -224,7 +232,8 @@ int log_work_inline(struct log *log)
     return LOOM_E_IO;
 }
 
-/* The end in order: what is left is written, synced, and said to be all. */
+/* finish() completes a clean shutdown by writing the close mark. If frames are still unwritten
+ * because the disk is full, it fails the WAL instead. */
 static void finish(struct log *log)
 {
     struct error error = {0};

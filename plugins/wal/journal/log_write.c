@@ -1,4 +1,5 @@
-/* log_write.c - see log_private.h: from memory into segment files. */
+/* This file writes appended frames from memory to segment files and syncs the files. See
+ * wal_private.h. */
 #include <string.h>
 
 #include "core/base/clock.h"
@@ -36,7 +37,8 @@ int log_sync_names(struct log *log, struct error *error)
     return error_set(error, LOOM_E_IO, "%s: cannot be synced: %s", log->dir, strerror(-rc));
 }
 
-/* [log thread] Full segments and names that are not on disk yet. */
+/* sync_retired() syncs and closes the full segments, and syncs the directory if it has changed.
+ * Only the WAL thread calls it. */
 static int sync_retired(struct log *log, struct error *error)
 {
     struct disk *disk = log->settings.disk;
@@ -55,7 +57,8 @@ static int sync_retired(struct log *log, struct error *error)
     return 0;
 }
 
-/* The seal goes behind the last frame.  strict: everything up to it is on disk afterwards. */
+/* seal() writes a seal after the last frame of the current segment. If strict is true, it also
+ * syncs everything up to the seal. */
 static int seal(struct log *log, bool strict, struct error *error)
 {
     struct segment *segment = current(log);
@@ -142,7 +145,7 @@ int log_begin_first(struct log *log, struct error *error)
 
 /* ---- frames ---------------------------------------------------------------------------------- */
 
-/* Bytes of the bundle at the front of what waits. */
+/* batch_bytes() returns the size of the atomic batch that begins at offset at in buffer. */
 static uint64_t bundle_bytes(const struct log_buffer *buffer, size_t at)
 {
     size_t start = at;
@@ -155,7 +158,8 @@ static uint64_t bundle_bytes(const struct log_buffer *buffer, size_t at)
     return at - start;
 }
 
-/* Finish the frames in [from, to) of the buffer for where they will lie; how many. */
+/* finish_frames() completes the heads of the frames in [from, to) of the write buffer, which will
+ * be written at position. It returns the number of frames. */
 static uint64_t finish_frames(struct log *log, size_t from, size_t to, uint64_t position)
 {
     uint64_t synced = log_load(&log->durable), n = 0;
@@ -167,7 +171,8 @@ static uint64_t finish_frames(struct log *log, size_t from, size_t to, uint64_t 
     return n;
 }
 
-/* As many bundles as fit into the current segment; 0: not even one. */
+/* batches_that_fit() returns the total size of the pending atomic batches that fit into the current
+ * segment, or 0 if none fits. *ret_first_bytes receives the size of the first batch. */
 static size_t bundles_that_fit(struct log *log, uint64_t *ret_first_bytes)
 {
     struct segment *segment = current(log);
@@ -201,7 +206,8 @@ static int write_run(struct log *log, size_t bytes, struct error *error)
     return 0;
 }
 
-/* What was appended becomes what is being written.  false: nothing was. */
+/* swap() exchanges the append buffer with the drained write buffer. It returns false if no frames
+ * had been appended. */
 static bool swap(struct log *log)
 {
     struct log_buffer empty = log->write;
@@ -216,8 +222,10 @@ static bool swap(struct log *log)
     return log->write.used > 0;
 }
 
-/* When that changes, the thread is wanted: to make room and say that there is none; or, with sync =
- * interval and never, to tell by durable() that no reply has to wait any more. */
+/* set_stuck() records whether frames wait for disk space, and returns rc. A change wakes the WAL
+ * thread. If the disk has become full, that thread frees space and reports the condition. If
+ * writing has resumed with sync = interval or never, it calls durable() so that the held replies
+ * are sent. */
 static int set_stuck(struct log *log, bool stuck, int rc)
 {
     bool was = log_flag(&log->stuck);
@@ -264,9 +272,10 @@ int log_close_mark(struct log *log, struct error *error)
     return segment_io(error, log->dir, segment->number, "cannot be written and synced", rc);
 }
 
-/* ---- to the disk ----------------------------------------------------------------------------- */
+/* ---- syncing --------------------------------------------------------------------------------- */
 
-/* What has to be synced, as of one moment. */
+/* This struct lists the files to sync. It is a copy taken under wal->writing, so that the sync can
+ * run without the mutex. */
 struct targets {
     uint64_t position, frames, number;
     int fd, retired[LOG_RETIRED_MAX];

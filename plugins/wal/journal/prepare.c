@@ -1,4 +1,4 @@
-/* prepare.c - see prepare.h. */
+/* This file preallocates the next WAL segment. See prepare.h. */
 #include "plugins/wal/journal/prepare.h"
 
 #include <errno.h>
@@ -24,7 +24,8 @@ static int prepare_failed(struct prepare *prepare, int rc, struct error *error)
     return LOOM_E_NOSPACE;
 }
 
-/* The disk is not full, but what is left of it is kept back: `df` alone would not tell. */
+/* reserve_exceeded() reports that the disk is not full, but that a new segment would use the
+ * reserved space. The message gives the numbers, because df does not show the reserve. */
 static int no_room(struct prepare *prepare, uint64_t n_free, uint64_t bytes, struct error *error)
 {
     prepare->is_short = true;
@@ -37,7 +38,7 @@ static int no_room(struct prepare *prepare, uint64_t n_free, uint64_t bytes, str
     return LOOM_E_NOSPACE;
 }
 
-/* Away with the file at hand: its space may be what others need. */
+/* discard() closes and deletes the preallocated file, so that its disk space becomes available. */
 static void discard(struct prepare *prepare)
 {
     char path[SEGMENT_PATH_BYTES];
@@ -64,8 +65,8 @@ void prepare_close(struct prepare *prepare)
     pthread_mutex_destroy(&prepare->lock);
 }
 
-/* What an earlier run left is not trusted, and its room may be needed: it goes before the log asks
- * how much there is. */
+/* sweep() deletes a preallocated file left by an earlier run, because its contents cannot be
+ * trusted. It runs before the free space is measured, so that the file's space counts as free. */
 static int sweep(struct prepare *prepare, struct error *error)
 {
     char path[SEGMENT_PATH_BYTES];
@@ -76,7 +77,7 @@ static int sweep(struct prepare *prepare, struct error *error)
     return rc == 0 || rc == -ENOENT ? 0 : prepare_failed(prepare, rc, error);
 }
 
-/* A new file of that size, without blocks yet. */
+/* create_spare() creates a sparse file of the given size. */
 static int create_spare(struct prepare *prepare, uint64_t bytes, struct error *error)
 {
     struct disk *disk = prepare->disk;
@@ -95,7 +96,8 @@ static int create_spare(struct prepare *prepare, uint64_t bytes, struct error *e
     return prepare_failed(prepare, rc, error);
 }
 
-/* Clients may wait for the log's thread, so it does not wait for each piece, only for the last. */
+/* fill() writes zeros up to the offset up_to. It syncs only after the last chunk and merely starts
+ * writeback for the others, because clients may be waiting for the WAL thread. */
 static int fill(struct prepare *prepare, uint64_t up_to, struct error *error)
 {
     struct disk *disk = prepare->disk;
@@ -139,7 +141,8 @@ out:
     return rc;
 }
 
-/* Asking costs less than filling what is left of a disk. */
+/* has_space() returns true if the rest of the file fits on the disk. This check is cheaper than
+ * filling the disk until a write fails. */
 static bool has_room(const struct prepare *prepare, uint64_t bytes)
 {
     int64_t n_free = prepare->disk->ops->free_bytes(prepare->disk, prepare->dir);

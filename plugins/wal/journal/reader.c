@@ -1,4 +1,4 @@
-/* reader.c - see reader.h. */
+/* This file reads and validates the frames of one WAL segment. See reader.h. */
 #include "plugins/wal/journal/reader.h"
 
 #include <inttypes.h>
@@ -8,7 +8,7 @@
 
 #define READ_BYTES (1u << 20)
 #define SECTOR_BYTES 512u
-#define ZEROS_MIN 32u /* before a border, to be taken for bytes that had not been written */
+#define ZEROS_MIN 32u /* This many zeros before a sector boundary count as unwritten data. */
 
 int reader_open(struct reader *reader, struct disk *disk, const char *dir, uint64_t number,
                 enum disk_how how, struct error *error)
@@ -27,8 +27,9 @@ void reader_close(struct reader *reader)
     reader->n = reader->room = reader->unpacked_room = 0;
 }
 
-/* Make bytes [offset, offset + bytes) available at *ret, as far as the file goes; returns how many,
- * or an error.  What was returned before for a lower offset is gone. */
+/* view() makes the file's bytes [offset, offset + bytes) available at *ret. It returns their
+ * number, which is smaller at the end of the file, or an error. Pointers from earlier calls become
+ * invalid. */
 static int64_t view(struct reader *reader, uint64_t offset, uint64_t bytes, const char **ret,
                     struct error *error)
 {
@@ -74,7 +75,8 @@ static bool all_zero(const char *at, uint64_t bytes)
     return bytes == 0 || (at[0] == 0 && memcmp(at, at + 1, bytes - 1) == 0);
 }
 
-/* The bytes at at are those of this offset: does a head check out there? */
+/* is_head() returns true if at, which holds the file's bytes from offset on, begins with a valid
+ * frame head. */
 static bool is_head(const struct reader *reader, const char *at, uint64_t offset,
                     struct frame_head *ret)
 {
@@ -148,7 +150,9 @@ int reader_frame(struct reader *reader, uint64_t *offset, struct log_frame *ret)
     return rc;
 }
 
-/* A head that checks out at offset: does its payload?  Then the search goes on behind it. */
+/* tail_frame() verifies the payload of the valid head at offset. If the payload is valid too, it
+ * records the frame in *ret and sets *ret_step to the frame's size, so that the scan continues
+ * after it. */
 static int rest_frame(struct reader *reader, uint64_t offset, const struct frame_head *head,
                       bool first, struct rest *ret, uint64_t *ret_step, struct error *error)
 {
@@ -179,7 +183,7 @@ int reader_rest(struct reader *reader, uint64_t offset, struct rest *ret, struct
         int64_t n = view(reader, offset, READ_BYTES, &at, error);
 
         if (n <= 0) return (int)n;
-        /* Zeros are most of it: skip them fast, a block at a time. */
+        /* Most of the tail is zeros, so skip them a block at a time. */
         while (n >= 4096 && all_zero(at, 4096)) at += 4096, offset += 4096, n -= 4096;
         while (n >= 8 && all_zero(at, 8)) at += 8, offset += 8, n -= 8;
         if (n == 0) continue;
@@ -205,7 +209,7 @@ int reader_unwritten(struct reader *reader, uint64_t offset, bool *ret, struct e
 
     *ret = false;
     if (n < 0) return (int)n;
-    /* A close mark from before may still be there. */
+    /* The close mark of the previous shutdown may not have been overwritten yet. */
     if (n >= FRAME_HEAD_BYTES && is_head(reader, at, offset, &head) && frame_is_mark(&head))
         return reader_unwritten(reader, offset + FRAME_HEAD_BYTES, ret, error);
     border = offset / SECTOR_BYTES * SECTOR_BYTES + SECTOR_BYTES;
@@ -215,7 +219,7 @@ int reader_unwritten(struct reader *reader, uint64_t offset, bool *ret, struct e
         return 0;
     }
     if (n < FRAME_HEAD_BYTES || !is_head(reader, at, offset, &head)) return 0;
-    /* The head was written, but of the payload not all. */
+    /* The head is valid, so check whether a part of the payload is unwritten. */
     bytes = frame_bytes(head.stored_bytes);
     n = view(reader, offset, bytes, &at, error);
     if (n < 0) return (int)n;

@@ -1,7 +1,7 @@
-/* reader.h - the frames of one segment file, in big reads and without a copy per frame.
+/* The segment reader reads the frames of one WAL segment file. It uses large reads and does not
+ * copy each frame.
  *
- * Thread: [owner].
- */
+ * Thread: only the thread that owns the reader. */
 #ifndef PLUGINS_WAL_JOURNAL_READER_H
 #define PLUGINS_WAL_JOURNAL_READER_H
 
@@ -10,50 +10,61 @@
 struct reader {
     struct disk *disk;
     const char *dir;
-    struct segment segment; /* as opened; end, n_frames and sealed are the caller's to fill in */
+    /* The segment's header. The caller fills in end, n_frames and sealed. */
+    struct segment segment;
     int fd;
-    char *at; /* bytes [from, from + n) of the file */
+    char *at; /* Buffer with the bytes [from, from + n) of the file. */
     size_t n, room;
     uint64_t from;
-    uint64_t read_bytes; /* so far, for progress */
-    char *unpacked;      /* the last payload that was compressed */
+    uint64_t read_bytes; /* Bytes read so far, for progress reports. */
+    char *unpacked;      /* Buffer with the last decompressed payload. */
     size_t unpacked_room;
 };
 
-/* reader_open - LOOM_E_IO, LOOM_E_CORRUPT, with a sentence. */
+/* reader_open() opens segment number in dir and checks its header.
+ * Errors: LOOM_E_IO, LOOM_E_CORRUPT. Both set error. */
 int reader_open(struct reader *reader, struct disk *disk, const char *dir, uint64_t number,
                 enum disk_how how, struct error *error);
 void reader_close(struct reader *reader);
 
-/* One bundle, or the reason why there is none. */
+/* This struct describes one atomic batch (the frames of one append), or the reason why no valid
+ * batch was found. */
 struct bundle {
-    uint64_t bytes; /* of its frames; 0: there is none */
+    uint64_t bytes; /* Total size of the frames, or 0 if no valid batch was found. */
     uint64_t n_frames;
-    uint64_t end_offset; /* none: where the first frame that does not check out begins */
-    bool mark;           /* none, since a seal or a close mark that checks out lies there */
+    /* File offset after the batch or, if bytes is 0, of the first invalid frame. */
+    uint64_t end_offset;
+    /* True if a valid seal or close mark, copied to head, was found instead of a batch. */
+    bool mark;
     struct frame_head head;
-    const char *fault; /* otherwise: what is wrong there */
+    const char *fault; /* Description of the problem if bytes is 0. */
 };
-/* reader_bundle - the bundle that begins at offset.  LOOM_E_IO, LOOM_E_NOMEM; a bundle that does
- * not check out is no error. */
+/* reader_batch() validates the atomic batch that begins at the file offset offset. An invalid batch
+ * is not an error: it is described in *ret.
+ * Errors: LOOM_E_IO, LOOM_E_NOMEM. */
 int reader_bundle(struct reader *reader, uint64_t offset, struct bundle *ret, struct error *error);
-/* reader_frame - the frame at *offset, which moves behind it, of a bundle that reader_bundle() has
- * just found; good until the next call.  LOOM_E_CORRUPT: it does not unpack; LOOM_E_NOMEM. */
+/* reader_frame() decodes the frame at *offset and advances *offset past it. The frame must belong
+ * to the batch that reader_batch() has just validated. The payload is valid until the next call.
+ * Errors: LOOM_E_CORRUPT if decompression fails; LOOM_E_NOMEM. */
 int reader_frame(struct reader *reader, uint64_t *offset, struct log_frame *ret);
 
-/* What lies behind the last good frame. */
+/* This struct describes the tail of a segment, which is everything after the point where the
+ * sequence of valid frames ends. */
 struct rest {
-    uint64_t n_frames;      /* that check out */
-    uint64_t synced;        /* at least so much was on disk when the newest of them was written */
-    uint64_t synced_offset; /* the first frame that knows of more than lies before the rest */
-    uint64_t used_end;      /* offset after the last byte that is not 0 */
-    bool sealed;            /* a seal is among them */
-    bool closed;            /* a close mark that is not the first thing in the rest is */
+    uint64_t n_frames; /* Number of valid frames in the tail. */
+    uint64_t synced;   /* Highest position that a frame in the tail records as synced. */
+    /* File offset of the first frame that records a part of the tail as synced. */
+    uint64_t synced_offset;
+    uint64_t used_end; /* File offset after the last non-zero byte. */
+    bool sealed;       /* True if the tail contains a seal. */
+    bool closed;       /* True if the tail contains a close mark that is not at its very start. */
 };
-/* reader_rest - look at everything from offset to the end of the file, at every eighth byte. */
+/* reader_scan_tail() searches for valid frames at every eighth byte from offset to the end of the
+ * file. */
 int reader_rest(struct reader *reader, uint64_t offset, struct rest *ret, struct error *error);
-/* reader_unwritten - does the bad frame at offset look as if the file had been copied there just
- * before it was written: nothing but zeros up to a border of 512 bytes? */
+/* reader_unwritten() sets *ret to true if the invalid frame at offset looks as if the file had been
+ * copied just before the frame was written. The sign of this is a run of zeros that reaches a
+ * 512-byte boundary. */
 int reader_unwritten(struct reader *reader, uint64_t offset, bool *ret, struct error *error);
 
 #endif

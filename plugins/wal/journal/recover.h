@@ -1,76 +1,86 @@
-/* recover.h - what a folder of segments holds, judged: which frames are good, where the log ends,
- * and whether what lies behind that is a torn write, a folder copied while in use, or damage.
+/* This header declares WAL recovery. Recovery reads the segments of a directory, finds the end of
+ * the valid frames, and classifies the bytes after that end as a torn write, a copy of a directory
+ * that was in use, or corruption.
  *
- * Each frame says how much of the log was on disk when it was written.  So a bad frame that a later
- * one knows to have been on disk is damage; one that no frame knows of is a write that was
- * interrupted; README.md has the whole argument.
+ * Each frame records how much of the WAL was on disk when the frame was written. An invalid frame
+ * is corruption if a later frame records it as synced. Otherwise it is an interrupted write.
+ * README.md has the full reasoning.
  *
- * Nothing is changed by looking: recover_settle() does that, once the whole folder was read.
- * Thread: [owner].
- */
+ * Reading changes no file. recover_repair() makes the changes after the whole directory has been
+ * read.
+ * Thread: only the thread that owns the arguments. */
 #ifndef PLUGINS_WAL_JOURNAL_RECOVER_H
 #define PLUGINS_WAL_JOURNAL_RECOVER_H
 
 #include "plugins/wal/journal/reader.h"
 
-/* How the good frames of a segment end. */
+/* These values describe how the valid frames of a segment end. */
 enum recover_end {
-    END_SEALED, /* with a seal, or all of them are there since the next one goes on with them */
-    END_OPEN,   /* with zeros or a close mark: frames may follow */
-    END_TORN,   /* with a write that was interrupted */
-    END_COPIED, /* where a copy was taken while the log was being written */
+    END_SEALED, /* A seal follows, or the next segment begins at exactly this position. */
+    END_OPEN,   /* Zeros or a close mark follow, so more frames can be appended. */
+    END_TORN,   /* An interrupted write follows. */
+    END_COPIED, /* The file was copied while the WAL was being written at this point. */
     END_DAMAGED
 };
 struct recover_verdict {
     enum recover_end end;
-    uint64_t offset;     /* after the last good bundle */
-    uint64_t used_end;   /* after the last byte that is not 0; offset when there is none */
-    uint64_t bad_offset; /* damaged: of the first frame that does not check out */
-    const char *fault;   /* what is wrong where the good frames end */
-    bool closed;         /* in order */
-    bool orphans; /* torn or copied: segments that follow do not belong to this log any more */
+    uint64_t offset; /* File offset after the last valid atomic batch. */
+    /* File offset after the last non-zero byte. It equals offset if only zeros follow. */
+    uint64_t used_end;
+    uint64_t bad_offset; /* For END_DAMAGED, the file offset of the first invalid frame. */
+    const char *fault;   /* Description of the problem at the end of the valid frames. */
+    bool closed;         /* True if a close mark shows a clean shutdown. */
+    /* For END_TORN and END_COPIED, true if later segments exist. They are no longer part of the
+     * WAL. */
+    bool orphans;
 };
 
-/* recover_judge - the frames of reader's segment are good up to offset, and there bundle is none.
- *   numbers  the segments that follow, n of them. */
+/* recover_classify_end() determines why the valid frames of reader's segment end at offset. batch
+ * is the result of reader_batch() at that offset. numbers lists the n segments that follow. */
 int recover_judge(struct reader *reader, uint64_t offset, const struct bundle *bundle,
                   const uint64_t *numbers, size_t n, struct recover_verdict *ret,
                   struct error *error);
-/* recover_damaged - LOOM_E_CORRUPT with file, offset, what was expected and what can be done. */
+/* recover_damaged() sets an error with the reader's file, the offset, the fault and the remedy. It
+ * returns LOOM_E_CORRUPT. */
 int recover_damaged(const struct reader *reader, uint64_t offset, const char *fault,
                     struct error *error);
-/* recover_sentence - the same of any segment of a folder. */
+/* recover_corrupt_segment() is like recover_damaged() for segment number in dir. */
 int recover_sentence(const char *dir, uint64_t number, uint64_t offset, const char *fault,
                      struct error *error);
-/* recover_step_over - the good frames end at *offset.  If that is before position from, up to which
- * a snapshot holds everything, and a bundle or a mark checks out at from, reading may go on there:
- * *offset is moved, *ret is true.  The checksum of a head is begun with its place, so one that is
- * good proves that a frame begins there. */
+/* recover_step_over() skips corruption that a snapshot covers. The valid frames end at *offset, and
+ * the snapshot holds everything before the position from. If *offset is before from, and a valid
+ * batch or mark begins at from, the function moves *offset there and sets *ret to true. A head's
+ * checksum is seeded with its location, so a valid head proves that a frame begins there. */
 int recover_step_over(struct reader *reader, uint64_t from, uint64_t *offset, bool *ret,
                       struct error *error);
-/* recover_covered - LOOM_E_CORRUPT: what is said of the damage that was stepped over. */
+/* recover_covered() sets the message for corruption that recover_step_over() has skipped. It
+ * returns LOOM_E_CORRUPT. */
 int recover_covered(const char *dir, uint64_t number, uint64_t offset, const char *fault,
                     struct error *error);
-/* recover_short - LOOM_E_CORRUPT: the log, whose last segment is number, ends before the snapshot
- * does that it belongs to. */
+/* recover_short() sets the error for a WAL that ends at the position end, before the snapshot's
+ * position from. number is the last segment. It returns LOOM_E_CORRUPT. */
 int recover_short(const char *dir, uint64_t number, uint64_t end, uint64_t from,
                   struct error *error);
 
-/* What log_open() goes on with. */
+/* This struct is the result of recovery, from which wal_open() continues. */
 struct recovered {
-    struct segment *segments; /* ascending, without a gap; mem_free(MEM_BUFFER) */
+    /* Segments in ascending order without gaps, allocated as MEM_BUFFER. */
+    struct segment *segments;
     size_t n;
-    uint64_t end; /* of the log */
-    bool begin;   /* begin a new segment: the last one is sealed, a copy, or has
-                          * damage in it that was stepped over: its frames are not counted */
+    uint64_t end; /* Position at which the WAL ends. */
+    /* True if appending needs a new segment. That is so if the last segment is sealed, is a copy,
+     * or has an unknown frame count because corruption in it was skipped. */
+    bool begin;
     struct recover_verdict last;
-    uint64_t *orphans; /* numbers of segments that go to quarantine */
+    uint64_t *orphans; /* Numbers of the segments that must be moved to quarantine/. */
     size_t n_orphans;
 };
-/* recover_read - read every frame from recovery->from on.  Changes nothing. */
+/* recover_read() passes every frame from recovery->from on to recovery->each(). It changes no file.
+ * After success, free *ret with recover_free(). */
 int recover_read(const struct log_settings *settings, const struct log_recovery *recovery,
                  struct recovered *ret, struct log_report *report, struct error *error);
-/* recover_settle - move the orphans, cut the tail, sync what may not be on disk yet. */
+/* recover_repair() moves the orphaned segments to quarantine/, zeroes the torn tail, and syncs all
+ * segments and the directory. */
 int recover_settle(const struct log_settings *settings, struct recovered *recovered,
                    struct log_report *report, struct error *error);
 void recover_free(struct recovered *recovered);

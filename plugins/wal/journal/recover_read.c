@@ -1,4 +1,5 @@
-/* recover_read.c - see recover.h: every frame of a folder, in order, to the recovery's callback. */
+/* This file reads all WAL frames of a directory in order and passes them to the recovery callback.
+ * See recover.h. */
 #include "plugins/wal/journal/recover.h"
 
 #include <inttypes.h>
@@ -32,8 +33,9 @@ static void progress(struct reading *reading, uint64_t bytes)
                                 reading->all_bytes);
 }
 
-/* Hand over the frames of a bundle that is whole.  The segment that holds the first position wanted
- * is read from its beginning: only so is it known that a frame begins there. */
+/* deliver() passes the frames of a complete atomic batch to the callback, unless the batch lies
+ * before the start position. The segment that contains the start position is read from its
+ * beginning, which verifies that a frame begins at that position. */
 static int deliver(struct reading *reading, struct reader *reader, uint64_t offset,
                    const struct bundle *bundle)
 {
@@ -62,7 +64,8 @@ static int deliver(struct reading *reading, struct reader *reader, uint64_t offs
     return 0;
 }
 
-/* Every bundle of one segment from an offset on; *bundle is what ended it. */
+/* read_segment() delivers the atomic batches of one segment from *offset on. On return, *batch
+ * describes why reading stopped. */
 static int read_segment(struct reading *reading, struct reader *reader, uint64_t *offset,
                         struct bundle *bundle)
 {
@@ -81,7 +84,8 @@ static int read_segment(struct reading *reading, struct reader *reader, uint64_t
     }
 }
 
-/* Every bundle that is wanted.  Damage before the first one loses nothing. */
+/* read_wanted() is like read_segment(), but skips corruption before the start position, which loses
+ * no data. It sets *ret_stepped to true if it skipped any. */
 static int read_wanted(struct reading *reading, struct reader *reader, uint64_t *offset,
                        struct bundle *bundle, bool *ret_stepped)
 {
@@ -97,7 +101,8 @@ static int read_wanted(struct reading *reading, struct reader *reader, uint64_t 
     return read_segment(reading, reader, offset, bundle);
 }
 
-/* Every header, and which segment holds the position that reading begins at. */
+/* open_all() reads and checks every segment header. *ret_start receives the index of the segment
+ * that contains the start position. */
 static int open_all(struct reading *reading, const uint64_t *numbers, size_t n, size_t *ret_start)
 {
     const struct log_settings *settings = reading->settings;
@@ -123,7 +128,8 @@ static int open_all(struct reading *reading, const uint64_t *numbers, size_t n, 
                              "%s/%016" PRIx64 ".dat: offset 24: this segment begins before the one "
                              "before it: it does not belong to this log",
                              settings->dir, numbers[i]);
-        /* Of several that begin there (empty ones) the first. */
+        /* Empty segments share their first position with the next segment. Choose the first of such
+         * a run. */
         if (segment->first <= from && (i == 0 || segment->first > segment[-1].first))
             *ret_start = i;
     }
@@ -137,7 +143,8 @@ static int open_all(struct reading *reading, const uint64_t *numbers, size_t n, 
     return 0;
 }
 
-/* Segments after the one at hand belong to the log no more. */
+/* leave_orphans() removes the segments from index first on from the WAL and lists them for
+ * quarantine. */
 static int leave_orphans(struct recovered *into, const uint64_t *numbers, size_t first, size_t n,
                          struct error *error)
 {
@@ -150,7 +157,7 @@ static int leave_orphans(struct recovered *into, const uint64_t *numbers, size_t
     return 0;
 }
 
-/* One segment: its frames, and the verdict on its end. */
+/* take_segment() delivers the frames of segment i and classifies its end. */
 static int take_segment(struct reading *reading, const uint64_t *numbers, size_t i, size_t n)
 {
     struct recovered *into = reading->into;
@@ -182,9 +189,9 @@ static int take_segment(struct reading *reading, const uint64_t *numbers, size_t
     return rc;
 }
 
-/* No log at all: a new one, which begins where the snapshot ends.  That is how a node starts whose
- * whole log was set aside; unless an operator did that on purpose, changes are missing, so it is
- * said. */
+/* begin_at() starts a new WAL at the snapshot's position when the directory has no segments. This
+ * lets a node start after its whole WAL was moved away. Writes are missing unless an operator did
+ * that on purpose, so the report gets a note. */
 static void begin_at(struct recovered *into, uint64_t from, const char *dir,
                      struct log_report *report)
 {

@@ -1,4 +1,4 @@
-/* segment.c - see segment.h. */
+/* This file handles the names and headers of WAL segment files. See segment.h. */
 #include "plugins/wal/journal/segment.h"
 
 #include <errno.h>
@@ -15,11 +15,11 @@
 
 static const char magic[8] = {'L', 'O', 'O', 'M', '-', 'W', 'A', 'L'};
 
-/* The header as it lies in the file. */
+/* This is the on-disk layout of a segment header. */
 struct raw {
     char magic[8];
     uint32_t version;
-    uint32_t unsynced_bytes; /* first - synced, at most 2^32 - 1 */
+    uint32_t unsynced_bytes; /* The difference first - synced, capped at 2^32 - 1. */
     uint64_t number, first;
     uint8_t node_uuid[16];
     uint64_t identity;
@@ -75,7 +75,8 @@ int segment_begin(struct disk *disk, int fd, struct segment *segment)
     return disk_write_all(disk, fd, 0, &raw, sizeof raw);
 }
 
-/* What is wrong with these bytes as the header of that segment; NULL: nothing. */
+/* fault_of() returns the reason why raw is not a valid header for segment number, or NULL if it is
+ * valid. */
 static const char *fault_of(const struct raw *raw, ssize_t bytes, uint64_t number)
 {
     if (bytes < (ssize_t)sizeof *raw) return "the file is shorter than a header";
@@ -139,14 +140,14 @@ int segment_look(struct disk *disk, const char *dir, uint64_t number, struct seg
     return rc;
 }
 
-/* ---- the folder ------------------------------------------------------------------------------ */
+/* ---- listing and quarantine ------------------------------------------------------------------ */
 
 struct listing {
     uint64_t *numbers;
     size_t n, room;
 };
 
-/* The number in a segment's name; 0: this is the name of something else. */
+/* number_of() returns the segment number in a file name, or 0 if the file is not a segment. */
 static uint64_t number_of(const char *name)
 {
     uint64_t number = strtoull(name, NULL, 16);
@@ -197,7 +198,8 @@ int segment_list(struct disk *disk, const char *dir, uint64_t **ret_numbers, siz
     return 0;
 }
 
-/* A path in the quarantine that is not in use: it can be created, and is. */
+/* quarantine_create() creates an empty file with an unused name in quarantine/. It returns the name
+ * in path and the descriptor in *ret_fd. */
 static int quarantine_create(struct disk *disk, const char *dir, uint64_t number,
                              char path[SEGMENT_PATH_BYTES], int *ret_fd, struct error *error)
 {

@@ -1,8 +1,8 @@
-/* segment.h - a segment file: its name, its header, and which ones a folder has.  README.md draws
- * the bytes.  Not the frames in it (reader.h), not the choice of which is written (log.c).
+/* This header declares the functions that name, list and quarantine WAL segment files and that read
+ * and write their headers. README.md shows the file format. reader.h reads the frames of a segment,
+ * and wal_write.c decides which segment is written.
  *
- * Thread: [any-thread], on values of one's own.
- */
+ * Thread: any, as long as no other thread uses the same struct segment. */
 #ifndef PLUGINS_WAL_JOURNAL_SEGMENT_H
 #define PLUGINS_WAL_JOURNAL_SEGMENT_H
 
@@ -12,29 +12,30 @@
 
 #define SEGMENT_VERSION 1u
 #define SEGMENT_HEADER_BYTES 64u
-#define SEGMENT_NAME_BYTES 21u /* 16 digits, ".dat", NUL */
+#define SEGMENT_NAME_BYTES 21u /* 16 digits, ".dat" and a NUL byte. */
 #define SEGMENT_PATH_BYTES 4096u
-/* What a segment cannot use for frames: its header, and room for a seal. */
+/* These bytes of a segment are not available for frames: the header and the space for a seal. */
 #define SEGMENT_OVERHEAD_BYTES (SEGMENT_HEADER_BYTES + FRAME_HEAD_BYTES)
-#define SEGMENT_PREPARED "prepared.tmp" /* the next one, not begun yet */
+#define SEGMENT_PREPARED "prepared.tmp" /* File name of the preallocated next segment. */
 #define SEGMENT_QUARANTINE "quarantine"
 
 struct segment {
     uint64_t number;
-    uint64_t first;  /* position of its first frame */
-    uint64_t synced; /* everything before this position was on disk when it was begun */
-    uint64_t bytes;  /* of the file */
-    uint32_t seed;   /* of its frames' checksums */
+    uint64_t first;  /* WAL position of the first frame. */
+    uint64_t synced; /* The WAL was on disk up to this position when the segment was begun. */
+    uint64_t bytes;  /* Size of the file. */
+    uint32_t seed;   /* Seed of the checksums of the frame heads. */
     uint8_t node_uuid[16];
-    bool copied; /* this file is not the one that was written: the folder was copied */
-    /* Found by reading it, or kept by its writer: */
-    uint64_t end; /* position after its last frame */
+    bool copied; /* True if the file is a copy of the file that the node wrote. */
+    /* Recovery or the writer maintains the remaining fields. */
+    uint64_t end; /* WAL position after the last frame. */
     uint64_t n_frames;
     bool sealed;
-    uint64_t released_ms; /* monotonic, when it was released; 0: it is needed */
+    /* Monotonic time at which the segment was released, or 0 while it is needed. */
+    uint64_t released_ms;
 };
 
-/* segment_offset - where in the file a position lies. */
+/* segment_offset() converts a WAL position to an offset in the segment's file. */
 static inline uint64_t segment_offset(const struct segment *segment, uint64_t position)
 {
     return SEGMENT_HEADER_BYTES + (position - segment->first);
@@ -45,29 +46,35 @@ static inline uint64_t segment_position(const struct segment *segment, uint64_t 
 }
 
 void segment_name(char at[SEGMENT_NAME_BYTES], uint64_t number);
-/* segment_path - dir/name, or dir/<number>.dat when name is NULL.  LOOM_E_LIMIT: too long. */
+/* segment_path() writes "dir/name" to at, or "dir/<number>.dat" if name is NULL. It returns
+ * LOOM_E_LIMIT if the path is too long. */
 int segment_path(char at[SEGMENT_PATH_BYTES], const char *dir, uint64_t number, const char *name,
                  struct error *error);
-/* segment_begin - number, first, synced and node_uuid are set: fill in the seed and write the
- * header into a file that becomes this segment.  A negative errno. */
+/* segment_begin() writes the header of segment to fd and sets segment->seed and segment->end. The
+ * caller must have set number, first, synced and node_uuid. It returns 0 or a negative errno. */
 int segment_begin(struct disk *disk, int fd, struct segment *segment);
-/* segment_open - read and check the header of segment number.  LOOM_E_IO; LOOM_E_CORRUPT. */
+/* segment_open() opens segment number and validates its header. The caller must close *ret_fd.
+ * Errors: LOOM_E_IO, LOOM_E_CORRUPT. */
 int segment_open(struct disk *disk, const char *dir, uint64_t number, enum disk_how how,
                  struct segment *ret, int *ret_fd, struct error *error);
-/* segment_look - the same, and the file is closed again. */
+/* segment_read_header() is like segment_open(), but closes the file again. */
 int segment_look(struct disk *disk, const char *dir, uint64_t number, struct segment *ret,
                  struct error *error);
-/* segment_list - the numbers of the segments in a folder, ascending; free with
- * mem_free(MEM_BUFFER). LOOM_E_IO, LOOM_E_NOMEM. */
+/* segment_list() returns the numbers of the segments in dir in ascending order. Free *ret_numbers
+ * with mem_free(MEM_BUFFER).
+ * Errors: LOOM_E_IO, LOOM_E_NOMEM. */
 int segment_list(struct disk *disk, const char *dir, uint64_t **ret_numbers, size_t *ret_n,
                  struct error *error);
-/* segment_quarantine - move it to dir/quarantine/; a name that is taken gets ".1", ".2" ...  Not
- * synced.  LOOM_E_IO. */
+/* segment_quarantine() moves a segment to dir/quarantine/. If the name exists there, it appends
+ * ".1", ".2" and so on. It does not sync the directories.
+ * Errors: LOOM_E_IO. */
 int segment_quarantine(struct disk *disk, const char *dir, uint64_t number, struct error *error);
-/* segment_quarantine_copy - the same with a copy: [0, bytes) of the open file. */
+/* segment_quarantine_copy() is like segment_quarantine(), but copies the range [0, bytes) of the
+ * open file fd and leaves the segment in place. */
 int segment_quarantine_copy(struct disk *disk, const char *dir, uint64_t number, int fd,
                             uint64_t bytes, struct error *error);
-/* segment_io - LOOM_E_IO with "dir/0000000000000003.dat: what: Input/output error". */
+/* segment_io_error() sets the error "cannot <action> WAL segment <path>: <reason>" for the negative
+ * errno rc. It returns LOOM_E_IO. */
 int segment_io(struct error *error, const char *dir, uint64_t number, const char *what, int rc);
 
 #endif

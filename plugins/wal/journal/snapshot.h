@@ -1,14 +1,15 @@
-/* snapshot.h - snapshots on disk: one file per group, and a manifest that makes them one whole.
+/* This header declares the functions that write, read and delete snapshots on disk. A snapshot
+ * consists of one file per Raft group and a manifest:
  *
- *   snapshot-<sequence>-g<group>.part -> .snap      blocks of records, LZ4, CRC32C each
- *   snapshot-<sequence>.manifest                    text: what it holds; written last, renamed into
- *                                                   place, so it exists only when all files do
+ *   snapshot-<sequence>-g<group>.part -> .snap   blocks of records, each with LZ4 and a CRC32C
+ *   snapshot-<sequence>.manifest                 text that describes the group files
  *
- * A snapshot is the state of every group of the node at one moment: the cut.  Records are opaque
- * here (core/store writes and reads them).  The bytes are drawn in README.md.
+ * The manifest is written last and renamed into place, so it exists only if all group files do.
  *
- * Thread: a writer and a reader belong to one thread each.
- */
+ * A snapshot holds the state of every group of the node at one moment, which is called the cut.
+ * Records are opaque here; core/store/checkpoint.h defines them. SNAPSHOT.md shows the file format.
+ *
+ * Thread: each writer and each reader belongs to one thread. */
 #ifndef PLUGINS_WAL_JOURNAL_SNAPSHOT_H
 #define PLUGINS_WAL_JOURNAL_SNAPSHOT_H
 
@@ -17,27 +18,26 @@
 #include "core/base/error.h"
 #include "plugins/wal/journal/log.h"
 
-#define SNAPSHOT_BLOCK_BYTES                                                                       \
-    (256u                                                                                          \
-     << 10) /* of records, before compression; what is added at once                          \
-                  * and is larger lies in several */
+/* This is the maximum number of record bytes in one block, before compression. A larger
+ * snapshot_add() call spans several blocks. */
+#define SNAPSHOT_BLOCK_BYTES (256u << 10)
 
-/* Where a group stood at the cut. */
+/* This struct holds the Raft state of one group at the moment of the snapshot. */
 struct snapshot_group {
     uint16_t group;
-    uint64_t index, term;        /* of the last entry applied */
-    uint64_t config_index;       /* of the last committed configuration at or before index */
-    struct slice config;         /* its payload as it stands in the log (borrowed) */
-    uint64_t current_term, vote; /* what the group had promised at the cut */
+    uint64_t index, term;  /* Index and term of the last applied entry. */
+    uint64_t config_index; /* Index of the last committed configuration at or before index. */
+    struct slice config;   /* That configuration, encoded as in the WAL. The bytes are borrowed. */
+    uint64_t current_term, vote; /* The group's current Raft term and this node's vote in it. */
 };
 
 struct snapshot_cut {
-    uint64_t sequence; /* rises with every snapshot of this node */
-    uint64_t position; /* of the log: recovery reads from here */
-    uint64_t stamp_ms; /* the newest time stamp of an applied entry, unix */
+    uint64_t sequence; /* Number that increases with every snapshot of this node. */
+    uint64_t position; /* WAL position from which recovery replays. */
+    uint64_t stamp_ms; /* Newest timestamp of an applied entry, in Unix time. */
     uint8_t node_uuid[16];
     uint32_t n_groups;
-    const struct snapshot_group *groups; /* n_groups of them, by group */
+    const struct snapshot_group *groups; /* Array of n_groups elements, sorted by group number. */
 };
 
 struct snapshot_totals {
@@ -47,97 +47,114 @@ struct snapshot_totals {
 /* ---- writing --------------------------------------------------------------------------------- */
 
 struct snapshot_writer;
-/* snapshot_begin - LOOM_E_IO, LOOM_E_NOSPACE, LOOM_E_NOMEM with a sentence.  The cut is copied.
- * Leftovers of an interrupted attempt with this sequence are replaced; LOOM_E_INVALID: a complete
- * snapshot has it. */
+/* snapshot_begin() creates a writer for a new snapshot and copies *cut. It deletes the files of an
+ * interrupted attempt with the same sequence number.
+ * Errors: LOOM_E_INVALID if a complete snapshot has that number; LOOM_E_IO, LOOM_E_NOSPACE,
+ * LOOM_E_NOMEM. Each sets error. */
 int snapshot_begin(struct disk *disk, const char *dir, const struct snapshot_cut *cut,
                    struct snapshot_writer **ret, struct error *error);
-/* snapshot_leave - from now on the writer fails with LOOM_E_NOSPACE rather than leave less than so
- * many bytes free on the disk: others need them. */
+/* snapshot_set_reserve() makes the writer fail with LOOM_E_NOSPACE if a write would leave less than
+ * bytes free on the disk. This keeps space available for the WAL. */
 void snapshot_leave(struct snapshot_writer *writer, uint64_t bytes);
-/* snapshot_add - n whole records of a group; any order of groups.  Copied into the block at hand,
- * which is compressed and written when it is full; large writes are pushed to the disk every few
- * MiB, so that no one later waits for all of it at once.  What is added at once comes back at once,
- * alone or with other additions; more than 2 GiB of it is LOOM_E_LIMIT.  After any other error the
- * writer only repeats that error: commit (which returns it) or abort. */
+/* snapshot_add() adds n complete records to a group's file. Groups may be added in any order. The
+ * records are copied into the group's current block, which is compressed and written when it is
+ * full. The files are synced every few MiB, so that no later sync has much data to wait for. A
+ * reader receives the records of one call in one callback, possibly together with records of other
+ * calls.
+ * Errors: LOOM_E_LIMIT if records exceeds 2 GiB. Any other error is permanent: later calls return
+ * it again, and the caller must call snapshot_commit(), which also returns it, or
+ * snapshot_abort(). */
 int snapshot_add(struct snapshot_writer *writer, uint16_t group, struct slice records, uint64_t n,
                  struct error *error);
-/* snapshot_commit - flush, sync, read every block back and check it, then the manifest.  The writer
- * is gone either way. */
+/* snapshot_commit() flushes and syncs the group files, reads back and verifies every block, and
+ * then writes the manifest. It frees the writer, even on failure. */
 int snapshot_commit(struct snapshot_writer *writer, struct snapshot_totals *ret,
                     struct error *error);
-void snapshot_abort(struct snapshot_writer *writer);             /* removes its files */
-uint64_t snapshot_written(const struct snapshot_writer *writer); /* bytes on disk so far */
+/* snapshot_abort() deletes the writer's files and frees the writer. */
+void snapshot_abort(struct snapshot_writer *writer);
+/* snapshot_written() returns the number of bytes written so far. */
+uint64_t snapshot_written(const struct snapshot_writer *writer);
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
-/* A manifest as found in the folder. */
+/* This struct holds a parsed manifest from the data directory. */
 struct snapshot_found {
-    struct snapshot_cut cut; /* its groups and their slices are owned by this struct */
+    struct snapshot_cut cut; /* This struct owns cut.groups and their configurations. */
     struct snapshot_totals totals;
-    char name[64];     /* of the manifest */
-    uint64_t taken_ms; /* unix */
+    char name[64];     /* File name of the manifest. */
+    uint64_t taken_ms; /* Unix time at which the manifest was written. */
     void *memory;
 };
 #define SNAPSHOT_FOUND_MAX 64
-/* snapshot_list - every manifest that reads well, newest first, at most SNAPSHOT_FOUND_MAX; bad
- * ones are reported through bad(arg, sentence) and skipped.  Free each with snapshot_forget(). */
+/* snapshot_list() stores up to SNAPSHOT_FOUND_MAX valid manifests in ret, newest first. It skips an
+ * invalid manifest and passes the error message to bad(), which may be NULL. Free each result with
+ * snapshot_found_free(). */
 int snapshot_list(struct disk *disk, const char *dir, struct snapshot_found *ret, size_t *ret_n,
                   void (*bad)(void *arg, const char *sentence), void *arg, struct error *error);
 void snapshot_forget(struct snapshot_found *found);
-/* snapshot_verify - are all its files there, and does every block check out?  LOOM_E_CORRUPT with
- * file and offset. */
+/* snapshot_verify() checks that all files of the snapshot exist and that every block is valid.
+ * Otherwise it returns LOOM_E_CORRUPT, with the file and the offset in error. */
 int snapshot_verify(struct disk *disk, const char *dir, const struct snapshot_found *found,
                     void (*progress)(void *arg, uint64_t done, uint64_t all), void *arg,
                     struct error *error);
-/* snapshot_is_of - is a name of the folder that of a finished file, or of the manifest, of this
- * snapshot?  For backups. */
+/* snapshot_is_of() returns true if name is the name of a finished group file or of the manifest of
+ * the snapshot with this sequence number. Backups use it. */
 bool snapshot_is_of(const char *name, uint64_t sequence);
-/* snapshot_load - every block of one group's file: records (n of them), unpacked, good until each()
- * returns.  A non-zero result of each() ends it.  Different groups may be loaded by different
- * threads at once. */
+/* snapshot_load() reads one group's file and calls each() with n decompressed records at a time.
+ * The records are valid until each() returns. A non-zero result of each() stops the load and is
+ * returned.
+ * Thread: different threads may load different groups concurrently. */
 int snapshot_load(struct disk *disk, const char *dir, const struct snapshot_found *found,
                   uint16_t group,
                   int (*each)(void *arg, uint16_t group, struct slice records, uint64_t n,
                               struct error *error),
                   void *arg, struct error *error);
-/* ---- one group's file, alone: as it is sent to another node, or received from one ----------- */
+/* ---- a single group file, as sent to or received from another node --------------------------- */
 
-/* What is known of one before it is read: all of it is checked against the file. */
+/* This struct holds the expected properties of a group's file. A reader checks all of them against
+ * the file. */
 struct snapshot_file {
     uint16_t group;
     uint64_t sequence;
-    uint8_t node_uuid[16]; /* of the node that wrote it */
+    uint8_t node_uuid[16]; /* UUID of the node that wrote the file. */
     uint64_t n_records, raw_bytes, file_bytes;
-    uint32_t crc; /* the last one of its chain, in the foot */
+    uint32_t crc; /* The last of the file's chained CRCs, which is stored in the footer. */
 };
 #define SNAPSHOT_FILE_NAME_BYTES 64u
-/* snapshot_manifest_file - what a manifest says of a group's file; NULL: it has no such group. */
+/* snapshot_manifest_file() returns the manifest's description of a group's file, or NULL if the
+ * snapshot has no such group. */
 const struct snapshot_file *snapshot_manifest_file(const struct snapshot_found *found,
                                                    uint16_t group);
-/* snapshot_file_name - in the folder of its snapshot. */
+/* snapshot_file_name() writes the name of a finished group file, without the directory, to ret. */
 void snapshot_file_name(const struct snapshot_file *file, char ret[SNAPSHOT_FILE_NAME_BYTES]);
 
-/* A file read in steps, everything checked as in snapshot_load().  1.3 MiB of memory, and the
- * largest addition that lies in several blocks. */
+/* A snapshot reader reads one group file block by block, with the same checks as snapshot_load().
+ * It needs 1.3 MiB of memory, plus a buffer for the largest snapshot_add() call that spans several
+ * blocks. */
 struct snapshot_reader;
-/* snapshot_reader_open - each: NULL: only check.  LOOM_E_CORRUPT, LOOM_E_IO, LOOM_E_NOMEM. */
+/* snapshot_reader_open() opens the group file at path. If each is NULL, the reader only verifies
+ * the file.
+ * Errors: LOOM_E_CORRUPT, LOOM_E_IO, LOOM_E_NOMEM. */
 int snapshot_reader_open(struct disk *disk, const char *path, const struct snapshot_file *file,
                          int (*each)(void *arg, uint16_t group, struct slice records, uint64_t n,
                                      struct error *error),
                          void *arg, struct snapshot_reader **ret, struct error *error);
-/* snapshot_reader_step - one block.  *ret_more false: that was all, and it is the whole file.
- * LOOM_E_*, or what each() returned: close it. */
+/* snapshot_reader_step() processes one block. If it returns 0 with *ret_more false, the whole file
+ * has been read and is valid. It may return a LOOM_E_* code or the non-zero result of each(), and
+ * the reader must then be closed. */
 int snapshot_reader_step(struct snapshot_reader *reader, bool *ret_more, struct error *error);
-uint64_t snapshot_reader_at(const struct snapshot_reader *reader); /* bytes done */
+/* snapshot_reader_at() returns the number of file bytes processed so far. */
+uint64_t snapshot_reader_at(const struct snapshot_reader *reader);
 void snapshot_reader_close(struct snapshot_reader *reader);
 
 /* ---- removing -------------------------------------------------------------------------------- */
 
-/* snapshot_delete - the manifest first, then the files.  0 or LOOM_E_*. */
+/* snapshot_delete() deletes the manifest and then the group files. It returns 0 or a LOOM_E_*
+ * code. */
 int snapshot_delete(struct disk *disk, const char *dir, const struct snapshot_found *found);
-/* snapshot_sweep - remove .part files and .snap files that no manifest names (an attempt that a
- * crash ended).  Returns how many, or LOOM_E_*.  Not while one is being written. */
+/* snapshot_sweep() deletes the leftovers of snapshots that a crash interrupted: .part files, and
+ * .snap files without a manifest. It returns the number of deleted files or a LOOM_E_* code. Do not
+ * call it while a snapshot is being written. */
 int snapshot_sweep(struct disk *disk, const char *dir);
 
 #endif

@@ -1,9 +1,9 @@
-/* snapshot_block.c - the bytes of a group's file: head, blocks, foot.  No disk here.
+/* This file encodes and decodes the header, the blocks and the footer of a snapshot's group file.
+ * It does no I/O.
  *
- * The CRCs are a chain: each is seeded with the one before it, from the head (which says whose file
- * it is) to the foot.  So a block is right in its own place of its own file only, and the foot's
- * CRC stands for the whole file.
- */
+ * Each CRC is seeded with the previous CRC, from the header (which identifies the file) to the
+ * footer. So a block is valid only at its own location in its own file, and the footer's CRC covers
+ * the whole file. */
 #include <lz4.h>
 #include <string.h>
 

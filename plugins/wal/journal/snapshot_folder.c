@@ -1,4 +1,5 @@
-/* snapshot_folder.c - the snapshots of a folder: which there are, and removing what is not one. */
+/* This file lists the snapshots in a data directory, and deletes snapshots and their leftover
+ * files. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -7,13 +8,14 @@
 #include "core/base/mem.h"
 #include "plugins/wal/journal/snapshot_private.h"
 
-#define CANDIDATES_MAX 256u /* manifests looked at, the newest; no node keeps so many */
-#define NAMES_MAX 512u      /* removed in one reading of the folder */
+/* Only this many of the newest manifests are examined. A node keeps far fewer. */
+#define CANDIDATES_MAX 256u
+#define NAMES_MAX 512u /* Maximum number of files deleted per directory scan. */
 
 /* ---- finding --------------------------------------------------------------------------------- */
 
 struct candidates {
-    uint64_t sequence[CANDIDATES_MAX]; /* newest first */
+    uint64_t sequence[CANDIDATES_MAX]; /* Sequence numbers, newest first. */
     size_t n;
 };
 
@@ -27,14 +29,14 @@ static int candidate(void *arg, const char *name)
     if (snapshot_name_parse(name, &sequence, &group) != SNAPSHOT_NAME_MANIFEST) return 0;
     for (i = 0; i < c->n && c->sequence[i] > sequence; i++) continue;
     if (i == CANDIDATES_MAX) return 0;
-    if (c->n == CANDIDATES_MAX) c->n--; /* the oldest gives way */
+    if (c->n == CANDIDATES_MAX) c->n--; /* Drop the oldest candidate. */
     memmove(&c->sequence[i + 1], &c->sequence[i], (c->n - i) * sizeof c->sequence[0]);
     c->sequence[i] = sequence;
     c->n++;
     return 0;
 }
 
-/* All of a manifest that is open. */
+/* manifest_take() reads and parses the open manifest fd. */
 static int manifest_take(struct disk *disk, int fd, const char *path, uint64_t sequence,
                          struct snapshot_found *ret, struct error *error)
 {
@@ -88,7 +90,8 @@ int snapshot_list(struct disk *disk, const char *dir, struct snapshot_found *ret
     if (rc < 0) return list_failed(error, dir, rc);
     for (size_t i = 0; i < candidates.n && n < SNAPSHOT_FOUND_MAX; i++) {
         rc = manifest_read(disk, dir, candidates.sequence[i], &ret[n], &why);
-        if (rc == LOOM_E_NOMEM) { /* says nothing about the manifest */
+        /* A lack of memory does not mean that the manifest is invalid. */
+        if (rc == LOOM_E_NOMEM) {
             while (n > 0) snapshot_forget(&ret[--n]);
             return error_set(error, rc, "%s", why.text);
         }
@@ -101,7 +104,8 @@ int snapshot_list(struct disk *disk, const char *dir, struct snapshot_found *ret
 
 /* ---- removing -------------------------------------------------------------------------------- */
 
-/* Names for which wanted() says yes, gathered first: a folder is not changed while it is read. */
+/* This struct collects the file names for which wanted() returns true. The files are deleted after
+ * the scan, so that the directory does not change while it is read. */
 struct names {
     char (*at)[SNAPSHOT_NAME_BYTES];
     size_t n;
@@ -122,11 +126,13 @@ static int gather_name(void *arg, const char *name)
         names->more = true;
         return 1;
     }
-    memcpy(names->at[names->n++], name, strlen(name) + 1); /* of ours, so it fits */
+    /* snapshot_name_parse() accepted the name, so it fits. */
+    memcpy(names->at[names->n++], name, strlen(name) + 1);
     return 0;
 }
 
-/* Unlinks every wanted file.  How many, or LOOM_E_*. */
+/* remove_wanted() deletes every snapshot file for which wanted() returns true. It returns the
+ * number of files or a LOOM_E_* code. */
 static int remove_wanted(struct disk *disk, const char *dir,
                          bool (*wanted)(void *arg, int what, uint64_t sequence), void *arg,
                          struct error *error)
@@ -158,12 +164,12 @@ static int remove_wanted(struct disk *disk, const char *dir,
     return rc < 0 ? rc : n_removed;
 }
 
-/* Does a manifest of this sequence exist?  Whether it reads well is another question: what may yet
- * be repaired is not removed. */
+/* This struct caches whether a manifest exists for a sequence number. The manifest need not be
+ * valid: the files of a corrupt manifest are kept, because it might be repaired. */
 struct manifests {
     struct disk *disk;
     const char *dir;
-    uint64_t sequence; /* asked last */
+    uint64_t sequence; /* Sequence number of the cached result. */
     bool asked, there;
 };
 
@@ -205,7 +211,8 @@ static bool is_of_sequence(void *arg, int what, uint64_t sequence)
     return what != SNAPSHOT_NAME_MANIFEST && sequence == *(const uint64_t *)arg;
 }
 
-/* Manifest first, and the folder synced: a power cut never leaves it without its files. */
+/* remove_sequence() deletes the manifest and syncs the directory before it deletes the group files.
+ * So a power failure never leaves a manifest without its files. */
 static int remove_sequence(struct disk *disk, const char *dir, uint64_t sequence,
                            struct error *error)
 {
@@ -230,6 +237,7 @@ int snapshot_clear(struct disk *disk, const char *dir, uint64_t sequence, struct
         return error_set(error, LOOM_E_INVALID,
                          "%s: snapshot %" PRIu64 " is complete and is not replaced", dir, sequence);
     }
-    /* Missing or damaged; one that could not be read may be a good one. */
+    /* Delete the files only if the manifest is missing or corrupt. After an I/O error it may still
+     * be valid. */
     return rc == LOOM_E_CORRUPT ? remove_sequence(disk, dir, sequence, error) : rc;
 }

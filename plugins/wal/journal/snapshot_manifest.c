@@ -1,8 +1,9 @@
-/* snapshot_manifest.c - the text that makes the files of a snapshot one whole.  No disk here.
+/* This file encodes and parses the snapshot manifest, the text file that describes all group files
+ * of a snapshot. It does no I/O.
  *
- * Made for a program and a person: one fact a line, every number in one way of writing only, so
- * that no byte of it may change unnoticed.  The last line is the CRC32C of all before it.
- */
+ * The format is meant for both programs and people. It has one item per line and exactly one
+ * spelling for each number, so that every changed byte is detected. The last line is the CRC32C of
+ * all preceding lines. */
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -12,14 +13,16 @@
 #include "core/base/mem.h"
 #include "plugins/wal/journal/snapshot_private.h"
 
-#define TEXT_BYTES 512u     /* more than the head, the end, or a group without its configuration */
-#define LAST_LINE_BYTES 16u /* "crc32c 01234567\n" */
+/* Upper bound for the opening lines, the closing lines, or one group line without its
+ * configuration. */
+#define TEXT_BYTES 512u
+#define LAST_LINE_BYTES 16u /* Length of "crc32c 01234567\n". */
 static const char first_line[] = "loomcache snapshot 1\n";
 static const char hex[] = "0123456789abcdef";
 
 /* ---- encoding -------------------------------------------------------------------------------- */
 
-/* It has room for all of the manifest from the start. */
+/* This output buffer is allocated large enough for the whole manifest and never grows. */
 struct text {
     char *at;
     size_t bytes, room;
@@ -85,7 +88,8 @@ int snapshot_manifest_encode(const struct snapshot_cut *cut, const struct snapsh
 
 /* ---- decoding -------------------------------------------------------------------------------- */
 
-/* What snapshot_found.memory points to; configurations lie behind the arrays. */
+/* snapshot_found.memory points to this struct. The groups' configurations are stored after the
+ * arrays. */
 struct manifest {
     struct snapshot_file files[LOG_GROUPS_MAX];
     struct snapshot_group groups[LOG_GROUPS_MAX];
@@ -98,7 +102,7 @@ struct cursor {
     size_t at;
     const char *name;
     struct error *error;
-    int rc; /* sticky: after a failure nothing more is taken */
+    int rc; /* First error. Once it is set, the parsing functions do nothing. */
 };
 
 static void LOOM_PRINTF(2, 3) wrong(struct cursor *c, const char *format, ...)
@@ -148,7 +152,8 @@ static int hex_digit(char c)
     return found ? (int)(found - hex) : -1;
 }
 
-/* Pairs of hexadecimal digits, at most max bytes of them; how many bytes there were. */
+/* take_hex() parses word and then up to max pairs of hexadecimal digits. It returns the number of
+ * bytes stored in to. */
 static size_t take_hex(struct cursor *c, const char *word, void *to, size_t max)
 {
     size_t n = 0;
@@ -238,8 +243,8 @@ static void take_totals(struct cursor *c, const struct manifest *manifest,
         wrong(c, "the totals are not the sums of the groups");
 }
 
-/* Before anything else is believed: the last line, over all before it.  It leaves the text without
- * that line. */
+/* take_last_line() verifies the CRC in the last line and removes that line from c->text. It runs
+ * before anything else is parsed. */
 static void take_last_line(struct cursor *c)
 {
     struct cursor last = *c;
@@ -287,7 +292,8 @@ int snapshot_manifest_decode(struct slice text, const char *name, uint64_t seque
 
     take_last_line(&c);
     if (c.rc != 0) return c.rc;
-    manifest = mem_zalloc(MEM_OTHER, sizeof *manifest + text.bytes / 2); /* two digits make one */
+    /* Two hexadecimal digits decode to one byte. */
+    manifest = mem_zalloc(MEM_OTHER, sizeof *manifest + text.bytes / 2);
     if (manifest == NULL) return error_set(error, LOOM_E_NOMEM, "%s: no memory to read it", name);
     take_all(&c, manifest, sequence, &found);
     if (c.rc != 0) {

@@ -1,4 +1,4 @@
-/* snapshot_name.c - what the files of a snapshot are called, and what is said when one fails. */
+/* This file builds and parses the names of snapshot files, and formats snapshot I/O errors. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -26,7 +26,8 @@ void snapshot_file_name(const struct snapshot_file *file, char ret[SNAPSHOT_FILE
     snapshot_name(SNAPSHOT_NAME_SNAP, file->sequence, file->group, ret);
 }
 
-/* Whatever strtoull() lets pass is found out when the name is written again and compared. */
+/* strtoull() accepts more spellings than are valid. So the name is built again from the parsed
+ * numbers and compared with the original. */
 int snapshot_name_parse(const char *name, uint64_t *ret_sequence, uint16_t *ret_group)
 {
     static const char start[] = "snapshot-";

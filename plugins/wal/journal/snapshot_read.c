@@ -1,5 +1,5 @@
-/* snapshot_read.c - a group's file from head to foot, everything checked on the way: to verify, to
- * load, and to look again at what has just been written. */
+/* This file reads a snapshot's group file and validates all of it. It is used to verify a snapshot,
+ * to load it, and to read back a file that has just been written. */
 #include <errno.h>
 #include <inttypes.h>
 #include <string.h>
@@ -8,8 +8,8 @@
 #include "core/base/mem.h"
 #include "plugins/wal/journal/snapshot_private.h"
 
-#define READ_BYTES (1u << 20) /* at once, ahead of need */
-#define LZ4_RATIO_MAX 255u    /* no LZ4 block unpacks to more than so many times its size */
+#define READ_BYTES (1u << 20) /* Size of the read-ahead buffer. */
+#define LZ4_RATIO_MAX 255u    /* An LZ4 block expands by this factor at most. */
 
 struct snapshot_reader {
     struct disk *disk;
@@ -17,14 +17,16 @@ struct snapshot_reader {
     struct snapshot_visitor visitor;
     struct error *error;
     int fd;
-    uint8_t *buffer; /* from offset on; filled of its room are there, used of those are done */
+    /* Read-ahead buffer. It holds filled bytes from the file offset offset on, and the first used
+     * of them have been processed. */
+    uint8_t *buffer;
     size_t room, filled, used;
     uint64_t offset;
-    uint8_t *unpacked; /* SNAPSHOT_BLOCK_BYTES; made when needed */
-    uint8_t *gathered; /* what was added at once and lies in several blocks */
+    uint8_t *unpacked; /* Decompression buffer of SNAPSHOT_BLOCK_BYTES, allocated on first use. */
+    uint8_t *gathered; /* Buffer that reassembles records that span several blocks. */
     uint64_t gathered_bytes, gathered_room, rest_bytes;
-    uint32_t crc;             /* of the chain, so far */
-    struct snapshot_foot sum; /* counted so far */
+    uint32_t crc;             /* CRC of the previous block or the header. It seeds the next CRC. */
+    struct snapshot_foot sum; /* Totals of the blocks read so far. */
     char path[];
 };
 
@@ -44,7 +46,8 @@ static int reader_no_memory(struct snapshot_reader *r, uint64_t bytes)
                      bytes);
 }
 
-/* The next bytes lie in one piece at buffer + used; bytes is at most a block with its head. */
+/* need_snapshot_bytes() makes the next bytes of the file available contiguously at buffer + used.
+ * bytes is at most the size of a block with its header. */
 static int need_snapshot_bytes(struct snapshot_reader *r, size_t bytes)
 {
     uint64_t left = r->file.file_bytes - at(r);
@@ -99,8 +102,9 @@ static int hand_on(struct snapshot_reader *r, const void *records, uint64_t byte
     return rc;
 }
 
-/* Room for all that was added together with this block.  What a head says is believed as far as the
- * bytes that follow could hold it. */
+/* gather_begin() allocates the buffer for records that span this block and the following blocks. It
+ * accepts the length in the block's header only if the rest of the file could decompress to that
+ * much. */
 static int gather_begin(struct snapshot_reader *r, const struct snapshot_block *block)
 {
     uint64_t bytes = block->raw_bytes + block->rest_bytes;
@@ -117,7 +121,8 @@ static int gather_begin(struct snapshot_reader *r, const struct snapshot_block *
     return 0;
 }
 
-/* A block of several: into its place, and all of them on when this is the last. */
+/* gather() appends one block of a multi-block run to r->gathered. After the last block it delivers
+ * the reassembled records. */
 static int gather(struct snapshot_reader *r, const struct snapshot_block *block, const void *stored)
 {
     uint8_t *to = r->unpacked;
@@ -136,7 +141,8 @@ static int gather(struct snapshot_reader *r, const struct snapshot_block *block,
     r->rest_bytes = block->rest_bytes;
     if (r->rest_bytes != 0) return 0;
     rc = hand_on(r, r->gathered, r->gathered_bytes, block->n_records);
-    if (r->gathered_room > READ_BYTES) { /* large ones are rare: do not keep the room */
+    /* Large records are rare, so do not keep a large buffer. */
+    if (r->gathered_room > READ_BYTES) {
         mem_free(MEM_OTHER, r->gathered);
         r->gathered = NULL;
         r->gathered_room = 0;
@@ -217,7 +223,7 @@ static int foot_take(struct snapshot_reader *r)
     return 0;
 }
 
-/* ---- in steps, or all at once ---------------------------------------------------------------- */
+/* ---- reading a file in steps or in one call -------------------------------------------------- */
 
 int snapshot_reader_open(struct disk *disk, const char *path, const struct snapshot_file *file,
                          int (*each)(void *arg, uint16_t group, struct slice records, uint64_t n,
@@ -238,7 +244,7 @@ int snapshot_reader_open(struct disk *disk, const char *path, const struct snaps
     return rc;
 }
 
-/* The head, a block, or the foot: *ret_more is false then. */
+/* One step processes the header, one block or the footer. *ret_more is false after the footer. */
 int snapshot_reader_step(struct snapshot_reader *r, bool *ret_more, struct error *error)
 {
     *ret_more = true;
@@ -274,7 +280,7 @@ int snapshot_file_read(struct disk *disk, const char *path, const struct snapsho
     return rc;
 }
 
-/* ---- of a snapshot that was found ------------------------------------------------------------ */
+/* ---- loading and verifying a listed snapshot ------------------------------------------------- */
 
 int snapshot_load(struct disk *disk, const char *dir, const struct snapshot_found *found,
                   uint16_t group,

@@ -1,10 +1,12 @@
-/* snapshot_write.c - a snapshot being written: a file for each group, and at the end the manifest.
+/* This file writes a snapshot: one file for each Raft group, and then the manifest.
  *
- * Memory: what is added waits in one buffer per group, which grows as needed up to a block; over
- * all groups they hold at most BUFFERS_BYTES, the largest is written early when there would be
- * more. The disk: every file is synced by itself after PUSH_BYTES, and the one that has most when
- * all of them together have PUSH_ALL_BYTES, so that the log's fdatasync never queues behind much.
- */
+ * Added records wait in one buffer per group, which grows up to the size of a block. All buffers
+ * together hold at most BUFFERS_BYTES. When that limit would be exceeded, the largest buffer is
+ * written early.
+ *
+ * A file is synced when it has PUSH_BYTES of unsynced data. When all files together have
+ * PUSH_ALL_BYTES, the file with the most is synced. This keeps the WAL's fdatasync from waiting for
+ * much snapshot data. */
 #include <inttypes.h>
 #include <lz4.h>
 #include <stdio.h>
@@ -18,34 +20,36 @@
 #define BUFFERS_BYTES (16u << 20)
 #define PUSH_BYTES (1u << 20)
 #define PUSH_ALL_BYTES (8u << 20)
-#define LZ4_HASTE 8 /* its acceleration: as fast as the copying around it, or nearly */
+#define LZ4_HASTE 8 /* LZ4 acceleration factor. It makes compression nearly as fast as copying. */
 #define OUT_BYTES (SNAPSHOT_BLOCK_HEAD_BYTES + SNAPSHOT_BLOCK_BYTES)
 
 enum part_stage { PART_NONE, PART_OPEN, PART_WRITTEN, PART_RENAMED };
 
-/* One group's file. */
+/* This struct is the state of one group's file while it is being written. */
 struct part {
     enum part_stage stage;
-    int fd;       /* -1 unless PART_OPEN */
-    char *buffer; /* whole records */
+    int fd;       /* File descriptor, or -1 unless the stage is PART_OPEN. */
+    char *buffer; /* Complete records that have not been written yet. */
     uint32_t bytes, room;
-    uint64_t n_buffered; /* records in it */
+    uint64_t n_buffered; /* Number of records in buffer. */
     uint64_t unsynced_bytes;
-    struct snapshot_foot sum; /* of what is in the file; file_bytes: where the next byte goes */
+    /* Totals of the data written so far. sum.file_bytes is the next write offset. */
+    struct snapshot_foot sum;
     struct snapshot_file file;
 };
 
 struct snapshot_writer {
     struct disk *disk;
     char *dir;
-    struct snapshot_cut cut; /* groups and configurations are ours */
-    struct part *parts;      /* cut.n_groups of them */
-    void *lz4;               /* the compressor's state */
-    uint8_t *out;            /* OUT_BYTES: head and stored bytes of a block */
+    struct snapshot_cut cut; /* The writer owns this copy, with its groups and configurations. */
+    struct part *parts;      /* Array of cut.n_groups elements. */
+    void *lz4;               /* State of the LZ4 compressor. */
+    uint8_t *out; /* Buffer of OUT_BYTES for the header and the stored bytes of one block. */
     uint64_t buffers_bytes, unsynced_bytes, written_bytes;
-    uint64_t leave_bytes;         /* free on the disk; 0: it may be full */
-    bool manifest_part, manifest; /* there may be such a file of ours */
-    struct error failed;          /* code 0: none; nothing works after one */
+    uint64_t leave_bytes; /* Disk space to leave free. 0 disables the check. */
+    /* True if this writer may have created the temporary or the final manifest. */
+    bool manifest_part, manifest;
+    struct error failed; /* First error, or code 0. After an error every operation fails. */
 };
 
 static int fail(struct snapshot_writer *w, struct error *error)
@@ -61,7 +65,8 @@ static void writer_path(const struct snapshot_writer *w, enum snapshot_name what
     snapshot_path(w->dir, what, w->cut.sequence, group, ret);
 }
 
-/* A failure of this part's file, at its end.  Sticky. */
+/* disk_failed() records an I/O error at the current end of part's file as the writer's permanent
+ * error. */
 static int disk_failed(struct snapshot_writer *w, const struct part *part, const char *what, int rc)
 {
     char path[SNAPSHOT_PATH_BYTES];
@@ -160,13 +165,14 @@ int snapshot_begin(struct disk *disk, const char *dir, const struct snapshot_cut
                      cut->sequence);
 }
 
-/* Unlinks what there may be of ours; what does not go is left to snapshot_sweep(). */
+/* remove_files() deletes all files that the writer may have created. snapshot_sweep() later removes
+ * any that cannot be deleted now. */
 static void remove_files(struct snapshot_writer *w)
 {
     const struct disk_ops *ops = w->disk->ops;
     char path[SNAPSHOT_PATH_BYTES];
 
-    if (w->manifest) { /* before the files: without it they are nothing */
+    if (w->manifest) { /* Delete the manifest first, so that it never outlives its files. */
         writer_path(w, SNAPSHOT_NAME_MANIFEST, 0, path);
         (void)ops->unlink(w->disk, path);
         (void)ops->sync_dir(w->disk, w->dir);
@@ -205,7 +211,7 @@ static int part_sync(struct snapshot_writer *w, struct part *part)
     return 0;
 }
 
-/* Keep what the disk is owed small. */
+/* push() syncs a file if it, or all files together, have too much unsynced data. */
 static int push(struct snapshot_writer *w, struct part *part)
 {
     struct part *most = part;
@@ -217,7 +223,8 @@ static int push(struct snapshot_writer *w, struct part *part)
     return part_sync(w, most);
 }
 
-/* One look costs microseconds, and a block many hundred. */
+/* check_free_space() fails if writing bytes would leave too little free disk space. It runs for every
+ * block, because the check takes microseconds and writing a block takes hundreds of them. */
 static int leave_enough(struct snapshot_writer *w, size_t bytes)
 {
     int64_t n_free = w->leave_bytes != 0 ? w->disk->ops->free_bytes(w->disk, w->dir) : -1;
@@ -273,7 +280,8 @@ static int write_block(struct snapshot_writer *w, struct part *part, struct slic
     int n;
 
     if (rc != 0) return rc;
-    /* With room for one byte less than there is, what does not shrink does not fit. */
+    /* The output limit is one byte less than the input, so compression fails unless the data
+     * shrinks. */
     n = LZ4_compress_fast_extState(w->lz4, raw.at, (char *)stored, (int)raw.bytes,
                                    (int)raw.bytes - 1, LZ4_HASTE);
     if (n <= 0) memcpy(stored, raw.at, raw.bytes);
@@ -289,7 +297,8 @@ static int write_block(struct snapshot_writer *w, struct part *part, struct slic
     return 0;
 }
 
-/* Records that belong together, in as many blocks as that takes, all about the same size. */
+/* write_records() writes records that belong together into as many blocks as necessary, all of
+ * about the same size. */
 static int write_records(struct snapshot_writer *w, struct part *part, struct slice records,
                          uint64_t n_records)
 {
@@ -325,7 +334,8 @@ static void buffer_free(struct snapshot_writer *w, struct part *part)
     part->room = 0;
 }
 
-/* Makes part's buffer hold bytes, at most a block; others give theirs up for it. */
+/* buffer_grow() makes part's buffer hold bytes, which is at most a block. It flushes and frees the
+ * buffers of other groups if the total would exceed BUFFERS_BYTES. */
 static int buffer_grow(struct snapshot_writer *w, struct part *part, uint32_t bytes)
 {
     uint32_t room = part->room ? part->room : BUFFER_BYTES_MIN;
@@ -339,7 +349,8 @@ static int buffer_grow(struct snapshot_writer *w, struct part *part, uint32_t by
         for (uint32_t i = 0; i < w->cut.n_groups; i++)
             if (&w->parts[i] != part && (largest == NULL || w->parts[i].room > largest->room))
                 largest = &w->parts[i];
-        LOOM_ASSERT(largest != NULL && largest->room > 0); /* part alone is far below the bound */
+        /* One buffer alone is far below the limit. */
+        LOOM_ASSERT(largest != NULL && largest->room > 0);
         rc = flush(w, largest);
         if (rc != 0) return rc;
         buffer_free(w, largest);
@@ -359,7 +370,7 @@ static int add_records(struct snapshot_writer *w, struct part *part, struct slic
 
     if (part->bytes + records.bytes > SNAPSHOT_BLOCK_BYTES) rc = flush(w, part);
     if (rc != 0) return rc;
-    /* About a block, or more: no need to copy it first. */
+    /* Write half a block or more directly, without copying it into the buffer. */
     if (part->bytes == 0 && records.bytes >= SNAPSHOT_BLOCK_BYTES / 2)
         return write_records(w, part, records, n);
     if (part->bytes + records.bytes > part->room)
@@ -391,7 +402,7 @@ int snapshot_add(struct snapshot_writer *w, uint16_t group, struct slice records
 
 /* ---- commit ---------------------------------------------------------------------------------- */
 
-/* What is still in memory, the foot, and all of it on the disk. */
+/* part_finish() writes the buffered records and the footer, and then syncs and closes the file. */
 static int part_finish(struct snapshot_writer *w, struct part *part)
 {
     uint8_t foot[SNAPSHOT_FOOT_BYTES];
@@ -402,7 +413,7 @@ static int part_finish(struct snapshot_writer *w, struct part *part)
     if (rc != 0) return rc;
     buffer_free(w, part);
     seed = part->sum.crc;
-    part->sum.file_bytes += sizeof foot; /* the foot counts itself */
+    part->sum.file_bytes += sizeof foot; /* The size in the footer includes the footer. */
     snapshot_foot_encode(&part->sum, seed, foot);
     part->sum.file_bytes -= sizeof foot;
     rc = part_write(w, part, foot, sizeof foot);
@@ -447,7 +458,8 @@ static int dir_sync(struct snapshot_writer *w)
     return rc == 0 ? 0 : snapshot_disk_failed(&w->failed, w->dir, 0, "sync the folder", rc);
 }
 
-/* The manifest's text into its temporary file, synced, and looked at again. */
+/* manifest_write() writes the manifest to its temporary file and syncs it. It then reads the file
+ * back and parses it as a check. */
 static int manifest_write(struct snapshot_writer *w, const char *path, struct slice text)
 {
     struct snapshot_found found;

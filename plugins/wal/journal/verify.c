@@ -1,4 +1,5 @@
-/* verify.c - log_verify() and log_cut(): a log looked at, and shortened, while no node uses it. */
+/* This file implements wal_verify() and wal_truncate(), which check and shorten a WAL while no node
+ * uses it. */
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -14,15 +15,17 @@ struct verifying {
     const char *dir;
     const uint64_t *numbers;
     size_t n;
-    uint64_t from; /* before it, a snapshot holds everything */
-    size_t start;  /* the segment with that position: those before it are not read by a start */
+    uint64_t from; /* A snapshot holds everything before this position. */
+    /* Index of the segment that contains from. Recovery does not read earlier segments. */
+    size_t start;
     void (*each)(void *arg, const char *line);
     void (*progress)(void *arg, uint64_t done, uint64_t all);
     void *arg;
     uint64_t done_bytes, all_bytes, told_bytes;
     uint64_t n_faults, n_covered, previous_first;
-    uint64_t end;                /* position after the last good frame */
-    struct error first, covered; /* the first fault of each sort */
+    uint64_t end; /* Position after the last valid frame. */
+    /* The first fault that blocks recovery, and the first that a snapshot covers. */
+    struct error first, covered;
     bool has_uuid;
     uint8_t uuid[16];
 };
@@ -43,7 +46,8 @@ static void say(struct verifying *v, uint64_t number, const char *format, ...)
     if (v->each != NULL) v->each(v->arg, line);
 }
 
-/* A fault at a place, said and counted. */
+/* fault() reports and counts corruption that blocks recovery. n_after is the number of valid frames
+ * after it. */
 static void fault(struct verifying *v, uint64_t number, uint64_t offset, const char *what,
                   uint64_t n_behind)
 {
@@ -54,7 +58,8 @@ static void fault(struct verifying *v, uint64_t number, uint64_t offset, const c
     if (v->n_faults++ == 0) recover_sentence(v->dir, number, offset, what, &v->first);
 }
 
-/* The same of damage that a start does not meet, or steps over. */
+/* covered() reports and counts corruption that a snapshot covers, which recovery skips or never
+ * reads. */
 static void covered(struct verifying *v, uint64_t number, uint64_t offset, const char *what)
 {
     say(v, number, "offset %" PRIu64 ": %s; the newest sound snapshot holds what was there", offset,
@@ -73,7 +78,7 @@ static int walk(struct verifying *v, struct reader *reader, uint64_t *offset, st
                 struct error *error)
 {
     for (;;) {
-        uint64_t at = *offset; /* stays at the first payload that does not unpack */
+        uint64_t at = *offset; /* If decompression fails, at stays at the failing frame. */
         struct log_frame frame;
         int rc = reader_bundle(reader, at, bundle, error);
 
@@ -89,7 +94,8 @@ static int walk(struct verifying *v, struct reader *reader, uint64_t *offset, st
     }
 }
 
-/* All frames that can be had, as a start has them. */
+/* walk_all() checks all frames of a segment that recovery would read. Like recovery, it skips
+ * corruption that the snapshot covers. */
 static int walk_all(struct verifying *v, size_t i, struct reader *reader, uint64_t *offset,
                     struct bundle *bundle, struct error *error)
 {
@@ -165,7 +171,7 @@ static int verify_one(struct verifying *v, size_t i, bool *orphans, struct error
         rc = conclude(v, &reader, &verdict, &why);
         *orphans = verdict.orphans && verdict.end != END_DAMAGED;
     } else if (rc == LOOM_E_CORRUPT) {
-        /* The header of one that follows: its own line will say so. */
+        /* A later segment has an invalid header. It is reported when that segment is checked. */
         say(v, v->numbers[i], "%" PRIu64 " frames", reader.segment.n_frames);
         rc = 0;
     }
@@ -176,7 +182,8 @@ out:
     return rc;
 }
 
-/* How much there is, and where a start begins to read. */
+/* look_ahead() adds up the sizes of all segments and finds the segment in which recovery would
+ * begin. */
 static void look_ahead(struct verifying *v)
 {
     uint64_t first = 0;
@@ -227,7 +234,7 @@ int log_verify(struct disk *disk, const char *dir, uint64_t from,
     return LOOM_E_CORRUPT;
 }
 
-/* ---- log_cut --------------------------------------------------------------------------------- */
+/* ---- wal_truncate ---------------------------------------------------------------------------- */
 
 static int cut_inside(struct disk *disk, const char *dir, uint64_t number, uint64_t offset,
                       struct error *error)
@@ -278,8 +285,8 @@ int log_cut(struct disk *disk, const char *dir, uint64_t segment, uint64_t offse
                        segment);
         goto out;
     }
-    /* Newest first: wherever this is interrupted, no number is missing in between.  A header cannot
-     * be cut: the segment goes as a whole. */
+    /* Process the newest segment first, so that an interruption cannot leave a gap in the segment
+     * numbers. If offset is inside the header, the whole segment is moved to quarantine. */
     for (size_t i = n; i-- > at && rc == 0;) {
         if (i > at || offset < SEGMENT_HEADER_BYTES)
             rc = segment_quarantine(disk, dir, numbers[i], error);
