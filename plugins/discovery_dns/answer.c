@@ -50,7 +50,7 @@ static char lower(unsigned char c) { return (char)(c >= 'A' && c <= 'Z' ? c + 32
 
 /* take_target() decodes a host name into ret. Each compression pointer must point before the
  * previous one, which rules out loops. */
-static bool take_target(struct reader r, char *ret, size_t room)
+static bool take_target(struct reader r, char *ret, size_t capacity)
 {
     size_t n = 0, before = r.next;
 
@@ -65,7 +65,7 @@ static bool take_target(struct reader r, char *ret, size_t room)
             r.next = before = to;
             continue;
         }
-        if (length >= 0x40 || !skip(&r, length) || n + length + 1 >= room) return false;
+        if (length >= 0x40 || !skip(&r, length) || n + length + 1 >= capacity) return false;
         for (size_t i = r.next - length; i < r.next; i++) {
             /* These bytes are invalid in a label. */
             if (r.at[i] == '.' || r.at[i] == '\0') return false;

@@ -59,8 +59,8 @@ struct dns {
     uint64_t timer, due_ms, random;
 };
 
-static void look(void *arg);
-static void ask(struct dns *dns);
+static void start_lookup(void *arg);
+static void send_query(struct dns *dns);
 
 /* arm() schedules the next lookup in ms milliseconds. The timer repeats, and the new timer is
  * created before the old timer is canceled. So if memory is exhausted, the old timer still starts a
@@ -68,7 +68,7 @@ static void ask(struct dns *dns);
 
 static bool arm(struct dns *dns, uint32_t ms)
 {
-    uint64_t timer = dns->loop->timer(dns->host, ms, dns->max_refresh_ms, look, dns);
+    uint64_t timer = dns->loop->timer(dns->host, ms, dns->max_refresh_ms, start_lookup, dns);
 
     if (timer == 0) return false;
     if (dns->timer != 0) dns->loop->cancel(dns->host, dns->timer);
@@ -111,8 +111,8 @@ static uint32_t refresh_ms(const struct dns *dns)
 
 /* --- lookups ---------------------------------------------------------------------------------- */
 
-static int fail_look(struct dns *dns, int code, const char *format, ...) LOOM_PRINTF(3, 4);
-static int fail_look(struct dns *dns, int code, const char *format, ...)
+static int fail_lookup(struct dns *dns, int code, const char *format, ...) LOOM_PRINTF(3, 4);
+static int fail_lookup(struct dns *dns, int code, const char *format, ...)
 {
     char why[512];
     va_list args;
@@ -129,14 +129,15 @@ static int fail_look(struct dns *dns, int code, const char *format, ...)
     return code;
 }
 
-static void finish_look(struct dns *dns)
+static void finish_lookup(struct dns *dns)
 {
     resolver_end(&dns->resolver);
     peers_settle(&dns->peers);
     dns->n_failures = 0;
     arm(dns, refresh_ms(dns));
     if (peers_tell(&dns->peers, &dns->sink) != 0)
-        fail_look(dns, LOOM_E_NOMEM, "%s: out of memory for %zu peers", dns->name, dns->peers.n);
+        fail_lookup(dns, LOOM_E_NOMEM, "DNS lookup failed: %s: out of memory for %zu peers",
+                    dns->name, dns->peers.n);
     peers_free(&dns->peers);
 }
 
@@ -167,28 +168,29 @@ static int keep(void *arg, const struct answer_record *record)
 }
 
 /* next_step() continues with the next record type, or ends the lookup if none remains. */
-static void go_on(struct dns *dns)
+static void next_step(struct dns *dns)
 {
     if (dns->step == STEP_SRV && dns->has_srv) {
-        fail_look(dns, LOOM_E_IO,
-                  "SRV %s: no records now, though there were some before: nothing behind the name "
-                  "is ready, or the name is gone",
-                  dns->question);
+        fail_lookup(dns, LOOM_E_IO,
+                    "DNS lookup failed: SRV %s: no records now, but an earlier lookup found some. "
+                    "No instance is ready, or the name was removed",
+                    dns->question);
         return;
     }
     if (dns->step == STEP_AAAA || (dns->step == STEP_A && !dns->ipv6)) {
-        if (dns->peers.n != 0) finish_look(dns);
+        if (dns->peers.n != 0) finish_lookup(dns);
         else
-            fail_look(dns, LOOM_E_IO,
-                      "%s: no %s%s records: the name is unknown, or nothing behind it is ready",
-                      dns->name, dns->service[0] != '\0' ? "SRV or " : "",
-                      !dns->ipv6  ? "A"
-                      : dns->ipv4 ? "A or AAAA"
-                                  : "AAAA");
+            fail_lookup(dns, LOOM_E_IO,
+                        "DNS lookup failed: %s: no %s%s records. The name is unknown, or no "
+                        "instance is ready",
+                        dns->name, dns->service[0] != '\0' ? "SRV or " : "",
+                        !dns->ipv6  ? "A"
+                        : dns->ipv4 ? "A or AAAA"
+                                    : "AAAA");
         return;
     }
     dns->step = dns->step == STEP_SRV && dns->ipv4 ? STEP_A : STEP_AAAA;
-    ask(dns);
+    send_query(dns);
 }
 
 static void take(struct dns *dns, const struct resolver_reply *reply)
@@ -198,49 +200,53 @@ static void take(struct dns *dns, const struct resolver_reply *reply)
                          &dns->ttl_s, keep, dns);
 
     if (rc == LOOM_E_NOMEM)
-        fail_look(dns, rc, "%s %s: out of memory", steps[dns->step].name, dns->question);
+        fail_lookup(dns, rc, "DNS lookup failed: %s %s: out of memory", steps[dns->step].name,
+                    dns->question);
     else if (rc == LOOM_E_LIMIT)
-        fail_look(dns, rc, "%s %s: more than %d peers", steps[dns->step].name, dns->question,
-                  PEERS_MAX);
+        fail_lookup(dns, rc, "DNS lookup failed: %s %s: more than %d peers", steps[dns->step].name,
+                    dns->question, PEERS_MAX);
     else if (rc != 0)
-        fail_look(dns, rc, "%s %s: the answer is malformed, or a target is not a host name",
-                  steps[dns->step].name, dns->question);
+        fail_lookup(
+            dns, rc,
+            "DNS lookup failed: %s %s: the answer is malformed, or a target is not a host name",
+            steps[dns->step].name, dns->question);
     else if (dns->step == STEP_SRV && dns->peers.n > n_before) {
         dns->has_srv = true;
-        finish_look(dns);
+        finish_lookup(dns);
     } else {
-        go_on(dns);
+        next_step(dns);
     }
 }
 
-static void answered(void *arg, const struct resolver_reply *reply)
+static void on_reply(void *arg, const struct resolver_reply *reply)
 {
     struct dns *dns = arg;
 
     switch (reply->status) {
     case ARES_SUCCESS: take(dns, reply); break;
     case ARES_ENODATA:
-    case ARES_ENOTFOUND: go_on(dns); break;
+    case ARES_ENOTFOUND: next_step(dns); break;
     case ARES_ETIMEOUT:
-        fail_look(dns, LOOM_E_IO, "%s %s: no answer within %u ms", steps[dns->step].name,
-                  dns->question, (unsigned)dns->timeout_ms);
+        fail_lookup(dns, LOOM_E_IO, "DNS lookup failed: %s %s: no answer within %u ms",
+                    steps[dns->step].name, dns->question, (unsigned)dns->timeout_ms);
         break;
     default:
-        fail_look(dns, reply->status == ARES_ENOMEM ? LOOM_E_NOMEM : LOOM_E_IO, "%s %s: %s",
-                  steps[dns->step].name, dns->question, ares_strerror(reply->status));
+        fail_lookup(dns, reply->status == ARES_ENOMEM ? LOOM_E_NOMEM : LOOM_E_IO,
+                    "DNS lookup failed: %s %s: %s", steps[dns->step].name, dns->question,
+                    ares_strerror(reply->status));
     }
 }
 
-static void ask(struct dns *dns)
+static void send_query(struct dns *dns)
 {
     bool srv = dns->step == STEP_SRV;
 
     snprintf(dns->question, sizeof dns->question, "%s%s%s", srv ? dns->service : "", srv ? "." : "",
              dns->name);
-    resolver_ask(&dns->resolver, dns->question, steps[dns->step].type, answered, dns);
+    resolver_ask(&dns->resolver, dns->question, steps[dns->step].type, on_reply, dns);
 }
 
-static void look(void *arg)
+static void start_lookup(void *arg)
 {
     struct dns *dns = arg;
     int rc;
@@ -253,10 +259,10 @@ static void look(void *arg)
     dns->began_ms = *dns->host->now_ms;
     dns->step = dns->service[0] != '\0' ? STEP_SRV : dns->ipv4 ? STEP_A : STEP_AAAA;
     rc = resolver_begin(&dns->resolver);
-    if (rc == 0) ask(dns);
+    if (rc == 0) send_query(dns);
     else
-        fail_look(dns, rc, "%s: no look-up: %s", dns->name,
-                  rc == LOOM_E_NOMEM ? "out of memory" : "no usable resolver configuration");
+        fail_lookup(dns, rc, "DNS lookup failed: %s: cannot start the query: %s", dns->name,
+                    rc == LOOM_E_NOMEM ? "out of memory" : "no usable resolver configuration");
 }
 
 /* --- the plugin ------------------------------------------------------------------------------ */
@@ -279,7 +285,8 @@ static int read_servers(struct dns *dns)
         bool v6 = strchr(slot->host, ':') != NULL;
         if (i >= SERVERS_MAX || strchr(dns->server, '=') || !peer_is_address(slot->host))
             rc = dns->host->fail(dns->host, LOOM_E_CONFIG, "server",
-                                 "give up to %d addresses, ip:port or [v6]:port", SERVERS_MAX);
+                                 "expected up to %d addresses of the form ip:port or [v6]:port",
+                                 SERVERS_MAX);
         else
             n += (size_t)snprintf(dns->servers + n, sizeof dns->servers - n, "%s%s%s%s:%u",
                                   i ? "," : "", v6 ? "[" : "", slot->host, v6 ? "]" : "",
@@ -291,22 +298,23 @@ static int read_servers(struct dns *dns)
 
 static int check(const void *self, const struct loom_host *host)
 {
-    struct dns trial = *(const struct dns *)self;
+    struct dns copy = *(const struct dns *)self;
 
-    trial.host = host;
-    if (trial.name[0] == '\0')
+    copy.host = host;
+    if (copy.name[0] == '\0')
         return host->fail(host, LOOM_E_CONFIG, "name",
                           "expected the DNS name to look up, such as "
                           "loomcache-headless.default.svc.cluster.local");
-    if (!peer_is_host_name(trial.name))
-        return host->fail(host, LOOM_E_CONFIG, "name", "this is not a DNS name");
-    if (trial.service[0] != '\0' && !peer_is_host_name(trial.service))
+    if (!peer_is_host_name(copy.name))
+        return host->fail(host, LOOM_E_CONFIG, "name", "expected a valid DNS name");
+    if (copy.service[0] != '\0' && !peer_is_host_name(copy.service))
         return host->fail(
             host, LOOM_E_CONFIG, "service",
-            "expected _service._protocol, such as _cache._tcp, or nothing for no SRV");
-    if (trial.min_refresh_ms > trial.max_refresh_ms)
-        return host->fail(host, LOOM_E_CONFIG, "min_refresh", "it is longer than max_refresh");
-    return read_servers(&trial);
+            "expected _service._protocol, such as _cache._tcp, or an empty value to skip SRV");
+    if (copy.min_refresh_ms > copy.max_refresh_ms)
+        return host->fail(host, LOOM_E_CONFIG, "min_refresh",
+                          "expected a value that is not longer than max_refresh");
+    return read_servers(&copy);
 }
 
 static int read_options(struct dns *dns)
@@ -332,12 +340,13 @@ static int init(void *self, const struct loom_host *host, const struct loom_disc
                                              .found = sink->found,
                                              .failed = sink->failed,
                                              .to = sink->to};
-    dns->n_lookups = host->counter(host, "lookups", "Look-ups begun.");
-    dns->n_failed = host->counter(host, "failed", "Look-ups that brought no set of peers.");
+    dns->n_lookups = host->counter(host, "lookups", "DNS lookups started.");
+    dns->n_failed =
+        host->counter(host, "failed", "DNS lookups that failed to return a set of peers.");
     dns->loop = host->extension(host, LOOM_EXT_LOOP);
     if (dns->loop == NULL)
         return host->fail(host, LOOM_E_UNSUPPORTED, NULL,
-                          "this host does not offer " LOOM_EXT_LOOP);
+                          "the server does not support the required extension " LOOM_EXT_LOOP);
     if ((rc = read_options(dns)) != 0) return rc;
     if (getrandom(&dns->random, sizeof dns->random, GRND_NONBLOCK) < 0)
         dns->random = (uint64_t)(uintptr_t)dns ^ *host->now_ms;
@@ -350,7 +359,7 @@ static int init(void *self, const struct loom_host *host, const struct loom_disc
         resolver_fini(&dns->resolver);
         return host->fail(host, rc, NULL, "out of memory");
     }
-    look(dns);
+    start_lookup(dns);
     return 0;
 }
 
@@ -379,25 +388,28 @@ static void fini(void *self)
 }
 
 static const struct loom_option options[] = {
-    LOOM_OPTION_FLAGS(
-        LOOM_REQUIRED, STR, "name", struct dns, name, "cache.example.", 0, 0,
-        "The DNS name to look up; end it with a dot to skip the system's search list."),
+    LOOM_OPTION_FLAGS(LOOM_REQUIRED, STR, "name", struct dns, name, "cache.example.", 0, 0,
+                      "DNS name to look up. End it with a dot to bypass the system's search list."),
     LOOM_OPTION(STR, "service", struct dns, service, "_cache._tcp", 0, 0,
-                "What is put before the name to ask for SRV; empty: do not ask for SRV."),
+                "Prefix that is put before the name for the SRV query. If it is empty, SRV records "
+                "are not queried."),
     LOOM_OPTION(U32, "port", struct dns, port, "7654", 1, 65535,
-                "Client port of peers found by A and AAAA, which do not say one."),
+                "Client port of the peers that are found through A and AAAA records, which contain "
+                "no port."),
     LOOM_OPTION_CHOICE(0, "family", struct dns, family, "any", families,
-                       "Without SRV, ask for: any (A and AAAA), ipv4 (A), ipv6 (AAAA)."),
+                       "Address records to query if no SRV records exist: any (A and AAAA), ipv4 "
+                       "(A) or ipv6 (AAAA)."),
     LOOM_OPTION(MS, "timeout", struct dns, timeout_ms, "2s", 10, 60000,
-                "How long one look-up may take, whatever the resolvers do."),
+                "Time limit for one lookup, including all its queries and retries."),
     LOOM_OPTION(U32, "tries", struct dns, tries, "2", 1, 10,
-                "How often a question is sent to a resolver within the timeout."),
+                "Number of times that a query is sent to a name server within the timeout."),
     LOOM_OPTION(MS, "min_refresh", struct dns, min_refresh_ms, "1s", 10, 3600000,
-                "Never look up more often than this, whatever the TTL says."),
+                "Minimum time between lookups, even if the TTL of the records is shorter."),
     LOOM_OPTION(MS, "max_refresh", struct dns, max_refresh_ms, "60s", 10, 86400000,
-                "Never look up less often than this, whatever the TTL says."),
+                "Maximum time between lookups, even if the TTL of the records is longer."),
     LOOM_OPTION(STR, "server", struct dns, server, "", 0, 0,
-                "Name servers to ask, ip:port separated by commas; empty: the system's."),
+                "Name servers to query, as a comma-separated list of ip:port. If it is empty, the "
+                "system's name servers are used."),
     LOOM_OPTION_END};
 
 static const struct loom_discovery_ops ops = {.struct_size = sizeof ops,
@@ -409,4 +421,4 @@ static const struct loom_discovery_ops ops = {.struct_size = sizeof ops,
                                               .fini = fini};
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_DISCOVERY("dns", "peers by DNS: SRV, else A and AAAA", &ops))
+            LOOM_OFFER_DISCOVERY("dns", "discovers peers through DNS SRV, A or AAAA records", &ops))

@@ -53,7 +53,7 @@ static int init(void *self, const struct loom_host *host, const struct loom_disc
 
     (void)self;
     if (is_set("LOOMCACHE_NODES") && is_set("LOOMCACHE_SEEDS"))
-        host->log(host, LOOM_LOG_INFO, "LOOMCACHE_NODES is set, so LOOMCACHE_SEEDS is not used");
+        host->log(host, LOOM_LOG_INFO, "ignoring LOOMCACHE_SEEDS because LOOMCACHE_NODES is set");
     if (rc == 0 && (rc = peers_tell(&peers, sink)) != 0)
         host->fail(host, rc, NULL, "out of memory");
     peers_free(&peers);
@@ -69,4 +69,5 @@ static const struct loom_discovery_ops ops = {.struct_size = sizeof ops,
                                               .fini = fini};
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_DISCOVERY("env", "peers from LOOMCACHE_NODES or LOOMCACHE_SEEDS", &ops))
+            LOOM_OFFER_DISCOVERY("env", "reads the peers from LOOMCACHE_NODES or LOOMCACHE_SEEDS",
+                                 &ops))

@@ -45,8 +45,8 @@ static void fini(void *self) { (void)self; }
 
 static const struct loom_option options[] = {
     LOOM_OPTION(STR, "nodes", struct fixed, nodes, "", 0, 0,
-                "Every node: name=host:port, host:port, host or [v6]:port, by commas; empty: "
-                "only this one."),
+                "Comma-separated list of all nodes, each as name=host:port, host:port, host or "
+                "[v6]:port. If it is empty, this node runs alone."),
     LOOM_OPTION_END};
 
 static const struct loom_discovery_ops ops = {.struct_size = sizeof ops,
@@ -57,4 +57,4 @@ static const struct loom_discovery_ops ops = {.struct_size = sizeof ops,
                                               .fini = fini};
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_DISCOVERY("static", "peers listed in the configuration file", &ops))
+            LOOM_OFFER_DISCOVERY("static", "reads the peers from the configuration file", &ops))

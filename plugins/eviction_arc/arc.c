@@ -132,4 +132,5 @@ static const struct loom_eviction_ops ops = {
 };
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("arc", "balances what is recent against what is frequent", &ops))
+            LOOM_OFFER_EVICTION("arc", "adaptive replacement: balances recency against frequency",
+                                &ops))

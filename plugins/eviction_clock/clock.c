@@ -3,7 +3,7 @@
  * the entry. */
 #include "../common/queues.h"
 
-#define PATIENCE 4096 /* Most entries examined per victim. This bounds the time under the lock. */
+#define SCAN_MAX 4096 /* Most entries examined per victim. This bounds the time under the lock. */
 
 static void inserted(void *self, loom_entry *e, uint64_t hash)
 {
@@ -16,8 +16,8 @@ static loom_entry *evict(void *self, struct loom_room *room)
     loom_entry *e;
 
     (void)room;
-    for (int patience = PATIENCE; (e = queues_take(self, queues_oldest(self, 0))) != NULL;) {
-        if ((e->touch & LOOM_TOUCH_COUNT_MASK) == 0 || --patience == 0) break;
+    for (int scan_left = SCAN_MAX; (e = queues_take(self, queues_oldest(self, 0))) != NULL;) {
+        if ((e->touch & LOOM_TOUCH_COUNT_MASK) == 0 || --scan_left == 0) break;
         e->touch = 0;
         queues_push(self, 0, e);
     }
@@ -40,4 +40,5 @@ static const struct loom_eviction_ops ops = {
 };
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("clock", "FIFO with a second chance for what was used", &ops))
+            LOOM_OFFER_EVICTION("clock", "FIFO with a second chance for recently used entries",
+                                &ops))

@@ -86,4 +86,4 @@ static const struct loom_eviction_ops ops = {
 };
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("fifo", "the oldest entry leaves first", &ops))
+            LOOM_OFFER_EVICTION("fifo", "evicts the oldest entry first", &ops))

@@ -55,4 +55,5 @@ static const struct loom_eviction_ops ops = {
 };
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("gdsf", "the fewest uses per byte leave first", &ops))
+            LOOM_OFFER_EVICTION("gdsf", "evicts the entry with the fewest uses per byte first",
+                                &ops))

@@ -38,7 +38,7 @@ static void fini(void *self) { (void)self; }
 
 /* decayed_count() returns the entry's count after age accesses to the partition. It interpolates
  * linearly between halvings. */
-static uint32_t worth(const struct lfu *l, const loom_entry *e, uint32_t age)
+static uint32_t decayed_count(const struct lfu *l, const loom_entry *e, uint32_t age)
 {
     uint32_t halvings = age >> l->half_life_bits;
     if (halvings > 31) return 0;
@@ -59,7 +59,7 @@ static void accessed(void *self, loom_entry *e, uint64_t hash)
 {
     struct lfu *l = self;
     (void)hash;
-    uint32_t now = *l->env->clock, count = worth(l, e, now - e->word.mark.stamp);
+    uint32_t now = *l->env->clock, count = decayed_count(l, e, now - e->word.mark.stamp);
     e->word.mark.own = (count < MOST ? count : MOST) + ONE;
     e->word.mark.stamp = now;
 }
@@ -84,16 +84,16 @@ static loom_entry *evict(void *self, struct loom_room *room)
     struct lfu *l = self;
     (void)room;
     loom_entry *drawn[64], *least = NULL;
-    uint32_t least_worth = 0, least_age = 0;
+    uint32_t least_count = 0, least_age = 0;
     l->half_life_bits = bits_of_half_life(l);
     size_t n = l->env->sample(l->host, drawn, l->samples);
     for (size_t i = 0; i < n; i++) {
         uint32_t age = *l->env->clock - drawn[i]->word.mark.stamp;
-        uint32_t value = worth(l, drawn[i], age);
-        if (least != NULL && (value > least_worth || (value == least_worth && age <= least_age)))
+        uint32_t value = decayed_count(l, drawn[i], age);
+        if (least != NULL && (value > least_count || (value == least_count && age <= least_age)))
             continue;
         least = drawn[i];
-        least_worth = value;
+        least_count = value;
         least_age = age;
     }
     return least;
@@ -105,9 +105,10 @@ static void cleared(void *self) { (void)self; }
 
 static const struct loom_option options[] = {
     LOOM_OPTION_FLAGS(LOOM_LIVE, U32, "samples", struct lfu, samples, "5", 1, 64,
-                      "Entries drawn for an eviction; more is more exact, and costs more."),
+                      "Number of entries sampled for each eviction. A larger sample is more "
+                      "accurate but costs more CPU."),
     LOOM_OPTION_FLAGS(LOOM_LIVE, FLOAT, "half_life", struct lfu, half_life, "2", 0.1, 1000,
-                      "Accesses per resident entry after which a count is worth half."),
+                      "An entry's access count halves after this many accesses per cached entry."),
     LOOM_OPTION_END,
 };
 
@@ -128,4 +129,4 @@ static const struct loom_eviction_ops ops = {
 };
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("lfu", "least often used of a few; counts fade", &ops))
+            LOOM_OFFER_EVICTION("lfu", "evicts the least frequently used entry of a sample", &ops))

@@ -11,7 +11,7 @@
 
 #define WAYS 4u
 /* The reference implementation bounds its stack by the same factor. */
-#define PLACES_PER_ENTRY 2u
+#define SLOTS_PER_ENTRY 2u
 /* One access demotes this many entries at most, so a lower limit is reached gradually. */
 #define MOVES_MAX 2
 
@@ -35,7 +35,7 @@ static int init(void *self, const struct loom_host *host, const struct loom_evic
     return queues_init(self, host, env);
 }
 
-static void forget(struct lirs *l)
+static void free_table(struct lirs *l)
 {
     if (l->uses != NULL)
         l->host->free(l->host, l->uses, (size_t)l->n_sets * WAYS * sizeof *l->uses);
@@ -45,7 +45,7 @@ static void forget(struct lirs *l)
 
 static void cleared(void *self)
 {
-    forget(self);
+    free_table(self);
     queues_cleared(self);
 }
 
@@ -53,10 +53,10 @@ static void cleared(void *self)
  * Discarding the old table avoids a long rehash. */
 static void fit_table(struct lirs *l, uint64_t capacity)
 {
-    uint32_t n_sets = (uint32_t)(capacity * PLACES_PER_ENTRY / WAYS + 1);
+    uint32_t n_sets = (uint32_t)(capacity * SLOTS_PER_ENTRY / WAYS + 1);
 
     if (n_sets < 2 * l->n_sets && n_sets > l->n_sets / 2) return;
-    forget(l);
+    free_table(l);
     l->uses = l->host->alloc(l->host, (size_t)n_sets * WAYS * sizeof *l->uses);
     if (l->uses != NULL) l->n_sets = n_sets;
 }
@@ -75,7 +75,7 @@ static struct use *find_use(const struct lirs *l, uint64_t hash)
     return oldest;
 }
 
-static bool is_its(const struct use *use, uint64_t hash)
+static bool slot_matches(const struct use *use, uint64_t hash)
 {
     return use != NULL && use->time != 0 && use->fingerprint == (uint32_t)hash;
 }
@@ -83,17 +83,17 @@ static bool is_its(const struct use *use, uint64_t hash)
 /* note_use() records an access to the key. If check_recency is true, it returns whether the key's
  * previous access is more recent than the last access of the oldest LIR entry ("in the stack" in
  * the paper). */
-static bool note_use(struct lirs *l, uint64_t hash, bool asks)
+static bool note_use(struct lirs *l, uint64_t hash, bool check_recency)
 {
     struct use *use = find_use(l, hash);
     const loom_entry *bottom = queues_oldest(&l->queues, LIR);
-    bool is_recent = asks && is_its(use, hash);
+    bool is_recent = check_recency && slot_matches(use, hash);
 
     if (is_recent && bottom != NULL) {
         uint64_t bottom_hash = l->queues.env->hash(l->host, bottom);
-        const struct use *its = find_use(l, bottom_hash);
+        const struct use *bottom_use = find_use(l, bottom_hash);
 
-        if (is_its(its, bottom_hash)) l->horizon = its->time;
+        if (slot_matches(bottom_use, bottom_hash)) l->horizon = bottom_use->time;
         is_recent = l->time - use->time < l->time - l->horizon;
     }
     if (++l->time == 0) l->time++;
@@ -101,7 +101,7 @@ static bool note_use(struct lirs *l, uint64_t hash, bool asks)
     return is_recent;
 }
 
-static void place(struct lirs *l, loom_entry *e, bool is_lir)
+static void enqueue(struct lirs *l, loom_entry *e, bool is_lir)
 {
     queues_push(&l->queues, is_lir ? LIR : HIR, e);
     for (int n = 0; n < MOVES_MAX && l->queues.lists[LIR].n > l->lir_max; n++)
@@ -120,7 +120,7 @@ static void inserted(void *self, loom_entry *e, uint64_t hash)
         *env->n_items == 1)
         fit_table(l, capacity);
     l->lir_max = capacity - (capacity >= 200 ? capacity / 100 : 1);
-    place(l, e, note_use(l, hash, true) || l->queues.lists[LIR].n < l->lir_max);
+    enqueue(l, e, note_use(l, hash, true) || l->queues.lists[LIR].n < l->lir_max);
 }
 
 static void accessed(void *self, loom_entry *e, uint64_t hash)
@@ -128,7 +128,7 @@ static void accessed(void *self, loom_entry *e, uint64_t hash)
     bool is_lir = queues_of(e) == LIR;
 
     is_lir |= note_use(self, hash, !is_lir);
-    place(self, queues_take(self, e), is_lir);
+    enqueue(self, queues_take(self, e), is_lir);
 }
 
 static loom_entry *evict(void *self, struct loom_room *room)
@@ -156,5 +156,5 @@ static const struct loom_eviction_ops ops = {
 };
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("lirs", "keeps what comes back soonest; bears loops and scans",
+            LOOM_OFFER_EVICTION("lirs", "keeps the entries that are reused soonest; resists scans",
                                 &ops))

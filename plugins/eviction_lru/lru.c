@@ -96,4 +96,5 @@ static const struct loom_eviction_ops ops = {
 };
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("lru", "the least recently used entry leaves first, exactly", &ops))
+            LOOM_OFFER_EVICTION("lru", "evicts the least recently used entry first (exact LRU)",
+                                &ops))

@@ -131,9 +131,9 @@ static bool verify(void *self, size_t n_resident)
 }
 
 static const struct loom_option options[] = {
-    LOOM_OPTION_FLAGS(
-        LOOM_LIVE, U32, "samples", struct lru_sampled, samples, "5", 1, 64,
-        "Entries drawn for an eviction; more come closer to exact LRU, and cost more."),
+    LOOM_OPTION_FLAGS(LOOM_LIVE, U32, "samples", struct lru_sampled, samples, "5", 1, 64,
+                      "Number of entries sampled for each eviction. A larger sample is closer to "
+                      "exact LRU but costs more CPU."),
     LOOM_OPTION_END,
 };
 
@@ -155,4 +155,5 @@ static const struct loom_eviction_ops ops = {
 };
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("lru_sampled", "the longest unused of a few drawn at random", &ops))
+            LOOM_OFFER_EVICTION("lru_sampled", "evicts the least recently used entry of a sample",
+                                &ops))

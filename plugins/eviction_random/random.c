@@ -53,4 +53,4 @@ static const struct loom_eviction_ops ops = {
 };
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("random", "any entry leaves, all with the same chance", &ops))
+            LOOM_OFFER_EVICTION("random", "evicts an entry chosen uniformly at random", &ops))

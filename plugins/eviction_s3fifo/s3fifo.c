@@ -21,7 +21,7 @@
 
 /* This bit of the touch byte's high half is set in main and clear in small. */
 #define IN_MAIN 0x10u
-#define PATIENCE 4096 /* Most entries examined per victim. This bounds the time under the lock. */
+#define SCAN_MAX 4096 /* Most entries examined per victim. This bounds the time under the lock. */
 /* Between two inserts, the ghost queue may exceed its limit by this many keys. */
 #define GHOST_SLACK 1024
 
@@ -40,8 +40,11 @@ static int init(void *self, const struct loom_host *host, const struct loom_evic
     struct s3fifo *s = self;
     s->env = env;
     s->ghost.host = host;
-    s->n_promoted = host->counter(host, "promoted", "Entries that moved from small to main.");
-    s->n_ghost_hits = host->counter(host, "ghost_hits", "Entries that came back soon, into main.");
+    s->n_promoted =
+        host->counter(host, "promoted", "Entries promoted from the small queue to the main queue.");
+    s->n_ghost_hits = host->counter(
+        host, "ghost_hits",
+        "Recently evicted keys that were inserted again, directly into the main queue.");
     return 0;
 }
 
@@ -96,11 +99,11 @@ static void push_main(struct s3fifo *s, loom_entry *e, uint32_t count)
 
 /* evict_small() returns the oldest entry of small that has too few hits, and promotes the entries
  * before it to main. It returns NULL if all entries were promoted. */
-static loom_entry *evict_small(struct s3fifo *s, uint32_t *patience)
+static loom_entry *evict_small(struct s3fifo *s, uint32_t *scan_left)
 {
     while (s->small.n > 0) {
         loom_entry *e = pop(s, &s->small);
-        if ((e->touch & LOOM_TOUCH_COUNT_MASK) < s->move_threshold || --*patience == 0) return e;
+        if ((e->touch & LOOM_TOUCH_COUNT_MASK) < s->move_threshold || --*scan_left == 0) return e;
         push_main(s, e, 0);
         loom_count(s->n_promoted, 1);
     }
@@ -109,12 +112,12 @@ static loom_entry *evict_small(struct s3fifo *s, uint32_t *patience)
 
 /* evict_main() returns the oldest entry of main with a hit count of 0. It reinserts the entries
  * before it with their counts decremented. */
-static loom_entry *evict_main(struct s3fifo *s, uint32_t *patience)
+static loom_entry *evict_main(struct s3fifo *s, uint32_t *scan_left)
 {
     while (s->main.n > 0) {
         loom_entry *e = pop(s, &s->main);
         uint32_t count = e->touch & LOOM_TOUCH_COUNT_MASK;
-        if (count == 0 || --*patience == 0) return e;
+        if (count == 0 || --*scan_left == 0) return e;
         push_main(s, e, count - 1);
     }
     return NULL;
@@ -133,14 +136,14 @@ static loom_entry *evict(void *self, struct loom_room *room)
 {
     struct s3fifo *s = self;
     (void)room;
-    uint32_t patience = PATIENCE;
+    uint32_t scan_left = SCAN_MAX;
     uint64_t capacity = *s->env->n_items;
     uint64_t small_limit = share(s->small_ratio, capacity);
     s->ghost_limit = (uint32_t)share(s->ghost_ratio, capacity);
 
     loom_entry *e = NULL;
-    if (s->main.n + small_limit <= capacity) e = evict_small(s, &patience);
-    return e != NULL ? e : evict_main(s, &patience);
+    if (s->main.n + small_limit <= capacity) e = evict_small(s, &scan_left);
+    return e != NULL ? e : evict_main(s, &scan_left);
 }
 
 /* restored() puts a victim that was not evicted back at the newest end of its queue, so that the
@@ -179,12 +182,16 @@ static bool verify(void *self, size_t n_resident)
 }
 
 static const struct loom_option options[] = {
-    LOOM_OPTION_FLAGS(LOOM_LIVE, FLOAT, "small_ratio", struct s3fifo, small_ratio, "0.10", 0.01,
-                      0.90, "The small queue's share of the entries, once main is full."),
+    LOOM_OPTION_FLAGS(
+        LOOM_LIVE, FLOAT, "small_ratio", struct s3fifo, small_ratio, "0.10", 0.01, 0.90,
+        "Fraction of the entries that the small queue holds once the main queue is full."),
     LOOM_OPTION_FLAGS(LOOM_LIVE, FLOAT, "ghost_ratio", struct s3fifo, ghost_ratio, "0.90", 0.01,
-                      1.00, "Entries remembered after they left, as a share of those present."),
-    LOOM_OPTION_FLAGS(LOOM_LIVE, U32, "move_threshold", struct s3fifo, move_threshold, "2", 1, 3,
-                      "Hits that an entry needs in the small queue to move to main."),
+                      1.00,
+                      "Number of evicted keys that the ghost queue remembers, as a fraction of the "
+                      "cached entries."),
+    LOOM_OPTION_FLAGS(
+        LOOM_LIVE, U32, "move_threshold", struct s3fifo, move_threshold, "2", 1, 3,
+        "Number of hits that an entry needs in the small queue to be promoted to the main queue."),
     LOOM_OPTION_END,
 };
 
@@ -205,4 +212,4 @@ static const struct loom_eviction_ops ops = {
 };
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("s3fifo", "three FIFO queues: what is used again stays", &ops))
+            LOOM_OFFER_EVICTION("s3fifo", "three FIFO queues; keeps repeatedly used entries", &ops))

@@ -9,7 +9,7 @@
  *   [ new ] [ 0 ] [ 1 ] [ 0 ] [ 1 ] <-- [ survivors, bits cleared ] */
 #include <loomcache/eviction.h>
 
-#define PATIENCE 4096 /* Most entries examined per victim. This bounds the time under the lock. */
+#define SCAN_MAX 4096 /* Most entries examined per victim. This bounds the time under the lock. */
 
 struct sieve {
     struct loom_space space;
@@ -62,7 +62,7 @@ static loom_entry *evict(void *self, struct loom_room *room)
     for (int examined = 1;; examined++) {
         if (s->hand == 0) s->hand = s->list.oldest;
         loom_entry *e = loom_at(&s->space, s->hand);
-        if ((e->touch & LOOM_TOUCH_COUNT_MASK) == 0 || examined == PATIENCE) {
+        if ((e->touch & LOOM_TOUCH_COUNT_MASK) == 0 || examined == SCAN_MAX) {
             unlink_entry(s, e);
             return e;
         }
@@ -118,4 +118,4 @@ static const struct loom_eviction_ops ops = {
 };
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("sieve", "FIFO with one bit per entry and a moving hand", &ops))
+            LOOM_OFFER_EVICTION("sieve", "FIFO that skips the entries that were used again", &ops))

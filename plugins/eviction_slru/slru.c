@@ -64,5 +64,5 @@ static const struct loom_eviction_ops ops = {
 };
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("slru", "LRU in four segments: each hit lifts an entry by one",
+            LOOM_OFFER_EVICTION("slru", "LRU in four segments; a hit promotes an entry by one",
                                 &ops))

@@ -40,4 +40,5 @@ static const struct loom_eviction_ops ops = {
 };
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("ttl", "what would expire next leaves first", &ops))
+            LOOM_OFFER_EVICTION("ttl", "evicts the entry with the earliest expiry time first",
+                                &ops))

@@ -88,5 +88,6 @@ static const struct loom_eviction_ops ops = {
 };
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("twoq", "a FIFO for new entries, LRU for those that come back",
+            LOOM_OFFER_EVICTION("twoq",
+                                "FIFO for new entries, LRU for keys that return after eviction",
                                 &ops))

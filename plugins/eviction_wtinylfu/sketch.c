@@ -8,7 +8,7 @@
 #define BLOCK_LINES 64u
 #define COUNT_MAX 15u
 #define USES_PER_ENTRY 10u
-#define HALVED_AT_ONCE 32u /* Number of lines halved per use. */
+#define HALVED_PER_USE 32u /* Number of lines halved per use. */
 
 static size_t directory_bytes(uint32_t n_lines)
 {
@@ -64,7 +64,7 @@ static uint32_t shift_of(uint64_t hash, uint32_t row) { return hash >> 8 * row &
 
 static void halve_some(struct sketch *s)
 {
-    for (uint32_t n = 0; n < HALVED_AT_ONCE && s->n_to_halve > 0; n++) {
+    for (uint32_t n = 0; n < HALVED_PER_USE && s->n_to_halve > 0; n++) {
         uint64_t *line = line_at(s, --s->n_to_halve);
 
         for (uint32_t i = 0; line != NULL && i < LINE_WORDS; i++)
@@ -79,8 +79,8 @@ void sketch_count(struct sketch *s, uint64_t hash, uint32_t n_uses)
     if (line == NULL) return;
     for (uint32_t row = 0; row < ROWS; row++) {
         uint64_t *word = &line[word_of(hash, row)];
-        uint64_t room = ~*word >> shift_of(hash, row) & COUNT_MAX;
-        uint64_t added = n_uses < room ? n_uses : room;
+        uint64_t headroom = ~*word >> shift_of(hash, row) & COUNT_MAX;
+        uint64_t added = n_uses < headroom ? n_uses : headroom;
 
         *word += added << shift_of(hash, row);
         if (added > most) most = added;

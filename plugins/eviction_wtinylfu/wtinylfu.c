@@ -20,10 +20,10 @@
 
 /* One insert moves this many entries at most, so a new window size is reached gradually. */
 #define MOVES_MAX 2
-#define PATIENCE 1024 /* Most entries examined per victim. This bounds the time under the lock. */
+#define SCAN_MAX 1024 /* Most entries examined per victim. This bounds the time under the lock. */
 /* Smaller scan limit during a change of policy, which requests many victims under one lock. */
-#define SWAP_PATIENCE 64
-#define FAVOURED_SHARE 0.8 /* Combined share of the window and the protected queue. */
+#define SWAP_SCAN_MAX 64
+#define FAVORED_SHARE 0.8 /* Combined share of the window and the protected queue. */
 #define SLACK_PART 16u
 #define SAMPLE_PER_ENTRY 10u
 #define FIRST_STEP 0.0625
@@ -41,8 +41,8 @@
 
 /* These flags are stored in the entry's touch byte, next to its queue number. */
 /* The entry was inserted before the sketch existed, so the insert is not counted yet. */
-#define UNTOLD 0x40u
-#define UNASKED 0x80u /* The entry was inserted without a preceding miss. */
+#define INSERT_UNCOUNTED 0x40u
+#define NO_PRIOR_MISS 0x80u /* The entry was inserted without a preceding miss. */
 
 enum { WINDOW, PROBATION, PROTECTED };
 
@@ -103,23 +103,23 @@ static void climb(struct wtinylfu *w)
 
     w->window += step;
     if (w->window < w->window_min) w->window = w->window_min;
-    if (w->window > FAVOURED_SHARE) w->window = FAVOURED_SHARE;
+    if (w->window > FAVORED_SHARE) w->window = FAVORED_SHARE;
     if (change < RESTART_CHANGE && change > -RESTART_CHANGE) w->step = step * STEP_DECAY;
     else w->step = step > 0 ? FIRST_STEP : -FIRST_STEP;
     w->last_ratio = ratio;
     w->n_hits = w->n_accesses = 0;
 }
 
-static uint16_t print_of(uint64_t hash) { return (uint16_t)(hash >> 48) | 1; }
+static uint16_t fingerprint_of(uint64_t hash) { return (uint16_t)(hash >> 48) | 1; }
 
 static void missed(void *self, uint64_t hash)
 {
-    ((struct wtinylfu *)self)->misses[hash % MISSES_KEPT] = print_of(hash);
+    ((struct wtinylfu *)self)->misses[hash % MISSES_KEPT] = fingerprint_of(hash);
 }
 
 static bool take_miss(struct wtinylfu *w, uint64_t hash)
 {
-    if (w->misses[hash % MISSES_KEPT] != print_of(hash)) return false;
+    if (w->misses[hash % MISSES_KEPT] != fingerprint_of(hash)) return false;
     w->misses[hash % MISSES_KEPT] = 0;
     return true;
 }
@@ -131,8 +131,8 @@ static void inserted(void *self, loom_entry *e, uint64_t hash)
     uint32_t window = share(w, w->window), n_accesses = *q->env->clock - w->clock;
 
     if (take_miss(w, hash)) w->may_grow = true;
-    else e->touch |= UNASKED;
-    if (w->sketch.n_blocks == 0) e->touch |= UNTOLD;
+    else e->touch |= NO_PRIOR_MISS;
+    if (w->sketch.n_blocks == 0) e->touch |= INSERT_UNCOUNTED;
     queues_push(q, WINDOW, e);
     /* The window may exceed its size by some slack. When values differ in size, many inserts evict
      * nothing, and without slack they would move entries to probation without the frequency
@@ -155,23 +155,23 @@ static uint64_t hash_of(const struct wtinylfu *w, const loom_entry *e)
  * hits. */
 static bool take_hits(struct wtinylfu *w, loom_entry *e)
 {
-    if (e == NULL || (e->touch & (LOOM_TOUCH_COUNT_MASK | UNTOLD)) == 0) return false;
+    if (e == NULL || (e->touch & (LOOM_TOUCH_COUNT_MASK | INSERT_UNCOUNTED)) == 0) return false;
     uint32_t n_hits = e->touch & LOOM_TOUCH_COUNT_MASK;
 
     if (w->sketch.n_blocks > 0)
-        sketch_count(&w->sketch, hash_of(w, e), n_hits + ((e->touch & UNTOLD) != 0));
-    e->touch &= (uint8_t)~(LOOM_TOUCH_COUNT_MASK | UNTOLD);
+        sketch_count(&w->sketch, hash_of(w, e), n_hits + ((e->touch & INSERT_UNCOUNTED) != 0));
+    e->touch &= (uint8_t)~(LOOM_TOUCH_COUNT_MASK | INSERT_UNCOUNTED);
     return n_hits > 0;
 }
 
 /* coldest() returns the best victim outside the window, or NULL if all entries are in the window.
  * Each step of the scan corresponds to an earlier hit, so the amortized cost is O(1). */
-static loom_entry *coldest(struct wtinylfu *w, uint32_t patience)
+static loom_entry *coldest(struct wtinylfu *w, uint32_t scan_max)
 {
     struct queues *q = &w->queues;
-    uint32_t protected_max = share(w, FAVOURED_SHARE - w->window);
+    uint32_t protected_max = share(w, FAVORED_SHARE - w->window);
 
-    for (uint32_t n = 0; n < patience; n++) {
+    for (uint32_t n = 0; n < scan_max; n++) {
         bool demotes = q->lists[PROTECTED].n > protected_max || q->lists[PROBATION].n == 0;
         loom_entry *e = queues_oldest(q, demotes ? PROTECTED : PROBATION);
         bool was_used = take_hits(w, e);
@@ -184,7 +184,7 @@ static loom_entry *coldest(struct wtinylfu *w, uint32_t patience)
 
 static bool admits(struct wtinylfu *w, loom_entry *candidate, const loom_entry *victim)
 {
-    if (take_hits(w, candidate) || (candidate->touch & UNASKED)) return true;
+    if (take_hits(w, candidate) || (candidate->touch & NO_PRIOR_MISS)) return true;
     uint32_t frequency = sketch_estimate(&w->sketch, hash_of(w, candidate));
     /* This is non-zero only if coldest() reached its scan limit. */
     uint32_t n_hits = victim->touch & LOOM_TOUCH_COUNT_MASK;
@@ -203,7 +203,7 @@ static loom_entry *evict(void *self, struct loom_room *room)
     if (w->may_grow && !is_swap) sketch_fit(&w->sketch, n_items);
     w->may_grow = false;
     loom_entry *candidate = queues_oldest(q, WINDOW);
-    loom_entry *victim = coldest(w, is_swap ? SWAP_PATIENCE : PATIENCE);
+    loom_entry *victim = coldest(w, is_swap ? SWAP_SCAN_MAX : SCAN_MAX);
     /* Victims that were already chosen but not yet removed count as part of the window, in place of
      * the new entries that will replace them. */
     uint64_t n_window = n_items - q->lists[PROBATION].n - q->lists[PROTECTED].n;
@@ -216,9 +216,10 @@ static loom_entry *evict(void *self, struct loom_room *room)
 }
 
 static const struct loom_option options[] = {
-    LOOM_OPTION_FLAGS(
-        LOOM_LIVE, FLOAT, "window_min", struct wtinylfu, window_min, "0.10", 0, FAVOURED_SHARE,
-        "The newest entries, as a share of all, that stay although they are not used."),
+    LOOM_OPTION_FLAGS(LOOM_LIVE, FLOAT, "window_min", struct wtinylfu, window_min, "0.10", 0,
+                      FAVORED_SHARE,
+                      "Minimum size of the admission window, as a fraction of all entries. The "
+                      "window keeps the newest entries even if they are not used."),
     LOOM_OPTION_END,
 };
 
@@ -241,5 +242,5 @@ static const struct loom_eviction_ops ops = {
 };
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("wtinylfu", "admits by frequency, behind a window that adapts",
+            LOOM_OFFER_EVICTION("wtinylfu", "admits entries by frequency, after an adaptive window",
                                 &ops))

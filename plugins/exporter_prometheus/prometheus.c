@@ -174,7 +174,7 @@ static int body(void *arg, const struct loom_sink *out)
 
     loom_count(prometheus->n_scrapes, 1);
     if (all == NULL) {
-        put(&page, "no metrics now: out of memory\n");
+        put(&page, "cannot collect the metrics: out of memory\n");
         flush(&page);
         return 503;
     }
@@ -195,7 +195,8 @@ static int check(const void *self, const struct loom_host *host)
     const struct prometheus *prometheus = self;
 
     if (prometheus->path[0] == '/') return 0;
-    return host->fail(host, LOOM_E_CONFIG, "path", "a path starts with '/', such as /metrics");
+    return host->fail(host, LOOM_E_CONFIG, "path",
+                      "expected a path that starts with '/', such as /metrics");
 }
 
 static int init(void *self, const struct loom_host *host, const struct loom_metrics_source *source)
@@ -206,13 +207,14 @@ static int init(void *self, const struct loom_host *host, const struct loom_metr
     prometheus->host = host;
     prometheus->sample = source->sample;
     prometheus->from = source->from;
-    prometheus->n_scrapes = host->counter(host, "scrapes", "Pages asked for.");
+    prometheus->n_scrapes = host->counter(host, "scrapes", "Requests for the metrics page.");
     prometheus->n_refused = host->counter(
-        host, "refused", "Series left out of a page: a bad name or kind, or there already.");
+        host, "refused",
+        "Series omitted from the metrics page because they are invalid or duplicates.");
     http = host->extension(host, LOOM_EXT_HTTP);
     if (http == NULL)
         return host->fail(host, LOOM_E_UNSUPPORTED, NULL,
-                          "this host does not offer " LOOM_EXT_HTTP);
+                          "the server does not support the required extension " LOOM_EXT_HTTP);
     return http->serve(host, prometheus->bind, prometheus->port, prometheus->path, CONTENT_TYPE,
                        body, prometheus);
 }
@@ -226,10 +228,11 @@ static void fini(void *self)
 
 static const struct loom_option options[] = {
     LOOM_OPTION(U32, "port", struct prometheus, port, "9090", 0, 65535,
-                "Port of the metrics page; 0: none."),
+                "TCP port of the metrics endpoint. 0 disables it."),
     LOOM_OPTION(STR, "bind", struct prometheus, bind, "localhost", 0, 0,
-                "Addresses of that port, as in [server] bind."),
-    LOOM_OPTION(STR, "path", struct prometheus, path, "/metrics", 0, 0, "Path of the page."),
+                "Addresses on which the metrics endpoint listens, in the syntax of [server] bind."),
+    LOOM_OPTION(STR, "path", struct prometheus, path, "/metrics", 0, 0,
+                "URL path of the metrics endpoint."),
     LOOM_OPTION_END};
 
 static const struct loom_exporter_ops ops = {.struct_size = sizeof ops,
@@ -240,4 +243,4 @@ static const struct loom_exporter_ops ops = {.struct_size = sizeof ops,
                                              .fini = fini};
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EXPORTER("prometheus", "a metrics page for Prometheus to scrape", &ops))
+            LOOM_OFFER_EXPORTER("prometheus", "serves the metrics over HTTP for Prometheus", &ops))

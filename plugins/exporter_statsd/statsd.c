@@ -20,7 +20,8 @@
 
 #define LOOKUP_MS 2000
 #define LOOKUP_TRIES 2
-#define ASK_AGAIN_MS 1000 /* Minimum time between DNS lookups, even with a shorter interval. */
+#define LOOKUP_INTERVAL_MIN_MS                                                                     \
+    1000 /* Minimum time between DNS lookups, even with a shorter interval. */
 
 enum { TAGS_NONE, TAGS_DOGSTATSD };
 static const char *const tags_choices[] = {"none", "dogstatsd", NULL};
@@ -85,9 +86,10 @@ static void resolved(void *arg, const struct resolver_reply *reply)
         statsd->unresolved = false;
     } else if (!statsd->unresolved) {
         statsd->unresolved = true;
-        statsd->host->log(statsd->host, LOOM_LOG_WARN, "no address for %s: %s; %s", statsd->target,
-                          ares_strerror(reply->status),
-                          statsd->address_bytes ? "the last one stays" : "nothing is sent");
+        statsd->host->log(statsd->host, LOOM_LOG_WARN, "cannot resolve StatsD host %s: %s; %s",
+                          statsd->target, ares_strerror(reply->status),
+                          statsd->address_bytes ? "still using the previous address"
+                                                : "no metrics are sent");
     }
     resolver_end(&statsd->resolver);
 }
@@ -98,7 +100,7 @@ static void resolve(struct statsd *statsd)
 
     if (!statsd->by_name || resolver_busy(&statsd->resolver)) return;
     if (statsd->address_bytes != 0 && now_ms - statsd->resolved_ms < statsd->resolve_ms) return;
-    if (now_ms - statsd->asked_ms < ASK_AGAIN_MS) return;
+    if (now_ms - statsd->asked_ms < LOOKUP_INTERVAL_MIN_MS) return;
     statsd->asked_ms = now_ms;
     if (resolver_begin(&statsd->resolver) == 0)
         resolver_addresses(&statsd->resolver, statsd->target, resolved, statsd);
@@ -170,16 +172,19 @@ static void append(void *arg, const char *at, size_t bytes)
 }
 
 /* report_state_change() logs once when sending begins to fail, and once when it works again. */
-static void tell(struct statsd *statsd)
+static void report_state_change(struct statsd *statsd)
 {
     bool dropping = statsd->error != 0;
 
     if (dropping && !statsd->dropping)
-        statsd->host->log(statsd->host, LOOM_LOG_WARN, "datagrams to %s port %u are dropped: %s",
-                          statsd->target, (unsigned)statsd->port, strerror(statsd->error));
+        statsd->host->log(
+            statsd->host, LOOM_LOG_WARN,
+            "cannot send metrics to StatsD at %s port %u: %s. The datagrams are dropped",
+            statsd->target, (unsigned)statsd->port, strerror(statsd->error));
     else if (!dropping && statsd->dropping)
-        statsd->host->log(statsd->host, LOOM_LOG_INFO, "datagrams to %s port %u go out again",
-                          statsd->target, (unsigned)statsd->port);
+        statsd->host->log(statsd->host, LOOM_LOG_INFO,
+                          "sending metrics to StatsD resumed: %s port %u", statsd->target,
+                          (unsigned)statsd->port);
     statsd->dropping = dropping;
 }
 
@@ -202,32 +207,34 @@ static void tick(void *arg)
     if (statsd->n != 0) send_datagram(statsd);
     lines_end(&statsd->lines);
     loom_count(statsd->n_cut, statsd->lines.n_cut);
-    tell(statsd);
+    report_state_change(statsd);
 }
 
 /* --- the plugin ------------------------------------------------------------------------------ */
 
-static void count_with(struct statsd *statsd, const struct loom_host *host)
+static void register_counters(struct statsd *statsd, const struct loom_host *host)
 {
-    statsd->n_sent = host->counter(host, "datagrams_sent", "Datagrams handed to the kernel.");
+    statsd->n_sent =
+        host->counter(host, "datagrams_sent", "Datagrams passed to the kernel for sending.");
     statsd->n_dropped = host->counter(host, "datagrams_dropped",
-                                      "Datagrams that the kernel or the target refused.");
-    statsd->n_cut = host->counter(host, "lines_dropped", "Lines longer than a datagram.");
-    statsd->n_skipped =
-        host->counter(host, "samples_skipped", "Samples left out for want of memory.");
+                                      "Datagrams that the kernel or the StatsD server refused.");
+    statsd->n_cut = host->counter(host, "lines_dropped",
+                                  "Lines dropped because they do not fit in a datagram.");
+    statsd->n_skipped = host->counter(
+        host, "samples_skipped", "Samples of the metrics that were skipped for lack of memory.");
 }
 
 static int check(const void *self, const struct loom_host *host)
 {
-    struct statsd trial = *(const struct statsd *)self;
+    struct statsd copy = *(const struct statsd *)self;
 
-    trial.fd = -1; /* Keep read_address() from closing a socket that the copy does not own. */
-    if (trial.target[0] == '\0' || (!read_address(&trial) && strpbrk(trial.target, ":[]/@ \t")))
+    copy.fd = -1; /* Keep read_address() from closing a socket that the copy does not own. */
+    if (copy.target[0] == '\0' || (!read_address(&copy) && strpbrk(copy.target, ":[]/@ \t")))
         return host->fail(host, LOOM_E_CONFIG, "host",
                           "expected an address (IPv6 without brackets) or a DNS name");
-    if (strpbrk(trial.prefix, ":|@# \t") != NULL)
+    if (strpbrk(copy.prefix, ":|@# \t") != NULL)
         return host->fail(host, LOOM_E_CONFIG, "prefix",
-                          "a prefix has no blanks and none of : | @ #");
+                          "expected a prefix without spaces and without any of : | @ #");
     return 0;
 }
 
@@ -264,11 +271,11 @@ static int init(void *self, const struct loom_host *host, const struct loom_metr
     statsd->sample = source->sample;
     statsd->from = source->from;
     statsd->fd = -1;
-    count_with(statsd, host);
+    register_counters(statsd, host);
     statsd->by_name = !read_address(statsd);
     if (statsd->loop == NULL)
         return host->fail(host, LOOM_E_UNSUPPORTED, NULL,
-                          "this host does not offer " LOOM_EXT_LOOP);
+                          "the server does not support the required extension " LOOM_EXT_LOOP);
     if (statsd->port == 0) return 0;
     changed(statsd, NULL);
     statsd->lines.emit = append;
@@ -287,19 +294,20 @@ static int init(void *self, const struct loom_host *host, const struct loom_metr
 
 static const struct loom_option options[] = {
     LOOM_OPTION(STR, "host", struct statsd, target, "127.0.0.1", 0, 0,
-                "Address or name of the StatsD server."),
+                "IP address or host name of the StatsD server."),
     LOOM_OPTION(U32, "port", struct statsd, port, "8125", 0, 65535,
-                "Its UDP port; 0: send nothing."),
+                "UDP port of the StatsD server. 0 disables sending."),
     LOOM_OPTION(MS, "interval", struct statsd, interval_ms, "10s", 100, 3600000,
-                "How often the metrics are sent."),
+                "Time between two transmissions of the metrics."),
     LOOM_OPTION(MS, "resolve", struct statsd, resolve_ms, "60s", 1000, 86400000,
-                "How often a host given by name is looked up again."),
+                "Time after which the host name of the StatsD server is resolved again."),
     LOOM_OPTION_FLAGS(LOOM_LIVE, STR, "prefix", struct statsd, prefix, "loomcache.", 0, 0,
-                      "What every name begins with, in place of loomcache_."),
+                      "Prefix of every metric name. It replaces loomcache_."),
     LOOM_OPTION_CHOICE(LOOM_LIVE, "tags", struct statsd, tags, "none", tags_choices,
-                       "Labels as tags (dogstatsd), or their values as parts of the name (none)."),
+                       "How labels are sent: as DogStatsD tags (dogstatsd), or with their values "
+                       "appended to the metric name (none)."),
     LOOM_OPTION(U32, "mtu", struct statsd, mtu, "1432", 128, 65507,
-                "Bytes of one datagram at most; 1432 fits an Ethernet frame."),
+                "Maximum size of one datagram in bytes. 1432 fits in an Ethernet frame."),
     LOOM_OPTION_END};
 
 static const struct loom_exporter_ops ops = {.struct_size = sizeof ops,
@@ -311,4 +319,4 @@ static const struct loom_exporter_ops ops = {.struct_size = sizeof ops,
                                              .fini = fini};
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EXPORTER("statsd", "the metrics to a StatsD server by UDP", &ops))
+            LOOM_OFFER_EXPORTER("statsd", "sends the metrics to a StatsD server over UDP", &ops))

@@ -11,7 +11,7 @@
 /* Extra space per run, for the last block of both files and for their names. */
 #define RUN_SLACK_BYTES (3 * BLOCK_BYTES)
 
-void append_close(struct log *log, struct head *head)
+void append_close(struct value_log *log, struct head *head)
 {
     struct segment *segment = head->segment;
 
@@ -22,7 +22,7 @@ void append_close(struct log *log, struct head *head)
     segment_reap(log, segment);
 }
 
-static int open_head(struct log *log, struct head *head)
+static int open_head(struct value_log *log, struct head *head)
 {
     char name[NAME_BYTES];
     uint32_t slot = 1;
@@ -45,22 +45,22 @@ static int open_head(struct log *log, struct head *head)
     return 0;
 }
 
-static bool is_full(const struct log *log, const struct cursor *end)
+static bool is_full(const struct value_log *log, const struct cursor *end)
 {
     return end->values_at + end->labels_at >= log->segment_bytes || end->record == RECORDS_MAX;
 }
 
 /* is_large() returns true for a value that gets a segment of its own. Such a segment is never
  * compacted. */
-static bool is_large(const struct log *log, const struct loom_io *io)
+static bool is_large(const struct value_log *log, const struct loom_io *io)
 {
     return record_bytes(io->label_bytes, io->value_bytes) >= log->segment_bytes;
 }
 
 /* run_length() returns how many of the n values fit into the next run, or 0 if not even the first
  * fits. */
-static size_t run_length(const struct log *log, const struct head *head, struct loom_io *const *all,
-                         size_t n, uint64_t keep_bytes)
+static size_t run_length(const struct value_log *log, const struct head *head,
+                         struct loom_io *const *all, size_t n, uint64_t keep_bytes)
 {
     struct cursor end = head->segment != NULL ? head->segment->end : (struct cursor){0};
     uint64_t labels_from = end.labels_at, needed = keep_bytes + RUN_SLACK_BYTES;
@@ -82,7 +82,7 @@ struct output {
     size_t bytes;
 };
 
-static int flush_values(struct log *log, struct output *out)
+static int flush_values(struct value_log *log, struct output *out)
 {
     size_t whole = round_up(out->bytes, BLOCK_BYTES);
     char name[NAME_BYTES];
@@ -94,7 +94,7 @@ static int flush_values(struct log *log, struct output *out)
     return 0;
 }
 
-static int gather_value(struct log *log, struct output *out, const struct loom_io *io)
+static int gather_value(struct value_log *log, struct output *out, const struct loom_io *io)
 {
     for (size_t done = 0, n; done < io->value_bytes; done += n, out->bytes += n) {
         int rc = 0;
@@ -115,7 +115,8 @@ static int gather_value(struct log *log, struct output *out, const struct loom_i
     return 0;
 }
 
-static int write_values(struct log *log, struct head *head, struct loom_io *const *all, size_t n)
+static int write_values(struct value_log *log, struct head *head, struct loom_io *const *all,
+                        size_t n)
 {
     uint64_t from = head->segment->end.values_at;
     struct output out = {head->segment, from - from % BLOCK_BYTES, from % BLOCK_BYTES};
@@ -130,7 +131,7 @@ static int write_values(struct log *log, struct head *head, struct loom_io *cons
     return rc;
 }
 
-static int write_labels(struct log *log, const struct head *head, struct loom_io *const *all,
+static int write_labels(struct value_log *log, const struct head *head, struct loom_io *const *all,
                         size_t n)
 {
     const struct segment *segment = head->segment;
@@ -157,7 +158,7 @@ static int write_labels(struct log *log, const struct head *head, struct loom_io
 
 /* undo_run() truncates both files to their size before a failed run. If that fails, it counts the
  * space as used and closes the head. */
-static void undo_run(struct log *log, struct head *head, struct loom_io *const *all, size_t n)
+static void undo_run(struct value_log *log, struct head *head, struct loom_io *const *all, size_t n)
 {
     struct segment *segment = head->segment;
     struct cursor end = segment->end;
@@ -170,7 +171,7 @@ static void undo_run(struct log *log, struct head *head, struct loom_io *const *
     append_close(log, head);
 }
 
-static int write_run(struct log *log, struct head *head, struct loom_io *const *all, size_t n)
+static int write_run(struct value_log *log, struct head *head, struct loom_io *const *all, size_t n)
 {
     int rc = head->segment == NULL ? open_head(log, head) : 0;
     struct segment *segment = head->segment;
@@ -195,7 +196,7 @@ static int write_run(struct log *log, struct head *head, struct loom_io *const *
     return 0;
 }
 
-void append_all(struct log *log, struct head *head, struct loom_io *const *all, size_t n,
+void append_all(struct value_log *log, struct head *head, struct loom_io *const *all, size_t n,
                 uint64_t keep_bytes)
 {
     struct head own;

@@ -12,7 +12,7 @@
 
 /* reclaimable_bytes() estimates the space that will become free through the compaction done so far.
  * A partly compacted segment counts in proportion, so that every step counts immediately. */
-static uint64_t promised_bytes(const struct log *log)
+static uint64_t reclaimable_bytes(const struct value_log *log)
 {
     double sum = 0;
 
@@ -26,7 +26,7 @@ static uint64_t promised_bytes(const struct log *log)
     return (uint64_t)sum;
 }
 
-static struct segment *choose_victim(const struct log *log, uint64_t below_id)
+static struct segment *choose_victim(const struct value_log *log, uint64_t below_id)
 {
     struct segment *best = NULL;
     double least = WORTH_BELOW;
@@ -53,7 +53,7 @@ struct step {
 
 /* read_step() reads as many live values as fit into the window buffer. A value that is larger than
  * the buffer forms a step of its own and is not read here; append_all() copies it from the file. */
-static int read_step(struct log *log, const struct segment *victim, struct step *step)
+static int read_step(struct value_log *log, const struct segment *victim, struct step *step)
 {
     char name[NAME_BYTES];
     int fd = disk_open(log, segment_name(victim->id, LABELS, name), O_RDONLY);
@@ -82,7 +82,7 @@ static int read_step(struct log *log, const struct segment *victim, struct step 
 
 /* offer_step() reports the new address of each copy to the core with moved(). It stops advancing at
  * the first copy that failed, drops the later copies, and returns that copy's error. */
-static int offer_step(struct log *log, struct segment *victim, const struct step *step)
+static int offer_step(struct value_log *log, struct segment *victim, const struct step *step)
 {
     const struct loom_io *copy = step->copies;
     int rc = 0;
@@ -102,11 +102,11 @@ static int offer_step(struct log *log, struct segment *victim, const struct step
     return rc;
 }
 
-bool compact_step(struct log *log, uint64_t wanted_bytes, uint64_t below_id)
+bool compact_step(struct value_log *log, uint64_t wanted_bytes, uint64_t below_id)
 {
     struct step step;
 
-    if (free_bytes(log) >= wanted_bytes || free_bytes(log) + promised_bytes(log) >= wanted_bytes)
+    if (free_bytes(log) >= wanted_bytes || free_bytes(log) + reclaimable_bytes(log) >= wanted_bytes)
         return false;
     if (log->victim == NULL && (log->victim = choose_victim(log, below_id)) == NULL) return false;
     struct segment *victim = log->victim;

@@ -12,28 +12,29 @@
 #include "../common/folder.h"
 #include "log.h"
 
-static void complain(const struct log *log, const char *verb, const char *name, const char *why)
+static void report_error(const struct value_log *log, const char *verb, const char *name,
+                         const char *why)
 {
     if (log->n_errors != NULL) __atomic_fetch_add(log->n_errors, 1, __ATOMIC_RELAXED);
     log->host->log(log->host, LOOM_LOG_WARN, "cannot %s %s/%s: %s", verb, log->dir, name, why);
 }
 
-int disk_failed(const struct log *log, const char *verb, const char *name)
+int disk_failed(const struct value_log *log, const char *verb, const char *name)
 {
     int number = errno;
 
-    if (number == ENODATA) return disk_damaged(log, name, "it is shorter than it was");
-    complain(log, verb, name, strerror(number));
+    if (number == ENODATA) return disk_damaged(log, name, "the file is truncated");
+    report_error(log, verb, name, strerror(number));
     return folder_code(number);
 }
 
-int disk_damaged(const struct log *log, const char *name, const char *how)
+int disk_damaged(const struct value_log *log, const char *name, const char *how)
 {
-    complain(log, "use", name, how);
+    report_error(log, "use", name, how);
     return LOOM_E_CORRUPT;
 }
 
-int disk_open(const struct log *log, const char *name, int flags)
+int disk_open(const struct value_log *log, const char *name, int flags)
 {
     int fd = folder_open_file(log->dir_fd, name,
                               flags | O_CLOEXEC | O_NOFOLLOW | (flags & O_CREAT ? O_EXCL : 0));
@@ -66,13 +67,13 @@ int disk_write(int fd, const void *from, size_t bytes, uint64_t at)
     return 0;
 }
 
-int disk_remove(const struct log *log, const char *name)
+int disk_remove(const struct value_log *log, const char *name)
 {
     if (unlinkat(log->dir_fd, name, 0) == 0 || errno == ENOENT) return 0;
     return disk_failed(log, "remove", name);
 }
 
-static bool is_stray(const struct log *log, const char *name)
+static bool is_stray(const struct value_log *log, const char *name)
 {
     char own[NAME_BYTES];
 
@@ -85,7 +86,7 @@ static bool is_stray(const struct log *log, const char *name)
            strcmp(name, segment_name(id, LABELS, own)) == 0;
 }
 
-int disk_sweep(const struct log *log)
+int disk_sweep(const struct value_log *log)
 {
     int fd = disk_open(log, ".", O_RDONLY | O_DIRECTORY), rc = 0;
 

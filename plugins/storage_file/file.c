@@ -14,24 +14,24 @@
 #define SEGMENT_MIN_BYTES (128u << 10)
 #define SMALL_BYTES (64u << 20) /* A smaller log has few segments and needs more slack. */
 #define WRITE_MAX_BYTES (1u << 20)
-#define FOLDER_BYTES (32u << 10)
+#define DIR_OVERHEAD_BYTES (32u << 10)
 
 static uint64_t charge(const void *self, uint32_t label_bytes, uint32_t value_bytes)
 {
-    const struct log *log = self;
+    const struct value_log *log = self;
     uint64_t bytes = record_bytes(label_bytes, value_bytes);
 
     return bytes + bytes / (log->env->capacity_bytes < SMALL_BYTES ? 2 : 3);
 }
 
-static uint64_t headroom_bytes(const struct log *log)
+static uint64_t headroom_bytes(const struct value_log *log)
 {
     return MAX(log->env->capacity_bytes / 12, 4 * reserve_bytes(log));
 }
 
 static void put(void *self, struct loom_io *const *all, size_t n)
 {
-    struct log *log = self;
+    struct value_log *log = self;
     uint64_t wanted_bytes = reserve_bytes(log) + log->segment_bytes;
     /* Do not compact between two syncs of a shutdown, because a moved value would be recorded at
      * two addresses. */
@@ -51,7 +51,7 @@ static void put(void *self, struct loom_io *const *all, size_t n)
 
 static void get(void *self, struct loom_io *const *all, size_t n)
 {
-    const struct log *log = self;
+    const struct value_log *log = self;
 
     for (size_t i = 0; i < n; i++)
         all[i]->result = segment_read(log, log->slots[place_slot(all[i]->place)], all[i]->value,
@@ -68,7 +68,7 @@ static void drop(void *self, struct loom_io *const *all, size_t n)
  * compact. */
 static bool tick(void *self)
 {
-    struct log *log = self;
+    struct value_log *log = self;
 
     log->n_ticks++;
     if (log->has_manifest) return false;
@@ -84,7 +84,7 @@ static int recover(void *self, int (*found)(void *to, const struct loom_io *io),
     return manifest_read(self, found, to);
 }
 
-static size_t buffers_bytes(const struct log *log)
+static size_t buffers_bytes(const struct value_log *log)
 {
     return BLOCK_BYTES + log->values_out_bytes + 2 * LABELS_BUFFER_BYTES + WINDOW_BYTES;
 }
@@ -92,7 +92,7 @@ static size_t buffers_bytes(const struct log *log)
 /* fini() deletes the segment files unless a manifest makes them usable for a warm start. */
 static void fini(void *self)
 {
-    struct log *log = self;
+    struct value_log *log = self;
 
     if (log->dir_fd < 0) return;
     append_close(log, &log->fresh);
@@ -104,11 +104,11 @@ static void fini(void *self)
     close(log->dir_fd);
 }
 
-static void measure(struct log *log, uint64_t capacity_bytes)
+static void measure(struct value_log *log, uint64_t capacity_bytes)
 {
     uint64_t least = MIN(SEGMENT_MIN_BYTES, capacity_bytes / 32);
     /* Allow for the file system's own metadata: the directory and the extent trees. */
-    uint64_t overhead = FOLDER_BYTES + capacity_bytes / 128;
+    uint64_t overhead = DIR_OVERHEAD_BYTES + capacity_bytes / 128;
 
     log->segment_bytes =
         round_up(MIN(MAX(capacity_bytes / SEGMENTS, least + 1), SEGMENT_MAX_BYTES), BLOCK_BYTES);
@@ -118,7 +118,7 @@ static void measure(struct log *log, uint64_t capacity_bytes)
 
 /* begin_empty() deletes the manifest and all segments. It syncs the directory first, so that the
  * old manifest cannot reappear after a power failure. */
-static int begin_empty(struct log *log)
+static int begin_empty(struct value_log *log)
 {
     int rc = disk_remove(log, MANIFEST);
 
@@ -128,18 +128,21 @@ static int begin_empty(struct log *log)
 
 static int init(void *self, const struct loom_host *host, const struct loom_storage_env *env)
 {
-    struct log *log = self;
+    struct value_log *log = self;
     int rc;
 
     log->host = host;
     log->env = env;
     log->dir_fd = -1;
-    log->n_written = host->counter(host, "written_bytes", "Bytes written, compaction included.");
-    log->n_compacted =
-        host->counter(host, "compacted_bytes", "Bytes of values and labels that were moved.");
-    log->n_errors = host->counter(host, "errors", "Calls of the system that failed; damage.");
-    log->disk_gauge = host->gauge(host, "disk_bytes", "Bytes of the files, dead values included.");
-    log->segments_gauge = host->gauge(host, "segments", "Segments, each with an open file.");
+    log->n_written =
+        host->counter(host, "written_bytes", "Bytes written to disk, including compaction.");
+    log->n_compacted = host->counter(host, "compacted_bytes",
+                                     "Bytes of values and labels that compaction has moved.");
+    log->n_errors = host->counter(host, "errors", "Failed system calls and detected corruption.");
+    log->disk_gauge =
+        host->gauge(host, "disk_bytes", "Size of the segment files, including dead values.");
+    log->segments_gauge =
+        host->gauge(host, "segments", "Number of segments. Each keeps one file open.");
     if (env->capacity_bytes == 0) return 0;
     measure(log, env->capacity_bytes);
     if ((log->buffers = host->alloc(host, buffers_bytes(log))) == NULL) return LOOM_E_NOMEM;
@@ -150,7 +153,9 @@ static int init(void *self, const struct loom_host *host, const struct loom_stor
     log->has_manifest = env->is_warm;
     rc = log->dir_fd = folder_open(host, log->dir);
     if (rc >= 0 && !env->is_warm && (rc = begin_empty(log)) != 0) {
-        host->fail(host, rc, "dir", "cannot remove the values of before; the log says why");
+        host->fail(
+            host, rc, "dir",
+            "cannot delete the values of the previous run; see the server log for the cause");
         close(log->dir_fd);
     }
     if (rc < 0) host->free(host, log->buffers, buffers_bytes(log));
@@ -159,17 +164,17 @@ static int init(void *self, const struct loom_host *host, const struct loom_stor
 
 static int check(const void *self, const struct loom_host *host)
 {
-    return folder_check(host, ((const struct log *)self)->dir);
+    return folder_check(host, ((const struct value_log *)self)->dir);
 }
 
 static const struct loom_option options[] = {
-    FOLDER_OPTION(struct log, dir),
-    LOOM_OPTION(BOOL, "direct", struct log, is_direct, "true", 0, 0,
-                "Values bypass the page cache (O_DIRECT), where the file system allows it."),
+    FOLDER_OPTION(struct value_log, dir),
+    LOOM_OPTION(BOOL, "direct", struct value_log, is_direct, "true", 0, 0,
+                "Whether values bypass the page cache (O_DIRECT), if the file system supports it."),
     LOOM_OPTION_END};
 
 static const struct loom_storage_ops ops = {.struct_size = sizeof ops,
-                                            .instance_size = sizeof(struct log),
+                                            .instance_size = sizeof(struct value_log),
                                             .options = options,
                                             .check = check,
                                             .init = init,
@@ -183,4 +188,5 @@ static const struct loom_storage_ops ops = {.struct_size = sizeof ops,
                                             .recover = recover};
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_STORAGE("file", "values in a log on a local disk or flash", &ops))
+            LOOM_OFFER_STORAGE("file", "stores values in an append-only log on a local disk or SSD",
+                               &ops))

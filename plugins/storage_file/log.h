@@ -66,7 +66,7 @@ struct head {
     char tail[BLOCK_BYTES];
 };
 
-struct log {
+struct value_log {
     /* These fields are set from the options. */
     const char *dir;
     bool is_direct; /* True to use O_DIRECT. It is cleared if the file system rejects O_DIRECT. */
@@ -124,32 +124,32 @@ static inline bool is_live(const struct segment *segment, uint32_t record)
     return segment->live[record / 8] >> record % 8 & 1;
 }
 
-static inline uint64_t free_bytes(const struct log *log)
+static inline uint64_t free_bytes(const struct value_log *log)
 {
     return log->limit_bytes > log->disk_bytes ? log->limit_bytes - log->disk_bytes : 0;
 }
 
 /* reserve_bytes() returns the space that put() leaves free for compaction. It is the size of the
  * largest segment that compaction may have to copy. */
-static inline uint64_t reserve_bytes(const struct log *log) { return 2 * log->segment_bytes; }
+static inline uint64_t reserve_bytes(const struct value_log *log) { return 2 * log->segment_bytes; }
 
 /* ---- disk.c: files in the backend's directory ------------------------------------------------ */
 
 /* disk_failed() logs and counts the error in errno, and returns the matching LOOM_E_* code.
  * Thread: any. */
-int disk_failed(const struct log *log, const char *verb, const char *name);
+int disk_failed(const struct value_log *log, const char *verb, const char *name);
 /* disk_damaged() logs and counts a corrupt file, and returns LOOM_E_CORRUPT. */
-int disk_damaged(const struct log *log, const char *name, const char *how);
+int disk_damaged(const struct value_log *log, const char *name, const char *how);
 /* disk_open() opens a file in the directory and returns its descriptor or a LOOM_E_* code. With
  * O_CREAT the file must not exist yet. */
-int disk_open(const struct log *log, const char *name, int flags);
+int disk_open(const struct value_log *log, const char *name, int flags);
 /* disk_read() and disk_write() transfer exactly bytes bytes at the offset at. They return 0, or -1
  * with errno set. errno is ENODATA for a read past the end of the file. */
 int disk_read(int fd, void *to, size_t bytes, uint64_t at);
 int disk_write(int fd, const void *from, size_t bytes, uint64_t at);
-int disk_remove(const struct log *log, const char *name);
+int disk_remove(const struct value_log *log, const char *name);
 /* disk_sweep() deletes the files of all segments that are not in a slot. */
-int disk_sweep(const struct log *log);
+int disk_sweep(const struct value_log *log);
 /* disk_check() returns a 32-bit checksum. */
 uint32_t disk_check(const void *at, size_t bytes, uint64_t seed);
 
@@ -159,26 +159,26 @@ enum part { VALUES, LABELS };
 const char *segment_name(uint64_t id, enum part part, char ret[NAME_BYTES]);
 /* segment_add() creates a segment without files in a free slot. It returns NULL if memory is
  * exhausted. */
-struct segment *segment_add(struct log *log, uint32_t slot, uint64_t id);
-int segment_open(struct log *log, struct segment *segment, int flags);
+struct segment *segment_add(struct value_log *log, uint32_t slot, uint64_t id);
+int segment_open(struct value_log *log, struct segment *segment, int flags);
 /* segment_grow() enlarges the segment's bitmap to hold n_records bits. */
-int segment_grow(struct log *log, struct segment *segment, uint32_t n_records);
+int segment_grow(struct value_log *log, struct segment *segment, uint32_t n_records);
 /* segment_account() updates the disk usage for files that extend to the position end. */
-void segment_account(struct log *log, struct segment *segment, const struct cursor *end);
+void segment_account(struct value_log *log, struct segment *segment, const struct cursor *end);
 /* segment_forget() frees the segment and its slot, but keeps its files. */
-void segment_forget(struct log *log, struct segment *segment);
+void segment_forget(struct value_log *log, struct segment *segment);
 /* segment_reap() deletes the segment if it has no live records and is not a head. If the files
  * cannot be deleted, the segment stays in its slot. */
-void segment_reap(struct log *log, struct segment *segment);
+void segment_reap(struct value_log *log, struct segment *segment);
 /* segment_drop() marks the record at io->place as dead, which may delete its segment. */
-void segment_drop(struct log *log, const struct loom_io *io);
+void segment_drop(struct value_log *log, const struct loom_io *io);
 /* segment_read() reads bytes bytes at the offset at of the segment's values file.
  * Thread: any. */
-int segment_read(const struct log *log, const struct segment *segment, char *to, size_t bytes,
+int segment_read(const struct value_log *log, const struct segment *segment, char *to, size_t bytes,
                  uint64_t at);
 /* segment_labels() reads the records, live or dead, that begin at from into ret. It returns their
  * number, which is at least 1, or a LOOM_E_* code. The labels are valid until the next call. */
-int segment_labels(struct log *log, const struct segment *segment, int labels_fd,
+int segment_labels(struct value_log *log, const struct segment *segment, int labels_fd,
                    struct cursor from, struct loom_io ret[RECORDS_AT_ONCE]);
 static inline uint64_t label_seed(const struct segment *segment, uint32_t record)
 {
@@ -190,9 +190,9 @@ static inline uint64_t label_seed(const struct segment *segment, uint32_t record
 /* append_all() appends n values and sets the result of each, and its place on success. It leaves
  * keep_bytes of the capacity free. If a value pointer is NULL, the value is copied from its current
  * place. */
-void append_all(struct log *log, struct head *head, struct loom_io *const *all, size_t n,
+void append_all(struct value_log *log, struct head *head, struct loom_io *const *all, size_t n,
                 uint64_t keep_bytes);
-void append_close(struct log *log, struct head *head);
+void append_close(struct value_log *log, struct head *head);
 
 /* ---- compact.c ------------------------------------------------------------------------------- */
 
@@ -200,14 +200,15 @@ void append_close(struct log *log, struct head *head);
  * does nothing if wanted_bytes are free, or will be free once the core has dropped the old copies
  * of moved values. It chooses only segments with an id below below_id. It returns true if it made
  * progress. */
-bool compact_step(struct log *log, uint64_t wanted_bytes, uint64_t below_id);
+bool compact_step(struct value_log *log, uint64_t wanted_bytes, uint64_t below_id);
 
 /* ---- manifest.c: sync() and recover() -------------------------------------------------------- */
 
-int manifest_write(struct log *log);
-int manifest_read(struct log *log, int (*found)(void *to, const struct loom_io *io), void *to);
+int manifest_write(struct value_log *log);
+int manifest_read(struct value_log *log, int (*found)(void *to, const struct loom_io *io),
+                  void *to);
 /* manifest_retire() deletes the manifest. It must be called before any write, so that a start after
  * a crash cannot use stale data. */
-void manifest_retire(struct log *log);
+void manifest_retire(struct value_log *log);
 
 #endif

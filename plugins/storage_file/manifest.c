@@ -30,15 +30,15 @@ struct manifest_row {
     uint32_t check;
 };
 
-static uint32_t row_check(const struct manifest_row *row, uint32_t i, uint32_t n_segments)
+static uint32_t entry_check(const struct manifest_row *entry, uint32_t i, uint32_t n_segments)
 {
-    return disk_check(row, offsetof(struct manifest_row, check), (uint64_t)n_segments << 32 | i);
+    return disk_check(entry, offsetof(struct manifest_row, check), (uint64_t)n_segments << 32 | i);
 }
 
 static size_t bitmap_bytes(uint32_t n_records) { return round_up(n_records, 8) / 8; }
 
 /* next_in_use() returns the oldest segment that has live records and an id above id, or NULL. */
-static struct segment *next_in_use(const struct log *log, uint64_t id)
+static struct segment *next_in_use(const struct value_log *log, uint64_t id)
 {
     struct segment *next = NULL;
 
@@ -51,7 +51,7 @@ static struct segment *next_in_use(const struct log *log, uint64_t id)
     return next;
 }
 
-void manifest_retire(struct log *log)
+void manifest_retire(struct value_log *log)
 {
     if (log->has_manifest) disk_remove(log, MANIFEST);
     log->has_manifest = false;
@@ -59,13 +59,13 @@ void manifest_retire(struct log *log)
 
 /* ---- sync() ---------------------------------------------------------------------------------- */
 
-static int sync_segment(struct log *log, struct segment *segment)
+static int sync_segment(struct value_log *log, struct segment *segment)
 {
     char values[NAME_BYTES], labels[NAME_BYTES];
     int rc = 0;
 
     segment_name(segment->id, VALUES, values);
-    if (segment->is_unsafe) return disk_damaged(log, values, "an earlier sync has failed");
+    if (segment->is_unsafe) return disk_damaged(log, values, "an earlier sync failed");
     if (!segment->is_dirty) return 0;
     int fd = disk_open(log, segment_name(segment->id, LABELS, labels), O_WRONLY);
 
@@ -78,7 +78,7 @@ static int sync_segment(struct log *log, struct segment *segment)
     return rc;
 }
 
-static int write_rows(const struct log *log, int fd, uint32_t n_segments)
+static int write_entries(const struct value_log *log, int fd, uint32_t n_segments)
 {
     struct manifest_head head = {.version = VERSION, .n_segments = n_segments};
     uint64_t at = sizeof head;
@@ -86,24 +86,24 @@ static int write_rows(const struct log *log, int fd, uint32_t n_segments)
 
     for (const struct segment *s = next_in_use(log, 0); s != NULL; s = next_in_use(log, s->id)) {
         size_t bytes = bitmap_bytes(s->end.record);
-        struct manifest_row row = {.id = s->id,
-                                   .labels_bytes = s->end.labels_at,
-                                   .values_bytes = s->end.values_at,
-                                   .slot = s->slot,
-                                   .n_records = s->end.record,
-                                   .live_check = disk_check(s->live, bytes, s->id)};
+        struct manifest_row entry = {.id = s->id,
+                                     .labels_bytes = s->end.labels_at,
+                                     .values_bytes = s->end.values_at,
+                                     .slot = s->slot,
+                                     .n_records = s->end.record,
+                                     .live_check = disk_check(s->live, bytes, s->id)};
 
-        row.check = row_check(&row, i++, n_segments);
-        if (disk_write(fd, &row, sizeof row, at) != 0 ||
-            disk_write(fd, s->live, bytes, at + sizeof row) != 0)
+        entry.check = entry_check(&entry, i++, n_segments);
+        if (disk_write(fd, &entry, sizeof entry, at) != 0 ||
+            disk_write(fd, s->live, bytes, at + sizeof entry) != 0)
             return -1;
-        at += sizeof row + bytes;
+        at += sizeof entry + bytes;
     }
     memcpy(head.magic, MAGIC, sizeof head.magic);
     return disk_write(fd, &head, sizeof head, 0);
 }
 
-int manifest_write(struct log *log)
+int manifest_write(struct value_log *log)
 {
     uint32_t n_segments = 0;
     int rc, fd;
@@ -115,7 +115,7 @@ int manifest_write(struct log *log)
         n_segments++;
     }
     if ((fd = disk_open(log, MANIFEST, O_WRONLY | O_CREAT)) < 0) return fd;
-    if (write_rows(log, fd, n_segments) != 0 || fdatasync(fd) != 0 || fsync(log->dir_fd) != 0) {
+    if (write_entries(log, fd, n_segments) != 0 || fdatasync(fd) != 0 || fsync(log->dir_fd) != 0) {
         rc = disk_failed(log, "write", MANIFEST);
         disk_remove(log, MANIFEST);
     }
@@ -126,46 +126,46 @@ int manifest_write(struct log *log)
 
 /* ---- recover() ------------------------------------------------------------------------------- */
 
-static bool is_possible(const struct log *log, const struct manifest_row *row)
+static bool is_plausible(const struct value_log *log, const struct manifest_row *entry)
 {
-    return row->slot > 0 && row->slot < SLOTS && log->slots[row->slot] == NULL &&
-           row->id > log->last_id && row->n_records > 0 && row->n_records <= RECORDS_MAX;
+    return entry->slot > 0 && entry->slot < SLOTS && log->slots[entry->slot] == NULL &&
+           entry->id > log->last_id && entry->n_records > 0 && entry->n_records <= RECORDS_MAX;
 }
 
 /* read_segment() reads entry i of the manifest at the offset *at, opens its segment and advances
  * *at. */
-static int read_segment(struct log *log, int fd, uint64_t *at, uint32_t i, uint32_t n_segments,
-                        struct segment **ret)
+static int read_segment(struct value_log *log, int fd, uint64_t *at, uint32_t i,
+                        uint32_t n_segments, struct segment **ret)
 {
-    struct manifest_row row;
+    struct manifest_row entry;
     struct stat status;
     char name[NAME_BYTES];
     int rc;
 
-    if (disk_read(fd, &row, sizeof row, *at) != 0) return disk_failed(log, "read", MANIFEST);
-    if (row.check != row_check(&row, i, n_segments) || !is_possible(log, &row))
-        return disk_damaged(log, MANIFEST, "a row fails its check");
-    struct segment *segment = *ret = segment_add(log, row.slot, row.id);
-    size_t bytes = bitmap_bytes(row.n_records);
+    if (disk_read(fd, &entry, sizeof entry, *at) != 0) return disk_failed(log, "read", MANIFEST);
+    if (entry.check != entry_check(&entry, i, n_segments) || !is_plausible(log, &entry))
+        return disk_damaged(log, MANIFEST, "a segment entry is corrupt");
+    struct segment *segment = *ret = segment_add(log, entry.slot, entry.id);
+    size_t bytes = bitmap_bytes(entry.n_records);
 
-    if (segment == NULL || segment_grow(log, segment, row.n_records) != 0) return LOOM_E_NOMEM;
-    if (disk_read(fd, segment->live, bytes, *at + sizeof row) != 0)
+    if (segment == NULL || segment_grow(log, segment, entry.n_records) != 0) return LOOM_E_NOMEM;
+    if (disk_read(fd, segment->live, bytes, *at + sizeof entry) != 0)
         return disk_failed(log, "read", MANIFEST);
-    if (row.live_check != disk_check(segment->live, bytes, row.id))
-        return disk_damaged(log, MANIFEST, "a bitmap fails its check");
-    *at += sizeof row + bytes;
-    segment->end = (struct cursor){row.labels_bytes, row.values_bytes, row.n_records};
+    if (entry.live_check != disk_check(segment->live, bytes, entry.id))
+        return disk_damaged(log, MANIFEST, "the checksum of a bitmap does not match");
+    *at += sizeof entry + bytes;
+    segment->end = (struct cursor){entry.labels_bytes, entry.values_bytes, entry.n_records};
     segment_account(log, segment, &segment->end);
     if ((rc = segment_open(log, segment, O_RDONLY)) != 0) return rc;
-    segment_name(row.id, VALUES, name);
+    segment_name(entry.id, VALUES, name);
     if (fstat(segment->values_fd, &status) != 0) return disk_failed(log, "read", name);
-    if ((uint64_t)status.st_size < round_up(row.values_bytes, BLOCK_BYTES))
-        return disk_damaged(log, name, "it is shorter than it was");
+    if ((uint64_t)status.st_size < round_up(entry.values_bytes, BLOCK_BYTES))
+        return disk_damaged(log, name, "the file is truncated");
     return 0;
 }
 
-static int name_records(struct log *log, struct segment *segment,
-                        int (*found)(void *to, const struct loom_io *io), void *to)
+static int report_records(struct value_log *log, struct segment *segment,
+                          int (*found)(void *to, const struct loom_io *io), void *to)
 {
     struct loom_io records[RECORDS_AT_ONCE];
     struct cursor cursor = {0};
@@ -187,8 +187,8 @@ static int name_records(struct log *log, struct segment *segment,
     return rc;
 }
 
-static int read_rows(struct log *log, int fd, int (*found)(void *to, const struct loom_io *io),
-                     void *to)
+static int read_entries(struct value_log *log, int fd,
+                        int (*found)(void *to, const struct loom_io *io), void *to)
 {
     struct manifest_head head;
     struct stat status;
@@ -197,25 +197,26 @@ static int read_rows(struct log *log, int fd, int (*found)(void *to, const struc
     if (fstat(fd, &status) != 0 || disk_read(fd, &head, sizeof head, 0) != 0)
         return disk_failed(log, "read", MANIFEST);
     if (memcmp(head.magic, MAGIC, sizeof head.magic) != 0)
-        return disk_damaged(log, MANIFEST, "it does not begin as a manifest does");
-    if (head.version != VERSION)
-        return disk_damaged(log, MANIFEST, "it is of another version of the format");
+        return disk_damaged(log, MANIFEST, "the file is not a manifest");
+    if (head.version != VERSION) return disk_damaged(log, MANIFEST, "unsupported format version");
     for (uint32_t i = 0; i < head.n_segments; i++) {
         struct segment *segment = NULL;
         int rc = read_segment(log, fd, &at, i, head.n_segments, &segment);
 
-        if (rc != 0 || (rc = name_records(log, segment, found, to)) != 0) return rc;
+        if (rc != 0 || (rc = report_records(log, segment, found, to)) != 0) return rc;
     }
-    return at == (uint64_t)status.st_size ? 0 : disk_damaged(log, MANIFEST, "it has more rows");
+    return at == (uint64_t)status.st_size
+               ? 0
+               : disk_damaged(log, MANIFEST, "unexpected data after the last entry");
 }
 
-int manifest_read(struct log *log, int (*found)(void *to, const struct loom_io *io), void *to)
+int manifest_read(struct value_log *log, int (*found)(void *to, const struct loom_io *io), void *to)
 {
     int fd = openat(log->dir_fd, MANIFEST, O_RDONLY | O_CLOEXEC | O_NOFOLLOW), rc = 0;
 
     if (fd < 0 && errno != ENOENT) return disk_failed(log, "open", MANIFEST);
     if (fd >= 0) {
-        rc = read_rows(log, fd, found, to);
+        rc = read_entries(log, fd, found, to);
         close(fd);
     }
     return rc != 0 ? rc : disk_sweep(log);

@@ -20,7 +20,7 @@ const char *segment_name(uint64_t id, enum part part, char ret[NAME_BYTES])
     return ret;
 }
 
-struct segment *segment_add(struct log *log, uint32_t slot, uint64_t id)
+struct segment *segment_add(struct value_log *log, uint32_t slot, uint64_t id)
 {
     struct segment *segment = log->host->alloc(log->host, sizeof *segment);
 
@@ -33,7 +33,7 @@ struct segment *segment_add(struct log *log, uint32_t slot, uint64_t id)
     return segment;
 }
 
-int segment_open(struct log *log, struct segment *segment, int flags)
+int segment_open(struct value_log *log, struct segment *segment, int flags)
 {
     char name[NAME_BYTES];
     int fd = disk_open(log, segment_name(segment->id, VALUES, name), flags);
@@ -43,18 +43,20 @@ int segment_open(struct log *log, struct segment *segment, int flags)
     segment->is_direct = log->is_direct && fcntl(fd, F_SETFL, O_DIRECT) == 0;
     if (segment->is_direct == log->is_direct) return 0;
     log->is_direct = false;
-    log->host->log(log->host, LOOM_LOG_INFO,
-                   "the file system of %s has no O_DIRECT: values pass the page cache", log->dir);
+    log->host->log(
+        log->host, LOOM_LOG_INFO,
+        "O_DIRECT is not supported by the file system of %s: values go through the page cache",
+        log->dir);
     return 0;
 }
 
-int segment_grow(struct log *log, struct segment *segment, uint32_t n_records)
+int segment_grow(struct value_log *log, struct segment *segment, uint32_t n_records)
 {
-    size_t room = round_up(n_records, 8) / 8;
+    size_t capacity = round_up(n_records, 8) / 8;
 
-    if (room <= segment->live_room) return 0;
-    room = round_up(MAX(room, 2 * segment->live_room), 16);
-    uint8_t *live = log->host->alloc(log->host, room);
+    if (capacity <= segment->live_room) return 0;
+    capacity = round_up(MAX(capacity, 2 * segment->live_room), 16);
+    uint8_t *live = log->host->alloc(log->host, capacity);
 
     if (live == NULL) return LOOM_E_NOMEM;
     if (segment->live != NULL) {
@@ -62,11 +64,11 @@ int segment_grow(struct log *log, struct segment *segment, uint32_t n_records)
         log->host->free(log->host, segment->live, segment->live_room);
     }
     segment->live = live;
-    segment->live_room = room;
+    segment->live_room = capacity;
     return 0;
 }
 
-void segment_account(struct log *log, struct segment *segment, const struct cursor *end)
+void segment_account(struct value_log *log, struct segment *segment, const struct cursor *end)
 {
     log->disk_bytes -= segment->disk_bytes;
     segment->disk_bytes = round_up(end->values_at, BLOCK_BYTES) +
@@ -75,7 +77,7 @@ void segment_account(struct log *log, struct segment *segment, const struct curs
     loom_set(log->disk_gauge, log->disk_bytes);
 }
 
-void segment_forget(struct log *log, struct segment *segment)
+void segment_forget(struct value_log *log, struct segment *segment)
 {
     if (log->victim == segment) log->victim = NULL;
     log->slots[segment->slot] = NULL;
@@ -87,7 +89,7 @@ void segment_forget(struct log *log, struct segment *segment)
     log->host->free(log->host, segment, sizeof *segment);
 }
 
-void segment_reap(struct log *log, struct segment *segment)
+void segment_reap(struct value_log *log, struct segment *segment)
 {
     char name[NAME_BYTES];
 
@@ -97,7 +99,7 @@ void segment_reap(struct log *log, struct segment *segment)
         segment_forget(log, segment);
 }
 
-void segment_drop(struct log *log, const struct loom_io *io)
+void segment_drop(struct value_log *log, const struct loom_io *io)
 {
     struct segment *segment = log->slots[place_slot(io->place)];
     uint32_t record = place_record(io->place);
@@ -112,14 +114,14 @@ void segment_drop(struct log *log, const struct loom_io *io)
 static int read_blocks(int fd, char *to, size_t bytes, uint64_t at)
 {
     _Alignas(BLOCK_BYTES) char stack[BOUNCE_STACK_BYTES];
-    size_t room = MIN(round_up(at % BLOCK_BYTES + bytes, BLOCK_BYTES), BOUNCE_HEAP_BYTES);
-    char *heap = room > sizeof stack ? aligned_alloc(BLOCK_BYTES, room) : NULL;
+    size_t capacity = MIN(round_up(at % BLOCK_BYTES + bytes, BLOCK_BYTES), BOUNCE_HEAP_BYTES);
+    char *heap = capacity > sizeof stack ? aligned_alloc(BLOCK_BYTES, capacity) : NULL;
     char *bounce = heap != NULL ? heap : stack;
     int rc = 0;
 
-    if (heap == NULL) room = sizeof stack;
+    if (heap == NULL) capacity = sizeof stack;
     while (bytes > 0 && rc == 0) {
-        size_t skip = at % BLOCK_BYTES, n = MIN(bytes, room - skip);
+        size_t skip = at % BLOCK_BYTES, n = MIN(bytes, capacity - skip);
 
         rc = disk_read(fd, bounce, round_up(skip + n, BLOCK_BYTES), at - skip);
         if (rc == 0) memcpy(to, bounce + skip, n);
@@ -129,7 +131,7 @@ static int read_blocks(int fd, char *to, size_t bytes, uint64_t at)
     return rc;
 }
 
-int segment_read(const struct log *log, const struct segment *segment, char *to, size_t bytes,
+int segment_read(const struct value_log *log, const struct segment *segment, char *to, size_t bytes,
                  uint64_t at)
 {
     char name[NAME_BYTES];
@@ -141,8 +143,8 @@ int segment_read(const struct log *log, const struct segment *segment, char *to,
 
 /* parse_labels() parses the complete records in the first bytes bytes of labels_in. It returns
  * their number, which is 0 if the first record is incomplete or corrupt. */
-static int parse_labels(const struct log *log, const struct segment *segment, struct cursor from,
-                        size_t bytes, struct loom_io ret[RECORDS_AT_ONCE])
+static int parse_labels(const struct value_log *log, const struct segment *segment,
+                        struct cursor from, size_t bytes, struct loom_io ret[RECORDS_AT_ONCE])
 {
     const char *at = log->labels_in, *end = at + bytes;
     struct label_head head;
@@ -167,7 +169,7 @@ static int parse_labels(const struct log *log, const struct segment *segment, st
     return (int)n;
 }
 
-int segment_labels(struct log *log, const struct segment *segment, int labels_fd,
+int segment_labels(struct value_log *log, const struct segment *segment, int labels_fd,
                    struct cursor from, struct loom_io ret[RECORDS_AT_ONCE])
 {
     static const size_t tries[] = {LABELS_READ_BYTES, LABELS_BUFFER_BYTES};
@@ -183,5 +185,5 @@ int segment_labels(struct log *log, const struct segment *segment, int labels_fd
 
         if (n > 0) return n;
     }
-    return disk_damaged(log, name, "a label fails its check");
+    return disk_damaged(log, name, "the checksum of a label does not match");
 }

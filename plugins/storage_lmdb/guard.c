@@ -6,18 +6,18 @@
 #include <stddef.h>
 
 static const int signals[] = {SIGBUS, SIGSEGV};
-static struct sigaction former[2];
+static struct sigaction previous_actions[2];
 /* The initial-exec TLS model is required, because other models may allocate memory on the first
  * access, which may be in a signal handler. */
-static _Thread_local sigjmp_buf *volatile way_out __attribute__((tls_model("initial-exec")));
+static _Thread_local sigjmp_buf *volatile jump_target __attribute__((tls_model("initial-exec")));
 
 static void on_fault(int number, siginfo_t *info, void *context)
 {
-    struct sigaction *next = &former[number == SIGSEGV];
+    struct sigaction *next = &previous_actions[number == SIGSEGV];
     sigset_t until_return;
 
     (void)context;
-    if (way_out != NULL && info->si_code > 0) siglongjmp(*way_out, 1);
+    if (jump_target != NULL && info->si_code > 0) siglongjmp(*jump_target, 1);
     /* Reinstall the previous handler and let the instruction fault again. Calling the handler
      * directly would put this plugin on the stack, and the node would attribute the crash to it. */
     sigaction(number, next, NULL);
@@ -41,7 +41,7 @@ void guard_install(void)
         struct sigaction now;
 
         if (sigaction(signals[i], NULL, &now) != 0 || now.sa_sigaction == on_fault) continue;
-        former[i] = now;
+        previous_actions[i] = now;
         sigaction(signals[i], &own, NULL);
     }
 }
@@ -51,18 +51,18 @@ int guard_run(int (*work)(void *arg), void *arg)
     sigjmp_buf here;
 
     if (sigsetjmp(here, 0) != 0) {
-        way_out = NULL;
+        jump_target = NULL;
         return GUARD_FAULT;
     }
-    way_out = &here;
+    jump_target = &here;
     int rc = work(arg);
 
-    way_out = NULL;
+    jump_target = NULL;
     return rc;
 }
 
 void guard_assertion(MDB_env *env, const char *text)
 {
     (void)env, (void)text;
-    if (way_out != NULL) siglongjmp(*way_out, 1);
+    if (jump_target != NULL) siglongjmp(*jump_target, 1);
 }

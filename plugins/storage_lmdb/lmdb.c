@@ -23,13 +23,13 @@
 
 #define DATA "loom.mdb"
 #define LOCK DATA "-lock"
-#define CLEAN "loom.mdb-clean-1" /* The number is the version of the format in records.h. */
-#define READERS_MAX 254u         /* Maximum number of concurrent readers. */
-#define FOLDER_BYTES (64u << 10) /* Space for the directory and the lock file. */
+#define CLEAN "loom.mdb-clean-1"       /* The number is the version of the format in records.h. */
+#define READERS_MAX 254u               /* Maximum number of concurrent readers. */
+#define DIR_OVERHEAD_BYTES (64u << 10) /* Space for the directory and the lock file. */
 #define MAP_MIN_BYTES (256u << 10)
 #define RESERVE_MAX_BYTES (64u << 20)
 /* Limit per commit, because LMDB never frees the memory of its dirty pages. */
-#define PIECES_MAX 512u
+#define CHUNKS_MAX 512u
 #define DROPS_MIN 1024u
 #define DELETES_MAX 256u /* Limit per commit, so that the list of freed pages fits in one page. */
 
@@ -79,7 +79,7 @@ static int failed(const struct lmdb *lmdb, const char *verb, int rc)
     if (rc == MDB_MAP_FULL || rc == MDB_TXN_FULL) return LOOM_E_NOSPACE;
     if (lmdb->n_errors != NULL) __atomic_fetch_add(lmdb->n_errors, 1, __ATOMIC_RELAXED);
     lmdb->host->log(lmdb->host, LOOM_LOG_WARN, "cannot %s %s/" DATA ": %s", verb, lmdb->dir,
-                    rc == GUARD_FAULT ? "a page is unreadable or damaged" : mdb_strerror(rc));
+                    rc == GUARD_FAULT ? "a page is unreadable or corrupt" : mdb_strerror(rc));
     return rc == MDB_CORRUPTED || rc == MDB_PAGE_NOTFOUND ? LOOM_E_CORRUPT : folder_code(rc);
 }
 
@@ -232,8 +232,8 @@ static int flush_drops(struct lmdb *lmdb)
 
 static bool grow_drops(struct lmdb *lmdb)
 {
-    size_t room = MAX(2 * lmdb->drops_room, DROPS_MIN);
-    struct keys *drops = lmdb->host->alloc(lmdb->host, room * sizeof *drops);
+    size_t capacity = MAX(2 * lmdb->drops_room, DROPS_MIN);
+    struct keys *drops = lmdb->host->alloc(lmdb->host, capacity * sizeof *drops);
 
     if (drops == NULL) return false;
     if (lmdb->drops != NULL) {
@@ -241,7 +241,7 @@ static bool grow_drops(struct lmdb *lmdb)
         lmdb->host->free(lmdb->host, lmdb->drops, lmdb->drops_room * sizeof *drops);
     }
     lmdb->drops = drops;
-    lmdb->drops_room = room;
+    lmdb->drops_room = capacity;
     return true;
 }
 
@@ -292,11 +292,11 @@ static int claim_disk(struct lmdb *lmdb, uint64_t bytes)
  * point, and are advanced past the written chunks. */
 static int put_some(struct work *work)
 {
-    for (unsigned n_pieces = 0; work->n > 0; work->all++, work->n--, work->piece = 0) {
+    for (unsigned n_chunks = 0; work->n > 0; work->all++, work->n--, work->piece = 0) {
         const struct loom_io *io = *work->all;
 
         while (io->result == 0 && work->piece < record_pieces(io)) {
-            if (n_pieces++ == PIECES_MAX) return 0;
+            if (n_chunks++ == CHUNKS_MAX) return 0;
             int rc = record_put(work->cursor, io, work->piece++);
 
             if (rc != 0) return rc;
@@ -327,7 +327,7 @@ static uint64_t admit(struct lmdb *lmdb, struct loom_io *const *all, size_t n)
 static void put(void *self, struct loom_io *const *all, size_t n)
 {
     struct lmdb *lmdb = self;
-    uint64_t piece = 0;
+    uint64_t chunk = 0;
 
     flush_drops(lmdb);
     uint64_t needed = admit(lmdb, all, n);
@@ -335,13 +335,13 @@ static void put(void *self, struct loom_io *const *all, size_t n)
 
     if (rc == 0) rc = claim_disk(lmdb, needed);
     while (rc == 0 && needed > 0 && n > 0) {
-        struct work work = {.lmdb = lmdb, .run = put_some, .all = all, .n = n, .piece = piece};
+        struct work work = {.lmdb = lmdb, .run = put_some, .all = all, .n = n, .piece = chunk};
 
-        if ((rc = write_work(&work)) == 0) all = work.all, n = work.n, piece = work.piece;
+        if ((rc = write_work(&work)) == 0) all = work.all, n = work.n, chunk = work.piece;
     }
     if (rc == 0) return;
     rc = failed(lmdb, "write to", rc);
-    if (piece > 0) drop(lmdb, all, 1);
+    if (chunk > 0) drop(lmdb, all, 1);
     for (size_t i = 0; i < n; i++)
         if (all[i]->result == 0) all[i]->result = rc;
 }
@@ -438,7 +438,7 @@ static bool reopen(struct lmdb *lmdb)
     int rc = lmdb->disk_bytes > lmdb->map_bytes ? EFBIG : guard_run(open_database, lmdb);
 
     if (rc == 0) return true;
-    failed(lmdb, "use again", rc);
+    failed(lmdb, "reopen", rc);
     lmdb->is_broken = rc == GUARD_FAULT;
     close_database(lmdb);
     return false;
@@ -460,14 +460,15 @@ static int init(void *self, const struct loom_host *host, const struct loom_stor
 {
     struct lmdb *lmdb = self;
     /* Allow for the file system's own metadata: the directory and the extent tree. */
-    uint64_t overhead = FOLDER_BYTES + env->capacity_bytes / 256;
+    uint64_t overhead = DIR_OVERHEAD_BYTES + env->capacity_bytes / 256;
     int rc;
 
     lmdb->host = host;
     lmdb->dir_fd = -1;
     lmdb->n_errors = host->counter(host, "errors", "Transactions and syncs that failed.");
     lmdb->used_gauge = host->gauge(host, "used_bytes", "Bytes of the pages that are in use.");
-    lmdb->disk_gauge = host->gauge(host, "disk_bytes", "Bytes claimed of the disk.");
+    lmdb->disk_gauge =
+        host->gauge(host, "disk_bytes", "Disk space allocated to the database file.");
     if (env->capacity_bytes == 0) return 0;
     lmdb->map_bytes = MAX(env->capacity_bytes, MAP_MIN_BYTES + overhead) - overhead;
     lmdb->map_bytes -= lmdb->map_bytes % (uint64_t)getpagesize();
@@ -508,4 +509,4 @@ static const struct loom_storage_ops ops = {.struct_size = sizeof ops,
                                             .recover = recover};
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_STORAGE("lmdb", "values in an LMDB database", &ops))
+            LOOM_OFFER_STORAGE("lmdb", "stores values in an LMDB database", &ops))

@@ -22,7 +22,7 @@ struct head {
 
 size_t page_bytes(void) { return (size_t)MIN(getpagesize(), PAGE_MAX_BYTES); }
 
-static size_t piece_bytes(void) { return page_bytes() - PAGE_HEAD_BYTES; }
+static size_t chunk_bytes(void) { return page_bytes() - PAGE_HEAD_BYTES; }
 
 static uint64_t whole_bytes(uint32_t label_bytes, uint32_t value_bytes)
 {
@@ -31,16 +31,16 @@ static uint64_t whole_bytes(uint32_t label_bytes, uint32_t value_bytes)
 
 uint64_t record_pieces(const struct loom_io *io)
 {
-    return howmany(whole_bytes(io->label_bytes, io->value_bytes), piece_bytes());
+    return howmany(whole_bytes(io->label_bytes, io->value_bytes), chunk_bytes());
 }
 
 uint64_t record_weight(uint32_t label_bytes, uint32_t value_bytes, uint32_t leaf_factor)
 {
-    uint64_t bytes = whole_bytes(label_bytes, value_bytes), rest = bytes % piece_bytes();
+    uint64_t bytes = whole_bytes(label_bytes, value_bytes), rest = bytes % chunk_bytes();
     uint64_t paged = page_bytes() + leaf_factor * (NODE_BYTES + PAGE_NUMBER_BYTES);
 
     /* A chunk of more than half a page gets a page of its own. */
-    return bytes / piece_bytes() * paged +
+    return bytes / chunk_bytes() * paged +
            (rest > 0 ? MIN(leaf_factor * (NODE_BYTES + rest), paged) : 0);
 }
 
@@ -49,13 +49,13 @@ static uint32_t check_of(const struct loom_io *io)
     return (uint32_t)XXH64(io->label, io->label_bytes, io->place << 30 ^ io->value_bytes);
 }
 
-int record_put(MDB_cursor *cursor, const struct loom_io *io, uint64_t piece)
+int record_put(MDB_cursor *cursor, const struct loom_io *io, uint64_t chunk)
 {
     const struct head head = {check_of(io), io->label_bytes, io->value_bytes};
     const char *const parts[] = {(const char *)&head, io->label, io->value};
     const size_t lengths[] = {sizeof head, io->label_bytes, io->value_bytes};
-    uint64_t key = io->place << PIECE_BITS | piece, from = piece * piece_bytes();
-    MDB_val data = {MIN(whole_bytes(io->label_bytes, io->value_bytes) - from, piece_bytes()), NULL};
+    uint64_t key = io->place << PIECE_BITS | chunk, from = chunk * chunk_bytes();
+    MDB_val data = {MIN(whole_bytes(io->label_bytes, io->value_bytes) - from, chunk_bytes()), NULL};
     int rc = mdb_cursor_put(cursor, &(MDB_val){sizeof key, &key}, &data, MDB_APPEND | MDB_RESERVE);
 
     for (size_t i = 0, done = 0; rc == 0 && done < data.mv_size; i++) {
@@ -71,14 +71,14 @@ int record_put(MDB_cursor *cursor, const struct loom_io *io, uint64_t piece)
 static int copy_out(MDB_cursor *cursor, uint64_t place, uint64_t from, void *to, size_t bytes)
 {
     for (size_t done = 0, n; done < bytes; done += n, from += n) {
-        uint64_t key = place << PIECE_BITS | from / piece_bytes(), skip = from % piece_bytes();
-        MDB_val piece = {0};
-        int rc = mdb_cursor_get(cursor, &(MDB_val){sizeof key, &key}, &piece, MDB_SET);
+        uint64_t key = place << PIECE_BITS | from / chunk_bytes(), skip = from % chunk_bytes();
+        MDB_val chunk = {0};
+        int rc = mdb_cursor_get(cursor, &(MDB_val){sizeof key, &key}, &chunk, MDB_SET);
 
-        n = MIN(bytes - done, piece_bytes() - skip);
+        n = MIN(bytes - done, chunk_bytes() - skip);
         if (rc != 0 && rc != MDB_NOTFOUND) return rc;
-        if (rc != 0 || piece.mv_size < skip + n) return MDB_CORRUPTED;
-        memcpy((char *)to + done, (const char *)piece.mv_data + skip, n);
+        if (rc != 0 || chunk.mv_size < skip + n) return MDB_CORRUPTED;
+        memcpy((char *)to + done, (const char *)chunk.mv_data + skip, n);
     }
     return 0;
 }
@@ -91,14 +91,14 @@ int record_get(MDB_cursor *cursor, const struct loom_io *io)
 int record_next(MDB_cursor *cursor, struct loom_io *io, char label[LOOM_LABEL_MAX])
 {
     uint64_t key = (io->place + 1) << PIECE_BITS;
-    MDB_val found = {sizeof key, &key}, piece;
+    MDB_val found = {sizeof key, &key}, chunk;
     struct head head;
-    int rc = mdb_cursor_get(cursor, &found, &piece, MDB_SET_RANGE);
+    int rc = mdb_cursor_get(cursor, &found, &chunk, MDB_SET_RANGE);
 
     if (rc != 0) return rc;
-    if (found.mv_size != sizeof key || piece.mv_size < sizeof head) return MDB_CORRUPTED;
+    if (found.mv_size != sizeof key || chunk.mv_size < sizeof head) return MDB_CORRUPTED;
     memmove(&key, found.mv_data, sizeof key);
-    memcpy(&head, piece.mv_data, sizeof head);
+    memcpy(&head, chunk.mv_data, sizeof head);
     if (key >> PIECE_BITS <= io->place || key % (1u << PIECE_BITS) != 0 ||
         head.label_bytes > LOOM_LABEL_MAX)
         return MDB_CORRUPTED;

@@ -36,11 +36,14 @@ static void on_tier_loaded(void *server, const struct error *failure)
 static void on_tier_fatal(void *server, const struct error *why)
 {
     (void)server;
-    LOG_ERROR("storage", "%s: ending now; a new start rebuilds it from the log", why->text);
+    LOG_ERROR("storage",
+              "fatal storage error: %s. The node exits immediately; a restart rebuilds the stored "
+              "values from the WAL",
+              why->text);
     _exit(EXIT_BROKEN);
 }
 
-static void tell_loaded(uv_async_t *loaded)
+static void on_loaded_async(uv_async_t *loaded)
 {
     const struct error *failure = &tiering_of(loaded->data)->failure;
 
@@ -76,8 +79,9 @@ static int tiering_attach(struct server *server, struct error *error)
     struct tiering *own = tiering_of(server);
 
     if (!store_has_tier(server->store)) return 0;
-    if (uv_async_init(&server->uv, &own->loaded, tell_loaded) != 0)
-        return error_set(error, LOOM_E_IO, "no event loop for the storage backend");
+    if (uv_async_init(&server->uv, &own->loaded, on_loaded_async) != 0)
+        return error_set(error, LOOM_E_IO,
+                         "cannot start the storage backend: uv_async_init() failed");
     own->loaded.data = server;
     server_attend(server, ATTEND_TIER, true);
     return tier_start(server->store, error);
@@ -94,8 +98,10 @@ static void tiering_halt(struct server *server)
     if (!tiering_of(server)->is_warm) return;
     shutdown_prolong(within_ms);
     if (tier_save(server->store, within_ms, &n_keys, &error) != 0)
-        LOG_ERROR("storage", "the next start will be empty: %s", error.text);
-    else if (n_keys > 0) LOG_INFO("storage", "%" PRIu64 " keys are kept for a warm start", n_keys);
+        LOG_ERROR("storage",
+                  "cannot save the keys for a warm start: %s. The next start will be empty",
+                  error.text);
+    else if (n_keys > 0) LOG_INFO("storage", "saved for a warm start: %" PRIu64 " keys", n_keys);
     shutdown_prolong(0);
 }
 

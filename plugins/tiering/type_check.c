@@ -67,8 +67,8 @@ int tiering_check_types(void *server, struct error *error)
     if (!lacks_bundled_type()) return 0;
     list_missing_plugins(config, plugins, sizeof plugins);
     return error_set(error, LOOM_E_CONFIG,
-                     "storage directory %.120s needs the data types of its last run, but these "
-                     "plugins are disabled or replaced: %s. Restore [plugins] disable and "
-                     "commands, or empty the directory. No value was changed",
+                     "warm start refused: storage directory %.120s needs the data types of its "
+                     "last run, but these plugins are disabled or replaced: %s. Restore [plugins] "
+                     "disable and commands, or empty the directory. No value was changed",
                      backend_directory(config), plugins);
 }

@@ -12,7 +12,7 @@
  * setbacks the command runs anyway and reads the values synchronously. */
 #define SETBACKS_MAX 16
 
-enum verdict { RUNS, WAITS, REFUSED };
+enum fetch_decision { RUNS, WAITS, REFUSED };
 
 static bool is_exec(const struct call *call)
 {
@@ -28,7 +28,7 @@ static bool adds_too_much(const struct call *call)
 
 /* refuse() rejects a command with IOERR before it has been run or logged. EXEC is allowed to run,
  * because it reports the discarded transaction itself. */
-static enum verdict refuse(struct call *call, const char *why)
+static enum fetch_decision refuse(struct call *call, const char *why)
 {
     /* Wait for the earlier commands, so that the replies stay in order. */
     if (call->session->waiting != SESSION_CLEAR) return WAITS;
@@ -39,7 +39,7 @@ static enum verdict refuse(struct call *call, const char *why)
     return REFUSED;
 }
 
-static enum verdict look_at(struct call *call)
+static enum fetch_decision decide(struct call *call)
 {
     struct session *session = call->session;
     const struct fetched now =
@@ -47,14 +47,14 @@ static enum verdict look_at(struct call *call)
     uint32_t now_ms = (uint32_t)call->now_ms, n_before = session->fetching.n_missing;
 
     if (now.worst == TIER_READY) return adds_too_much(call) ? WAITS : RUNS;
-    if (now.worst == TIER_FAILED) return refuse(call, "does not give a value back");
+    if (now.worst == TIER_FAILED) return refuse(call, "failed to read a value");
     if (now.n_missing != n_before || now.worst == TIER_ASKED) session->fetching.since_ms = now_ms;
     if (n_before != 0 && now.n_missing >= n_before && now.worst == TIER_ASKED)
         session->fetching.n_setbacks++;
     session->fetching.n_missing = now.n_missing;
     if (now_ms - session->fetching.since_ms <= server_of(call)->config->storage.timeout_ms)
         return WAITS;
-    return refuse(call, "has not answered within storage.timeout");
+    return refuse(call, "timed out (storage.timeout)");
 }
 
 bool waiting_arrived(struct call *call, bool again)
@@ -62,11 +62,11 @@ bool waiting_arrived(struct call *call, bool again)
     struct session *session = call->session;
 
     if (again || !store_has_tier(call->store)) return true;
-    enum verdict verdict = look_at(call);
+    enum fetch_decision decision = decide(call);
 
-    if (verdict == WAITS && !requests_expect_wake(conn_of(session)->loop)) verdict = look_at(call);
-    if (verdict != WAITS) memset(&session->fetching, 0, sizeof session->fetching);
-    return verdict == RUNS;
+    if (decision == WAITS && !requests_expect_wake(conn_of(session)->loop)) decision = decide(call);
+    if (decision != WAITS) memset(&session->fetching, 0, sizeof session->fetching);
+    return decision == RUNS;
 }
 
 /* Fetching ahead lets the backend read the values of a whole pipeline concurrently. */

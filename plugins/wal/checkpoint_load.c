@@ -42,9 +42,9 @@ static size_t load_offset(const struct load *l) { return (size_t)(l->rest.at - l
 
 static int load_corrupt(const struct load *l, uint64_t i, size_t offset, const char *why)
 {
-    return error_set(l->error, LOOM_E_CORRUPT, "record %llu of %llu, at byte %zu of %zu: %s",
-                     (unsigned long long)i + 1, (unsigned long long)l->n, offset, l->records.bytes,
-                     why);
+    return error_set(
+        l->error, LOOM_E_CORRUPT, "invalid snapshot record %llu of %llu, at byte %zu of %zu: %s",
+        (unsigned long long)i + 1, (unsigned long long)l->n, offset, l->records.bytes, why);
 }
 
 /* load_failed() sets the error for record i. rc is LOOM_E_NOMEM or the error of the data type's
@@ -52,23 +52,24 @@ static int load_corrupt(const struct load *l, uint64_t i, size_t offset, const c
 static int load_failed(const struct load *l, const struct loaded *one, uint64_t i, int rc)
 {
     if (rc != LOOM_E_NOMEM)
-        return load_corrupt(l, i, one->offset, "its value is not one of its type");
+        return load_corrupt(l, i, one->offset, "the value is invalid for its type");
     return error_set(l->error, rc,
-                     "no memory for record %llu of %llu (a key of %u bytes, a value of %llu)",
+                     "cannot load snapshot record %llu of %llu: out of memory (key of %u bytes, "
+                     "value of %llu bytes)",
                      (unsigned long long)i + 1, (unsigned long long)l->n, one->key.key.bytes,
                      (unsigned long long)one->value.bytes);
 }
 
-static int load_piece(struct object *object, struct slice piece)
+static int load_chunk(struct object *object, struct slice chunk)
 {
     return object->type->decode(object->data, &object->heap,
-                                (struct loom_span){piece.at, piece.bytes});
+                                (struct loom_span){chunk.at, chunk.bytes});
 }
 
 static int load_object(const struct checkpoint_record *record, struct loom_value *ret)
 {
     struct object *object = object_new(record->type, 0);
-    int rc = object != NULL ? load_piece(object, record->value) : LOOM_E_NOMEM;
+    int rc = object != NULL ? load_chunk(object, record->value) : LOOM_E_NOMEM;
 
     if (rc != 0) {
         if (object != NULL) loom_blob_drop(&object->blob);
@@ -114,7 +115,7 @@ static int take_other(struct load *l)
     struct slice other;
     const char *why = checkpoint_other_parse(&l->rest, &other);
 
-    if (why == NULL && l->other == NULL) why = "its kind is not known here";
+    if (why == NULL && l->other == NULL) why = "unknown record kind";
     if (why != NULL) return load_corrupt(l, l->n_done, offset, why);
     l->n_done++;
     return l->other(l->arg, other, l->error);
@@ -140,15 +141,15 @@ static int parse_batch(struct load *l)
     return 0;
 }
 
-static int insert_piece(struct load *l, const struct loaded *one, uint64_t i, loom_entry *e)
+static int insert_chunk(struct load *l, const struct loaded *one, uint64_t i, loom_entry *e)
 {
     struct partition *p = one->key.partition;
     struct object *object;
 
     if (e == NULL || loom_entry_type(e) != LOOM_TYPE_OBJECT || value_type(e) != one->type)
-        return load_corrupt(l, i, one->offset, "it continues a value that has not begun");
+        return load_corrupt(l, i, one->offset, "the record continues a value that does not exist");
     if (object_own(&one->key, &e, &object) != 0) return load_failed(l, one, i, LOOM_E_NOMEM);
-    int rc = load_piece(object, one->piece);
+    int rc = load_chunk(object, one->piece);
 
     object_recharge(p, object);
     return rc == 0 ? 0 : load_failed(l, one, i, rc);
@@ -159,8 +160,8 @@ static int insert_one(struct load *l, const struct loaded *one, uint64_t i)
     struct partition *p = one->key.partition;
     loom_entry *e = key_index_find(&p->keys, &one->key.key);
 
-    if (one->piece.at != NULL) return insert_piece(l, one, i, e);
-    if (e != NULL) return load_corrupt(l, i, one->offset, "its key was there before");
+    if (one->piece.at != NULL) return insert_chunk(l, one, i, e);
+    if (e != NULL) return load_corrupt(l, i, one->offset, "duplicate key");
     if (partition_install(&one->key, NULL, &one->value, ROOM_BORROW, &e) != 0)
         return load_failed(l, one, i, LOOM_E_NOMEM);
     value_account(p, e, 1);
@@ -216,6 +217,6 @@ int checkpoint_load(struct store *store, struct slice records, uint64_t n,
         if (store->tier != NULL) tier_rebalance(store, l.now_ms);
     }
     if (rc == 0 && unpack_left(&l.rest) > 0)
-        rc = load_corrupt(&l, n, load_offset(&l), "it should not be there");
+        rc = load_corrupt(&l, n, load_offset(&l), "unexpected data after the last record");
     return rc;
 }

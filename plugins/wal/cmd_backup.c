@@ -63,7 +63,7 @@ static struct backup *find_or_take(struct server *server, uint64_t owner)
         if (backup == NULL) return NULL;
         *backup = (struct backup){server, .owner = owner};
         __atomic_fetch_add(&backups->n, 1, __ATOMIC_RELAXED);
-        LOG_INFO("persistence", "LOOM.BACKUP BEGIN by client %" PRIu64, owner);
+        LOG_INFO("persistence", "backup started: LOOM.BACKUP BEGIN by client %" PRIu64, owner);
     }
     backup->touched_ms = now_ms();
     return backup;
@@ -125,11 +125,10 @@ static int compare_files(const void *a, const void *b)
 
 /* ---- BEGIN ----------------------------------------------------------------------------------- */
 
-static bool is_on(struct call *call)
+static bool require_persistence(struct call *call)
 {
     if (server_of(call)->replica != NULL) return true;
-    call_error(call, "there is nothing to back up: persistence is off "
-                     "(server.persistence_enabled)");
+    call_error(call, "cannot back up: persistence is off. Set server.persistence_enabled = true");
     return false;
 }
 
@@ -151,7 +150,7 @@ static void reply_ready(struct call *call, uint64_t sequence)
     size_t n = files.all.used / sizeof *all;
 
     if (rc != 0) {
-        call_error(call, "the snapshot's files cannot be listed: %s", strerror(-rc));
+        call_error(call, "cannot list the snapshot files: %s", strerror(-rc));
     } else {
         if (n > 0) qsort(all, n, sizeof *all, compare_files);
         reply_map(call->reply, 3);
@@ -184,11 +183,11 @@ static int catch_up(struct backup *backup, struct error *error)
     /* Check again, because the barrier does not wait for a group that moved to another node. */
     if (cluster_barrier_reached(cluster, backup->barrier)) return cluster_holds_all(cluster, error);
     if (now_ms() - backup->begun_ms < BARRIER_MS) return LOOM_E_TIMEOUT;
-    return error_set(
-        error, LOOM_E_STATE,
-        "for %u s this node could not catch up with the cluster: loomctl cluster status "
-        "shows whether every group has a leader; --partial takes what is here",
-        BARRIER_MS / 1000);
+    return error_set(error, LOOM_E_STATE,
+                     "this node could not catch up with the cluster within %u s. Check with "
+                     "`loomctl cluster status` that every group has a leader, or use --partial to "
+                     "back up only the data on this node",
+                     BARRIER_MS / 1000);
 }
 
 /* advance() takes the next step toward a pinned snapshot without blocking. It returns 0 when the
@@ -242,7 +241,7 @@ static void run_begin(struct call *call)
     int rc = LOOM_E_LIMIT;
     bool partial = call->argc == 3 && slice_is(call->argv[2], "partial");
 
-    if (!is_on(call)) return;
+    if (!require_persistence(call)) return;
     if (call->argc > 3 || (call->argc == 3 && !partial)) {
         call_syntax_error(call);
         return;
@@ -251,14 +250,15 @@ static void run_begin(struct call *call)
     pthread_mutex_lock(&backups->lock);
     backup = find_or_take(server_of(call), call->session->id);
     if (backup == NULL)
-        error_set(&error, rc, "%u backups are under way already; try again later", BACKUPS_MAX);
+        error_set(&error, rc, "too many backups in progress (limit %u). Try again later",
+                  BACKUPS_MAX);
     else rc = advance(backup, partial, &error);
     if (rc == 0) sequence = backup->sequence;
     else if (backup != NULL && rc != LOOM_E_TIMEOUT) drop(backup);
     pthread_mutex_unlock(&backups->lock);
     if (rc == 0) reply_ready(call, sequence);
     else if (rc == LOOM_E_TIMEOUT) reply_pending(call);
-    else call_error(call, "no backup: %s", *error.text ? error.text : error_name(rc));
+    else call_error(call, "backup failed: %s", *error.text ? error.text : error_name(rc));
 }
 
 /* ---- READ, END ------------------------------------------------------------------------------- */
@@ -268,7 +268,7 @@ static void run_begin(struct call *call)
 static bool may_read(struct call *call, const char *name)
 {
     struct backups *backups = &durable_of(server_of(call))->backups;
-    const char *why = "no backup is ready on this connection: LOOM.BACKUP BEGIN comes first";
+    const char *why = "no backup is ready on this connection: run LOOM.BACKUP BEGIN first";
     struct backup *backup;
 
     pthread_mutex_lock(&backups->lock);
@@ -280,7 +280,7 @@ static bool may_read(struct call *call, const char *name)
             replica_snapshot_pin(server_of(call)->replica, backup->owner, backup->sequence,
                                  BACKUP_LEASE_MS, &backup->sequence, NULL) != 0) {
             drop(backup);
-            why = "the backup has expired: begin again";
+            why = "the backup has expired: run LOOM.BACKUP BEGIN again";
         }
     }
     pthread_mutex_unlock(&backups->lock);
@@ -319,7 +319,7 @@ static void run_read(struct call *call)
     uint64_t at, n;
     int fd, rc;
 
-    if (!is_on(call)) return;
+    if (!require_persistence(call)) return;
     if (!bytes_to_u64(call->argv[3], &at) || !bytes_to_u64(call->argv[4], &n)) {
         call_error(call, "value is not an integer or out of range");
         return;
@@ -332,28 +332,28 @@ static void run_read(struct call *call)
     fd = disk_real()->ops->open(disk_real(), path, DISK_READ);
     rc = fd < 0 ? fd : read_into(call->reply, fd, at, n < BACKUP_READ_MAX ? n : BACKUP_READ_MAX);
     if (fd >= 0) disk_real()->ops->close(disk_real(), fd);
-    if (rc != 0) call_error(call, "%s cannot be read: %s", name, strerror(-rc));
+    if (rc != 0) call_error(call, "cannot read backup file %s: %s", name, strerror(-rc));
 }
 
 static void run_end(struct call *call)
 {
-    if (!is_on(call)) return;
+    if (!require_persistence(call)) return;
     backup_client_gone(server_of(call), call->session->id);
     reply_ok(call->reply);
 }
 
 /* ---- the table ------------------------------------------------------------------------------- */
 
-#define ROW(name, run, arity, syntax, summary)                                                     \
+#define DEF(name, run, arity, syntax, summary)                                                     \
     CMD_ROW("loom.backup|" name, run, arity, COMMAND_ADMIN | COMMAND_NO_MULTI, "server", "1.0.0",  \
             syntax, summary)
 
 const struct command cmd_rows_backup[] = {
-    ROW("begin", run_begin, -2, "[PARTIAL]",
-        "Has a snapshot taken and pins it; replies its files once it is there."),
-    ROW("end", run_end, 2, "", "Lets go of the snapshot."),
-    ROW("help", cmd_help, 2, "", "Lists the subcommands."),
-    ROW("read", run_read, 5, "name offset count",
-        "Replies bytes of one of its files, 1 MiB at most."),
+    DEF("begin", run_begin, -2, "[PARTIAL]",
+        "Takes and pins a snapshot for a backup. Returns its files once it is complete."),
+    DEF("end", run_end, 2, "", "Ends the backup and unpins its snapshot."),
+    DEF("help", cmd_help, 2, "", "Lists the subcommands."),
+    DEF("read", run_read, 5, "name offset count",
+        "Returns up to 1 MiB of a file of the pinned snapshot."),
     CMD_END,
 };

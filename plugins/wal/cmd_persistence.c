@@ -26,7 +26,7 @@ static bool begin_snapshot(struct call *call, const char *busy)
     struct error error = {0};
 
     if (replica == NULL) {
-        call_error(call, "nothing can be saved: persistence is off (server.persistence_enabled)");
+        call_error(call, "cannot save: persistence is off. Set server.persistence_enabled = true");
         return false;
     }
     int rc = replica_snapshot_start(replica, &error);
@@ -54,7 +54,7 @@ static void run_bgrewriteaof(struct call *call)
 
 /* ---- SAVE ------------------------------------------------------------------------------------ */
 
-#define LOOK_MS 10
+#define POLL_MS 10
 
 /* This struct is the state of a SAVE command that polls for the end of its snapshot. Other clients
  * are served in the meantime. */
@@ -67,7 +67,7 @@ struct saving {
 
 static void on_closed(uv_handle_t *handle) { mem_free(MEM_CONN, handle->data); }
 
-static void on_look(uv_timer_t *timer)
+static void on_poll(uv_timer_t *timer)
 {
     struct saving *saving = timer->data;
     const struct server *server = saving->loop->server;
@@ -81,8 +81,10 @@ static void on_look(uv_timer_t *timer)
     if (status.snapshots == saving->n_taken && !failed && !stopping) return;
     reply_begin(&reply, 2, 0);
     if (status.snapshots > saving->n_taken) reply_ok(&reply);
-    else if (failed) reply_error(&reply, "ERR the snapshot failed: the log of the node says why");
-    else reply_error(&reply, "ERR the node stops before the snapshot is done");
+    else if (failed)
+        reply_error(&reply, "ERR the snapshot failed: see the server log for the cause");
+    else
+        reply_error(&reply, "ERR the snapshot was not completed because the node is shutting down");
     requests_answer(saving->request, saving->loop, &reply);
     uv_close((uv_handle_t *)timer, on_closed);
 }
@@ -102,7 +104,7 @@ static void wait_for(struct call *call, const struct replica_status *before)
     saving->n_failed = before->snapshot_failures;
     uv_timer_init(&saving->loop->uv, &saving->timer);
     saving->timer.data = saving;
-    uv_timer_start(&saving->timer, on_look, LOOK_MS, LOOK_MS);
+    uv_timer_start(&saving->timer, on_poll, POLL_MS, POLL_MS);
 }
 
 /* run_save() reads the snapshot counters after its own snapshot has started, so that it cannot
@@ -122,20 +124,20 @@ static void run_save(struct call *call)
 
 /* ---- the table ------------------------------------------------------------------------------- */
 
-#define ROW(name, run, arity, flags, since, syntax, ...)                                           \
+#define DEF(name, run, arity, flags, since, syntax, ...)                                           \
     CMD_ROW(name, run, arity, flags, "server", since, syntax, __VA_ARGS__)
 
 const struct command command_rows_persistence[] = {
-    ROW("lastsave", run_lastsave, 1, COMMAND_FAST | COMMAND_LOADING, "1.0.0", "",
-        "Replies when the last snapshot was taken, or else when the node started.",
+    DEF("lastsave", run_lastsave, 1, COMMAND_FAST | COMMAND_LOADING, "1.0.0", "",
+        "Returns the Unix time of the last snapshot, or of the node's start if none was taken.",
         .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
-    ROW("save", run_save, 1, COMMAND_ADMIN | COMMAND_NO_MULTI, "1.0.0", "",
-        "Takes a snapshot and replies when it is done; other clients are served meanwhile."),
-    ROW("bgsave", run_bgsave, -1, COMMAND_ADMIN, "1.0.0", "[SCHEDULE]",
-        "Begins a snapshot; refused while one is being taken, and without persistence."),
-    ROW("bgrewriteaof", run_bgrewriteaof, 1, COMMAND_ADMIN, "1.0.0", "",
-        "Begins a snapshot, after which the log before it can go."),
+    DEF("save", run_save, 1, COMMAND_ADMIN | COMMAND_NO_MULTI, "1.0.0", "",
+        "Takes a snapshot and replies when it is complete. Other clients are not blocked."),
+    DEF("bgsave", run_bgsave, -1, COMMAND_ADMIN, "1.0.0", "[SCHEDULE]",
+        "Starts a snapshot in the background. Fails if one is in progress or persistence is off."),
+    DEF("bgrewriteaof", run_bgrewriteaof, 1, COMMAND_ADMIN, "1.0.0", "",
+        "Starts a snapshot, which allows the older WAL segments to be deleted."),
     CMD_CONTAINER("loom.backup", cmd_rows_backup, "server", "1.0.0",
-                  "Hands out a snapshot, for loomctl backup."),
+                  "Transfers a snapshot to a client. Used by loomctl backup."),
     CMD_END,
 };

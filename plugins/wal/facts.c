@@ -7,7 +7,7 @@
 
 /* ---- Redis-compatible fields ----------------------------------------------------------------- */
 
-static void loading_facts(struct facts *f, const struct replica_status *s)
+static void loading_stats(struct facts *f, const struct replica_status *s)
 {
     uint64_t left_bytes = s->all_bytes > s->done_bytes ? s->all_bytes - s->done_bytes : 0;
     double spent_s = (double)server_uptime_ms(f->server) / 1000;
@@ -17,14 +17,14 @@ static void loading_facts(struct facts *f, const struct replica_status *s)
     FACT(f, "loading_loaded_bytes", s->done_bytes);
     facts_line(f, "loading_loaded_perc:%u.00", s->percent);
     FACT(f, "loading_eta_seconds", s->done_bytes == 0 ? 1 : spent_s * left_bytes / s->done_bytes);
-    facts_problem(f, PROBLEM_WARNING, "the data are being read from disk (%s): %u %%",
+    facts_problem(f, PROBLEM_WARNING, "recovery in progress (%s): %u %%",
                   recovery_phase_name(s->phase), s->percent);
 }
 
-static void redis_facts(struct facts *f, const struct replica_status *s,
-                        const struct log_stats *log)
+static void redis_stats(struct facts *f, const struct replica_status *s,
+                        const struct log_stats *wal)
 {
-    bool durable = f->server->replica != NULL, loading = durable && s->phase < REPLICA_READY;
+    bool persistent = f->server->replica != NULL, loading = persistent && s->phase < REPLICA_READY;
     bool saved = s->snapshot_last_ms != 0;
     const char *outcome =
         s->snapshot_last_ok || s->snapshots + s->snapshot_failures == 0 ? "ok" : "err";
@@ -33,7 +33,7 @@ static void redis_facts(struct facts *f, const struct replica_status *s,
 
     FACT(f, "loading", loading);
     facts_zeros(f, "async_loading");
-    if (loading) loading_facts(f, s);
+    if (loading) loading_stats(f, s);
     FACT(f, "rdb_changes_since_last_save", s->entries_since_snapshot);
     FACT(f, "rdb_bgsave_in_progress", s->snapshot_running);
     FACT(f, "rdb_last_save_time", (saved ? s->snapshot_last_ms : f->server->started_ms) / 1000);
@@ -43,18 +43,18 @@ static void redis_facts(struct facts *f, const struct replica_status *s,
     FACT(f, "rdb_saves", s->snapshots);
     FACT(f, "rdb_last_cow_size", s->snapshot_memory_max_bytes);
     facts_zeros(f, "rdb_last_load_keys_expired");
-    FACT(f, "aof_enabled", durable);
+    FACT(f, "aof_enabled", persistent);
     FACT(f, "aof_rewrite_in_progress", s->snapshot_running);
     facts_zeros(f, "aof_rewrite_scheduled");
     FACT(f, "aof_last_rewrite_time_sec", last_s);
     FACT(f, "aof_current_rewrite_time_sec", running_s);
     facts_line(f, "aof_last_bgrewrite_status:%s", outcome);
     facts_line(f, "aof_last_write_status:%s",
-               !durable || loading || s->accepts_writes ? "ok" : "err");
+               !persistent || loading || s->accepts_writes ? "ok" : "err");
     FACT(f, "aof_last_cow_size", s->snapshot_memory_max_bytes);
     facts_zeros(f, "module_fork_in_progress");
-    if (log == NULL) return;
-    FACT(f, "aof_current_size", METRIC_READ(log->disk_bytes));
+    if (wal == NULL) return;
+    FACT(f, "aof_current_size", METRIC_READ(wal->disk_bytes));
     FACT(f, "aof_base_size", s->snapshot_last_bytes);
     FACT(f, "aof_buffer_length", s->in_flight_bytes);
     facts_zeros(f, "aof_pending_rewrite aof_pending_bio_fsync aof_delayed_fsync");
@@ -62,7 +62,8 @@ static void redis_facts(struct facts *f, const struct replica_status *s,
 
 /* ---- LoomCache fields ------------------------------------------------------------------------ */
 
-static void log_facts(struct facts *f, const struct replica_status *s, const struct log_stats *log)
+static void report_wal_stats(struct facts *f, const struct replica_status *s,
+                             const struct log_stats *wal)
 {
     static const char *const syncs[] = {"always", "interval", "never"};
     static const uint64_t sync_ns[FACT_BOUNDS] = {5e4, 1e5, 25e4, 5e5, 1e6,  25e5,
@@ -71,35 +72,35 @@ static void log_facts(struct facts *f, const struct replica_status *s, const str
                                                   64, 128, 256, 512, 1024, 4096};
 
     facts_line(f, "wal_sync:%s", syncs[durable_sync(f->server)]);
-    FACT(f, "wal_accepts_writes", s->accepts_writes, .no_sample = log == NULL,
+    FACT(f, "wal_accepts_writes", s->accepts_writes, .no_sample = wal == NULL,
          GAUGE("loomcache_wal_accepts_writes",
-               "1, or 0 while the disk has no room and writes are refused."));
+               "1 if the WAL accepts writes, 0 while it refuses them for lack of disk space."));
     if (!s->accepts_writes && *s->refusal) facts_line(f, "wal_refusal:%s", s->refusal);
     if (!s->accepts_writes && s->phase == REPLICA_READY)
         facts_problem(f, PROBLEM_WARNING, "%s",
-                      *s->refusal ? s->refusal : "the disk is full: writes are refused");
+                      *s->refusal ? s->refusal : "writes are refused: the disk is full");
     /* A health check does not need the remaining fields. */
-    if (log == NULL || f->problem != NULL) return;
-    FACT(f, "wal_bytes", METRIC_READ(log->bytes),
-         COUNTER("loomcache_wal_bytes_total", "Bytes appended to the log."));
-    FACT(f, "wal_frames", METRIC_READ(log->frames));
-    FACT(f, "wal_disk_bytes", METRIC_READ(log->disk_bytes),
-         GAUGE("loomcache_wal_disk_bytes", "Size of all files of the log."));
-    FACT(f, "wal_segments", METRIC_READ(log->segments));
-    FACT(f, "wal_fsyncs", METRIC_READ(log->syncs));
-    FACT(f, NULL, 0, .histogram = &log->sync_ns, .bounds = sync_ns, .unit = FACT_NS,
-         HISTOGRAM("loomcache_wal_fsync_seconds", "Time of each fsync of the log."));
-    facts_line(f, "wal_fsync_p50_usec:%.3f", histogram_quantile(&log->sync_ns, 0.5) / 1e3);
-    facts_line(f, "wal_fsync_p99_usec:%.3f", histogram_quantile(&log->sync_ns, 0.99) / 1e3);
-    facts_line(f, "wal_fsync_p99.9_usec:%.3f", histogram_quantile(&log->sync_ns, 0.999) / 1e3);
-    facts_line(f, "wal_fsync_max_usec:%.3f", METRIC_READ(log->sync_max_ns) / 1e3);
-    FACT(f, NULL, 0, .histogram = &log->batch_frames, .bounds = batches,
-         HISTOGRAM("loomcache_wal_batch_entries", "Log entries that went to disk with one fsync."));
-    FACT(f, "wal_batch_entries_p50", histogram_quantile(&log->batch_frames, 0.5));
-    FACT(f, "wal_batch_entries_p99", histogram_quantile(&log->batch_frames, 0.99));
+    if (wal == NULL || f->problem != NULL) return;
+    FACT(f, "wal_bytes", METRIC_READ(wal->bytes),
+         COUNTER("loomcache_wal_bytes_total", "Bytes appended to the write-ahead log (WAL)."));
+    FACT(f, "wal_frames", METRIC_READ(wal->frames));
+    FACT(f, "wal_disk_bytes", METRIC_READ(wal->disk_bytes),
+         GAUGE("loomcache_wal_disk_bytes", "Total size of the WAL segment files."));
+    FACT(f, "wal_segments", METRIC_READ(wal->segments));
+    FACT(f, "wal_fsyncs", METRIC_READ(wal->syncs));
+    FACT(f, NULL, 0, .histogram = &wal->sync_ns, .bounds = sync_ns, .unit = FACT_NS,
+         HISTOGRAM("loomcache_wal_fsync_seconds", "Duration of each fsync of the WAL."));
+    facts_line(f, "wal_fsync_p50_usec:%.3f", histogram_quantile(&wal->sync_ns, 0.5) / 1e3);
+    facts_line(f, "wal_fsync_p99_usec:%.3f", histogram_quantile(&wal->sync_ns, 0.99) / 1e3);
+    facts_line(f, "wal_fsync_p99.9_usec:%.3f", histogram_quantile(&wal->sync_ns, 0.999) / 1e3);
+    facts_line(f, "wal_fsync_max_usec:%.3f", METRIC_READ(wal->sync_max_ns) / 1e3);
+    FACT(f, NULL, 0, .histogram = &wal->batch_frames, .bounds = batches,
+         HISTOGRAM("loomcache_wal_batch_entries", "Number of WAL entries per fsync."));
+    FACT(f, "wal_batch_entries_p50", histogram_quantile(&wal->batch_frames, 0.5));
+    FACT(f, "wal_batch_entries_p99", histogram_quantile(&wal->batch_frames, 0.99));
 }
 
-static void snapshot_facts(struct facts *f, const struct replica_status *s)
+static void report_snapshot_stats(struct facts *f, const struct replica_status *s)
 {
     uint64_t now_ms = clock_unix_ms(), at_ms = s->snapshot_last_ms;
     bool none = at_ms == 0;
@@ -108,10 +109,10 @@ static void snapshot_facts(struct facts *f, const struct replica_status *s)
     FACT(f, "snapshot_percent", s->snapshot_percent);
     FACT(f, "snapshot_last_time_ms", at_ms);
     FACT(f, NULL, now_ms > at_ms ? now_ms - at_ms : 0, .unit = FACT_MS, .no_sample = none,
-         GAUGE("loomcache_snapshot_age_seconds", "Time since the last good snapshot."));
+         GAUGE("loomcache_snapshot_age_seconds", "Time since the last successful snapshot."));
     FACT(f, "snapshot_last_duration_ms", s->snapshot_last_took_ms, .unit = FACT_MS,
          .no_sample = none,
-         GAUGE("loomcache_snapshot_duration_seconds", "How long the last snapshot took."));
+         GAUGE("loomcache_snapshot_duration_seconds", "Duration of the last snapshot."));
     FACT(f, "snapshot_last_bytes", s->snapshot_last_bytes, .no_sample = none,
          GAUGE("loomcache_snapshot_bytes", "Size of the last snapshot."));
     FACT(f, "snapshot_last_records", s->snapshot_last_records);
@@ -119,12 +120,12 @@ static void snapshot_facts(struct facts *f, const struct replica_status *s)
     facts_line(f, "snapshot_last_lock_max_cpu_usec:%.3f", s->snapshot_lock_max_cpu_ns / 1e3);
     facts_line(f, "snapshot_last_cut_usec:%.3f", s->snapshot_cut_ns / 1e3);
     facts_line(f, "snapshot_last_cut_cpu_usec:%.3f", s->snapshot_cut_cpu_ns / 1e3);
-    FACT(f, NULL, s->snapshots, COUNTER("loomcache_snapshots_total", "Snapshots taken."));
+    FACT(f, NULL, s->snapshots, COUNTER("loomcache_snapshots_total", "Snapshots completed."));
     FACT(f, "snapshot_failures", s->snapshot_failures,
-         COUNTER("loomcache_snapshot_failures_total", "Snapshots that could not be finished."));
+         COUNTER("loomcache_snapshot_failures_total", "Snapshots that failed."));
 }
 
-static void group_facts(struct facts *f, uint32_t n_groups)
+static void report_group_stats(struct facts *f, uint32_t n_groups)
 {
     FACTS_EACH (f, i, n_groups) {
         struct replica_group_status group = {0};
@@ -133,47 +134,47 @@ static void group_facts(struct facts *f, uint32_t n_groups)
         if (!f->describing) replica_group_status(f->server->replica, i, &group);
         snprintf(number, sizeof number, "%u", i);
         FACT(f, NULL, group.term, LABELS("group", number),
-             GAUGE("loomcache_raft_term", "Term of each Raft group."));
+             GAUGE("loomcache_raft_term", "Current term of each Raft group."));
         FACT(f, NULL, group.commit, LABELS("group", number),
              GAUGE("loomcache_raft_commit_index",
                    "Index of the last committed log entry of each Raft group."));
     }
 }
 
-static void persistence_facts(struct facts *f)
+static void report_persistence_stats(struct facts *f)
 {
-    static const struct log_stats blank_log;
+    static const struct log_stats blank_stats;
     const struct replica *replica = f->server->replica;
-    const struct log_stats *log = f->describing ? &blank_log : NULL;
+    const struct log_stats *wal = f->describing ? &blank_stats : NULL;
     struct replica_status s = {0};
 
     if (replica != NULL) {
         replica_status(replica, &s);
-        log = replica_log_stats(replica);
+        wal = replica_log_stats(replica);
     }
     bool ready = s.phase == REPLICA_READY;
 
-    redis_facts(f, &s, log);
+    redis_stats(f, &s, wal);
     if (!facts_if(f, replica != NULL)) return;
     if (s.phase <= REPLICA_READY) f->loaded_percent = (int)s.percent;
     facts_line(f, "persistence_dir:%s", durable_dir(f->server));
     facts_line(f, "persistence_phase:%s", recovery_phase_name(s.phase));
-    log_facts(f, &s, log);
-    snapshot_facts(f, &s);
+    report_wal_stats(f, &s, wal);
+    report_snapshot_stats(f, &s);
     FACT(f, NULL, ready ? 1 : s.percent / 100.0,
          GAUGE("loomcache_recovery_progress_ratio",
-               "How much of the data has been brought back from disk; 1: all of it."));
+               "Fraction of the data that recovery has loaded from disk. 1 means that recovery is "
+               "complete."));
     FACT(f, "recovery_ms", s.recovery_ms, .unit = FACT_MS, .no_sample = !ready,
-         GAUGE("loomcache_recovery_seconds",
-               "How long it took to bring the data back at the last start."));
+         GAUGE("loomcache_recovery_seconds", "Duration of the recovery at the last start."));
     FACT(f, "recovery_replayed_entries", s.replayed_entries);
     FACT(f, "recovery_torn_bytes", s.torn_bytes);
     FACT(f, "recovery_quarantined_files", s.quarantined);
     FACT(f, "raft_groups", s.n_groups);
-    if (f->metric != NULL && facts_if(f, ready)) group_facts(f, s.n_groups);
+    if (f->metric != NULL && facts_if(f, ready)) report_group_stats(f, s.n_groups);
 }
 
 const struct fact_source durable_facts[] = {
-    {FACTS_PERSISTENCE, .state = persistence_facts, .health = true},
+    {FACTS_PERSISTENCE, .state = report_persistence_stats, .health = true},
     {0},
 };

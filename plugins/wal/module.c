@@ -24,7 +24,8 @@
 static void on_fatal(void *arg, const struct error *error)
 {
     (void)arg;
-    LOG_ERROR("persistence", "%s; the node ends at once", error->text);
+    LOG_ERROR("persistence", "fatal persistence error: %s. The node exits immediately",
+              error->text);
     fprintf(stderr, "loomcache: %s\n", error->text);
     fflush(stderr);
     _exit(EXIT_BROKEN);
@@ -45,14 +46,14 @@ static void report_restore(struct server *server)
 
 /* wal_module_prepare() checks that no required plugin is disabled. It runs before any plugin opens
  * a port or a directory, so a refused start changes nothing. */
-static int durable_prepare(struct server *server, struct error *error)
+static int wal_module_prepare(struct server *server, struct error *error)
 {
     int rc = plugin_check_directory(server->config, error);
 
     return rc != 0 ? rc : plugin_check_config(server->config, error);
 }
 
-static int durable_open(struct server *server, struct error *error)
+static int wal_module_open(struct server *server, struct error *error)
 {
     const struct config *config = server->config;
     const struct durable_config *own = durable_config(config);
@@ -98,12 +99,12 @@ enum log_sync durable_sync(const struct server *server)
     return (enum log_sync)METRIC_READ(durable_of(server)->sync);
 }
 
-static int durable_serve(struct server *server, struct error *error)
+static int wal_module_serve(struct server *server, struct error *error)
 {
     (void)error;
     if (server->replica == NULL && server->config->storage_plugin == NULL)
-        LOG_INFO("persistence", "the data are in memory only and end with this process: "
-                                "server.persistence_enabled = false");
+        LOG_INFO("persistence", "persistence is off (server.persistence_enabled = false): the data "
+                                "is in memory only and is lost when the process exits");
     config_lock(server->config);
     durable_reconfigure(server); /* Apply the changes that CONFIG SET made during recovery. */
     config_unlock(server->config);
@@ -112,13 +113,13 @@ static int durable_serve(struct server *server, struct error *error)
 
 /* ---- stopping -------------------------------------------------------------------------------- */
 
-static bool log_is_in_use(const struct server *server)
+static bool wal_is_in_use(const struct server *server)
 {
     return server->replica != NULL && !durable_of(server)->recovery.running &&
            replica_ready(server->replica);
 }
 
-static void flush_log(struct shutdown *s)
+static void flush_wal(struct shutdown *s)
 {
     struct replica *replica = s->server->replica;
     struct error error = {0};
@@ -128,20 +129,20 @@ static void flush_log(struct shutdown *s)
     if (METRIC_READ(s->server->stop_save)) {
         rc = replica_snapshot_start(replica, &error);
         if (rc == 0 || rc == LOOM_E_BUSY) rc = replica_snapshot_wait(replica, SNAPSHOT_MS, &error);
-        if (rc != 0) LOG_ERROR("server", "SHUTDOWN SAVE took no snapshot: %s", error.text);
+        if (rc != 0) LOG_ERROR("server", "SHUTDOWN SAVE failed to take a snapshot: %s", error.text);
         s->phase_failed = rc != 0;
     }
     rc = replica_flush(replica, FLUSH_MS, &error);
-    if (rc == 0) shutdown_say(s, "everything is on disk");
+    if (rc == 0) shutdown_say(s, "all writes are on disk");
     else shutdown_say(s, "failed: %s", error.text);
     s->phase_failed |= rc != 0;
 }
 
 static uint32_t begin_flush(struct shutdown *s)
 {
-    if (log_is_in_use(s->server)) shutdown_work(s, flush_log);
-    else if (s->server->replica == NULL) shutdown_say(s, "nothing is kept on disk");
-    else shutdown_say(s, "the data had not been read yet, nothing was written");
+    if (wal_is_in_use(s->server)) shutdown_work(s, flush_wal);
+    else if (s->server->replica == NULL) shutdown_say(s, "skipped, persistence is off");
+    else shutdown_say(s, "skipped, recovery was not complete");
     return FLUSH_MS + 1000 + (METRIC_READ(s->server->stop_save) ? SNAPSHOT_MS : 0);
 }
 
@@ -151,13 +152,13 @@ static void stop_groups(struct shutdown *s)
 
     replica_status(s->server->replica, &status);
     replica_stop(s->server->replica);
-    shutdown_say(s, "%u group%s", status.n_groups, status.n_groups == 1 ? "" : "s");
+    shutdown_say(s, "stopped %u Raft group%s", status.n_groups, status.n_groups == 1 ? "" : "s");
 }
 
 static uint32_t stop_replication(struct shutdown *s)
 {
-    if (log_is_in_use(s->server)) shutdown_work(s, stop_groups);
-    else if (s->server->replica != NULL) shutdown_say(s, "the log was never in use");
+    if (wal_is_in_use(s->server)) shutdown_work(s, stop_groups);
+    else if (s->server->replica != NULL) shutdown_say(s, "skipped, the WAL was never in use");
     else shutdown_say(s, "this node is the only voter");
     return REPLICATION_MS;
 }
@@ -165,23 +166,23 @@ static uint32_t stop_replication(struct shutdown *s)
 static bool recovery_has_ended(struct shutdown *s, bool late)
 {
     if (!durable_of(s->server)->recovery.running) return true;
-    if (late) shutdown_say(s, "the recovery does not end");
+    if (late) shutdown_say(s, "timed out waiting for recovery to stop");
     s->phase_failed = late;
     return false;
 }
 
-static const struct shutdown_phase durable_phases[] = {
+static const struct shutdown_phase wal_shutdown_phases[] = {
     {SHUTDOWN_DRAIN + 20, "flush pending log entries", begin_flush, NULL},
     {SHUTDOWN_CLOSE_CLIENTS + 10, "stop Raft replication", stop_replication, recovery_has_ended},
     {0},
 };
 
-static void durable_halt(struct server *server)
+static void wal_module_halt(struct server *server)
 {
     if (server->replica != NULL) replica_halt(server->replica);
 }
 
-static void durable_close(struct server *server)
+static void wal_module_close(struct server *server)
 {
     recovery_close(server);
     if (server->replica != NULL) replica_close(server->replica);
@@ -194,15 +195,15 @@ const struct module wal_module = {
     .state_bytes = sizeof(struct durable),
     .commands = (const struct command *const[]){command_rows_persistence, dedup_rows, NULL},
     .facts = durable_facts,
-    .phases = durable_phases,
+    .phases = wal_shutdown_phases,
     .install = plugin_check_install,
     .check_config = plugin_check_config,
-    .start = {[MODULE_PREPARE] = durable_prepare,
-              [MODULE_OPEN] = durable_open,
+    .start = {[MODULE_PREPARE] = wal_module_prepare,
+              [MODULE_OPEN] = wal_module_open,
               [MODULE_LOAD] = recovery_begin,
-              [MODULE_SERVE] = durable_serve},
+              [MODULE_SERVE] = wal_module_serve},
     .stop = {[MODULE_CANCEL] = recovery_cancel,
-             [MODULE_HALT] = durable_halt,
-             [MODULE_CLOSE] = durable_close},
+             [MODULE_HALT] = wal_module_halt,
+             [MODULE_CLOSE] = wal_module_close},
     .client_closed = backup_client_gone,
 };

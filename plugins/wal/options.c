@@ -17,15 +17,16 @@ static const char *const sync_in_redis[] = {"always", "everysec", "no"};
 static int verify_dir(const struct option_value *value, struct error *error)
 {
     if (*value->as.text != '\0') return 0;
-    return error_set(error, LOOM_E_CONFIG, "expected a folder; ./ is the working directory");
+    return error_set(error, LOOM_E_CONFIG,
+                     "expected a directory. Use ./ for the working directory");
 }
 
 int durable_verify_rate(const struct option_value *value, struct error *error)
 {
     if (value->as.whole == 0 || value->as.whole >= 1u << 20) return 0;
     return error_set(error, LOOM_E_CONFIG,
-                     "expected 0 (no limit), or at least 1MiB a second: slower, a snapshot would "
-                     "not end before the next is due");
+                     "expected 0 (no limit), or at least 1MiB per second. At a lower rate a "
+                     "snapshot would not finish before the next is due");
 }
 
 /* check_persistence() checks the settings against each other. An in-memory node skips the checks,
@@ -39,20 +40,20 @@ static int check_persistence(const struct config *config, struct error *error)
         own->persistence.retain_bytes < own->persistence.segment_bytes)
         return error_set(
             error, LOOM_E_CONFIG,
-            "[persistence] retain_size = %s is less than one file, segment_size = %s: nothing "
-            "would stay for retain = %s; set retain_size higher, or retain = 0",
+            "invalid [persistence] retain_size = %s: it is less than segment_size = %s, so no WAL "
+            "segment would be kept for retain = %s. Raise retain_size, or set retain = 0",
             config_find(config, "persistence.retain_size")->text,
             config_find(config, "persistence.segment_size")->text,
             config_find(config, "persistence.retain")->text);
     if (own->groups > config->storage.partitions)
         return error_set(error, LOOM_E_CONFIG,
-                         "[cluster] groups = %u is more than [storage] partitions = %u: a group "
-                         "is one or more whole partitions",
+                         "invalid [cluster] groups = %u: it is more than [storage] partitions = "
+                         "%u, but each Raft group needs at least one partition",
                          own->groups, config->storage.partitions);
     return 0;
 }
 
-static int apply_to_log(struct server *server, struct error *error)
+static int apply_to_wal(struct server *server, struct error *error)
 {
     (void)error;
     durable_reconfigure(server);
@@ -123,8 +124,8 @@ static int set_save(const char *value, struct config_translation *ret, struct er
     }
     if (value[strspn(value, " ")] != '\0')
         return error_set(error, LOOM_E_CONFIG,
-                         "expected \"<seconds> <changes>\", any number of times, or \"\": only "
-                         "the changes count here");
+                         "expected pairs of \"<seconds> <changes>\", or \"\". Only the number of "
+                         "changes is used");
     snprintf(ret->text, sizeof ret->text, "%llu", fewest);
     return 0;
 }
@@ -133,46 +134,54 @@ static int set_save(const char *value, struct config_translation *ret, struct er
 
 #define CONFIG_VALUES struct durable_config
 /* clang-format off */
-static const struct config_row rows[] = {
+static const struct config_row defs[] = {
     CONFIG_ROW("persistence", "dir", STR, persistence.dir, "./data", 0, 1024,
-        "Folder of the log and the snapshots; made when it is not there, one node's alone.",
-        .verify = verify_dir, .accepts = "a folder", .redis = "dir", .get = get_dir),
+        "Data directory for the write-ahead log (WAL) and the snapshots. It is created if it is "
+        "missing. Each node needs its own.",
+        .verify = verify_dir, .accepts = "a directory", .redis = "dir", .get = get_dir),
     CONFIG_ROW("persistence", "sync", CHOICE, persistence.sync, "always", 0, 0,
-        "When a write is on disk: always before its reply, interval soon after, never: when the "
-        "system likes.",
-        .option.choices = sync_choices, .apply = apply_to_log, .redis = "appendfsync",
+        "When the WAL is synced to disk (fsync): always, before each write is acknowledged; "
+        "interval, every persistence.interval; never, when the kernel decides.",
+        .option.choices = sync_choices, .apply = apply_to_wal, .redis = "appendfsync",
         .get = get_appendfsync, .set = set_appendfsync, .settable = is_persistent),
     CONFIG_ROW("persistence", "interval", MS, persistence.interval_ms, "1000ms", 1, MINUTE_MS,
-        "With sync = interval: how often; what a power cut may cost.",
-        .apply = apply_to_log),
+        "Time between syncs of the WAL with sync = interval. A power failure can lose the "
+        "writes of this period.",
+        .apply = apply_to_wal),
     CONFIG_ROW("persistence", "segment_size", SIZE, persistence.segment_bytes, "64MiB", MIB_BYTES,
         GIB_BYTES,
-        "Bytes of one file of the log, taken from the disk ahead of need."),
+        "Size of one WAL segment file. The disk space for each segment is allocated in advance."),
     CONFIG_ROW("persistence", "reserve", SIZE, persistence.reserve_bytes, "64MiB", 0, TIB_BYTES,
-        "Free space to leave on the disk; below it writes are refused, reads are served."),
+        "Free space to leave on the disk. Below it, writes are refused and reads are still "
+        "served. 0 reserves nothing."),
     CONFIG_ROW("persistence", "retain", MS, persistence.retain_ms, "60s", 0, DAY_MS,
-        "How long files of the log stay that are no longer needed: a copy may be under way."),
+        "Time for which obsolete WAL segments are kept, so that a copy of the data directory in "
+        "progress can finish. 0 deletes them immediately."),
     CONFIG_ROW("persistence", "retain_size", SIZE, persistence.retain_bytes, "1GiB", 0,
         1024 * TIB_BYTES,
-        "How many bytes of such files stay; the oldest leave early when there are more."),
+        "Maximum total size of the obsolete WAL segments that are kept. Above it, the oldest "
+        "are deleted early."),
 
     CONFIG_ROW("snapshot", "entries", U32, snapshot.entries, "10000", 0, UINT32_MAX,
-        "Log entries of one group after which a snapshot is due; 0: only when asked for.",
-        .apply = apply_to_log, .redis = "save", .get = get_save, .set = set_save,
+        "A snapshot is due after this many new log entries in one Raft group. 0 disables "
+        "automatic snapshots.",
+        .apply = apply_to_wal, .redis = "save", .get = get_save, .set = set_save,
         .settable = is_persistent),
     CONFIG_ROW("snapshot", "memory", SIZE, snapshot.memory_bytes, "64MiB", MIB_BYTES,
         1024 * TIB_BYTES,
-        "Memory for what is overwritten while a snapshot is taken."),
+        "Memory for preserving the old values of keys that are modified while a snapshot is "
+        "being taken."),
     CONFIG_ROW("snapshot", "rate", SIZE, snapshot.rate_bytes, "0", 0, 1024 * TIB_BYTES,
-        "Bytes a second that a snapshot writes at most; 0: no limit.",
+        "Maximum number of bytes per second that a snapshot writes. 0 means no limit.",
         .verify = durable_verify_rate, .accepts = DURABLE_ACCEPTS_RATE),
 
     CONFIG_ROW("cluster", "groups", U32, groups, "1", 1, 256,
-        "Raft groups that share the partitions; a power of two, fixed by the first start.",
+        "Number of Raft groups among which the partitions are divided. It must be a power of "
+        "two and cannot change after the first start.",
         .verify = config_verify_power_of_two, .accepts = CONFIG_ACCEPTS_POWER_OF_TWO),
     {0},
 };
 /* clang-format on */
 
 const struct config_table durable_options = {
-    .rows = rows, .values_bytes = sizeof(struct durable_config), .check = check_persistence};
+    .rows = defs, .values_bytes = sizeof(struct durable_config), .check = check_persistence};

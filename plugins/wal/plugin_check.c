@@ -37,9 +37,9 @@ static int check_callee(const struct config *config, const char *caller,
         is_replaced(config, callee))
         return 0;
     return error_set(error, LOOM_E_CONFIG,
-                     "with persistence, plugin %s needs plugin %s (%s), which is disabled: its "
-                     "commands are run again at recovery and must have the same result. Disable %s "
-                     "too, or remove %s from [plugins] disable",
+                     "invalid plugin selection: with persistence, plugin %s needs plugin %s (%s), "
+                     "which is disabled. Its commands run again during recovery and must have the "
+                     "same result. Disable %s too, or remove %s from [plugins] disable",
                      caller, callee->name, callee->file, caller, callee->name);
 }
 
@@ -104,8 +104,8 @@ static int refuse_directory(const struct config *config, const struct bundled_en
     bool replaced = is_replaced(config, needed);
 
     return error_set(error, LOOM_E_CONFIG,
-                     "data directory %.160s needs plugin %s (%s), which is %s: %s. Remove %s from "
-                     "[plugins] %s, or use another directory. Nothing was changed",
+                     "cannot start: data directory %.160s needs plugin %s (%s), which is %s: %s. "
+                     "Remove %s from [plugins] %s, or use another directory. Nothing was changed",
                      durable_config(config)->persistence.dir, needed->name, needed->file,
                      replaced ? "replaced by a third-party plugin" : "disabled", evidence,
                      needed->name, replaced ? "commands" : "disable");
@@ -114,11 +114,11 @@ static int refuse_directory(const struct config *config, const struct bundled_en
 static int refuse_without_provider(const struct config *config, const char *evidence,
                                    struct error *error)
 {
-    return error_set(error, LOOM_E_CONFIG,
-                     "data directory %.120s needs a plugin that is not loaded: %s. Install the "
-                     "plugin, and check [plugins] commands and [plugins] disable = %.120s. Nothing "
-                     "was changed",
-                     durable_config(config)->persistence.dir, evidence, config->plugins.disable);
+    return error_set(
+        error, LOOM_E_CONFIG,
+        "cannot start: data directory %.120s needs a plugin that is not loaded: %s. Install the "
+        "plugin, and check [plugins] commands and [plugins] disable = %.120s. Nothing was changed",
+        durable_config(config)->persistence.dir, evidence, config->plugins.disable);
 }
 
 static int check_membership(const struct config *config, const char *dir, struct error *error)

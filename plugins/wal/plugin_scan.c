@@ -115,7 +115,8 @@ static int scan_second_of_two(void *scan, uint16_t group, struct slice records, 
 {
     struct members *members = mem_zalloc(MEM_OTHER, sizeof *members);
 
-    if (members == NULL) return error_set(error, LOOM_E_NOMEM, "no memory to read a snapshot");
+    if (members == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot scan a snapshot: out of memory");
     bool is_membership = n == 1 && members_decode(records, members, NULL) == 0;
 
     mem_free(MEM_OTHER, members);
@@ -180,7 +181,7 @@ static int scan_restore(struct scan *scan, struct slice payload)
 
     if ((type != NULL && entry_has_set(scan, door_set_of_type(type))) || !rdb_verify(payload))
         return 0;
-    return found_need(scan, NEED_TYPE, "its log holds a RESTORE of type", slice_of_text(name));
+    return found_need(scan, NEED_TYPE, "its WAL holds a RESTORE of type", slice_of_text(name));
 }
 
 /* A script may call any command, so scan_script() checks every replaced plugin.
@@ -191,7 +192,7 @@ static int scan_script(struct scan *scan)
         const struct bundled_entry *replaced = bundled_find(epoch_set_at(set)->name);
 
         if (replaced != NULL && (replaced->flags & BUNDLED_COMMANDS) && !entry_has_set(scan, set))
-            return found_need(scan, NEED_PLUGIN, "its log holds a script or SORT that may call",
+            return found_need(scan, NEED_PLUGIN, "its WAL holds a script or SORT that may call",
                               slice_of_text(replaced->name));
     }
     return 0;
@@ -207,7 +208,7 @@ static int scan_command(struct scan *scan, uint32_t argc, const struct slice *ar
         command = command_find(argv[0]);
     }
     if (command == NULL || !entry_has_set(scan, command->set))
-        return found_need(scan, NEED_COMMAND, "its log holds the command", argv[0]);
+        return found_need(scan, NEED_COMMAND, "its WAL holds the command", argv[0]);
     if (argc > RESTORE_PAYLOAD && strcmp(command->name, "restore") == 0)
         return scan_restore(scan, argv[RESTORE_PAYLOAD]);
     const struct command *resolved = command_resolve(argc, argv);
@@ -269,7 +270,7 @@ static int read_node_uuid(struct log_settings *settings, struct error *error)
     return rc;
 }
 
-static int scan_log(struct scan *scan, struct error *error)
+static int scan_wal(struct scan *scan, struct error *error)
 {
     struct log_settings settings = {.disk = disk_real(), .dir = scan->dir};
     const struct log_recovery reading = {.from = scan->position, .each = scan_frame, .arg = scan};
@@ -289,7 +290,7 @@ int plugin_scan(const char *dir, struct plugin_need *ret, struct error *error)
     *ret = (struct plugin_need){.kind = NEED_NOTHING};
     int rc = scan_newest_snapshot(&scan, error);
 
-    if (rc == 0) rc = scan_log(&scan, error);
+    if (rc == 0) rc = scan_wal(&scan, error);
     record_reader_free(&scan.reader);
     return rc;
 }

@@ -12,7 +12,7 @@
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
-static char *room(struct record_buffer *b, size_t bytes)
+static char *reserve(struct record_buffer *b, size_t bytes)
 {
     if (__builtin_expect(b->room - b->bytes < bytes, 0)) {
         size_t to = b->room ? b->room * 2 : FIRST_BYTES;
@@ -39,14 +39,14 @@ static char *put_slice(char *at, struct slice s)
 
 static void add_fixed(struct record_buffer *b, uint64_t value, size_t bytes)
 {
-    char *at = room(b, bytes);
+    char *at = reserve(b, bytes);
 
     if (at != NULL) b->bytes = (size_t)(le_put(at, value, bytes) - b->at);
 }
 
 static void add_varint(struct record_buffer *b, uint64_t n)
 {
-    char *at = room(b, VARINT_BYTES);
+    char *at = reserve(b, VARINT_BYTES);
 
     if (at != NULL) b->bytes = (size_t)(varint_put(at, n) - b->at);
 }
@@ -61,24 +61,24 @@ static void add_marked(struct record_buffer *b, uint8_t mark, uint64_t n)
 
 static void add_slice(struct record_buffer *b, uint8_t mark, struct slice s)
 {
-    char *at = room(b, 1 + VARINT_BYTES + s.bytes);
+    char *at = reserve(b, 1 + VARINT_BYTES + s.bytes);
 
     if (at != NULL) b->bytes = (size_t)(put_slice(le_put(at, mark, 1), s) - b->at);
 }
 
-void record_begin(struct record_buffer *b, uint64_t stamp_ms)
+void record_begin(struct record_buffer *b, uint64_t timestamp_ms)
 {
     if (b->room > KEEP_BYTES) record_free(b);
     loan_end(b->at, b->bytes);
     b->bytes = b->stream = 0;
     b->failed = false;
     add_fixed(b, RECORD_VERSION, 1);
-    add_fixed(b, stamp_ms, 8);
+    add_fixed(b, timestamp_ms, 8);
 }
 
 void record_epochs(struct record_buffer *b, const struct epochs *epochs)
 {
-    char *n_at = room(b, 1 + EPOCH_SETS_MAX * (EPOCH_NAME_BYTES + 2)), *at;
+    char *n_at = reserve(b, 1 + EPOCH_SETS_MAX * (EPOCH_NAME_BYTES + 2)), *at;
 
     if (n_at == NULL || b->failed) return;
     b->at[0] = (char)(epochs->of[EPOCH_OWN_SET] + 1);
@@ -107,7 +107,7 @@ void record_inner(struct record_buffer *b, uint8_t db, uint32_t argc, const stru
     size_t bytes = 1 + VARINT_BYTES;
 
     for (uint32_t i = 0; i < argc; i++) bytes += argv[i].bytes + VARINT_BYTES;
-    char *at = room(b, bytes);
+    char *at = reserve(b, bytes);
     if (at == NULL) return;
     *at++ = (char)db;
     at = varint_put(at, argc);
@@ -141,10 +141,10 @@ void record_exec(struct record_buffer *b, uint32_t n_watched)
 
 void record_commands(struct record_buffer *b, uint32_t n_commands) { add_varint(b, n_commands); }
 
-void record_watched(struct record_buffer *b, uint8_t db, struct slice key, uint64_t print)
+void record_watched(struct record_buffer *b, uint8_t db, struct slice key, uint64_t fingerprint)
 {
     add_slice(b, db, key);
-    add_fixed(b, print, 8);
+    add_fixed(b, fingerprint, 8);
 }
 
 void record_part(struct record_buffer *b, uint16_t group)
@@ -168,9 +168,9 @@ void record_upload(struct record_buffer *b, uint64_t upload)
     add_marked(b, RECORD_UPLOAD, upload);
 }
 
-void record_ticket(struct record_buffer *b, uint64_t ticket)
+void record_ticket(struct record_buffer *b, uint64_t wait_id)
 {
-    add_marked(b, RECORD_TICKET, ticket);
+    add_marked(b, RECORD_TICKET, wait_id);
 }
 
 void record_number(struct record_buffer *b, const struct record_number *n)
@@ -193,10 +193,10 @@ void record_allowance(struct record_buffer *b, uint64_t bytes)
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
-static int corrupt(const struct record_reader *r, const char *what, struct error *error)
+static int corrupt(const struct record_reader *r, const char *reason, struct error *error)
 {
-    return error_set(error, LOOM_E_CORRUPT, "log entry, byte %zu of %zu: %s",
-                     (size_t)(r->at - r->begin), (size_t)(r->end - r->begin), what);
+    return error_set(error, LOOM_E_CORRUPT, "corrupt log entry at byte %zu of %zu: %s",
+                     (size_t)(r->at - r->begin), (size_t)(r->end - r->begin), reason);
 }
 
 static bool take_slice(struct record_reader *r, struct slice *ret)
@@ -213,25 +213,25 @@ int record_read_begin(struct record_reader *r, struct slice payload, struct erro
 {
     r->begin = r->at = payload.at;
     r->end = payload.at + payload.bytes;
-    if (payload.bytes < RECORD_HEAD_BYTES) return corrupt(r, "too short for its head", error);
+    if (payload.bytes < RECORD_HEAD_BYTES) return corrupt(r, "the header is truncated", error);
     r->version = (uint8_t)payload.at[0];
     if (r->version < RECORD_VERSION || r->version > EPOCH_OWN + 1)
         return error_set(error, LOOM_E_CORRUPT,
-                         "log entry of version %u, this program knows %u: was the folder written "
-                         "by a newer LoomCache?",
+                         "unsupported log entry version %u: this build supports up to %u. The data "
+                         "directory may have been written by a newer LoomCache",
                          r->version, EPOCH_OWN + 1);
     r->stamp_ms = le_get(payload.at + 1, 8);
     r->allowance_bytes = r->numbered.stream = 0;
     r->at += RECORD_HEAD_BYTES;
     r->epochs = slice_of(r->at, 0);
     if (r->version < RECORD_VERSION_EPOCHS) return 0;
-    if (r->at == r->end) return corrupt(r, "too short for its head", error);
+    if (r->at == r->end) return corrupt(r, "the header is truncated", error);
     uint8_t n = (uint8_t)*r->at++;
 
     r->epochs.at = r->at;
     for (struct slice name; n > 0; n--, r->at++)
         if (!take_slice(r, &name) || r->at == r->end)
-            return corrupt(r, "the epoch of a plugin reaches over the end", error);
+            return corrupt(r, "the epoch of a plugin is truncated", error);
     r->epochs.bytes = (size_t)(r->at - r->epochs.at);
     return 0;
 }
@@ -248,11 +248,12 @@ int record_read_epochs(const struct record_reader *r, struct epochs *ret, struct
         const struct epoch_set *set = i >= 0 ? epoch_set_at((uint32_t)i) : NULL;
 
         if (set == NULL || epoch < set->least || epoch > set->newest)
-            return error_set(error, LOOM_E_CORRUPT,
-                             "log entry: it needs epoch %u of the command plugin %.*s, which %s: "
-                             "name a build that knows it in [plugins] commands",
-                             epoch, (int)(name.bytes < 48 ? name.bytes : 48), name.at,
-                             set == NULL ? "is not loaded" : "the one that is loaded lacks");
+            return error_set(
+                error, LOOM_E_CORRUPT,
+                "cannot apply a log entry: it needs epoch %u of the command plugin %.*s, which %s. "
+                "Add a build that supports this epoch to [plugins] commands",
+                epoch, (int)(name.bytes < 48 ? name.bytes : 48), name.at,
+                set == NULL ? "is not loaded" : "is loaded in a version without that epoch");
         ret->of[i] = epoch;
     }
     return 0;
@@ -262,23 +263,23 @@ int record_read_inner(struct record_reader *r, struct record *ret, struct error 
 {
     uint64_t argc;
 
-    if (r->at == r->end) return corrupt(r, "a command without its database", error);
+    if (r->at == r->end) return corrupt(r, "a command has no database number", error);
     ret->db = (uint8_t)*r->at++;
     if (!varint_take(&r->at, r->end, &argc) || argc == 0 || argc > RECORD_ARGS_MAX ||
         argc > (uint64_t)(r->end - r->at))
-        return corrupt(r, "a command with an impossible number of arguments", error);
+        return corrupt(r, "a command has an invalid number of arguments", error);
     if (argc > r->argv_room) {
         void *to = mem_realloc(MEM_BUFFER, r->argv, argc * sizeof *r->argv);
 
         if (to == NULL)
-            return error_set(error, LOOM_E_NOMEM, "no memory for a command of %llu arguments",
+            return error_set(error, LOOM_E_NOMEM,
+                             "cannot decode a command of %llu arguments: out of memory",
                              (unsigned long long)argc);
         r->argv = to;
         r->argv_room = (uint32_t)argc;
     }
     for (uint64_t i = 0; i < argc; i++)
-        if (!take_slice(r, &r->argv[i]))
-            return corrupt(r, "an argument reaches over the end", error);
+        if (!take_slice(r, &r->argv[i])) return corrupt(r, "an argument is truncated", error);
     ret->argc = (uint32_t)argc;
     ret->argv = r->argv;
     return 0;
@@ -287,9 +288,9 @@ int record_read_inner(struct record_reader *r, struct record *ret, struct error 
 static int take_key(struct record_reader *r, uint8_t *ret_db, struct slice *ret_key,
                     struct error *error)
 {
-    if (r->at == r->end) return corrupt(r, "a key without its database", error);
+    if (r->at == r->end) return corrupt(r, "a key has no database number", error);
     *ret_db = (uint8_t)*r->at++;
-    if (!take_slice(r, ret_key)) return corrupt(r, "a key reaches over the end", error);
+    if (!take_slice(r, ret_key)) return corrupt(r, "a key is truncated", error);
     return 0;
 }
 
@@ -298,7 +299,7 @@ int record_read_count(struct record_reader *r, uint32_t *ret, struct error *erro
     uint64_t n;
 
     if (!varint_take(&r->at, r->end, &n) || n > (uint64_t)(r->end - r->at))
-        return corrupt(r, "an impossible count in a transaction", error);
+        return corrupt(r, "a transaction has an invalid count", error);
     *ret = (uint32_t)n;
     return 0;
 }
@@ -334,22 +335,22 @@ static int take_prefixes(struct record_reader *r, struct record *ret, struct err
     if (*r->at == RECORD_ALLOWANCE) {
         r->at++;
         if (!varint_take(&r->at, r->end, &r->allowance_bytes) || r->at == r->end)
-            return corrupt(r, "an allowance without a command", error);
+            return corrupt(r, "a memory quota is not followed by a command", error);
     }
     if (*r->at == RECORD_STREAM || *r->at == RECORD_NUMBER) {
-        if (!take_number(r)) return corrupt(r, "a number without a stream, or a command", error);
+        if (!take_number(r)) return corrupt(r, "invalid sequence number prefix", error);
         ret->numbered = r->numbered;
     }
     if (*r->at == RECORD_RIGHTS) {
         r->at++;
         if (!take_slice(r, &ret->rights) || ret->rights.bytes == 0 || r->at == r->end ||
             (*r->at != RECORD_COMMAND && *r->at != RECORD_EXEC))
-            return corrupt(r, "rights without a command", error);
+            return corrupt(r, "ACL permissions are not followed by a command", error);
     } else if (*r->at == RECORD_TICKET) {
         r->at++;
         if (!varint_take(&r->at, r->end, &ret->ticket) || r->at == r->end ||
             *r->at != RECORD_COMMAND)
-            return corrupt(r, "a ticket without a command", error);
+            return corrupt(r, "a wait id is not followed by a command", error);
     }
     return 0;
 }
@@ -372,29 +373,29 @@ int record_read(struct record_reader *r, struct record *ret, struct error *error
     case RECORD_EXPIRE: rc = take_key(r, &ret->db, &ret->key, error); break;
     case RECORD_EXEC: rc = record_read_count(r, &ret->n_watched, error); break;
     case RECORD_PART:
-        if (r->end - r->at < 2) return corrupt(r, "a part without its group", error);
+        if (r->end - r->at < 2) return corrupt(r, "a PART record has no group", error);
         ret->group = (uint16_t)le_get(r->at, 2);
         r->at += 2;
         break;
     case RECORD_CHUNK:
         if (take_slice(r, &ret->chunk) && ret->chunk.bytes > 0) return 1;
-        return corrupt(r, "a chunk of an impossible length", error);
+        return corrupt(r, "a chunk has an invalid length", error);
     case RECORD_UPLOAD:
         if (varint_take(&r->at, r->end, &ret->upload)) return 1;
-        return corrupt(r, "an upload is cut off", error);
-    default: r->at--; return corrupt(r, "a kind of record this program does not know", error);
+        return corrupt(r, "an upload id is truncated", error);
+    default: r->at--; return corrupt(r, "unknown record kind", error);
     }
     return rc != 0 ? rc : 1;
 }
 
 int record_read_watched(struct record_reader *r, uint8_t *ret_db, struct slice *ret_key,
-                        uint64_t *ret_print, struct error *error)
+                        uint64_t *ret_fingerprint, struct error *error)
 {
     int rc = take_key(r, ret_db, ret_key, error);
 
     if (rc != 0) return rc;
-    if (r->end - r->at < 8) return corrupt(r, "a watched key without its print", error);
-    *ret_print = le_get(r->at, 8);
+    if (r->end - r->at < 8) return corrupt(r, "a watched key has no fingerprint", error);
+    *ret_fingerprint = le_get(r->at, 8);
     r->at += 8;
     return 0;
 }

@@ -98,7 +98,7 @@ struct record_buffer {
 };
 /* record_begin() empties b and writes the entry's header. It keeps the allocation unless it is
  * large. */
-void record_begin(struct record_buffer *b, uint64_t stamp_ms);
+void record_begin(struct record_buffer *b, uint64_t timestamp_ms);
 /* record_epochs() writes the epochs and sets the entry's version. Call it before the first record.
  * Without it the version is 1. */
 void record_epochs(struct record_buffer *b, const struct epochs *epochs);
@@ -111,13 +111,13 @@ void record_expiring_victim(struct record_buffer *b, uint8_t db, struct slice ke
 /* To write a transaction, call record_exec(), record_watched() for each watched key,
  * record_commands(), and record_inner() for each command. */
 void record_exec(struct record_buffer *b, uint32_t n_watched);
-void record_watched(struct record_buffer *b, uint8_t db, struct slice key, uint64_t print);
+void record_watched(struct record_buffer *b, uint8_t db, struct slice key, uint64_t fingerprint);
 void record_commands(struct record_buffer *b, uint32_t n_commands);
 void record_inner(struct record_buffer *b, uint8_t db, uint32_t argc, const struct slice *argv);
 void record_part(struct record_buffer *b, uint16_t group);
 void record_chunk(struct record_buffer *b, struct slice chunk);
 void record_upload(struct record_buffer *b, uint64_t upload);
-void record_ticket(struct record_buffer *b, uint64_t ticket);
+void record_ticket(struct record_buffer *b, uint64_t wait_id);
 void record_rights(struct record_buffer *b, struct slice text);
 /* record_number() must precede record_wait_id() and record_permissions(). */
 void record_number(struct record_buffer *b, const struct record_number *n);
@@ -163,7 +163,7 @@ int record_read_epochs(const struct record_reader *r, struct epochs *ret, struct
  * Errors: LOOM_E_CORRUPT, with the offset in error; LOOM_E_NOMEM. */
 int record_read(struct record_reader *r, struct record *ret, struct error *error);
 int record_read_watched(struct record_reader *r, uint8_t *ret_db, struct slice *ret_key,
-                        uint64_t *ret_print, struct error *error);
+                        uint64_t *ret_fingerprint, struct error *error);
 int record_read_count(struct record_reader *r, uint32_t *ret, struct error *error);
 int record_read_inner(struct record_reader *r, struct record *ret, struct error *error);
 void record_reader_free(struct record_reader *r);

@@ -34,13 +34,14 @@ static void on_progress(uv_timer_t *timer)
     r->seen_entries = status.replayed_entries;
     r->seen_ns = now_ns;
     LOG_INFO("persistence",
-             "%s: %u %%, %" PRIu64 " of %" PRIu64 " MiB, %" PRIu64 " entries, %.0f entries/s",
+             "recovery in progress: %s: %u %%, %" PRIu64 " of %" PRIu64 " MiB, %" PRIu64
+             " entries, %.0f entries/s",
              recovery_phase_name(status.phase), status.percent, status.done_bytes >> 20,
              status.all_bytes >> 20, status.replayed_entries,
              ns == 0 ? 0.0 : (double)entries * 1e9 / (double)ns);
 }
 
-static void say_recovered(const struct recovery *r)
+static void report_recovered(const struct recovery *r)
 {
     const struct server *server = r->server;
     struct replica_status status;
@@ -49,7 +50,7 @@ static void say_recovered(const struct recovery *r)
     replica_status(server->replica, &status);
     store_stats(server->store, &stats);
     LOG_INFO("persistence",
-             "the data are there: %" PRIu64 " items in %u group%s, persistence.dir = %s",
+             "recovery complete: %" PRIu64 " keys in %u Raft group%s, persistence.dir = %s",
              stats.n_items, status.n_groups, status.n_groups == 1 ? "" : "s",
              durable_config(server->config)->persistence.dir);
 }
@@ -76,7 +77,7 @@ static void on_ended(uv_async_t *ended)
     uv_timer_stop(&r->progress);
     if (r->rc == 0) {
         timekeeping_resume(server, durable_dir(server), replica_newest_stamp_ms(server->replica));
-        say_recovered(r);
+        report_recovered(r);
     }
     server_loaded(server, r->rc == 0 ? NULL : &r->error);
 }
@@ -88,13 +89,17 @@ int recovery_begin(struct server *server, struct error *error)
 
     if (server->replica == NULL) return 0;
     rc = uv_async_init(&server->uv, &r->ended, on_ended);
-    if (rc != 0) return error_set(error, LOOM_E_IO, "no event loop: %s", uv_strerror(rc));
+    if (rc != 0)
+        return error_set(error, LOOM_E_IO, "cannot start recovery: uv_async_init() failed: %s",
+                         uv_strerror(rc));
     uv_timer_init(&server->uv, &r->progress);
     r->ended.data = r->progress.data = r;
     r->server = server;
     r->seen_ns = clock_monotonic_ns();
     if (pthread_create(&r->thread, NULL, recover, r) != 0)
-        return error_set(error, LOOM_E_IO, "cannot start the recovery: the limit on threads?");
+        return error_set(
+            error, LOOM_E_IO,
+            "cannot start the recovery thread: check the limit on threads (ulimit -u)");
     r->running = true;
     uv_timer_start(&r->progress, on_progress, PROGRESS_MS, PROGRESS_MS);
     return 0;

@@ -6,14 +6,17 @@
 
 static void wake_loop(void *loop) { waker_wake(&((struct loop *)loop)->queue_waker); }
 
-static void hand_back(void *loop, struct request *request) { requests_done(loop, &request->head); }
+static void on_request_done(void *loop, struct request *request)
+{
+    requests_done(loop, &request->head);
+}
 
 static bool is_idle_thread(void *loop) { return METRIC_READ(((struct loop *)loop)->n_conns) == 1; }
 
 static struct submit_queue *queue_open(struct loop *loop, struct error *error)
 {
     const struct submit_queue_hooks hooks = {
-        .wake = wake_loop, .done = hand_back, .idle_thread = is_idle_thread, .arg = loop};
+        .wake = wake_loop, .done = on_request_done, .idle_thread = is_idle_thread, .arg = loop};
 
     return submit_queue_open(loop->server->replica, &loop->executor, &hooks, error);
 }

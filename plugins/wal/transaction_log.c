@@ -12,60 +12,60 @@
 #include "core/store/types.h"
 #include "core/store/versions.h"
 
-#define PRINT_ABSENT 0u
+#define FINGERPRINT_ABSENT 0u
 /* Commands with one of these flags run when the entry is applied. run_sides() runs the others
  * earlier. */
 #define RUN_AT_APPLY (COMMAND_READ | COMMAND_WRITE | COMMAND_PUBLISHES)
 
 /* fingerprint_of() returns a hash of the key's value and expiry time, or FINGERPRINT_ABSENT if the
  * key does not exist. The caller holds the partition's lock. */
-static uint64_t print_of(const struct call *exec, const struct store_key *key)
+static uint64_t fingerprint_of(const struct call *exec, const struct store_key *key)
 {
     loom_entry *e = partition_find(key, STORE_PEEK);
-    uint64_t print;
+    uint64_t fingerprint;
 
-    if (e == NULL) return PRINT_ABSENT;
+    if (e == NULL) return FINGERPRINT_ABSENT;
     if (loom_entry_type(e) == LOOM_TYPE_OBJECT) {
-        print = object_print(object_of(e)) + loom_entry_expires_ms(e);
-    } else if (value_hash(key->partition, e, loom_entry_expires_ms(e), &print) != 0) {
+        fingerprint = object_print(object_of(e)) + loom_entry_expires_ms(e);
+    } else if (value_hash(key->partition, e, loom_entry_expires_ms(e), &fingerprint) != 0) {
         exec->executor->n_nomem++;
-        return PRINT_ABSENT;
+        return FINGERPRINT_ABSENT;
     }
-    return print == PRINT_ABSENT ? 1 : print;
+    return fingerprint == FINGERPRINT_ABSENT ? 1 : fingerprint;
 }
 
 /* ---- from the session ------------------------------------------------------------------------ */
 
-static struct watched_print print_of_watch(const struct call *exec, const struct watched *w)
+static struct watched_print fingerprint_of_watch(const struct call *exec, const struct watched *w)
 {
     uint8_t physical;
-    struct watched_print print = {watch_key(w->watch, &physical), w->version, w->db,
-                                  w->kind != WATCHED_LOCAL};
+    struct watched_print fingerprint = {watch_key(w->watch, &physical), w->version, w->db,
+                                        w->kind != WATCHED_LOCAL};
     struct store_key key;
 
-    if (print.by_version) return print;
-    print.db = store_db_logical(exec->store, physical);
-    store_key_make(exec->store, print.key, print.db, &key);
-    print.print = print_of(exec, &key);
-    return print;
+    if (fingerprint.by_version) return fingerprint;
+    fingerprint.db = store_db_logical(exec->store, physical);
+    store_key_make(exec->store, fingerprint.key, fingerprint.db, &key);
+    fingerprint.print = fingerprint_of(exec, &key);
+    return fingerprint;
 }
 
 /* add_fingerprint() appends a watched key to the transaction's array, which must have a free
  * element. It copies the key's name, because the transaction outlives the watch or the message that
  * owns the name. */
-static int add_print(struct transaction *t, struct watched_print print)
+static int add_fingerprint(struct transaction *t, struct watched_print fingerprint)
 {
-    char *name = scratch_take(&t->scratch, print.key.bytes + 1);
+    char *name = scratch_take(&t->scratch, fingerprint.key.bytes + 1);
 
     if (name == NULL) return LOOM_E_NOMEM;
-    print.key.at = memcpy(name, print.key.at, print.key.bytes);
-    t->prints[t->n_prints++] = print;
+    fingerprint.key.at = memcpy(name, fingerprint.key.at, fingerprint.key.bytes);
+    t->prints[t->n_prints++] = fingerprint;
     return 0;
 }
 
 /* keep_fingerprints() records the fingerprint or version of every watched key in t. The caller
  * holds the locks of the watched partitions. */
-static int keep_prints(const struct call *exec, struct transaction *t)
+static int keep_fingerprints(const struct call *exec, struct transaction *t)
 {
     const struct watched_set *set = &t->watched;
 
@@ -74,7 +74,8 @@ static int keep_prints(const struct call *exec, struct transaction *t)
     if (t->prints == NULL) return LOOM_E_NOMEM;
     for (uint32_t i = 0; i < set->room; i++) {
         if (set->places[i].watch == NULL) continue;
-        if (add_print(t, print_of_watch(exec, &set->places[i])) != 0) return LOOM_E_NOMEM;
+        if (add_fingerprint(t, fingerprint_of_watch(exec, &set->places[i])) != 0)
+            return LOOM_E_NOMEM;
     }
     return 0;
 }
@@ -118,7 +119,7 @@ struct transaction *transaction_take(struct call *exec, struct partition_set *re
     watched_partitions(&t->watched, &watched);
     partition_set_lock(&watched, exec->store, exec->now_ms);
     changed = watched_changed(&t->watched, exec->now_ms);
-    if (!changed) rc = keep_prints(exec, t);
+    if (!changed) rc = keep_fingerprints(exec, t);
     watched_clear(&t->watched, exec->now_ms, true);
     partition_set_unlock(&watched, exec->store);
     /* The queued commands must run outside MULTI. */
@@ -195,37 +196,39 @@ static int decode_watched(struct record_reader *r, uint32_t n, struct call *exec
 {
     if (n == 0) return 0;
     t->prints = scratch_take(&t->scratch, n * sizeof *t->prints);
-    if (t->prints == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for a transaction");
+    if (t->prints == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot decode a transaction: out of memory");
     while (t->n_prints < n) {
-        struct watched_print print;
-        int rc = record_read_watched(r, &print.db, &print.key, &print.print, error);
+        struct watched_print fingerprint;
+        int rc =
+            record_read_watched(r, &fingerprint.db, &fingerprint.key, &fingerprint.print, error);
         struct store_key key;
 
         if (rc != 0) return rc;
-        print.by_version = print.db & RECORD_BY_VERSION;
-        print.db &= (uint8_t)~RECORD_BY_VERSION;
-        if (print.db >= STORE_DBS || print.key.bytes > STORE_KEY_MAX)
-            return error_set(error, LOOM_E_CORRUPT, "log entry: an impossible watched key");
-        if (add_print(t, print) != 0)
-            return error_set(error, LOOM_E_NOMEM, "no memory for a transaction");
-        store_key_make(exec->store, print.key, print.db, &key);
+        fingerprint.by_version = fingerprint.db & RECORD_BY_VERSION;
+        fingerprint.db &= (uint8_t)~RECORD_BY_VERSION;
+        if (fingerprint.db >= STORE_DBS || fingerprint.key.bytes > STORE_KEY_MAX)
+            return error_set(error, LOOM_E_CORRUPT, "corrupt log entry: invalid watched key");
+        if (add_fingerprint(t, fingerprint) != 0)
+            return error_set(error, LOOM_E_NOMEM, "cannot decode a transaction: out of memory");
+        store_key_make(exec->store, fingerprint.key, fingerprint.db, &key);
         partition_set_add(&t->partitions, key.partition->index);
     }
     return 0;
 }
 
 /* add_executed() queues the stored reply of a command that already ran on the client's node. */
-static int add_said(struct transaction *t, struct call *call, const struct record *inner,
-                    struct error *error)
+static int add_executed(struct transaction *t, struct call *call, const struct record *inner,
+                        struct error *error)
 {
     /* Any command without keys will do as a placeholder, because it is never run. */
-    static const struct slice nobody[] = {{"multi", 5}};
+    static const struct slice placeholder[] = {{"multi", 5}};
 
-    call->command = command_find(nobody[0]);
+    call->command = command_find(placeholder[0]);
     call->argc = 1;
     call->argv = &inner->argv[1];
     if (inner->argc != 2 || transaction_add(t, call) != 0)
-        return error_set(error, LOOM_E_NOMEM, "no memory for a transaction");
+        return error_set(error, LOOM_E_NOMEM, "cannot decode a transaction: out of memory");
     t->last->said = true;
     return 0;
 }
@@ -238,7 +241,7 @@ static int decode_command(struct record_reader *r, struct call *exec, struct tra
     struct call call = {.store = exec->store, .session = exec->session, .reply = exec->reply};
 
     if (rc != 0) return rc;
-    if (whole && inner.argv[0].bytes == 0) return add_said(t, &call, &inner, error);
+    if (whole && inner.argv[0].bytes == 0) return add_executed(t, &call, &inner, error);
     call.argc = inner.argc;
     call.argv = inner.argv;
     call.command = command_resolve(inner.argc, inner.argv);
@@ -246,9 +249,9 @@ static int decode_command(struct record_reader *r, struct call *exec, struct tra
         !(call.command->flags & (whole ? RUN_AT_APPLY : COMMAND_WRITE))) {
         t->spoiled = true;
         rc = error_set(
-            error, LOOM_E_CORRUPT, "%sa transaction with the unknown or impossible command '%.*s'",
-            whole ? "" : "log entry: ", (int)(inner.argv[0].bytes < 64 ? inner.argv[0].bytes : 64),
-            inner.argv[0].at);
+            error, LOOM_E_CORRUPT, "%sa transaction contains the unknown or invalid command '%.*s'",
+            whole ? "" : "corrupt log entry: ",
+            (int)(inner.argv[0].bytes < 64 ? inner.argv[0].bytes : 64), inner.argv[0].at);
         /* Keep decoding, because commands of other clients follow in the message. */
         return whole ? 0 : rc;
     }
@@ -256,7 +259,7 @@ static int decode_command(struct record_reader *r, struct call *exec, struct tra
     rc = transaction_add(t, &call);
     if (rc == 0) return 0;
     return error_set(error, rc == LOOM_E_NOMEM ? rc : LOOM_E_CORRUPT,
-                     "log entry: a transaction that cannot be queued: %s", error_name(rc));
+                     "cannot queue the transaction of a log entry: %s", error_name(rc));
 }
 
 static int decode(struct record_reader *r, const struct record *head, struct call *exec, bool whole,
@@ -266,7 +269,8 @@ static int decode(struct record_reader *r, const struct record *head, struct cal
     uint32_t n;
     int rc;
 
-    if (t == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for a transaction");
+    if (t == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot decode a transaction: out of memory");
     rc = decode_watched(r, head->n_watched, exec, t, error);
     if (rc == 0) rc = record_read_count(r, &n, error);
     for (uint32_t i = 0; rc == 0 && i < n; i++) rc = decode_command(r, exec, t, whole, error);
@@ -314,7 +318,7 @@ static bool key_changed(const struct call *exec, const struct watched_print *wat
     struct store_key key;
 
     store_key_make(exec->store, watched->key, watched->db, &key);
-    if (!watched->by_version) return print_of(exec, &key) != watched->print;
+    if (!watched->by_version) return fingerprint_of(exec, &key) != watched->print;
     /* The lookup removes the key if it has expired, which changes its version. */
     partition_find(&key, STORE_PEEK);
     return version_is_lost(exec->store, watched);

@@ -7,8 +7,10 @@
 #include "core/base/crc32c.h"
 #include "core/base/mem.h"
 
-_Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "frames are copied as they are");
-_Static_assert(sizeof(struct frame_head) == FRAME_HEAD_BYTES, "a frame's head has no holes");
+_Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__,
+               "frames are stored in native byte order, which must be little-endian");
+_Static_assert(sizeof(struct frame_head) == FRAME_HEAD_BYTES,
+               "struct frame_head must have no padding");
 
 size_t frame_pack_room(struct slice payload)
 {
@@ -18,15 +20,15 @@ size_t frame_pack_room(struct slice payload)
 
 size_t frame_pack(struct slice payload, char *scratch, struct frame_packed *ret)
 {
-    size_t room = frame_pack_room(payload);
+    size_t capacity = frame_pack_room(payload);
     uint32_t raw_bytes = (uint32_t)payload.bytes;
     int packed = 0;
 
     *ret = (struct frame_packed){.stored = payload};
     /* Compression is optional, so it is skipped without a scratch buffer. */
-    if (room > 0 && scratch != NULL)
+    if (capacity > 0 && scratch != NULL)
         packed = LZ4_compress_fast(payload.at, scratch + sizeof raw_bytes, (int)payload.bytes,
-                                   (int)(room - sizeof raw_bytes), FRAME_LZ4_HASTE);
+                                   (int)(capacity - sizeof raw_bytes), FRAME_LZ4_HASTE);
     if (packed > 0) {
         memcpy(scratch, &raw_bytes, sizeof raw_bytes);
         ret->stored = slice_of(scratch, sizeof raw_bytes + (size_t)packed);
@@ -111,8 +113,8 @@ bool frame_payload_good(const struct frame_head *head, const char *payload)
     return crc32c(0, payload, head->stored_bytes) == head->payload_crc;
 }
 
-int frame_unpack(const struct frame_head *head, const char *payload, char **scratch, size_t *room,
-                 struct log_frame *ret)
+int frame_unpack(const struct frame_head *head, const char *payload, char **scratch,
+                 size_t *capacity, struct log_frame *ret)
 {
     uint32_t raw_bytes = 0, packed_bytes = head->stored_bytes - (uint32_t)sizeof raw_bytes;
 
@@ -127,11 +129,11 @@ int frame_unpack(const struct frame_head *head, const char *payload, char **scra
     memcpy(&raw_bytes, payload, sizeof raw_bytes);
     if (raw_bytes > FRAME_LZ4_MAX || raw_bytes / FRAME_LZ4_RATIO_MAX > packed_bytes)
         return LOOM_E_CORRUPT;
-    if (*room < raw_bytes) {
+    if (*capacity < raw_bytes) {
         char *grown = mem_realloc(MEM_BUFFER, *scratch, raw_bytes);
         if (grown == NULL) return LOOM_E_NOMEM;
         *scratch = grown;
-        *room = raw_bytes;
+        *capacity = raw_bytes;
     }
     if (LZ4_decompress_safe(payload + sizeof raw_bytes, *scratch, (int)packed_bytes,
                             (int)raw_bytes) != (int)raw_bytes)

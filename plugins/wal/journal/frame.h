@@ -105,7 +105,7 @@ bool frame_payload_good(const struct frame_head *head, const char *payload);
  * *scratch, which has *capacity bytes and grows with mem_realloc(MEM_BUFFER). Otherwise
  * ret->payload points to payload.
  * Errors: LOOM_E_CORRUPT if decompression fails; LOOM_E_NOMEM. */
-int frame_unpack(const struct frame_head *head, const char *payload, char **scratch, size_t *room,
-                 struct log_frame *ret);
+int frame_unpack(const struct frame_head *head, const char *payload, char **scratch,
+                 size_t *capacity, struct log_frame *ret);
 
 #endif

@@ -16,104 +16,105 @@
 /* mutexes_open() creates adaptive mutexes, which spin briefly before they sleep. With sync =
  * interval or never, the I/O threads each write a few kilobytes while holding a mutex, and waiting
  * for that takes less time than sleeping and being woken. */
-static void mutexes_open(struct log *log)
+static void mutexes_open(struct log *wal)
 {
     pthread_mutexattr_t attr;
 
     pthread_mutexattr_init(&attr);
     pthread_mutexattr_settype(&attr, PTHREAD_MUTEX_ADAPTIVE_NP);
-    pthread_mutex_init(&log->lock, &attr);
-    pthread_mutex_init(&log->writing, &attr);
+    pthread_mutex_init(&wal->lock, &attr);
+    pthread_mutex_init(&wal->writing, &attr);
     pthread_mutexattr_destroy(&attr);
 }
 
-static int locks_open(struct log *log)
+static int locks_open(struct log *wal)
 {
     pthread_condattr_t attr;
     int rc = pthread_condattr_init(&attr);
 
     if (rc != 0) return LOOM_E_NOMEM;
     pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
-    mutexes_open(log);
-    pthread_cond_init(&log->wake, &attr);
-    pthread_cond_init(&log->done, &attr);
-    pthread_cond_init(&log->retired_less, &attr);
+    mutexes_open(wal);
+    pthread_cond_init(&wal->wake, &attr);
+    pthread_cond_init(&wal->done, &attr);
+    pthread_cond_init(&wal->retired_less, &attr);
     pthread_condattr_destroy(&attr);
     return 0;
 }
 
-static void destroy(struct log *log)
+static void destroy(struct log *wal)
 {
-    struct disk *disk = log->settings.disk;
+    struct disk *disk = wal->settings.disk;
 
-    if (log->fd >= 0) disk->ops->close(disk, log->fd);
-    if (log->folder >= 0) disk->ops->close(disk, log->folder);
-    for (size_t i = 0; i < log->n_retired; i++) disk->ops->close(disk, log->retired[i]);
-    prepare_close(&log->prepare);
-    pthread_mutex_destroy(&log->lock);
-    pthread_mutex_destroy(&log->writing);
-    pthread_cond_destroy(&log->wake);
-    pthread_cond_destroy(&log->done);
-    pthread_cond_destroy(&log->retired_less);
-    log_buffer_free(&log->append);
-    log_buffer_free(&log->write);
-    mem_free(MEM_BUFFER, log->segments);
-    mem_free(MEM_BUFFER, log->dir);
-    mem_free(MEM_BUFFER, log);
+    if (wal->fd >= 0) disk->ops->close(disk, wal->fd);
+    if (wal->folder >= 0) disk->ops->close(disk, wal->folder);
+    for (size_t i = 0; i < wal->n_retired; i++) disk->ops->close(disk, wal->retired[i]);
+    prepare_close(&wal->prepare);
+    pthread_mutex_destroy(&wal->lock);
+    pthread_mutex_destroy(&wal->writing);
+    pthread_cond_destroy(&wal->wake);
+    pthread_cond_destroy(&wal->done);
+    pthread_cond_destroy(&wal->retired_less);
+    log_buffer_free(&wal->append);
+    log_buffer_free(&wal->write);
+    mem_free(MEM_BUFFER, wal->segments);
+    mem_free(MEM_BUFFER, wal->dir);
+    mem_free(MEM_BUFFER, wal);
 }
 
 static struct log *create(const struct log_settings *settings)
 {
-    struct log *log = mem_zalloc(MEM_BUFFER, sizeof *log);
+    struct log *wal = mem_zalloc(MEM_BUFFER, sizeof *wal);
 
-    if (log == NULL) return NULL;
-    log->settings = *settings;
-    log->fd = log->folder = -1;
-    log->sync = settings->sync;
-    log->interval_ms = settings->interval_ms;
-    log->accepts = log->told_accepts = true;
-    log->dir = mem_strdup(MEM_BUFFER, settings->dir);
-    if (log->dir == NULL || locks_open(log) != 0) {
-        mem_free(MEM_BUFFER, log->dir);
-        mem_free(MEM_BUFFER, log);
+    if (wal == NULL) return NULL;
+    wal->settings = *settings;
+    wal->fd = wal->folder = -1;
+    wal->sync = settings->sync;
+    wal->interval_ms = settings->interval_ms;
+    wal->accepts = wal->told_accepts = true;
+    wal->dir = mem_strdup(MEM_BUFFER, settings->dir);
+    if (wal->dir == NULL || locks_open(wal) != 0) {
+        mem_free(MEM_BUFFER, wal->dir);
+        mem_free(MEM_BUFFER, wal);
         return NULL;
     }
-    log->settings.dir = log->dir;
-    prepare_open(&log->prepare, settings->disk, log->dir, settings->reserve_bytes);
-    return log;
+    wal->settings.dir = wal->dir;
+    prepare_open(&wal->prepare, settings->disk, wal->dir, settings->reserve_bytes);
+    return wal;
 }
 
-static int open_folder(struct log *log, struct error *error)
+static int open_dir(struct log *wal, struct error *error)
 {
-    int fd = log->settings.disk->ops->open(log->settings.disk, log->dir, DISK_FOLDER);
+    int fd = wal->settings.disk->ops->open(wal->settings.disk, wal->dir, DISK_FOLDER);
 
     if (fd < 0)
-        return error_set(error, LOOM_E_IO, "%s: cannot be opened: %s", log->dir, strerror(-fd));
-    log->folder = fd;
+        return error_set(error, LOOM_E_IO, "cannot open data directory %s: %s", wal->dir,
+                         strerror(-fd));
+    wal->folder = fd;
     return 0;
 }
 
 /* resume() prepares the WAL for appending at the end position that recovery found. */
-static int resume(struct log *log, struct recovered *recovered, struct error *error)
+static int resume(struct log *wal, struct recovered *recovered, struct error *error)
 {
-    struct disk *disk = log->settings.disk;
+    struct disk *disk = wal->settings.disk;
     struct segment again;
     int rc = 0;
 
-    log->segments = recovered->segments;
-    log->n_segments = log->room_segments = recovered->n;
+    wal->segments = recovered->segments;
+    wal->n_segments = wal->room_segments = recovered->n;
     recovered->segments = NULL;
-    for (size_t i = 0; i < log->n_segments; i++)
-        METRIC_ADD(log->stats.disk_bytes, log->segments[i].bytes);
-    METRIC_SET(log->stats.segments, log->n_segments);
-    log->appended = log->written = log->durable = recovered->end;
-    log->checked_position = UINT64_MAX; /* Free space has not been checked yet. */
-    log->clean_to = recovered->last.closed ? recovered->end : 0;
-    if (log->n_segments > 0) log->oldest = log->segments[0].first;
-    if (recovered->begin) return log_begin_first(log, error);
-    rc = segment_open(disk, log->dir, log->segments[log->n_segments - 1].number, DISK_WRITE, &again,
-                      &log->fd, error);
-    if (rc != 0) log->fd = -1;
+    for (size_t i = 0; i < wal->n_segments; i++)
+        METRIC_ADD(wal->stats.disk_bytes, wal->segments[i].bytes);
+    METRIC_SET(wal->stats.segments, wal->n_segments);
+    wal->appended = wal->written = wal->durable = recovered->end;
+    wal->checked_position = UINT64_MAX; /* Free space has not been checked yet. */
+    wal->clean_to = recovered->last.closed ? recovered->end : 0;
+    if (wal->n_segments > 0) wal->oldest = wal->segments[0].first;
+    if (recovered->begin) return log_begin_first(wal, error);
+    rc = segment_open(disk, wal->dir, wal->segments[wal->n_segments - 1].number, DISK_WRITE, &again,
+                      &wal->fd, error);
+    if (rc != 0) wal->fd = -1;
     return rc;
 }
 
@@ -122,94 +123,95 @@ int log_open(const struct log_settings *settings, const struct log_recovery *rec
 {
     struct recovered recovered = {0};
     struct log_report report = {0};
-    struct log *log = create(settings);
+    struct log *wal = create(settings);
     int rc;
 
-    if (log == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for the log");
-    rc = recover_read(&log->settings, recovery, &recovered, &report, error);
-    if (rc == 0) rc = recover_settle(&log->settings, &recovered, &report, error);
-    if (rc == 0) rc = open_folder(log, error);
-    if (rc == 0) rc = resume(log, &recovered, error);
+    if (wal == NULL) return error_set(error, LOOM_E_NOMEM, "cannot open the WAL: out of memory");
+    rc = recover_read(&wal->settings, recovery, &recovered, &report, error);
+    if (rc == 0) rc = recover_settle(&wal->settings, &recovered, &report, error);
+    if (rc == 0) rc = open_dir(wal, error);
+    if (rc == 0) rc = resume(wal, &recovered, error);
     recover_free(&recovered);
     if (rc == 0 && !settings->inline_only &&
-        pthread_create(&log->thread, NULL, log_thread, log) != 0)
-        rc = error_set(error, LOOM_E_LIMIT, "no thread for the log can be started");
+        pthread_create(&wal->thread, NULL, log_thread, wal) != 0)
+        rc = error_set(error, LOOM_E_LIMIT,
+                       "cannot start the WAL thread: check the limit on threads (ulimit -u)");
     if (rc != 0) {
-        destroy(log);
+        destroy(wal);
         return rc;
     }
-    *ret = log;
+    *ret = wal;
     *ret_report = report;
     return 0;
 }
 
-void log_close(struct log *log)
+void log_close(struct log *wal)
 {
-    if (log == NULL) return;
-    pthread_mutex_lock(&log->lock);
-    log->stop = true;
-    pthread_cond_signal(&log->wake);
-    pthread_mutex_unlock(&log->lock);
-    if (log->settings.inline_only) log_thread(log);
-    else pthread_join(log->thread, NULL);
-    destroy(log);
+    if (wal == NULL) return;
+    pthread_mutex_lock(&wal->lock);
+    wal->stop = true;
+    pthread_cond_signal(&wal->wake);
+    pthread_mutex_unlock(&wal->lock);
+    if (wal->settings.inline_only) log_thread(wal);
+    else pthread_join(wal->thread, NULL);
+    destroy(wal);
 }
 
 /* ---- append ---------------------------------------------------------------------------------- */
 
 static bool reserve(struct log_buffer *buffer, uint64_t bytes)
 {
-    size_t room = buffer->room ? buffer->room : BUFFER_BYTES_MIN;
+    size_t capacity = buffer->room ? buffer->room : BUFFER_BYTES_MIN;
     char *grown;
 
     if (buffer->used + bytes <= buffer->room) return true;
-    while (room < buffer->used + bytes) room *= 2;
-    grown = mem_realloc(MEM_BUFFER, buffer->at, room);
+    while (capacity < buffer->used + bytes) capacity *= 2;
+    grown = mem_realloc(MEM_BUFFER, buffer->at, capacity);
     if (grown == NULL) return false;
     buffer->at = grown;
-    buffer->room = room;
+    buffer->room = capacity;
     return true;
 }
 
 /* add() copies the frames to the end of the append buffer. It returns the position after them, or 0
  * if the WAL has failed, is closing or is out of memory. */
-static uint64_t add(struct log *log, struct log_frame *frames, const struct frame_packed *packed,
+static uint64_t add(struct log *wal, struct log_frame *frames, const struct frame_packed *packed,
                     size_t n, uint64_t bytes)
 {
     uint64_t position = 0;
     bool wake = false;
 
-    pthread_mutex_lock(&log->lock);
+    pthread_mutex_lock(&wal->lock);
     /* Once a frame has been dropped, no later frame is accepted, because the WAL would have a
      * gap. */
-    if (!log->failed && !log->stop && !log->no_memory) {
-        if (reserve(&log->append, bytes)) {
-            position = log->appended;
+    if (!wal->failed && !wal->stop && !wal->no_memory) {
+        if (reserve(&wal->append, bytes)) {
+            position = wal->appended;
             for (size_t i = 0; i < n; i++) {
-                uint64_t put = frame_put(log->append.at + log->append.used, &frames[i], &packed[i],
+                uint64_t put = frame_put(wal->append.at + wal->append.used, &frames[i], &packed[i],
                                          i + 1 == n);
 
-                log->append.used += put;
+                wal->append.used += put;
                 frames[i].position = position;
                 position += put;
             }
-            log_store(&log->appended, position);
-            METRIC_ADD(log->stats.frames, n);
-            METRIC_ADD(log->stats.bytes, bytes);
+            log_store(&wal->appended, position);
+            METRIC_ADD(wal->stats.frames, n);
+            METRIC_ADD(wal->stats.bytes, bytes);
         } else {
-            log->no_memory = wake = true;
+            wal->no_memory = wake = true;
         }
     }
-    pthread_mutex_unlock(&log->lock);
-    if (wake) pthread_cond_signal(&log->wake);
+    pthread_mutex_unlock(&wal->lock);
+    if (wake) pthread_cond_signal(&wal->wake);
     return position;
 }
 
-uint64_t log_append(struct log *log, struct log_frame *frames, size_t n)
+uint64_t log_append(struct log *wal, struct log_frame *frames, size_t n)
 {
-    uint64_t position = log_gather(log, frames, n);
+    uint64_t position = log_gather(wal, frames, n);
 
-    if (__atomic_load_n(&log->sync, __ATOMIC_RELAXED) == LOG_SYNC_ALWAYS) log_write(log);
+    if (__atomic_load_n(&wal->sync, __ATOMIC_RELAXED) == LOG_SYNC_ALWAYS) log_write(wal);
     return position;
 }
 
@@ -218,28 +220,28 @@ uint64_t log_append(struct log *log, struct log_frame *frames, size_t n)
 /* pack_now() returns true if this append should try compression. Incompressible payloads tend to
  * come in runs, so each failed attempt doubles the number of appends that skip it. The counters are
  * only a heuristic, so relaxed atomics are enough. */
-static bool pack_now(struct log *log)
+static bool pack_now(struct log *wal)
 {
-    uint32_t skip = METRIC_READ(log->pack_skip);
+    uint32_t skip = METRIC_READ(wal->pack_skip);
 
-    if (skip > 0) METRIC_SET(log->pack_skip, skip - 1);
+    if (skip > 0) METRIC_SET(wal->pack_skip, skip - 1);
     return skip == 0;
 }
 
-static void pack_tried(struct log *log, bool shrank)
+static void pack_tried(struct log *wal, bool shrank)
 {
-    uint32_t misses = shrank ? 0 : METRIC_READ(log->pack_misses) + 1;
+    uint32_t misses = shrank ? 0 : METRIC_READ(wal->pack_misses) + 1;
 
     if (misses > PACK_MISSES_MAX) misses = PACK_MISSES_MAX;
-    METRIC_SET(log->pack_misses, misses);
-    METRIC_SET(log->pack_skip, (1u << misses) - 1);
+    METRIC_SET(wal->pack_misses, misses);
+    METRIC_SET(wal->pack_skip, (1u << misses) - 1);
 }
 
-uint64_t log_gather(struct log *log, struct log_frame *frames, size_t n)
+uint64_t log_gather(struct log *wal, struct log_frame *frames, size_t n)
 {
     struct frame_packed few[FRAMES_ON_STACK], *packed = few;
     uint64_t bytes = 0, position = 0;
-    size_t room = 0, used = 0;
+    size_t scratch_bytes = 0, used = 0;
     char *scratch = NULL;
 
     LOOM_ASSERT(n > 0);
@@ -247,22 +249,22 @@ uint64_t log_gather(struct log *log, struct log_frame *frames, size_t n)
         LOOM_ASSERT(frames[i].payload.bytes <= LOG_PAYLOAD_MAX);
         LOOM_ASSERT(frames[i].group < LOG_GROUPS_MAX);
         LOOM_ASSERT(frames[i].kind >= LOG_ENTRY && frames[i].kind <= LOG_COMMIT);
-        room += frame_pack_room(frames[i].payload);
+        scratch_bytes += frame_pack_room(frames[i].payload);
     }
     if (n > FRAMES_ON_STACK) packed = mem_alloc(MEM_BUFFER, n * sizeof *packed);
-    if (room > 0 && pack_now(log)) scratch = mem_alloc(MEM_BUFFER, room);
+    if (scratch_bytes > 0 && pack_now(wal)) scratch = mem_alloc(MEM_BUFFER, scratch_bytes);
     if (packed != NULL) {
         for (size_t i = 0; i < n; i++) {
             used += frame_pack(frames[i].payload, scratch ? scratch + used : NULL, &packed[i]);
             bytes += frame_bytes(packed[i].stored.bytes);
         }
-        if (scratch != NULL) pack_tried(log, used > 0);
-        position = add(log, frames, packed, n, bytes);
+        if (scratch != NULL) pack_tried(wal, used > 0);
+        position = add(wal, frames, packed, n, bytes);
     } else {
-        pthread_mutex_lock(&log->lock);
-        log->no_memory = true;
-        pthread_cond_signal(&log->wake);
-        pthread_mutex_unlock(&log->lock);
+        pthread_mutex_lock(&wal->lock);
+        wal->no_memory = true;
+        pthread_cond_signal(&wal->wake);
+        pthread_mutex_unlock(&wal->lock);
     }
     mem_free(MEM_BUFFER, scratch);
     if (packed != few) mem_free(MEM_BUFFER, packed);
@@ -273,94 +275,94 @@ uint64_t log_gather(struct log *log, struct log_frame *frames, size_t n)
 
 /* wait_for_retired() wakes the WAL thread and waits until it has synced some of the full (retired)
  * segments. The caller holds wal->writing. */
-static void wait_for_retired(struct log *log)
+static void wait_for_retired(struct log *wal)
 {
-    pthread_mutex_lock(&log->lock);
-    pthread_cond_signal(&log->wake);
-    pthread_mutex_unlock(&log->lock);
-    pthread_cond_wait(&log->retired_less, &log->writing);
+    pthread_mutex_lock(&wal->lock);
+    pthread_cond_signal(&wal->wake);
+    pthread_mutex_unlock(&wal->lock);
+    pthread_cond_wait(&wal->retired_less, &wal->writing);
 }
 
-int log_write(struct log *log)
+int log_write(struct log *wal)
 {
     struct error error = {0};
     int rc = 0;
 
-    if (log_failed(log)) return LOOM_E_IO;
-    if (__atomic_load_n(&log->sync, __ATOMIC_RELAXED) == LOG_SYNC_ALWAYS) {
-        pthread_mutex_lock(&log->lock);
-        if (log->idle && log->append.used > 0) pthread_cond_signal(&log->wake);
-        pthread_mutex_unlock(&log->lock);
+    if (log_failed(wal)) return LOOM_E_IO;
+    if (__atomic_load_n(&wal->sync, __ATOMIC_RELAXED) == LOG_SYNC_ALWAYS) {
+        pthread_mutex_lock(&wal->lock);
+        if (wal->idle && wal->append.used > 0) pthread_cond_signal(&wal->wake);
+        pthread_mutex_unlock(&wal->lock);
         return 0;
     }
-    pthread_mutex_lock(&log->writing);
-    if (log_flag(&log->stuck) && log_now_ms() < log_load(&log->retry_ms)) {
-        pthread_mutex_unlock(&log->writing);
+    pthread_mutex_lock(&wal->writing);
+    if (log_flag(&wal->stuck) && log_now_ms() < log_load(&wal->retry_ms)) {
+        pthread_mutex_unlock(&wal->writing);
         return LOOM_E_NOSPACE;
     }
-    while ((rc = log_pending(log, false, &error)) == LOOM_E_BUSY && !log_failed(log))
-        wait_for_retired(log);
-    if (rc == 0) rc = log_room(log, &error);
-    if (rc == LOOM_E_NOSPACE) log_accepts_update(log);
-    pthread_mutex_unlock(&log->writing);
-    log_nudge(log);
+    while ((rc = log_pending(wal, false, &error)) == LOOM_E_BUSY && !log_failed(wal))
+        wait_for_retired(wal);
+    if (rc == 0) rc = log_room(wal, &error);
+    if (rc == LOOM_E_NOSPACE) log_accepts_update(wal);
+    pthread_mutex_unlock(&wal->writing);
+    log_nudge(wal);
     if (rc == 0 || rc == LOOM_E_NOSPACE) return rc;
-    if (rc != LOOM_E_BUSY) log_fail(log, &error);
+    if (rc != LOOM_E_BUSY) log_fail(wal, &error);
     return LOOM_E_IO;
 }
 
-void log_sync_soon(struct log *log)
+void log_sync_soon(struct log *wal)
 {
-    pthread_mutex_lock(&log->lock);
-    if (log->sync != LOG_SYNC_ALWAYS) log->flush_to = log->durable_to = log->appended;
-    if (log->idle) pthread_cond_signal(&log->wake);
-    pthread_mutex_unlock(&log->lock);
+    pthread_mutex_lock(&wal->lock);
+    if (wal->sync != LOG_SYNC_ALWAYS) wal->flush_to = wal->durable_to = wal->appended;
+    if (wal->idle) pthread_cond_signal(&wal->wake);
+    pthread_mutex_unlock(&wal->lock);
 }
 
-int log_flush(struct log *log, uint64_t timeout_ms)
+int log_flush(struct log *wal, uint64_t timeout_ms)
 {
     struct timespec deadline = log_timespec(log_now_ms() + timeout_ms);
     uint64_t target;
     int rc = 0;
 
-    if (log->settings.inline_only) return log_work_inline(log);
-    pthread_mutex_lock(&log->lock);
-    target = log->appended;
-    if (log->flush_to < target) log->flush_to = target;
-    pthread_cond_signal(&log->wake);
-    while (!log->failed && log_load(&log->durable) < target && rc == 0)
-        rc = pthread_cond_timedwait(&log->done, &log->lock, &deadline);
-    rc = log_load(&log->durable) >= target ? 0 : log->failed ? LOOM_E_IO : LOOM_E_TIMEOUT;
-    pthread_mutex_unlock(&log->lock);
+    if (wal->settings.inline_only) return log_work_inline(wal);
+    pthread_mutex_lock(&wal->lock);
+    target = wal->appended;
+    if (wal->flush_to < target) wal->flush_to = target;
+    pthread_cond_signal(&wal->wake);
+    while (!wal->failed && log_load(&wal->durable) < target && rc == 0)
+        rc = pthread_cond_timedwait(&wal->done, &wal->lock, &deadline);
+    rc = log_load(&wal->durable) >= target ? 0 : wal->failed ? LOOM_E_IO : LOOM_E_TIMEOUT;
+    pthread_mutex_unlock(&wal->lock);
     return rc;
 }
 
 /* ---- accessors and settings ------------------------------------------------------------------ */
 
-uint64_t log_position(const struct log *log) { return log_load(&log->appended); }
-uint64_t log_durable_position(const struct log *log) { return log_load(&log->durable); }
-uint64_t log_oldest(const struct log *log) { return log_load(&log->oldest); }
-const struct log_stats *log_stats(const struct log *log) { return &log->stats; }
+uint64_t log_position(const struct log *wal) { return log_load(&wal->appended); }
+uint64_t log_durable_position(const struct log *wal) { return log_load(&wal->durable); }
+uint64_t log_oldest(const struct log *wal) { return log_load(&wal->oldest); }
+const struct log_stats *log_stats(const struct log *wal) { return &wal->stats; }
 
-bool log_accepts(const struct log *log) { return __atomic_load_n(&log->accepts, __ATOMIC_RELAXED); }
+bool log_accepts(const struct log *wal) { return __atomic_load_n(&wal->accepts, __ATOMIC_RELAXED); }
 
-void log_release(struct log *log, uint64_t position)
+void log_release(struct log *wal, uint64_t position)
 {
-    pthread_mutex_lock(&log->lock);
-    if (position > log_load(&log->released)) {
-        log_store(&log->released, position);
-        log->chores_wanted = true;
-        pthread_cond_signal(&log->wake);
+    pthread_mutex_lock(&wal->lock);
+    if (position > log_load(&wal->released)) {
+        log_store(&wal->released, position);
+        wal->chores_wanted = true;
+        pthread_cond_signal(&wal->wake);
     }
-    pthread_mutex_unlock(&log->lock);
+    pthread_mutex_unlock(&wal->lock);
 }
 
-void log_set_sync(struct log *log, enum log_sync sync, uint32_t interval_ms)
+void log_set_sync(struct log *wal, enum log_sync sync, uint32_t interval_ms)
 {
-    pthread_mutex_lock(&log->lock);
-    if (log->sync == LOG_SYNC_ALWAYS) log->flush_to = log->durable_to = log->appended;
-    __atomic_store_n(&log->sync, sync, __ATOMIC_RELAXED);
-    log->interval_ms = interval_ms;
-    pthread_cond_signal(&log->wake);
-    pthread_mutex_unlock(&log->lock);
+    pthread_mutex_lock(&wal->lock);
+    if (wal->sync == LOG_SYNC_ALWAYS) wal->flush_to = wal->durable_to = wal->appended;
+    __atomic_store_n(&wal->sync, sync, __ATOMIC_RELAXED);
+    wal->interval_ms = interval_ms;
+    pthread_cond_signal(&wal->wake);
+    pthread_mutex_unlock(&wal->lock);
 }

@@ -155,7 +155,7 @@ struct log_recovery {
 int log_open(const struct log_settings *settings, const struct log_recovery *recovery,
              struct log **ret, struct log_report *ret_report, struct error *error);
 /* wal_close() writes and syncs the remaining frames, stops the WAL thread and frees wal. */
-void log_close(struct log *log);
+void log_close(struct log *wal);
 
 /* wal_append() appends n frames as an atomic batch: recovery delivers all of them or none. It
  * copies the frames and sets the position of each. With sync = always it wakes the WAL thread. A
@@ -164,10 +164,10 @@ void log_close(struct log *log);
  * memory. No later frame is accepted in that case.
  * Thread: any.
  * Cost: about one copy and one CRC of the payloads. */
-uint64_t log_append(struct log *log, struct log_frame *frames, size_t n);
+uint64_t log_append(struct log *wal, struct log_frame *frames, size_t n);
 /* wal_append_deferred() is like wal_append() but does not wake the WAL thread. The caller may
  * append more in this event-loop iteration and must then call wal_write(). */
-uint64_t log_gather(struct log *log, struct log_frame *frames, size_t n);
+uint64_t log_gather(struct log *wal, struct log_frame *frames, size_t n);
 /* wal_write() is called at the end of an event-loop iteration. With sync = interval or never it
  * passes all appended frames to the kernel. With sync = always it only wakes the WAL thread and
  * returns 0; durable() follows after the sync.
@@ -175,41 +175,41 @@ uint64_t log_gather(struct log *log, struct log_frame *frames, size_t n);
  * full and a frame that any thread appended before this call is still only in memory. The caller
  * must then hold back its replies. It can call again, which retries the write at most every 250 ms.
  * Or it can wait for durable(), because the WAL thread retries at the same rate. */
-int log_write(struct log *log);
+int log_write(struct log *wal);
 /* wal_sync_here() writes and syncs on the caller's thread, for sync = always. This saves two thread
  * switches and is meant for a thread that has no other client to serve. durable() is not called, so
  * the caller must complete the requests that wait for it.
  * Errors: LOOM_E_BUSY if the WAL thread does the work instead. That thread is woken if necessary,
  * and durable() follows as after wal_write(). */
-int log_sync_here(struct log *log);
+int log_sync_here(struct log *wal);
 /* wal_sync_soon() makes the WAL thread write and sync all appended frames as soon as possible and
  * then call durable(), under any sync policy. It is for state that must be on disk before the node
  * acts on it. */
-void log_sync_soon(struct log *log);
+void log_sync_soon(struct log *wal);
 /* wal_flush() blocks until all appended frames are on disk, under any sync policy.
  * Errors: LOOM_E_IO, LOOM_E_TIMEOUT.
  * Thread: any but an event-loop thread. */
-int log_flush(struct log *log, uint64_t timeout_ms);
+int log_flush(struct log *wal, uint64_t timeout_ms);
 
 /* wal_position() returns the position after the last appended frame. */
-uint64_t log_position(const struct log *log);
+uint64_t log_position(const struct log *wal);
 /* wal_durable_position() returns the position up to which the WAL is on disk. It costs one acquire
  * load. */
-uint64_t log_durable_position(const struct log *log);
+uint64_t log_durable_position(const struct log *wal);
 /* wal_accepts() returns true if the disk has space for more frames. Space is set aside for frames
  * that were accepted before it began to return false. It costs one relaxed load. */
-bool log_accepts(const struct log *log);
+bool log_accepts(const struct log *wal);
 /* wal_refusal() sets *why to the reason why wal_accepts() has just returned false. The space()
  * callback receives the same reason later.
  * Thread: any. */
-void log_refusal(struct log *log, struct error *why);
+void log_refusal(struct log *wal, struct error *why);
 /* wal_release() allows the segments that end at or before position to be deleted. */
-void log_release(struct log *log, uint64_t position);
+void log_release(struct log *wal, uint64_t position);
 /* wal_oldest() returns the first position of the oldest segment. */
-uint64_t log_oldest(const struct log *log);
+uint64_t log_oldest(const struct log *wal);
 /* wal_set_sync() changes the sync policy of a running WAL. */
-void log_set_sync(struct log *log, enum log_sync sync, uint32_t interval_ms);
-const struct log_stats *log_stats(const struct log *log);
+void log_set_sync(struct log *wal, enum log_sync sync, uint32_t interval_ms);
+const struct log_stats *log_stats(const struct log *wal);
 
 /* ---- reading back ---------------------------------------------------------------------------- */
 
@@ -236,7 +236,7 @@ void log_reading_free(struct log_reading *reading);
  * Errors: LOOM_E_INVALID if the position was released; LOOM_E_CORRUPT, LOOM_E_IO, LOOM_E_NOMEM.
  * Each sets error.
  * Thread: any. */
-int log_read(struct log *log, uint64_t position, struct log_reading *reading, struct error *error);
+int log_read(struct log *wal, uint64_t position, struct log_reading *reading, struct error *error);
 
 /* ---- offline: for loomctl ------------------------------------------------------------------ */
 

@@ -112,10 +112,10 @@ static inline void log_flag_set(bool *at, bool value)
 {
     __atomic_store_n(at, value, __ATOMIC_RELEASE);
 }
-static inline bool log_failed(const struct log *log) { return log_flag(&log->failed); }
+static inline bool log_failed(const struct log *wal) { return log_flag(&wal->failed); }
 /* wal_fail() makes the WAL reject all further operations. Only the first call invokes fatal(). The
  * caller must hold neither mutex. */
-void log_fail(struct log *log, const struct error *why);
+void log_fail(struct log *wal, const struct error *why);
 uint64_t log_now_ms(void);
 static inline struct timespec log_timespec(uint64_t ms)
 {
@@ -128,38 +128,38 @@ static inline struct timespec log_timespec(uint64_t ms)
  * is true on the WAL thread, and a full segment is then synced before the next one begins.
  * Errors: LOOM_E_NOSPACE if the disk is full; retry at wal->retry_ms, which is WAL_SPACE_CHECK_MS
  * later. LOOM_E_BUSY if too many full segments wait to be synced. LOOM_E_IO. */
-int log_pending(struct log *log, bool strict, struct error *error);
+int log_pending(struct log *wal, bool strict, struct error *error);
 /* wal_rotate() seals the current segment and begins a new one with space for at least bytes of
  * frames. The caller holds writing. */
-int log_rotate(struct log *log, uint64_t bytes, bool strict, struct error *error);
+int log_rotate(struct log *wal, uint64_t bytes, bool strict, struct error *error);
 /* wal_begin_first() creates the segment that follows the recovered segments. Only wal_open() calls
  * it. */
-int log_begin_first(struct log *log, struct error *error);
+int log_begin_first(struct log *wal, struct error *error);
 /* wal_sync_files() syncs everything that has been written and advances wal->durable.
  * Thread: the WAL thread. */
-int log_sync_files(struct log *log, struct error *error);
+int log_sync_files(struct log *wal, struct error *error);
 /* wal_sync_dir() syncs the data directory, which makes renames and deletions durable. */
-int log_sync_names(struct log *log, struct error *error);
+int log_sync_names(struct log *wal, struct error *error);
 /* wal_close_mark() writes and syncs a close mark after the last frame, to record a clean shutdown.
  * Thread: the WAL thread. */
-int log_close_mark(struct log *log, struct error *error);
+int log_close_mark(struct log *wal, struct error *error);
 void log_buffer_free(struct log_buffer *buffer);
 
 /* The following functions are defined in wal_space.c. */
 
 /* wal_accepts_update() recomputes the result of wal_accepts(). The caller holds writing. */
-void log_accepts_update(struct log *log);
+void log_accepts_update(struct log *wal);
 /* wal_ensure_space() makes sure that the next segment file is ready when the current segment is
  * nearly full. It finishes the file if the WAL thread has not done so yet. If the disk has no space
  * for it, the WAL stops accepting writes. The caller holds writing.
  * Errors: LOOM_E_IO. */
-int log_room(struct log *log, struct error *error);
+int log_room(struct log *wal, struct error *error);
 /* wal_maintain() does one small step of background work: checking free space, deleting a released
  * segment and preallocating the next one. busy means that frames wait to be written. *ret_next_ms
  * receives the wal_now_ms() time of the next step: 0 means immediately, and WAL_NEVER means that no
  * step is scheduled.
  * Thread: the WAL thread. */
-int log_chores(struct log *log, bool busy, uint64_t now_ms, uint64_t *ret_next_ms,
+int log_chores(struct log *wal, bool busy, uint64_t now_ms, uint64_t *ret_next_ms,
                struct error *error);
 
 /* The following functions are defined in wal_thread.c. */
@@ -167,11 +167,11 @@ int log_chores(struct log *log, bool busy, uint64_t now_ms, uint64_t *ret_next_m
 void *log_thread(void *arg);
 /* wal_work_inline() does the WAL thread's pending work on the caller's thread. It is used when
  * inline_only is set. */
-int log_work_inline(struct log *log);
+int log_work_inline(struct log *wal);
 /* wal_notify_thread() is called after a write or a failed attempt to write. It wakes the WAL thread
  * if that thread would otherwise sleep past its next deadline. The usual case needs only atomic
  * operations. The caller must not hold lock. */
-void log_nudge(struct log *log);
+void log_nudge(struct log *wal);
 
 static inline uint64_t sooner(uint64_t a_ms, uint64_t b_ms) { return a_ms < b_ms ? a_ms : b_ms; }
 

@@ -33,7 +33,7 @@ static int reserve_reading(struct log_reading *reading, size_t bytes)
 
 static int reading_no_memory(struct error *error)
 {
-    return error_set(error, LOOM_E_NOMEM, "no memory to read the log back");
+    return error_set(error, LOOM_E_NOMEM, "cannot read the WAL: out of memory");
 }
 
 /* unpack() verifies and decodes the complete frame at at into reading->frame. */
@@ -44,8 +44,7 @@ static int unpack(struct log_reading *reading, const char *at, const struct fram
         frame_unpack(head, at + FRAME_HEAD_BYTES, &reading->unpacked, &reading->unpacked_room,
                      &reading->frame) != 0)
         return error_set(error, LOOM_E_CORRUPT,
-                         "the log at position %" PRIu64 ": the payload does not check out",
-                         position);
+                         "corrupt WAL frame at position %" PRIu64 ": invalid payload", position);
     reading->frame.position = position;
     return 0;
 }
@@ -66,34 +65,34 @@ static int copy_frame(struct log_reading *reading, const struct log_buffer *buff
 
 /* from_memory() copies the frame at position if it is still in a memory buffer. It returns 1 if it
  * did, 0 if the frame is in a file, or an error. The caller holds wal->writing. */
-static int from_memory(struct log *log, uint64_t position, struct log_reading *reading)
+static int from_memory(struct log *wal, uint64_t position, struct log_reading *reading)
 {
-    uint64_t written = log_load(&log->written), left = log->write.used - log->write_at;
+    uint64_t written = log_load(&wal->written), left = wal->write.used - wal->write_at;
     int rc = 0;
 
     if (position < written) return 0;
-    pthread_mutex_lock(&log->lock);
+    pthread_mutex_lock(&wal->lock);
     if (position - written < left)
-        rc = copy_frame(reading, &log->write, log->write_at + (position - written));
-    else if (position < log->appended)
-        rc = copy_frame(reading, &log->append, position - written - left);
+        rc = copy_frame(reading, &wal->write, wal->write_at + (position - written));
+    else if (position < wal->appended)
+        rc = copy_frame(reading, &wal->append, position - written - left);
     else rc = LOOM_E_INVALID;
-    pthread_mutex_unlock(&log->lock);
+    pthread_mutex_unlock(&wal->lock);
     return rc;
 }
 
 /* ---- reading from segment files -------------------------------------------------------------- */
 
 /* find() returns the segment that contains position, or NULL. The caller holds wal->writing. */
-static const struct segment *find(const struct log *log, uint64_t position)
+static const struct segment *find(const struct log *wal, uint64_t position)
 {
-    for (size_t i = log->n_segments; i > 0; i--)
-        if (log->segments[i - 1].first <= position && position < log->segments[i - 1].end)
-            return &log->segments[i - 1];
+    for (size_t i = wal->n_segments; i > 0; i--)
+        if (wal->segments[i - 1].first <= position && position < wal->segments[i - 1].end)
+            return &wal->segments[i - 1];
     return NULL;
 }
 
-static int open_segment(struct log *log, const struct segment *segment, struct log_reading *reading,
+static int open_segment(struct log *wal, const struct segment *segment, struct log_reading *reading,
                         struct error *error)
 {
     struct segment opened;
@@ -103,10 +102,10 @@ static int open_segment(struct log *log, const struct segment *segment, struct l
     if (reading->open) reading->disk->ops->close(reading->disk, reading->fd);
     reading->open = false;
     reading->n = 0;
-    rc = segment_open(log->settings.disk, log->dir, segment->number, DISK_READ, &opened,
+    rc = segment_open(wal->settings.disk, wal->dir, segment->number, DISK_READ, &opened,
                       &reading->fd, error);
     if (rc != 0) return rc;
-    reading->disk = log->settings.disk;
+    reading->disk = wal->settings.disk;
     reading->open = true;
     reading->segment = opened.number;
     reading->first = opened.first;
@@ -117,7 +116,7 @@ static int open_segment(struct log *log, const struct segment *segment, struct l
 /* need_wal_bytes() makes sure that the bytes [offset, offset + bytes) of the file are in the
  * buffer. It reads ahead, but keeps nothing past the file offset end, because that part had not
  * been written yet. */
-static int need_log_bytes(struct log_reading *reading, uint64_t offset, size_t bytes, uint64_t end,
+static int need_wal_bytes(struct log_reading *reading, uint64_t offset, size_t bytes, uint64_t end,
                           struct error *error)
 {
     size_t want = bytes > AHEAD_BYTES ? bytes : AHEAD_BYTES;
@@ -128,14 +127,14 @@ static int need_log_bytes(struct log_reading *reading, uint64_t offset, size_t b
     reading->n = 0;
     got = disk_read_all(reading->disk, reading->fd, offset, reading->at, want);
     if (got < 0)
-        return error_set(error, LOOM_E_IO, "segment %" PRIu64 " of the log cannot be read: %s",
+        return error_set(error, LOOM_E_IO, "cannot read WAL segment %" PRIu64 ": %s",
                          reading->segment, strerror((int)-got));
     if ((uint64_t)got > end - offset) got = (ssize_t)(end - offset);
     reading->from = offset;
     reading->n = (size_t)got;
     if ((size_t)got >= bytes) return 0;
-    return error_set(error, LOOM_E_CORRUPT, "segment %" PRIu64 " of the log ends too soon",
-                     reading->segment);
+    return error_set(error, LOOM_E_CORRUPT,
+                     "corrupt WAL segment %" PRIu64 ": unexpected end of file", reading->segment);
 }
 
 static int from_file(struct log_reading *reading, uint64_t position, uint64_t written,
@@ -144,39 +143,38 @@ static int from_file(struct log_reading *reading, uint64_t position, uint64_t wr
     uint64_t offset = SEGMENT_HEADER_BYTES + (position - reading->first);
     uint64_t end = SEGMENT_HEADER_BYTES + (written - reading->first);
     struct frame_head head;
-    int rc = need_log_bytes(reading, offset, FRAME_HEAD_BYTES, end, error);
+    int rc = need_wal_bytes(reading, offset, FRAME_HEAD_BYTES, end, error);
 
     if (rc == 0 &&
         !frame_head_get(reading->at + (offset - reading->from), reading->seed, position, &head))
         rc = error_set(error, LOOM_E_CORRUPT,
-                       "the log at position %" PRIu64 ": no frame begins "
-                       "there",
-                       position);
-    if (rc == 0) rc = need_log_bytes(reading, offset, frame_bytes(head.stored_bytes), end, error);
+                       "invalid WAL position %" PRIu64 ": no frame begins there", position);
+    if (rc == 0) rc = need_wal_bytes(reading, offset, frame_bytes(head.stored_bytes), end, error);
     if (rc == 0)
         rc = unpack(reading, reading->at + (offset - reading->from), &head, position, error);
     return rc;
 }
 
-int log_read(struct log *log, uint64_t position, struct log_reading *reading, struct error *error)
+int log_read(struct log *wal, uint64_t position, struct log_reading *reading, struct error *error)
 {
     const struct segment *segment = NULL;
     struct frame_head head;
     uint64_t written;
     int rc;
 
-    pthread_mutex_lock(&log->writing);
-    written = log_load(&log->written);
-    rc = from_memory(log, position, reading);
+    pthread_mutex_lock(&wal->writing);
+    written = log_load(&wal->written);
+    rc = from_memory(wal, position, reading);
     if (rc == 0) {
-        segment = find(log, position);
+        segment = find(wal, position);
         if (segment == NULL) rc = LOOM_E_INVALID;
-        else rc = open_segment(log, segment, reading, error);
+        else rc = open_segment(wal, segment, reading, error);
     }
-    pthread_mutex_unlock(&log->writing);
+    pthread_mutex_unlock(&wal->writing);
     if (rc == LOOM_E_INVALID)
-        return error_set(error, rc, "the log from %" PRIu64 " on is there, not position %" PRIu64,
-                         log_oldest(log), position);
+        return error_set(
+            error, rc, "WAL position not available: the oldest is %" PRIu64 ", requested %" PRIu64,
+            log_oldest(wal), position);
     if (rc == LOOM_E_NOMEM) return reading_no_memory(error);
     if (rc < 0) return rc;
     if (rc == 0) return from_file(reading, position, written, error);

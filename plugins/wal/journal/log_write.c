@@ -12,141 +12,144 @@ void log_buffer_free(struct log_buffer *buffer)
     *buffer = (struct log_buffer){0};
 }
 
-static struct segment *current(struct log *log) { return &log->segments[log->n_segments - 1]; }
+static struct segment *current(struct log *wal) { return &wal->segments[wal->n_segments - 1]; }
 
 /* ---- the next segment ------------------------------------------------------------------------ */
 
-static int segments_grow(struct log *log)
+static int segments_grow(struct log *wal)
 {
-    size_t room = log->room_segments ? log->room_segments * 2 : 16;
+    size_t capacity = wal->room_segments ? wal->room_segments * 2 : 16;
     struct segment *grown;
 
-    if (log->n_segments < log->room_segments) return 0;
-    grown = mem_realloc(MEM_BUFFER, log->segments, room * sizeof *grown);
+    if (wal->n_segments < wal->room_segments) return 0;
+    grown = mem_realloc(MEM_BUFFER, wal->segments, capacity * sizeof *grown);
     if (grown == NULL) return LOOM_E_NOMEM;
-    log->segments = grown;
-    log->room_segments = room;
+    wal->segments = grown;
+    wal->room_segments = capacity;
     return 0;
 }
 
-int log_sync_names(struct log *log, struct error *error)
+int log_sync_names(struct log *wal, struct error *error)
 {
-    int rc = log->settings.disk->ops->sync_names(log->settings.disk, log->folder);
+    int rc = wal->settings.disk->ops->sync_names(wal->settings.disk, wal->folder);
 
     if (rc == 0) return 0;
-    return error_set(error, LOOM_E_IO, "%s: cannot be synced: %s", log->dir, strerror(-rc));
+    return error_set(error, LOOM_E_IO, "cannot sync data directory %s: %s", wal->dir,
+                     strerror(-rc));
 }
 
 /* sync_retired() syncs and closes the full segments, and syncs the directory if it has changed.
  * Only the WAL thread calls it. */
-static int sync_retired(struct log *log, struct error *error)
+static int sync_retired(struct log *wal, struct error *error)
 {
-    struct disk *disk = log->settings.disk;
+    struct disk *disk = wal->settings.disk;
     int rc = 0;
 
-    for (size_t i = 0; i < log->n_retired && rc == 0; i++)
-        rc = disk->ops->sync(disk, log->retired[i]);
+    for (size_t i = 0; i < wal->n_retired && rc == 0; i++)
+        rc = disk->ops->sync(disk, wal->retired[i]);
     if (rc != 0)
-        return error_set(error, LOOM_E_IO, "%s: a full segment cannot be synced: %s", log->dir,
+        return error_set(error, LOOM_E_IO, "cannot sync a full WAL segment in %s: %s", wal->dir,
                          strerror(-rc));
-    if (log->dir_dirty && (rc = log_sync_names(log, error)) != 0) return rc;
-    for (size_t i = 0; i < log->n_retired; i++) disk->ops->close(disk, log->retired[i]);
-    __atomic_store_n(&log->n_retired, 0, __ATOMIC_RELAXED);
-    log->dir_dirty = false;
-    pthread_cond_broadcast(&log->retired_less);
+    if (wal->dir_dirty && (rc = log_sync_names(wal, error)) != 0) return rc;
+    for (size_t i = 0; i < wal->n_retired; i++) disk->ops->close(disk, wal->retired[i]);
+    __atomic_store_n(&wal->n_retired, 0, __ATOMIC_RELAXED);
+    wal->dir_dirty = false;
+    pthread_cond_broadcast(&wal->retired_less);
     return 0;
 }
 
 /* seal() writes a seal after the last frame of the current segment. If strict is true, it also
  * syncs everything up to the seal. */
-static int seal(struct log *log, bool strict, struct error *error)
+static int seal(struct log *wal, bool strict, struct error *error)
 {
-    struct segment *segment = current(log);
-    struct disk *disk = log->settings.disk;
+    struct segment *segment = current(wal);
+    struct disk *disk = wal->settings.disk;
     char mark[FRAME_HEAD_BYTES];
     int rc = 0;
 
     if (!segment->sealed) {
         frame_put_mark(mark, FRAME_SEAL, segment->n_frames, segment->end);
-        frame_finish(mark, segment->seed, segment->end, log_load(&log->durable));
+        frame_finish(mark, segment->seed, segment->end, log_load(&wal->durable));
         rc =
-            disk_write_all(disk, log->fd, segment_offset(segment, segment->end), mark, sizeof mark);
-        if (rc != 0) return segment_io(error, log->dir, segment->number, "cannot be written", rc);
+            disk_write_all(disk, wal->fd, segment_offset(segment, segment->end), mark, sizeof mark);
+        if (rc != 0) return segment_io(error, wal->dir, segment->number, "write", rc);
         segment->sealed = true;
     }
     if (!strict) return 0;
-    rc = disk->ops->sync(disk, log->fd);
-    if (rc != 0) return segment_io(error, log->dir, segment->number, "cannot be synced", rc);
-    METRIC_ADD(log->stats.syncs, 1);
-    return sync_retired(log, error);
+    rc = disk->ops->sync(disk, wal->fd);
+    if (rc != 0) return segment_io(error, wal->dir, segment->number, "sync", rc);
+    METRIC_ADD(wal->stats.syncs, 1);
+    return sync_retired(wal, error);
 }
 
-static void segment_added(struct log *log, const struct segment *segment, int fd)
+static void segment_added(struct log *wal, const struct segment *segment, int fd)
 {
-    log->segments[log->n_segments++] = *segment;
-    log->fd = fd;
-    METRIC_SET(log->stats.segments, log->n_segments);
-    METRIC_ADD(log->stats.disk_bytes, segment->bytes);
-    if (log->n_segments == 1) log_store(&log->oldest, segment->first);
+    wal->segments[wal->n_segments++] = *segment;
+    wal->fd = fd;
+    METRIC_SET(wal->stats.segments, wal->n_segments);
+    METRIC_ADD(wal->stats.disk_bytes, segment->bytes);
+    if (wal->n_segments == 1) log_store(&wal->oldest, segment->first);
 }
 
-static void retire(struct log *log, int fd)
+static void retire(struct log *wal, int fd)
 {
-    log->retired[log->n_retired] = fd;
-    __atomic_store_n(&log->n_retired, log->n_retired + 1, __ATOMIC_RELAXED);
+    wal->retired[wal->n_retired] = fd;
+    __atomic_store_n(&wal->n_retired, wal->n_retired + 1, __ATOMIC_RELAXED);
 }
 
-int log_rotate(struct log *log, uint64_t bytes, bool strict, struct error *error)
+int log_rotate(struct log *wal, uint64_t bytes, bool strict, struct error *error)
 {
     uint64_t need = bytes + SEGMENT_OVERHEAD_BYTES;
-    struct segment next = {.number = current(log)->number + 1};
-    int fd, old = log->fd, rc;
+    struct segment next = {.number = current(wal)->number + 1};
+    int fd, old = wal->fd, rc;
 
-    if (need < log->settings.segment_bytes) need = log->settings.segment_bytes;
-    if (!strict && log->n_retired == LOG_RETIRED_MAX) return LOOM_E_BUSY;
-    if (segments_grow(log) != 0)
-        return error_set(error, LOOM_E_NOMEM, "no memory for the table of segments");
-    rc = prepare_hold(&log->prepare, need, error);
+    if (need < wal->settings.segment_bytes) need = wal->settings.segment_bytes;
+    if (!strict && wal->n_retired == LOG_RETIRED_MAX) return LOOM_E_BUSY;
+    if (segments_grow(wal) != 0)
+        return error_set(error, LOOM_E_NOMEM,
+                         "cannot grow the table of WAL segments: out of memory");
+    rc = prepare_hold(&wal->prepare, need, error);
     if (rc != 0) return rc;
-    rc = seal(log, strict, error);
+    rc = seal(wal, strict, error);
     if (rc != 0) {
-        prepare_let_go(&log->prepare);
+        prepare_let_go(&wal->prepare);
         return rc;
     }
-    next.first = current(log)->end;
-    next.synced = strict ? next.first : log_load(&log->durable);
-    memcpy(next.node_uuid, log->settings.node_uuid, sizeof next.node_uuid);
-    rc = prepare_name(&log->prepare, &next, &fd, error);
+    next.first = current(wal)->end;
+    next.synced = strict ? next.first : log_load(&wal->durable);
+    memcpy(next.node_uuid, wal->settings.node_uuid, sizeof next.node_uuid);
+    rc = prepare_name(&wal->prepare, &next, &fd, error);
     if (rc != 0) return rc;
-    if (strict) log->settings.disk->ops->close(log->settings.disk, old);
-    else retire(log, old);
-    segment_added(log, &next, fd);
-    log->dir_dirty = true;
+    if (strict) wal->settings.disk->ops->close(wal->settings.disk, old);
+    else retire(wal, old);
+    segment_added(wal, &next, fd);
+    wal->dir_dirty = true;
     if (!strict) return 0;
-    log->dir_dirty = false;
-    return log_sync_names(log, error);
+    wal->dir_dirty = false;
+    return log_sync_names(wal, error);
 }
 
-int log_begin_first(struct log *log, struct error *error)
+int log_begin_first(struct log *wal, struct error *error)
 {
     struct segment next = {.number = 1};
-    int fd, rc = segments_grow(log);
+    int fd, rc = segments_grow(wal);
 
-    if (rc != 0) return error_set(error, rc, "no memory for the table of segments");
-    if (log->n_segments > 0) next.number = current(log)->number + 1;
-    next.first = next.synced = log_load(&log->written);
-    memcpy(next.node_uuid, log->settings.node_uuid, sizeof next.node_uuid);
-    rc = prepare_hold(&log->prepare, log->settings.segment_bytes, error);
-    if (rc == 0) rc = prepare_name(&log->prepare, &next, &fd, error);
+    if (rc != 0)
+        return error_set(error, rc, "cannot grow the table of WAL segments: out of memory");
+    if (wal->n_segments > 0) next.number = current(wal)->number + 1;
+    next.first = next.synced = log_load(&wal->written);
+    memcpy(next.node_uuid, wal->settings.node_uuid, sizeof next.node_uuid);
+    rc = prepare_hold(&wal->prepare, wal->settings.segment_bytes, error);
+    if (rc == 0) rc = prepare_name(&wal->prepare, &next, &fd, error);
     if (rc != 0) return rc;
-    segment_added(log, &next, fd);
-    return log_sync_names(log, error);
+    segment_added(wal, &next, fd);
+    return log_sync_names(wal, error);
 }
 
 /* ---- frames ---------------------------------------------------------------------------------- */
 
 /* batch_bytes() returns the size of the atomic batch that begins at offset at in buffer. */
-static uint64_t bundle_bytes(const struct log_buffer *buffer, size_t at)
+static uint64_t batch_bytes(const struct log_buffer *buffer, size_t at)
 {
     size_t start = at;
     struct frame_head head;
@@ -160,116 +163,116 @@ static uint64_t bundle_bytes(const struct log_buffer *buffer, size_t at)
 
 /* finish_frames() completes the heads of the frames in [from, to) of the write buffer, which will
  * be written at position. It returns the number of frames. */
-static uint64_t finish_frames(struct log *log, size_t from, size_t to, uint64_t position)
+static uint64_t finish_frames(struct log *wal, size_t from, size_t to, uint64_t position)
 {
-    uint64_t synced = log_load(&log->durable), n = 0;
+    uint64_t synced = log_load(&wal->durable), n = 0;
 
     for (size_t at = from; at < to; n++) {
-        frame_finish(log->write.at + at, current(log)->seed, position + (at - from), synced);
-        at += frame_bytes(frame_head_peek(log->write.at + at).stored_bytes);
+        frame_finish(wal->write.at + at, current(wal)->seed, position + (at - from), synced);
+        at += frame_bytes(frame_head_peek(wal->write.at + at).stored_bytes);
     }
     return n;
 }
 
 /* batches_that_fit() returns the total size of the pending atomic batches that fit into the current
  * segment, or 0 if none fits. *ret_first_bytes receives the size of the first batch. */
-static size_t bundles_that_fit(struct log *log, uint64_t *ret_first_bytes)
+static size_t batches_that_fit(struct log *wal, uint64_t *ret_first_bytes)
 {
-    struct segment *segment = current(log);
-    uint64_t room = segment->bytes - FRAME_HEAD_BYTES - segment_offset(segment, segment->end);
-    size_t at = log->write_at;
+    struct segment *segment = current(wal);
+    uint64_t free_bytes = segment->bytes - FRAME_HEAD_BYTES - segment_offset(segment, segment->end);
+    size_t at = wal->write_at;
 
-    if (segment->sealed) room = 0;
-    *ret_first_bytes = bundle_bytes(&log->write, at);
-    while (at < log->write.used) {
-        uint64_t bytes = bundle_bytes(&log->write, at);
-        if (at - log->write_at + bytes > room) break;
+    if (segment->sealed) free_bytes = 0;
+    *ret_first_bytes = batch_bytes(&wal->write, at);
+    while (at < wal->write.used) {
+        uint64_t bytes = batch_bytes(&wal->write, at);
+        if (at - wal->write_at + bytes > free_bytes) break;
         at += bytes;
     }
-    return at - log->write_at;
+    return at - wal->write_at;
 }
 
-static int write_run(struct log *log, size_t bytes, struct error *error)
+static int write_run(struct log *wal, size_t bytes, struct error *error)
 {
-    struct segment *segment = current(log);
-    uint64_t n = finish_frames(log, log->write_at, log->write_at + bytes, segment->end);
-    int rc = disk_write_all(log->settings.disk, log->fd, segment_offset(segment, segment->end),
-                            log->write.at + log->write_at, bytes);
+    struct segment *segment = current(wal);
+    uint64_t n = finish_frames(wal, wal->write_at, wal->write_at + bytes, segment->end);
+    int rc = disk_write_all(wal->settings.disk, wal->fd, segment_offset(segment, segment->end),
+                            wal->write.at + wal->write_at, bytes);
 
-    if (rc != 0) return segment_io(error, log->dir, segment->number, "cannot be written", rc);
+    if (rc != 0) return segment_io(error, wal->dir, segment->number, "write", rc);
     segment->end += bytes;
     segment->n_frames += n;
-    log->write_at += bytes;
-    log->frames_written += n;
-    log_store(&log->written, segment->end);
-    METRIC_ADD(log->stats.writes, 1);
+    wal->write_at += bytes;
+    wal->frames_written += n;
+    log_store(&wal->written, segment->end);
+    METRIC_ADD(wal->stats.writes, 1);
     return 0;
 }
 
 /* swap() exchanges the append buffer with the drained write buffer. It returns false if no frames
  * had been appended. */
-static bool swap(struct log *log)
+static bool swap(struct log *wal)
 {
-    struct log_buffer empty = log->write;
+    struct log_buffer empty = wal->write;
 
     if (empty.room > LOG_BUFFER_KEEP_BYTES && empty.used < empty.room / 4) log_buffer_free(&empty);
     empty.used = 0;
-    pthread_mutex_lock(&log->lock);
-    log->write = log->append;
-    log->append = empty;
-    pthread_mutex_unlock(&log->lock);
-    log->write_at = 0;
-    return log->write.used > 0;
+    pthread_mutex_lock(&wal->lock);
+    wal->write = wal->append;
+    wal->append = empty;
+    pthread_mutex_unlock(&wal->lock);
+    wal->write_at = 0;
+    return wal->write.used > 0;
 }
 
 /* set_stuck() records whether frames wait for disk space, and returns rc. A change wakes the WAL
  * thread. If the disk has become full, that thread frees space and reports the condition. If
  * writing has resumed with sync = interval or never, it calls durable() so that the held replies
  * are sent. */
-static int set_stuck(struct log *log, bool stuck, int rc)
+static int set_stuck(struct log *wal, bool stuck, int rc)
 {
-    bool was = log_flag(&log->stuck);
+    bool was = log_flag(&wal->stuck);
 
-    if (stuck) log_store(&log->retry_ms, log_now_ms() + LOG_SPACE_CHECK_MS);
-    log_flag_set(&log->stuck, stuck);
+    if (stuck) log_store(&wal->retry_ms, log_now_ms() + LOG_SPACE_CHECK_MS);
+    log_flag_set(&wal->stuck, stuck);
     if (was == stuck) return rc;
-    pthread_mutex_lock(&log->lock);
-    log->chores_wanted = true;
-    if (!stuck && log->sync != LOG_SYNC_ALWAYS) log->flush_to = log->durable_to = log->appended;
-    pthread_cond_signal(&log->wake);
-    pthread_mutex_unlock(&log->lock);
+    pthread_mutex_lock(&wal->lock);
+    wal->chores_wanted = true;
+    if (!stuck && wal->sync != LOG_SYNC_ALWAYS) wal->flush_to = wal->durable_to = wal->appended;
+    pthread_cond_signal(&wal->wake);
+    pthread_mutex_unlock(&wal->lock);
     return rc;
 }
 
-int log_pending(struct log *log, bool strict, struct error *error)
+int log_pending(struct log *wal, bool strict, struct error *error)
 {
-    while (log->write_at < log->write.used || swap(log)) {
+    while (wal->write_at < wal->write.used || swap(wal)) {
         uint64_t first_bytes;
-        size_t bytes = bundles_that_fit(log, &first_bytes);
+        size_t bytes = batches_that_fit(wal, &first_bytes);
         int rc;
 
-        if (bytes > 0) rc = write_run(log, bytes, error);
-        else rc = log_rotate(log, first_bytes, strict, error);
-        if (rc == LOOM_E_NOSPACE) return set_stuck(log, true, rc);
+        if (bytes > 0) rc = write_run(wal, bytes, error);
+        else rc = log_rotate(wal, first_bytes, strict, error);
+        if (rc == LOOM_E_NOSPACE) return set_stuck(wal, true, rc);
         if (rc != 0) return rc;
     }
-    return set_stuck(log, false, 0);
+    return set_stuck(wal, false, 0);
 }
 
-int log_close_mark(struct log *log, struct error *error)
+int log_close_mark(struct log *wal, struct error *error)
 {
-    struct segment *segment = current(log);
+    struct segment *segment = current(wal);
     char mark[FRAME_HEAD_BYTES];
     int rc;
 
     if (segment->sealed) return 0;
     frame_put_mark(mark, FRAME_CLOSE, segment->n_frames, segment->end);
     frame_finish(mark, segment->seed, segment->end, segment->end);
-    rc = disk_write_all(log->settings.disk, log->fd, segment_offset(segment, segment->end), mark,
+    rc = disk_write_all(wal->settings.disk, wal->fd, segment_offset(segment, segment->end), mark,
                         sizeof mark);
-    if (rc == 0) rc = log->settings.disk->ops->sync(log->settings.disk, log->fd);
+    if (rc == 0) rc = wal->settings.disk->ops->sync(wal->settings.disk, wal->fd);
     if (rc == 0) return 0;
-    return segment_io(error, log->dir, segment->number, "cannot be written and synced", rc);
+    return segment_io(error, wal->dir, segment->number, "write and sync", rc);
 }
 
 /* ---- syncing --------------------------------------------------------------------------------- */
@@ -283,9 +286,9 @@ struct targets {
     bool dir_dirty;
 };
 
-static int sync_targets(struct log *log, const struct targets *targets, struct error *error)
+static int sync_targets(struct log *wal, const struct targets *targets, struct error *error)
 {
-    struct disk *disk = log->settings.disk;
+    struct disk *disk = wal->settings.disk;
     uint64_t start, ns;
     int rc = 0;
 
@@ -293,44 +296,44 @@ static int sync_targets(struct log *log, const struct targets *targets, struct e
         rc = disk->ops->sync(disk, targets->retired[i]);
     start = clock_monotonic_ns();
     if (rc == 0) rc = disk->ops->sync(disk, targets->fd);
-    if (rc != 0) return segment_io(error, log->dir, targets->number, "cannot be synced", rc);
+    if (rc != 0) return segment_io(error, wal->dir, targets->number, "sync", rc);
     ns = clock_monotonic_ns() - start;
-    histogram_add(&log->stats.sync_ns, ns, 1);
-    if (ns > METRIC_READ(log->stats.sync_max_ns)) METRIC_SET(log->stats.sync_max_ns, ns);
-    METRIC_ADD(log->stats.syncs, 1);
-    return targets->dir_dirty ? log_sync_names(log, error) : 0;
+    histogram_add(&wal->stats.sync_ns, ns, 1);
+    if (ns > METRIC_READ(wal->stats.sync_max_ns)) METRIC_SET(wal->stats.sync_max_ns, ns);
+    METRIC_ADD(wal->stats.syncs, 1);
+    return targets->dir_dirty ? log_sync_names(wal, error) : 0;
 }
 
-int log_sync_files(struct log *log, struct error *error)
+int log_sync_files(struct log *wal, struct error *error)
 {
     struct targets targets;
     int rc;
 
-    pthread_mutex_lock(&log->writing);
-    targets = (struct targets){.position = log_load(&log->written),
-                               .frames = log->frames_written,
-                               .number = current(log)->number,
-                               .fd = log->fd,
-                               .n_retired = log->n_retired,
-                               .dir_dirty = log->dir_dirty};
-    memcpy(targets.retired, log->retired, sizeof targets.retired);
-    log->dir_dirty = false;
-    pthread_mutex_unlock(&log->writing);
-    rc = sync_targets(log, &targets, error);
+    pthread_mutex_lock(&wal->writing);
+    targets = (struct targets){.position = log_load(&wal->written),
+                               .frames = wal->frames_written,
+                               .number = current(wal)->number,
+                               .fd = wal->fd,
+                               .n_retired = wal->n_retired,
+                               .dir_dirty = wal->dir_dirty};
+    memcpy(targets.retired, wal->retired, sizeof targets.retired);
+    wal->dir_dirty = false;
+    pthread_mutex_unlock(&wal->writing);
+    rc = sync_targets(wal, &targets, error);
     if (rc != 0) return rc;
     if (targets.n_retired > 0) {
-        pthread_mutex_lock(&log->writing);
+        pthread_mutex_lock(&wal->writing);
         for (size_t i = 0; i < targets.n_retired; i++)
-            log->settings.disk->ops->close(log->settings.disk, targets.retired[i]);
-        __atomic_store_n(&log->n_retired, log->n_retired - targets.n_retired, __ATOMIC_RELAXED);
-        memmove(log->retired, log->retired + targets.n_retired,
-                log->n_retired * sizeof *log->retired);
-        pthread_cond_broadcast(&log->retired_less);
-        pthread_mutex_unlock(&log->writing);
+            wal->settings.disk->ops->close(wal->settings.disk, targets.retired[i]);
+        __atomic_store_n(&wal->n_retired, wal->n_retired - targets.n_retired, __ATOMIC_RELAXED);
+        memmove(wal->retired, wal->retired + targets.n_retired,
+                wal->n_retired * sizeof *wal->retired);
+        pthread_cond_broadcast(&wal->retired_less);
+        pthread_mutex_unlock(&wal->writing);
     }
-    if (targets.frames > log->frames_synced)
-        histogram_add(&log->stats.batch_frames, targets.frames - log->frames_synced, 1);
-    log->frames_synced = targets.frames;
-    log_store(&log->durable, targets.position);
+    if (targets.frames > wal->frames_synced)
+        histogram_add(&wal->stats.batch_frames, targets.frames - wal->frames_synced, 1);
+    wal->frames_synced = targets.frames;
+    log_store(&wal->durable, targets.position);
     return 0;
 }

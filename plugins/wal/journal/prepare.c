@@ -11,14 +11,15 @@ static bool no_descriptor(int rc) { return rc == -EMFILE || rc == -ENFILE; }
 static int prepare_failed(struct prepare *prepare, int rc, struct error *error)
 {
     if (!no_space(rc) && !no_descriptor(rc))
-        return error_set(error, LOOM_E_IO, "%s/" SEGMENT_PREPARED ": cannot be written: %s",
-                         prepare->dir, strerror(-rc));
+        return error_set(error, LOOM_E_IO,
+                         "cannot preallocate WAL segment %s/" SEGMENT_PREPARED ": %s", prepare->dir,
+                         strerror(-rc));
     prepare->is_short = true;
     error_set(&prepare->why, LOOM_E_NOSPACE,
-              no_space(rc) ? "%s: no space for the next segment of the log (%s): free some, or "
-                             "move persistence.dir to a larger disk"
-                           : "%s: no file descriptor for the next segment of the log (%s): raise "
-                             "the limit on open files, or lower server.max_clients",
+              no_space(rc) ? "not enough disk space for the next WAL segment in %s: %s. Free some "
+                             "space, or move persistence.dir to a larger disk"
+                           : "no file descriptor for the next WAL segment in %s: %s. Raise the "
+                             "limit on open files, or lower server.max_clients",
               prepare->dir, strerror(-rc));
     if (error != NULL) *error = prepare->why;
     return LOOM_E_NOSPACE;
@@ -26,13 +27,15 @@ static int prepare_failed(struct prepare *prepare, int rc, struct error *error)
 
 /* reserve_exceeded() reports that the disk is not full, but that a new segment would use the
  * reserved space. The message gives the numbers, because df does not show the reserve. */
-static int no_room(struct prepare *prepare, uint64_t n_free, uint64_t bytes, struct error *error)
+static int reserve_exceeded(struct prepare *prepare, uint64_t n_free, uint64_t bytes,
+                            struct error *error)
 {
     prepare->is_short = true;
     error_set(&prepare->why, LOOM_E_NOSPACE,
-              "%s: no space for the next segment of the log (%" PRIu64 " MiB are free, it takes "
-              "%" PRIu64 " beside the %" PRIu64 " of persistence.reserve): free some, or move "
-              "persistence.dir to a larger disk",
+              "not enough disk space for the next WAL segment in %s: %" PRIu64
+              " MiB are free, but the segment needs %" PRIu64
+              " MiB and persistence.reserve is %" PRIu64
+              " MiB. Free some space, or move persistence.dir to a larger disk",
               prepare->dir, n_free >> 20, bytes >> 20, prepare->reserve_bytes >> 20);
     if (error != NULL) *error = prepare->why;
     return LOOM_E_NOSPACE;
@@ -117,12 +120,12 @@ static int fill(struct prepare *prepare, uint64_t up_to, struct error *error)
     return 0;
 }
 
-int prepare_step(struct prepare *prepare, uint64_t bytes, uint64_t piece_bytes, struct error *error)
+int prepare_step(struct prepare *prepare, uint64_t bytes, uint64_t chunk_bytes, struct error *error)
 {
     uint64_t left;
     int rc = 0;
 
-    if (piece_bytes < PREPARE_PIECE_BYTES) piece_bytes = PREPARE_PIECE_BYTES;
+    if (chunk_bytes < PREPARE_PIECE_BYTES) chunk_bytes = PREPARE_PIECE_BYTES;
     pthread_mutex_lock(&prepare->lock);
     if (prepare->ready) goto out;
     if (prepare->fd < 0) {
@@ -130,12 +133,12 @@ int prepare_step(struct prepare *prepare, uint64_t bytes, uint64_t piece_bytes, 
         if ((rc = sweep(prepare, error)) != 0) goto out;
         n_free = prepare->disk->ops->free_bytes(prepare->disk, prepare->dir);
         if (n_free >= 0 && (uint64_t)n_free < bytes + prepare->reserve_bytes)
-            rc = no_room(prepare, (uint64_t)n_free, bytes, error);
+            rc = reserve_exceeded(prepare, (uint64_t)n_free, bytes, error);
         else rc = create_spare(prepare, bytes, error);
         if (rc != 0) goto out;
     }
     left = prepare->bytes - prepare->filled;
-    rc = fill(prepare, prepare->filled + (left < piece_bytes ? left : piece_bytes), error);
+    rc = fill(prepare, prepare->filled + (left < chunk_bytes ? left : chunk_bytes), error);
 out:
     pthread_mutex_unlock(&prepare->lock);
     return rc;
@@ -143,7 +146,7 @@ out:
 
 /* has_space() returns true if the rest of the file fits on the disk. This check is cheaper than
  * filling the disk until a write fails. */
-static bool has_room(const struct prepare *prepare, uint64_t bytes)
+static bool has_space(const struct prepare *prepare, uint64_t bytes)
 {
     int64_t n_free = prepare->disk->ops->free_bytes(prepare->disk, prepare->dir);
 
@@ -158,7 +161,7 @@ int prepare_hold(struct prepare *prepare, uint64_t bytes, struct error *error)
     pthread_mutex_lock(&prepare->lock);
     if (prepare->fd >= 0 && prepare->bytes < bytes) discard(prepare);
     if (prepare->fd < 0) rc = sweep(prepare, error);
-    if (rc == 0 && !prepare->ready && !has_room(prepare, bytes)) {
+    if (rc == 0 && !prepare->ready && !has_space(prepare, bytes)) {
         discard(prepare);
         rc = prepare_failed(prepare, -ENOSPC, error);
     }
@@ -170,7 +173,7 @@ int prepare_hold(struct prepare *prepare, uint64_t bytes, struct error *error)
 
 void prepare_let_go(struct prepare *prepare) { pthread_mutex_unlock(&prepare->lock); }
 
-static int name_it(struct prepare *prepare, struct segment *segment, struct error *error)
+static int rename_to_segment(struct prepare *prepare, struct segment *segment, struct error *error)
 {
     char from[SEGMENT_PATH_BYTES], to[SEGMENT_PATH_BYTES];
     struct disk *disk = prepare->disk;
@@ -187,7 +190,7 @@ static int name_it(struct prepare *prepare, struct segment *segment, struct erro
 
 int prepare_name(struct prepare *prepare, struct segment *segment, int *ret_fd, struct error *error)
 {
-    int rc = name_it(prepare, segment, error);
+    int rc = rename_to_segment(prepare, segment, error);
 
     if (rc == 0) {
         *ret_fd = prepare->fd;

@@ -39,7 +39,7 @@ void prepare_close(struct prepare *prepare);
  * exists, it first creates one of size bytes.
  * Returns: 1 if more remains to be filled, or 0 if the file is ready.
  * Errors: LOOM_E_NOSPACE if disk space or a file descriptor is lacking for now; LOOM_E_IO. */
-int prepare_step(struct prepare *prepare, uint64_t bytes, uint64_t piece_bytes,
+int prepare_step(struct prepare *prepare, uint64_t bytes, uint64_t chunk_bytes,
                  struct error *error);
 /* prepare_hold() completes a file of size bytes or more and returns with the mutex held, until
  * prepare_name() or prepare_release(). It may use the reserved disk space.

@@ -49,20 +49,20 @@ static int64_t view(struct reader *reader, uint64_t offset, uint64_t bytes, cons
     reader->from = offset;
     reader->n = have;
     if (reader->room < bytes + READ_BYTES && reader->room < size) {
-        uint64_t ample = bytes + bytes / 2 + READ_BYTES, room = ample < size ? ample : size;
-        char *grown = mem_realloc(MEM_BUFFER, reader->at, room);
+        uint64_t ample = bytes + bytes / 2 + READ_BYTES, capacity = ample < size ? ample : size;
+        char *grown = mem_realloc(MEM_BUFFER, reader->at, capacity);
         if (grown == NULL)
-            return error_set(error, LOOM_E_NOMEM, "no memory to read a frame of %" PRIu64 " bytes",
-                             bytes);
+            return error_set(error, LOOM_E_NOMEM,
+                             "cannot read a WAL frame of %" PRIu64 " bytes: out of memory", bytes);
         reader->at = grown;
-        reader->room = room;
+        reader->room = capacity;
     }
     uint64_t want =
         reader->room - have < size - offset - have ? reader->room - have : size - offset - have;
     n = disk_read_all(reader->disk, reader->fd, offset + have, reader->at + have, want);
     if (n < 0) {
         reader->n = 0;
-        return segment_io(error, reader->dir, reader->segment.number, "cannot be read", (int)n);
+        return segment_io(error, reader->dir, reader->segment.number, "read", (int)n);
     }
     reader->n = have + (uint64_t)n;
     reader->read_bytes += (uint64_t)n;
@@ -103,12 +103,12 @@ int reader_bundle(struct reader *reader, uint64_t offset, struct bundle *ret, st
         }
         if (!is_head(reader, at + done, offset + done, &head)) {
             ret->fault = all_zero(at + done, FRAME_HEAD_BYTES)
-                             ? "there are zeros where a frame should be"
+                             ? "found zeros instead of a frame"
                              : "the checksum of a frame's head does not match";
             break;
         }
         if (frame_is_mark(&head)) {
-            ret->fault = "a bundle of frames ends too early";
+            ret->fault = "an atomic batch of frames is incomplete";
             ret->mark = done == 0;
             ret->head = head;
             break;
@@ -153,7 +153,7 @@ int reader_frame(struct reader *reader, uint64_t *offset, struct log_frame *ret)
 /* tail_frame() verifies the payload of the valid head at offset. If the payload is valid too, it
  * records the frame in *ret and sets *ret_step to the frame's size, so that the scan continues
  * after it. */
-static int rest_frame(struct reader *reader, uint64_t offset, const struct frame_head *head,
+static int tail_frame(struct reader *reader, uint64_t offset, const struct frame_head *head,
                       bool first, struct rest *ret, uint64_t *ret_step, struct error *error)
 {
     uint64_t position = segment_position(&reader->segment, offset);
@@ -188,7 +188,7 @@ int reader_rest(struct reader *reader, uint64_t offset, struct rest *ret, struct
         while (n >= 8 && all_zero(at, 8)) at += 8, offset += 8, n -= 8;
         if (n == 0) continue;
         if (n >= FRAME_HEAD_BYTES && is_head(reader, at, offset, &head)) {
-            int rc = rest_frame(reader, offset, &head, offset == start, ret, &step, error);
+            int rc = tail_frame(reader, offset, &head, offset == start, ret, &step, error);
             if (rc != 0) return rc;
             if (ret->synced > base && ret->synced_offset == 0) ret->synced_offset = offset;
         } else if (n < 8 && all_zero(at, (uint64_t)n)) {
@@ -205,15 +205,15 @@ int reader_unwritten(struct reader *reader, uint64_t offset, bool *ret, struct e
     struct frame_head head;
     const char *at = NULL;
     int64_t n = view(reader, offset, 2 * FRAME_HEAD_BYTES, &at, error);
-    uint64_t border, bytes;
+    uint64_t boundary, bytes;
 
     *ret = false;
     if (n < 0) return (int)n;
     /* The close mark of the previous shutdown may not have been overwritten yet. */
     if (n >= FRAME_HEAD_BYTES && is_head(reader, at, offset, &head) && frame_is_mark(&head))
         return reader_unwritten(reader, offset + FRAME_HEAD_BYTES, ret, error);
-    border = offset / SECTOR_BYTES * SECTOR_BYTES + SECTOR_BYTES;
-    bytes = border - offset < FRAME_HEAD_BYTES ? border - offset : FRAME_HEAD_BYTES;
+    boundary = offset / SECTOR_BYTES * SECTOR_BYTES + SECTOR_BYTES;
+    bytes = boundary - offset < FRAME_HEAD_BYTES ? boundary - offset : FRAME_HEAD_BYTES;
     if ((uint64_t)n >= bytes && all_zero(at, bytes)) {
         *ret = true;
         return 0;
@@ -223,8 +223,8 @@ int reader_unwritten(struct reader *reader, uint64_t offset, bool *ret, struct e
     bytes = frame_bytes(head.stored_bytes);
     n = view(reader, offset, bytes, &at, error);
     if (n < 0) return (int)n;
-    for (; border <= offset + (uint64_t)n && !*ret; border += SECTOR_BYTES) {
-        uint64_t end = border - offset;
+    for (; boundary <= offset + (uint64_t)n && !*ret; boundary += SECTOR_BYTES) {
+        uint64_t end = boundary - offset;
         if (end >= FRAME_HEAD_BYTES + ZEROS_MIN) *ret = all_zero(at + end - ZEROS_MIN, ZEROS_MIN);
     }
     return 0;

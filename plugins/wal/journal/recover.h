@@ -37,7 +37,7 @@ struct recover_verdict {
 
 /* recover_classify_end() determines why the valid frames of reader's segment end at offset. batch
  * is the result of reader_batch() at that offset. numbers lists the n segments that follow. */
-int recover_judge(struct reader *reader, uint64_t offset, const struct bundle *bundle,
+int recover_judge(struct reader *reader, uint64_t offset, const struct bundle *batch,
                   const uint64_t *numbers, size_t n, struct recover_verdict *ret,
                   struct error *error);
 /* recover_damaged() sets an error with the reader's file, the offset, the fault and the remedy. It

@@ -37,21 +37,24 @@ static void progress(struct reading *reading, uint64_t bytes)
  * before the start position. The segment that contains the start position is read from its
  * beginning, which verifies that a frame begins at that position. */
 static int deliver(struct reading *reading, struct reader *reader, uint64_t offset,
-                   const struct bundle *bundle)
+                   const struct bundle *batch)
 {
-    uint64_t end = offset + bundle->bytes, from = reading->recovery->from;
+    uint64_t end = offset + batch->bytes, from = reading->recovery->from;
 
     if (segment_position(&reader->segment, end) <= from) return 0;
     if (segment_position(&reader->segment, offset) < from)
-        return recover_damaged(reader, offset, "the log is needed from the middle of a frame on",
+        return recover_damaged(reader, offset,
+                               "the recovery start position is in the middle of a frame",
                                reading->error);
     while (offset < end) {
         struct log_frame frame;
         int rc = reader_frame(reader, &offset, &frame);
 
-        if (rc == LOOM_E_NOMEM) return error_set(reading->error, rc, "no memory for a payload");
+        if (rc == LOOM_E_NOMEM)
+            return error_set(reading->error, rc, "cannot decompress a WAL frame: out of memory");
         if (rc != 0)
-            return recover_damaged(reader, offset, "a payload does not unpack", reading->error);
+            return recover_damaged(reader, offset, "a payload cannot be decompressed",
+                                   reading->error);
         const struct slice read = frame.payload;
 
         frame.payload = loan_begin(read);
@@ -67,18 +70,18 @@ static int deliver(struct reading *reading, struct reader *reader, uint64_t offs
 /* read_segment() delivers the atomic batches of one segment from *offset on. On return, *batch
  * describes why reading stopped. */
 static int read_segment(struct reading *reading, struct reader *reader, uint64_t *offset,
-                        struct bundle *bundle)
+                        struct bundle *batch)
 {
     uint64_t seen = 0;
     int rc;
 
     for (;;) {
-        rc = reader_bundle(reader, *offset, bundle, reading->error);
-        if (rc != 0 || bundle->bytes == 0) return rc;
-        rc = deliver(reading, reader, *offset, bundle);
+        rc = reader_bundle(reader, *offset, batch, reading->error);
+        if (rc != 0 || batch->bytes == 0) return rc;
+        rc = deliver(reading, reader, *offset, batch);
         if (rc != 0) return rc;
-        *offset += bundle->bytes;
-        reader->segment.n_frames += bundle->n_frames;
+        *offset += batch->bytes;
+        reader->segment.n_frames += batch->n_frames;
         if (reader->read_bytes != seen) progress(reading, *offset);
         seen = reader->read_bytes;
     }
@@ -87,18 +90,18 @@ static int read_segment(struct reading *reading, struct reader *reader, uint64_t
 /* read_wanted() is like read_segment(), but skips corruption before the start position, which loses
  * no data. It sets *ret_stepped to true if it skipped any. */
 static int read_wanted(struct reading *reading, struct reader *reader, uint64_t *offset,
-                       struct bundle *bundle, bool *ret_stepped)
+                       struct bundle *batch, bool *ret_stepped)
 {
-    int rc = read_segment(reading, reader, offset, bundle);
+    int rc = read_segment(reading, reader, offset, batch);
 
     *ret_stepped = false;
     if (rc == 0)
         rc =
             recover_step_over(reader, reading->recovery->from, offset, ret_stepped, reading->error);
     if (rc != 0 || !*ret_stepped) return rc;
-    recover_covered(reader->dir, reader->segment.number, bundle->end_offset, bundle->fault,
+    recover_covered(reader->dir, reader->segment.number, batch->end_offset, batch->fault,
                     &reading->report->covered);
-    return read_segment(reading, reader, offset, bundle);
+    return read_segment(reading, reader, offset, batch);
 }
 
 /* open_all() reads and checks every segment header. *ret_start receives the index of the segment
@@ -111,7 +114,8 @@ static int open_all(struct reading *reading, const uint64_t *numbers, size_t n, 
     struct recovered *into = reading->into;
 
     into->segments = mem_zalloc(MEM_BUFFER, (n ? n : 1) * sizeof *into->segments);
-    if (into->segments == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for segments");
+    if (into->segments == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot list the WAL segments: out of memory");
     *ret_start = n;
     for (size_t i = 0; i < n; i++) {
         struct segment *segment = &into->segments[i];
@@ -120,13 +124,15 @@ static int open_all(struct reading *reading, const uint64_t *numbers, size_t n, 
         if (rc != 0) return rc;
         if (memcmp(segment->node_uuid, settings->node_uuid, sizeof segment->node_uuid) != 0)
             return error_set(error, LOOM_E_CORRUPT,
-                             "%s/%016" PRIx64 ".dat: offset 32: this segment belongs to the log of "
-                             "another node; move it out of this folder",
+                             "invalid WAL segment %s/%016" PRIx64
+                             ".dat: offset 32: the segment belongs to another node. Move it out of "
+                             "this directory",
                              settings->dir, numbers[i]);
         if (i > 0 && segment->first < segment[-1].first)
             return error_set(error, LOOM_E_CORRUPT,
-                             "%s/%016" PRIx64 ".dat: offset 24: this segment begins before the one "
-                             "before it: it does not belong to this log",
+                             "invalid WAL segment %s/%016" PRIx64
+                             ".dat: offset 24: the segment begins before the previous segment, so "
+                             "it does not belong to this WAL",
                              settings->dir, numbers[i]);
         /* Empty segments share their first position with the next segment. Choose the first of such
          * a run. */
@@ -136,9 +142,10 @@ static int open_all(struct reading *reading, const uint64_t *numbers, size_t n, 
     into->n = n;
     if (n > 0 && *ret_start == n)
         return error_set(error, LOOM_E_CORRUPT,
-                         "%s/%016" PRIx64 ".dat: offset 24: the oldest segment begins at position "
-                         "%" PRIu64 ", but the log is needed from %" PRIu64 " on: an older segment "
-                         "is missing; restore it, or a backup",
+                         "incomplete WAL: %s/%016" PRIx64
+                         ".dat: offset 24: the oldest segment begins at position %" PRIu64
+                         ", but recovery must start at %" PRIu64
+                         ", so an older segment is missing. Restore it or a backup",
                          settings->dir, numbers[0], into->segments[0].first, from);
     return 0;
 }
@@ -150,7 +157,8 @@ static int leave_orphans(struct recovered *into, const uint64_t *numbers, size_t
 {
     if (first == n) return 0;
     into->orphans = mem_alloc(MEM_BUFFER, (n - first) * sizeof *into->orphans);
-    if (into->orphans == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for segments");
+    if (into->orphans == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot list the WAL segments: out of memory");
     memcpy(into->orphans, numbers + first, (n - first) * sizeof *into->orphans);
     into->n_orphans = n - first;
     into->n = first;
@@ -164,16 +172,16 @@ static int take_segment(struct reading *reading, const uint64_t *numbers, size_t
     struct segment *segment = &into->segments[i];
     struct recover_verdict *last = &into->last;
     uint64_t offset = SEGMENT_HEADER_BYTES;
-    struct bundle bundle;
+    struct bundle batch;
     struct reader reader;
     bool stepped;
     int rc = reader_open(&reader, reading->settings->disk, reading->settings->dir, numbers[i],
                          DISK_READ, reading->error);
 
     if (rc != 0) return rc;
-    rc = read_wanted(reading, &reader, &offset, &bundle, &stepped);
+    rc = read_wanted(reading, &reader, &offset, &batch, &stepped);
     if (rc == 0)
-        rc = recover_judge(&reader, offset, &bundle, numbers + i + 1, n - i - 1, last,
+        rc = recover_judge(&reader, offset, &batch, numbers + i + 1, n - i - 1, last,
                            reading->error);
     if (rc == 0 && last->end == END_DAMAGED)
         rc = recover_damaged(&reader, last->bad_offset, last->fault, reading->error);
@@ -198,8 +206,8 @@ static void begin_at(struct recovered *into, uint64_t from, const char *dir,
     into->end = from;
     if (from > 0)
         snprintf(report->note, sizeof report->note,
-                 "%.200s holds no log: it begins anew at position %" PRIu64
-                 "; what happened after the snapshot is not there",
+                 "no WAL found in %.200s: starting a new WAL at position %" PRIu64
+                 ". Writes made after the snapshot cannot be recovered",
                  dir, from);
 }
 

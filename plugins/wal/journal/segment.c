@@ -26,7 +26,8 @@ struct raw {
     uint32_t zero;
     uint32_t crc;
 };
-_Static_assert(sizeof(struct raw) == SEGMENT_HEADER_BYTES, "a segment's header has no holes");
+_Static_assert(sizeof(struct raw) == SEGMENT_HEADER_BYTES,
+               "the segment header must have no padding");
 
 void segment_name(char at[SEGMENT_NAME_BYTES], uint64_t number)
 {
@@ -41,14 +42,15 @@ int segment_path(char at[SEGMENT_PATH_BYTES], const char *dir, uint64_t number, 
     segment_name(own, number);
     if (snprintf(at, SEGMENT_PATH_BYTES, "%s/%s", dir, name ? name : own) >=
         (int)SEGMENT_PATH_BYTES)
-        return error_set(error, LOOM_E_LIMIT, "%.200s...: this path is too long", dir);
+        return error_set(error, LOOM_E_LIMIT,
+                         "cannot build a WAL file name: the path is too long: %.200s...", dir);
     return 0;
 }
 
-int segment_io(struct error *error, const char *dir, uint64_t number, const char *what, int rc)
+int segment_io(struct error *error, const char *dir, uint64_t number, const char *action, int rc)
 {
-    return error_set(error, LOOM_E_IO, "%s/%016" PRIx64 ".dat: %s: %s", dir, number, what,
-                     strerror(-rc));
+    return error_set(error, LOOM_E_IO, "cannot %s WAL segment %s/%016" PRIx64 ".dat: %s", action,
+                     dir, number, strerror(-rc));
 }
 
 static uint32_t seed_of(const struct segment *segment)
@@ -80,13 +82,13 @@ int segment_begin(struct disk *disk, int fd, struct segment *segment)
 static const char *fault_of(const struct raw *raw, ssize_t bytes, uint64_t number)
 {
     if (bytes < (ssize_t)sizeof *raw) return "the file is shorter than a header";
-    if (memcmp(raw->magic, magic, sizeof magic) != 0) return "this is no segment of a log";
+    if (memcmp(raw->magic, magic, sizeof magic) != 0) return "the file is not a WAL segment";
     if (raw->version != SEGMENT_VERSION)
-        return "its version is unknown to this release: a newer LoomCache wrote it, or it is "
-               "damaged";
+        return "unknown format version (the file is from a newer LoomCache, or corrupt)";
     if (raw->crc != crc32c(0, raw, sizeof *raw - sizeof raw->crc))
         return "the header's checksum does not match";
-    if (raw->number != number) return "the header names another segment: the file was renamed";
+    if (raw->number != number)
+        return "the header has a different segment number, so the file was renamed";
     return NULL;
 }
 
@@ -103,15 +105,15 @@ int segment_open(struct disk *disk, const char *dir, uint64_t number, enum disk_
 
     if (rc != 0) return rc;
     fd = disk->ops->open(disk, path, how);
-    if (fd < 0) return segment_io(error, dir, number, "cannot be opened", fd);
+    if (fd < 0) return segment_io(error, dir, number, "open", fd);
     size = disk->ops->size(disk, fd);
     n = size < 0 ? (ssize_t)size : disk_read_all(disk, fd, 0, &raw, sizeof raw);
     if (n < 0) {
-        rc = segment_io(error, dir, number, "offset 0: cannot be read", (int)n);
+        rc = segment_io(error, dir, number, "read the header (offset 0) of", (int)n);
     } else if ((fault = fault_of(&raw, n, number)) != NULL) {
         rc = error_set(error, LOOM_E_CORRUPT,
-                       "%s: offset 0: %s; `loomctl wal verify` looks at "
-                       "every segment, and a backup may have this one",
+                       "invalid WAL segment %s: offset 0: %s. Check all segments with `loomctl wal "
+                       "verify`, and restore this file from a backup",
                        path, fault);
     }
     if (rc != 0) {
@@ -164,11 +166,11 @@ static int list_one(void *arg, const char *name)
 
     if (number == 0) return 0;
     if (listing->n == listing->room) {
-        size_t room = listing->room ? listing->room * 2 : 64;
-        uint64_t *grown = mem_realloc(MEM_BUFFER, listing->numbers, room * sizeof *grown);
+        size_t capacity = listing->room ? listing->room * 2 : 64;
+        uint64_t *grown = mem_realloc(MEM_BUFFER, listing->numbers, capacity * sizeof *grown);
         if (grown == NULL) return -ENOMEM;
         listing->numbers = grown;
-        listing->room = room;
+        listing->room = capacity;
     }
     listing->numbers[listing->n++] = number;
     return 0;
@@ -190,7 +192,7 @@ int segment_list(struct disk *disk, const char *dir, uint64_t **ret_numbers, siz
     if (rc != 0) {
         mem_free(MEM_BUFFER, listing.numbers);
         return error_set(error, rc == -ENOMEM ? LOOM_E_NOMEM : LOOM_E_IO,
-                         "%s: cannot be listed: %s", dir, strerror(-rc));
+                         "cannot list data directory %s: %s", dir, strerror(-rc));
     }
     if (listing.n > 0) qsort(listing.numbers, listing.n, sizeof *listing.numbers, by_number);
     *ret_numbers = listing.numbers;
@@ -209,7 +211,9 @@ static int quarantine_create(struct disk *disk, const char *dir, uint64_t number
     rc = segment_path(path, dir, 0, SEGMENT_QUARANTINE, error);
     if (rc != 0) return rc;
     rc = disk->ops->make_dir(disk, path);
-    if (rc != 0) return error_set(error, LOOM_E_IO, "%s: cannot be made: %s", path, strerror(-rc));
+    if (rc != 0)
+        return error_set(error, LOOM_E_IO, "cannot create quarantine directory %s: %s", path,
+                         strerror(-rc));
     for (int i = 0; i < QUARANTINE_NAMES; i++) {
         snprintf(name, sizeof name, SEGMENT_QUARANTINE "/%016" PRIx64 ".dat", number);
         if (i > 0) snprintf(name + strlen(name), 8, ".%d", i);
@@ -217,7 +221,9 @@ static int quarantine_create(struct disk *disk, const char *dir, uint64_t number
         rc = disk->ops->open(disk, path, DISK_CREATE);
         if (rc != -EEXIST) break;
     }
-    if (rc < 0) return error_set(error, LOOM_E_IO, "%s: cannot be made: %s", path, strerror(-rc));
+    if (rc < 0)
+        return error_set(error, LOOM_E_IO, "cannot create quarantine file %s: %s", path,
+                         strerror(-rc));
     *ret_fd = rc;
     return 0;
 }
@@ -231,33 +237,35 @@ int segment_quarantine(struct disk *disk, const char *dir, uint64_t number, stru
     disk->ops->close(disk, fd);
     if ((rc = segment_path(from, dir, number, NULL, error)) != 0) return rc;
     rc = disk->ops->rename(disk, from, to);
-    return rc == 0 ? 0 : segment_io(error, dir, number, "cannot be moved to quarantine", rc);
+    return rc == 0 ? 0 : segment_io(error, dir, number, "quarantine", rc);
 }
 
 int segment_quarantine_copy(struct disk *disk, const char *dir, uint64_t number, int fd,
                             uint64_t bytes, struct error *error)
 {
-    char path[SEGMENT_PATH_BYTES], *piece = mem_alloc(MEM_BUFFER, COPY_BYTES);
+    char path[SEGMENT_PATH_BYTES], *chunk = mem_alloc(MEM_BUFFER, COPY_BYTES);
     uint64_t at = 0;
     ssize_t n = 0;
     int to, rc;
 
-    if (piece == NULL) return error_set(error, LOOM_E_NOMEM, "no memory to copy a segment");
+    if (chunk == NULL)
+        return error_set(error, LOOM_E_NOMEM,
+                         "cannot copy a WAL segment to quarantine: out of memory");
     rc = quarantine_create(disk, dir, number, path, &to, error);
     if (rc != 0) goto out;
     for (; at < bytes && n >= 0; at += (uint64_t)n) {
-        n = disk_read_all(disk, fd, at, piece, bytes - at < COPY_BYTES ? bytes - at : COPY_BYTES);
+        n = disk_read_all(disk, fd, at, chunk, bytes - at < COPY_BYTES ? bytes - at : COPY_BYTES);
         if (n == 0) break;
-        if (n > 0 && (rc = disk_write_all(disk, to, at, piece, (size_t)n)) != 0) n = rc;
+        if (n > 0 && (rc = disk_write_all(disk, to, at, chunk, (size_t)n)) != 0) n = rc;
     }
     rc = n < 0 ? (int)n : disk->ops->sync(disk, to);
     disk->ops->close(disk, to);
     if (rc != 0) {
-        error_set(error, LOOM_E_IO, "%s: cannot be written: %s", path, strerror(-rc));
+        error_set(error, LOOM_E_IO, "cannot write quarantine file %s: %s", path, strerror(-rc));
         disk->ops->unlink(disk, path);
         rc = LOOM_E_IO;
     }
 out:
-    mem_free(MEM_BUFFER, piece);
+    mem_free(MEM_BUFFER, chunk);
     return rc;
 }

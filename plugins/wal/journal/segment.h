@@ -75,6 +75,6 @@ int segment_quarantine_copy(struct disk *disk, const char *dir, uint64_t number,
                             uint64_t bytes, struct error *error);
 /* segment_io_error() sets the error "cannot <action> WAL segment <path>: <reason>" for the negative
  * errno rc. It returns LOOM_E_IO. */
-int segment_io(struct error *error, const char *dir, uint64_t number, const char *what, int rc);
+int segment_io(struct error *error, const char *dir, uint64_t number, const char *action, int rc);
 
 #endif

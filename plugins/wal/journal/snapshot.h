@@ -90,7 +90,7 @@ struct snapshot_found {
  * invalid manifest and passes the error message to bad(), which may be NULL. Free each result with
  * snapshot_found_free(). */
 int snapshot_list(struct disk *disk, const char *dir, struct snapshot_found *ret, size_t *ret_n,
-                  void (*bad)(void *arg, const char *sentence), void *arg, struct error *error);
+                  void (*bad)(void *arg, const char *message), void *arg, struct error *error);
 void snapshot_forget(struct snapshot_found *found);
 /* snapshot_verify() checks that all files of the snapshot exist and that every block is valid.
  * Otherwise it returns LOOM_E_CORRUPT, with the file and the offset in error. */

@@ -33,14 +33,15 @@ int snapshot_head_decode(const uint8_t at[SNAPSHOT_HEAD_BYTES], const struct sna
 {
     *ret_why = NULL;
     if (memcmp(at, head_mark, 8) != 0)
-        *ret_why = "this is no snapshot file (its first bytes are not LOOMSNAP)";
+        *ret_why = "not a snapshot file (the first bytes are not LOOMSNAP)";
     else if (crc32c(0, at, 40) != le_get(at + 40, 4))
-        *ret_why = "the CRC of the head does not match";
+        *ret_why = "the CRC of the header does not match";
     else if (le_get(at + 8, 4) != VERSION)
-        *ret_why = "another version of the format, a newer program wrote it";
+        *ret_why = "unknown format version (written by a newer LoomCache)";
     else if (le_get(at + 12, 4) != file->group || le_get(at + 16, 8) != file->sequence)
-        *ret_why = "the file of another group or snapshot under this name";
-    else if (memcmp(at + 24, file->node_uuid, 16) != 0) *ret_why = "the file of another node";
+        *ret_why = "the file belongs to another group or snapshot";
+    else if (memcmp(at + 24, file->node_uuid, 16) != 0)
+        *ret_why = "the file belongs to another node";
     if (*ret_why != NULL) return LOOM_E_CORRUPT;
     *ret_crc = le_get(at + 40, 4);
     return 0;
@@ -73,18 +74,18 @@ int snapshot_block_decode(const uint8_t at[SNAPSHOT_BLOCK_HEAD_BYTES], struct sn
     };
 
     *ret_why = NULL;
-    if (memcmp(at, block_mark, 4) != 0) *ret_why = "a block was expected (LBLK)";
-    else if (coding != SNAPSHOT_RAW && coding != SNAPSHOT_LZ4)
-        *ret_why = "a block of an unknown coding";
+    if (memcmp(at, block_mark, 4) != 0) *ret_why = "expected a block (LBLK)";
+    else if (coding != SNAPSHOT_RAW && coding != SNAPSHOT_LZ4) *ret_why = "unknown block encoding";
     else if (block.raw_bytes == 0 || block.raw_bytes > SNAPSHOT_BLOCK_BYTES)
-        *ret_why = "a block of an impossible length";
+        *ret_why = "invalid uncompressed block length";
     else if (coding == SNAPSHOT_RAW
                  ? block.stored_bytes != block.raw_bytes
                  : block.stored_bytes == 0 || block.stored_bytes >= block.raw_bytes)
-        *ret_why = "a block that is stored in an impossible length";
-    else if (block.rest_bytes > SNAPSHOT_GATHERED_MAX) *ret_why = "a block with an impossible rest";
+        *ret_why = "invalid stored block length";
+    else if (block.rest_bytes > SNAPSHOT_GATHERED_MAX)
+        *ret_why = "invalid continuation length in a block";
     else if ((block.rest_bytes == 0) != (block.n_records != 0))
-        *ret_why = "a block with an impossible number of records";
+        *ret_why = "invalid number of records in a block";
     if (*ret_why != NULL) return LOOM_E_CORRUPT;
     *ret = block;
     return 0;
@@ -122,9 +123,9 @@ int snapshot_foot_decode(const uint8_t at[SNAPSHOT_FOOT_BYTES], uint32_t seed,
                          struct snapshot_foot *ret, const char **ret_why)
 {
     *ret_why = NULL;
-    if (memcmp(at, foot_mark, 8) != 0) *ret_why = "the foot was expected (LOOMSEND)";
+    if (memcmp(at, foot_mark, 8) != 0) *ret_why = "expected the footer (LOOMSEND)";
     else if (crc32c(seed, at, 40) != le_get(at + 40, 4))
-        *ret_why = "the CRC of the foot does not match";
+        *ret_why = "the CRC of the footer does not match";
     if (*ret_why != NULL) return LOOM_E_CORRUPT;
     ret->n_blocks = le_get(at + 8, 8);
     ret->n_records = le_get(at + 16, 8);

@@ -42,13 +42,16 @@ static int manifest_take(struct disk *disk, int fd, const char *path, uint64_t s
 {
     int64_t size = disk->ops->size(disk, fd);
 
-    if (size < 0) return snapshot_disk_failed(error, path, 0, "ask the size", (int)size);
+    if (size < 0) return snapshot_disk_failed(error, path, 0, "get the file size", (int)size);
     if (size > SNAPSHOT_MANIFEST_MAX)
-        return error_set(error, LOOM_E_CORRUPT, "%s: offset %u: too long for a manifest", path,
+        return error_set(error, LOOM_E_CORRUPT,
+                         "invalid snapshot manifest %s: offset %u: the file is too long", path,
                          SNAPSHOT_MANIFEST_MAX);
     char *text = mem_alloc(MEM_OTHER, (size_t)size);
 
-    if (text == NULL) return error_set(error, LOOM_E_NOMEM, "%s: no memory to read it", path);
+    if (text == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot read snapshot manifest %s: out of memory",
+                         path);
     ssize_t n = disk_read_all(disk, fd, 0, text, (size_t)size);
     int rc = n < 0
                  ? snapshot_disk_failed(error, path, 0, "read", (int)n)
@@ -67,7 +70,8 @@ static int manifest_read(struct disk *disk, const char *dir, uint64_t sequence,
     snapshot_path(dir, SNAPSHOT_NAME_MANIFEST, sequence, 0, path);
     fd = disk->ops->open(disk, path, DISK_READ);
     if (fd == -ENOENT)
-        return error_set(error, LOOM_E_CORRUPT, "%s: offset 0: the file is missing", path);
+        return error_set(error, LOOM_E_CORRUPT,
+                         "cannot read snapshot manifest %s: offset 0: the file is missing", path);
     if (fd < 0) return snapshot_disk_failed(error, path, 0, "open", fd);
     rc = manifest_take(disk, fd, path, sequence, ret, error);
     disk->ops->close(disk, fd);
@@ -76,11 +80,11 @@ static int manifest_read(struct disk *disk, const char *dir, uint64_t sequence,
 
 static int list_failed(struct error *error, const char *dir, int rc)
 {
-    return snapshot_disk_failed(error, dir, 0, "list the folder", rc);
+    return snapshot_disk_failed(error, dir, 0, "list the directory", rc);
 }
 
 int snapshot_list(struct disk *disk, const char *dir, struct snapshot_found *ret, size_t *ret_n,
-                  void (*bad)(void *arg, const char *sentence), void *arg, struct error *error)
+                  void (*bad)(void *arg, const char *message), void *arg, struct error *error)
 {
     struct candidates candidates = {.n = 0};
     struct error why = {0};
@@ -110,7 +114,7 @@ struct names {
     char (*at)[SNAPSHOT_NAME_BYTES];
     size_t n;
     bool more;
-    bool (*wanted)(void *arg, int what, uint64_t sequence);
+    bool (*wanted)(void *arg, int kind, uint64_t sequence);
     void *arg;
 };
 
@@ -119,9 +123,9 @@ static int gather_name(void *arg, const char *name)
     struct names *names = arg;
     uint64_t sequence;
     uint16_t group;
-    int what = snapshot_name_parse(name, &sequence, &group);
+    int kind = snapshot_name_parse(name, &sequence, &group);
 
-    if (what == 0 || !names->wanted(names->arg, what, sequence)) return 0;
+    if (kind == 0 || !names->wanted(names->arg, kind, sequence)) return 0;
     if (names->n == NAMES_MAX) {
         names->more = true;
         return 1;
@@ -134,7 +138,7 @@ static int gather_name(void *arg, const char *name)
 /* remove_wanted() deletes every snapshot file for which wanted() returns true. It returns the
  * number of files or a LOOM_E_* code. */
 static int remove_wanted(struct disk *disk, const char *dir,
-                         bool (*wanted)(void *arg, int what, uint64_t sequence), void *arg,
+                         bool (*wanted)(void *arg, int kind, uint64_t sequence), void *arg,
                          struct error *error)
 {
     struct names names = {.wanted = wanted, .arg = arg, .more = true};
@@ -143,7 +147,8 @@ static int remove_wanted(struct disk *disk, const char *dir,
 
     names.at = mem_alloc(MEM_OTHER, NAMES_MAX * sizeof *names.at);
     if (names.at == NULL)
-        return error_set(error, LOOM_E_NOMEM, "%s: no memory to look through it", dir);
+        return error_set(error, LOOM_E_NOMEM, "cannot scan %s for snapshot files: out of memory",
+                         dir);
     while (names.more && rc == 0) {
         names.more = false;
         names.n = 0;
@@ -159,7 +164,7 @@ static int remove_wanted(struct disk *disk, const char *dir,
     mem_free(MEM_OTHER, names.at);
     if (rc == 0 && n_removed > 0) {
         rc = disk->ops->sync_dir(disk, dir);
-        if (rc != 0) rc = snapshot_disk_failed(error, dir, 0, "sync the folder", rc);
+        if (rc != 0) rc = snapshot_disk_failed(error, dir, 0, "sync the directory", rc);
     }
     return rc < 0 ? rc : n_removed;
 }
@@ -188,10 +193,10 @@ static bool has_manifest(struct manifests *m, uint64_t sequence)
     return m->there;
 }
 
-static bool is_orphan(void *arg, int what, uint64_t sequence)
+static bool is_orphan(void *arg, int kind, uint64_t sequence)
 {
-    if (what == SNAPSHOT_NAME_PART || what == SNAPSHOT_NAME_MANIFEST_PART) return true;
-    return what == SNAPSHOT_NAME_SNAP && !has_manifest(arg, sequence);
+    if (kind == SNAPSHOT_NAME_PART || kind == SNAPSHOT_NAME_MANIFEST_PART) return true;
+    return kind == SNAPSHOT_NAME_SNAP && !has_manifest(arg, sequence);
 }
 
 int snapshot_sweep(struct disk *disk, const char *dir)
@@ -201,14 +206,14 @@ int snapshot_sweep(struct disk *disk, const char *dir)
     return remove_wanted(disk, dir, is_orphan, &manifests, NULL);
 }
 
-static bool is_manifest(void *arg, int what, uint64_t sequence)
+static bool is_manifest(void *arg, int kind, uint64_t sequence)
 {
-    return what == SNAPSHOT_NAME_MANIFEST && sequence == *(const uint64_t *)arg;
+    return kind == SNAPSHOT_NAME_MANIFEST && sequence == *(const uint64_t *)arg;
 }
 
-static bool is_of_sequence(void *arg, int what, uint64_t sequence)
+static bool is_of_sequence(void *arg, int kind, uint64_t sequence)
 {
-    return what != SNAPSHOT_NAME_MANIFEST && sequence == *(const uint64_t *)arg;
+    return kind != SNAPSHOT_NAME_MANIFEST && sequence == *(const uint64_t *)arg;
 }
 
 /* remove_sequence() deletes the manifest and syncs the directory before it deletes the group files.
@@ -235,7 +240,9 @@ int snapshot_clear(struct disk *disk, const char *dir, uint64_t sequence, struct
     if (rc == 0) {
         snapshot_forget(&found);
         return error_set(error, LOOM_E_INVALID,
-                         "%s: snapshot %" PRIu64 " is complete and is not replaced", dir, sequence);
+                         "cannot write a snapshot in %s: snapshot %" PRIu64
+                         " already exists and is complete",
+                         dir, sequence);
     }
     /* Delete the files only if the manifest is missing or corrupt. After an I/O error it may still
      * be valid. */

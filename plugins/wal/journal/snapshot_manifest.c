@@ -105,16 +105,17 @@ struct cursor {
     int rc; /* First error. Once it is set, the parsing functions do nothing. */
 };
 
-static void LOOM_PRINTF(2, 3) wrong(struct cursor *c, const char *format, ...)
+static void LOOM_PRINTF(2, 3) parse_error(struct cursor *c, const char *format, ...)
 {
-    char what[160];
+    char reason[160];
     va_list args;
 
     if (c->rc != 0) return;
     va_start(args, format);
-    vsnprintf(what, sizeof what, format, args);
+    vsnprintf(reason, sizeof reason, format, args);
     va_end(args);
-    c->rc = error_set(c->error, LOOM_E_CORRUPT, "%s: offset %zu: %s", c->name, c->at, what);
+    c->rc = error_set(c->error, LOOM_E_CORRUPT, "invalid snapshot manifest %s: offset %zu: %s",
+                      c->name, c->at, reason);
 }
 
 static void expect_word(struct cursor *c, const char *word)
@@ -123,7 +124,7 @@ static void expect_word(struct cursor *c, const char *word)
 
     if (c->rc != 0) return;
     if (c->text.bytes - c->at < bytes || memcmp(c->text.at + c->at, word, bytes) != 0)
-        wrong(c, "\"%.*s\" was expected", (int)strcspn(word, "\n"), word);
+        parse_error(c, "\"%.*s\" was expected", (int)strcspn(word, "\n"), word);
     else c->at += bytes;
 }
 
@@ -138,7 +139,7 @@ static uint64_t take_u64(struct cursor *c, const char *word, uint64_t max)
            c->text.at[c->at + n] <= '9')
         n++;
     if (!bytes_to_u64(slice_of(c->text.at + c->at, n), &value) || value > max) {
-        wrong(c, "a number up to %" PRIu64 " was expected", max);
+        parse_error(c, "a number up to %" PRIu64 " was expected", max);
         return 0;
     }
     c->at += n;
@@ -172,7 +173,7 @@ static size_t take_hex(struct cursor *c, const char *word, void *to, size_t max)
 static void take_exact_hex(struct cursor *c, const char *word, void *to, size_t bytes)
 {
     if (take_hex(c, word, to, bytes) != bytes)
-        wrong(c, "%zu hexadecimal digits (0-9 a-f) were expected", 2 * bytes);
+        parse_error(c, "%zu hexadecimal digits (0-9 a-f) were expected", 2 * bytes);
 }
 
 static uint32_t take_crc(struct cursor *c, const char *word)
@@ -195,7 +196,7 @@ static void take_config(struct cursor *c, struct manifest *manifest, struct snap
     }
     g->config = slice_of(to, take_hex(c, "", to, SNAPSHOT_CONFIG_MAX));
     manifest->config_bytes += g->config.bytes;
-    if (c->rc == 0 && g->config.bytes == 0) wrong(c, "a configuration or - was expected");
+    if (c->rc == 0 && g->config.bytes == 0) parse_error(c, "a configuration or - was expected");
     expect_word(c, "\n");
 }
 
@@ -206,7 +207,7 @@ static void take_group(struct cursor *c, struct manifest *manifest, uint32_t i,
     struct snapshot_file *file = &manifest->files[i];
 
     g->group = (uint16_t)take_u64(c, "group ", UINT16_MAX);
-    if (i > 0 && g->group <= g[-1].group) wrong(c, "groups must ascend");
+    if (i > 0 && g->group <= g[-1].group) parse_error(c, "the groups must be in ascending order");
     g->index = take_u64(c, " index ", UINT64_MAX);
     g->term = take_u64(c, " term ", UINT64_MAX);
     g->current_term = take_u64(c, " current_term ", UINT64_MAX);
@@ -233,14 +234,14 @@ static void take_totals(struct cursor *c, const struct manifest *manifest,
         if (__builtin_add_overflow(sum.n_records, file->n_records, &sum.n_records) ||
             __builtin_add_overflow(sum.raw_bytes, file->raw_bytes, &sum.raw_bytes) ||
             __builtin_add_overflow(sum.disk_bytes, file->file_bytes, &sum.disk_bytes))
-            wrong(c, "sums beyond all bounds");
+            parse_error(c, "the sums of the groups overflow");
     }
     found->totals.n_records = take_u64(c, "totals records ", UINT64_MAX);
     found->totals.raw_bytes = take_u64(c, " raw_bytes ", UINT64_MAX);
     found->totals.disk_bytes = take_u64(c, " disk_bytes ", UINT64_MAX);
     expect_word(c, "\n");
     if (c->rc == 0 && memcmp(&sum, &found->totals, sizeof sum) != 0)
-        wrong(c, "the totals are not the sums of the groups");
+        parse_error(c, "the totals are not the sums of the groups");
 }
 
 /* take_last_line() verifies the CRC in the last line and removes that line from c->text. It runs
@@ -248,19 +249,20 @@ static void take_totals(struct cursor *c, const struct manifest *manifest,
 static void take_last_line(struct cursor *c)
 {
     struct cursor last = *c;
-    uint32_t said;
+    uint32_t stored_crc;
 
     if (c->text.bytes < LAST_LINE_BYTES) {
-        wrong(c, "a last line \"crc32c ...\" was expected, the file is too short");
+        parse_error(c, "a last line \"crc32c ...\" was expected, the file is too short");
         return;
     }
     last.at = c->text.bytes - LAST_LINE_BYTES;
-    said = take_crc(&last, "crc32c ");
+    stored_crc = take_crc(&last, "crc32c ");
     expect_word(&last, "\n");
     c->rc = last.rc;
     c->text.bytes -= LAST_LINE_BYTES;
-    if (c->rc == 0 && said != crc32c(0, c->text.at, c->text.bytes))
-        wrong(c, "the CRC of the manifest does not match (its last line says %08" PRIx32 ")", said);
+    if (c->rc == 0 && stored_crc != crc32c(0, c->text.at, c->text.bytes))
+        parse_error(c, "the CRC of the manifest does not match (the last line has %08" PRIx32 ")",
+                    stored_crc);
 }
 
 static void take_all(struct cursor *c, struct manifest *manifest, uint64_t sequence,
@@ -270,7 +272,7 @@ static void take_all(struct cursor *c, struct manifest *manifest, uint64_t seque
 
     expect_word(c, first_line);
     cut->sequence = take_u64(c, "sequence ", UINT64_MAX);
-    if (cut->sequence != sequence) wrong(c, "the manifest of another snapshot under this name");
+    if (cut->sequence != sequence) parse_error(c, "the sequence number differs from the file name");
     expect_word(c, "\n");
     take_exact_hex(c, "node ", cut->node_uuid, sizeof cut->node_uuid);
     cut->position = take_u64(c, "\nposition ", UINT64_MAX);
@@ -280,7 +282,7 @@ static void take_all(struct cursor *c, struct manifest *manifest, uint64_t seque
     expect_word(c, "\n");
     for (uint32_t i = 0; i < cut->n_groups && c->rc == 0; i++) take_group(c, manifest, i, cut);
     take_totals(c, manifest, found);
-    if (c->rc == 0 && c->at != c->text.bytes) wrong(c, "nothing more was expected");
+    if (c->rc == 0 && c->at != c->text.bytes) parse_error(c, "unexpected text after the totals");
 }
 
 int snapshot_manifest_decode(struct slice text, const char *name, uint64_t sequence,
@@ -294,7 +296,9 @@ int snapshot_manifest_decode(struct slice text, const char *name, uint64_t seque
     if (c.rc != 0) return c.rc;
     /* Two hexadecimal digits decode to one byte. */
     manifest = mem_zalloc(MEM_OTHER, sizeof *manifest + text.bytes / 2);
-    if (manifest == NULL) return error_set(error, LOOM_E_NOMEM, "%s: no memory to read it", name);
+    if (manifest == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot read snapshot manifest %s: out of memory",
+                         name);
     take_all(&c, manifest, sequence, &found);
     if (c.rc != 0) {
         mem_free(MEM_OTHER, manifest);

@@ -7,13 +7,13 @@
 
 #include "plugins/wal/journal/snapshot_private.h"
 
-void snapshot_name(enum snapshot_name what, uint64_t sequence, uint16_t group,
+void snapshot_name(enum snapshot_name kind, uint64_t sequence, uint16_t group,
                    char ret[SNAPSHOT_NAME_BYTES])
 {
-    bool of_group = what == SNAPSHOT_NAME_PART || what == SNAPSHOT_NAME_SNAP;
-    const char *end = what == SNAPSHOT_NAME_PART       ? ".part"
-                      : what == SNAPSHOT_NAME_SNAP     ? ".snap"
-                      : what == SNAPSHOT_NAME_MANIFEST ? ".manifest"
+    bool of_group = kind == SNAPSHOT_NAME_PART || kind == SNAPSHOT_NAME_SNAP;
+    const char *end = kind == SNAPSHOT_NAME_PART       ? ".part"
+                      : kind == SNAPSHOT_NAME_SNAP     ? ".snap"
+                      : kind == SNAPSHOT_NAME_MANIFEST ? ".manifest"
                                                        : ".manifest.part";
 
     if (of_group)
@@ -37,44 +37,45 @@ int snapshot_name_parse(const char *name, uint64_t *ret_sequence, uint16_t *ret_
     if (strncmp(name, start, strlen(start)) != 0) return 0;
     sequence = strtoull(name + strlen(start), &end, 10);
     if (end[0] == '-' && end[1] == 'g') group = strtoull(end + 2, NULL, 10);
-    for (int what = SNAPSHOT_NAME_PART; what <= SNAPSHOT_NAME_MANIFEST_PART; what++) {
-        snapshot_name((enum snapshot_name)what, sequence, (uint16_t)group, again);
+    for (int kind = SNAPSHOT_NAME_PART; kind <= SNAPSHOT_NAME_MANIFEST_PART; kind++) {
+        snapshot_name((enum snapshot_name)kind, sequence, (uint16_t)group, again);
         if (strcmp(again, name) != 0) continue;
         *ret_sequence = sequence;
         *ret_group = (uint16_t)group;
-        return what;
+        return kind;
     }
     return 0;
 }
 
 bool snapshot_is_of(const char *name, uint64_t sequence)
 {
-    uint64_t its = 0;
+    uint64_t parsed_sequence = 0;
     uint16_t group = 0;
-    int what = snapshot_name_parse(name, &its, &group);
+    int kind = snapshot_name_parse(name, &parsed_sequence, &group);
 
-    return (what == SNAPSHOT_NAME_SNAP || what == SNAPSHOT_NAME_MANIFEST) && its == sequence;
+    return (kind == SNAPSHOT_NAME_SNAP || kind == SNAPSHOT_NAME_MANIFEST) &&
+           parsed_sequence == sequence;
 }
 
-void snapshot_path(const char *dir, enum snapshot_name what, uint64_t sequence, uint16_t group,
+void snapshot_path(const char *dir, enum snapshot_name kind, uint64_t sequence, uint16_t group,
                    char ret[SNAPSHOT_PATH_BYTES])
 {
     char name[SNAPSHOT_NAME_BYTES];
     int n;
 
-    snapshot_name(what, sequence, group, name);
+    snapshot_name(kind, sequence, group, name);
     n = snprintf(ret, SNAPSHOT_PATH_BYTES, "%s/%s", dir, name);
     if (n < 0 || (size_t)n >= SNAPSHOT_PATH_BYTES) ret[0] = '\0';
 }
 
-int snapshot_disk_failed(struct error *error, const char *path, uint64_t offset, const char *what,
+int snapshot_disk_failed(struct error *error, const char *path, uint64_t offset, const char *action,
                          int negative_errno)
 {
     int code = LOOM_E_IO;
 
     if (negative_errno == -ENOSPC || negative_errno == -EDQUOT) code = LOOM_E_NOSPACE;
     if (negative_errno == -ENOMEM) code = LOOM_E_NOMEM;
-    return error_set(error, code, "%s: offset %" PRIu64 ": cannot %s: %s%s", path, offset, what,
-                     strerror(-negative_errno),
-                     code == LOOM_E_NOSPACE ? " (make room on this disk)" : "");
+    return error_set(error, code, "snapshot I/O failed: %s: offset %" PRIu64 ": cannot %s: %s%s",
+                     path, offset, action, strerror(-negative_errno),
+                     code == LOOM_E_NOSPACE ? ". Free some space on this disk" : "");
 }

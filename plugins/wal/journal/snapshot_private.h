@@ -25,19 +25,19 @@ enum snapshot_name {
     /* The manifest while it is being written. The group argument is 0. */
     SNAPSHOT_NAME_MANIFEST_PART
 };
-void snapshot_name(enum snapshot_name what, uint64_t sequence, uint16_t group,
+void snapshot_name(enum snapshot_name kind, uint64_t sequence, uint16_t group,
                    char ret[SNAPSHOT_NAME_BYTES]);
 /* snapshot_name_parse() returns the enum snapshot_name value for a file name, or 0 if the file does
  * not belong to a snapshot. */
 int snapshot_name_parse(const char *name, uint64_t *ret_sequence, uint16_t *ret_group);
 /* snapshot_path() writes the path of a snapshot file in dir to ret. If the path is too long, it
  * writes "", which every system call rejects. */
-void snapshot_path(const char *dir, enum snapshot_name what, uint64_t sequence, uint16_t group,
+void snapshot_path(const char *dir, enum snapshot_name kind, uint64_t sequence, uint16_t group,
                    char ret[SNAPSHOT_PATH_BYTES]);
 /* snapshot_disk_failed() sets an error of the form "snapshot I/O failed: <path>: offset 4096:
  * cannot <action>: <reason>".
  * Returns: LOOM_E_NOSPACE, LOOM_E_NOMEM or LOOM_E_IO, depending on negative_errno. */
-int snapshot_disk_failed(struct error *error, const char *path, uint64_t offset, const char *what,
+int snapshot_disk_failed(struct error *error, const char *path, uint64_t offset, const char *action,
                          int negative_errno);
 
 /* ---- a group's file: snapshot_block.c -------------------------------------------------------- */

@@ -35,15 +35,17 @@ static uint64_t at(const struct snapshot_reader *r) { return r->offset + r->used
 static int snapshot_corrupt(struct snapshot_reader *r, const char *why)
 {
     return error_set(r->error, LOOM_E_CORRUPT,
-                     "%s: offset %" PRIu64 ": %s; this snapshot cannot be used", r->path, at(r),
-                     why);
+                     "corrupt snapshot file %s: offset %" PRIu64
+                     ": %s; this snapshot cannot be used",
+                     r->path, at(r), why);
 }
 
 static int reader_no_memory(struct snapshot_reader *r, uint64_t bytes)
 {
     return error_set(r->error, LOOM_E_NOMEM,
-                     "%s: offset %" PRIu64 ": no memory for %" PRIu64 " bytes", r->path, at(r),
-                     bytes);
+                     "cannot read snapshot file %s: offset %" PRIu64
+                     ": out of memory allocating %" PRIu64 " bytes",
+                     r->path, at(r), bytes);
 }
 
 /* need_snapshot_bytes() makes the next bytes of the file available contiguously at buffer + used.
@@ -55,7 +57,7 @@ static int need_snapshot_bytes(struct snapshot_reader *r, size_t bytes)
     ssize_t n;
 
     if (r->filled - r->used >= bytes) return 0;
-    if (left < bytes) return snapshot_corrupt(r, "a block that reaches beyond the end of the file");
+    if (left < bytes) return snapshot_corrupt(r, "a block extends beyond the end of the file");
     memmove(r->buffer, r->buffer + r->used, r->filled - r->used);
     r->offset += r->used;
     r->filled -= r->used;
@@ -67,7 +69,7 @@ static int need_snapshot_bytes(struct snapshot_reader *r, size_t bytes)
         return snapshot_disk_failed(r->error, r->path, r->offset + r->filled, "read", (int)n);
     r->filled += (size_t)n;
     if (r->visitor.progress != NULL) r->visitor.progress(r->visitor.arg, (uint64_t)n);
-    return (size_t)n == want ? 0 : snapshot_corrupt(r, "the file ended while it was read");
+    return (size_t)n == want ? 0 : snapshot_corrupt(r, "unexpected end of file");
 }
 
 static int open_group_file(struct snapshot_reader *r)
@@ -77,14 +79,16 @@ static int open_group_file(struct snapshot_reader *r)
     r->fd = r->disk->ops->open(r->disk, r->path, DISK_READ);
     if (r->fd == -ENOENT)
         return error_set(r->error, LOOM_E_CORRUPT,
-                         "%s: offset 0: the file is missing; this snapshot cannot be used",
+                         "cannot read snapshot file %s: offset 0: the file is missing; this "
+                         "snapshot cannot be used",
                          r->path);
     if (r->fd < 0) return snapshot_disk_failed(r->error, r->path, 0, "open", r->fd);
     size = r->disk->ops->size(r->disk, r->fd);
-    if (size < 0) return snapshot_disk_failed(r->error, r->path, 0, "ask the size", (int)size);
+    if (size < 0) return snapshot_disk_failed(r->error, r->path, 0, "get the file size", (int)size);
     if ((uint64_t)size != r->file.file_bytes)
         return error_set(r->error, LOOM_E_CORRUPT,
-                         "%s: offset %" PRIi64 ": the file ends here, it should have %" PRIu64
+                         "corrupt snapshot file %s: offset %" PRIi64
+                         ": the file ends here, but should have %" PRIu64
                          " bytes; this snapshot cannot be used",
                          r->path, size, r->file.file_bytes);
     r->room = r->file.file_bytes < READ_BYTES ? (size_t)r->file.file_bytes : READ_BYTES;
@@ -92,13 +96,14 @@ static int open_group_file(struct snapshot_reader *r)
     return r->buffer != NULL ? 0 : reader_no_memory(r, r->room);
 }
 
-static int hand_on(struct snapshot_reader *r, const void *records, uint64_t bytes, uint32_t n)
+static int deliver_records(struct snapshot_reader *r, const void *records, uint64_t bytes,
+                           uint32_t n)
 {
     if (r->visitor.each == NULL) return 0;
-    struct slice lent = loan_begin(slice_of(records, bytes));
-    int rc = r->visitor.each(r->visitor.arg, r->file.group, lent, n, r->error);
+    struct slice borrowed = loan_begin(slice_of(records, bytes));
+    int rc = r->visitor.each(r->visitor.arg, r->file.group, borrowed, n, r->error);
 
-    loan_return(lent, slice_of(records, bytes));
+    loan_return(borrowed, slice_of(records, bytes));
     return rc;
 }
 
@@ -110,7 +115,8 @@ static int gather_begin(struct snapshot_reader *r, const struct snapshot_block *
     uint64_t bytes = block->raw_bytes + block->rest_bytes;
 
     if (bytes / LZ4_RATIO_MAX > r->file.file_bytes - at(r))
-        return snapshot_corrupt(r, "a rest that is longer than the file could hold");
+        return snapshot_corrupt(r,
+                                "the continuation length of a block exceeds the rest of the file");
     r->gathered_bytes = 0;
     if (r->visitor.each == NULL || bytes <= r->gathered_room) return 0;
     mem_free(MEM_OTHER, r->gathered);
@@ -132,15 +138,15 @@ static int gather(struct snapshot_reader *r, const struct snapshot_block *block,
         rc = gather_begin(r, block);
         if (rc != 0) return rc;
     } else if (block->raw_bytes + block->rest_bytes != r->rest_bytes) {
-        return snapshot_corrupt(r, "a block that does not continue the one before it");
+        return snapshot_corrupt(r, "a block does not continue the previous block");
     }
     if (r->visitor.each != NULL) to = r->gathered + r->gathered_bytes;
     if (!snapshot_block_unpack(block, stored, to))
-        return snapshot_corrupt(r, "a block that LZ4 cannot unpack");
+        return snapshot_corrupt(r, "a block cannot be decompressed (LZ4)");
     r->gathered_bytes += block->raw_bytes;
     r->rest_bytes = block->rest_bytes;
     if (r->rest_bytes != 0) return 0;
-    rc = hand_on(r, r->gathered, r->gathered_bytes, block->n_records);
+    rc = deliver_records(r, r->gathered, r->gathered_bytes, block->n_records);
     /* Large records are rare, so do not keep a large buffer. */
     if (r->gathered_room > READ_BYTES) {
         mem_free(MEM_OTHER, r->gathered);
@@ -159,10 +165,10 @@ static int block_take(struct snapshot_reader *r, const struct snapshot_block *bl
     }
     if (r->rest_bytes != 0 || block->rest_bytes != 0) return gather(r, block, stored);
     if (block->coding == SNAPSHOT_RAW)
-        return hand_on(r, stored, block->raw_bytes, block->n_records);
+        return deliver_records(r, stored, block->raw_bytes, block->n_records);
     if (!snapshot_block_unpack(block, stored, r->unpacked))
-        return snapshot_corrupt(r, "a block that LZ4 cannot unpack");
-    return hand_on(r, r->unpacked, block->raw_bytes, block->n_records);
+        return snapshot_corrupt(r, "a block cannot be decompressed (LZ4)");
+    return deliver_records(r, r->unpacked, block->raw_bytes, block->n_records);
 }
 
 static int head_take(struct snapshot_reader *r)
@@ -202,23 +208,23 @@ static int block_next(struct snapshot_reader *r)
     return 0;
 }
 
-static int foot_take(struct snapshot_reader *r)
+static int footer_take(struct snapshot_reader *r)
 {
     const struct snapshot_file *file = &r->file;
-    struct snapshot_foot foot;
+    struct snapshot_foot footer;
     const char *why;
     int rc = need_snapshot_bytes(r, SNAPSHOT_FOOT_BYTES);
 
     if (rc != 0) return rc;
-    if (r->rest_bytes != 0) return snapshot_corrupt(r, "the rest of a large record was expected");
-    rc = snapshot_foot_decode(r->buffer + r->used, r->crc, &foot, &why);
+    if (r->rest_bytes != 0) return snapshot_corrupt(r, "expected the rest of a large record");
+    rc = snapshot_foot_decode(r->buffer + r->used, r->crc, &footer, &why);
     if (rc != 0) return snapshot_corrupt(r, why);
-    if (foot.n_blocks != r->sum.n_blocks || foot.n_records != r->sum.n_records ||
-        foot.raw_bytes != r->sum.raw_bytes || foot.file_bytes != file->file_bytes)
-        return snapshot_corrupt(r, "the foot does not count what was read");
-    if (foot.n_records != file->n_records || foot.raw_bytes != file->raw_bytes ||
-        foot.crc != file->crc)
-        return snapshot_corrupt(r, "not the file that the manifest means");
+    if (footer.n_blocks != r->sum.n_blocks || footer.n_records != r->sum.n_records ||
+        footer.raw_bytes != r->sum.raw_bytes || footer.file_bytes != file->file_bytes)
+        return snapshot_corrupt(r, "the totals in the footer do not match the blocks");
+    if (footer.n_records != file->n_records || footer.raw_bytes != file->raw_bytes ||
+        footer.crc != file->crc)
+        return snapshot_corrupt(r, "the file does not match the manifest");
     r->used += SNAPSHOT_FOOT_BYTES;
     return 0;
 }
@@ -233,12 +239,13 @@ int snapshot_reader_open(struct disk *disk, const char *path, const struct snaps
     struct snapshot_reader *r = mem_alloc(MEM_OTHER, sizeof *r + strlen(path) + 1);
     int rc;
 
-    if (r == NULL) return error_set(error, LOOM_E_NOMEM, "%s: no memory to read it", path);
+    if (r == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot read snapshot file %s: out of memory", path);
     *r = (struct snapshot_reader){disk, *file, {.each = each, .arg = arg}, error, .fd = -1};
     strcpy(r->path, path);
     rc = open_group_file(r);
     if (rc == 0 && file->file_bytes < SNAPSHOT_HEAD_BYTES + SNAPSHOT_FOOT_BYTES)
-        rc = snapshot_corrupt(r, "too short for a head and a foot");
+        rc = snapshot_corrupt(r, "the file is too short for a header and a footer");
     if (rc != 0) snapshot_reader_close(r);
     else *ret = r;
     return rc;
@@ -252,7 +259,7 @@ int snapshot_reader_step(struct snapshot_reader *r, bool *ret_more, struct error
     if (at(r) == 0) return head_take(r);
     if (r->file.file_bytes - at(r) > SNAPSHOT_FOOT_BYTES) return block_next(r);
     *ret_more = false;
-    return foot_take(r);
+    return footer_take(r);
 }
 
 uint64_t snapshot_reader_at(const struct snapshot_reader *r) { return at(r); }
@@ -293,8 +300,8 @@ int snapshot_load(struct disk *disk, const char *dir, const struct snapshot_foun
     char path[SNAPSHOT_PATH_BYTES];
 
     if (file == NULL)
-        return error_set(error, LOOM_E_INVALID, "%s/%s: it has no group %u", dir, found->name,
-                         group);
+        return error_set(error, LOOM_E_INVALID, "cannot load snapshot %s/%s: it has no group %u",
+                         dir, found->name, group);
     snapshot_path(dir, SNAPSHOT_NAME_SNAP, file->sequence, group, path);
     return snapshot_file_read(disk, path, file, &visitor, error);
 }

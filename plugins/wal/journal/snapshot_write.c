@@ -20,7 +20,8 @@
 #define BUFFERS_BYTES (16u << 20)
 #define PUSH_BYTES (1u << 20)
 #define PUSH_ALL_BYTES (8u << 20)
-#define LZ4_HASTE 8 /* LZ4 acceleration factor. It makes compression nearly as fast as copying. */
+#define SNAPSHOT_LZ4_ACCELERATION                                                                  \
+    8 /* LZ4 acceleration factor. It makes compression nearly as fast as copying. */
 #define OUT_BYTES (SNAPSHOT_BLOCK_HEAD_BYTES + SNAPSHOT_BLOCK_BYTES)
 
 enum part_stage { PART_NONE, PART_OPEN, PART_WRITTEN, PART_RENAMED };
@@ -59,27 +60,29 @@ static int fail(struct snapshot_writer *w, struct error *error)
     return w->failed.code;
 }
 
-static void writer_path(const struct snapshot_writer *w, enum snapshot_name what, uint16_t group,
+static void writer_path(const struct snapshot_writer *w, enum snapshot_name kind, uint16_t group,
                         char ret[SNAPSHOT_PATH_BYTES])
 {
-    snapshot_path(w->dir, what, w->cut.sequence, group, ret);
+    snapshot_path(w->dir, kind, w->cut.sequence, group, ret);
 }
 
 /* disk_failed() records an I/O error at the current end of part's file as the writer's permanent
  * error. */
-static int disk_failed(struct snapshot_writer *w, const struct part *part, const char *what, int rc)
+static int disk_failed(struct snapshot_writer *w, const struct part *part, const char *action,
+                       int rc)
 {
     char path[SNAPSHOT_PATH_BYTES];
 
     writer_path(w, SNAPSHOT_NAME_PART, part->file.group, path);
-    return snapshot_disk_failed(&w->failed, path, part->sum.file_bytes, what, rc);
+    return snapshot_disk_failed(&w->failed, path, part->sum.file_bytes, action, rc);
 }
 
 static int writer_no_memory(struct snapshot_writer *w, uint64_t bytes)
 {
     return error_set(&w->failed, LOOM_E_NOMEM,
-                     "snapshot %" PRIu64 ": no memory for %" PRIu64 " bytes", w->cut.sequence,
-                     bytes);
+                     "cannot write snapshot %" PRIu64 ": out of memory allocating %" PRIu64
+                     " bytes",
+                     w->cut.sequence, bytes);
 }
 
 /* ---- begin and end --------------------------------------------------------------------------- */
@@ -95,14 +98,14 @@ static int cut_copy(const struct snapshot_cut *from, struct snapshot_cut *ret)
     if (groups == NULL) return LOOM_E_NOMEM;
     config = (char *)(groups + from->n_groups);
     for (uint32_t i = 0; i < from->n_groups; i++) {
-        struct slice theirs = from->groups[i].config;
+        struct slice source = from->groups[i].config;
 
         LOOM_ASSERT(i == 0 || from->groups[i - 1].group < from->groups[i].group);
-        LOOM_ASSERT(theirs.bytes <= SNAPSHOT_CONFIG_MAX);
+        LOOM_ASSERT(source.bytes <= SNAPSHOT_CONFIG_MAX);
         groups[i] = from->groups[i];
-        groups[i].config = slice_of(config, theirs.bytes);
-        if (theirs.bytes != 0) memcpy(config, theirs.at, theirs.bytes);
-        config += theirs.bytes;
+        groups[i].config = slice_of(config, source.bytes);
+        if (source.bytes != 0) memcpy(config, source.at, source.bytes);
+        config += source.bytes;
     }
     *ret = *from;
     ret->groups = groups;
@@ -161,7 +164,7 @@ int snapshot_begin(struct disk *disk, const char *dir, const struct snapshot_cut
     rc = snapshot_clear(disk, dir, cut->sequence, error);
     if (rc != 0) return rc;
     if (writer_make(disk, dir, cut, ret) == 0) return 0;
-    return error_set(error, LOOM_E_NOMEM, "snapshot %" PRIu64 ": no memory to begin it",
+    return error_set(error, LOOM_E_NOMEM, "cannot start snapshot %" PRIu64 ": out of memory",
                      cut->sequence);
 }
 
@@ -225,21 +228,22 @@ static int push(struct snapshot_writer *w, struct part *part)
 
 /* check_free_space() fails if writing bytes would leave too little free disk space. It runs for every
  * block, because the check takes microseconds and writing a block takes hundreds of them. */
-static int leave_enough(struct snapshot_writer *w, size_t bytes)
+static int check_free_space(struct snapshot_writer *w, size_t bytes)
 {
     int64_t n_free = w->leave_bytes != 0 ? w->disk->ops->free_bytes(w->disk, w->dir) : -1;
 
     if (n_free < 0 || (uint64_t)n_free >= w->leave_bytes + bytes) return 0;
     return error_set(&w->failed, LOOM_E_NOSPACE,
-                     "%s: %" PRIi64 " bytes are free, too few for snapshot %" PRIu64
-                     ": the log may need %" PRIu64 " of them (persistence.reserve and a segment); "
-                     "free some",
+                     "not enough disk space in %s: %" PRIi64
+                     " bytes are free, too few for snapshot %" PRIu64
+                     ", because the WAL may need %" PRIu64
+                     " bytes (persistence.reserve plus one segment). Free some space",
                      w->dir, n_free, w->cut.sequence, w->leave_bytes);
 }
 
 static int part_write(struct snapshot_writer *w, struct part *part, const void *from, size_t bytes)
 {
-    int rc = leave_enough(w, bytes);
+    int rc = check_free_space(w, bytes);
 
     if (rc != 0) return rc;
     rc = disk_write_all(w->disk, part->fd, part->sum.file_bytes, from, bytes);
@@ -283,7 +287,7 @@ static int write_block(struct snapshot_writer *w, struct part *part, struct slic
     /* The output limit is one byte less than the input, so compression fails unless the data
      * shrinks. */
     n = LZ4_compress_fast_extState(w->lz4, raw.at, (char *)stored, (int)raw.bytes,
-                                   (int)raw.bytes - 1, LZ4_HASTE);
+                                   (int)raw.bytes - 1, SNAPSHOT_LZ4_ACCELERATION);
     if (n <= 0) memcpy(stored, raw.at, raw.bytes);
     block.coding = n > 0 ? SNAPSHOT_LZ4 : SNAPSHOT_RAW;
     block.stored_bytes = n > 0 ? (uint32_t)n : block.raw_bytes;
@@ -338,12 +342,12 @@ static void buffer_free(struct snapshot_writer *w, struct part *part)
  * buffers of other groups if the total would exceed BUFFERS_BYTES. */
 static int buffer_grow(struct snapshot_writer *w, struct part *part, uint32_t bytes)
 {
-    uint32_t room = part->room ? part->room : BUFFER_BYTES_MIN;
+    uint32_t capacity = part->room ? part->room : BUFFER_BYTES_MIN;
     char *buffer;
     int rc;
 
-    while (room < bytes) room *= 2;
-    while (w->buffers_bytes - part->room + room > BUFFERS_BYTES) {
+    while (capacity < bytes) capacity *= 2;
+    while (w->buffers_bytes - part->room + capacity > BUFFERS_BYTES) {
         struct part *largest = NULL;
 
         for (uint32_t i = 0; i < w->cut.n_groups; i++)
@@ -355,11 +359,11 @@ static int buffer_grow(struct snapshot_writer *w, struct part *part, uint32_t by
         if (rc != 0) return rc;
         buffer_free(w, largest);
     }
-    buffer = mem_realloc(MEM_OTHER, part->buffer, room);
-    if (buffer == NULL) return writer_no_memory(w, room);
-    w->buffers_bytes += room - part->room;
+    buffer = mem_realloc(MEM_OTHER, part->buffer, capacity);
+    if (buffer == NULL) return writer_no_memory(w, capacity);
+    w->buffers_bytes += capacity - part->room;
     part->buffer = buffer;
-    part->room = room;
+    part->room = capacity;
     return 0;
 }
 
@@ -394,7 +398,8 @@ int snapshot_add(struct snapshot_writer *w, uint16_t group, struct slice records
     if (w->failed.code != 0) return fail(w, error);
     if (records.bytes > SNAPSHOT_GATHERED_MAX || n > UINT32_MAX)
         return error_set(error, LOOM_E_LIMIT,
-                         "snapshot %" PRIu64 ": %zu bytes of records at once, at most %llu",
+                         "cannot write snapshot %" PRIu64
+                         ": %zu bytes of records in one call exceed the limit of %llu",
                          w->cut.sequence, records.bytes, SNAPSHOT_GATHERED_MAX);
     if (n == 0 || add_records(w, part, records, n) == 0) return 0;
     return fail(w, error);
@@ -405,7 +410,7 @@ int snapshot_add(struct snapshot_writer *w, uint16_t group, struct slice records
 /* part_finish() writes the buffered records and the footer, and then syncs and closes the file. */
 static int part_finish(struct snapshot_writer *w, struct part *part)
 {
-    uint8_t foot[SNAPSHOT_FOOT_BYTES];
+    uint8_t footer[SNAPSHOT_FOOT_BYTES];
     uint32_t seed;
     int rc = part_open(w, part);
 
@@ -413,10 +418,10 @@ static int part_finish(struct snapshot_writer *w, struct part *part)
     if (rc != 0) return rc;
     buffer_free(w, part);
     seed = part->sum.crc;
-    part->sum.file_bytes += sizeof foot; /* The size in the footer includes the footer. */
-    snapshot_foot_encode(&part->sum, seed, foot);
-    part->sum.file_bytes -= sizeof foot;
-    rc = part_write(w, part, foot, sizeof foot);
+    part->sum.file_bytes += sizeof footer; /* The size in the footer includes the footer. */
+    snapshot_foot_encode(&part->sum, seed, footer);
+    part->sum.file_bytes -= sizeof footer;
+    rc = part_write(w, part, footer, sizeof footer);
     if (rc == 0) rc = part_sync(w, part);
     if (rc != 0) return rc;
     w->disk->ops->close(w->disk, part->fd);
@@ -431,11 +436,11 @@ static int part_finish(struct snapshot_writer *w, struct part *part)
 
 static int part_verify(struct snapshot_writer *w, const struct part *part)
 {
-    static const struct snapshot_visitor nobody = {0};
+    static const struct snapshot_visitor verify_only = {0};
     char path[SNAPSHOT_PATH_BYTES];
 
     writer_path(w, SNAPSHOT_NAME_PART, part->file.group, path);
-    return snapshot_file_read(w->disk, path, &part->file, &nobody, &w->failed);
+    return snapshot_file_read(w->disk, path, &part->file, &verify_only, &w->failed);
 }
 
 static int part_rename(struct snapshot_writer *w, struct part *part)
@@ -455,7 +460,7 @@ static int dir_sync(struct snapshot_writer *w)
 {
     int rc = w->disk->ops->sync_dir(w->disk, w->dir);
 
-    return rc == 0 ? 0 : snapshot_disk_failed(&w->failed, w->dir, 0, "sync the folder", rc);
+    return rc == 0 ? 0 : snapshot_disk_failed(&w->failed, w->dir, 0, "sync the directory", rc);
 }
 
 /* manifest_write() writes the manifest to its temporary file and syncs it. It then reads the file
@@ -512,7 +517,7 @@ static int manifest_publish(struct snapshot_writer *w)
     if (rc == 0) {
         rc = w->disk->ops->rename(w->disk, from, to);
         if (rc == 0) w->manifest = true;
-        else snapshot_disk_failed(&w->failed, to, 0, "rename to it", rc);
+        else snapshot_disk_failed(&w->failed, to, 0, "rename the temporary manifest", rc);
     }
     if (rc == 0) rc = dir_sync(w);
     mem_free(MEM_OTHER, (void *)text.at);

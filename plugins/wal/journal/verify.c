@@ -30,8 +30,9 @@ struct verifying {
     uint8_t uuid[16];
 };
 
-static void say(struct verifying *v, uint64_t number, const char *format, ...) LOOM_PRINTF(3, 4);
-static void say(struct verifying *v, uint64_t number, const char *format, ...)
+static void report_line(struct verifying *v, uint64_t number, const char *format, ...)
+    LOOM_PRINTF(3, 4);
+static void report_line(struct verifying *v, uint64_t number, const char *format, ...)
 {
     char line[LINE_BYTES];
     size_t used;
@@ -48,131 +49,136 @@ static void say(struct verifying *v, uint64_t number, const char *format, ...)
 
 /* fault() reports and counts corruption that blocks recovery. n_after is the number of valid frames
  * after it. */
-static void fault(struct verifying *v, uint64_t number, uint64_t offset, const char *what,
-                  uint64_t n_behind)
+static void fault(struct verifying *v, uint64_t number, uint64_t offset, const char *reason,
+                  uint64_t n_after)
 {
-    if (n_behind > 0)
-        say(v, number, "offset %" PRIu64 ": %s; %" PRIu64 " frames behind it check out", offset,
-            what, n_behind);
-    else say(v, number, "offset %" PRIu64 ": %s", offset, what);
-    if (v->n_faults++ == 0) recover_sentence(v->dir, number, offset, what, &v->first);
+    if (n_after > 0)
+        report_line(v, number, "offset %" PRIu64 ": %s; %" PRIu64 " valid frames follow", offset,
+                    reason, n_after);
+    else report_line(v, number, "offset %" PRIu64 ": %s", offset, reason);
+    if (v->n_faults++ == 0) recover_sentence(v->dir, number, offset, reason, &v->first);
 }
 
 /* covered() reports and counts corruption that a snapshot covers, which recovery skips or never
  * reads. */
-static void covered(struct verifying *v, uint64_t number, uint64_t offset, const char *what)
+static void covered(struct verifying *v, uint64_t number, uint64_t offset, const char *reason)
 {
-    say(v, number, "offset %" PRIu64 ": %s; the newest sound snapshot holds what was there", offset,
-        what);
-    if (v->n_covered++ == 0) recover_covered(v->dir, number, offset, what, &v->covered);
+    report_line(v, number, "offset %" PRIu64 ": %s; the newest valid snapshot covers this range",
+                offset, reason);
+    if (v->n_covered++ == 0) recover_covered(v->dir, number, offset, reason, &v->covered);
 }
 
-static void told(struct verifying *v, uint64_t bytes)
+static void report_progress(struct verifying *v, uint64_t bytes)
 {
     if (v->progress == NULL || bytes - v->told_bytes < (1u << 20)) return;
     v->told_bytes = bytes;
     v->progress(v->arg, bytes, v->all_bytes);
 }
 
-static int walk(struct verifying *v, struct reader *reader, uint64_t *offset, struct bundle *bundle,
+static int walk(struct verifying *v, struct reader *reader, uint64_t *offset, struct bundle *batch,
                 struct error *error)
 {
     for (;;) {
         uint64_t at = *offset; /* If decompression fails, at stays at the failing frame. */
         struct log_frame frame;
-        int rc = reader_bundle(reader, at, bundle, error);
+        int rc = reader_bundle(reader, at, batch, error);
 
-        if (rc != 0 || bundle->bytes == 0) return rc;
-        while (rc == 0 && at < bundle->end_offset) rc = reader_frame(reader, &at, &frame);
-        if (rc == LOOM_E_NOMEM) return error_set(error, rc, "no memory for a payload");
-        *offset += bundle->bytes;
+        if (rc != 0 || batch->bytes == 0) return rc;
+        while (rc == 0 && at < batch->end_offset) rc = reader_frame(reader, &at, &frame);
+        if (rc == LOOM_E_NOMEM)
+            return error_set(error, rc, "cannot decompress a WAL frame: out of memory");
+        *offset += batch->bytes;
         if (rc != 0 && segment_position(&reader->segment, *offset) <= v->from)
-            covered(v, reader->segment.number, at, "a payload does not unpack");
-        else if (rc != 0) fault(v, reader->segment.number, at, "a payload does not unpack", 0);
-        reader->segment.n_frames += bundle->n_frames;
-        told(v, v->done_bytes + *offset);
+            covered(v, reader->segment.number, at, "a payload cannot be decompressed");
+        else if (rc != 0)
+            fault(v, reader->segment.number, at, "a payload cannot be decompressed", 0);
+        reader->segment.n_frames += batch->n_frames;
+        report_progress(v, v->done_bytes + *offset);
     }
 }
 
 /* walk_all() checks all frames of a segment that recovery would read. Like recovery, it skips
  * corruption that the snapshot covers. */
 static int walk_all(struct verifying *v, size_t i, struct reader *reader, uint64_t *offset,
-                    struct bundle *bundle, struct error *error)
+                    struct bundle *batch, struct error *error)
 {
-    int rc = walk(v, reader, offset, bundle, error);
+    int rc = walk(v, reader, offset, batch, error);
     bool stepped = false;
 
     if (rc == 0 && i >= v->start) rc = recover_step_over(reader, v->from, offset, &stepped, error);
     if (rc != 0 || !stepped) return rc;
-    covered(v, reader->segment.number, bundle->end_offset, bundle->fault);
-    return walk(v, reader, offset, bundle, error);
+    covered(v, reader->segment.number, batch->end_offset, batch->fault);
+    return walk(v, reader, offset, batch, error);
 }
 
 static int conclude(struct verifying *v, struct reader *reader,
-                    const struct recover_verdict *verdict, struct error *error)
+                    const struct recover_verdict *result, struct error *error)
 {
     uint64_t number = reader->segment.number, n = reader->segment.n_frames;
-    struct rest rest;
+    struct rest tail;
     int rc;
 
-    switch (verdict->end) {
-    case END_SEALED: say(v, number, "%" PRIu64 " frames, sealed", n); return 0;
+    switch (result->end) {
+    case END_SEALED: report_line(v, number, "%" PRIu64 " frames, sealed", n); return 0;
     case END_OPEN:
-        say(v, number, "%" PRIu64 " frames, %s", n, verdict->closed ? "closed in order" : "open");
+        report_line(v, number, "%" PRIu64 " frames, %s", n,
+                    result->closed ? "closed cleanly" : "open");
         return 0;
     case END_TORN:
-        say(v, number,
-            "%" PRIu64 " frames, then %" PRIu64 " bytes of an interrupted write at "
-            "offset %" PRIu64 ": the next start cuts them",
-            n, verdict->used_end - verdict->offset, verdict->offset);
+        report_line(v, number,
+                    "%" PRIu64 " frames, then %" PRIu64
+                    " bytes of an interrupted write at offset %" PRIu64
+                    ": the next start removes them",
+                    n, result->used_end - result->offset, result->offset);
         return 0;
     case END_COPIED:
-        say(v, number,
-            "%" PRIu64 " frames up to offset %" PRIu64 ", where the folder was copied "
-            "while in use: the next start goes on from there",
-            n, verdict->offset);
+        report_line(
+            v, number,
+            "%" PRIu64 " frames up to offset %" PRIu64
+            ", where the directory was copied while in use: the next start continues from there",
+            n, result->offset);
         return 0;
     case END_DAMAGED: break;
     }
-    rc = reader_rest(reader, verdict->bad_offset, &rest, error);
-    if (rc == 0) fault(v, number, verdict->bad_offset, verdict->fault, rest.n_frames);
+    rc = reader_rest(reader, result->bad_offset, &tail, error);
+    if (rc == 0) fault(v, number, result->bad_offset, result->fault, tail.n_frames);
     return rc;
 }
 
 static int verify_one(struct verifying *v, size_t i, bool *orphans, struct error *error)
 {
     uint64_t offset = SEGMENT_HEADER_BYTES;
-    struct recover_verdict verdict = {0};
+    struct recover_verdict result = {0};
     struct reader reader;
-    struct bundle bundle;
+    struct bundle batch;
     struct error why = {0};
     int rc = reader_open(&reader, v->disk, v->dir, v->numbers[i], DISK_READ, &why);
 
     if (rc == LOOM_E_CORRUPT) {
-        fault(v, v->numbers[i], 0, "its header does not check out", 0);
+        fault(v, v->numbers[i], 0, "invalid segment header", 0);
         return 0;
     }
     if (rc != 0) goto out;
     if (reader.segment.first < v->previous_first)
-        fault(v, v->numbers[i], 24, "it begins before the one before it", 0);
+        fault(v, v->numbers[i], 24, "the segment begins before the previous segment", 0);
     v->previous_first = reader.segment.first;
     if (!v->has_uuid) memcpy(v->uuid, reader.segment.node_uuid, sizeof v->uuid);
     v->has_uuid = true;
     if (memcmp(v->uuid, reader.segment.node_uuid, sizeof v->uuid) != 0)
-        fault(v, v->numbers[i], 32, "it belongs to the log of another node", 0);
-    rc = walk_all(v, i, &reader, &offset, &bundle, &why);
+        fault(v, v->numbers[i], 32, "the segment belongs to another node", 0);
+    rc = walk_all(v, i, &reader, &offset, &batch, &why);
     v->end = segment_position(&reader.segment, offset);
     if (rc == 0)
-        rc = recover_judge(&reader, offset, &bundle, v->numbers + i + 1, v->n - i - 1, &verdict,
-                           &why);
-    if (rc == 0 && i < v->start && verdict.end != END_SEALED) {
-        covered(v, v->numbers[i], verdict.bad_offset, verdict.fault);
+        rc =
+            recover_judge(&reader, offset, &batch, v->numbers + i + 1, v->n - i - 1, &result, &why);
+    if (rc == 0 && i < v->start && result.end != END_SEALED) {
+        covered(v, v->numbers[i], result.bad_offset, result.fault);
     } else if (rc == 0) {
-        rc = conclude(v, &reader, &verdict, &why);
-        *orphans = verdict.orphans && verdict.end != END_DAMAGED;
+        rc = conclude(v, &reader, &result, &why);
+        *orphans = result.orphans && result.end != END_DAMAGED;
     } else if (rc == LOOM_E_CORRUPT) {
         /* A later segment has an invalid header. It is reported when that segment is checked. */
-        say(v, v->numbers[i], "%" PRIu64 " frames", reader.segment.n_frames);
+        report_line(v, v->numbers[i], "%" PRIu64 " frames", reader.segment.n_frames);
         rc = 0;
     }
     v->done_bytes += reader.segment.bytes;
@@ -206,8 +212,9 @@ static int verify_all(struct verifying *v, struct error *error)
     look_ahead(v);
     for (size_t i = 0; i < v->n && rc == 0; i++) {
         if (orphans)
-            say(v, v->numbers[i],
-                "not part of the log any more: the next start moves it to " SEGMENT_QUARANTINE "/");
+            report_line(v, v->numbers[i],
+                        "no longer part of the WAL: the next start moves it to " SEGMENT_QUARANTINE
+                        "/");
         else rc = verify_one(v, i, &orphans, error);
     }
     if (rc == 0 && v->progress != NULL) v->progress(v->arg, v->all_bytes, v->all_bytes);
@@ -236,8 +243,8 @@ int log_verify(struct disk *disk, const char *dir, uint64_t from,
 
 /* ---- wal_truncate ---------------------------------------------------------------------------- */
 
-static int cut_inside(struct disk *disk, const char *dir, uint64_t number, uint64_t offset,
-                      struct error *error)
+static int truncate_segment(struct disk *disk, const char *dir, uint64_t number, uint64_t offset,
+                            struct error *error)
 {
     char path[SEGMENT_PATH_BYTES];
     int64_t size;
@@ -245,29 +252,30 @@ static int cut_inside(struct disk *disk, const char *dir, uint64_t number, uint6
 
     if (rc != 0) return rc;
     fd = disk->ops->open(disk, path, DISK_WRITE);
-    if (fd < 0) return segment_io(error, dir, number, "cannot be opened", fd);
+    if (fd < 0) return segment_io(error, dir, number, "open", fd);
     size = disk->ops->size(disk, fd);
     if (size < 0) {
-        rc = segment_io(error, dir, number, "has no size", (int)size);
+        rc = segment_io(error, dir, number, "get the size of", (int)size);
     } else if (offset % 8 != 0 || offset > (uint64_t)size) {
         rc = error_set(error, LOOM_E_INVALID,
-                       "%s: %" PRIu64 " is no offset of a frame: a multiple of 8, at most %" PRId64,
+                       "cannot truncate WAL segment %s: invalid offset %" PRIu64
+                       ". It must be a multiple of 8 and at most %" PRId64,
                        path, offset, size);
     } else {
         rc = segment_quarantine_copy(disk, dir, number, fd, (uint64_t)size, error);
         if (rc == 0 && (rc = disk_fill(disk, fd, offset, (uint64_t)size)) != 0)
-            rc = segment_io(error, dir, number, "cannot be cut", rc);
+            rc = segment_io(error, dir, number, "truncate", rc);
     }
     disk->ops->close(disk, fd);
     return rc;
 }
 
-static int sync_folder(struct disk *disk, const char *dir, struct error *error)
+static int sync_directory(struct disk *disk, const char *dir, struct error *error)
 {
     int rc = disk->ops->sync_dir(disk, dir);
 
     if (rc == 0) return 0;
-    return error_set(error, LOOM_E_IO, "%s: cannot be synced: %s", dir, strerror(-rc));
+    return error_set(error, LOOM_E_IO, "cannot sync directory %s: %s", dir, strerror(-rc));
 }
 
 int log_cut(struct disk *disk, const char *dir, uint64_t segment, uint64_t offset,
@@ -281,7 +289,8 @@ int log_cut(struct disk *disk, const char *dir, uint64_t segment, uint64_t offse
     if (rc != 0) return rc;
     while (at < n && numbers[at] != segment) at++;
     if (at == n) {
-        rc = error_set(error, LOOM_E_INVALID, "%s: there is no segment %016" PRIx64 " in it", dir,
+        rc = error_set(error, LOOM_E_INVALID,
+                       "cannot truncate the WAL in %s: segment %016" PRIx64 " does not exist", dir,
                        segment);
         goto out;
     }
@@ -290,11 +299,11 @@ int log_cut(struct disk *disk, const char *dir, uint64_t segment, uint64_t offse
     for (size_t i = n; i-- > at && rc == 0;) {
         if (i > at || offset < SEGMENT_HEADER_BYTES)
             rc = segment_quarantine(disk, dir, numbers[i], error);
-        else rc = cut_inside(disk, dir, segment, offset, error);
+        else rc = truncate_segment(disk, dir, segment, offset, error);
     }
     if (rc == 0) rc = segment_path(path, dir, 0, SEGMENT_QUARANTINE, error);
-    if (rc == 0) rc = sync_folder(disk, path, error);
-    if (rc == 0) rc = sync_folder(disk, dir, error);
+    if (rc == 0) rc = sync_directory(disk, path, error);
+    if (rc == 0) rc = sync_directory(disk, dir, error);
 out:
     mem_free(MEM_BUFFER, numbers);
     return rc;

@@ -141,7 +141,7 @@ def test_a_member_with_damage_before_its_snapshot(scene):
     spoil_before_snapshot(cluster.folder_of(0))
     cluster.start(0)
     cluster.ready()
-    assert "nothing is lost" in cluster.nodes[0].log(), cluster.nodes[0].log()
+    assert "no data is lost" in cluster.nodes[0].log(), cluster.nodes[0].log()
     cluster.kill(1)
     cluster.start(2)  # it has "a" alone, and the damaged one is all there is to learn from
     cluster.ready()

@@ -38,7 +38,7 @@ def ends_and_comes_back(scene, name, **options):
         assert other.is_closed(), "somebody is still served"
     assert node.ended() == 3, node.process.returncode
     # Of the segment that is being written, or of the next one, which is being prepared.
-    assert ": Input/output error; the node ends at once" in node.log(), node.log()
+    assert ": Input/output error. The node exits immediately" in node.log(), node.log()
     said = [line for line in node.log().splitlines() if "Input/output error" in line and "snapshot" not in line]
     assert len(said) == 2, "once in the log, once for whoever started it"
     trigger.unlink()

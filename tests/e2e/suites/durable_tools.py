@@ -126,7 +126,7 @@ def test_backup_protocol(scene):
     node = keeper(scene, persistence__retain="0")
     wire = node.wire()
     wire.ask("SET", "k", "v")
-    assert "BEGIN comes first" in wire.ask("LOOM.BACKUP", "READ", "identity", 0, 10)
+    assert "run LOOM.BACKUP BEGIN first" in wire.ask("LOOM.BACKUP", "READ", "identity", 0, 10)
     assert wire.ask("LOOM.BACKUP", "END") == "OK"
 
     said = until(lambda: begun(wire), "the snapshot")
@@ -143,13 +143,13 @@ def test_backup_protocol(scene):
                  b"/etc/passwd", stem + b"-g" + b"9" * 500):
         assert isinstance(wire.ask("LOOM.BACKUP", "READ", name, 0, 5), Refused), name
     assert isinstance(wire.ask("LOOM.BACKUP", "READ", names[0], -1, 5), Refused)
-    assert "BEGIN comes first" in node.wire().ask("LOOM.BACKUP", "READ", names[0], 0, 5)
+    assert "run LOOM.BACKUP BEGIN first" in node.wire().ask("LOOM.BACKUP", "READ", names[0], 0, 5)
     for _ in range(3):  # newer snapshots do not take it away
         wire.ask("SET", "k", "w")
         assert wire.ask("SAVE") == "OK"
     assert len(wire.ask("LOOM.BACKUP", "READ", names[0], 0, 10)) == 10
     assert wire.ask("LOOM.BACKUP", "END") == "OK"
-    assert "BEGIN comes first" in wire.ask("LOOM.BACKUP", "READ", names[0], 0, 10)
+    assert "run LOOM.BACKUP BEGIN first" in wire.ask("LOOM.BACKUP", "READ", names[0], 0, 10)
     wire.ask("SET", "k", "x")
     assert wire.ask("SAVE") == "OK"
     until(lambda: not (scene.folder / "data" / names[-1].decode()).exists(), "the old snapshot to be deleted")
@@ -157,7 +157,7 @@ def test_backup_protocol(scene):
     assert isinstance(wire.ask("LOOM.BACKUP", "BEGIN"), Refused)
     wires = [node.wire() for _ in range(5)]  # four at once
     said = [w.ask("LOOM.BACKUP", "BEGIN") for w in wires]
-    assert [isinstance(s, Refused) for s in said] == [False] * 4 + [True] and "under way" in said[4], said
+    assert [isinstance(s, Refused) for s in said] == [False] * 4 + [True] and "too many backups" in said[4], said
     wires[0].close()
     until(lambda: not isinstance(wires[4].ask("LOOM.BACKUP", "BEGIN"), Refused), "a place to become free")
 

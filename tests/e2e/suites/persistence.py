@@ -189,13 +189,13 @@ def test_data_come_back(scene):
         assert wire.is_closed()
     assert node.ended() == 0
     lines = check_phases(node)
-    assert lines[4][1] == "everything is on disk" and lines[6][1] == "1 group", lines
+    assert lines[4][1] == "all writes are on disk" and lines[6][1] == "stopped 1 Raft group", lines
     node = durable(scene)
     with node.wire() as wire:
         assert wire.ask("DBSIZE") == 1001 and wire.ask("GET", "late") == b"v"
         assert wire.ask("EXISTS", "k1") == 0 and wire.ask("GET", "k2") == b"x" * 20
         assert 900 < wire.ask("TTL", "t") <= 1000
-    assert "the data are there: 1001 items" in node.log(), node.log()
+    assert "recovery complete: 1001 keys" in node.log(), node.log()
 
 
 def test_shutdown_save(scene):
@@ -258,9 +258,9 @@ def test_recovery_is_visible(scene):
     assert fields["loading"] == "1" and "loading_loaded_perc" in fields, fields
     health = json.loads(body)
     assert status == 503 and health["status"] == "recovering", body
-    assert 0 <= health["percent"] <= 100 and "read from disk" in health["reasons"][0], body
+    assert 0 <= health["percent"] <= 100 and "recovery in progress" in health["reasons"][0], body
     assert 0 <= metrics["loomcache_recovery_progress_ratio"] <= 1
-    assert "the data are being read" in shown, shown
+    assert "recovery in progress" in shown, shown
     with node.wire() as wire:
         assert wire.ask("CONFIG", "SET", "snapshot.entries", 77) == "OK"
         node.wait_ready()
@@ -280,7 +280,7 @@ def test_stop_while_recovering(scene):
     lines = check_phases(node)
     assert health["percent"] < 75, f"it was nearly done, nothing is proven: {health}"
     assert "recovered in" not in node.log() and "ready:" not in node.log(), "it was not given up"
-    assert "nothing was written" in lines[4][1] and "never in use" in lines[6][1], lines
+    assert "recovery was not complete" in lines[4][1] and "never in use" in lines[6][1], lines
     node = durable(scene)
     with node.wire() as wire:
         assert wire.ask("DBSIZE") == 1000

@@ -78,7 +78,7 @@ def hash_writes(scene):
 def test_a_log_with_a_disabled_or_replaced_type(scene):
     for name, commands in hash_writes(scene).items():
         life = written(scene, name, commands)
-        assert_refused(life, HASHES, "its log holds", "Remove hashes from [plugins] disable",
+        assert_refused(life, HASHES, "its WAL holds", "Remove hashes from [plugins] disable",
                        plugins__disable=NO_HASHES)
         assert_refused(life, HASHES, "replaced", "Remove hashes from [plugins] commands", **REPLACED_HASHES)
         assert run(life, [("HGET", "h", "f")]) == [b"v"]
@@ -118,7 +118,7 @@ def test_scripts_and_functions(scene):
     for i, command in enumerate((("EVAL", "return redis.call('SET', 's', 1)", 0), ("SCRIPT", "LOAD", "return 1"),
                                  ("FUNCTION", "LOAD", LIBRARY))):
         life = written(scene, f"data-{i}", [command])
-        assert_refused(life, SCRIPTING, "its log holds", plugins__disable=NO_SCRIPTS)
+        assert_refused(life, SCRIPTING, "its WAL holds", plugins__disable=NO_SCRIPTS)
         assert run(life, [("SAVE",)]) == ["OK"]
         assert_refused(life, SCRIPTING, "its snapshot holds", plugins__disable=NO_SCRIPTS)
         assert run(life, [("SCRIPT", "FLUSH"), ("FUNCTION", "FLUSH"), ("SAVE",)]) == ["OK"] * 3

@@ -164,11 +164,11 @@ def test_damage_before_the_snapshot(scene):
     for _ in range(3):
         found = tool("wal", "verify", durable.folder)
         assert found.returncode == 1 and f"{path.name}: offset " in found.stdout, found
-        assert "nothing is lost" in found.stderr and "BGSAVE" in found.stderr, found
+        assert "no data is lost" in found.stderr and "BGSAVE" in found.stderr, found
         assert "repair" not in found.stdout + found.stderr, found
         with durable.start().wire() as wire:
             holds(wire, expected)
-            said = [line for line in durable.node.log().splitlines() if "nothing is lost" in line]
+            said = [line for line in durable.node.log().splitlines() if "no data is lost" in line]
             assert len(said) == 1 and re.search(path.name + r": offset \d+: .*snapshot", said[0]), durable.node.log()
             assert wire.ask("SET", "more", "1") == "OK"
             expected[b"more"] = b"1"
@@ -376,7 +376,7 @@ def test_copied_in_two_passes(scene):
         assert wire.ask("SAVE") == "OK"
         for path in durable.folder.glob("snapshot-*"):
             shutil.copy2(path, copy.folder)
-        said = refuses(copy, "the log ends at position", "but it is needed from")
+        said = refuses(copy, "it ends at position", "before the snapshot at")
         printed = re.search(r"`loomctl (wal repair [^`]*)`", said)[1]
         verified = tool("wal", "verify", copy.folder)
         assert verified.returncode == 1 and printed in verified.stderr, verified

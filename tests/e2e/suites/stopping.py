@@ -48,7 +48,7 @@ def test_eight_lines(scene):
         assert lines[5][1] == "clients left: 0", lines
         if where.has_log():
             assert all(lines[n][1] == "this node is the only voter" for n in (3, 6, 7)), lines
-            assert lines[4][1] == "nothing is kept on disk", lines
+            assert lines[4][1] == "skipped, persistence is off", lines
         # The shortest of the bounds is 2 s; a busy machine needs some of that for no reason at all.
         assert all(ms < 1500 for ms, _ in lines.values()), f"nothing was owed, so nothing waits: {lines}"
 

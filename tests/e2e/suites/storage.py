@@ -151,7 +151,7 @@ def test_full_disk(scene):
 def test_writes_that_fail_or_hang(scene):
     moody = Moody(scene, storage__timeout="200ms")
     node = scene.node(**moody.options)
-    for mood, words in (("put_fails", "takes no more values"), ("put_hangs", "does not answer")):
+    for mood, words in (("put_fails", "cannot store more values"), ("put_hangs", "is not responding")):
         with node.wire() as wire:
             wire.ask("FLUSHALL")
             fill(wire, range(2000))
@@ -174,8 +174,8 @@ def test_slow_read_holds_up_one_client(scene):
         wire.send(command("GET", 0) + command("ECHO", "next"))
         until(lambda: info(other, "blocked_clients") == 1, "the client to wait")
         assert ask_all(other, [("SET", "hot", "v"), ("GET", "hot")]) == ["OK", b"v"]
-        assert wire.reply().startswith("IOERR storage backend moody has not answered") and wire.reply() == b"next"
-        until(lambda: "does not answer" in warnings(node), "the warning")
+        assert wire.reply().startswith("IOERR storage backend moody timed out") and wire.reply() == b"next"
+        until(lambda: "is not responding" in warnings(node), "the warning")
         wire.send(command("GET", 1))
         moody.calm()
         assert wire.reply() == value(1)
@@ -189,7 +189,7 @@ def test_unreadable_value_is_a_miss(scene):
         for i, mood in enumerate(("get_fails", "get_lies")):
             moody.become(mood)
             assert wire.ask("GET", i) is None and wire.ask("EXISTS", i) == 0
-        assert info(wire, "storage_read_errors") >= 2 and "has not given a value back" in warnings(node)
+        assert info(wire, "storage_read_errors") >= 2 and "failed to read a value" in warnings(node)
 
 
 def test_unreadable_value_under_a_log(scene):

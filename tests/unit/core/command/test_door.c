@@ -340,13 +340,13 @@ Test(door, damaged_records_are_refused, .init = open_plain, .fini = close_clean)
         const char *why;
     } cases[] = {
 #define CASE(bytes, why) {{bytes, sizeof bytes - 1}, why}
-        CASE("\2\0\0\1\1\4pile\1k!", "not one of its type"),
+        CASE("\2\0\0\1\1\4pile\1k!", "invalid for its type"),
         CASE("\2\0\0\1\1\4pole\1kx", "not known to this release"),
         CASE("\2\0\0\1\1\4pile\2kx", "not known to this release"),
         CASE("\2\0\0\1\1\4pile\1k", "cut off"),
-        CASE("\3\0\0\1\1\4pile\1" "generatiends_ms.expires.k!", "not one of its type"),
+        CASE("\3\0\0\1\1\4pile\1" "generatiends_ms.expires.k!", "invalid for its type"),
         CASE("\3\0\0\1\1\4pile\1" "1234", "cut off"),
-        CASE("\4\0\0\1\1\4pile\1kx", "has not begun"),
+        CASE("\4\0\0\1\1\4pile\1kx", "value that does not exist"),
         CASE("\5\0\0\1\1kx", "not known to this release")};
     /* clang-format on */
 

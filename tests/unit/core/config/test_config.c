@@ -227,7 +227,7 @@ static const struct {
     {"[server]\npersistence_enabled = perhaps\n",
      "%s:2: [server] persistence_enabled = perhaps: expected true or false (or yes, no, on, "
      "off, 1, 0)"},
-    {"[persistence]\ndir =\n", "%s:2: [persistence] dir = : expected a folder; ./ is the working directory"},
+    {"[persistence]\ndir =\n", "%s:2: [persistence] dir = : expected a directory. Use ./ for the working directory"},
     {"[persistence]\nsync = maybe\n", "%s:2: [persistence] sync = maybe: expected always, interval or never"},
     {"[persistence]\ninterval = 0\n",
      "%s:2: [persistence] interval = 0: expected a time from 1ms to 1min, such as 1000ms"},
@@ -236,16 +236,16 @@ static const struct {
     {"[persistence]\nretain_time = 1s\n",
      "%s:2: [persistence] retain_time = 1s: unknown key; did you mean retain_size?"},
     {"[snapshot]\nrate = 1KiB\n",
-     "%s:2: [snapshot] rate = 1KiB: expected 0 (no limit), or at least 1MiB a second: slower, a "
-     "snapshot would not end before the next is due"},
+     "%s:2: [snapshot] rate = 1KiB: expected 0 (no limit), or at least 1MiB per second. At a lower rate a "
+     "snapshot would not finish before the next is due"},
     {"[cluster]\ngroups = 6\n",
      "%s:2: [cluster] groups = 6: expected a power of two: 1, 2, 4, 8, 16, 32, 64, 128 or 256"},
     {"[server]\npersistence_enabled = yes\n[persistence]\nretain_size = 32MiB\n",
-     "[persistence] retain_size = 32MiB is less than one file, segment_size = 64MiB: nothing would "
-     "stay for retain = 1min; set retain_size higher, or retain = 0"},
+     "invalid [persistence] retain_size = 32MiB: it is less than segment_size = 64MiB, so no WAL segment would "
+     "be kept for retain = 1min. Raise retain_size, or set retain = 0"},
     {"[server]\npersistence_enabled = yes\n[storage]\npartitions = 8\n[cluster]\ngroups = 32\n",
-     "[cluster] groups = 32 is more than [storage] partitions = 8: a group is one or more whole "
-     "partitions"},
+     "invalid [cluster] groups = 32: it is more than [storage] partitions = 8, but each Raft group needs "
+     "at least one partition"},
     {"[cluster]\nenabled = yes\n",
      "[cluster] enabled = true needs [server] persistence_enabled = true: a node that forgets with "
      "a restart what it has acknowledged would let the cluster lose writes"},

@@ -53,9 +53,9 @@ Test(checkpoint_load, refuses_what_is_no_record)
     cr_assert_eq(load(GOOD, 7, 1, &error), 0, "%s", error.text);
     cr_assert_eq(load("", 0, 0, &error), 0);
     REFUSED("", 1, "record 1 of 1, at byte 0 of 0: it is cut off");
-    REFUSED(GOOD, 0, "it should not be there");
+    REFUSED(GOOD, 0, "unexpected data after the last record");
     REFUSED(GOOD, 2, "record 2 of 2, at byte 7 of 7: it is cut off");
-    REFUSED(GOOD "x", 1, "record 2 of 1, at byte 7 of 8: it should not be there");
+    REFUSED(GOOD "x", 1, "record 2 of 1, at byte 7 of 8: unexpected data after the last record");
     REFUSED("\5\0\0\1\1kv", 1, "kind");
     REFUSED("\0\2\0\1\1kv", 1, "flags");
     REFUSED("\0\0\x10\1\1kv", 1, "database");
@@ -70,7 +70,7 @@ Test(checkpoint_load, refuses_what_is_no_record)
     REFUSED("\1\0\0\1\4k\5\0\0\0", 1, "shorter than its own head");
     REFUSED("\1\0\0\1\5k\5\0\0\0v", 1, "impossible length");
     REFUSED("\1\0\0\1\5k\0\0\0\x30v", 1, "impossible length");
-    REFUSED(GOOD "\0\0\0\2\0kk" GOOD, 3, "record 3 of 3, at byte 14 of 21: its key was there before");
+    REFUSED(GOOD "\0\0\0\2\0kk" GOOD, 3, "record 3 of 3, at byte 14 of 21: duplicate key");
 }
 
 static struct checkpoint_records of_some_keys(uint32_t n_keys)
@@ -103,7 +103,7 @@ Test(checkpoint_load, every_truncation_is_refused)
 
     cr_assert_eq(load(records.at, records.bytes, 40, &error), 0, "%s", error.text);
     for (size_t bytes = 0; bytes < records.bytes; bytes++) refused(records.at, bytes, 40, "it is cut off");
-    for (uint64_t n = 0; n < 40; n++) refused(records.at, records.bytes, n, "it should not be there");
+    for (uint64_t n = 0; n < 40; n++) refused(records.at, records.bytes, n, "unexpected data after the last record");
     checkpoint_records_free(&records);
 }
 
@@ -147,7 +147,7 @@ Test(checkpoint_load, every_allocation_fails_once)
 
         mem_fail_at(0);
         cr_assert_eq(rc, done ? 0 : LOOM_E_NOMEM, "allocation %lu: %d %s", k, rc, error.text);
-        cr_assert(done || strstr(error.text, "no memory for record ") != NULL, "%s", error.text);
+        cr_assert(done || strstr(error.text, "cannot load snapshot record ") != NULL, "%s", error.text);
         cr_assert(store_kit_verify(store));
         store_close(store);
         cr_assert_eq(mem_used(MEM_BLOB), 0);

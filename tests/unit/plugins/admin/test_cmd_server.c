@@ -11,8 +11,8 @@
 #define WRONG_ARGS(name) "-ERR wrong number of arguments for '" name "' command\r\n"
 #define NOT_INTEGER "-ERR value is not an integer or out of range\r\n"
 #define NO_CLUSTER "-ERR This instance has cluster support disabled\r\n"
-#define NO_BACKUP "-ERR there is nothing to back up: persistence is off (server.persistence_enabled)\r\n"
-#define NO_SAVE "-ERR nothing can be saved: persistence is off (server.persistence_enabled)\r\n"
+#define NO_BACKUP "-ERR cannot back up: persistence is off. Set server.persistence_enabled = true\r\n"
+#define NO_SAVE "-ERR cannot save: persistence is off. Set server.persistence_enabled = true\r\n"
 
 /* ---- the table ------------------------------------------------------------------------------- */
 

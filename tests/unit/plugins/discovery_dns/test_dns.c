@@ -236,7 +236,7 @@ Test(discovery_dns, no_such_name_is_a_failure_and_never_an_empty_set)
     responder_srv(&r, SRV_NAME, 30, 7001, "cache-0.peers.test");
     next_look();
     wait_for(1, 3);
-    cr_assert(strstr(h.answers.sentence, "no records now, though there were some before"), "%s", h.answers.sentence);
+    cr_assert(strstr(h.answers.sentence, "no records now, but an earlier lookup found some"), "%s", h.answers.sentence);
     cr_assert_eq(h.answers.n_peers, 1);
     cr_assert(node_has_peer(&h, "cache-0.peers.test", "cache-0.peers.test", 7001));
 }
@@ -466,16 +466,17 @@ static const struct {
     const char *settings, *sentence;
 } refused[] = {
     {"name =", "name: expected the DNS name"},
-    {"name = 10.0.0.1", "name: this is not a DNS name"},
-    {"name = a..b", "name: this is not a DNS name"},
+    {"name = 10.0.0.1", "name: expected a valid DNS name"},
+    {"name = a..b", "name: expected a valid DNS name"},
     {"name = x.test\nservice = _a b", "service: expected _service._protocol"},
-    {"name = x.test\nmin_refresh = 2s\nmax_refresh = 1s", "min_refresh: it is longer than max_refresh"},
-    {"name = x.test\nserver = ns.test", "server: give up to 8 addresses"},
-    {"name = x.test\nserver = a=10.0.0.1", "server: give up to 8 addresses"},
+    {"name = x.test\nmin_refresh = 2s\nmax_refresh = 1s",
+     "min_refresh: expected a value that is not longer than max_refresh"},
+    {"name = x.test\nserver = ns.test", "server: expected up to 8 addresses"},
+    {"name = x.test\nserver = a=10.0.0.1", "server: expected up to 8 addresses"},
     {"name = x.test\nserver = 10.0.0.1:0", "server: element 1 \"10.0.0.1:0\": a port is"},
     {"name = x.test\nserver = 1.0.0.1,1.0.0.2,1.0.0.3,1.0.0.4,1.0.0.5,1.0.0.6,1.0.0.7,1.0.0.8,"
      "1.0.0.9",
-     "give up to 8 addresses"},
+     "expected up to 8 addresses"},
 };
 
 Test(discovery_dns, bad_settings_are_refused_with_a_sentence)

@@ -216,7 +216,7 @@ Test(discovery_env, nodes_outrank_seeds_and_say_so)
     cr_assert_eq(start("n=x:1", "this is not even: a list"), 0, "%s", h.failure);
     cr_assert_eq(h.answers.n_peers, 1);
     cr_assert(node_has_peer(&h, "n", "x", 1));
-    cr_assert(node_logged(&h, "LOOMCACHE_NODES is set, so LOOMCACHE_SEEDS is not used"));
+    cr_assert(node_logged(&h, "ignoring LOOMCACHE_SEEDS because LOOMCACHE_NODES is set"));
 }
 
 Test(discovery_env, a_refresh_changes_nothing)

@@ -237,7 +237,7 @@ Test(exporter_prometheus, it_serves_where_the_options_say)
 Test(exporter_prometheus, what_cannot_be_served_is_a_sentence)
 {
     cr_assert_eq(node_exporter_start(&h, "exporter_prometheus", "path = metrics"), LOOM_E_CONFIG);
-    cr_assert(strstr(h.failure, "a path starts with '/'"), "%s", h.failure);
+    cr_assert(strstr(h.failure, "expected a path that starts with '/'"), "%s", h.failure);
     h.serve_rc = LOOM_E_IO;
     cr_assert_eq(node_exporter_start(&h, "exporter_prometheus", ""), LOOM_E_IO);
     cr_assert_str_eq(h.failure, "cannot listen on port 9090");
@@ -250,7 +250,7 @@ Test(exporter_prometheus, a_host_without_a_sample_is_503)
 {
     cr_assert_eq(node_exporter_start(&h, "exporter_prometheus", ""), 0);
     cr_assert_eq(scrape(), 503);
-    cr_assert_str_eq(page, "no metrics now: out of memory\n");
+    cr_assert_str_eq(page, "cannot collect the metrics: out of memory\n");
 }
 
 Test(exporter_prometheus, the_kth_failure_is_a_503_or_a_whole_page)

@@ -332,9 +332,9 @@ Test(exporter_statsd, a_server_that_was_away_misses_only_what_it_missed)
     node_host_watch(&h, v4, arrived, NULL);
     cr_assert_str_eq(after_interval(1), "loomcache.a:1|g\n");
     cr_assert_eq(node_counter(&h, "datagrams_dropped"), 1);
-    cr_assert(node_logged(&h, "are dropped: Connection refused"));
+    cr_assert(node_logged(&h, "Connection refused. The datagrams are dropped"));
     after_interval(1);
-    cr_assert(node_logged(&h, "go out again"));
+    cr_assert(node_logged(&h, "sending metrics to StatsD resumed"));
     after_interval(1);
     cr_assert_eq(h.n_lines, 2, "news is told once");
 }
@@ -367,8 +367,8 @@ Test(exporter_statsd, without_an_address_nothing_is_sampled_and_nothing_is_lost)
         node_host_turn(&h, 0);
     }
     cr_assert_eq(h.n_samples, 0);
-    cr_assert(node_logged(&h, "no address for no-such-name.invalid.: "));
-    cr_assert(node_logged(&h, "; nothing is sent"));
+    cr_assert(node_logged(&h, "cannot resolve StatsD host no-such-name.invalid.: "));
+    cr_assert(node_logged(&h, "; no metrics are sent"));
     cr_assert_eq(h.n_lines, 1, "once");
 }
 
@@ -384,7 +384,7 @@ static const struct {
     {"host = ", "host: expected an address"},
     {"host = [::1]", "host: expected an address (IPv6 without brackets) or a DNS name"},
     {"host = stats:8125", "host: expected an address"},
-    {"prefix = a|b", "prefix: a prefix has no blanks and none of : | @ #"},
+    {"prefix = a|b", "prefix: expected a prefix without spaces and without any of : | @ #"},
 };
 
 Test(exporter_statsd, bad_settings_are_refused_with_a_sentence)

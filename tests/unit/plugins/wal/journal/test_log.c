@@ -117,7 +117,7 @@ Test(log, whose_files_were_all_set_aside_begins_anew_where_it_is_needed)
 {
     kit_init(&kit, NULL, scratch_folder());
     cr_assert_eq(kit_open(&kit, 4800), 0, "%s", kit.error.text);
-    cr_assert(strstr(kit.report.note, "begins anew at position 4800") != NULL, "%s", kit.report.note);
+    cr_assert(strstr(kit.report.note, "starting a new WAL at position 4800") != NULL, "%s", kit.report.note);
     cr_assert_eq(log_position(kit.log), 4800);
     kit_await_durable(&kit, kit_append(&kit, 1, 1));
     kit_stop(&kit);
@@ -426,7 +426,7 @@ Test(log, no_memory_is_the_end_and_said_once)
         free(payload);
         kit_until(__atomic_load_n(&kit.n_fatal, __ATOMIC_ACQUIRE) == 1);
     }
-    cr_assert(strstr(kit.why.text, "no memory") != NULL, "%s", kit.why.text);
+    cr_assert(strstr(kit.why.text, "out of memory") != NULL, "%s", kit.why.text);
     cr_assert_not(log_accepts(kit.log));
     cr_assert_eq(log_flush(kit.log, 1000), 0, "all that was taken is there");
     kit_stop(&kit);

@@ -497,14 +497,14 @@ Test(log_damage, verify_says_what_is_there)
     cr_assert_eq(log_verify(disk_sim_disk(sim), DIR, 0, line, progress, &lines, NULL, &error), 0);
     cr_assert(strstr(lines.text, "0000000000000001.dat: ") == lines.text, "%s", lines.text);
     cr_assert(strstr(lines.text, "frames, sealed\n") != NULL, "%s", lines.text);
-    cr_assert(strstr(lines.text, "frames, closed in order\n") != NULL, "%s", lines.text);
+    cr_assert(strstr(lines.text, "frames, closed cleanly\n") != NULL, "%s", lines.text);
     cr_assert(lines.all > 0 && lines.done == lines.all);
 
     lines = (struct lines){0};
     disk_sim_data(sim, path_of(2), &bytes)[100] ^= 4;
     cr_assert_eq(log_verify(disk_sim_disk(sim), DIR, 0, line, NULL, &lines, NULL, &error), LOOM_E_CORRUPT);
     cr_assert(strstr(lines.text, "0000000000000002.dat: offset 64: ") != NULL, "%s", lines.text);
-    cr_assert(strstr(lines.text, "behind it check out") != NULL, "%s", lines.text);
+    cr_assert(strstr(lines.text, "valid frames follow") != NULL, "%s", lines.text);
     cr_assert(strstr(error.text, "0000000000000002.dat: offset 64: ") != NULL, "%s", error.text);
     disk_sim_data(sim, path_of(1), &bytes)[9] ^= 4;
     lines = (struct lines){0};

@@ -52,7 +52,7 @@ static void full_and_free_again(enum log_sync sync)
     cr_assert_gt(n, 3 * KIT_SEGMENT_BYTES / 560, "%lu", n);
     cr_assert_lt(n, 4 * KIT_SEGMENT_BYTES / 500, "%lu", n);
     kit_until(told(&kit.n_refused) == 1);
-    cr_assert(strstr(kit.why_refused.text, "no space") != NULL, "%s", kit.why_refused.text);
+    cr_assert(strstr(kit.why_refused.text, "not enough disk space") != NULL, "%s", kit.why_refused.text);
     cr_assert(strstr(kit.why_refused.text, "persistence.reserve") != NULL, "%s", kit.why_refused.text);
     cr_assert_not(log_accepts(kit.log));
     /* What was under way is still taken. */
@@ -231,6 +231,7 @@ static void fails_for_good(enum disk_sim_call call, int rc, const char *part)
     kit_append(&kit, 3, 1);
     kit_until(told(&kit.n_fatal) == 1);
     cr_assert(strstr(kit.why.text, part) != NULL, "%s", kit.why.text);
+    cr_assert(strstr(kit.why.text, strerror(-rc)) != NULL, "%s", kit.why.text);
     cr_assert(strstr(kit.why.text, ".dat") != NULL, "%s", kit.why.text);
     cr_assert_eq(kit.why.code, LOOM_E_IO);
     cr_assert_eq(log_durable_position(kit.log), before);
@@ -246,11 +247,11 @@ static void fails_for_good(enum disk_sim_call call, int rc, const char *part)
     disk_sim_free(sim);
 }
 
-Test(log_space, a_failed_sync_is_the_end) { fails_for_good(SIM_SYNC, -EIO, "cannot be synced: Input/output"); }
-Test(log_space, a_failed_write_is_the_end) { fails_for_good(SIM_WRITE, -EIO, "cannot be written: Input/output"); }
+Test(log_space, a_failed_sync_is_the_end) { fails_for_good(SIM_SYNC, -EIO, "cannot sync WAL segment"); }
+Test(log_space, a_failed_write_is_the_end) { fails_for_good(SIM_WRITE, -EIO, "cannot write WAL segment"); }
 Test(log_space, no_space_in_a_prepared_file_is_the_end)
 {
-    fails_for_good(SIM_WRITE, -ENOSPC, "cannot be written: No space");
+    fails_for_good(SIM_WRITE, -ENOSPC, "cannot write WAL segment");
 }
 
 Test(log_space, a_failed_write_in_the_callers_turn)

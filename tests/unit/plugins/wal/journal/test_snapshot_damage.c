@@ -212,7 +212,7 @@ Test(snapshot_damage, a_forged_manifest)
 {
     static const char *const cases[][3] = {
         {"snapshot 1\n", "snapshot 2\n", "offset 0: \"loomcache snapshot 1\""},
-        {"sequence 7", "sequence 8", "another snapshot"},
+        {"sequence 7", "sequence 8", "sequence number differs"},
         {"sequence 7", "sequence 07", "a number"},
         {"groups 3", "groups 258", "up to 257"},
         {"groups 3", "groups 4", "\"group \" was expected"},
@@ -220,7 +220,7 @@ Test(snapshot_damage, a_forged_manifest)
         {"group 1", "group 0", "ascend"},
         {"group 2", "group 65536", "up to 65535"},
         {"raw_bytes 0", "raw_bytes 18446744073709551616", "a number"},
-        {"raw_bytes 0", "raw_bytes 18446744073709551615", "sums beyond"},
+        {"raw_bytes 0", "raw_bytes 18446744073709551615", "sums of the groups overflow"},
         {"raw_bytes 0", "raw_bytes -1", "a number"},
         {"raw_bytes 0", "raw_bytes 1", "not the sums"},
         {"config -", "config ", "a configuration or -"},
@@ -231,7 +231,7 @@ Test(snapshot_damage, a_forged_manifest)
         {"node ab", "node ", "hexadecimal"},
         {"stamp_ms", "stampms", "\"\" was expected"},
         {"totals ", "totals  ", "totals"},
-        {"", "more\n", "nothing more"},
+        {"", "more\n", "unexpected text"},
     };
     struct fake_file *file = fake_disk_file(fake, MANIFEST);
     size_t bytes = file->bytes;
@@ -311,20 +311,20 @@ Test(snapshot_damage, forged_blocks)
     } cases[] = {
         {{{1, 40, 40, 1, 0}}, 1, NULL}, /* the forger knows the format */
         {{{1, 40, 40, 0, 40}, {1, 40, 40, 2, 0}}, 2, NULL},
-        {{{3, 40, 40, 1, 0}}, 1, "unknown coding"},
-        {{{1, 41, 40, 1, 0}}, 1, "stored in an impossible length"},
-        {{{2, 40, 40, 1, 0}}, 1, "stored in an impossible length"},
-        {{{2, 0, 40, 1, 0}}, 1, "stored in an impossible length"},
-        {{{2, 39, 40, 1, 0}}, 1, "LZ4 cannot unpack"},
-        {{{1, 0, 0, 1, 0}}, 1, "an impossible length"},
-        {{{1, 262145, 262145, 1, 0}}, 1, "an impossible length"},
-        {{{2, 4000000000u, 100, 1, 0}}, 1, "stored in an impossible length"},
-        {{{2, 100, 4000000000u, 1, 0}}, 1, "an impossible length"},
+        {{{3, 40, 40, 1, 0}}, 1, "unknown block encoding"},
+        {{{1, 41, 40, 1, 0}}, 1, "invalid stored block length"},
+        {{{2, 40, 40, 1, 0}}, 1, "invalid stored block length"},
+        {{{2, 0, 40, 1, 0}}, 1, "invalid stored block length"},
+        {{{2, 39, 40, 1, 0}}, 1, "cannot be decompressed"},
+        {{{1, 0, 0, 1, 0}}, 1, "invalid uncompressed block length"},
+        {{{1, 262145, 262145, 1, 0}}, 1, "invalid uncompressed block length"},
+        {{{2, 4000000000u, 100, 1, 0}}, 1, "invalid stored block length"},
+        {{{2, 100, 4000000000u, 1, 0}}, 1, "invalid uncompressed block length"},
         {{{2, 262000, 262144, 1, 0}}, 0, NULL},
         {{{1, 40, 40, 0, 0}}, 1, "number of records"},
         {{{1, 40, 40, 1, 40}}, 1, "number of records"},
-        {{{1, 40, 40, 0, 1ull << 40}}, 1, "impossible rest"},
-        {{{1, 40, 40, 0, 1u << 30}}, 1, "longer than the file could hold"},
+        {{{1, 40, 40, 0, 1ull << 40}}, 1, "invalid continuation length"},
+        {{{1, 40, 40, 0, 1u << 30}}, 1, "exceeds the rest of the file"},
         {{{1, 40, 40, 0, 40}}, 1, "rest of a large record"},
         {{{1, 40, 40, 0, 80}, {1, 40, 40, 1, 0}}, 2, "does not continue"},
         {{{1, 40, 40, 0, 40}, {1, 41, 41, 1, 0}}, 2, "does not continue"},

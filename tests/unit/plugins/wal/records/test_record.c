@@ -219,7 +219,7 @@ Test(record, many_arguments_and_a_few_more)
     record_begin(&buffer, 0);
     record_command(&buffer, 0, RECORD_ARGS_MAX + 1, argv);
     cr_expect_eq(read_all(payload(), &n, &error), LOOM_E_CORRUPT);
-    cr_expect(strstr(error.text, "impossible number of arguments") != NULL, "%s", error.text);
+    cr_expect(strstr(error.text, "invalid number of arguments") != NULL, "%s", error.text);
 }
 
 /* ---- what is no entry ---------------------------------------------------------------------------- */
@@ -233,30 +233,30 @@ Test(record, sentences)
         const char *sentence;
     } cases[] = {
 #define CASE(bytes, sentence) {bytes, sizeof bytes - 1, sentence}
-        CASE("", "byte 0 of 0: too short for its head"),
-        CASE("\x01\0\0\0\0\0\0\0", "byte 0 of 8: too short for its head"),
-        CASE("\x06\0\0\0\0\0\0\0\0", "version 6, this program knows 5"),
-        CASE("\x03\0\0\0\0\0\0\0\0", "byte 9 of 9: too short for its head"),
-        CASE("\x03\0\0\0\0\0\0\0\0\x01\x01x", "the epoch of a plugin reaches over the end"),
-        CASE(HEAD "\x06", "byte 9 of 10: a kind of record this program does not know"),
-        CASE(HEAD "\0", "byte 9 of 10: a kind of record"),
-        CASE(HEAD "\x01", "a command without its database"),
-        CASE(HEAD "\x01\0", "impossible number of arguments"),
-        CASE(HEAD "\x01\0\0", "impossible number of arguments"),
-        CASE(HEAD "\x01\0\x02\x01", "impossible number of arguments"),
-        CASE(HEAD "\x01\0\x01\x02x", "an argument reaches over the end"),
+        CASE("", "byte 0 of 0: the header is truncated"),
+        CASE("\x01\0\0\0\0\0\0\0", "byte 0 of 8: the header is truncated"),
+        CASE("\x06\0\0\0\0\0\0\0\0", "version 6: this build supports up to 5"),
+        CASE("\x03\0\0\0\0\0\0\0\0", "byte 9 of 9: the header is truncated"),
+        CASE("\x03\0\0\0\0\0\0\0\0\x01\x01x", "the epoch of a plugin is truncated"),
+        CASE(HEAD "\x06", "byte 9 of 10: unknown record kind"),
+        CASE(HEAD "\0", "byte 9 of 10: unknown record kind"),
+        CASE(HEAD "\x01", "a command has no database number"),
+        CASE(HEAD "\x01\0", "invalid number of arguments"),
+        CASE(HEAD "\x01\0\0", "invalid number of arguments"),
+        CASE(HEAD "\x01\0\x02\x01", "invalid number of arguments"),
+        CASE(HEAD "\x01\0\x01\x02x", "an argument is truncated"),
         CASE(HEAD "\x01\0\x01\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01", "an argument"),
-        CASE(HEAD "\x02", "a key without its database"),
-        CASE(HEAD "\x03\0\x02x", "a key reaches over the end"),
+        CASE(HEAD "\x02", "a key has no database number"),
+        CASE(HEAD "\x03\0\x02x", "a key is truncated"),
         CASE(HEAD "\x04\x05"
                   "abc",
-             "an impossible count"),
-        CASE(HEAD "\x04\x01\0\x01k1234567", "a watched key without its print"),
-        CASE(HEAD "\x18\x07", "a ticket without a command"),
-        CASE(HEAD "\x18\x07\x02\0\x01k", "a ticket without a command"),
-        CASE(HEAD "\x1a\x01u", "rights without a command"),
-        CASE(HEAD "\x1a\0\x01\0\x01\x01x", "rights without a command"),
-        CASE(HEAD "\x05\0", "a part without its group"),
+             "an invalid count"),
+        CASE(HEAD "\x04\x01\0\x01k1234567", "a watched key has no fingerprint"),
+        CASE(HEAD "\x18\x07", "a wait id is not followed by a command"),
+        CASE(HEAD "\x18\x07\x02\0\x01k", "a wait id is not followed by a command"),
+        CASE(HEAD "\x1a\x01u", "permissions are not followed by a command"),
+        CASE(HEAD "\x1a\0\x01\0\x01\x01x", "permissions are not followed by a command"),
+        CASE(HEAD "\x05\0", "a PART record has no group"),
     };
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         struct error error = {0};
@@ -337,7 +337,7 @@ Test(record, memory_fails_while_reading)
             cr_assert_eq(n, 5);
             return;
         }
-        cr_assert(strstr(error.text, "no memory") != NULL);
+        cr_assert(strstr(error.text, "out of memory") != NULL);
     }
     cr_assert_fail("it always failed");
 }

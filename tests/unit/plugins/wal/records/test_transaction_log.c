@@ -398,7 +398,7 @@ Test(transaction_log, impossible_entries_are_refused)
                  {16, 3, set, "'SET'"},
                  {0, 1, set, "'SET'"},
                  {0, 2, read, "'GET'"},
-                 {0, 3, far, "a transaction that cannot be queued"}};
+                 {0, 3, far, "cannot queue the transaction"}};
 
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         record_begin(&entry, 1);
@@ -411,12 +411,12 @@ Test(transaction_log, impossible_entries_are_refused)
     record_exec(&entry, 1);
     record_watched(&entry, 16, s("k"), 1);
     record_commands(&entry, 0);
-    expect_refused("an impossible watched key");
+    expect_refused("invalid watched key");
     record_begin(&entry, 1);
     record_exec(&entry, 1);
     record_watched(&entry, 0, slice_of(long_key, 65536), 1);
     record_commands(&entry, 0);
-    expect_refused("an impossible watched key");
+    expect_refused("invalid watched key");
 }
 
 /* ---- memory -------------------------------------------------------------------------------------- */

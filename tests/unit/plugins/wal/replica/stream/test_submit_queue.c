@@ -438,8 +438,8 @@ Test(queue, a_failed_fsync_is_the_end)
     replica_kit_turn(&kit, 0);
     replica_kit_tick(&kit, 0);
     cr_assert_eq(kit.n_fatal, 1, "said once");
-    cr_assert(strstr(kit.fatal.text, "cannot be synced") != NULL || strstr(kit.fatal.text, "prepared.tmp") != NULL,
-              "%s", kit.fatal.text);
+    cr_assert(strstr(kit.fatal.text, "cannot sync") != NULL || strstr(kit.fatal.text, "prepared.tmp") != NULL, "%s",
+              kit.fatal.text);
     replica_kit_stop(&kit);
     cr_assert_eq(kit.n_fatal, 1, "said once");
     disk_sim_fail(kit.sim, SIM_SYNC, 0, 0, 0);
