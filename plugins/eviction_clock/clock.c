@@ -1,8 +1,9 @@
-/* clock - CLOCK, or second chance (Corbato, 1968): FIFO, but an entry that was used since it last
- * came by goes round once more.  A hit sets one bit in the entry. */
+/* This plugin implements CLOCK, or second chance (Corbato, 1968). It is FIFO, except that an entry
+ * that was used since it was last examined returns to the back of the queue. A hit sets one bit in
+ * the entry. */
 #include "../common/queues.h"
 
-#define PATIENCE 4096 /* entries examined for one victim, which bounds the lock's time */
+#define SCAN_MAX 4096 /* Most entries examined per victim. This bounds the time under the lock. */
 
 static void inserted(void *self, loom_entry *e, uint64_t hash)
 {
@@ -15,8 +16,8 @@ static loom_entry *evict(void *self, struct loom_room *room)
     loom_entry *e;
 
     (void)room;
-    for (int patience = PATIENCE; (e = queues_take(self, queues_oldest(self, 0))) != NULL;) {
-        if ((e->touch & LOOM_TOUCH_COUNT_MASK) == 0 || --patience == 0) break;
+    for (int scan_left = SCAN_MAX; (e = queues_take(self, queues_oldest(self, 0))) != NULL;) {
+        if ((e->touch & LOOM_TOUCH_COUNT_MASK) == 0 || --scan_left == 0) break;
         e->touch = 0;
         queues_push(self, 0, e);
     }
@@ -39,4 +40,5 @@ static const struct loom_eviction_ops ops = {
 };
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("clock", "FIFO with a second chance for what was used", &ops))
+            LOOM_OFFER_EVICTION("clock", "FIFO with a second chance for recently used entries",
+                                &ops))

@@ -1,4 +1,4 @@
-/* prepare.c - see prepare.h. */
+/* This file preallocates the next WAL segment. See prepare.h. */
 #include "plugins/wal/journal/prepare.h"
 
 #include <errno.h>
@@ -11,33 +11,37 @@ static bool no_descriptor(int rc) { return rc == -EMFILE || rc == -ENFILE; }
 static int prepare_failed(struct prepare *prepare, int rc, struct error *error)
 {
     if (!no_space(rc) && !no_descriptor(rc))
-        return error_set(error, LOOM_E_IO, "%s/" SEGMENT_PREPARED ": cannot be written: %s",
-                         prepare->dir, strerror(-rc));
+        return error_set(error, LOOM_E_IO,
+                         "cannot preallocate WAL segment %s/" SEGMENT_PREPARED ": %s", prepare->dir,
+                         strerror(-rc));
     prepare->is_short = true;
     error_set(&prepare->why, LOOM_E_NOSPACE,
-              no_space(rc) ? "%s: no space for the next segment of the log (%s): free some, or "
-                             "move persistence.dir to a larger disk"
-                           : "%s: no file descriptor for the next segment of the log (%s): raise "
-                             "the limit on open files, or lower server.max_clients",
+              no_space(rc) ? "not enough disk space for the next WAL segment in %s: %s. Free some "
+                             "space, or move persistence.dir to a larger disk"
+                           : "no file descriptor for the next WAL segment in %s: %s. Raise the "
+                             "limit on open files, or lower server.max_clients",
               prepare->dir, strerror(-rc));
     if (error != NULL) *error = prepare->why;
     return LOOM_E_NOSPACE;
 }
 
-/* The disk is not full, but what is left of it is kept back: `df` alone would not tell. */
-static int no_room(struct prepare *prepare, uint64_t n_free, uint64_t bytes, struct error *error)
+/* reserve_exceeded() reports that the disk is not full, but that a new segment would use the
+ * reserved space. The message gives the numbers, because df does not show the reserve. */
+static int reserve_exceeded(struct prepare *prepare, uint64_t n_free, uint64_t bytes,
+                            struct error *error)
 {
     prepare->is_short = true;
     error_set(&prepare->why, LOOM_E_NOSPACE,
-              "%s: no space for the next segment of the log (%" PRIu64 " MiB are free, it takes "
-              "%" PRIu64 " beside the %" PRIu64 " of persistence.reserve): free some, or move "
-              "persistence.dir to a larger disk",
+              "not enough disk space for the next WAL segment in %s: %" PRIu64
+              " MiB are free, but the segment needs %" PRIu64
+              " MiB and persistence.reserve is %" PRIu64
+              " MiB. Free some space, or move persistence.dir to a larger disk",
               prepare->dir, n_free >> 20, bytes >> 20, prepare->reserve_bytes >> 20);
     if (error != NULL) *error = prepare->why;
     return LOOM_E_NOSPACE;
 }
 
-/* Away with the file at hand: its space may be what others need. */
+/* discard() closes and deletes the preallocated file, so that its disk space becomes available. */
 static void discard(struct prepare *prepare)
 {
     char path[SEGMENT_PATH_BYTES];
@@ -64,8 +68,8 @@ void prepare_close(struct prepare *prepare)
     pthread_mutex_destroy(&prepare->lock);
 }
 
-/* What an earlier run left is not trusted, and its room may be needed: it goes before the log asks
- * how much there is. */
+/* sweep() deletes a preallocated file left by an earlier run, because its contents cannot be
+ * trusted. It runs before the free space is measured, so that the file's space counts as free. */
 static int sweep(struct prepare *prepare, struct error *error)
 {
     char path[SEGMENT_PATH_BYTES];
@@ -76,7 +80,7 @@ static int sweep(struct prepare *prepare, struct error *error)
     return rc == 0 || rc == -ENOENT ? 0 : prepare_failed(prepare, rc, error);
 }
 
-/* A new file of that size, without blocks yet. */
+/* create_spare() creates a sparse file of the given size. */
 static int create_spare(struct prepare *prepare, uint64_t bytes, struct error *error)
 {
     struct disk *disk = prepare->disk;
@@ -95,7 +99,8 @@ static int create_spare(struct prepare *prepare, uint64_t bytes, struct error *e
     return prepare_failed(prepare, rc, error);
 }
 
-/* Clients may wait for the log's thread, so it does not wait for each piece, only for the last. */
+/* fill() writes zeros up to the offset up_to. It syncs only after the last chunk and merely starts
+ * writeback for the others, because clients may be waiting for the WAL thread. */
 static int fill(struct prepare *prepare, uint64_t up_to, struct error *error)
 {
     struct disk *disk = prepare->disk;
@@ -115,12 +120,12 @@ static int fill(struct prepare *prepare, uint64_t up_to, struct error *error)
     return 0;
 }
 
-int prepare_step(struct prepare *prepare, uint64_t bytes, uint64_t piece_bytes, struct error *error)
+int prepare_step(struct prepare *prepare, uint64_t bytes, uint64_t chunk_bytes, struct error *error)
 {
     uint64_t left;
     int rc = 0;
 
-    if (piece_bytes < PREPARE_PIECE_BYTES) piece_bytes = PREPARE_PIECE_BYTES;
+    if (chunk_bytes < PREPARE_PIECE_BYTES) chunk_bytes = PREPARE_PIECE_BYTES;
     pthread_mutex_lock(&prepare->lock);
     if (prepare->ready) goto out;
     if (prepare->fd < 0) {
@@ -128,19 +133,20 @@ int prepare_step(struct prepare *prepare, uint64_t bytes, uint64_t piece_bytes, 
         if ((rc = sweep(prepare, error)) != 0) goto out;
         n_free = prepare->disk->ops->free_bytes(prepare->disk, prepare->dir);
         if (n_free >= 0 && (uint64_t)n_free < bytes + prepare->reserve_bytes)
-            rc = no_room(prepare, (uint64_t)n_free, bytes, error);
+            rc = reserve_exceeded(prepare, (uint64_t)n_free, bytes, error);
         else rc = create_spare(prepare, bytes, error);
         if (rc != 0) goto out;
     }
     left = prepare->bytes - prepare->filled;
-    rc = fill(prepare, prepare->filled + (left < piece_bytes ? left : piece_bytes), error);
+    rc = fill(prepare, prepare->filled + (left < chunk_bytes ? left : chunk_bytes), error);
 out:
     pthread_mutex_unlock(&prepare->lock);
     return rc;
 }
 
-/* Asking costs less than filling what is left of a disk. */
-static bool has_room(const struct prepare *prepare, uint64_t bytes)
+/* has_space() returns true if the rest of the file fits on the disk. This check is cheaper than
+ * filling the disk until a write fails. */
+static bool has_space(const struct prepare *prepare, uint64_t bytes)
 {
     int64_t n_free = prepare->disk->ops->free_bytes(prepare->disk, prepare->dir);
 
@@ -155,7 +161,7 @@ int prepare_hold(struct prepare *prepare, uint64_t bytes, struct error *error)
     pthread_mutex_lock(&prepare->lock);
     if (prepare->fd >= 0 && prepare->bytes < bytes) discard(prepare);
     if (prepare->fd < 0) rc = sweep(prepare, error);
-    if (rc == 0 && !prepare->ready && !has_room(prepare, bytes)) {
+    if (rc == 0 && !prepare->ready && !has_space(prepare, bytes)) {
         discard(prepare);
         rc = prepare_failed(prepare, -ENOSPC, error);
     }
@@ -167,7 +173,7 @@ int prepare_hold(struct prepare *prepare, uint64_t bytes, struct error *error)
 
 void prepare_let_go(struct prepare *prepare) { pthread_mutex_unlock(&prepare->lock); }
 
-static int name_it(struct prepare *prepare, struct segment *segment, struct error *error)
+static int rename_to_segment(struct prepare *prepare, struct segment *segment, struct error *error)
 {
     char from[SEGMENT_PATH_BYTES], to[SEGMENT_PATH_BYTES];
     struct disk *disk = prepare->disk;
@@ -184,7 +190,7 @@ static int name_it(struct prepare *prepare, struct segment *segment, struct erro
 
 int prepare_name(struct prepare *prepare, struct segment *segment, int *ret_fd, struct error *error)
 {
-    int rc = name_it(prepare, segment, error);
+    int rc = rename_to_segment(prepare, segment, error);
 
     if (rc == 0) {
         *ret_fd = prepare->fd;

@@ -1,4 +1,5 @@
-/* recover_read.c - see recover.h: every frame of a folder, in order, to the recovery's callback. */
+/* This file reads all WAL frames of a directory in order and passes them to the recovery callback.
+ * See recover.h. */
 #include "plugins/wal/journal/recover.h"
 
 #include <inttypes.h>
@@ -32,24 +33,28 @@ static void progress(struct reading *reading, uint64_t bytes)
                                 reading->all_bytes);
 }
 
-/* Hand over the frames of a bundle that is whole.  The segment that holds the first position wanted
- * is read from its beginning: only so is it known that a frame begins there. */
+/* deliver() passes the frames of a complete atomic batch to the callback, unless the batch lies
+ * before the start position. The segment that contains the start position is read from its
+ * beginning, which verifies that a frame begins at that position. */
 static int deliver(struct reading *reading, struct reader *reader, uint64_t offset,
-                   const struct bundle *bundle)
+                   const struct bundle *batch)
 {
-    uint64_t end = offset + bundle->bytes, from = reading->recovery->from;
+    uint64_t end = offset + batch->bytes, from = reading->recovery->from;
 
     if (segment_position(&reader->segment, end) <= from) return 0;
     if (segment_position(&reader->segment, offset) < from)
-        return recover_damaged(reader, offset, "the log is needed from the middle of a frame on",
+        return recover_damaged(reader, offset,
+                               "the recovery start position is in the middle of a frame",
                                reading->error);
     while (offset < end) {
         struct log_frame frame;
         int rc = reader_frame(reader, &offset, &frame);
 
-        if (rc == LOOM_E_NOMEM) return error_set(reading->error, rc, "no memory for a payload");
+        if (rc == LOOM_E_NOMEM)
+            return error_set(reading->error, rc, "cannot decompress a WAL frame: out of memory");
         if (rc != 0)
-            return recover_damaged(reader, offset, "a payload does not unpack", reading->error);
+            return recover_damaged(reader, offset, "a payload cannot be decompressed",
+                                   reading->error);
         const struct slice read = frame.payload;
 
         frame.payload = loan_begin(read);
@@ -62,42 +67,45 @@ static int deliver(struct reading *reading, struct reader *reader, uint64_t offs
     return 0;
 }
 
-/* Every bundle of one segment from an offset on; *bundle is what ended it. */
+/* read_segment() delivers the atomic batches of one segment from *offset on. On return, *batch
+ * describes why reading stopped. */
 static int read_segment(struct reading *reading, struct reader *reader, uint64_t *offset,
-                        struct bundle *bundle)
+                        struct bundle *batch)
 {
     uint64_t seen = 0;
     int rc;
 
     for (;;) {
-        rc = reader_bundle(reader, *offset, bundle, reading->error);
-        if (rc != 0 || bundle->bytes == 0) return rc;
-        rc = deliver(reading, reader, *offset, bundle);
+        rc = reader_bundle(reader, *offset, batch, reading->error);
+        if (rc != 0 || batch->bytes == 0) return rc;
+        rc = deliver(reading, reader, *offset, batch);
         if (rc != 0) return rc;
-        *offset += bundle->bytes;
-        reader->segment.n_frames += bundle->n_frames;
+        *offset += batch->bytes;
+        reader->segment.n_frames += batch->n_frames;
         if (reader->read_bytes != seen) progress(reading, *offset);
         seen = reader->read_bytes;
     }
 }
 
-/* Every bundle that is wanted.  Damage before the first one loses nothing. */
+/* read_wanted() is like read_segment(), but skips corruption before the start position, which loses
+ * no data. It sets *ret_stepped to true if it skipped any. */
 static int read_wanted(struct reading *reading, struct reader *reader, uint64_t *offset,
-                       struct bundle *bundle, bool *ret_stepped)
+                       struct bundle *batch, bool *ret_stepped)
 {
-    int rc = read_segment(reading, reader, offset, bundle);
+    int rc = read_segment(reading, reader, offset, batch);
 
     *ret_stepped = false;
     if (rc == 0)
         rc =
             recover_step_over(reader, reading->recovery->from, offset, ret_stepped, reading->error);
     if (rc != 0 || !*ret_stepped) return rc;
-    recover_covered(reader->dir, reader->segment.number, bundle->end_offset, bundle->fault,
+    recover_covered(reader->dir, reader->segment.number, batch->end_offset, batch->fault,
                     &reading->report->covered);
-    return read_segment(reading, reader, offset, bundle);
+    return read_segment(reading, reader, offset, batch);
 }
 
-/* Every header, and which segment holds the position that reading begins at. */
+/* open_all() reads and checks every segment header. *ret_start receives the index of the segment
+ * that contains the start position. */
 static int open_all(struct reading *reading, const uint64_t *numbers, size_t n, size_t *ret_start)
 {
     const struct log_settings *settings = reading->settings;
@@ -106,7 +114,8 @@ static int open_all(struct reading *reading, const uint64_t *numbers, size_t n, 
     struct recovered *into = reading->into;
 
     into->segments = mem_zalloc(MEM_BUFFER, (n ? n : 1) * sizeof *into->segments);
-    if (into->segments == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for segments");
+    if (into->segments == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot list the WAL segments: out of memory");
     *ret_start = n;
     for (size_t i = 0; i < n; i++) {
         struct segment *segment = &into->segments[i];
@@ -115,58 +124,64 @@ static int open_all(struct reading *reading, const uint64_t *numbers, size_t n, 
         if (rc != 0) return rc;
         if (memcmp(segment->node_uuid, settings->node_uuid, sizeof segment->node_uuid) != 0)
             return error_set(error, LOOM_E_CORRUPT,
-                             "%s/%016" PRIx64 ".dat: offset 32: this segment belongs to the log of "
-                             "another node; move it out of this folder",
+                             "invalid WAL segment %s/%016" PRIx64
+                             ".dat: offset 32: the segment belongs to another node. Move it out of "
+                             "this directory",
                              settings->dir, numbers[i]);
         if (i > 0 && segment->first < segment[-1].first)
             return error_set(error, LOOM_E_CORRUPT,
-                             "%s/%016" PRIx64 ".dat: offset 24: this segment begins before the one "
-                             "before it: it does not belong to this log",
+                             "invalid WAL segment %s/%016" PRIx64
+                             ".dat: offset 24: the segment begins before the previous segment, so "
+                             "it does not belong to this WAL",
                              settings->dir, numbers[i]);
-        /* Of several that begin there (empty ones) the first. */
+        /* Empty segments share their first position with the next segment. Choose the first of such
+         * a run. */
         if (segment->first <= from && (i == 0 || segment->first > segment[-1].first))
             *ret_start = i;
     }
     into->n = n;
     if (n > 0 && *ret_start == n)
         return error_set(error, LOOM_E_CORRUPT,
-                         "%s/%016" PRIx64 ".dat: offset 24: the oldest segment begins at position "
-                         "%" PRIu64 ", but the log is needed from %" PRIu64 " on: an older segment "
-                         "is missing; restore it, or a backup",
+                         "incomplete WAL: %s/%016" PRIx64
+                         ".dat: offset 24: the oldest segment begins at position %" PRIu64
+                         ", but recovery must start at %" PRIu64
+                         ", so an older segment is missing. Restore it or a backup",
                          settings->dir, numbers[0], into->segments[0].first, from);
     return 0;
 }
 
-/* Segments after the one at hand belong to the log no more. */
+/* leave_orphans() removes the segments from index first on from the WAL and lists them for
+ * quarantine. */
 static int leave_orphans(struct recovered *into, const uint64_t *numbers, size_t first, size_t n,
                          struct error *error)
 {
     if (first == n) return 0;
     into->orphans = mem_alloc(MEM_BUFFER, (n - first) * sizeof *into->orphans);
-    if (into->orphans == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for segments");
+    if (into->orphans == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot list the WAL segments: out of memory");
     memcpy(into->orphans, numbers + first, (n - first) * sizeof *into->orphans);
     into->n_orphans = n - first;
     into->n = first;
     return 0;
 }
 
-/* One segment: its frames, and the verdict on its end. */
+/* take_segment() delivers the frames of segment i and classifies its end. */
 static int take_segment(struct reading *reading, const uint64_t *numbers, size_t i, size_t n)
 {
     struct recovered *into = reading->into;
     struct segment *segment = &into->segments[i];
     struct recover_verdict *last = &into->last;
     uint64_t offset = SEGMENT_HEADER_BYTES;
-    struct bundle bundle;
+    struct bundle batch;
     struct reader reader;
     bool stepped;
     int rc = reader_open(&reader, reading->settings->disk, reading->settings->dir, numbers[i],
                          DISK_READ, reading->error);
 
     if (rc != 0) return rc;
-    rc = read_wanted(reading, &reader, &offset, &bundle, &stepped);
+    rc = read_wanted(reading, &reader, &offset, &batch, &stepped);
     if (rc == 0)
-        rc = recover_judge(&reader, offset, &bundle, numbers + i + 1, n - i - 1, last,
+        rc = recover_judge(&reader, offset, &batch, numbers + i + 1, n - i - 1, last,
                            reading->error);
     if (rc == 0 && last->end == END_DAMAGED)
         rc = recover_damaged(&reader, last->bad_offset, last->fault, reading->error);
@@ -182,17 +197,17 @@ static int take_segment(struct reading *reading, const uint64_t *numbers, size_t
     return rc;
 }
 
-/* No log at all: a new one, which begins where the snapshot ends.  That is how a node starts whose
- * whole log was set aside; unless an operator did that on purpose, changes are missing, so it is
- * said. */
+/* begin_at() starts a new WAL at the snapshot's position when the directory has no segments. This
+ * lets a node start after its whole WAL was moved away. Writes are missing unless an operator did
+ * that on purpose, so the report gets a note. */
 static void begin_at(struct recovered *into, uint64_t from, const char *dir,
                      struct log_report *report)
 {
     into->end = from;
     if (from > 0)
         snprintf(report->note, sizeof report->note,
-                 "%.200s holds no log: it begins anew at position %" PRIu64
-                 "; what happened after the snapshot is not there",
+                 "no WAL found in %.200s: starting a new WAL at position %" PRIu64
+                 ". Writes made after the snapshot cannot be recovered",
                  dir, from);
 }
 

@@ -1,4 +1,5 @@
-/* snapshot_folder.c - the snapshots of a folder: which there are, and removing what is not one. */
+/* This file lists the snapshots in a data directory, and deletes snapshots and their leftover
+ * files. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -7,13 +8,14 @@
 #include "core/base/mem.h"
 #include "plugins/wal/journal/snapshot_private.h"
 
-#define CANDIDATES_MAX 256u /* manifests looked at, the newest; no node keeps so many */
-#define NAMES_MAX 512u      /* removed in one reading of the folder */
+/* Only this many of the newest manifests are examined. A node keeps far fewer. */
+#define CANDIDATES_MAX 256u
+#define NAMES_MAX 512u /* Maximum number of files deleted per directory scan. */
 
 /* ---- finding --------------------------------------------------------------------------------- */
 
 struct candidates {
-    uint64_t sequence[CANDIDATES_MAX]; /* newest first */
+    uint64_t sequence[CANDIDATES_MAX]; /* Sequence numbers, newest first. */
     size_t n;
 };
 
@@ -27,26 +29,29 @@ static int candidate(void *arg, const char *name)
     if (snapshot_name_parse(name, &sequence, &group) != SNAPSHOT_NAME_MANIFEST) return 0;
     for (i = 0; i < c->n && c->sequence[i] > sequence; i++) continue;
     if (i == CANDIDATES_MAX) return 0;
-    if (c->n == CANDIDATES_MAX) c->n--; /* the oldest gives way */
+    if (c->n == CANDIDATES_MAX) c->n--; /* Drop the oldest candidate. */
     memmove(&c->sequence[i + 1], &c->sequence[i], (c->n - i) * sizeof c->sequence[0]);
     c->sequence[i] = sequence;
     c->n++;
     return 0;
 }
 
-/* All of a manifest that is open. */
+/* manifest_take() reads and parses the open manifest fd. */
 static int manifest_take(struct disk *disk, int fd, const char *path, uint64_t sequence,
                          struct snapshot_found *ret, struct error *error)
 {
     int64_t size = disk->ops->size(disk, fd);
 
-    if (size < 0) return snapshot_disk_failed(error, path, 0, "ask the size", (int)size);
+    if (size < 0) return snapshot_disk_failed(error, path, 0, "get the file size", (int)size);
     if (size > SNAPSHOT_MANIFEST_MAX)
-        return error_set(error, LOOM_E_CORRUPT, "%s: offset %u: too long for a manifest", path,
+        return error_set(error, LOOM_E_CORRUPT,
+                         "invalid snapshot manifest %s: offset %u: the file is too long", path,
                          SNAPSHOT_MANIFEST_MAX);
     char *text = mem_alloc(MEM_OTHER, (size_t)size);
 
-    if (text == NULL) return error_set(error, LOOM_E_NOMEM, "%s: no memory to read it", path);
+    if (text == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot read snapshot manifest %s: out of memory",
+                         path);
     ssize_t n = disk_read_all(disk, fd, 0, text, (size_t)size);
     int rc = n < 0
                  ? snapshot_disk_failed(error, path, 0, "read", (int)n)
@@ -65,7 +70,8 @@ static int manifest_read(struct disk *disk, const char *dir, uint64_t sequence,
     snapshot_path(dir, SNAPSHOT_NAME_MANIFEST, sequence, 0, path);
     fd = disk->ops->open(disk, path, DISK_READ);
     if (fd == -ENOENT)
-        return error_set(error, LOOM_E_CORRUPT, "%s: offset 0: the file is missing", path);
+        return error_set(error, LOOM_E_CORRUPT,
+                         "cannot read snapshot manifest %s: offset 0: the file is missing", path);
     if (fd < 0) return snapshot_disk_failed(error, path, 0, "open", fd);
     rc = manifest_take(disk, fd, path, sequence, ret, error);
     disk->ops->close(disk, fd);
@@ -74,11 +80,11 @@ static int manifest_read(struct disk *disk, const char *dir, uint64_t sequence,
 
 static int list_failed(struct error *error, const char *dir, int rc)
 {
-    return snapshot_disk_failed(error, dir, 0, "list the folder", rc);
+    return snapshot_disk_failed(error, dir, 0, "list the directory", rc);
 }
 
 int snapshot_list(struct disk *disk, const char *dir, struct snapshot_found *ret, size_t *ret_n,
-                  void (*bad)(void *arg, const char *sentence), void *arg, struct error *error)
+                  void (*bad)(void *arg, const char *message), void *arg, struct error *error)
 {
     struct candidates candidates = {.n = 0};
     struct error why = {0};
@@ -88,7 +94,8 @@ int snapshot_list(struct disk *disk, const char *dir, struct snapshot_found *ret
     if (rc < 0) return list_failed(error, dir, rc);
     for (size_t i = 0; i < candidates.n && n < SNAPSHOT_FOUND_MAX; i++) {
         rc = manifest_read(disk, dir, candidates.sequence[i], &ret[n], &why);
-        if (rc == LOOM_E_NOMEM) { /* says nothing about the manifest */
+        /* A lack of memory does not mean that the manifest is invalid. */
+        if (rc == LOOM_E_NOMEM) {
             while (n > 0) snapshot_forget(&ret[--n]);
             return error_set(error, rc, "%s", why.text);
         }
@@ -101,12 +108,13 @@ int snapshot_list(struct disk *disk, const char *dir, struct snapshot_found *ret
 
 /* ---- removing -------------------------------------------------------------------------------- */
 
-/* Names for which wanted() says yes, gathered first: a folder is not changed while it is read. */
+/* This struct collects the file names for which wanted() returns true. The files are deleted after
+ * the scan, so that the directory does not change while it is read. */
 struct names {
     char (*at)[SNAPSHOT_NAME_BYTES];
     size_t n;
     bool more;
-    bool (*wanted)(void *arg, int what, uint64_t sequence);
+    bool (*wanted)(void *arg, int kind, uint64_t sequence);
     void *arg;
 };
 
@@ -115,20 +123,22 @@ static int gather_name(void *arg, const char *name)
     struct names *names = arg;
     uint64_t sequence;
     uint16_t group;
-    int what = snapshot_name_parse(name, &sequence, &group);
+    int kind = snapshot_name_parse(name, &sequence, &group);
 
-    if (what == 0 || !names->wanted(names->arg, what, sequence)) return 0;
+    if (kind == 0 || !names->wanted(names->arg, kind, sequence)) return 0;
     if (names->n == NAMES_MAX) {
         names->more = true;
         return 1;
     }
-    memcpy(names->at[names->n++], name, strlen(name) + 1); /* of ours, so it fits */
+    /* snapshot_name_parse() accepted the name, so it fits. */
+    memcpy(names->at[names->n++], name, strlen(name) + 1);
     return 0;
 }
 
-/* Unlinks every wanted file.  How many, or LOOM_E_*. */
+/* remove_wanted() deletes every snapshot file for which wanted() returns true. It returns the
+ * number of files or a LOOM_E_* code. */
 static int remove_wanted(struct disk *disk, const char *dir,
-                         bool (*wanted)(void *arg, int what, uint64_t sequence), void *arg,
+                         bool (*wanted)(void *arg, int kind, uint64_t sequence), void *arg,
                          struct error *error)
 {
     struct names names = {.wanted = wanted, .arg = arg, .more = true};
@@ -137,7 +147,8 @@ static int remove_wanted(struct disk *disk, const char *dir,
 
     names.at = mem_alloc(MEM_OTHER, NAMES_MAX * sizeof *names.at);
     if (names.at == NULL)
-        return error_set(error, LOOM_E_NOMEM, "%s: no memory to look through it", dir);
+        return error_set(error, LOOM_E_NOMEM, "cannot scan %s for snapshot files: out of memory",
+                         dir);
     while (names.more && rc == 0) {
         names.more = false;
         names.n = 0;
@@ -153,17 +164,17 @@ static int remove_wanted(struct disk *disk, const char *dir,
     mem_free(MEM_OTHER, names.at);
     if (rc == 0 && n_removed > 0) {
         rc = disk->ops->sync_dir(disk, dir);
-        if (rc != 0) rc = snapshot_disk_failed(error, dir, 0, "sync the folder", rc);
+        if (rc != 0) rc = snapshot_disk_failed(error, dir, 0, "sync the directory", rc);
     }
     return rc < 0 ? rc : n_removed;
 }
 
-/* Does a manifest of this sequence exist?  Whether it reads well is another question: what may yet
- * be repaired is not removed. */
+/* This struct caches whether a manifest exists for a sequence number. The manifest need not be
+ * valid: the files of a corrupt manifest are kept, because it might be repaired. */
 struct manifests {
     struct disk *disk;
     const char *dir;
-    uint64_t sequence; /* asked last */
+    uint64_t sequence; /* Sequence number of the cached result. */
     bool asked, there;
 };
 
@@ -182,10 +193,10 @@ static bool has_manifest(struct manifests *m, uint64_t sequence)
     return m->there;
 }
 
-static bool is_orphan(void *arg, int what, uint64_t sequence)
+static bool is_orphan(void *arg, int kind, uint64_t sequence)
 {
-    if (what == SNAPSHOT_NAME_PART || what == SNAPSHOT_NAME_MANIFEST_PART) return true;
-    return what == SNAPSHOT_NAME_SNAP && !has_manifest(arg, sequence);
+    if (kind == SNAPSHOT_NAME_PART || kind == SNAPSHOT_NAME_MANIFEST_PART) return true;
+    return kind == SNAPSHOT_NAME_SNAP && !has_manifest(arg, sequence);
 }
 
 int snapshot_sweep(struct disk *disk, const char *dir)
@@ -195,17 +206,18 @@ int snapshot_sweep(struct disk *disk, const char *dir)
     return remove_wanted(disk, dir, is_orphan, &manifests, NULL);
 }
 
-static bool is_manifest(void *arg, int what, uint64_t sequence)
+static bool is_manifest(void *arg, int kind, uint64_t sequence)
 {
-    return what == SNAPSHOT_NAME_MANIFEST && sequence == *(const uint64_t *)arg;
+    return kind == SNAPSHOT_NAME_MANIFEST && sequence == *(const uint64_t *)arg;
 }
 
-static bool is_of_sequence(void *arg, int what, uint64_t sequence)
+static bool is_of_sequence(void *arg, int kind, uint64_t sequence)
 {
-    return what != SNAPSHOT_NAME_MANIFEST && sequence == *(const uint64_t *)arg;
+    return kind != SNAPSHOT_NAME_MANIFEST && sequence == *(const uint64_t *)arg;
 }
 
-/* Manifest first, and the folder synced: a power cut never leaves it without its files. */
+/* remove_sequence() deletes the manifest and syncs the directory before it deletes the group files.
+ * So a power failure never leaves a manifest without its files. */
 static int remove_sequence(struct disk *disk, const char *dir, uint64_t sequence,
                            struct error *error)
 {
@@ -228,8 +240,11 @@ int snapshot_clear(struct disk *disk, const char *dir, uint64_t sequence, struct
     if (rc == 0) {
         snapshot_forget(&found);
         return error_set(error, LOOM_E_INVALID,
-                         "%s: snapshot %" PRIu64 " is complete and is not replaced", dir, sequence);
+                         "cannot write a snapshot in %s: snapshot %" PRIu64
+                         " already exists and is complete",
+                         dir, sequence);
     }
-    /* Missing or damaged; one that could not be read may be a good one. */
+    /* Delete the files only if the manifest is missing or corrupt. After an I/O error it may still
+     * be valid. */
     return rc == LOOM_E_CORRUPT ? remove_sequence(disk, dir, sequence, error) : rc;
 }

@@ -1,5 +1,5 @@
-/* snapshot_read.c - a group's file from head to foot, everything checked on the way: to verify, to
- * load, and to look again at what has just been written. */
+/* This file reads a snapshot's group file and validates all of it. It is used to verify a snapshot,
+ * to load it, and to read back a file that has just been written. */
 #include <errno.h>
 #include <inttypes.h>
 #include <string.h>
@@ -8,8 +8,8 @@
 #include "core/base/mem.h"
 #include "plugins/wal/journal/snapshot_private.h"
 
-#define READ_BYTES (1u << 20) /* at once, ahead of need */
-#define LZ4_RATIO_MAX 255u    /* no LZ4 block unpacks to more than so many times its size */
+#define READ_BYTES (1u << 20) /* Size of the read-ahead buffer. */
+#define LZ4_RATIO_MAX 255u    /* An LZ4 block expands by this factor at most. */
 
 struct snapshot_reader {
     struct disk *disk;
@@ -17,14 +17,16 @@ struct snapshot_reader {
     struct snapshot_visitor visitor;
     struct error *error;
     int fd;
-    uint8_t *buffer; /* from offset on; filled of its room are there, used of those are done */
+    /* Read-ahead buffer. It holds filled bytes from the file offset offset on, and the first used
+     * of them have been processed. */
+    uint8_t *buffer;
     size_t room, filled, used;
     uint64_t offset;
-    uint8_t *unpacked; /* SNAPSHOT_BLOCK_BYTES; made when needed */
-    uint8_t *gathered; /* what was added at once and lies in several blocks */
+    uint8_t *unpacked; /* Decompression buffer of SNAPSHOT_BLOCK_BYTES, allocated on first use. */
+    uint8_t *gathered; /* Buffer that reassembles records that span several blocks. */
     uint64_t gathered_bytes, gathered_room, rest_bytes;
-    uint32_t crc;             /* of the chain, so far */
-    struct snapshot_foot sum; /* counted so far */
+    uint32_t crc;             /* CRC of the previous block or the header. It seeds the next CRC. */
+    struct snapshot_foot sum; /* Totals of the blocks read so far. */
     char path[];
 };
 
@@ -33,18 +35,21 @@ static uint64_t at(const struct snapshot_reader *r) { return r->offset + r->used
 static int snapshot_corrupt(struct snapshot_reader *r, const char *why)
 {
     return error_set(r->error, LOOM_E_CORRUPT,
-                     "%s: offset %" PRIu64 ": %s; this snapshot cannot be used", r->path, at(r),
-                     why);
+                     "corrupt snapshot file %s: offset %" PRIu64
+                     ": %s; this snapshot cannot be used",
+                     r->path, at(r), why);
 }
 
 static int reader_no_memory(struct snapshot_reader *r, uint64_t bytes)
 {
     return error_set(r->error, LOOM_E_NOMEM,
-                     "%s: offset %" PRIu64 ": no memory for %" PRIu64 " bytes", r->path, at(r),
-                     bytes);
+                     "cannot read snapshot file %s: offset %" PRIu64
+                     ": out of memory allocating %" PRIu64 " bytes",
+                     r->path, at(r), bytes);
 }
 
-/* The next bytes lie in one piece at buffer + used; bytes is at most a block with its head. */
+/* need_snapshot_bytes() makes the next bytes of the file available contiguously at buffer + used.
+ * bytes is at most the size of a block with its header. */
 static int need_snapshot_bytes(struct snapshot_reader *r, size_t bytes)
 {
     uint64_t left = r->file.file_bytes - at(r);
@@ -52,7 +57,7 @@ static int need_snapshot_bytes(struct snapshot_reader *r, size_t bytes)
     ssize_t n;
 
     if (r->filled - r->used >= bytes) return 0;
-    if (left < bytes) return snapshot_corrupt(r, "a block that reaches beyond the end of the file");
+    if (left < bytes) return snapshot_corrupt(r, "a block extends beyond the end of the file");
     memmove(r->buffer, r->buffer + r->used, r->filled - r->used);
     r->offset += r->used;
     r->filled -= r->used;
@@ -64,7 +69,7 @@ static int need_snapshot_bytes(struct snapshot_reader *r, size_t bytes)
         return snapshot_disk_failed(r->error, r->path, r->offset + r->filled, "read", (int)n);
     r->filled += (size_t)n;
     if (r->visitor.progress != NULL) r->visitor.progress(r->visitor.arg, (uint64_t)n);
-    return (size_t)n == want ? 0 : snapshot_corrupt(r, "the file ended while it was read");
+    return (size_t)n == want ? 0 : snapshot_corrupt(r, "unexpected end of file");
 }
 
 static int open_group_file(struct snapshot_reader *r)
@@ -74,14 +79,16 @@ static int open_group_file(struct snapshot_reader *r)
     r->fd = r->disk->ops->open(r->disk, r->path, DISK_READ);
     if (r->fd == -ENOENT)
         return error_set(r->error, LOOM_E_CORRUPT,
-                         "%s: offset 0: the file is missing; this snapshot cannot be used",
+                         "cannot read snapshot file %s: offset 0: the file is missing; this "
+                         "snapshot cannot be used",
                          r->path);
     if (r->fd < 0) return snapshot_disk_failed(r->error, r->path, 0, "open", r->fd);
     size = r->disk->ops->size(r->disk, r->fd);
-    if (size < 0) return snapshot_disk_failed(r->error, r->path, 0, "ask the size", (int)size);
+    if (size < 0) return snapshot_disk_failed(r->error, r->path, 0, "get the file size", (int)size);
     if ((uint64_t)size != r->file.file_bytes)
         return error_set(r->error, LOOM_E_CORRUPT,
-                         "%s: offset %" PRIi64 ": the file ends here, it should have %" PRIu64
+                         "corrupt snapshot file %s: offset %" PRIi64
+                         ": the file ends here, but should have %" PRIu64
                          " bytes; this snapshot cannot be used",
                          r->path, size, r->file.file_bytes);
     r->room = r->file.file_bytes < READ_BYTES ? (size_t)r->file.file_bytes : READ_BYTES;
@@ -89,24 +96,27 @@ static int open_group_file(struct snapshot_reader *r)
     return r->buffer != NULL ? 0 : reader_no_memory(r, r->room);
 }
 
-static int hand_on(struct snapshot_reader *r, const void *records, uint64_t bytes, uint32_t n)
+static int deliver_records(struct snapshot_reader *r, const void *records, uint64_t bytes,
+                           uint32_t n)
 {
     if (r->visitor.each == NULL) return 0;
-    struct slice lent = loan_begin(slice_of(records, bytes));
-    int rc = r->visitor.each(r->visitor.arg, r->file.group, lent, n, r->error);
+    struct slice borrowed = loan_begin(slice_of(records, bytes));
+    int rc = r->visitor.each(r->visitor.arg, r->file.group, borrowed, n, r->error);
 
-    loan_return(lent, slice_of(records, bytes));
+    loan_return(borrowed, slice_of(records, bytes));
     return rc;
 }
 
-/* Room for all that was added together with this block.  What a head says is believed as far as the
- * bytes that follow could hold it. */
+/* gather_begin() allocates the buffer for records that span this block and the following blocks. It
+ * accepts the length in the block's header only if the rest of the file could decompress to that
+ * much. */
 static int gather_begin(struct snapshot_reader *r, const struct snapshot_block *block)
 {
     uint64_t bytes = block->raw_bytes + block->rest_bytes;
 
     if (bytes / LZ4_RATIO_MAX > r->file.file_bytes - at(r))
-        return snapshot_corrupt(r, "a rest that is longer than the file could hold");
+        return snapshot_corrupt(r,
+                                "the continuation length of a block exceeds the rest of the file");
     r->gathered_bytes = 0;
     if (r->visitor.each == NULL || bytes <= r->gathered_room) return 0;
     mem_free(MEM_OTHER, r->gathered);
@@ -117,7 +127,8 @@ static int gather_begin(struct snapshot_reader *r, const struct snapshot_block *
     return 0;
 }
 
-/* A block of several: into its place, and all of them on when this is the last. */
+/* gather() appends one block of a multi-block run to r->gathered. After the last block it delivers
+ * the reassembled records. */
 static int gather(struct snapshot_reader *r, const struct snapshot_block *block, const void *stored)
 {
     uint8_t *to = r->unpacked;
@@ -127,16 +138,17 @@ static int gather(struct snapshot_reader *r, const struct snapshot_block *block,
         rc = gather_begin(r, block);
         if (rc != 0) return rc;
     } else if (block->raw_bytes + block->rest_bytes != r->rest_bytes) {
-        return snapshot_corrupt(r, "a block that does not continue the one before it");
+        return snapshot_corrupt(r, "a block does not continue the previous block");
     }
     if (r->visitor.each != NULL) to = r->gathered + r->gathered_bytes;
     if (!snapshot_block_unpack(block, stored, to))
-        return snapshot_corrupt(r, "a block that LZ4 cannot unpack");
+        return snapshot_corrupt(r, "a block cannot be decompressed (LZ4)");
     r->gathered_bytes += block->raw_bytes;
     r->rest_bytes = block->rest_bytes;
     if (r->rest_bytes != 0) return 0;
-    rc = hand_on(r, r->gathered, r->gathered_bytes, block->n_records);
-    if (r->gathered_room > READ_BYTES) { /* large ones are rare: do not keep the room */
+    rc = deliver_records(r, r->gathered, r->gathered_bytes, block->n_records);
+    /* Large records are rare, so do not keep a large buffer. */
+    if (r->gathered_room > READ_BYTES) {
         mem_free(MEM_OTHER, r->gathered);
         r->gathered = NULL;
         r->gathered_room = 0;
@@ -153,10 +165,10 @@ static int block_take(struct snapshot_reader *r, const struct snapshot_block *bl
     }
     if (r->rest_bytes != 0 || block->rest_bytes != 0) return gather(r, block, stored);
     if (block->coding == SNAPSHOT_RAW)
-        return hand_on(r, stored, block->raw_bytes, block->n_records);
+        return deliver_records(r, stored, block->raw_bytes, block->n_records);
     if (!snapshot_block_unpack(block, stored, r->unpacked))
-        return snapshot_corrupt(r, "a block that LZ4 cannot unpack");
-    return hand_on(r, r->unpacked, block->raw_bytes, block->n_records);
+        return snapshot_corrupt(r, "a block cannot be decompressed (LZ4)");
+    return deliver_records(r, r->unpacked, block->raw_bytes, block->n_records);
 }
 
 static int head_take(struct snapshot_reader *r)
@@ -196,28 +208,28 @@ static int block_next(struct snapshot_reader *r)
     return 0;
 }
 
-static int foot_take(struct snapshot_reader *r)
+static int footer_take(struct snapshot_reader *r)
 {
     const struct snapshot_file *file = &r->file;
-    struct snapshot_foot foot;
+    struct snapshot_foot footer;
     const char *why;
     int rc = need_snapshot_bytes(r, SNAPSHOT_FOOT_BYTES);
 
     if (rc != 0) return rc;
-    if (r->rest_bytes != 0) return snapshot_corrupt(r, "the rest of a large record was expected");
-    rc = snapshot_foot_decode(r->buffer + r->used, r->crc, &foot, &why);
+    if (r->rest_bytes != 0) return snapshot_corrupt(r, "expected the rest of a large record");
+    rc = snapshot_foot_decode(r->buffer + r->used, r->crc, &footer, &why);
     if (rc != 0) return snapshot_corrupt(r, why);
-    if (foot.n_blocks != r->sum.n_blocks || foot.n_records != r->sum.n_records ||
-        foot.raw_bytes != r->sum.raw_bytes || foot.file_bytes != file->file_bytes)
-        return snapshot_corrupt(r, "the foot does not count what was read");
-    if (foot.n_records != file->n_records || foot.raw_bytes != file->raw_bytes ||
-        foot.crc != file->crc)
-        return snapshot_corrupt(r, "not the file that the manifest means");
+    if (footer.n_blocks != r->sum.n_blocks || footer.n_records != r->sum.n_records ||
+        footer.raw_bytes != r->sum.raw_bytes || footer.file_bytes != file->file_bytes)
+        return snapshot_corrupt(r, "the totals in the footer do not match the blocks");
+    if (footer.n_records != file->n_records || footer.raw_bytes != file->raw_bytes ||
+        footer.crc != file->crc)
+        return snapshot_corrupt(r, "the file does not match the manifest");
     r->used += SNAPSHOT_FOOT_BYTES;
     return 0;
 }
 
-/* ---- in steps, or all at once ---------------------------------------------------------------- */
+/* ---- reading a file in steps or in one call -------------------------------------------------- */
 
 int snapshot_reader_open(struct disk *disk, const char *path, const struct snapshot_file *file,
                          int (*each)(void *arg, uint16_t group, struct slice records, uint64_t n,
@@ -227,18 +239,19 @@ int snapshot_reader_open(struct disk *disk, const char *path, const struct snaps
     struct snapshot_reader *r = mem_alloc(MEM_OTHER, sizeof *r + strlen(path) + 1);
     int rc;
 
-    if (r == NULL) return error_set(error, LOOM_E_NOMEM, "%s: no memory to read it", path);
+    if (r == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot read snapshot file %s: out of memory", path);
     *r = (struct snapshot_reader){disk, *file, {.each = each, .arg = arg}, error, .fd = -1};
     strcpy(r->path, path);
     rc = open_group_file(r);
     if (rc == 0 && file->file_bytes < SNAPSHOT_HEAD_BYTES + SNAPSHOT_FOOT_BYTES)
-        rc = snapshot_corrupt(r, "too short for a head and a foot");
+        rc = snapshot_corrupt(r, "the file is too short for a header and a footer");
     if (rc != 0) snapshot_reader_close(r);
     else *ret = r;
     return rc;
 }
 
-/* The head, a block, or the foot: *ret_more is false then. */
+/* One step processes the header, one block or the footer. *ret_more is false after the footer. */
 int snapshot_reader_step(struct snapshot_reader *r, bool *ret_more, struct error *error)
 {
     *ret_more = true;
@@ -246,7 +259,7 @@ int snapshot_reader_step(struct snapshot_reader *r, bool *ret_more, struct error
     if (at(r) == 0) return head_take(r);
     if (r->file.file_bytes - at(r) > SNAPSHOT_FOOT_BYTES) return block_next(r);
     *ret_more = false;
-    return foot_take(r);
+    return footer_take(r);
 }
 
 uint64_t snapshot_reader_at(const struct snapshot_reader *r) { return at(r); }
@@ -274,7 +287,7 @@ int snapshot_file_read(struct disk *disk, const char *path, const struct snapsho
     return rc;
 }
 
-/* ---- of a snapshot that was found ------------------------------------------------------------ */
+/* ---- loading and verifying a listed snapshot ------------------------------------------------- */
 
 int snapshot_load(struct disk *disk, const char *dir, const struct snapshot_found *found,
                   uint16_t group,
@@ -287,8 +300,8 @@ int snapshot_load(struct disk *disk, const char *dir, const struct snapshot_foun
     char path[SNAPSHOT_PATH_BYTES];
 
     if (file == NULL)
-        return error_set(error, LOOM_E_INVALID, "%s/%s: it has no group %u", dir, found->name,
-                         group);
+        return error_set(error, LOOM_E_INVALID, "cannot load snapshot %s/%s: it has no group %u",
+                         dir, found->name, group);
     snapshot_path(dir, SNAPSHOT_NAME_SNAP, file->sequence, group, path);
     return snapshot_file_read(disk, path, file, &visitor, error);
 }

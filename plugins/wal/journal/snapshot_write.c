@@ -1,10 +1,12 @@
-/* snapshot_write.c - a snapshot being written: a file for each group, and at the end the manifest.
+/* This file writes a snapshot: one file for each Raft group, and then the manifest.
  *
- * Memory: what is added waits in one buffer per group, which grows as needed up to a block; over
- * all groups they hold at most BUFFERS_BYTES, the largest is written early when there would be
- * more. The disk: every file is synced by itself after PUSH_BYTES, and the one that has most when
- * all of them together have PUSH_ALL_BYTES, so that the log's fdatasync never queues behind much.
- */
+ * Added records wait in one buffer per group, which grows up to the size of a block. All buffers
+ * together hold at most BUFFERS_BYTES. When that limit would be exceeded, the largest buffer is
+ * written early.
+ *
+ * A file is synced when it has PUSH_BYTES of unsynced data. When all files together have
+ * PUSH_ALL_BYTES, the file with the most is synced. This keeps the WAL's fdatasync from waiting for
+ * much snapshot data. */
 #include <inttypes.h>
 #include <lz4.h>
 #include <stdio.h>
@@ -18,34 +20,37 @@
 #define BUFFERS_BYTES (16u << 20)
 #define PUSH_BYTES (1u << 20)
 #define PUSH_ALL_BYTES (8u << 20)
-#define LZ4_HASTE 8 /* its acceleration: as fast as the copying around it, or nearly */
+#define SNAPSHOT_LZ4_ACCELERATION                                                                  \
+    8 /* LZ4 acceleration factor. It makes compression nearly as fast as copying. */
 #define OUT_BYTES (SNAPSHOT_BLOCK_HEAD_BYTES + SNAPSHOT_BLOCK_BYTES)
 
 enum part_stage { PART_NONE, PART_OPEN, PART_WRITTEN, PART_RENAMED };
 
-/* One group's file. */
+/* This struct is the state of one group's file while it is being written. */
 struct part {
     enum part_stage stage;
-    int fd;       /* -1 unless PART_OPEN */
-    char *buffer; /* whole records */
+    int fd;       /* File descriptor, or -1 unless the stage is PART_OPEN. */
+    char *buffer; /* Complete records that have not been written yet. */
     uint32_t bytes, room;
-    uint64_t n_buffered; /* records in it */
+    uint64_t n_buffered; /* Number of records in buffer. */
     uint64_t unsynced_bytes;
-    struct snapshot_foot sum; /* of what is in the file; file_bytes: where the next byte goes */
+    /* Totals of the data written so far. sum.file_bytes is the next write offset. */
+    struct snapshot_foot sum;
     struct snapshot_file file;
 };
 
 struct snapshot_writer {
     struct disk *disk;
     char *dir;
-    struct snapshot_cut cut; /* groups and configurations are ours */
-    struct part *parts;      /* cut.n_groups of them */
-    void *lz4;               /* the compressor's state */
-    uint8_t *out;            /* OUT_BYTES: head and stored bytes of a block */
+    struct snapshot_cut cut; /* The writer owns this copy, with its groups and configurations. */
+    struct part *parts;      /* Array of cut.n_groups elements. */
+    void *lz4;               /* State of the LZ4 compressor. */
+    uint8_t *out; /* Buffer of OUT_BYTES for the header and the stored bytes of one block. */
     uint64_t buffers_bytes, unsynced_bytes, written_bytes;
-    uint64_t leave_bytes;         /* free on the disk; 0: it may be full */
-    bool manifest_part, manifest; /* there may be such a file of ours */
-    struct error failed;          /* code 0: none; nothing works after one */
+    uint64_t leave_bytes; /* Disk space to leave free. 0 disables the check. */
+    /* True if this writer may have created the temporary or the final manifest. */
+    bool manifest_part, manifest;
+    struct error failed; /* First error, or code 0. After an error every operation fails. */
 };
 
 static int fail(struct snapshot_writer *w, struct error *error)
@@ -55,26 +60,29 @@ static int fail(struct snapshot_writer *w, struct error *error)
     return w->failed.code;
 }
 
-static void writer_path(const struct snapshot_writer *w, enum snapshot_name what, uint16_t group,
+static void writer_path(const struct snapshot_writer *w, enum snapshot_name kind, uint16_t group,
                         char ret[SNAPSHOT_PATH_BYTES])
 {
-    snapshot_path(w->dir, what, w->cut.sequence, group, ret);
+    snapshot_path(w->dir, kind, w->cut.sequence, group, ret);
 }
 
-/* A failure of this part's file, at its end.  Sticky. */
-static int disk_failed(struct snapshot_writer *w, const struct part *part, const char *what, int rc)
+/* disk_failed() records an I/O error at the current end of part's file as the writer's permanent
+ * error. */
+static int disk_failed(struct snapshot_writer *w, const struct part *part, const char *action,
+                       int rc)
 {
     char path[SNAPSHOT_PATH_BYTES];
 
     writer_path(w, SNAPSHOT_NAME_PART, part->file.group, path);
-    return snapshot_disk_failed(&w->failed, path, part->sum.file_bytes, what, rc);
+    return snapshot_disk_failed(&w->failed, path, part->sum.file_bytes, action, rc);
 }
 
 static int writer_no_memory(struct snapshot_writer *w, uint64_t bytes)
 {
     return error_set(&w->failed, LOOM_E_NOMEM,
-                     "snapshot %" PRIu64 ": no memory for %" PRIu64 " bytes", w->cut.sequence,
-                     bytes);
+                     "cannot write snapshot %" PRIu64 ": out of memory allocating %" PRIu64
+                     " bytes",
+                     w->cut.sequence, bytes);
 }
 
 /* ---- begin and end --------------------------------------------------------------------------- */
@@ -90,14 +98,14 @@ static int cut_copy(const struct snapshot_cut *from, struct snapshot_cut *ret)
     if (groups == NULL) return LOOM_E_NOMEM;
     config = (char *)(groups + from->n_groups);
     for (uint32_t i = 0; i < from->n_groups; i++) {
-        struct slice theirs = from->groups[i].config;
+        struct slice source = from->groups[i].config;
 
         LOOM_ASSERT(i == 0 || from->groups[i - 1].group < from->groups[i].group);
-        LOOM_ASSERT(theirs.bytes <= SNAPSHOT_CONFIG_MAX);
+        LOOM_ASSERT(source.bytes <= SNAPSHOT_CONFIG_MAX);
         groups[i] = from->groups[i];
-        groups[i].config = slice_of(config, theirs.bytes);
-        if (theirs.bytes != 0) memcpy(config, theirs.at, theirs.bytes);
-        config += theirs.bytes;
+        groups[i].config = slice_of(config, source.bytes);
+        if (source.bytes != 0) memcpy(config, source.at, source.bytes);
+        config += source.bytes;
     }
     *ret = *from;
     ret->groups = groups;
@@ -156,17 +164,18 @@ int snapshot_begin(struct disk *disk, const char *dir, const struct snapshot_cut
     rc = snapshot_clear(disk, dir, cut->sequence, error);
     if (rc != 0) return rc;
     if (writer_make(disk, dir, cut, ret) == 0) return 0;
-    return error_set(error, LOOM_E_NOMEM, "snapshot %" PRIu64 ": no memory to begin it",
+    return error_set(error, LOOM_E_NOMEM, "cannot start snapshot %" PRIu64 ": out of memory",
                      cut->sequence);
 }
 
-/* Unlinks what there may be of ours; what does not go is left to snapshot_sweep(). */
+/* remove_files() deletes all files that the writer may have created. snapshot_sweep() later removes
+ * any that cannot be deleted now. */
 static void remove_files(struct snapshot_writer *w)
 {
     const struct disk_ops *ops = w->disk->ops;
     char path[SNAPSHOT_PATH_BYTES];
 
-    if (w->manifest) { /* before the files: without it they are nothing */
+    if (w->manifest) { /* Delete the manifest first, so that it never outlives its files. */
         writer_path(w, SNAPSHOT_NAME_MANIFEST, 0, path);
         (void)ops->unlink(w->disk, path);
         (void)ops->sync_dir(w->disk, w->dir);
@@ -205,7 +214,7 @@ static int part_sync(struct snapshot_writer *w, struct part *part)
     return 0;
 }
 
-/* Keep what the disk is owed small. */
+/* push() syncs a file if it, or all files together, have too much unsynced data. */
 static int push(struct snapshot_writer *w, struct part *part)
 {
     struct part *most = part;
@@ -217,22 +226,24 @@ static int push(struct snapshot_writer *w, struct part *part)
     return part_sync(w, most);
 }
 
-/* One look costs microseconds, and a block many hundred. */
-static int leave_enough(struct snapshot_writer *w, size_t bytes)
+/* check_free_space() fails if writing bytes would leave too little free disk space. It runs for every
+ * block, because the check takes microseconds and writing a block takes hundreds of them. */
+static int check_free_space(struct snapshot_writer *w, size_t bytes)
 {
     int64_t n_free = w->leave_bytes != 0 ? w->disk->ops->free_bytes(w->disk, w->dir) : -1;
 
     if (n_free < 0 || (uint64_t)n_free >= w->leave_bytes + bytes) return 0;
     return error_set(&w->failed, LOOM_E_NOSPACE,
-                     "%s: %" PRIi64 " bytes are free, too few for snapshot %" PRIu64
-                     ": the log may need %" PRIu64 " of them (persistence.reserve and a segment); "
-                     "free some",
+                     "not enough disk space in %s: %" PRIi64
+                     " bytes are free, too few for snapshot %" PRIu64
+                     ", because the WAL may need %" PRIu64
+                     " bytes (persistence.reserve plus one segment). Free some space",
                      w->dir, n_free, w->cut.sequence, w->leave_bytes);
 }
 
 static int part_write(struct snapshot_writer *w, struct part *part, const void *from, size_t bytes)
 {
-    int rc = leave_enough(w, bytes);
+    int rc = check_free_space(w, bytes);
 
     if (rc != 0) return rc;
     rc = disk_write_all(w->disk, part->fd, part->sum.file_bytes, from, bytes);
@@ -273,9 +284,10 @@ static int write_block(struct snapshot_writer *w, struct part *part, struct slic
     int n;
 
     if (rc != 0) return rc;
-    /* With room for one byte less than there is, what does not shrink does not fit. */
+    /* The output limit is one byte less than the input, so compression fails unless the data
+     * shrinks. */
     n = LZ4_compress_fast_extState(w->lz4, raw.at, (char *)stored, (int)raw.bytes,
-                                   (int)raw.bytes - 1, LZ4_HASTE);
+                                   (int)raw.bytes - 1, SNAPSHOT_LZ4_ACCELERATION);
     if (n <= 0) memcpy(stored, raw.at, raw.bytes);
     block.coding = n > 0 ? SNAPSHOT_LZ4 : SNAPSHOT_RAW;
     block.stored_bytes = n > 0 ? (uint32_t)n : block.raw_bytes;
@@ -289,7 +301,8 @@ static int write_block(struct snapshot_writer *w, struct part *part, struct slic
     return 0;
 }
 
-/* Records that belong together, in as many blocks as that takes, all about the same size. */
+/* write_records() writes records that belong together into as many blocks as necessary, all of
+ * about the same size. */
 static int write_records(struct snapshot_writer *w, struct part *part, struct slice records,
                          uint64_t n_records)
 {
@@ -325,30 +338,32 @@ static void buffer_free(struct snapshot_writer *w, struct part *part)
     part->room = 0;
 }
 
-/* Makes part's buffer hold bytes, at most a block; others give theirs up for it. */
+/* buffer_grow() makes part's buffer hold bytes, which is at most a block. It flushes and frees the
+ * buffers of other groups if the total would exceed BUFFERS_BYTES. */
 static int buffer_grow(struct snapshot_writer *w, struct part *part, uint32_t bytes)
 {
-    uint32_t room = part->room ? part->room : BUFFER_BYTES_MIN;
+    uint32_t capacity = part->room ? part->room : BUFFER_BYTES_MIN;
     char *buffer;
     int rc;
 
-    while (room < bytes) room *= 2;
-    while (w->buffers_bytes - part->room + room > BUFFERS_BYTES) {
+    while (capacity < bytes) capacity *= 2;
+    while (w->buffers_bytes - part->room + capacity > BUFFERS_BYTES) {
         struct part *largest = NULL;
 
         for (uint32_t i = 0; i < w->cut.n_groups; i++)
             if (&w->parts[i] != part && (largest == NULL || w->parts[i].room > largest->room))
                 largest = &w->parts[i];
-        LOOM_ASSERT(largest != NULL && largest->room > 0); /* part alone is far below the bound */
+        /* One buffer alone is far below the limit. */
+        LOOM_ASSERT(largest != NULL && largest->room > 0);
         rc = flush(w, largest);
         if (rc != 0) return rc;
         buffer_free(w, largest);
     }
-    buffer = mem_realloc(MEM_OTHER, part->buffer, room);
-    if (buffer == NULL) return writer_no_memory(w, room);
-    w->buffers_bytes += room - part->room;
+    buffer = mem_realloc(MEM_OTHER, part->buffer, capacity);
+    if (buffer == NULL) return writer_no_memory(w, capacity);
+    w->buffers_bytes += capacity - part->room;
     part->buffer = buffer;
-    part->room = room;
+    part->room = capacity;
     return 0;
 }
 
@@ -359,7 +374,7 @@ static int add_records(struct snapshot_writer *w, struct part *part, struct slic
 
     if (part->bytes + records.bytes > SNAPSHOT_BLOCK_BYTES) rc = flush(w, part);
     if (rc != 0) return rc;
-    /* About a block, or more: no need to copy it first. */
+    /* Write half a block or more directly, without copying it into the buffer. */
     if (part->bytes == 0 && records.bytes >= SNAPSHOT_BLOCK_BYTES / 2)
         return write_records(w, part, records, n);
     if (part->bytes + records.bytes > part->room)
@@ -383,7 +398,8 @@ int snapshot_add(struct snapshot_writer *w, uint16_t group, struct slice records
     if (w->failed.code != 0) return fail(w, error);
     if (records.bytes > SNAPSHOT_GATHERED_MAX || n > UINT32_MAX)
         return error_set(error, LOOM_E_LIMIT,
-                         "snapshot %" PRIu64 ": %zu bytes of records at once, at most %llu",
+                         "cannot write snapshot %" PRIu64
+                         ": %zu bytes of records in one call exceed the limit of %llu",
                          w->cut.sequence, records.bytes, SNAPSHOT_GATHERED_MAX);
     if (n == 0 || add_records(w, part, records, n) == 0) return 0;
     return fail(w, error);
@@ -391,10 +407,10 @@ int snapshot_add(struct snapshot_writer *w, uint16_t group, struct slice records
 
 /* ---- commit ---------------------------------------------------------------------------------- */
 
-/* What is still in memory, the foot, and all of it on the disk. */
+/* part_finish() writes the buffered records and the footer, and then syncs and closes the file. */
 static int part_finish(struct snapshot_writer *w, struct part *part)
 {
-    uint8_t foot[SNAPSHOT_FOOT_BYTES];
+    uint8_t footer[SNAPSHOT_FOOT_BYTES];
     uint32_t seed;
     int rc = part_open(w, part);
 
@@ -402,10 +418,10 @@ static int part_finish(struct snapshot_writer *w, struct part *part)
     if (rc != 0) return rc;
     buffer_free(w, part);
     seed = part->sum.crc;
-    part->sum.file_bytes += sizeof foot; /* the foot counts itself */
-    snapshot_foot_encode(&part->sum, seed, foot);
-    part->sum.file_bytes -= sizeof foot;
-    rc = part_write(w, part, foot, sizeof foot);
+    part->sum.file_bytes += sizeof footer; /* The size in the footer includes the footer. */
+    snapshot_foot_encode(&part->sum, seed, footer);
+    part->sum.file_bytes -= sizeof footer;
+    rc = part_write(w, part, footer, sizeof footer);
     if (rc == 0) rc = part_sync(w, part);
     if (rc != 0) return rc;
     w->disk->ops->close(w->disk, part->fd);
@@ -420,11 +436,11 @@ static int part_finish(struct snapshot_writer *w, struct part *part)
 
 static int part_verify(struct snapshot_writer *w, const struct part *part)
 {
-    static const struct snapshot_visitor nobody = {0};
+    static const struct snapshot_visitor verify_only = {0};
     char path[SNAPSHOT_PATH_BYTES];
 
     writer_path(w, SNAPSHOT_NAME_PART, part->file.group, path);
-    return snapshot_file_read(w->disk, path, &part->file, &nobody, &w->failed);
+    return snapshot_file_read(w->disk, path, &part->file, &verify_only, &w->failed);
 }
 
 static int part_rename(struct snapshot_writer *w, struct part *part)
@@ -444,10 +460,11 @@ static int dir_sync(struct snapshot_writer *w)
 {
     int rc = w->disk->ops->sync_dir(w->disk, w->dir);
 
-    return rc == 0 ? 0 : snapshot_disk_failed(&w->failed, w->dir, 0, "sync the folder", rc);
+    return rc == 0 ? 0 : snapshot_disk_failed(&w->failed, w->dir, 0, "sync the directory", rc);
 }
 
-/* The manifest's text into its temporary file, synced, and looked at again. */
+/* manifest_write() writes the manifest to its temporary file and syncs it. It then reads the file
+ * back and parses it as a check. */
 static int manifest_write(struct snapshot_writer *w, const char *path, struct slice text)
 {
     struct snapshot_found found;
@@ -500,7 +517,7 @@ static int manifest_publish(struct snapshot_writer *w)
     if (rc == 0) {
         rc = w->disk->ops->rename(w->disk, from, to);
         if (rc == 0) w->manifest = true;
-        else snapshot_disk_failed(&w->failed, to, 0, "rename to it", rc);
+        else snapshot_disk_failed(&w->failed, to, 0, "rename the temporary manifest", rc);
     }
     if (rc == 0) rc = dir_sync(w);
     mem_free(MEM_OTHER, (void *)text.at);
