@@ -1,4 +1,4 @@
-/* config.c - the configuration of a running node: CONFIG GET, CONFIG SET, the lock. */
+/* This file implements CONFIG GET, CONFIG SET and the lock of the configuration. */
 #include <inttypes.h>
 #include <string.h>
 #include <strings.h>
@@ -46,7 +46,8 @@ static bool config_name_matches(struct glob *glob, const char *name)
 
 #define HIDDEN "******"
 
-/* Redis shows the clients' password, so we do; no other secret. */
+/* is_hidden() returns true if CONFIG GET must mask the value. All secrets are masked except
+ * requirepass, which Redis shows too. */
 static bool is_hidden(const struct config_key *key)
 {
     return key->row.secret && *key->text != '\0' && strcmp(key->name, "server.requirepass") != 0;
@@ -82,13 +83,15 @@ int config_get(struct config *config, struct slice glob,
 
 /* --- CONFIG SET ------------------------------------------------------------------------------- */
 
-/* The changes of one command, each with the pair that asked for it. */
+/* The changes of one CONFIG SET command. pair_of maps each change to the index of its name-value
+ * pair. */
 struct config_batch {
     struct config_change changes[CONFIG_ROWS_MAX];
     size_t pair_of[CONFIG_ROWS_MAX], n;
 };
 
-/* Redis' name and value to ours.  *ret_key is untouched where a read-only name keeps its value. */
+/* config_translate() converts a Redis name and value to a LoomCache key and value. It leaves
+ * *ret_key unchanged, and succeeds, if the name is read-only and the request has no effect. */
 static int config_translate(const struct config *config, const char *name, const char *value,
                             struct config_key **ret_key, struct config_translation *ret,
                             struct error *error)
@@ -120,7 +123,8 @@ static int config_translate(const struct config *config, const char *name, const
                      DID_YOU_MEAN(near));
 }
 
-/* config_spell - a client's bytes for the key of this name, ours or Redis', as text. */
+/* config_encode() converts the bytes that a client sent to the text form of the value. name is the
+ * LoomCache or Redis name of the key. */
 static int config_spell(const struct config *config, const char *name, struct slice bytes,
                         char ret[OPTION_TEXT_MAX], struct error *error)
 {

@@ -1,18 +1,22 @@
-/* config.h - what the operator wants: every key, where its value came from, how it changes.
+/* This header defines the node's configuration: every key, the source of its value, and how it
+ * changes at run time.
  *
- * Tables of rows (config_table.h) drive everything: the INI file, the environment, the command
- * line, CONFIG GET and SET, --describe, --check-config.  The core's table is in config_core.c and
- * its values are below; each module has its own.  Precedence: command line, environment, file,
- * default.  Sections of plugins ([eviction.s3fifo]) are checked against the plugin's own table, so
- * config_load() also loads the plugins.
+ * Tables of setting definitions (config_table.h) drive the INI file, the environment, the command
+ * line, CONFIG GET, CONFIG SET, --describe and --check-config. The core's table is in
+ * config_core.c, and its values are in struct config. Each module has its own table. The order of
+ * precedence is command line, environment, file, default. A plugin's section, such as
+ * [eviction.s3fifo], is validated against the plugin's own options, so config_load() also loads the
+ * plugins.
  *
- * Threads.  Loading is single-threaded.  After that, config_get(), config_set(), config_reload(),
- * config_rewrite() are [any-thread]: they take the lock.  The fields of struct config may be read
- *   - directly by any thread, if the row has no setter: they never change;
- *   - a live one only inside a setter or between config_lock() and config_unlock().  What hot code
- *     needs, the setter copies into an atomic of the reader's own.  A live string is freed by the
- *     next change: copy it.
- */
+ * A setting is called live if it can change while the node runs. A live setting has a setter.
+ *
+ * Thread: loading is single-threaded. Afterwards any thread may call config_get(), config_set(),
+ * config_reload() and config_rewrite(), which take the lock. The fields of struct config follow two
+ * rules.
+ * - Any thread may read a field that is not live, because it never changes.
+ * - A live field may be read only in a setter, or between config_lock() and config_unlock(). For
+ *   hot paths, the setter copies the value to an atomic variable. A live string is freed by the
+ *   next change, so copy it. */
 #ifndef CORE_CONFIG_CONFIG_H
 #define CORE_CONFIG_CONFIG_H
 
@@ -34,90 +38,95 @@ enum config_access { CONFIG_ACCESS_OWNER = 0, CONFIG_ACCESS_GROUP };
 #define CONFIG_ADDRESSES_MAX 16
 #define CONFIG_WARNINGS_MAX 64
 
-struct config_key;   /* config_table.h */
-struct config_state; /* config_private.h */
+struct config_key;   /* It is defined in config_table.h. */
+struct config_state; /* It is defined in config_private.h. */
 
 struct config {
-    /* Fields marked * are live: see Threads above. */
+    /* Fields marked "Live" can change at run time. The top of this file has the rules for reading
+     * them. */
     struct {
-        const char *id; /* never empty: the host name unless set */
+        const char *id; /* The node's name. It is never empty, and defaults to the host name. */
     } node;
     struct {
-        bool enabled;     /* false: no client listener */
-        const char *bind; /* see config_addresses() */
-        uint32_t port;    /* 0: no client listener */
-        uint32_t threads; /* 0: one per core; see config_threads() */
+        bool enabled;     /* If false, no client listener is opened. */
+        const char *bind; /* The addresses, in the format of config_addresses(). */
+        uint32_t port;    /* The client port, or 0 for none. */
+        uint32_t threads; /* 0 means one per processor. See config_threads(). */
         bool allow_open;
-        const char *requirepass; /* * "": none */
+        const char *requirepass; /* Live. It is "" if there is no password. */
         bool persistence_enabled;
         uint32_t databases;
-        uint32_t max_clients;             /* * */
-        uint64_t query_buffer_max_bytes;  /* * */
-        uint64_t bulk_max_bytes;          /* * */
-        uint32_t args_max;                /* * */
-        uint64_t inline_max_bytes;        /* * */
-        uint64_t output_buffer_max_bytes; /* * */
-        uint32_t turn_grace_ms;           /* * */
-        uint32_t turn_max_ms;             /* * */
-        uint32_t idle_timeout_ms;         /* * 0: never */
-        uint32_t tcp_keepalive_ms;        /* * 0: off; for connections accepted from now on */
+        uint32_t max_clients;             /* Live. */
+        uint64_t query_buffer_max_bytes;  /* Live. */
+        uint64_t bulk_max_bytes;          /* Live. */
+        uint32_t args_max;                /* Live. */
+        uint64_t inline_max_bytes;        /* Live. */
+        uint64_t output_buffer_max_bytes; /* Live. */
+        uint32_t turn_grace_ms;           /* Live. */
+        uint32_t turn_max_ms;             /* Live. */
+        uint32_t idle_timeout_ms;         /* Live. 0 disables the timeout. */
+        /* Live, but a change affects only new connections. 0 disables keepalive. */
+        uint32_t tcp_keepalive_ms;
         uint32_t backlog;
-        uint32_t login_timeout_ms;    /* * 0: never */
-        const char *admin_socket;     /* "": none */
-        uint32_t admin_socket_access; /* enum config_access */
+        uint32_t login_timeout_ms;    /* Live. 0 disables the timeout. */
+        const char *admin_socket;     /* The socket's path, or "" for none. */
+        uint32_t admin_socket_access; /* An enum config_access. */
         bool admin_socket_only, confine;
     } server;
     struct {
         const char *backend;
         uint64_t max_stored_bytes;
         uint32_t readers, timeout_ms, save_within_ms;
-        uint64_t max_memory_bytes; /* * 0: no limit */
-        uint32_t max_items;        /* * 0: no limit */
-        uint64_t rss_max_bytes;    /* * 0: no guard */
-        uint32_t partitions;       /* a power of two, 1 to 256 */
-        uint32_t compress;         /* * enum config_compress */
+        uint64_t max_memory_bytes; /* Live. 0 means no limit. */
+        uint32_t max_items;        /* Live. 0 means no limit. */
+        uint64_t rss_max_bytes;    /* Live. 0 means no limit. */
+        uint32_t partitions;       /* A power of two from 1 to 256. */
+        uint32_t compress;         /* Live. It is an enum config_compress. */
         bool track_access;
-        uint64_t compress_min_bytes; /* * */
-        uint64_t inline_max_bytes;   /* larger values are blobs */
-        uint32_t expire_interval_ms; /* * */
+        uint64_t compress_min_bytes; /* Live. */
+        uint64_t inline_max_bytes;   /* Larger values are stored separately, as blobs. */
+        uint32_t expire_interval_ms; /* Live. */
     } storage;
     struct {
-        const char *policy; /* * */
+        const char *policy; /* Live. */
     } eviction;
     struct {
-        const char *plugin; /* * */
+        const char *plugin; /* Live. */
     } discovery;
     struct {
-        const char *plugins; /* * comma list */
+        const char *plugins; /* Live. The names are separated by commas. */
     } exporter;
     struct {
-        const char *path; /* never empty after loading: the default is filled in */
+        const char *path; /* It is never empty after loading, because the default is filled in. */
         const char *load, *commands, *disable, *optional_variables;
         uint32_t watchdog_ms, slow_ms;
     } plugins;
     struct {
-        uint32_t level;   /* * enum loom_log_level */
-        uint32_t format;  /* * enum log_format */
-        const char *file; /* * "": standard error */
+        uint32_t level;   /* Live. It is an enum loom_log_level. */
+        uint32_t format;  /* Live. It is an enum log_format. */
+        const char *file; /* Live. "" means standard error. */
     } log;
     struct {
-        uint32_t drain_ms; /* * */
+        uint32_t drain_ms; /* Live. */
     } shutdown;
 
-    /* The chosen plugins, loaded and checked; live as the keys that choose them are. */
+    /* The selected plugins, which are loaded and validated. Each of these fields is live if the key
+     * that selects the plugin is live. */
     struct registry *registry;
     const struct plugin *storage_plugin, *eviction_plugin,
-        *discovery_plugin; /* the first may be NULL */
+        *discovery_plugin; /* Only storage_plugin may be NULL. */
     const struct plugin *exporter_plugins[CONFIG_EXPORTERS_MAX];
     const struct plugin *command_plugins[CONFIG_COMMANDS_MAX];
     size_t n_exporters, n_commands;
-    bool only_expiring; /* the policy is a volatile-* */
+    bool only_expiring; /* True for a volatile-* policy, which evicts only keys with a TTL. */
 
-    /* Sentences for the log, once there is one: unknown LOOMCACHE_ variables. */
+    /* Warnings from loading, for example about unknown LOOMCACHE_ variables. They are logged once
+     * the log is open. */
     char *warnings[CONFIG_WARNINGS_MAX];
     size_t n_warnings;
 
-    /* A plugin's setting that opens a second client port, set by its prepare(); NULL: none. */
+    /* A plugin's setting that opens a second client port, or NULL. The plugin's prepare() sets
+     * it. */
     const struct config_key *second_port;
     struct config_state *state;
 };
@@ -135,81 +144,96 @@ enum config_mode {
 };
 #define CONFIG_ARGS_MAX 256
 
-/* loomcache [FILE | --config FILE] [--port N] [--set section.key=value]... [--check-config FILE]
+/* The parsed command line, which has this syntax:
+ * loomcache [FILE | --config FILE] [--port N] [--set section.key=value]... [--check-config FILE]
  *           [--describe] [--json] [--commands] [--healthcheck] [--help] [--version] */
 struct config_args {
     enum config_mode mode;
-    bool json;                         /* --describe --json */
-    const char *file;                  /* NULL: none */
-    const char *sets[CONFIG_ARGS_MAX]; /* "section.key=value"; the last of one key wins */
+    bool json;        /* True if --json was given, which applies to --describe. */
+    const char *file; /* The configuration file, or NULL. */
+    /* The "section.key=value" arguments. If a key is repeated, the last value wins. */
+    const char *sets[CONFIG_ARGS_MAX];
     size_t n_sets;
-    char port_set[32]; /* --port N as a set */
+    char port_set[32]; /* Storage for --port N, converted to "server.port=N". */
 };
-/* config_args_parse - LOOM_E_CONFIG: a usage error.  Borrows argv. */
+/* config_args_parse() parses the command line. *ret borrows the strings of argv. It returns
+ * LOOM_E_CONFIG for a usage error. */
 int config_args_parse(int argc, char *const *argv, struct config_args *ret, struct error *error);
 void config_usage(FILE *out);
 
 /* --- loading: config_load() is in core/server/config_core.h ----------------------------------- */
 
-/* config_free - also forgets the plugins: their instances must be gone.  NULL is fine. */
+/* config_free() frees the configuration and its plugin registry. All plugin instances must have
+ * been destroyed. config may be NULL. */
 void config_free(struct config *config);
 
-/* config_threads - server.threads, resolved: at least 1, at most 64. */
+/* config_threads() returns the number of I/O threads, from 1 to 64. If server.threads is 0, that is
+ * the number of processors. */
 uint32_t config_threads(const struct config *config);
-/* config_second_port - the value of config->second_port, or 0 if there is none.
- * config_client_port - the port to advertise: server.port, or the second port if that is 0. */
+/* config_second_port() returns the value of config->second_port, or 0 if there is none. */
 uint32_t config_second_port(const struct config *config);
+/* config_client_port() returns the port to advertise, which is server.port, or the second port if
+ * server.port is 0. */
 uint32_t config_client_port(const struct config *config);
 
 /* One address to listen on. */
 struct config_address {
-    char text[46]; /* numeric */
-    int family;    /* AF_INET, AF_INET6 */
+    char text[46]; /* The address in numeric form. */
+    int family;    /* AF_INET or AF_INET6. */
     bool loopback;
-    bool dual; /* "::" that takes IPv4 too: IPV6_V6ONLY off.  Without IPv6: try 0.0.0.0 */
+    /* True for "::" with IPV6_V6ONLY off, which accepts IPv4 too. On a machine without IPv6, use
+     * 0.0.0.0 instead. */
+    bool dual;
 };
-/* config_addresses - a bind list taken apart: "localhost" is 127.0.0.1 and ::1 (either may be
- * missing on a machine, not both), "*" any address.  Returns how many, or LOOM_E_CONFIG. */
+/* config_addresses() parses a list of bind addresses into ret. "localhost" yields 127.0.0.1 and
+ * ::1, and a machine may lack one of the two. "*" means every address. It returns the number of
+ * addresses, or LOOM_E_CONFIG. */
 int config_addresses(const char *bind, struct config_address *ret, size_t room,
                      struct error *error);
 
-/* config_is_remote - other machines can reach an address of this valid bind list. */
+/* config_is_remote() returns true if this valid bind list contains a non-loopback address. */
 bool config_is_remote(const char *bind);
 
-/* --- plugins (config_plugins.c); once the node runs, with the lock held
- * ------------------------ */
+/* --- plugins (config_plugins.c). On a running node, hold the lock for these calls. ----------- */
 
-/* config_settings - the keys set for one plugin, to hand to plugin_instance_create(); good until
- * the lock is released. */
+/* config_settings() returns the options that are explicitly set for one plugin, in the form that
+ * plugin_instance_create() takes. The array is valid until the lock is released. */
 const struct option_setting *config_settings(const struct config *config, enum plugin_kind kind,
                                              const char *name, size_t *ret_n);
+/* config_check_plugin() calls the plugin's check() with its configured options. */
 int config_check_plugin(const struct config *config, const struct plugin *plugin,
                         struct error *error);
+/* config_uses() returns true if the configuration currently selects this plugin. */
 bool config_uses(const struct config *config, const struct plugin *plugin);
-/* config_load_plugin - registry_find(), with keys for its options.  config_adopt_plugins - the
- * latter, for all that are loaded. */
+/* config_load_plugin() finds and loads a plugin with registry_find(), and creates configuration
+ * keys for its options. */
 int config_load_plugin(struct config *config, enum plugin_kind kind, const char *name,
                        const struct plugin **ret, struct error *error);
+/* config_adopt_plugins() creates the missing keys for the options of all loaded plugins. */
 int config_adopt_plugins(struct config *config, struct error *error);
-/* config_load_file - registry_load() likewise.  The file joins plugins.load, for CONFIG REWRITE. */
+/* config_load_file() loads a plugin file with registry_load(), and creates keys for its options. It
+ * adds the file to plugins.load, so that CONFIG REWRITE saves it. */
 int config_load_file(struct config *config, const char *file, struct error *error);
-/* config_policy_plugin - the plugin that a value of eviction.policy means: lru for volatile-lru. */
+/* config_policy_plugin() returns the name of the plugin that implements a value of eviction.policy,
+ * for example "lru" for "volatile-lru". */
 const char *config_policy_plugin(const char *policy);
-/* config_find_policy - what eviction.policy names now. */
+/* config_find_policy() loads the plugin for the current value of eviction.policy. */
 int config_find_policy(struct config *config, const struct plugin **ret, bool *ret_only_expiring,
                        struct error *error);
-/* config_choose_node_wide - discovery and exporters as the keys name them now, if check()
- * agrees. */
+/* config_choose_node_wide() selects the discovery plugin and the exporters that the keys currently
+ * name. It changes nothing unless all of them pass their checks. */
 int config_choose_node_wide(struct config *config, struct error *error);
-/* config_policy - the one in charge: "sieve", "volatile-lru".  config_redis_policy - by Redis'
- * name, where it has one.  Without the lock. */
+/* config_policy() returns the name of the active eviction policy, such as "sieve" or
+ * "volatile-lru". config_redis_policy() returns Redis' name for the policy if there is one. Neither
+ * needs the lock. */
 const char *config_policy(const struct config *config, char ret[CONFIG_POLICY_BYTES]);
 const char *config_redis_policy(const struct config *config, char ret[CONFIG_POLICY_BYTES]);
 
-/* --- while running ---------------------------------------------------------------------------- */
+/* --- changes at run time ---------------------------------------------------------------------- */
 
-/* config_on_change - on_change() hears of each live key that has changed, as a setter does: the
- * server's calls the row's setter.  NULL: changes stay in the configuration. */
+/* config_on_change() registers a callback that runs for each changed live key, under the same rules
+ * as a setter. The server's callback calls the setter in the key's definition. If on_change is
+ * NULL, changes are only stored. */
 void config_on_change(struct config *config,
                       int (*on_change)(void *arg, const struct config_key *key,
                                        struct error *error),
@@ -221,25 +245,29 @@ void config_unlock(struct config *config);
 struct config_pair {
     struct slice name, value;
 };
-/* config_set - CONFIG SET: all pairs or none.  Names are ours ("server.max_clients") or Redis'
- * ("maxclients"), in any case.  *ret_at is the pair an error is about. */
+/* config_set() implements CONFIG SET. It applies all pairs or none. A name is either LoomCache's
+ * ("server.max_clients") or Redis' ("maxclients"), and is case-insensitive. On an error, *ret_at is
+ * the index of the offending pair. */
 int config_set(struct config *config, const struct config_pair *pairs, size_t n_pairs,
                size_t *ret_at, struct error *error);
-/* config_get - CONFIG GET: every name of ours or Redis' that matches the glob, each once.
- * LOOM_E_NOMEM. */
+/* config_get() implements CONFIG GET. It calls each() once for every LoomCache or Redis name that
+ * matches the glob. It returns 0 or LOOM_E_NOMEM. */
 int config_get(struct config *config, struct slice glob,
                void (*each)(void *arg, const char *name, const char *value), void *arg);
-/* config_rewrite - CONFIG REWRITE: what CONFIG SET changed goes into the file; comments and order
- * stay.  A new file is renamed over the old one. */
+/* config_rewrite() implements CONFIG REWRITE. It writes the values changed by CONFIG SET to the
+ * configuration file, and preserves comments and order. The file is replaced atomically by a
+ * rename. */
 int config_rewrite(struct config *config, struct error *error);
-/* config_reload - SIGHUP: read the file again.  Keys whose value in the file has changed since it
- * was last read are applied if they are live, else reported; the others keep what CONFIG SET gave
- * them.  An error in the file: nothing is applied.  said(): one sentence per applied key, and per
- * key that needs a restart. */
+/* config_reload() rereads the configuration file, as for SIGHUP. It considers only keys that have
+ * changed in the file since it was last read, so other keys keep any value from CONFIG SET. It
+ * applies the changed keys that are live. If the file has an error, it applies nothing. report()
+ * receives one message for each key that was applied, was refused or needs a restart. */
 int config_reload(struct config *config,
                   void (*said)(void *arg, enum loom_log_level level, const char *sentence),
                   void *arg, struct error *error);
-const char *config_file(const struct config *config);   /* NULL: none */
-const char *config_folder(const struct config *config); /* working directory at the start */
+/* config_file() returns the path of the configuration file, or NULL if there is none. */
+const char *config_file(const struct config *config);
+/* config_working_dir() returns the working directory at startup. */
+const char *config_folder(const struct config *config);
 
 #endif

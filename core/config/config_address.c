@@ -1,5 +1,6 @@
-/* config_address.c - a list of addresses to listen on, taken apart.  Numeric addresses only: a name
- * may resolve to something else tomorrow, and which addresses are open should be readable. */
+/* This file parses a list of addresses to listen on. Host names other than localhost are not
+ * accepted, because a name can resolve differently later, and the configuration should show exactly
+ * which addresses are open. */
 #include "core/config/config_private.h"
 
 #include <arpa/inet.h>
@@ -7,7 +8,8 @@
 #include <string.h>
 #include <strings.h>
 
-/* One numeric address, with or without brackets, or "*"; it becomes all[n] unless it is there. */
+/* address_add() parses "*" or a numeric address, with or without brackets, into all[n]. It fails if
+ * the address is already in the list. */
 static int address_add(struct config_address *all, size_t n, size_t room, const char *word,
                        struct error *error)
 {

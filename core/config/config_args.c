@@ -1,4 +1,4 @@
-/* config_args.c - the command line. */
+/* This file parses the command line of loomcache and prints its --help text. */
 #include <stdio.h>
 #include <string.h>
 
@@ -32,8 +32,10 @@ static int take_port(struct config_args *args, const char *port, struct error *e
 }
 
 static const struct flag {
-    const char *name, *value, *help; /* value: what it is called, NULL: takes none */
-    enum config_mode mode;           /* CONFIG_RUN: it chooses none */
+    /* value is the placeholder that --help shows, or NULL if the option takes no value. */
+    const char *name, *value, *help;
+    /* The mode that the option selects. CONFIG_RUN leaves the mode unchanged. */
+    enum config_mode mode;
     int (*take)(struct config_args *args, const char *value, struct error *error);
 } flags[] = {
     {"--config", "FILE", "read this configuration file (the same as naming it alone)", CONFIG_RUN,
@@ -69,7 +71,8 @@ void config_usage(FILE *out)
           out);
 }
 
-/* "--set x" and "--set=x". */
+/* find_flag() looks up an option in either of the forms "--set x" and "--set=x". *ret_value is the
+ * text after the equals sign, or NULL. */
 static const struct flag *find_flag(const char *arg, const char **ret_value)
 {
     for (size_t i = 0; i < FLAGS; i++) {

@@ -1,14 +1,18 @@
-/* config_bundled.c - [plugins] disable: load the bundled plugins, and refuse the settings of those
- * that are disabled.  A node that was told to keep its data must not run as if it did.
+/* This file implements [plugins] disable. It loads the bundled plugins and refuses the settings of
+ * disabled plugins. For example, a node that is configured for persistence must not start silently
+ * without the plugin that provides it.
  *
- * A disabled plugin's file is never opened, so the manifest lists the settings of each plugin.
- * Names are compared in the form of environment variables, which every setting has. */
+ * Loading the configuration does not open the file of a disabled plugin, so the manifest lists the
+ * settings of each plugin. Other code may open the file: --describe does so for command plugins,
+ * and so do the checks that refuse a data directory because it needs a disabled plugin. Setting
+ * names are compared in the form of environment variables, because every setting has that form. */
 #include <string.h>
 
 #include "core/config/config_private.h"
 #include "core/plugin/bundled.h"
 
-/* The keys have no values yet when the plugins are chosen. */
+/* plugins_setting() reads a key of [plugins] directly from the sources, because the keys have no
+ * values yet when the plugins are selected. */
 static const char *plugins_setting(const struct config *config, const char *key)
 {
     const struct ini_entry *entry = ini_find(config_sources(config), "plugins", key);
@@ -24,8 +28,10 @@ static int refuse_setting(const struct bundled_entry *owner, struct error *error
                      owner->name, owner->file, owner->name);
 }
 
-/* The next "section.key=value" of a plugin's settings: a key of the core, and the only value that
- * it may have without the plugin.  The value is stored in word, behind the name. */
+/* next_fixed_setting() parses the next "section.key=value" item in a plugin's list of settings.
+ * Such an item names a core setting and the only value that it may have without the plugin. Both
+ * are stored in word, and *ret_value points to the value. It returns false at the end of the
+ * list. */
 static bool next_fixed_setting(const char **rest, char word[CONFIG_NAME_MAX], char **ret_value)
 {
     while (option_next_word(rest, word, CONFIG_NAME_MAX)) {
@@ -99,7 +105,8 @@ int config_check_disabled_entry(const struct config *config, const struct ini_en
 
     if (owner == NULL || config_find_in(config, entry->section, entry->key) != NULL) return 0;
     refuse_setting(owner, error);
-    /* The value is not shown, since only the plugin knows whether it is a secret. */
+    /* The message omits the value, because only the disabled plugin defines whether it is a
+     * secret. */
     return error_wrap(error, "%.200s: [%s] %s", entry->place, PRINTABLE(64, entry->section),
                       PRINTABLE(64, entry->key));
 }

@@ -1,4 +1,4 @@
-/* config_key.c - a key's value: from text into its field, and from one value to the next. */
+/* This file looks up keys, parses their values, and applies or rolls back changes. */
 #include <string.h>
 #include <strings.h>
 
@@ -28,7 +28,7 @@ void *config_values(const struct config *config, const struct config_table *tabl
     }
 }
 
-/* --- text ------------------------------------------------------------------------------------- */
+/* --- parsing ---------------------------------------------------------------------------------- */
 
 int config_no_memory(struct error *error)
 {

@@ -1,4 +1,5 @@
-/* config_load.c - from tables and sources to a checked configuration with its plugins loaded. */
+/* This file builds a validated configuration from the tables of settings and from the file, the
+ * environment and the command line. It also loads the selected plugins. */
 #include <stdarg.h>
 #include <string.h>
 #include <unistd.h>
@@ -6,7 +7,7 @@
 #include "core/base/mem.h"
 #include "core/config/config_private.h"
 
-/* Lost when memory is short: a warning is not worth refusing to start. */
+/* If memory runs out, the warning is dropped, because a lost warning should not prevent startup. */
 void config_warn(struct config *config, const char *format, ...)
 {
     char text[512];
@@ -54,7 +55,8 @@ int config_add_table(struct config *config, const struct config_table *table, st
     state->tables[state->n_tables] = table;
     state->values[state->n_tables++] = values;
     for (const struct config_row *row = table->rows; row->section != NULL; row++) {
-        size_t at = state->n_rows; /* behind the last key of its section, which tables may share */
+        /* Insert the key after the last key of its section. Several tables may share a section. */
+        size_t at = state->n_rows;
         for (size_t i = 0; i < state->n_rows; i++)
             if (strcmp(state->keys[i].row.section, row->section) == 0) at = i + 1;
         if (config_insert_key(state, at, row) == NULL) return config_no_memory(error);
@@ -81,7 +83,7 @@ int config_load_key(struct config_key *key, const struct ini *sources, struct er
     return key->loaded ? 0 : config_no_memory(error);
 }
 
-/* --- constants, which only CONFIG knows; false: no memory ------------------------------------- */
+/* --- read-only Redis settings, which exist only for CONFIG GET and CONFIG SET ----------------- */
 
 static bool config_add_constant(struct config_state *state, struct config_row row, const char *text)
 {
@@ -104,7 +106,8 @@ static void get_samples(const struct config *config, const struct config_key *ke
 
 static bool config_add_constants(struct config *config)
 {
-    /* Features of Redis that we do not have; tools ask for them. */
+    /* These settings belong to Redis features that LoomCache lacks. They exist because tools query
+     * them. */
     static const char *const absent[] = {"lazyfree-lazy-eviction",
                                          "lazyfree-lazy-expire",
                                          "lazyfree-lazy-server-del",
@@ -112,8 +115,9 @@ static bool config_add_constants(struct config *config)
                                          "lazyfree-lazy-user-flush",
                                          "activedefrag",
                                          "daemonize"};
-    /* When Redis changes a value's encoding.  Ours is part of the data, so no node's setting may
-     * decide it; and no reply but OBJECT ENCODING's depends on it. */
+    /* In Redis, these thresholds select the encoding of a value. LoomCache accepts and ignores
+     * them. Its encoding is part of the replicated data, so a setting of one node must not affect
+     * it. Only the reply of OBJECT ENCODING depends on the encoding. */
     static const char *const advice[][2] = {
         {"hash-max-listpack-entries", "128"}, {"hash-max-ziplist-entries", "128"},
         {"hash-max-listpack-value", "4096"},  {"hash-max-ziplist-value", "4096"},
@@ -135,7 +139,7 @@ static bool config_add_constants(struct config *config)
     return ok;
 }
 
-/* --- the whole -------------------------------------------------------------------------------- */
+/* --- loading and freeing ---------------------------------------------------------------------- */
 
 static int config_fill(struct config *config, const struct config_owner *owner,
                        const struct config_args *args, char *const *environment,
@@ -145,7 +149,7 @@ static int config_fill(struct config *config, const struct config_owner *owner,
     const struct config_table *const *tables = state->tables;
     int rc = config_add_table(config, owner->core_table, error);
 
-    /* The sources choose the bundled plugins, and those bring more keys. */
+    /* The sources select the bundled plugins, and these plugins add more keys. */
     if (rc == 0) rc = config_read_sources(config, args, environment, error);
     if (rc == 0) rc = config_load_bundled(config, error);
     if (rc == 0) rc = owner->add_plugin_tables(config, error);
@@ -163,7 +167,8 @@ static int config_fill(struct config *config, const struct config_owner *owner,
 
     if (rc == 0) rc = config_choose_plugins(config, error);
     if (rc == 0) rc = config_read_plugin_variables(config, environment, error);
-    if (rc == 0) rc = config_read_secrets(config, &state->sources, error); /* theirs */
+    /* This second call reads the secrets of the plugins that were just loaded. */
+    if (rc == 0) rc = config_read_secrets(config, &state->sources, error);
     if (rc == 0) rc = config_check_plugins(config, &state->sources, error);
     if (rc == 0 && !config_add_constants(config)) rc = config_no_memory(error);
     if (rc == 0) rc = config_adopt_plugins(config, error);

@@ -1,4 +1,5 @@
-/* config_plugins.c - which plugins the settings choose, and the keys of each that is loaded. */
+/* This file loads the plugins that the settings select, and creates configuration keys for the
+ * options of each loaded plugin. */
 #include <string.h>
 #include <strings.h>
 
@@ -106,7 +107,8 @@ int config_load_plugin(struct config *config, enum plugin_kind kind, const char 
 {
     int rc = registry_find(config->registry, kind, name, ret, error);
 
-    /* At the start the keys come last, when the environment has had its say. */
+    /* During startup the keys are created later, after the plugins' environment variables have been
+     * read. */
     return rc == 0 && config->state->is_loaded ? config_adopt_plugins(config, error) : rc;
 }
 
@@ -193,7 +195,8 @@ static int choose_list(struct config *config, enum plugin_kind kind, const char 
     return 0;
 }
 
-/* vet_node_wide - one that is not in use yet is tried in a process of its own. */
+/* validate_node_wide() calls the plugin's check(). If the plugin is not in use yet, it also runs
+ * the pre-flight check in a separate process. */
 static int vet_node_wide(const struct config *c, const struct plugin *plugin, struct error *error)
 {
     size_t n;

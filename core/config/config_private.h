@@ -1,4 +1,4 @@
-/* config_private.h - inside of the configuration, for the config*.c files only. */
+/* This header has the internals of the configuration. Only the config*.c files may include it. */
 #ifndef CORE_CONFIG_CONFIG_PRIVATE_H
 #define CORE_CONFIG_CONFIG_PRIVATE_H
 
@@ -8,43 +8,49 @@
 #include "core/config/config_table.h"
 
 #define CONFIG_TABLES_MAX 48
-#define CONFIG_ROWS_MAX 256 /* of all tables */
-#define CONFIG_KEYS_MAX 768 /* with those of plugins, and constants */
+#define CONFIG_ROWS_MAX 256 /* The maximum number of definitions in all tables together. */
+/* The maximum number of keys, including plugin options and constants. */
+#define CONFIG_KEYS_MAX 768
 
-/* What the configuration keeps for a plugin that is loaded. */
+/* The keys of one loaded plugin. */
 struct config_plugin {
     size_t first_key, n_keys;
-    struct option_setting settings[]; /* config_settings() */
+    struct option_setting settings[]; /* Storage for the result of config_settings(). */
 };
 
 struct config_state {
     pthread_mutex_t lock;
-    struct ini sources; /* file, environment and command line, as they were at the start */
+    /* The entries of the file, the environment and the command line at startup. */
+    struct ini sources;
     const struct config_table *tables[CONFIG_TABLES_MAX];
     void *values[CONFIG_TABLES_MAX];
     size_t n_tables;
-    /* The first n_rows keys are the tables', section by section.  The others have no field: Redis'
-     * names that stand for no key of ours, then the keys of each plugin that is loaded. */
+    /* The first n_defs keys come from the tables, grouped by section. The remaining keys have no
+     * field in a struct of values. They are the Redis names without a LoomCache equivalent,
+     * followed by the options of each loaded plugin. */
     struct config_key keys[CONFIG_KEYS_MAX];
     size_t n_keys, n_rows;
-    struct config_plugin *plugins[REGISTRY_PLUGINS_MAX]; /* by the place in the registry */
+    /* The index is the plugin's index in the registry. */
+    struct config_plugin *plugins[REGISTRY_PLUGINS_MAX];
     bool is_loaded;
     char folder[PATH_MAX];
     int (*on_change)(void *arg, const struct config_key *key, struct error *error);
     void *arg;
-    struct server *server; /* config_on_reload() */
+    struct server *server; /* The node that was passed to config_on_reload(). */
 };
 
 /* --- config_bundled.c ------------------------------------------------------------------------- */
 
 struct bundled_entry;
 
-/* config_load_bundled - load the bundled plugins that the sources do not disable. */
+/* config_load_bundled() loads the bundled plugins that the sources do not disable. */
 int config_load_bundled(struct config *config, struct error *error);
-/* config_disabled_owner - the disabled plugin that owns this environment variable, or NULL. */
+/* config_disabled_owner() returns the disabled plugin that owns this environment variable, or
+ * NULL. */
 const struct bundled_entry *config_disabled_owner(const char *variable);
-/* These refuse a setting that needs a disabled plugin, with LOOM_E_CONFIG: an entry of the sources,
- * a variable that sets no key, and a value of one of the core's keys. */
+/* The next three functions return LOOM_E_CONFIG for a setting that needs a disabled plugin. The
+ * first checks an entry of the sources. The second checks an environment variable that matches no
+ * key. The third checks the values of the core's keys. */
 int config_check_disabled_entry(const struct config *config, const struct ini_entry *entry,
                                 struct error *error);
 int config_check_disabled_variable(const struct config *config, const char *variable,
@@ -53,75 +59,98 @@ int config_check_fixed_settings(const struct config *config, struct error *error
 
 /* --- config_load.c ---------------------------------------------------------------------------- */
 
-/* config_insert_key - a new one at that index; those behind it move.  NULL: there is no room. */
+/* config_insert_key() inserts a new key at this index, and moves the later keys up. It returns NULL
+ * if the array is full. */
 struct config_key *config_insert_key(struct config_state *state, size_t at,
                                      const struct config_row *row);
+/* config_load_key() gives a key its initial value, from the sources or from its default. */
 int config_load_key(struct config_key *key, const struct ini *sources, struct error *error);
-void config_drop_key(struct config_state *state); /* the last */
+/* config_drop_key() removes and frees the last key. */
+void config_drop_key(struct config_state *state);
 
 /* --- config_plugins.c ------------------------------------------------------------------------- */
 
-/* At the start: load them; and once they have keys, ask each one's check(). */
+/* These two functions run at startup. config_choose_plugins() loads the selected plugins.
+ * config_check_chosen() calls the check() of each, once their keys exist. */
 int config_choose_plugins(struct config *config, struct error *error);
 int config_check_chosen(const struct config *config, struct error *error);
-/* config_policy_of_redis - our name for one of Redis'; any other stays. */
+/* config_policy_of_redis() converts the Redis name of an eviction policy to LoomCache's name. It
+ * returns any other name unchanged. */
 const char *config_policy_of_redis(const char *name);
 
 /* --- config_key.c ----------------------------------------------------------------------------- */
 
-/* A key's value that is not in force: the next one, or after config_swap() the previous one. */
+/* A value that is not active for its key. It is the new value before config_swap(), and the
+ * previous value afterwards. */
 struct config_change {
     struct config_key *key;
     struct option_value value;
-    char *text; /* owned; a STR value points here */
+    char *text; /* The value as text, which this struct owns. A string value points into it. */
 };
 
-/* config_row_parse - text to a checked value; LOOM_E_CONFIG with "expected ...", no place. */
+/* config_def_parse() parses and validates a value. On failure it returns LOOM_E_CONFIG with a
+ * message of the form "expected ...". The caller adds the source location. */
 int config_row_parse(const struct config_row *row, const char *text, struct option_value *ret,
                      struct error *error);
-/* config_stage - text to a change.  config_swap - put it in force; a second call takes it back. */
+/* config_stage() parses text into a change without applying it. The caller frees ret->text. */
 int config_stage(struct config_key *key, const char *text, struct config_change *ret,
                  struct error *error);
+/* config_swap() exchanges the key's value with the value in the change. A second call undoes the
+ * first. */
 void config_swap(struct config_change *change);
-/* config_is_live - may it change now?  A plugin's may while that is not in use. */
+/* config_is_live() returns true if the key may change now. Every option of a plugin may change
+ * while the plugin is not in use. */
 bool config_is_live(const struct config *config, const struct config_key *key);
-/* config_verify - the tables' checks, as if the changes were in force. */
+/* config_verify() runs the check() of every table as if the changes had been applied. */
 int config_verify(struct config *config, struct config_change *changes, size_t n,
                   struct error *error);
-/* config_commit - verify, put in force and announce: all or none.  *ret_at: the change that an
- * error is about.  Lock held; the caller frees the changes' texts. */
+/* config_commit() validates the changes, applies them and calls their setters. If any step fails,
+ * it rolls all changes back and sets *ret_at to the index of the offending change. The lock must be
+ * held. The caller frees the text of each change. */
 int config_commit(struct config *config, struct config_change *changes, size_t n,
                   enum config_origin origin, size_t *ret_at, struct error *error);
 int config_no_memory(struct error *error);
 
 /* --- config_secret.c -------------------------------------------------------------------------- */
 
-#define CONFIG_SECRET_LINE UINT32_MAX /* of an entry whose value is the text of a KEY_file */
-/* config_read_secrets - add those entries; for plugins once there is a registry.  LOOM_E_CONFIG. */
+/* This line number marks an entry that got its value from a KEY_file. */
+#define CONFIG_SECRET_LINE UINT32_MAX
+/* config_read_secrets() reads the file of each KEY_file entry, and adds an entry for KEY with its
+ * contents. It covers plugin options only once the registry exists. It returns 0 or
+ * LOOM_E_CONFIG. */
 int config_read_secrets(const struct config *config, struct ini *sources, struct error *error);
+/* config_is_secret_file() returns true if the entry is the KEY_file of a secret setting. */
 bool config_is_secret_file(const struct config *config, const struct ini_entry *entry);
+/* config_names_secret_file() returns true if key is the KEY_file of one of the plugin's secret
+ * options. */
 bool config_names_secret_file(const struct plugin *plugin, const char *key);
 
 /* --- config_sources.c ------------------------------------------------------------------------- */
 
-/* config_read_sources - file, environment and command line, as text with a place. */
+/* config_read_sources() reads the file, the environment and the command line. It stores each value
+ * as text with its source location. */
 int config_read_sources(struct config *config, const struct config_args *args,
                         char *const *environment, struct error *error);
-/* config_read_bundled_variables - the environment again, now that the bundled plugins have keys. */
+/* config_read_bundled_variables() reads the environment again, after the bundled plugins have added
+ * their keys. */
 int config_read_bundled_variables(struct config *config, char *const *environment,
                                   struct error *error);
-/* config_read_plugin_variables - the rest of the environment: plugins' keys, or a warning. */
+/* config_read_plugin_variables() processes the remaining LOOMCACHE_ variables. Each one either sets
+ * a plugin's option or causes a warning. */
 int config_read_plugin_variables(struct config *config, char *const *environment,
                                  struct error *error);
-/* config_check_rows - every entry is a good value for a row, or in a plugin's section.
- * config_check_plugins - those plugins exist and accept their entries.  Loads them. */
+/* config_check_entries() verifies that every entry outside a plugin's section is a valid value of a
+ * known setting. */
 int config_check_rows(const struct config *config, const struct ini *sources, struct error *error);
+/* config_check_plugins() loads each plugin that has a section in the sources, and validates the
+ * entries of that section. */
 int config_check_plugins(const struct config *config, const struct ini *sources,
                          struct error *error);
-/* config_source_text - what the sources say of a row, or its default. */
+/* config_source_text() returns the value of a setting in the sources, or its default. */
 const char *config_source_text(const struct ini *sources, const struct config_row *row,
                                enum config_origin *ret_origin);
-/* config_section_plugin - of "eviction.s3fifo" the name and the kind.  NULL: not a plugin's. */
+/* config_section_plugin() splits a section name such as "eviction.s3fifo". It returns the plugin's
+ * name and stores its kind. It returns NULL if the section does not belong to a plugin. */
 const char *config_section_plugin(const char *section, enum plugin_kind *ret_kind);
 
 #endif

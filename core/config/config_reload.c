@@ -1,4 +1,5 @@
-/* config_reload.c - SIGHUP: the file is read again, and what differs is applied or reported. */
+/* This file reloads the configuration file on SIGHUP. Each changed setting is applied, or is
+ * reported as needing a restart. */
 #include <string.h>
 
 #include "core/base/mem.h"
@@ -6,15 +7,18 @@
 
 struct reload {
     struct config *config;
-    struct ini sources; /* the file as it is now, the rest as it was at the start */
-    struct config_change changes[CONFIG_KEYS_MAX]; /* keys that the sources give another value */
+    /* The current file, plus the environment and command line from startup. */
+    struct ini sources;
+    /* The keys that have a different value in these sources. */
+    struct config_change changes[CONFIG_KEYS_MAX];
     enum config_origin origins[CONFIG_KEYS_MAX];
     size_t n;
     void (*said)(void *arg, enum loom_log_level level, const char *sentence);
     void *arg;
 };
 
-/* All live changes together must make sense before the first is applied. */
+/* reload_stage() collects the changed keys. It validates all live changes together before any of
+ * them is applied. */
 static int reload_stage(struct reload *r, struct error *error)
 {
     struct config_change live[CONFIG_ROWS_MAX];
@@ -22,7 +26,7 @@ static int reload_stage(struct reload *r, struct error *error)
 
     const struct config_state *state = r->config->state;
 
-    /* From the plugins' keys on: a plugin that is chosen anew starts with its new settings. */
+    /* Start with the plugins' keys, so that a newly selected plugin starts with its new options. */
     for (size_t i = 0; i < state->n_keys; i++) {
         struct config_key *key = &r->config->state->keys[(state->n_rows + i) % state->n_keys];
         if (key->row.section == NULL) continue;
@@ -31,7 +35,8 @@ static int reload_stage(struct reload *r, struct error *error)
         int rc = config_stage(key, text, change, error);
         if (rc != 0) return rc;
         if (strcmp(change->text, key->loaded) == 0) {
-            /* A required option may be given the very value of its example. */
+            /* Record the origin even though the value is unchanged. A required option may be set to
+             * exactly its example value, and must then count as set. */
             if (key->plugin != NULL && key->origin == CONFIG_FROM_DEFAULT)
                 key->origin = r->origins[r->n];
             mem_free(MEM_CONFIG, change->text);
@@ -43,7 +48,8 @@ static int reload_stage(struct reload *r, struct error *error)
     return config_verify(r->config, live, n_live, error);
 }
 
-/* How many changes, from this one on, make sense only together: a certificate and its key. */
+/* reload_span() returns the number of changes, starting at `first`, that must be applied together,
+ * such as a certificate and its private key. */
 static size_t reload_span(const struct reload *r, size_t first)
 {
     size_t end = first;
@@ -52,7 +58,8 @@ static size_t reload_span(const struct reload *r, size_t first)
     return end > first ? end - first : 1;
 }
 
-/* LOOM_E_NOMEM only: a refusal is reported, and the next reload tries again. */
+/* reload_apply() applies n changes together and reports the outcome. It fails only with
+ * LOOM_E_NOMEM. A refused change is only reported, and the next reload tries it again. */
 static int reload_apply(struct reload *r, size_t first, size_t n, struct error *error)
 {
     struct config_change *changes = &r->changes[first];

@@ -1,10 +1,11 @@
-/* config_rewrite.c - CONFIG REWRITE: what clients changed goes into the file, and nothing else of
- * the file changes.
+/* This file implements CONFIG REWRITE. It writes the values that clients have changed to the
+ * configuration file, and changes nothing else in the file.
  *
- * A key that has a line keeps the line, its indentation and its comment.  Another goes below its
- * commented-out line (";key = default"), or else to the end of its section, or into a new section
- * at the end of the file.  The new text is read back before it replaces the old one: a value that
- * an INI file cannot hold is refused, not garbled. */
+ * If a key already has a line, its value is replaced, and the indentation and the comment are kept.
+ * Otherwise the key is added below its commented-out line (";key = default"), or else at the end of
+ * its section, or else in a new section at the end of the file. The new text is parsed again before
+ * it replaces the file, so a value that an INI file cannot represent is refused instead of
+ * corrupted. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -13,14 +14,15 @@
 #include "core/base/mem.h"
 #include "core/config/config_private.h"
 
-#define LINE_MAX_BYTES (OPTION_TEXT_MAX + 256) /* what one key adds, a new section included */
+/* The maximum number of bytes that one key adds, including a new section header. */
+#define LINE_MAX_BYTES (OPTION_TEXT_MAX + 256)
 
 struct draft {
-    char *at; /* room for the largest file, and a line for each key */
+    char *at; /* A buffer that is large enough for the largest file plus one line per key. */
     size_t bytes;
 };
 
-/* Put text in the place of old, which lies in the draft. */
+/* draft_replace() replaces old, which is a slice of the draft, with text. */
 static void draft_replace(struct draft *draft, struct slice old, const char *text)
 {
     size_t offset = (size_t)(old.at - draft->at), n = strlen(text);
@@ -50,7 +52,8 @@ static void draft_set(struct draft *draft, const struct config_key *key)
     while (rest.bytes > 0) {
         struct slice whole = ini_take_line(&rest), line = ini_strip(whole);
         if (line.bytes > 0 && *line.at == '[') in_section = slice_equal_text(line, header);
-        /* Blank lines stay behind a new key, comments before it. */
+        /* Skip blank lines, so that a new key goes after the section's last comment but before its
+         * trailing blank lines. */
         if (!in_section || line.at == whole.at + whole.bytes) continue;
         section_end = rest.at;
         if (*whole.at == ';' && line_sets_key(slice_of(whole.at + 1, whole.bytes - 1), name))
@@ -68,7 +71,7 @@ static void draft_set(struct draft *draft, const struct config_key *key)
     draft_replace(draft, slice_of(at, 0), added);
 }
 
-/* The proof: an INI reader finds every changed value in the new text. */
+/* draft_read_back() parses the new text, and verifies that it yields every changed value. */
 static int draft_read_back(const struct draft *draft, const struct config_state *state,
                            struct error *error)
 {
@@ -98,8 +101,8 @@ static int draft_install(const struct draft *draft, const char *path, struct err
     return error_set(error, LOOM_E_IO, "cannot %s %.300s: %s", step, path, strerror(-rc));
 }
 
-/* From now on the value is the file's: unless the environment or the command line says otherwise,
- * a reload finds it unchanged. */
+/* rewrite_adopt() marks a rewritten value as coming from the file. The next reload then sees no
+ * change, unless the environment or the command line overrides the key. */
 static int rewrite_adopt(struct config_key *key, const struct ini *sources, struct error *error)
 {
     if (key->origin != CONFIG_FROM_CLIENT) return 0;

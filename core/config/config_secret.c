@@ -1,8 +1,9 @@
-/* config_secret.c - secrets from files: every secret KEY, a plugin's too, has a KEY_file.
+/* This file reads secrets from files. Every secret setting KEY, including a plugin's, can be given
+ * as KEY_file instead.
  *
- * Such an entry of the sources brings one for KEY, with the file's text, and is passed over by all
- * else.  KEY_file is no key: a client can neither read it nor make the node read a file.
- */
+ * A KEY_file entry in the sources produces an entry for KEY with the file's contents. All other
+ * code skips the KEY_file entry. KEY_file is not a configuration key, so a client can neither read
+ * it nor use it to make the node read a file. */
 #include <string.h>
 
 #include "core/base/secret.h"
@@ -10,7 +11,8 @@
 
 #define SUFFIX "_file"
 
-/* key_before_suffix - "requirepass" of "requirepass_file". */
+/* key_before_suffix() copies the key without its "_file" suffix to ret, for example "requirepass"
+ * for "requirepass_file". It returns false if the key has no such suffix. */
 static bool key_before_suffix(const char *key, char ret[CONFIG_NAME_MAX])
 {
     size_t n = strlen(key);
@@ -57,7 +59,8 @@ int config_read_secrets(const struct config *config, struct ini *sources, struct
 
         if (!key_before_suffix(entry->key, own) || !config_is_secret_file(config, entry)) continue;
         const struct ini_entry *plain = ini_find(sources, entry->section, own);
-        /* Beside it, KEY holds unless it is empty: that is what CONFIG REWRITE has written. */
+        /* A non-empty KEY in the same or a higher-ranking source overrides KEY_file, because CONFIG
+         * REWRITE writes a changed secret as KEY. */
         bool is_outranked = plain != NULL && plain->rank >= entry->rank && *plain->value != '\0';
 
         rc = is_outranked ? 0 : secret_read(entry->value, text, sizeof text, error);

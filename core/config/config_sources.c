@@ -1,5 +1,6 @@
-/* config_sources.c - what the file, the environment and the command line say: one list of texts,
- * each with its place and rank.  Outranked entries are checked too: an override may go away. */
+/* This file reads the configuration file, the environment and the command line into one list of
+ * entries. Each entry has a value as text, a source location and a rank of precedence. Overridden
+ * entries are validated too, because the override may be removed later. */
 #include <ctype.h>
 #include <string.h>
 
@@ -43,19 +44,23 @@ int config_blame(const struct config *config, const char *name, int rc, struct e
 struct variable {
     char name[CONFIG_NAME_MAX], place[CONFIG_NAME_MAX + 16];
     const char *value;
-    bool service_link;            /* "tcp://...", which Kubernetes sets for some Service */
-    const struct config_row *row; /* NULL: it sets no row */
-    char key[OPTION_KEY_MAX + 8]; /* the row's, or that of its file: config_secret.c */
+    bool service_link; /* True for a "tcp://..." value, which Kubernetes sets for a Service. */
+    /* The setting that the variable sets, or NULL if it matches none. */
+    const struct config_row *row;
+    /* The setting's key, with "_file" appended if the variable names a secret's file
+     * (config_secret.c). */
+    char key[OPTION_KEY_MAX + 8];
 };
 
-/* false: not a variable of the configuration. */
+/* variable_parse() parses one NAME=value string of the environment. It returns false if the
+ * variable is not a LoomCache configuration variable. */
 static bool variable_parse(const struct config_state *state, const char *text, struct variable *ret)
 {
     const char *equals = strchr(text, '=');
     char name[CONFIG_NAME_MAX];
 
     if (equals == NULL || !STARTS(text, PREFIX)) return false;
-    /* Kubernetes sets these for a Service named loomcache. */
+    /* Kubernetes sets these variables if a Service is named loomcache. */
     if (STARTS(text, PREFIX "SERVICE_") || STARTS(text, PREFIX "PORT")) return false;
     *ret = (struct variable){.value = equals + 1, .service_link = STARTS(equals, "=tcp://")};
     snprintf(ret->name, sizeof ret->name, "%.*s", (int)(equals - text), text);
@@ -102,8 +107,9 @@ static void variable_warn_unknown(struct config *config, const char *unknown)
                 DID_YOU_MEAN(near));
 }
 
-/* EVICTION_LRU_SAMPLED_SAMPLES: which of its underscores ends the plugin's name?  The one where
- * there is a plugin that has the rest as a key. */
+/* variable_add_for_plugin() maps a variable such as LOOMCACHE_EVICTION_LRU_SAMPLED_SAMPLES to a
+ * plugin's option. Both plugin names and keys may contain underscores. It therefore tries each
+ * underscore as the separator, until it finds a plugin that has the remainder as a key. */
 static int variable_add_for_plugin(struct config *config, const struct variable *var,
                                    struct error *error)
 {
@@ -159,8 +165,9 @@ int config_read_plugin_variables(struct config *config, char *const *environment
     for (; *environment != NULL && rc == 0; environment++) {
         if (!variable_parse(config->state, *environment, &var) || var.row != NULL) continue;
         if (STARTS(*environment, PREFIX "NODES=") || STARTS(*environment, PREFIX "SEEDS="))
-            continue; /* The env discovery plugin reads them itself. */
-        if (config_disabled_owner(var.name) != NULL) continue; /* It is empty or optional. */
+            continue; /* The env discovery plugin reads these two variables itself. */
+        /* A disabled plugin's variable gets here only if it is empty or optional. */
+        if (config_disabled_owner(var.name) != NULL) continue;
         if (!var.service_link) rc = variable_add_for_plugin(config, &var, error);
         else
             config_warn(config,
@@ -172,9 +179,10 @@ int config_read_plugin_variables(struct config *config, char *const *environment
     return rc;
 }
 
-/* --- all three -------------------------------------------------------------------------------- */
+/* --- reading all sources ---------------------------------------------------------------------- */
 
-/* "eviction.s3fifo.small_ratio=0.1": the key is what stands behind the last dot. */
+/* config_read_set() parses an argument of --set, such as "eviction.s3fifo.small_ratio=0.1". The key
+ * is the part of the name after its last dot. */
 static int config_read_set(struct ini *sources, const char *set, struct error *error)
 {
     const char *equals = strchr(set, '=');

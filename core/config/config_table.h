@@ -1,58 +1,71 @@
-/* config_table.h - how the core and each module declare their settings.
+/* This header defines how the core and the modules declare their settings.
  *
- * A new setting is a field in the owner's struct of values and a row in the owner's table; then
- * `scripts/generate BUILD` writes it into config/loomcache.ini and the manual.
+ * To add a setting, add a field to the owner's struct of values and a definition to the owner's
+ * table. Then run `scripts/generate BUILD`, which adds it to config/loomcache.ini and to the
+ * manual.
  *
  *   #define CONFIG_VALUES struct durable_config
- *   CONFIG_ROW("persistence", "interval", MS, persistence.interval_ms, "1000ms", 1, MINUTE_MS,
- *              "With sync = interval: how often.", .apply = durable_apply),
- */
+ *   CONFIG_DEF("persistence", "interval", MS, persistence.interval_ms, "1000ms", 1, MINUTE_MS,
+ *              "The time between two syncs if sync = interval.", .apply = durable_apply), */
 #ifndef CORE_CONFIG_CONFIG_TABLE_H
 #define CORE_CONFIG_CONFIG_TABLE_H
 
 #include "core/config/config.h"
 #include "core/plugin/ini.h"
 
-#define CONFIG_NAME_MAX 160 /* bytes of "section.key" or of its environment variable */
+/* The buffer size for "section.key", or for the name of its environment variable. */
+#define CONFIG_NAME_MAX 160
 
 struct server;
 
-/* What a value in Redis' spelling means here. */
+/* The result of translating a value from Redis' format. */
 struct config_translation {
-    const struct config *config; /* given: as it is before the change */
-    char text[OPTION_TEXT_MAX];  /* the value as the file would have it */
-    struct config_pair also;     /* a second key that it sets; zeroed: none */
+    const struct config *config; /* The input: the configuration before the change. */
+    char text[OPTION_TEXT_MAX];  /* The value in the format of the configuration file. */
+    /* A second key that the value also sets, or zeroed if there is none. */
+    struct config_pair also;
 };
 
-/* One setting.  All below .option may be left out. */
+/* The definition of one setting. All members after option are optional. */
 struct config_row {
     const char *section;
     struct loom_option option;
-    /* What type and range cannot say, as "expected ..."; and the accepted form, for --describe. */
+    /* verify() makes the checks that the type and range cannot express. Its error message has the
+     * form "expected ...". accepts describes the valid values for --describe. */
     int (*verify)(const struct option_value *value, struct error *error);
     const char *accepts;
-    void (*if_empty)(char *ret, size_t bytes); /* STR: a default that depends on the machine */
-    /* CONFIG SET: may write a text for bytes that no file could hold, and says whether it has. */
+    /* if_empty() computes a machine-dependent default for an empty string setting. */
+    void (*if_empty)(char *ret, size_t bytes);
+    /* encode() lets CONFIG SET accept bytes that a configuration file cannot hold. It may write a
+     * text form of them to ret, and returns true if it did. */
     bool (*spell)(struct slice bytes, char ret[OPTION_TEXT_MAX]);
-    bool secret; /* never in a log or an error */
+    bool secret; /* If true, the value never appears in a log line or an error message. */
 
-    /* The setter; it makes the key live: CONFIG SET and SIGHUP may change it.  [any-thread], lock
-     * held, the field has its new value.  Not 0: refused; it is called again with the old value. */
+    /* apply() is the setter. A key with a setter is live, which means that CONFIG SET and SIGHUP
+     * can change it. It runs on any thread with the lock held, after the field has received its new
+     * value. A non-zero result refuses the change, and apply() is then called again with the old
+     * value. */
     int (*apply)(struct server *server, struct error *error);
-    bool always_applied; /* also when it is set to the value that it has: a file is read again */
-    bool with_section;   /* SIGHUP changes it together with its neighbours that say so too */
+    /* If true, apply() runs even if the value is unchanged, for example to reread a file. */
+    bool always_applied;
+    /* If true, SIGHUP applies the key together with the adjacent keys that also have this flag. */
+    bool with_section;
 
-    /* Redis' name of the key.  get() spells the value as Redis does, into OPTION_TEXT_MAX bytes;
-     * set() reads that spelling.  A name with get() and no set() is read-only, and so is one whose
-     * settable() says no. */
-    const char *redis, *redis_before; /* the latter: NULL, or an older name that it still takes */
+    /* The next members map the key to a Redis setting. get() writes the value in Redis' format to a
+     * buffer of OPTION_TEXT_MAX bytes, and set() parses that format. The Redis name is read-only if
+     * it has get() without set(), or if settable() returns false. */
+    /* The Redis name, and an older Redis name that is still accepted. Either may be NULL. */
+    const char *redis, *redis_before;
     void (*get)(const struct config *config, const struct config_key *key, char *ret);
     int (*set)(const char *value, struct config_translation *ret, struct error *error);
     bool (*settable)(const struct config *config);
-    bool advice; /* read-only, but any value is taken and has no effect */
+    /* If true, CONFIG SET accepts any value for this read-only name and ignores it. */
+    bool advice;
 };
-/* T: U32 SIZE MS BOOL STR US, or CHOICE with .option.choices: words, NULL at the end; a U32 field
- * holds the index.  min == max: any value.  Then the help, then members by name. */
+/* CONFIG_DEF defines a setting. T is U32, SIZE, MS, BOOL, STR, US or CHOICE. A CHOICE needs
+ * .option.choices, a NULL-terminated array of words, and its uint32_t field holds the index. If min
+ * equals max, the range is not checked. The variable arguments are the help text, followed by
+ * designated initializers. */
 #define CONFIG_ROW(section_, key_, T, field, preset_, min_, max_, ...)                             \
     {.section = section_,                                                                          \
      .option.key = key_,                                                                           \
@@ -71,15 +84,17 @@ struct config_row {
 #define DAY_MS (24 * 60 * MINUTE_MS)
 
 struct config_table {
-    const struct config_row *rows; /* {0} at the end */
-    size_t values_bytes;           /* of the struct that the rows point into */
-    /* Each may be NULL.  prepare: before any key has a value; may call config_imply().  check:
-     * conditions across keys, at the start and before each change.  warn: config_warn(), once. */
+    const struct config_row *rows; /* The definitions, terminated by {0}. */
+    size_t values_bytes;           /* The size of the struct that holds the values. */
+    /* Each of these hooks may be NULL. prepare() runs before any key has a value, and may call
+     * config_imply(). check() validates conditions across keys, at startup and before each change.
+     * warn() runs once, and may call config_warn(). */
     int (*prepare)(struct config *config, char *const *environment, struct error *error);
     int (*check)(const struct config *config, struct error *error);
     void (*warn)(struct config *config);
-    /* Not NULL: a section whose keys the operator names; its values are secrets.  check_entry() is
-     * for each of them; reloaded() gets all sources anew after a SIGHUP, as a setter does. */
+    /* If open_section is not NULL, it names a section in which the operator chooses the keys, such
+     * as [users]. Its values are treated as secrets. check_entry() validates each entry. reloaded()
+     * receives all sources after a SIGHUP, under the same rules as a setter. */
     const char *open_section;
     int (*check_entry)(const struct ini_entry *entry, struct error *error);
     int (*reloaded)(struct server *server, const struct ini *sources, struct error *error);
@@ -90,59 +105,70 @@ enum config_origin {
     CONFIG_FROM_FILE = INI_RANK_FILE,
     CONFIG_FROM_ENVIRONMENT,
     CONFIG_FROM_COMMAND_LINE,
-    CONFIG_FROM_CLIENT /* CONFIG SET */
+    CONFIG_FROM_CLIENT /* The value was set by CONFIG SET. */
 };
 
-/* A row with its present value. */
+/* A setting's definition together with its current value. */
 struct config_key {
     struct config_row row;
-    char name[CONFIG_NAME_MAX];  /* "server.port" */
-    void *values;                /* the struct that holds its field; NULL: it has none */
-    const struct plugin *plugin; /* not NULL: it is an option of this one */
+    char name[CONFIG_NAME_MAX]; /* The full name, such as "server.port". */
+    void *values; /* The struct that holds the key's field, or NULL if it has no field. */
+    const struct plugin *plugin; /* The plugin that has this key as an option, or NULL. */
     struct option_value value;
-    char *text;   /* the value as the file would have it; a STR field points here */
-    char *loaded; /* the text that file, environment and command line gave when last read */
+    /* The value in the format of the configuration file. A string field points to this text. */
+    char *text;
+    /* The value from the file, the environment or the command line when they were last read. */
+    char *loaded;
     enum config_origin origin;
 };
 
-/* The program that loads a configuration supplies its tables. */
+/* The program that loads a configuration supplies its tables in this struct. */
 struct config_owner {
-    const struct config_table *core_table; /* Its values are the struct config itself. */
-    /* Called once the bundled plugins are loaded.  It calls config_add_table() for each. */
+    /* The values of this table are stored in struct config itself. */
+    const struct config_table *core_table;
+    /* This function is called once the bundled plugins are loaded. It calls config_add_table() for
+     * each of them. */
     int (*add_plugin_tables)(struct config *config, struct error *error);
 };
-/* config_open - the implementation of config_load(), which see. */
+/* config_open() implements config_load(), which is described in core/server/config_core.h. */
 int config_open(const struct config_owner *owner, const struct config_args *args,
                 char *const *environment, struct config **ret, struct error *error);
 int config_add_table(struct config *config, const struct config_table *table, struct error *error);
 
-/* config_values - the struct of values of a module's table. */
+/* config_values() returns the struct that holds the values of a module's table. */
 void *config_values(const struct config *config, const struct config_table *table);
-/* config_on_reload - for which node the tables' reloaded() is called; NULL: it is not. */
+/* config_on_reload() sets the server that is passed to the tables' reloaded() hooks. If server is
+ * NULL, the hooks are not called. */
 void config_on_reload(struct config *config, struct server *server);
-/* config_sources - file, environment and command line, as they were at the start. */
+/* config_sources() returns the entries of the file, the environment and the command line as they
+ * were at startup. */
 const struct ini *config_sources(const struct config *config);
-/* config_find - by our name, in any case; NULL: none, as when its module is left out. */
+/* config_find() looks up a key by its case-insensitive LoomCache name. It returns NULL if there is
+ * no such key, for example because its module is disabled. */
 struct config_key *config_find(const struct config *config, const char *name);
 struct config_key *config_find_in(const struct config *config, const char *section,
                                   const char *key);
-/* config_imply - another default for a key, with the place that gave the reason. */
+/* config_imply() changes the default of a key. location names the setting that caused the change,
+ * and appears in error messages. */
 int config_imply(struct config *config, const char *name, const char *value, const char *place,
                  struct error *error);
-/* config_blame - "loomcache.ini:31: [eviction] policy = siev: " before the sentence, unless rc is
- * 0.  Returns rc. */
+/* config_wrap_error() prefixes the error message with the key's source location and value, such as
+ * "loomcache.ini:31: [eviction] policy = siev: ". It does nothing if rc is 0, and returns rc. */
 int config_blame(const struct config *config, const char *name, int rc, struct error *error);
+/* config_warn() records a warning, which is printed after the configuration has been loaded. */
 void config_warn(struct config *config, const char *format, ...) LOOM_PRINTF(2, 3);
 
-/* Members for the rows of any table. */
+/* The remaining declarations are helpers for the definitions in any table. */
 int config_verify_bind(const struct option_value *value, struct error *error);
 #define CONFIG_ACCEPTS_BIND "localhost, * or numeric addresses, separated by commas"
 int config_verify_power_of_two(const struct option_value *value, struct error *error);
 #define CONFIG_ACCEPTS_POWER_OF_TWO "a power of two from 1 to 256"
 #define CONFIG_ID_LETTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
-/* config_read_on_use - the setter of a field that is read, under the lock, at each use. */
+/* config_read_on_use() is a setter that does nothing. Use it for a live field that is read under
+ * the lock each time it is needed. */
 int config_read_on_use(struct server *server, struct error *error);
-/* config_get_plain - the default get(): numbers without their unit, yes and no, text as it is. */
+/* config_get_plain() is the default get(). It writes numbers without a unit, booleans as yes or no,
+ * and strings unchanged. */
 void config_get_plain(const struct config *config, const struct config_key *key, char *ret);
 
 #endif

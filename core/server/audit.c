@@ -1,4 +1,4 @@
-/* audit.c - see audit.h. */
+/* This file counts and logs audit events, and passes them to the modules (see audit.h). */
 #include "core/server/audit.h"
 
 #include <stdarg.h>
@@ -23,7 +23,7 @@ const char *audit_outcome_name(enum audit_outcome outcome)
     return names[outcome];
 }
 
-/* user_of - the name of the user as whom a session is logged in. */
+/* user_of() returns the name of the session's user, or "" if it is not authenticated. */
 static struct slice user_of(struct session *session)
 {
     const char *name = session->authenticated ? login_name(conn_of(session)) : "";
@@ -33,7 +33,8 @@ static struct slice user_of(struct session *session)
 
 static void log_event(const struct audit_event *event)
 {
-    static struct log_place places[2]; /* a flood of refusals must not silence the rest */
+    /* Denials have their own rate limit, so that a flood of them cannot suppress other lines. */
+    static struct log_place places[2];
     bool is_denied = event->outcome == AUDIT_DENIED;
     enum loom_log_level level =
         event->kind == AUDIT_LOGIN && !is_denied ? LOOM_LOG_DEBUG : LOOM_LOG_INFO;
@@ -70,7 +71,8 @@ bool audit_report(struct server *server, const struct audit_event *event, const 
     return is_recorded;
 }
 
-/* server.admin_socket_only is enforced here, so that disabling a plugin cannot switch it off. */
+/* server.admin_socket_only is enforced here in the core, so that disabling a plugin cannot switch
+ * it off. */
 bool audit_admit(void *loop, struct call *call, bool again)
 {
     struct server *server = server_of(call);

@@ -1,17 +1,19 @@
-/* audit.h - how the server and any module report who did what, or was refused.
+/* This header declares how the server and the modules report security events, such as a login, an
+ * administrative command or a refusal.
  *
  *     audit_report(server, &(struct audit_event){AUDIT_LOGIN, AUDIT_DENIED, session, .user = name},
  *                  "wrong password");
  *
- * An event is counted, becomes a line of the node's log, and is told to the modules; plugins/audit
- * keeps the record.  Administrative commands are reported by that plugin before they run: their
- * functions report only what came of them, where that is more than the command says.
+ * Each event is counted, written to the diagnostic log and passed to the modules. plugins/audit
+ * stores it in the audit log. That plugin reports administrative commands before they run. A
+ * command's own function therefore reports only its result, and only if the result adds
+ * information.
  *
- * Never pass a secret, or text of a client that may hold one (a rule of ACL SETUSER, an argument of
- * a refused command).  Any other bytes are fine: they are escaped, and cut to a bound.
+ * Never pass a secret, or client input that may contain one (a rule of ACL SETUSER, an argument of
+ * a refused command). Any other bytes are safe, because they are escaped and truncated.
  *
- * Thread: [any-thread].  It takes no lock but its own, and waits only as audit_report() says.
- */
+ * Thread: [any-thread]. Reporting takes only the audit code's own lock, and blocks only as
+ * described at audit_report(). */
 #ifndef CORE_SERVER_AUDIT_H
 #define CORE_SERVER_AUDIT_H
 
@@ -20,46 +22,57 @@
 #define AUDIT_WHAT_BYTES 400
 
 enum audit_kind {
-    AUDIT_LOGIN,   /* by password or certificate */
-    AUDIT_ACCESS,  /* to a command, a key, a channel or a database */
-    AUDIT_COMMAND, /* an administrative one of none of the kinds below */
+    AUDIT_LOGIN,   /* A login by password or by certificate. */
+    AUDIT_ACCESS,  /* Access to a command, a key, a channel or a database. */
+    AUDIT_COMMAND, /* An administrative command that fits none of the kinds below. */
     AUDIT_CONFIG,
     AUDIT_PLUGIN,
     AUDIT_USER,
-    AUDIT_MEMBER, /* of the cluster; a peer that is refused */
-    AUDIT_BACKUP, /* and restore */
-    AUDIT_TLS,    /* a handshake, a certificate */
-    AUDIT_NODE,   /* start, stop, and the record itself */
+    AUDIT_MEMBER, /* A change of cluster membership, or a refused peer. */
+    AUDIT_BACKUP, /* A backup or a restore. */
+    AUDIT_TLS,    /* A TLS handshake, or an event that concerns a certificate. */
+    AUDIT_NODE,   /* Start or stop of the node, or an event of the audit log itself. */
     AUDIT_KINDS
 };
 
 enum audit_outcome {
-    AUDIT_DONE,     /* it has happened, whatever becomes of the event */
-    AUDIT_ACCEPTED, /* it is about to happen, unless audit_report() says no: a login, a command */
-    AUDIT_FAILED,   /* it was allowed, and did not work */
-    AUDIT_DENIED,   /* it was not allowed.  Report each: floods are thinned out here */
+    AUDIT_DONE, /* The action has happened, even if the event cannot be recorded. */
+    /* The login or command is about to happen, unless audit_report() returns false. */
+    AUDIT_ACCEPTED,
+    AUDIT_FAILED, /* The action was allowed, but it failed. */
+    /* The action was not allowed. Report every denial: the audit code limits their rate. */
+    AUDIT_DENIED,
     AUDIT_OUTCOMES
 };
 
-/* All is borrowed; all below the outcome may be left out. */
+/* An event to report. All pointers are borrowed. The members after outcome are optional. */
 struct audit_event {
     enum audit_kind kind;
     enum audit_outcome outcome;
-    struct session *session; /* of a client, on its thread: gives id, address and user */
-    struct slice user;       /* who, if not the session's user: the name that a login asks for */
-    const char *from;        /* "address:port", where there is no session */
-    const char *what;        /* filled in from the format */
-    bool is_ordinary; /* a command that applications are allowed: it must not push out the others */
+    /* The client's session, which supplies the client id, address and user. Set it only on the
+     * thread of that session. */
+    struct session *session;
+    /* The user name if it is not the session's user, such as the name given to AUTH. */
+    struct slice user;
+    const char *from; /* The remote "address:port", for an event without a session. */
+    const char *what; /* The formatted text. audit_report() fills it in. */
+    /* True for a command that applications may run. Such events must not displace other events from
+     * the audit log. */
+    bool is_ordinary;
 };
 
-/* audit_report - false: audit.required is set and an AUDIT_ACCEPTED event cannot be recorded; the
- * caller must not go on, and answers AUDIT_REFUSAL.  Only such an event is waited for, and only
- * with that setting. */
+/* audit_report() reports an event with a printf-style description. It returns false if
+ * audit.required is set and an AUDIT_ACCEPTED event cannot be recorded. The caller must then
+ * abandon the action and reply with AUDIT_REFUSAL. The call blocks only for an AUDIT_ACCEPTED
+ * event, and only if audit.required is set. */
 bool audit_report(struct server *server, const struct audit_event *event, const char *format, ...)
     LOOM_PRINTF(3, 4);
 #define AUDIT_REFUSAL "NOAUDIT the audit record cannot be written, and audit.required is set"
 
-/* The executor's hooks admit and failed (execute.h).  Both call the modules' hooks. */
+/* These two functions are the executor's hooks (execute.h) for commands that may be administrative.
+ * audit_check_command() runs before the command, and returns false after writing an error reply.
+ * audit_on_command_error() runs if the command replied with an error. Both call the corresponding
+ * hook of every module. */
 bool audit_admit(void *loop, struct call *call, bool again);
 void audit_failed(void *loop, const struct call *call, struct slice error);
 

@@ -1,11 +1,12 @@
-/* cmd_rows.h - how the modules write the rows of their commands. */
+/* This header has helpers that modules use to define and implement their commands. */
 #ifndef CORE_SERVER_CMD_ROWS_H
 #define CORE_SERVER_CMD_ROWS_H
 
 #include "core/base/text.h"
 #include "core/command/command.h"
 
-/* A command whose first argument chooses one of its children. */
+/* CMD_CONTAINER defines a command that has subcommands, such as CONFIG. The first argument of the
+ * command selects one of its children. */
 #define CMD_CONTAINER(name_, children_, group_, since_, ...)                                       \
     {.name = name_,                                                                                \
      .run = cmd_help,                                                                              \
@@ -18,7 +19,8 @@
      .children = children_}
 #define CMD_END {.name = NULL}
 
-/* text_reply - as a verbatim string, or an error when memory ran out; frees the text. */
+/* text_reply() replies with the text as a verbatim string, or with an error if memory ran out while
+ * the text was built. It frees the text. */
 static inline void text_reply(struct call *call, struct text *text)
 {
     if (text->failed) call_failed(call, LOOM_E_NOMEM);

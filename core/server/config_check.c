@@ -1,4 +1,5 @@
-/* config_check.c - what a configuration says, without a node: --check-config and --describe. */
+/* This file implements --check-config and --describe. Both load the configuration without starting
+ * a node. */
 #include <stdio.h>
 
 #include "core/command/door.h"
@@ -11,7 +12,7 @@
 
 #define EXIT_CONFIG 2
 
-/* config_refused - says why, frees it, and returns the exit code. */
+/* config_refused() prints the error, frees the configuration and returns the exit code. */
 static int config_refused(struct config *config, const struct error *error, FILE *err)
 {
     fprintf(err, "loomcache: %s\n", error->text);
@@ -19,7 +20,8 @@ static int config_refused(struct config *config, const struct error *error, FILE
     return EXIT_CONFIG;
 }
 
-/* NULL: refused.  The refusal or the warnings go to err. */
+/* config_load_and_report() loads the configuration and prints its warnings to err. If the
+ * configuration is invalid, it prints the error and returns NULL. */
 static struct config *config_load_aloud(const struct config_args *args, char *const *environment,
                                         FILE *err)
 {
@@ -32,7 +34,8 @@ static struct config *config_load_aloud(const struct config_args *args, char *co
     return config;
 }
 
-/* check_commands - their rows must fit beside the node's own, and beside each other. */
+/* check_commands() verifies that the commands of the configured command plugins can be registered
+ * together with each other and with the built-in commands. */
 static int check_commands(const struct config *config, struct error *error)
 {
     struct plugin_instance *instances[CONFIG_COMMANDS_MAX] = {NULL};

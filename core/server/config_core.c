@@ -1,4 +1,5 @@
-/* config_core.c - the core's own settings: checks, setters, Redis' spelling, and the rows. */
+/* This file defines the settings of the core, with their validation, their setters and their
+ * translation to and from Redis' names and values. */
 #include <ctype.h>
 #include <inttypes.h>
 #include <sched.h>
@@ -68,7 +69,8 @@ int config_verify_power_of_two(const struct option_value *value, struct error *e
                      "expected a power of two: 1, 2, 4, 8, 16, 32, 64, 128 or 256");
 }
 
-/* Whether those let a client in without a password is known once they are read: listen.c asks. */
+/* config_defines_users() returns true if ACL users are configured. Whether these users admit a
+ * client without a password is known only after they have been loaded, so listen.c checks that. */
 static bool config_names_users(const struct config *config)
 {
     const struct config_key *file = config_find(config, "acl.file");
@@ -79,7 +81,7 @@ static bool config_names_users(const struct config *config)
     return file != NULL && *file->text != '\0';
 }
 
-/* Clients on other machines would get in without a password. */
+/* config_is_open() returns true if clients on other machines could connect without a password. */
 static bool config_is_open(const struct config *config)
 {
     return config->server.enabled && config_client_port(config) != 0 &&
@@ -117,6 +119,8 @@ int config_read_on_use(struct server *server, struct error *error)
     return 0;
 }
 
+/* encode_password() replaces a password that contains control characters with its hash, because a
+ * configuration file cannot hold such characters. It returns true if it wrote ret. */
 static bool spell_password(struct slice password, char ret[OPTION_TEXT_MAX])
 {
     size_t n = 0;
@@ -161,14 +165,16 @@ static int apply_expire_interval(struct server *server, struct error *error)
     return 0;
 }
 
-/* --- Redis' spelling -------------------------------------------------------------------------- */
+/* --- translation of Redis' values ------------------------------------------------------------- */
 
 enum { REDIS, OURS };
-/* The first of several that mean the same is the one shown. */
+/* Each pair is a Redis log level and our equivalent. If several Redis levels map to one of ours,
+ * CONFIG GET shows the first. */
 static const char *const levels[][2] = {
     {"notice", "info"}, {"verbose", "info"}, {"warning", "warn"}, {"nothing", "error"}, {NULL}};
 
-/* The word of the other column, or the word itself. */
+/* translate_word() looks up word in column `from` of pairs, and returns the entry in the other
+ * column. It returns word itself if there is no match. */
 static const char *translate_word(const char *const (*pairs)[2], int from, const char *word)
 {
     for (size_t i = 0; pairs[i][from] != NULL; i++)
@@ -229,7 +235,8 @@ static void get_output_limit(const struct config *config, const struct config_ke
              key->value.as.whole, (pubsub != NULL ? pubsub : key)->value.as.whole);
 }
 
-/* Groups of class, hard limit, soft limit, seconds: only the hard limit of "normal" is ours. */
+/* set_output_limit() parses Redis' client-output-buffer-limit, which consists of groups of class,
+ * hard limit, soft limit and seconds. Only the hard limit of the class "normal" is used. */
 static int set_output_limit(const char *value, struct config_translation *ret, struct error *error)
 {
     char class[16], hard[32], soft[32], seconds[32];
@@ -283,7 +290,7 @@ static void get_hz(const struct config *config, const struct config_key *key, ch
     snprintf(ret, OPTION_TEXT_MAX, "%u", ms < 1000 ? 1000 / ms : 1);
 }
 
-/* --- the rows --------------------------------------------------------------------------------- */
+/* --- setting definitions ---------------------------------------------------------------------- */
 
 static const char *const compress_choices[] = {"none", "lz4", NULL};
 static const char *const access_choices[] = {"owner", "group", NULL};

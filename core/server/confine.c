@@ -1,4 +1,5 @@
-/* confine.c - see confine.h. */
+/* This file implements the sandbox: it drops capabilities and installs a seccomp filter (see
+ * sandbox.h). */
 #include "core/server/confine.h"
 
 #include <errno.h>
@@ -33,12 +34,14 @@
 #endif
 #endif
 
-/* Root may have been chosen for these: others' files, a low port, the last blocks of a disk. */
+/* These capabilities are kept, because the operator may run the node as root in order to access
+ * other users' files, bind a low port or use the reserved blocks of a disk. */
 #define KEPT_CAPABILITIES                                                                          \
     (1u << CAP_CHOWN | 1u << CAP_DAC_OVERRIDE | 1u << CAP_FOWNER | 1u << CAP_NET_BIND_SERVICE |    \
      1u << CAP_SYS_RESOURCE)
 
-/* The allocator has started a thread before main(); a new one has the caller's capabilities. */
+/* restart_allocator_thread() restarts jemalloc's background thread. That thread started before
+ * main() with all capabilities. The new thread inherits the caller's reduced set. */
 static void renew_allocator_thread(void)
 {
 #ifdef LOOM_JEMALLOC
@@ -59,7 +62,7 @@ static int drop_capabilities(void)
     kept[0].permitted = had[0].permitted & KEPT_CAPABILITIES;
     kept[0].effective = had[0].effective & KEPT_CAPABILITIES;
     kept[0].inheritable = had[0].inheritable & KEPT_CAPABILITIES;
-    /* Only if there is something to drop: systemd's filter denies the call. */
+    /* capset() is skipped if there is nothing to drop, because systemd's filter denies it. */
     if (memcmp(had, kept, sizeof had) == 0) return 0;
     if (syscall(SYS_capset, &header, kept) != 0) return -1;
     renew_allocator_thread();
@@ -72,18 +75,19 @@ static int drop_capabilities(void)
 #define ALLOW BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW)
 #define FAIL(errno_) BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ERRNO | (errno_))
 #define DENY(name) IF(BPF_JEQ, SYS_##name, 0, 1), FAIL(EPERM)
-#define OTHER_ABI 0x40000000u /* x32 has the same calls by other numbers */
+/* This bit marks x32 system calls, which are the same calls under other numbers. */
+#define OTHER_ABI 0x40000000u
 #define NAMESPACES                                                                                 \
     (CLONE_NEWNS | CLONE_NEWCGROUP | CLONE_NEWUTS | CLONE_NEWIPC | CLONE_NEWUSER | CLONE_NEWPID |  \
      CLONE_NEWNET)
 
-/* A call that is judged by its number alone is looked up by the kernel in a table, once it has seen
- * the filter: the length of this costs reads and writes nothing. */
+/* The kernel caches the result for each system call that the filter decides by its number alone.
+ * The length of the filter therefore does not slow down read() and write(). */
 /* clang-format off */
 static struct sock_filter filter[] = {
     LOAD(arch), IF(BPF_JEQ, OWN_ARCH, 1, 0), FAIL(EPERM),
     LOAD(nr), IF(BPF_JGE, OTHER_ABI, 0, 1), FAIL(EPERM),
-#ifndef HAS_LEAK_CHECK /* which stops the threads with it */
+#ifndef HAS_LEAK_CHECK /* LeakSanitizer needs ptrace() to stop the threads. */
     DENY(ptrace),
 #endif
     DENY(process_vm_readv), DENY(process_vm_writev), DENY(pidfd_getfd), DENY(kcmp),
@@ -99,7 +103,7 @@ static struct sock_filter filter[] = {
 #ifdef __x86_64__
     DENY(iopl), DENY(ioperm), DENY(modify_ldt), DENY(uselib),
 #endif
-    /* Its flags are out of a filter's sight; the C library takes clone then. */
+    /* A filter cannot inspect the flags of clone3(). ENOSYS makes libc fall back to clone(). */
     IF(BPF_JEQ, SYS_clone3, 0, 1), FAIL(ENOSYS),
     IF(BPF_JEQ, SYS_clone, 0, 4),
         LOAD(args[0]), IF(BPF_JSET, NAMESPACES, 0, 1), FAIL(EPERM), ALLOW,
@@ -110,7 +114,8 @@ static struct sock_filter filter[] = {
 };
 /* clang-format on */
 
-/* SPEC_ALLOW: else older kernels slow the process down with a mitigation for sandboxed code. */
+/* SECCOMP_FILTER_FLAG_SPEC_ALLOW is set because older kernels otherwise enable a costly
+ * speculative-execution mitigation for sandboxed processes. */
 static int install_filter(void)
 {
     const struct sock_fprog program = {sizeof filter / sizeof *filter, filter};
@@ -121,7 +126,7 @@ static int install_filter(void)
 #else
 static int install_filter(void)
 {
-    errno = ENOSYS; /* none is written for this processor */
+    errno = ENOSYS; /* No filter has been written for this CPU architecture. */
     return -1;
 }
 #endif

@@ -1,17 +1,20 @@
-/* confine.h - the process gives up what a cache has no use for, in whichever runtime it is started.
+/* This header declares the sandbox, which removes privileges that a cache does not need. It does
+ * not depend on a container runtime or a service manager.
  *
- * It can gain no privilege by running a program, keeps of root's capabilities only those for files
- * and low ports, and gets EPERM from the system calls that administer the machine or reach into
- * other processes (a seccomp filter).  That holds for plugins and children too, and cannot be
- * undone.  The filter lists what is denied, so that plugins work: docs/security/README.md.
- */
+ * A sandboxed process cannot gain privileges by executing a program. It keeps only root's
+ * capabilities for files and low ports. A seccomp filter returns EPERM for the system calls that
+ * administer the machine or access other processes. The sandbox also applies to plugins and child
+ * processes, and it cannot be removed. The filter is a deny list, so that third-party plugins keep
+ * working (see docs/security/README.md). */
 #ifndef CORE_SERVER_CONFINE_H
 #define CORE_SERVER_CONFINE_H
 
 #include "core/base/error.h"
 
-/* confine_process - before the node's threads start: capabilities are each thread's own.
- * LOOM_E_UNSUPPORTED: the kernel, or what stands in for it, has refused a part.  [init] */
+/* sandbox_enter() puts the process into the sandbox. Call it before the node's threads start,
+ * because capabilities are per thread. It returns LOOM_E_UNSUPPORTED if the kernel, or an emulation
+ * of it, refused one of the steps.
+ * Thread: [init]. */
 int confine_process(struct error *error);
 
 #endif

@@ -1,10 +1,10 @@
-/* conn.c - see conn.h.
+/* This file implements reading, serving and closing client connections (see conn.h).
  *
- * A turn: the loop reads from every connection that has something, then serves them one after the
- * other, their keys prefetched together.  What one has sent is parsed into a batch of commands, the
- * batch is executed into the thread's reply, and the reply leaves in one write.  What the socket
- * does not take moves into an output of the connection's own (conn_output.h).
- */
+ * In each event-loop iteration, the loop first reads from every readable connection. It then
+ * prefetches their keys together and serves the connections one by one. A connection's input is
+ * parsed into a batch of commands. The batch is executed into the thread's reply buffer, which is
+ * sent with one write. Bytes that the socket does not accept move to the connection's own output
+ * buffer (conn_output.h). */
 #include "core/server/conn.h"
 
 #include <inttypes.h>
@@ -29,7 +29,9 @@
 #include "core/server/login.h"
 #include "core/server/module.h"
 
-#define WRITE_ROUNDS 16 /* direct writes of one turn; a slow reader's rest goes the slow way */
+/* The maximum number of direct writes per flush. Any remainder goes to the connection's output
+ * buffer. */
+#define WRITE_ROUNDS 16
 
 /* ---- opening and closing --------------------------------------------------------------------- */
 
@@ -37,8 +39,8 @@ static void unlink_conn(struct conn *conn)
 {
     struct loop *loop = conn->loop;
 
-    /* Before the lock: it gives up WATCHes, which locks partitions, and CLIENT LIST inside EXEC
-     * takes the two the other way round. */
+    /* The transaction is freed before conns_lock is taken. Dropping its WATCHes locks partitions,
+     * and CLIENT LIST inside EXEC takes the two locks in the opposite order. */
     transaction_free(&conn->session);
     requests_drop(conn);
     if (conn->session.subscriber != NULL) MODULES_TELL(subscriber_ended, conn);
@@ -49,7 +51,8 @@ static void unlink_conn(struct conn *conn)
     LIST_REMOVE(conn, link);
     session_close(&conn->session);
     pthread_mutex_unlock(&loop->conns_lock);
-    if (conn->tracker != NULL) MODULES_TELL(tracker_ended, conn); /* no thread gives it one now */
+    /* The connection is unlinked, so no other thread can give it a tracker any more. */
+    if (conn->tracker != NULL) MODULES_TELL(tracker_ended, conn);
 }
 
 static void on_closed(uv_handle_t *handle)
@@ -79,7 +82,7 @@ void conn_close(struct conn *conn, const char *why)
     uv_close((uv_handle_t *)&conn->tcp, on_closed);
 }
 
-/* is_delivered - has the peer's kernel everything that was written? */
+/* is_delivered() returns true if the peer has acknowledged every byte that was written. */
 static bool is_delivered(const struct conn *conn)
 {
     int n = 0;
@@ -93,7 +96,7 @@ static void end_sending(struct conn *conn)
     shutdown(conn->fd, SHUT_WR);
 }
 
-/* linger - the peer learns that nothing follows, and what it still sends is read and dropped. */
+/* linger() sends a FIN to the peer, and then reads and discards any further input. */
 static void linger(struct conn *conn)
 {
     conn->closing = CONN_LINGERING;
@@ -105,12 +108,13 @@ static void linger(struct conn *conn)
 void conn_finish(struct conn *conn)
 {
     if (conn->closing >= CONN_LINGERING) return;
-    if (blocked_is_parked(conn)) requests_drop(conn); /* that answer may never come */
+    /* A blocked client's reply may never come, so do not wait for it. */
+    if (blocked_is_parked(conn)) requests_drop(conn);
     if (conn->output != NULL || conn_has_requests(conn)) conn->closing = CONN_FINISHING;
     else if (!conn->ended && !is_delivered(conn)) linger(conn);
     else {
-        /* What the peer still sends would make a reset of the close, and that may come in the place
-         * of the end: so the end goes first. */
+        /* If the peer is still sending, close() causes a TCP reset, which the peer might see
+         * instead of the end of the stream. The FIN is therefore sent first. */
         end_sending(conn);
         conn_close(conn, "finished");
     }
@@ -121,7 +125,8 @@ void conn_leave(struct conn *conn)
     if (conn->closing == CONN_OPEN) conn->leaving = true;
 }
 
-/* is_last - nothing was asked that would stay unanswered, or half done, if it ended here. */
+/* can_finish_draining() returns true if a draining connection can close: it has no unread input,
+ * pending request, incomplete command or open transaction. */
 static bool is_last(const struct conn *conn)
 {
     int n = 0;
@@ -187,7 +192,8 @@ bool conn_begin_reply(struct conn *conn)
     if (__builtin_expect(!has_tracker && conn->session.subscriber == NULL, 1)) return true;
     if (conn->session.subscriber != NULL) MODULES_TELL(subscriber_addressed, conn);
     if (has_tracker) MODULES_TELL(tracker_addressed, conn);
-    if (conn->closing != CONN_CLOSED) flush(conn); /* by themselves: the replies may have to wait */
+    /* Send the push messages separately, because the replies may be delayed. */
+    if (conn->closing != CONN_CLOSED) flush(conn);
     reply_begin(&conn->loop->reply, conn->session.proto, limit);
     return conn->closing != CONN_CLOSED;
 }
@@ -197,21 +203,24 @@ void conn_send_reply(struct conn *conn, bool close)
     if (!close && is_last(conn)) {
         int on = 1;
 
-        close = true; /* and the kernel keeps the reply until the end can go with it */
+        /* TCP_CORK makes the kernel hold the reply and send it together with the FIN. */
+        close = true;
         setsockopt(conn->fd, IPPROTO_TCP, TCP_CORK, &on, sizeof on);
     }
     flush(conn);
     conn->loop->addressed = NULL;
     if (conn->closing == CONN_FINISHING || (close && conn->closing == CONN_OPEN)) conn_finish(conn);
-    /* What no client reads, up to the output limit of it, must not wait for the next command. */
+    /* If the connection was closed, release its unsent reply now instead of at the next command.
+     * The reply can be as large as the output buffer limit. */
     if (conn->closing == CONN_CLOSED) reply_begin(&conn->loop->reply, 2, 0);
 }
 
 /* ---- HTTP on the client port ----------------------------------------------------------------- */
 
-/* answer_http - one answer to the request line alone, then the connection ends.  What follows the
- * line is read and dropped until the peer closes (or the sweep does): closing at once would reset
- * the connection under the answer. */
+/* answer_http() responds to an HTTP request based on its request line alone, and ends the
+ * connection. The rest of the request is read and discarded until the peer closes or conn_sweep()
+ * gives up. Closing immediately would reset the connection, and the client could lose the
+ * response. */
 static void answer_http(struct conn *conn, struct slice line)
 {
     conn_write_page(conn, line);
@@ -248,7 +257,8 @@ static void run_batch(struct conn *conn, struct execute_item *items, size_t *n)
     *n = 0;
 }
 
-/* take - parse and execute everything in the input.  Returns how parsing ended. */
+/* parse_and_execute() parses and executes all commands in the input. It returns the parser's last
+ * result. */
 static enum resp_result take(struct conn *conn, struct slice *input, struct slice *ret_http)
 {
     struct execute_item items[EXECUTE_BATCH];
@@ -264,7 +274,8 @@ static enum resp_result take(struct conn *conn, struct slice *input, struct slic
 
         if (result == RESP_COMMAND) {
             items[n++] = (struct execute_item){command.argc, command.argv, command.blobs};
-            /* Before AUTH one at a time: the limits of what follows depend on it. */
+            /* Before AUTH, commands run one at a time, because a successful AUTH changes the
+             * parser's limits for the next command. */
             if (n < EXECUTE_BATCH && conn->session.authenticated) continue;
         }
         if (n > 0) run_batch(conn, items, &n);
@@ -275,7 +286,8 @@ static enum resp_result take(struct conn *conn, struct slice *input, struct slic
     }
 }
 
-/* last_words - an error that ends the connection: in its place behind what is still under way. */
+/* reply_fatal_error() sends an error and then closes the connection. The error is queued after the
+ * replies of any pending requests. */
 static void last_words(struct conn *conn, const char *error)
 {
     stats_count_error(&conn->loop->executor, NULL, slice_of_text(error));
@@ -321,7 +333,8 @@ static void serve(struct conn *conn, struct slice input)
 static void serve_counted(struct conn *conn, struct slice input)
 {
     serve(conn, input);
-    loan_end((char *)(uintptr_t)input.at, input.bytes); /* a part of the loop's read buffer */
+    /* The input is in the loop's read buffer, and must not be used after this point. */
+    loan_end((char *)(uintptr_t)input.at, input.bytes);
     if (conn->closing == CONN_CLOSED) return;
     if (conn->pending != NULL || conn->pending_bytes != 0) {
         size_t held = resp_pending_bytes(conn->pending);
@@ -332,8 +345,8 @@ static void serve_counted(struct conn *conn, struct slice input)
     if (conn->stranger.listed) stranger_weigh(conn, input.bytes);
 }
 
-/* hint - start fetching what the connections of this turn probably ask for, all at once: with one
- * command each, their cache misses would otherwise be waited for one after the other. */
+/* prefetch_keys() guesses the key of each queued read and prefetches all of these keys together.
+ * With one command per connection, their cache misses would otherwise occur one after another. */
 static void hint(struct loop *loop)
 {
     struct store *store = loop->server->store;
@@ -383,9 +396,10 @@ static void on_room(uv_handle_t *handle, size_t suggested, uv_buf_t *ret)
     ret->len = LOOP_READ_BYTES;
 }
 
-/* on_read - small reads wait for the end of the turn, where they are served together.  What belongs
- * to an unfinished command, or fills the room (there may be more), is served now: a connection is
- * in the turn once at most, so its bytes stay in order. */
+/* on_read() queues a small read until the end of the event-loop iteration, when all such reads are
+ * served together. It serves the input immediately if it continues an incomplete command, or if it
+ * fills the buffer (more may follow). A connection is therefore queued at most once, and its bytes
+ * stay in order. */
 static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
 {
     struct conn *conn = stream->data;
@@ -393,10 +407,10 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
 
     if (n == 0 || conn->closing == CONN_CLOSED) return;
     if (n < 0) {
-        conn_serve_turn(loop); /* it may have sent a last command and closed */
+        conn_serve_turn(loop); /* The client may have sent a last command before closing. */
         if (n == UV_EOF && conn->closing != CONN_CLOSED &&
             (conn_has_requests(conn) || conn->output != NULL)) {
-            uv_read_stop(stream); /* its answers are still owed */
+            uv_read_stop(stream); /* Replies are still outstanding, so close gracefully. */
             conn->ended = true;
             conn_finish(conn);
         } else {
@@ -405,7 +419,7 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
         return;
     }
     METRIC_ADD(loop->stats.bytes_in, (uint64_t)n);
-    if (conn->http || conn->closing != CONN_OPEN) return; /* dropped */
+    if (conn->http || conn->closing != CONN_OPEN) return; /* Discard the input. */
     loop_time(loop);
     if (buffer->base != loop->read_buffer + loop->read_used) {
         resp_filled(conn->pending, (size_t)n);
@@ -433,7 +447,7 @@ void conn_received(struct conn *conn, ssize_t n, const uv_buf_t *room)
 
 void conn_pause_reading(struct conn *conn) { uv_read_stop((uv_stream_t *)&conn->tcp); }
 
-/* start_reading - or go on with it. */
+/* start_reading() starts or resumes reading from the socket. */
 static void start_reading(struct conn *conn)
 {
     int rc = conn->filter != NULL ? filter_of(conn)->start_reading(conn)

@@ -1,66 +1,86 @@
-/* conn.h - one client's connection: bytes in, commands, bytes out.
+/* A struct conn is one client connection. It reads requests, executes their commands and writes the
+ * replies.
  *
- * Small while idle: no buffer is held unless a command is unfinished or a reply could not be
- * written at once.  The session is first, so that commands can find the connection of their
- * session.
+ * An idle connection is small. It holds a buffer only while a command is incomplete, or while a
+ * reply could not be written immediately. The session is the first member, so that a command can
+ * find the connection from its session.
  *
- * Loans (base/loan.h).  What was read lies in the loop's buffer until the connection has been
- * served; unfinished commands, held commands, requests and the slow log keep copies.
- */
+ * Ownership: input is in the loop's shared read buffer, and is valid only until the connection has
+ * been served (base/loan.h). Incomplete commands, held commands, pending requests and the slow log
+ * keep copies.
+ * Thread: the connection's loop, unless stated otherwise. */
 #ifndef CORE_SERVER_CONN_H
 #define CORE_SERVER_CONN_H
 
 #include "core/server/loop.h"
 
-#define CONN_LINGER_MS 5000 /* for a peer that does not close: after HTTP, or its last reply */
+/* The time to wait for the peer to close after an HTTP response or after the last reply. */
+#define CONN_LINGER_MS 5000
 
-struct conn_output; /* conn_output.h */
-struct conn_filter; /* conn_filter.h */
+struct conn_output; /* It is described in conn_output.h. */
+struct conn_filter; /* It is described in conn_filter.h. */
 
-/* Lingering: everything is written, the kernel has not delivered all of it; what comes is dropped.
- */
+/* The stages of closing a connection. In CONN_FINISHING, replies remain to be written. In
+ * CONN_LINGERING, everything has been written, but the kernel has not delivered all of it. Input is
+ * discarded in both stages. */
 enum conn_state { CONN_OPEN = 0, CONN_FINISHING, CONN_LINGERING, CONN_CLOSED };
 
-struct conn_stranger { /* conn_stranger.h */
+/* The state of a connection that has not yet run a command as an authenticated client (see
+ * conn_unauth.h). */
+struct conn_stranger {
     TAILQ_ENTRY(conn) link;
     uint32_t held_bytes;
     uint16_t n_commands;
     bool listed, served;
 };
 
-struct conn_login {      /* login.h; user and name are set under the loop's conns_lock */
-    struct user *user;   /* the module's; NULL: none has been needed yet */
-    const char *name;    /* the user's */
-    uint64_t print;      /* of what let it in then; 0: it has not logged in */
-    uint32_t generation; /* of the users, when that one was looked up */
-    bool is_proved;      /* else it was let in by users that may have been out of date */
-    bool is_own;         /* it is one of this node's configuration */
-    bool is_unnamed;     /* logins->as() found no user, but the node was not sure of its users */
-    bool is_trusted;     /* conn_open_trusted() */
+/* The authentication state of a connection (see login.h). user and name are written under the
+ * loop's conns_lock. */
+struct conn_login {
+    struct user *user;   /* The ACL module's user object, or NULL if none has been needed yet. */
+    const char *name;    /* The name of that user. */
+    uint64_t print;      /* Fingerprint of the user's credentials at login, or 0 before a login. */
+    uint32_t generation; /* The version of the user table when the user was looked up. */
+    /* False if the login was checked against a user table that may have been out of date. */
+    bool is_proved;
+    bool is_own; /* True if the user is defined in this node's own configuration. */
+    /* True if logins->as() found no such user while the user table may have been out of date. */
+    bool is_unnamed;
+    bool is_trusted; /* True if the connection was opened by conn_open_trusted(). */
 };
 
 struct conn {
-    struct session session; /* first: conn_of() */
+    struct session session; /* This member must be first, because conn_of() casts it. */
     struct loop *loop;
     LIST_ENTRY(conn) link;
     struct conn_stranger stranger;
     struct conn_login login;
     uv_tcp_t tcp;
     struct resp_pending *pending;
-    struct conn_output *output; /* NULL: everything has been written */
-    struct conn_filter *filter; /* NULL: plaintext; it does not change once a command has come */
-    struct conn_requests *requests; /* NULL: never had any; conn_requests.h */
-    struct blocked *blocked;        /* conn_blocked.h; set under the loop's conns_lock */
-    struct tracker *tracker;  /* a module's, for client-side caching; atomic, set under that lock */
-    struct turn_client *turn; /* conn_turn.h; NULL: it has had no part in one */
-    uint64_t created_ms, active_ms; /* unix */
+    struct conn_output *output; /* Unsent replies, or NULL if everything has been written. */
+    /* The filter's state (TLS), or NULL for plaintext. It does not change after the first
+     * command. */
+    struct conn_filter *filter;
+    /* Pending requests and held commands (conn_requests.h), or NULL if there have never been
+     * any. */
+    struct conn_requests *requests;
+    /* The wait of a blocking command (conn_blocked.h), or NULL. It is written under the loop's
+     * conns_lock. */
+    struct blocked *blocked;
+    /* The tracking module's state for client-side caching. It is atomic, and is written under the
+     * loop's conns_lock. */
+    struct tracker *tracker;
+    /* The state for yielding to blocked clients (conn_priority.h), or NULL until it is first
+     * needed. */
+    struct turn_client *turn;
+    uint64_t created_ms, active_ms; /* Unix times of creation and of the last activity. */
     size_t pending_bytes, output_bytes;
-    int fd;          /* the socket, for CLIENT LIST: tcp is the loop's alone */
-    uint8_t closing; /* enum conn_state */
-    bool http;       /* answered as HTTP: reads and drops until the peer closes */
-    bool ended;      /* the peer sends no more */
-    bool leaving;    /* closes with its next reply */
-    bool queued;     /* what it has sent is in loop->reads, and not served yet */
+    int fd; /* The socket. CLIENT LIST uses it from other threads, which must not access tcp. */
+    uint8_t closing; /* An enum conn_state. */
+    bool http;    /* True after an HTTP response. Input is then discarded until the peer closes. */
+    bool ended;   /* True once the peer has shut down its sending side. */
+    bool leaving; /* True if the connection closes after its next reply. */
+    bool queued;  /* True while its input is in loop->reads and has not been served. */
 };
 
 static inline struct conn *conn_of(struct session *session)
@@ -68,57 +88,70 @@ static inline struct conn *conn_of(struct session *session)
     return (struct conn *)(void *)session;
 }
 
-/* conn_open - take over an accepted socket, which is counted.  NULL: it is closed already. */
+/* conn_open() creates a connection for an accepted socket, which the caller has already counted
+ * with loop_count_client(). It takes ownership of fd. On failure it closes fd and returns NULL. */
 struct conn *conn_open(struct loop *loop, int fd);
-/* conn_open_trusted - the same for one end of a socket pair, by which this process is a client of
- * itself: it needs no password, and gets a place beyond server.max_clients. */
+/* conn_open_trusted() creates a connection for one end of a socket pair, through which this process
+ * is its own client. The connection needs no password, and is accepted even if server.max_clients
+ * is reached. */
 void conn_open_trusted(struct loop *loop, int fd);
-/* conn_serve_turn - serve what was read in this turn of the loop; at its end, conn_on_turn_end().
- */
+/* conn_serve_reads() serves the input that was read in this event-loop iteration. */
 void conn_serve_turn(struct loop *loop);
+/* conn_on_iteration_end() is the libuv callback that calls conn_serve_reads() after polling. */
 void conn_on_turn_end(uv_check_t *check);
-/* conn_close - now; what is waiting to be written is lost. */
+/* conn_close() closes the connection immediately and discards unsent replies. The reason goes to
+ * the debug log. */
 void conn_close(struct conn *conn, const char *why);
-/* conn_finish - after what is waiting has been written and delivered, or CONN_LINGER_MS after it
- * was written: closing a socket while bytes come in resets it, and takes away what the peer has not
- * received yet. */
+/* conn_finish() closes the connection gracefully. It waits until all replies have been written, and
+ * then for at most CONN_LINGER_MS until they are delivered. Closing earlier is unsafe: if input
+ * arrives on a closed socket, the kernel resets the connection and the peer loses undelivered
+ * replies. */
 void conn_finish(struct conn *conn);
-/* conn_leave - say so with the next reply: in one segment with it, so that a client that looks
- * before it asks again never asks in vain.  One that asks nothing stays. */
+/* conn_close_after_next_reply() makes the connection close after its next reply. The reply and the
+ * FIN are sent in one TCP segment, so a client that checks its socket before each request never
+ * sends to a closed connection. A client that sends nothing stays connected. */
 void conn_leave(struct conn *conn);
-/* conn_sweep - close it if it has lingered for long enough; the loop asks from time to time. */
+/* conn_sweep() closes the connection if it has lingered long enough. The loop calls it
+ * periodically. quiet_ms is the time since the last activity. */
 void conn_sweep(struct conn *conn, uint64_t quiet_ms);
-/* conn_begin_reply, conn_send_reply - what is said between them, into the loop's reply, is sent;
- * then the connection closes if it was to.  For answers that come later than their commands.
- * false: it has been closed, while its invalidations were sent ahead. */
+/* conn_begin_reply() and conn_send_reply() send a reply, also later than its command. The caller
+ * writes to loop->reply between the two calls. conn_begin_reply() first sends any queued
+ * invalidations and pub/sub messages, and returns false if that closed the connection.
+ * conn_send_reply() closes the connection gracefully afterwards if close is true, or if it was
+ * already due to close. */
 bool conn_begin_reply(struct conn *conn);
 void conn_send_reply(struct conn *conn, bool close);
-/* conn_write_page - the answer to this request line of HTTP, into the loop's reply. */
+/* conn_write_page() writes the response to an HTTP request line into loop->reply. */
 void conn_write_page(struct conn *conn, struct slice line);
-/* conn_room - where its next plaintext goes.  conn_received - so many bytes are there now; or an
- * error of libuv, or its end. */
+/* conn_read_buffer() returns the buffer into which a filter writes the next plaintext input. */
 void conn_room(struct conn *conn, uv_buf_t *ret);
+/* conn_received() processes n bytes in a buffer from conn_read_buffer(). A negative n is a libuv
+ * error or UV_EOF. */
 void conn_received(struct conn *conn, ssize_t n, const uv_buf_t *room);
 void conn_pause_reading(struct conn *conn);
 void conn_resume_reading(struct conn *conn);
-/* conn_describe - the line that CLIENT LIST shows, without a newline; returns its length.  From any
- * thread, with the loop's conns_lock held. */
+/* conn_describe() writes the connection's line for CLIENT LIST, without a newline, and returns its
+ * length. Any thread may call it while holding the loop's conns_lock. */
 size_t conn_describe(struct conn *conn, char *at, size_t room);
-/* conn_flags - that line's letters; returns ret. */
+/* conn_flags() writes the letters of the "flags" field of CLIENT LIST, and returns ret. */
 #define CONN_FLAGS_BYTES 8
 const char *conn_flags(const struct conn *conn, char ret[CONN_FLAGS_BYTES]);
-/* conn_kill - close the connection with this id, wherever it is; false: there is none such.  From
- * any thread; it is gone a moment later.  (The calling connection itself: close_after_reply.) */
+/* conn_kill() closes the connection with this id, on any loop. It returns false if there is no such
+ * connection. Any thread may call it, and the connection is freed asynchronously. To close the
+ * caller's own connection, set session.close_after_reply instead. */
 bool conn_kill(struct server *server, uint64_t id);
-/* conn_lock - the one with this id, with its loop's conns_lock held; NULL: there is none. */
+/* conn_lock() returns the connection with this id, or NULL if there is none. On success the
+ * conns_lock of its loop is held, and the caller must release it. */
 struct conn *conn_lock(struct server *server, uint64_t id);
 
-/* conn_each - visit every connection of every loop, each loop under its conns_lock. */
+/* conn_each() calls each() for every connection of every loop, with that loop's conns_lock held. */
 void conn_each(struct server *server, void (*each)(void *arg, struct conn *conn), void *arg);
-/* conn_peer, conn_local - "127.0.0.1:4711", "[::1]:4711". */
+/* conn_peer() writes the remote address and conn_local() writes the local address, in the form
+ * "127.0.0.1:4711" or "[::1]:4711". */
 void conn_peer(struct conn *conn, char *at, size_t room);
 void conn_local(struct conn *conn, char *at, size_t room);
-/* conn_is_local - it has come by a Unix socket; its address is "unix/uid=0/pid=4711:0". */
+/* conn_is_local() returns true for a connection through a Unix socket. The peer address of such a
+ * connection has the form "unix/uid=0/pid=4711:0". */
 bool conn_is_local(const struct conn *conn);
 
 #endif

@@ -1,4 +1,4 @@
-/* conn_blocked.c - see conn_blocked.h. */
+/* This file parks, wakes and unblocks the clients of blocking commands (see conn_blocked.h). */
 #include "core/server/conn_blocked.h"
 
 #include "core/base/mem.h"
@@ -8,33 +8,37 @@
 #include "core/server/conn_turn.h"
 #include "core/store/waiter.h"
 
-#define MEMBERSHIP_MS 1000 /* between two looks whether this node still gets the keys' changes */
+/* The interval at which a blocked client checks that this node still applies the writes to its
+ * keys. */
+#define MEMBERSHIP_MS 1000
 
 enum blocked_state { BLOCKED_PARKED, BLOCKED_RUNNING };
 enum blocked_ending { ENDING_NONE, ENDING_TIMEOUT, ENDING_ERROR };
 
 struct blocked {
     struct conn *conn;
-    struct blocking_notice *notice; /* the first */
+    struct blocking_notice *notice; /* The would-block marker from the first attempt. */
     const struct command *command;
     uv_timer_t timer;
-    uint64_t until_ms; /* by uv_now(); 0: for ever */
-    uint64_t ticket;   /* 0: other nodes keep no place for it */
-    uint8_t state;     /* enum blocked_state */
-    uint8_t db;        /* physical: where its waiters are */
+    uint64_t until_ms; /* The deadline on the uv_now() clock, or 0 for no timeout. */
+    /* The id in the other members' wait queues, or 0 if they do not track this client. */
+    uint64_t ticket;
+    uint8_t state; /* An enum blocked_state. */
+    uint8_t db;    /* The physical database in which the waiters are registered. */
     bool silent;
-    bool due;     /* to run again */
-    bool polling; /* the timer makes it due */
-    bool doubted; /* it runs again because its -WRONGTYPE may have been out of date */
-    /* under the loop's post_lock */
+    bool due;     /* True if the command must be rerun. */
+    bool polling; /* True if the timer triggers the next rerun. */
+    /* True if the command is rerun because its -WRONGTYPE error may have been out of date. */
+    bool doubted;
+    /* The next three members are protected by the loop's post_lock. */
     struct blocked *next_woken;
     bool woken;
-    uint8_t ending; /* enum blocked_ending; read with METRIC_READ() */
+    uint8_t ending; /* An enum blocked_ending. Without the lock, read it with METRIC_READ(). */
     uint32_t n_waiters;
     struct waiter waiters[];
 };
 
-/* ---- being woken ----------------------------------------------------------------------------- */
+/* ---- wake-ups -------------------------------------------------------------------------------- */
 
 static void blocked_wake(struct blocked *b, enum blocked_ending ending)
 {
@@ -81,7 +85,7 @@ bool blocked_unblock(struct server *server, uint64_t client_id, bool with_error)
     return found;
 }
 
-/* ---- time ------------------------------------------------------------------------------------ */
+/* ---- timeouts and polling -------------------------------------------------------------------- */
 
 static void on_blocked_timer(uv_timer_t *timer);
 
@@ -117,7 +121,7 @@ static void on_blocked_timer(uv_timer_t *timer)
     if (!over) start_timer(b);
 }
 
-/* ---- its place in the lines of its keys ------------------------------------------------------ */
+/* ---- wait queues of the keys ----------------------------------------------------------------- */
 
 static void leave_lines(struct blocked *b)
 {
@@ -131,7 +135,8 @@ static void leave_lines(struct blocked *b)
     }
 }
 
-/* rest_in_lines - it has found nothing, and its turn is over; unless it was called again since. */
+/* rearm_waiters() ends the client's priority on its keys after a rerun found no data. It leaves the
+ * priority in place if the client has been woken again in the meantime. */
 static void rest_in_lines(struct blocked *b)
 {
     struct loop *loop = b->conn->loop;
@@ -201,24 +206,25 @@ static int join_lines(struct blocked *b, const struct key_places *places)
         rc = waiter_add(&b->waiters[i], &key);
         partition_unlock(key.partition);
     }
-    /* A SWAPDB meanwhile has woken no waiter of these. */
+    /* If a SWAPDB ran while the waiters were being added, it did not wake them. */
     if (b->db != store_db(loop->server->store, b->conn->session.db)) blocked_wake(b, ENDING_NONE);
     return rc;
 }
 
-/* follow_database - SWAPDB has given its database's number to another. */
+/* follow_database() moves the waiters if SWAPDB has mapped the client's database number to another
+ * physical database. */
 static int follow_database(struct blocked *b)
 {
     struct key_places places;
 
     if (b->db == store_db(b->conn->loop->server->store, b->conn->session.db)) return 0;
     leave_lines(b);
-    b->ticket = 0; /* its proxies are in the lines of the other database */
+    b->ticket = 0; /* The other members queued this client in the previous database. */
     command_key_places(b->command, b->notice->wait.argc, b->notice->argv, &places);
     return join_lines(b, &places);
 }
 
-/* ---- beginning and end ----------------------------------------------------------------------- */
+/* ---- blocking and unblocking ----------------------------------------------------------------- */
 
 static void set_blocked(struct conn *conn, struct blocked *b)
 {
@@ -252,7 +258,8 @@ static int blocked_begin(struct conn *conn, struct blocking_notice *notice, uint
     b->ticket = notice->wait.line != 0 ? ticket : 0;
     b->n_waiters = places.n;
     uv_update_time(&loop->uv);
-    /* One more, since the loop's clock is cut to milliseconds: the time is never too short. */
+    /* Add 1 ms, because the loop's clock is truncated to milliseconds and the timeout must never be
+     * too short. */
     if (notice->wait.timeout_ms != 0) b->until_ms = uv_now(&loop->uv) + notice->wait.timeout_ms + 1;
     uv_timer_init(&loop->uv, &b->timer);
     b->timer.data = b;
@@ -274,11 +281,12 @@ void blocked_end(struct conn *conn)
     struct loop *loop = conn->loop;
 
     if (b == NULL) return;
-    METRIC_SET(conn->active_ms, loop->now_ms); /* the wait was no idleness */
+    /* Time spent blocked does not count toward the idle timeout. */
+    METRIC_SET(conn->active_ms, loop->now_ms);
     if (b->ticket != 0)
         blocked_unwait(loop, b->ticket, conn->session.db, b->notice->wait.argc, b->notice->argv);
     leave_lines(b);
-    set_blocked(conn, NULL); /* no thread finds it any more */
+    set_blocked(conn, NULL); /* After this, no other thread can find or wake b. */
     pthread_mutex_lock(&loop->post_lock);
     if (b->woken) {
         struct blocked **at = &loop->woken;
@@ -329,8 +337,10 @@ static bool any_key_is_due(const struct blocked *b)
     return due;
 }
 
-/* wrong_type_passes - what woke it had been replaced by a value of another type when it ran.
- * A node without the data cannot tell that from a destination of the wrong type. */
+/* wrong_type_is_transient() returns true if a -WRONGTYPE error must not end the wait. That is the
+ * case if the value that woke the client was replaced with another type before the command ran. A
+ * node without the data cannot distinguish this from a destination key of the wrong type, so it
+ * returns false. */
 static bool wrong_type_passes(struct blocked *b)
 {
     struct loop *loop = b->conn->loop;
@@ -340,7 +350,8 @@ static bool wrong_type_passes(struct blocked *b)
         b->doubted = false;
         return true;
     }
-    /* The right type may have come after the run.  Once only: a busy source wakes it for ever. */
+    /* A value of the right type may have arrived after the command ran, so retry. Retry only once,
+     * because a busy source key would wake the client forever. */
     pthread_mutex_lock(&loop->post_lock);
     b->doubted = !b->doubted && (b->due || b->woken);
     pthread_mutex_unlock(&loop->post_lock);
@@ -351,11 +362,12 @@ bool blocked_goes_on(struct conn *conn, struct slice said)
 {
     struct blocked *b = conn->blocked;
 
-    if (b == NULL) return false; /* there was no memory to park it again */
+    if (b == NULL) return false; /* Parking the client again failed for lack of memory. */
     if (slice_begins(said, "-CLUSTERDOWN") || slice_begins(said, "-TRYAGAIN")) {
         b->polling = true;
     } else if (!slice_begins(said, "-WRONGTYPE") || !wrong_type_passes(b)) {
-        if (!slice_begins(said, "-")) b->ticket = 0; /* its entry has ended its places */
+        /* Applying the successful command has removed the client from all members' wait queues. */
+        if (!slice_begins(said, "-")) b->ticket = 0;
         return false;
     }
     rest_in_lines(b);
@@ -382,7 +394,9 @@ static void reply_ending(const struct blocked *b, struct loop *loop)
     else reply_raw(&loop->reply, b->notice->timeout_reply.at, b->notice->timeout_reply.bytes);
 }
 
-/* yields_elsewhere - called on one key, it might take what another has for an earlier client. */
+/* yields_on_other_key() returns true if the client must wait for an earlier client. A client that
+ * waits on several keys and is woken by one could otherwise take the data that another key holds
+ * for that earlier client. */
 static bool yields_elsewhere(struct blocked *b)
 {
     bool yields = false;
@@ -416,7 +430,8 @@ bool blocked_step(struct conn *conn)
         session->waiting = SESSION_CLEAR;
         session->reply_skip_next = b->silent && !session->reply_off;
         execute_batch(&loop->executor, session, reply, &item, 1, loop->now_ms);
-        if (session->waiting != SESSION_CLEAR) return false; /* parked, or on its way */
+        /* The client is parked again, or its command is pending in the WAL. */
+        if (session->waiting != SESSION_CLEAR) return false;
         if (reply->bytes > before &&
             blocked_goes_on(conn, slice_of(reply->at + before, reply->bytes - before))) {
             reply_rewind(reply, before);

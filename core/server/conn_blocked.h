@@ -1,14 +1,17 @@
-/* conn_blocked.h - a client whose command has said "not yet" (command/blocking.h).
+/* This header manages clients that wait in a blocking command such as BLPOP. A blocking command
+ * that finds no data replies with a would-block marker (command/blocking.h), and the client is then
+ * parked.
  *
- *   notice -> PARKED --a key changes on this node--> RUNNING --any other reply--> the end
- *               | ^------------another notice, or a passing error--------'
- *               '--the time is over, CLIENT UNBLOCK, the client leaves--> the end
+ *   marker -> PARKED --a key changes on this node--> RUNNING --any other reply--> unblocked
+ *               | ^---------another marker, or a transient error--'
+ *               '--timeout, CLIENT UNBLOCK or disconnection--> unblocked
  *
- * Every member of a group applies its changes, so the client's node learns of them by itself; a
- * node that is no member runs the command again every BLOCKED_POLL_MS.  Clients are served in the
- * order of their arrival, over all members (store/waiter.h).  What the client
- * sends meanwhile is held (conn_requests.h).  Thread: the connection's loop.
- */
+ * Every member of a Raft group applies the group's writes, so a member sees changes of the keys
+ * without extra messages. A node that is not a member reruns the command every BLOCKED_POLL_MS.
+ * Clients are served in their order of arrival across all members (store/waiter.h). Further
+ * commands of a blocked client are held (conn_requests.h).
+ *
+ * Thread: the connection's loop. */
 #ifndef CORE_SERVER_CONN_BLOCKED_H
 #define CORE_SERVER_CONN_BLOCKED_H
 
@@ -16,27 +19,35 @@
 
 #define BLOCKED_POLL_MS 100
 
-/* blocked_park - on the notice at this offset of a reply.  false: no memory; the wait has ended. */
+/* blocked_park() blocks the client, as described by the would-block marker at this offset of the
+ * reply. silent suppresses the final reply (CLIENT REPLY). It returns false if memory ran out, and
+ * the client is then not blocked. */
 bool blocked_park(struct conn *conn, const struct reply *reply, size_t offset, bool silent,
                   uint64_t ticket);
-/* blocked_ticket - for the attempt that is about to be proposed; 0: none. */
+/* blocked_wait_id() returns the wait id for the attempt that is about to be proposed. The id
+ * identifies this client in the wait queues of all members. It is 0 if the other nodes do not track
+ * the client. */
 uint64_t blocked_ticket(struct conn *conn);
-/* blocked_unwait - tell the other members that the client of this command has left.  If that fails
- * they find out when it misses its turn. */
+/* blocked_unwait() notifies the other members that the client of this command has stopped waiting.
+ * If the notification fails, they drop the client when it does not respond to a wake-up. */
 void blocked_unwait(struct loop *loop, uint64_t ticket, uint8_t db, uint32_t argc,
                     const struct slice *argv);
-/* blocked_goes_on - the command has run again, and its reply begins so.  true: that is an error
- * which does not end the wait. */
+/* blocked_keeps_waiting() examines the start of the reply to a rerun of the command. It returns
+ * true, and parks the client again, if the reply is a transient error. */
 bool blocked_goes_on(struct conn *conn, struct slice said);
-/* blocked_step - nothing is under way: run it again, or end the wait, if either is due.  Replies go
- * into the loop's.  true: the client is not blocked any more. */
+/* blocked_step() reruns the command or ends the wait, if either is due. The connection must have no
+ * pending requests. Replies go into loop->reply. It returns true if the client is no longer
+ * blocked. */
 bool blocked_step(struct conn *conn);
 bool blocked_is_parked(const struct conn *conn);
-void blocked_end(struct conn *conn); /* without a reply; it need not be blocked */
-/* blocked_run_woken - after the loop has been woken. */
+/* blocked_end() ends the wait without a reply. It does nothing if the client is not blocked. */
+void blocked_end(struct conn *conn);
+/* blocked_run_woken() processes the blocked clients that have been woken. The loop calls it after
+ * each wake-up. */
 void blocked_run_woken(struct loop *loop);
 
-/* blocked_unblock - CLIENT UNBLOCK, from any thread.  false: no such client is blocked. */
+/* blocked_unblock() implements CLIENT UNBLOCK, and may be called from any thread. It returns false
+ * if no client with this id is blocked. */
 bool blocked_unblock(struct server *server, uint64_t client_id, bool with_error);
 
 #endif

@@ -1,44 +1,54 @@
-/* conn_filter.h - a layer between a client's socket and its connection, such as TLS.
+/* A connection filter is a layer, such as TLS, between a client's socket and its connection.
  *
- * One plugin may install its table in server->filter during MODULE_OPEN.  Without one, every
- * connection is plain.  A connection is filtered while conn->filter is not NULL; a plain connection
- * pays only for that test.  The filter owns conn->filter and loop->filter.
+ * One plugin may install its table in server->filter during MODULE_OPEN. Without a table, every
+ * connection is plaintext. A connection is filtered while conn->filter is not NULL, and that test
+ * is the only cost for a plaintext connection. The filter owns conn->filter and loop->filter.
  *
- * Thread: the connection's loop, unless marked otherwise.
- */
+ * Thread: the connection's loop, unless marked otherwise. */
 #ifndef CORE_SERVER_CONN_FILTER_H
 #define CORE_SERVER_CONN_FILTER_H
 
 #include "core/server/conn.h"
 
 struct conn_filter_ops {
-    /* Sets conn->filter if the port of a new connection may need it.  false: close it. */
+    /* open() sets conn->filter if the port of a new connection may need the filter. It returns
+     * false if the connection must be closed. */
     bool (*open)(struct conn *conn);
-    /* Takes a socket beyond the client limit, to send it the static message after a handshake.
-     * false: the caller still owns the socket. */
+    /* refuse() takes ownership of a socket that exceeds the client limit, and sends it the static
+     * message after a handshake. If it returns false, the caller still owns the socket. */
     bool (*refuse)(struct loop *loop, int fd, const char *message);
-    /* True if this socket must not be sent unfiltered bytes.  [any-thread] */
+    /* is_required() returns true if unfiltered bytes must not be sent to this socket.
+     * [any-thread] */
     bool (*is_required)(const struct server *server, int fd);
-    void (*stop_loop)(struct loop *loop); /* All connections of the loop are closed by now. */
+    /* stop_loop() is called when a loop stops, after all of its connections have closed. */
+    void (*stop_loop)(struct loop *loop);
 
-    /* The rest are called for filtered connections only. */
-    int (*start_reading)(struct conn *conn); /* Replaces uv_read_start(); feeds conn_received(). */
-    /* Sends what the socket takes and passes the rest to output_keep().  May close the conn. */
+    /* The remaining functions are called only for filtered connections. */
+    /* start_reading() replaces uv_read_start(), and passes the decoded input to conn_received(). */
+    int (*start_reading)(struct conn *conn);
+    /* write() sends as much of the reply as the socket accepts, and passes the rest to
+     * output_keep(). It may close the connection. */
     void (*write)(struct conn *conn, struct reply *reply);
-    bool (*has_output)(const struct conn *conn); /* Encoded bytes are waiting to be sent. */
-    /* Fills encoded with those bytes, or cuts and encodes the front of plain.  false: failed. */
+    /* has_output() returns true if encoded bytes are waiting to be sent. */
+    bool (*has_output)(const struct conn *conn);
+    /* encode() fills `encoded` with the encoded bytes that are waiting. If there are none, it
+     * removes bytes from the front of `plain` and encodes them. It returns false on failure. */
     bool (*encode)(struct conn *conn, struct reply *plain, struct reply *encoded);
-    bool (*try_send)(struct conn *conn, struct slice bytes); /* false: not all were sent. */
-    void (*end)(struct conn *conn);                          /* Signals the end of the output. */
-    /* While a script blocks the loop (conn_stalled.h): peek returns the decoded input, valid until
-     * the next call, and consume drops its first bytes.  false: the connection is broken. */
+    /* try_send() sends without blocking, and returns false unless all bytes were sent. */
+    bool (*try_send)(struct conn *conn, struct slice bytes);
+    void (*end)(struct conn *conn); /* end() signals the end of the output to the peer. */
+    /* These two functions are used while a busy script blocks the loop (conn_stalled.h). peek()
+     * returns the decoded input, which is valid until the next call. consume() drops the first
+     * bytes of that input, and returns false if the connection is broken. */
     struct slice (*peek)(struct conn *conn);
     bool (*consume)(struct conn *conn, size_t bytes);
-    /* Authenticates the connection as the user that the filter has identified, if there is one. */
+    /* log_in() authenticates the connection as the user that the filter has identified, if any. */
     void (*log_in)(struct conn *conn);
-    void (*sweep)(struct conn *conn, uint64_t quiet_ms); /* Periodic; may close the connection. */
+    /* sweep() is called periodically, and may close the connection. */
+    void (*sweep)(struct conn *conn, uint64_t quiet_ms);
     void (*close)(struct conn *conn);
-    void (*free)(struct conn *conn); /* Follows close, once libuv has released the handle. */
+    /* free() is called after close(), once libuv has released the handle. */
+    void (*free)(struct conn *conn);
 };
 
 static inline const struct conn_filter_ops *filter_of(const struct conn *conn)

@@ -1,4 +1,5 @@
-/* conn_list.c - connections as CLIENT LIST and KILL see them, from any thread.  See conn.h. */
+/* This file lists, describes and kills connections for CLIENT LIST and CLIENT KILL. Its functions
+ * may be called from any thread (see conn.h). */
 #include <arpa/inet.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -7,11 +8,13 @@
 #include "core/server/conn.h"
 #include "core/server/login.h"
 
-/* address - of one end of the socket, which is asked each time: an address kept per connection
- * would cost every idle client.  false: it is a Unix socket, and nothing is written. */
+/* address() formats the address of one end of the socket. It queries the kernel each time, because
+ * a stored address would cost memory for every idle client. For a Unix socket it writes nothing and
+ * returns false. */
 static bool address(int fd, bool of_peer, char *at, size_t room)
 {
-    struct sockaddr_in6 from = {.sin6_family = AF_INET}; /* the port is where IPv4 has it */
+    /* The port has the same offset in sockaddr_in, so this struct also serves for IPv4. */
+    struct sockaddr_in6 from = {.sin6_family = AF_INET};
     char text[INET6_ADDRSTRLEN] = "?";
 
     (of_peer ? getpeername : getsockname)(fd, (struct sockaddr *)&from, &(socklen_t){sizeof from});
@@ -143,7 +146,8 @@ bool conn_kill(struct server *server, uint64_t id)
     if (conn == NULL) return false;
     struct loop *loop = conn->loop;
 
-    /* At once: nothing it sends after our reply is served.  Its loop does the rest. */
+    /* Shut the socket down immediately, so that nothing that the client sends after the reply to
+     * CLIENT KILL is served. The connection's own loop frees it. */
     shutdown(conn->fd, SHUT_RDWR);
     pthread_mutex_unlock(&loop->conns_lock);
     return loop_post(loop, kill_here, (void *)(uintptr_t)id) == 0;

@@ -1,4 +1,5 @@
-/* conn_output.c - see conn_output.h. */
+/* This file buffers and sends the replies that a socket did not accept immediately (see
+ * conn_output.h). */
 #include "core/server/conn_output.h"
 
 #include <inttypes.h>
@@ -11,8 +12,10 @@ struct conn_output {
     struct conn *conn;
     uv_write_t request;
     struct reply sending, waiting;
-    struct reply sealed; /* with TLS the kernel works on this, which was the front of sending */
-    size_t n_asked;      /* bytes of the write under way; 0: none */
+    /* With TLS, the encrypted bytes that are being written. They were taken from the front of
+     * `sending`. */
+    struct reply sealed;
+    size_t n_asked; /* The size in bytes of the write in progress, or 0 if there is none. */
 };
 
 void output_free(struct conn *conn)
@@ -34,7 +37,7 @@ static void on_written(uv_write_t *request, int status)
     size_t n = output->n_asked;
 
     output->n_asked = 0;
-    if (conn->closing == CONN_CLOSED) return; /* on_closed() frees the output */
+    if (conn->closing == CONN_CLOSED) return; /* on_closed() in conn.c frees the output buffer. */
     if (status < 0) {
         conn_close(conn, uv_strerror(status));
         return;

@@ -1,18 +1,19 @@
-/* conn_output.h - what a client's socket did not take at once: one reply that the kernel is working
- * on, and one that gathers what comes meanwhile.  It exists only while there is such a rest.
+/* A connection's output buffer holds the replies that its socket did not accept immediately. It has
+ * two parts: the bytes that are being written, and the replies that accumulate meanwhile. It exists
+ * only while there are unsent bytes.
  *
- * Thread: the connection's loop.
- */
+ * Thread: the connection's loop. */
 #ifndef CORE_SERVER_CONN_OUTPUT_H
 #define CORE_SERVER_CONN_OUTPUT_H
 
 #include "core/server/conn.h"
 
-#define OUTPUT_PIECES 64 /* of one write */
+#define OUTPUT_PIECES 64 /* The maximum number of iovecs in one write. */
 
-/* output_keep - what the reply (NULL: none) has beyond its first bytes becomes the connection's,
- * behind what its TLS has left, and is sent when the socket has room.  Closes the connection beyond
- * server.output_buffer_max, or without memory. */
+/* output_keep() moves the reply, except for its first `written` bytes, to the connection's output
+ * buffer. reply may be NULL. The bytes are sent when the socket is writable, after any unsent TLS
+ * data. The connection is closed if the buffer exceeds server.output_buffer_max, or if memory runs
+ * out. */
 void output_keep(struct conn *conn, struct reply *reply, size_t written);
 void output_free(struct conn *conn);
 

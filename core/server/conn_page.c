@@ -1,9 +1,10 @@
-/* conn_page.c - the answer to HTTP on the clients' port.  See conn.h. */
+/* This file responds to HTTP requests that arrive on the client port (see conn.h). */
 #include "core/protocol/http.h"
 #include "core/server/conn.h"
 #include "core/server/module.h"
 
-/* render_page - of the first module that has pages. */
+/* render_page() passes the request to the first module that has an http_page hook. It returns the
+ * HTTP status. */
 static int render_page(struct server *server, struct slice path, const struct loom_sink *out)
 {
     MODULES_EACH (module)

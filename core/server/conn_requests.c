@@ -1,4 +1,5 @@
-/* conn_requests.c - see conn_requests.h. */
+/* This file keeps the replies of a connection in order while its commands go through the WAL or are
+ * held (see conn_requests.h). */
 #include "core/server/conn_requests.h"
 
 #include <string.h>
@@ -15,16 +16,18 @@
 #include "core/server/module.h"
 #include "core/store/waiter.h"
 
-/* What one connection may have under way before it is not read any more. */
+/* The server stops reading from a connection that has more pending requests, or more bytes of
+ * requests and held commands, than these limits. */
 #define REQUESTS_MAX 4096u
 #define REQUESTS_BYTES_MAX (32u << 20)
 #define ROUNDS_MAX 1024
 
-/* A command that waits, as it came; argc 0: the error in argv[0] that ends the connection. */
+/* A held command, stored as it was received. If argc is 0, the entry is instead a fatal error, and
+ * argv[0] is its text. */
 struct held {
     struct held *next;
     uint32_t argc;
-    struct loom_blob **blobs; /* NULL: none */
+    struct loom_blob **blobs; /* The blobs of large arguments, or NULL if there are none. */
     size_t bytes;
     struct slice argv[];
 };
@@ -127,7 +130,8 @@ static enum execute_way on_propose(void *arg, struct call *call, const struct st
         stats_count_refusal(call, &reply);
     }
     if (way == EXECUTE_TAKEN && request == NULL && call->reply->bytes == before) {
-        call->session->close_after_reply = true; /* not even memory for a refusal */
+        /* There was not even enough memory for an error reply. */
+        call->session->close_after_reply = true;
         LOG_WARN("server", "client %llu: no memory for a reply: closed",
                  (unsigned long long)call->session->id);
     }
@@ -139,7 +143,8 @@ static void hold(struct conn_requests *t, struct held *held)
     struct session *session = &t->conn->session;
 
     session->waiting = SESSION_HELD;
-    if (held == NULL) { /* its reply would be missing from the order */
+    /* Close the connection, because one reply would be missing from the sequence. */
+    if (held == NULL) {
         session->close_after_reply = true;
         LOG_WARN("server", "client %llu: no memory to keep a command: closed",
                  (unsigned long long)session->id);
@@ -156,7 +161,8 @@ static void on_hold(void *arg, struct call *call)
     struct conn_requests *t = conn->requests;
 
     (void)arg;
-    if (t->resuming) { /* it is in our hands: it goes back to the front */
+    /* The command comes from the held queue, so it stays at the front of that queue. */
+    if (t->resuming) {
         conn->session.waiting = SESSION_HELD;
         t->returned = true;
         return;
@@ -178,7 +184,8 @@ static bool on_yield(void *arg, struct call *call, struct partition *p, struct w
     struct conn *conn = conn_of(call->session);
 
     (void)arg;
-    /* A blocked client's command is running again: the turn is its own. */
+    /* A blocked client that is rerunning its command has the priority itself, so it never yields
+     * here. */
     return conn->blocked == NULL && requests_of(conn) != NULL && turn_client_yield(conn, p, watch);
 }
 
@@ -188,7 +195,8 @@ static bool is_notice(struct promise *request)
            promise_says(request, BLOCKING_MARK);
 }
 
-/* count_request - also when its client has gone meanwhile. */
+/* count_request() updates the command statistics for a completed request, even if its client has
+ * disconnected. */
 static void count_request(struct loop *loop, struct promise *request)
 {
     struct conn_requests *t = request->owner;
@@ -270,12 +278,14 @@ void requests_follow(struct conn *conn, struct reply *pushes)
     else conn_close(conn, "no memory to keep its replies in order");
 }
 
-/* keeps_waiting - this reply is not for the client, whose command blocks. */
+/* keeps_waiting() returns true if the request's reply must not be sent, because the command blocks
+ * or continues to block. */
 static bool keeps_waiting(struct conn *conn, struct promise *request, struct reply *reply)
 {
     bool notice = is_notice(request);
 
-    if (conn->loop->queue == NULL) return false; /* requests_fence() */
+    /* Without a WAL, the request is a reply that requests_fence() delayed. */
+    if (conn->loop->queue == NULL) return false;
     if (!notice && conn->blocked == NULL) return false;
     const struct reply said = promise_peek_reply(request);
 
@@ -286,7 +296,8 @@ static bool keeps_waiting(struct conn *conn, struct promise *request, struct rep
     return true;
 }
 
-/* answer - the replies that are next in order.  true: nothing is under way any more. */
+/* send_completed() appends the replies of the completed requests at the front of the queue to
+ * reply. It returns true if no request remains. */
 static bool answer(struct conn_requests *t, struct reply *reply)
 {
     const struct loop *loop = t->conn->loop;
@@ -311,7 +322,7 @@ void requests_last_words(struct conn *conn, const char *error)
     hold(conn->requests, held_words(error));
 }
 
-/* go_on - with a held command.  false: it must still wait. */
+/* run_held() executes one held command. It returns false if the command must keep waiting. */
 static bool go_on(struct conn_requests *t, struct held *held, struct reply *reply)
 {
     struct conn *conn = t->conn;
@@ -334,7 +345,7 @@ static bool go_on(struct conn_requests *t, struct held *held, struct reply *repl
     return !t->returned;
 }
 
-/* resume - held commands, one after the other, until one must wait again. */
+/* resume() executes the held commands in order, until one of them must wait again. */
 static void resume(struct conn_requests *t, struct reply *reply)
 {
     struct conn *conn = t->conn;
@@ -364,7 +375,8 @@ static bool may_go_on(const struct conn_requests *t)
            !is_congested(t->conn->loop);
 }
 
-/* resume_paused - who has less under way by now is read again. */
+/* resume_paused() resumes reading from each paused connection that now has a small enough
+ * backlog. */
 static void resume_paused(struct loop *loop)
 {
     struct conn_requests *list = loop->paused;
@@ -376,7 +388,7 @@ static void resume_paused(struct loop *loop)
         list = t->next_paused;
         if (may_go_on(t)) {
             t->paused = false;
-            conn_resume_reading(t->conn); /* which may close it */
+            conn_resume_reading(t->conn); /* This call may close the connection. */
         } else {
             t->next_paused = loop->paused;
             loop->paused = t;
@@ -433,7 +445,8 @@ void requests_turn(struct loop *loop)
         if (loop->ready == NULL) break;
         settle_ready(loop);
     }
-    if (loop->ready != NULL) uv_async_send(&loop->wake); /* the rest in the next turn */
+    /* Handle the remaining connections in the next event-loop iteration. */
+    if (loop->ready != NULL) uv_async_send(&loop->wake);
     if (loop->paused != NULL) resume_paused(loop);
 }
 
@@ -454,7 +467,7 @@ bool requests_tick(struct loop *loop, uint32_t budget_us)
     return behind;
 }
 
-/* ---- answers that come later ----------------------------------------------------------------- */
+/* ---- deferred replies and internal commands -------------------------------------------------- */
 
 struct promise *requests_defer(const struct call *call)
 {
@@ -479,7 +492,7 @@ void requests_answer(struct promise *request, struct loop *loop, struct reply *r
     requests_turn(loop);
 }
 
-/* propose_own - a command that no client has sent.  NULL: no memory. */
+/* propose_internal() proposes a command that no client sent. It returns NULL if memory ran out. */
 static struct promise *propose_own(struct loop *loop, uint8_t db, uint32_t argc,
                                    const struct slice *argv)
 {
@@ -521,7 +534,7 @@ int requests_submit(struct loop *loop, uint32_t argc, const struct slice *argv,
     return 0;
 }
 
-/* ---- coming and going ------------------------------------------------------------------------ */
+/* ---- opening and closing --------------------------------------------------------------------- */
 
 static void leave_lists(struct conn_requests *t)
 {

@@ -1,78 +1,99 @@
-/* conn_requests.h - a connection's commands that are on their way through the log.
+/* This header tracks the commands of a connection that cannot be answered immediately. A connection
+ * has two queues of them.
  *
- *   requests  taken by the submit queue, in the order they came; replies leave in that order
- *   held      commands that must come after them, not looked at yet
+ * - Requests are commands that were passed to the loop's submit queue, which sends them through the
+ *   write-ahead log (WAL). Their replies are sent in the order of the commands.
+ * - Held commands must run after the requests, and have not been examined yet.
  *
- * Only nodes with a log have requests, and a loop->queue; elsewhere commands are held only behind
- * one that blocks (conn_blocked.h).  Thread: the loop's.
- */
+ * Only a node with a WAL has a submit queue (loop->queue). On other nodes, commands are held only
+ * while an earlier command waits, for example in a blocking command (conn_blocked.h).
+ *
+ * Thread: the connection's loop. */
 #ifndef CORE_SERVER_CONN_REQUESTS_H
 #define CORE_SERVER_CONN_REQUESTS_H
 
 #include "core/server/conn.h"
 #include "core/server/request_log.h"
 
-/* requests_open - give the loop's executor the hooks, and with a log its submit queue.  [init] */
+/* requests_open() installs the hooks in the loop's executor. On a node with a WAL, it also opens
+ * the loop's submit queue. [init] */
 int requests_open(struct loop *loop, struct error *error);
-/* requests_close - [the loop's thread, at its end] */
+/* requests_close_handles() closes the libuv handles of the submit queue. The loop's thread calls it
+ * when it stops. */
 void requests_close_handles(struct loop *loop);
+/* requests_close() frees the submit queue after the loop's thread has ended. */
 void requests_close(struct loop *loop);
 
 static inline bool conn_has_requests(const struct conn *conn)
 {
     return conn->session.waiting != SESSION_CLEAR;
 }
-size_t requests_bytes(const struct conn *conn); /* that are under way, or held */
-/* requests_after_serve - what was answered at once goes before the requests that came after it. */
+/* requests_bytes() returns the memory that the pending requests and held commands use. */
+size_t requests_bytes(const struct conn *conn);
+/* requests_after_serve() queues the replies in loop->reply in the correct order relative to the
+ * connection's requests. had_requests is true if requests were pending before the input was served.
+ * The replies then go after the requests, and otherwise before them. */
 void requests_after_serve(struct conn *conn, bool had_requests);
-/* requests_served - after commands of the connection have run.  On a node without a log, the loop's
- * reply is kept back while the store's fence holds what they changed (observer.h). */
+/* requests_served() must be called after commands of the connection have run. On a node without a
+ * WAL, it delays loop->reply until the invalidations for the commands' writes have been delivered
+ * (see the fence in observer.h). requests_fence() is its slow path. */
 void requests_fence(struct conn *conn);
 static inline void requests_served(struct conn *conn)
 {
     if (__builtin_expect(store_has_told || store_writer.client != 0, 0)) requests_fence(conn);
 }
-/* requests_follow - these pushes (moved) go behind the replies that are under way; if there are
- * none, into the loop's reply.  Without memory the connection is closed. */
+/* requests_are_pending() returns true if the connection has requests with unsent replies. */
 bool requests_are_under_way(const struct conn *conn);
+/* requests_append_pushes() moves push messages to the end of the connection's pending replies, or
+ * into loop->reply if there are none. It closes the connection if memory runs out. */
 void requests_follow(struct conn *conn, struct reply *pushes);
-/* requests_postpone - the command that runs now, outside MULTI, writes no reply and runs again
- * after requests_wake() or a tick.  false: no memory. */
+/* requests_postpone() holds the running command, which must not be inside MULTI and must not write
+ * a reply. The command runs again after requests_wake() or at the next tick. It returns false if
+ * memory ran out. */
 bool requests_postpone(struct call *call);
-/* requests_wake - the fence has been cleared further, or a module lets commands through again.
- * [any-thread]  requests_retry - the loop looks at the connections that wait for that. */
+/* requests_wake() wakes the loops that have suspended connections. Call it when the store's fence
+ * has advanced, or when a module stops holding commands. [any-thread] */
 void requests_wake(struct server *server);
+/* requests_retry() retries all suspended connections of this loop. */
 void requests_retry(struct loop *loop);
-/* requests_expect_wake - the next requests_wake() reaches this thread.  false: one may have passed
- * it by, so look once more before a command is made to wait. */
+/* requests_expect_wake() makes the next requests_wake() wake this loop. If it returns false, an
+ * earlier requests_wake() may have skipped the loop. The caller must then check its condition again
+ * before it holds a command. */
 bool requests_expect_wake(struct loop *loop);
-/* requests_last_words - an error that ends the connection, after everything under way. */
+/* requests_queue_fatal_error() queues an error after all pending replies. The connection closes
+ * when the error has been sent. */
 void requests_last_words(struct conn *conn, const char *error);
-/* requests_pause_if_full - stop reading from a client that has much under way, until it has
- * less. */
+/* requests_pause_if_full() stops reading from a client that has too many pending requests, or while
+ * the submit queue is congested. Reading resumes when the backlog has shrunk. */
 void requests_pause_if_full(struct conn *conn);
-/* requests_turn - everything gathered goes to the log; what is done is answered.  Several rounds
- * where answers let held commands go on. */
+/* requests_process() submits the collected requests to the WAL and sends the replies of the
+ * completed requests. It repeats both steps while replies allow held commands to run. */
 void requests_turn(struct loop *loop);
-/* requests_look_again - in the next requests_turn(): its blocked command may be due. */
+/* requests_mark_ready() makes the next requests_process() examine this connection, for example
+ * because its blocked command may be ready to run. */
 void requests_look_again(struct conn *conn);
-/* requests_tick - housekeeping: expired keys, debts; clients that were asked to wait. */
+/* requests_tick() runs the periodic housekeeping of the submit queue, such as expiry and deferred
+ * eviction, and then calls requests_process(). It returns true if work remains after budget_us. */
 bool requests_tick(struct loop *loop, uint32_t budget_us);
-/* requests_defer - the command that runs now is answered later: it writes no reply, what follows is
- * answered after it.  NULL: no memory.  requests_answer - with the reply, which it frees; the
- * connection may be gone, then the reply is dropped. */
+/* requests_defer() reserves a position in the reply order for the running command, which must not
+ * write a reply now. Later commands are answered after it. It returns NULL if memory ran out. */
 struct promise *requests_defer(const struct call *call);
+/* requests_answer() completes a request from requests_defer(), and frees reply. If the connection
+ * has closed in the meantime, the reply is dropped. */
 void requests_answer(struct promise *request, struct loop *loop, struct reply *reply);
-/* requests_submit - a command of the node's own, with COMMAND_SCRIPT, for the log or for a leader.
- * then() borrows it when it is done, on this thread; never, if the node stops before.
- * LOOM_E_NOMEM. */
+/* requests_submit() submits an internal command, which must have COMMAND_SCRIPT, to the WAL or to a
+ * leader. then() is called on this thread when the request completes, and borrows the request. It
+ * is never called if the node stops first.
+ * Errors: LOOM_E_NOMEM. */
 int requests_submit(struct loop *loop, uint32_t argc, const struct slice *argv,
                     void (*then)(void *arg, struct promise *request), void *arg);
-/* requests_send - the same in this database, where no reply is wanted; with the next turn. */
+/* requests_send() submits an internal command for database db and discards its reply. The command
+ * is sent by the next requests_process(). */
 void requests_send(struct loop *loop, uint8_t db, uint32_t argc, const struct slice *argv);
-/* requests_done - the log hands a request back. */
+/* requests_done() is called by the submit queue when a request has completed. */
 void requests_done(struct loop *loop, struct promise *request);
-/* requests_drop - the connection closes: no client waits for these any more. */
+/* requests_drop() detaches the requests of a closing connection, and frees its held commands.
+ * Requests in progress complete without a client. */
 void requests_drop(struct conn *conn);
 
 #endif

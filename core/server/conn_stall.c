@@ -1,4 +1,5 @@
-/* conn_stall.c - see conn_stall.h. */
+/* This file suspends and resumes connections that wait for a module or for the store's fence (see
+ * conn_suspend.h). */
 #include "core/server/conn_stall.h"
 
 #include "core/server/module.h"
@@ -76,7 +77,8 @@ bool stall_attend(void *arg, struct call *call)
     MODULES_EACH (module) {
         if (module->command_arrived == NULL || module->command_arrived(call, again)) continue;
         if (call->reply->bytes != before) return false;
-        if (requests_of(conn) == NULL) continue; /* without memory to keep it, it runs */
+        /* If there is no memory to hold the command, it runs anyway. */
+        if (requests_of(conn) == NULL) continue;
         stall_command(conn->requests);
         return false;
     }
@@ -105,7 +107,8 @@ bool requests_postpone(struct call *call)
 
 /* ---- replies that wait ----------------------------------------------------------------------- */
 
-/* Stalled before the last look, so that the thread is woken when it ends. */
+/* The connection is suspended before the final check of the fence, so that the wake-up cannot be
+ * missed if the fence advances in between. */
 bool stall_keeps_back(struct conn_requests *t, const struct promise *request)
 {
     if (request->ticket == 0) return false;
@@ -121,7 +124,8 @@ void requests_fence(struct conn *conn)
     bool has_told = store_has_told;
 
     store_has_told = false;
-    if (loop->queue != NULL) return; /* each request gets a ticket when it is done */
+    /* With a WAL, requests_done() reads the fence for each request instead. */
+    if (loop->queue != NULL) return;
     store_writer.client = 0;
     MODULES_TELL(client_served, conn);
     uint64_t ticket = has_told ? fence_ticket(store_fence(loop->server->store)) : 0;
@@ -137,5 +141,6 @@ void requests_fence(struct conn *conn)
     said->ticket = ticket;
     requests_append(t, said);
     conn->session.waiting = SESSION_HELD;
-    if (!stall_keeps_back(t, said)) uv_async_send(&loop->wake); /* requests_retry() */
+    /* The fence has already advanced, so wake the loop to call requests_retry(). */
+    if (!stall_keeps_back(t, said)) uv_async_send(&loop->wake);
 }

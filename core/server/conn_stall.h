@@ -1,7 +1,9 @@
-/* conn_stall.h - connections that wait for something of the whole node: a module holds their next
- * command, or the store's fence their next reply.  They are looked at again after requests_wake(),
- * and at every tick.  Private to conn_requests.c and conn_stall.c.  Thread: the loop's.
- */
+/* This header handles suspended connections. A connection is suspended while a module holds its
+ * next command (for example during CLIENT PAUSE), or while the store's fence (observer.h) delays
+ * its next reply. Suspended connections are retried after requests_wake() and at every tick. The
+ * header is private to conn_requests.c and conn_suspend.c.
+ *
+ * Thread: the connection's loop. */
 #ifndef CORE_SERVER_CONN_STALL_H
 #define CORE_SERVER_CONN_STALL_H
 
@@ -14,25 +16,32 @@ struct conn_requests {
     struct held *held_first, **held_last;
     uint32_t n;
     size_t bytes;
-    bool ready;     /* in the loop's list of those with something to answer */
-    bool paused;    /* not read until less is under way */
-    bool stalled;   /* in the loop's list of those */
-    bool postponed; /* a module holds its next command: it counts as blocked */
-    bool resuming;  /* a held command is being looked at: it may have to go back */
-    bool returned;  /* and did */
+    bool ready;   /* True while it is in loop->ready, the list of connections to process. */
+    bool paused;  /* True while reading is paused because of too many pending requests. */
+    bool stalled; /* True while it is in loop->suspended. */
+    /* True while a module holds its next command. It then counts as a blocked client. */
+    bool postponed;
+    /* True while a held command is being executed. The command may be held again. */
+    bool resuming;
+    bool returned; /* True if that command was held again. */
 };
 
-/* requests_of - the connection's, made when there are none.  NULL: no memory. */
+/* requests_of() returns the connection's request state, and creates it if necessary. It returns
+ * NULL if memory ran out. */
 struct conn_requests *requests_of(struct conn *conn);
 void requests_append(struct conn_requests *t, struct promise *request);
 
-/* The executor's hooks: modules are shown the command. */
+/* These two functions are the executor's hooks for intercepting commands. suspend_intercept()
+ * passes a client's command to the modules, and returns false if one of them holds or refuses it.
+ * suspend_intercept_nested() passes on a command that EXEC or a script runs. */
 bool stall_attend(void *arg, struct call *call);
 void stall_nested(void *arg, const struct call *call);
-/* stall_keeps_back - must this reply still wait for the fence?  Then the connection is stalled. */
+/* suspend_if_fenced() returns true, and suspends the connection, if the reply of this request must
+ * still wait for the store's fence. */
 bool stall_keeps_back(struct conn_requests *t, const struct promise *request);
-/* stall_let_go - a held command has been run or proposed.  stall_leave - the connection closes. */
+/* suspend_release() clears the postponed state after a held command has been run or proposed. */
 void stall_let_go(struct conn_requests *t);
+/* suspend_remove() removes a closing connection from the list of suspended connections. */
 void stall_leave(struct conn_requests *t);
 
 #endif

@@ -1,4 +1,4 @@
-/* conn_stranger.c - see conn_stranger.h. */
+/* This file enforces the limits on unauthenticated connections (see conn_unauth.h). */
 #include "core/server/conn_stranger.h"
 
 #include <string.h>
@@ -8,7 +8,8 @@
 #include "core/server/conn_filter.h"
 #include "core/server/conn_requests.h"
 
-#define BYTES_PER_COMMAND 4096u /* empty lines are no commands, but work all the same */
+/* Input is counted by size too, because empty lines cause work without being commands. */
+#define BYTES_PER_COMMAND 4096u
 
 void stranger_add(struct conn *conn)
 {
@@ -44,7 +45,8 @@ void stranger_weigh(struct conn *conn, size_t input_bytes)
     size_t share_bytes = STRANGER_BYTES_MAX / METRIC_READ(conn->loop->server->n_loops);
 
     conn->stranger.served = true;
-    if (conn->session.authenticated) return; /* no password is set: a client's limits hold */
+    /* No password is required, so the ordinary client limits apply. */
+    if (conn->session.authenticated) return;
     conn->stranger.n_commands += (uint16_t)(input_bytes / BYTES_PER_COMMAND);
     if (conn->closing == CONN_OPEN && conn->stranger.n_commands >= STRANGER_COMMANDS_MAX) {
         conn_close(conn, "it sends much, and no password");
@@ -55,7 +57,7 @@ void stranger_weigh(struct conn *conn, size_t input_bytes)
         (uint32_t)(conn->pending_bytes + conn->output_bytes + requests_bytes(conn));
     all->held_bytes += conn->stranger.held_bytes;
     if (all->held_bytes <= share_bytes) return;
-    /* Down to a half, so that the walk is rare. */
+    /* Close connections until half of the quota is free, so that this scan is rare. */
     for (struct conn *next = TAILQ_FIRST(&all->list); all->held_bytes > share_bytes / 2;) {
         struct conn *old = next;
 

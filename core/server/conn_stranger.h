@@ -1,15 +1,20 @@
-/* conn_stranger.h - connections that have not yet run a command as an admitted client.
+/* This header limits unauthenticated connections. A connection counts as unauthenticated until it
+ * has run a command as an authenticated client, even if no password is required.
  *
- * Any host that reaches the port can be one, so strangers must cost little and keep no client out:
- *   - when server.max_clients is reached, the oldest stranger makes way for a new connection;
- *   - one without the password is closed after STRANGER_COMMANDS_MAX commands, which bounds the
- *     work that it causes and the replies that it may leave unread (4 KiB of input count as one);
- *   - one without the password is closed after server.login_timeout, whatever it sends;
- *   - all those without the password together hold at most STRANGER_BYTES_MAX of unfinished or
- *     held commands and unsent replies; beyond that the oldest that hold any are closed.
+ * Any host that can reach the port can open such connections, so they must be cheap and must not
+ * lock out real clients. Four rules apply:
+ * - When server.max_clients is reached, the oldest unauthenticated connection is closed to admit a
+ *   new one.
+ * - A connection that still needs a password is closed after UNAUTH_COMMANDS_MAX commands. This
+ *   bounds the work that it causes and the replies that it can leave unread. Every 4 KiB of input
+ *   also count as one command.
+ * - A connection that still needs a password is closed after server.login_timeout, even if it is
+ *   active.
+ * - Connections that still need a password may together hold UNAUTH_BYTES_MAX of incomplete
+ *   commands, held commands and unsent replies. Above that limit, the oldest connections that hold
+ *   memory are closed.
  *
- * Thread: the connection's loop.
- */
+ * Thread: the connection's loop. */
 #ifndef CORE_SERVER_CONN_STRANGER_H
 #define CORE_SERVER_CONN_STRANGER_H
 
@@ -18,17 +23,22 @@
 #define STRANGER_COMMANDS_MAX 256u
 #define STRANGER_BYTES_MAX (8u << 20)
 
-/* stranger_add - a new connection.  stranger_remove - it closes; nothing if it is no stranger. */
+/* unauth_add() adds a new connection to its loop's list of unauthenticated connections. */
 void stranger_add(struct conn *conn);
+/* unauth_remove() removes a connection from that list, if it is in it. */
 void stranger_remove(struct conn *conn);
-/* stranger_ran - after a command: it is a client now, or has one attempt less. */
+/* unauth_count_command() is called after each command. It removes a connection that is now
+ * authenticated from the list, and otherwise counts the command against the limit. */
 void stranger_ran(struct conn *conn);
-/* stranger_weigh - after its input was served.  May close it, and other strangers of its loop. */
+/* unauth_check_limits() is called after the connection's input has been served. It may close this
+ * connection, and other unauthenticated connections of the same loop. */
 void stranger_weigh(struct conn *conn, size_t input_bytes);
-/* stranger_sweep - close it if its time is over; the loop asks from time to time. */
+/* unauth_sweep() closes the connection if server.login_timeout has passed. The loop calls it
+ * periodically. */
 void stranger_sweep(struct conn *conn);
-/* stranger_displace - say this to the oldest one and close it; not one whose first bytes wait to be
- * read.  false: there is none. */
+/* unauth_close_oldest() sends the message to the oldest unauthenticated connection and closes it.
+ * It skips connections that have not been served yet and have unread input. It returns false if it
+ * finds none to close. */
 bool stranger_displace(struct loop *loop, const char *last_words);
 
 #endif

@@ -1,4 +1,4 @@
-/* conn_turn.c - see conn_turn.h. */
+/* This file makes a connection's commands yield to blocked clients (see conn_priority.h). */
 #include "core/server/conn_turn.h"
 
 #include "core/base/mem.h"
@@ -8,19 +8,22 @@
 
 struct announcement {
     struct announcement *next;
-    const struct promise *request; /* NULL: it is being proposed */
+    /* The request of the write, or NULL while it is being proposed. */
+    const struct promise *request;
     struct partition *partition;
     struct watch *watch;
 };
 
 struct turn_client {
     struct conn *conn;
-    LIST_ENTRY(turn_client) link; /* in loop->yielding, while it yields */
+    /* The link in loop->yielding, used while the connection yields. */
+    LIST_ENTRY(turn_client) link;
     struct waiter waiter;
     uv_timer_t timer;
-    bool yields, woken; /* the latter is atomic */
+    bool yields, woken; /* woken is accessed atomically. */
     struct announcement *first, **last;
-    struct announcement **fresh; /* from here on they have no request yet; NULL: all have */
+    /* The first announcement that has no request yet, or NULL if all have one. */
+    struct announcement **fresh;
 };
 
 static struct turn_client *turn_client_of(struct conn *conn)
@@ -71,7 +74,8 @@ bool turn_client_yield(struct conn *conn, struct partition *p, struct watch *wat
     struct turn_client *c = turn_client_of(conn);
 
     if (c == NULL) return false;
-    if (c->yields) return true; /* a reply has let it look again before it was woken */
+    /* A reply caused the command to be retried before the connection was woken. */
+    if (c->yields) return true;
     c->waiter = (struct waiter){.wake = on_turn_step, .owner = c};
     METRIC_SET(c->woken, false);
     uint64_t ms = turn_yield(&c->waiter, p, watch, METRIC_READ(loop->server->limits.turn_max_ms));
@@ -83,7 +87,8 @@ bool turn_client_yield(struct conn *conn, struct partition *p, struct watch *wat
     return true;
 }
 
-/* The newest is first in this list, and so comes last in that of the loop's turn. */
+/* loop->yielding has the newest connection first. Each connection is pushed onto the front of
+ * loop->ready, so the oldest is processed first. */
 bool turn_clients_run(struct loop *loop)
 {
     bool any = false;
@@ -150,7 +155,7 @@ void turn_client_answered(struct conn *conn, const struct promise *request)
     while (c->first != NULL && c->first->request == request) withdraw(c, &c->first);
 }
 
-/* ---- the end --------------------------------------------------------------------------------- */
+/* ---- closing --------------------------------------------------------------------------------- */
 
 static void on_turn_client_closed(uv_handle_t *timer) { mem_free(MEM_CONN, timer->data); }
 

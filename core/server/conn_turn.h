@@ -1,7 +1,10 @@
-/* conn_turn.h - a client whose command yields to blocked ones (command/turn.h), and what it has
- * announced to them.  The command is held (conn_requests.h) until the turn goes on, or has lasted
- * for server.turn_max.  Without memory a command does not yield.  Thread: the connection's loop.
- */
+/* This header gives blocked clients priority over other connections (see command/turn.h). After a
+ * push, a command on the same key yields: it is held (conn_requests.h) until the blocked clients
+ * have been served, or for at most server.turn_max. A connection also announces its pending writes
+ * that may wake a blocked client, so that other commands yield in time. If memory runs out, a
+ * command does not yield.
+ *
+ * Thread: the connection's loop. */
 #ifndef CORE_SERVER_CONN_TURN_H
 #define CORE_SERVER_CONN_TURN_H
 
@@ -9,17 +12,26 @@
 
 struct promise;
 
-/* turn_client_yield - for hooks.yield: the partition's lock is held. */
+/* priority_client_yield() makes the connection wait for the blocked clients of a key. The
+ * partition's lock must be held. It returns true if the command must be held. It is used by
+ * hooks.yield. */
 bool turn_client_yield(struct conn *conn, struct partition *p, struct watch *watch);
-/* turn_clients_run - after the loop has been woken.  true: some are to be looked at again. */
+/* priority_clients_run() schedules the yielding connections that have been woken, and returns true
+ * if there were any. The loop calls it after each wake-up. */
 bool turn_clients_run(struct loop *loop);
 
-/* turn_client_announce - before the call is proposed; turn_client_proposed - after that, with its
- * request or NULL; turn_client_answered - for each request, in their order. */
+/* priority_client_announce() announces the keys on which the call may wake a blocked client. Call
+ * it before the call is proposed. */
 void turn_client_announce(struct conn *conn, const struct call *call, const struct store_key *key);
+/* priority_client_proposed() attaches these announcements to the resulting request. If request is
+ * NULL, it withdraws them. */
 void turn_client_proposed(struct conn *conn, const struct promise *request);
+/* priority_client_answered() withdraws the announcements of a request. Call it for each request, in
+ * order. */
 void turn_client_answered(struct conn *conn, const struct promise *request);
 
+/* priority_client_end() withdraws all announcements of a closing connection, and frees its
+ * state. */
 void turn_client_end(struct conn *conn);
 
 #endif

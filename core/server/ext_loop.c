@@ -1,9 +1,8 @@
-/* ext_loop.c - see ext_loop.h.
+/* This file implements the timers, watches and posts of plugins (see ext_loop.h).
  *
- * A waiter is a timer or a watch in a slot; its id is a running number and the slot.  Ending a
- * waiter empties the slot and closes the handle: libuv calls back no more from then on, and the
- * memory goes when the handle has closed.
- */
+ * A waiter is a timer or a watch, and occupies one slot of an array. Its id combines a sequence
+ * number with the slot index. Ending a waiter empties the slot and closes the libuv handle, so no
+ * more callbacks run. The memory is freed when the handle has closed. */
 #include "core/server/ext_loop.h"
 
 #include <pthread.h>
@@ -13,7 +12,8 @@
 #include "core/plugin/slow.h"
 
 #define SLOT_BITS 8
-#define WATCH_ERRORS_MAX 16 /* in a row; then the watch falls silent instead of spinning */
+/* After this many consecutive errors a watch stops, so that the loop does not spin. */
+#define WATCH_ERRORS_MAX 16
 
 LOOM_STATIC_ASSERT(EXT_LOOP_WAITERS_MAX == 1 << SLOT_BITS, "a slot fits in an id");
 
@@ -24,11 +24,11 @@ struct waiter {
         uv_poll_t poll;
     } handle;
     struct ext_loop *ext;
-    uint64_t id; /* 0: ended */
+    uint64_t id; /* The id, or 0 after the waiter has ended. */
     void (*fire)(void *arg);
     void (*ready)(void *arg, int fd, bool readable, bool writable);
     void *arg;
-    int fd, events; /* UV_READABLE, UV_WRITABLE */
+    int fd, events; /* events is a mask of UV_READABLE and UV_WRITABLE. */
     uint32_t n_errors;
 };
 
@@ -42,11 +42,12 @@ struct ext_loop {
     uv_loop_t *uv;
     uint64_t *now_ms;
     uv_async_t wake;
-    uint32_t n_handles; /* open or closing; the last one takes this along */
+    /* The number of open or closing handles. The struct is freed when the last one has closed. */
+    uint32_t n_handles;
     bool closed;
     struct waiter *slots[EXT_LOOP_WAITERS_MAX];
     uint64_t last_id;
-    pthread_mutex_t lock; /* guards what follows */
+    pthread_mutex_t lock; /* This lock protects the members below. */
     struct post *posts, **posts_tail;
     uint32_t n_posts;
 };
@@ -60,7 +61,8 @@ static void release(struct ext_loop *ext)
 
 /* ---- posts ---------------------------------------------------------------------------------- */
 
-/* What run() posts is for the next turn, so posts from posts cannot starve the event loop. */
+/* run_plugin_posts() runs the queued posts. A post made by a callback waits for the next event-loop
+ * iteration, so that a chain of posts cannot starve the loop. */
 static void run_plugin_posts(uv_async_t *wake)
 {
     struct ext_loop *ext = wake->data;
@@ -100,7 +102,7 @@ int ext_loop_post(struct ext_loop *ext, void (*run)(void *arg), void *arg)
     return full ? LOOM_E_NOMEM : 0;
 }
 
-/* ---- life of a waiter ----------------------------------------------------------------------- */
+/* ---- creating and ending waiters ------------------------------------------------------------- */
 
 static void on_waiter_closed(uv_handle_t *handle)
 {
@@ -125,7 +127,8 @@ static uint64_t next_id(struct ext_loop *ext, uint32_t slot)
     return ++ext->last_id << SLOT_BITS | slot;
 }
 
-/* A waiter without a handle, not yet in its slot; NULL: no memory, or no slot is free. */
+/* waiter_new() allocates a waiter that has no handle and is not in its slot yet. It returns NULL if
+ * memory ran out or no slot is free. */
 static struct waiter *waiter_new(struct ext_loop *ext)
 {
     struct waiter *waiter;
@@ -140,7 +143,8 @@ static struct waiter *waiter_new(struct ext_loop *ext)
     return waiter;
 }
 
-/* The handle is initialised: from here on waiter_end() undoes it. */
+/* waiter_register() puts a waiter with an initialized handle into its slot. After this call, the
+ * waiter must be released with waiter_end(). */
 static void waiter_keep(struct waiter *waiter)
 {
     waiter->handle.any.data = waiter;
@@ -169,7 +173,8 @@ uint64_t ext_loop_timer(struct ext_loop *ext, uint32_t first_ms, uint32_t repeat
     waiter->arg = arg;
     uv_timer_init(ext->uv, &waiter->handle.timer);
     waiter_keep(waiter);
-    uv_update_time(ext->uv); /* from now on, not from when this turn began */
+    /* Measure the delay from now, not from the start of this event-loop iteration. */
+    uv_update_time(ext->uv);
     uv_timer_start(&waiter->handle.timer, on_timer, first_ms, repeat_ms);
     return waiter->id;
 }
@@ -182,12 +187,14 @@ static void on_watch_ready(uv_poll_t *poll, int status, int events)
     uint64_t id = waiter->id;
 
     *waiter->ext->now_ms = clock_unix_ms();
-    /* An error is for the plugin to find: its next read or write on the socket tells. */
+    /* On an error, report the socket as ready. The plugin gets the error from its next read or
+     * write. */
     if (status != 0) events = waiter->events;
     waiter->n_errors = status != 0 ? waiter->n_errors + 1 : 0;
     SLOW_CALLBACK(
         waiter->ready(waiter->arg, waiter->fd, events & UV_READABLE, events & UV_WRITABLE));
-    /* libuv has stopped a watch with an error.  Go on, unless the plugin ended or replaced it. */
+    /* libuv stops a watch after an error. Restart it, unless the plugin has ended or replaced
+     * it. */
     if (status != 0 && waiter->id == id && waiter->n_errors < WATCH_ERRORS_MAX)
         uv_poll_start(poll, waiter->events, on_watch_ready);
 }
@@ -213,7 +220,8 @@ uint64_t ext_loop_watch(struct ext_loop *ext, int fd, bool readable, bool writab
         waiter = waiter_new(ext);
         if (waiter == NULL) return 0;
         if (uv_poll_init(ext->uv, &waiter->handle.poll, fd) != 0) {
-            mem_free(MEM_PLUGIN, waiter); /* not a socket, not open, or watched already */
+            /* The descriptor is not a socket, is not open, or is already watched. */
+            mem_free(MEM_PLUGIN, waiter);
             return 0;
         }
         waiter->fd = fd;
@@ -223,7 +231,8 @@ uint64_t ext_loop_watch(struct ext_loop *ext, int fd, bool readable, bool writab
     waiter->arg = arg;
     waiter->n_errors = 0;
     waiter->events = (readable ? UV_READABLE : 0) | (writable ? UV_WRITABLE : 0);
-    if (waiter->events == 0) { /* nothing to wait for, for now: it keeps its id */
+    /* No events are requested for now. The watch stays registered under its id. */
+    if (waiter->events == 0) {
         uv_poll_stop(&waiter->handle.poll);
     } else if (uv_poll_start(&waiter->handle.poll, waiter->events, on_watch_ready) != 0) {
         waiter_end(waiter);
@@ -232,7 +241,7 @@ uint64_t ext_loop_watch(struct ext_loop *ext, int fd, bool readable, bool writab
     return waiter->id;
 }
 
-/* ---- all of it ------------------------------------------------------------------------------ */
+/* ---- cancelling, opening and closing --------------------------------------------------------- */
 
 void ext_loop_cancel(struct ext_loop *ext, uint64_t id)
 {
@@ -276,7 +285,8 @@ void ext_loop_close(struct ext_loop *ext)
 {
     if (ext == NULL) return;
     ext->closed = true;
-    run_plugin_posts(&ext->wake); /* which only frees them now */
+    /* Because closed is set, this frees the posts without running them. */
+    run_plugin_posts(&ext->wake);
     for (uint32_t i = 0; i < EXT_LOOP_WAITERS_MAX; i++)
         if (ext->slots[i] != NULL) waiter_end(ext->slots[i]);
     uv_close((uv_handle_t *)&ext->wake, on_wake_closed);

@@ -1,4 +1,5 @@
-/* facts.c - see facts.h. */
+/* This file passes statistics from their sources to a reader, and formats them for INFO (see
+ * statistics.h). */
 #include "core/server/facts.h"
 
 #include <inttypes.h>
@@ -72,7 +73,8 @@ static void describe_fact(struct facts *facts, const struct fact *fact)
 
     (void)facts;
     for (size_t i = 0; fact->labels != NULL && i < n_described; i++)
-        if (strcmp(described[i].name, fact->metric) == 0) return; /* another series of it */
+        /* This is another series of a metric that is already described. */
+        if (strcmp(described[i].name, fact->metric) == 0) return;
     LOOM_ASSERT(n_described < DESCRIBED_MAX);
     described[n_described++] = (struct describe_metric){fact->metric, kinds[fact->kind], fact->help,
                                                         fact->labels ? fact->labels : ""};

@@ -1,17 +1,19 @@
-/* facts.h - what a node says of itself.  A module states each fact once, with all of its names:
+/* This header defines how modules publish statistics. A module reports each statistic once, with
+ * both its INFO field and its metric name:
  *
- *     FACT(facts, "keyspace_hits", stats.hits,
- *          COUNTER("loomcache_cache_hits_total", "Keys that a read has found."));
+ *     STATISTIC(reader, "keyspace_hits", stats.hits,
+ *               COUNTER("loomcache_cache_hits_total", "Number of reads that found their key."));
  *
- * INFO, the exporters, /health and --describe are readers: each calls the same functions of the
- * modules, when it is asked and only then, and takes the part that it has a use for.
+ * A source is a function of a module that reports statistics. INFO, the exporters, /health and
+ * --describe are readers. Each reader calls the same sources on demand, and uses only the part that
+ * it needs.
  *
- * --describe reads a blank server: settings, but no store or threads; zeroed module states.  So
- * that it meets every metric there, conditions are written with facts_if(), loops with FACTS_EACH.
+ * --describe runs the sources on a blank server, which has settings and zeroed module states, but
+ * no store and no threads. It must still see every metric. A source therefore writes its conditions
+ * with statistics_if() and its loops with STATISTICS_EACH.
  *
- * Thread: [any-thread], also inside EXEC: a source must not lock a partition or the
- * configuration.  Metrics are read on the control thread.
- */
+ * Thread: [any-thread]. A source can run inside EXEC, so it must not lock a partition or the
+ * configuration. Metrics are read on the control thread. */
 #ifndef CORE_SERVER_FACTS_H
 #define CORE_SERVER_FACTS_H
 
@@ -24,7 +26,7 @@
 #define FACT_LABELS_MAX 4
 #define FACT_BOUNDS 12
 
-enum fact_section { /* of INFO, in its order */
+enum fact_section { /* The sections of INFO, in their output order. */
                     FACTS_SERVER,
                     FACTS_CLIENTS,
                     FACTS_MEMORY,
@@ -43,43 +45,53 @@ enum fact_section { /* of INFO, in its order */
 
 enum fact_unit {
     FACT_WHOLE = 0,
-    FACT_SIZE,  /* bytes; INFO adds name_human:1.50M */
-    FACT_RATIO, /* INFO shows three decimals */
-    FACT_MS,    /* the metric is in seconds */
-    FACT_NS     /* likewise; INFO shows microseconds */
+    FACT_SIZE,  /* A size in bytes. INFO adds a field such as name_human:1.50M. */
+    FACT_RATIO, /* A ratio. INFO shows three decimals. */
+    FACT_MS,    /* Milliseconds. The metric is in seconds. */
+    FACT_NS     /* Nanoseconds. The metric is in seconds, and INFO shows microseconds. */
 };
 
 struct fact {
-    const char *field; /* in INFO; NULL: not there */
-    long double value; /* holds every uint64_t */
+    const char *field; /* The name of the INFO field, or NULL to omit it from INFO. */
+    long double value; /* A long double represents every uint64_t exactly. */
     enum fact_unit unit;
-    const char *metric, *help; /* NULL: none.  As Prometheus wants it: counters end in _total */
+    /* The metric's name and description, or NULL if it is not a metric. The name follows the
+     * Prometheus conventions, so a counter ends in _total. */
+    const char *metric, *help;
     enum loom_metric_kind kind;
-    bool no_sample; /* there is no value yet: INFO shows 0, the metric is left out */
-    const char *labels, *label_values[FACT_LABELS_MAX]; /* "kind,plugin", and a value for each */
-    const struct histogram *histogram;                  /* in place of the value */
-    const uint64_t *bounds;                             /* FACT_BOUNDS of them, in the unit */
+    /* True if there is no value yet. INFO then shows 0, and the metric is omitted. */
+    bool no_sample;
+    /* Label names separated by commas ("kind,plugin"), and one value for each name. */
+    const char *labels, *label_values[FACT_LABELS_MAX];
+    /* If not NULL, the histogram is reported instead of value. */
+    const struct histogram *histogram;
+    /* The STATISTIC_BOUNDS upper bounds of the histogram's buckets, in the statistic's unit. */
+    const uint64_t *bounds;
 };
 
 enum fact_problem {
-    PROBLEM_WARNING, /* it is said, and changes no status: a restart would not help */
-    PROBLEM_WAITING, /* the node is well, but must not be sent clients */
-    PROBLEM_REMOVED  /* it will not serve again */
+    /* The problem is listed, but the status is unchanged, because a restart would not help. */
+    PROBLEM_WARNING,
+    PROBLEM_WAITING, /* The node is healthy, but clients must not be sent to it. */
+    PROBLEM_REMOVED  /* The node will never serve again. */
 };
 
-struct facts { /* a reader; what it leaves NULL it does not want */
+/* A reader of statistics. It leaves an output NULL if it does not need that output. */
+struct facts {
     struct server *server;
     struct text *info;
     void (*metric)(struct facts *facts, const struct fact *fact);
     void (*problem)(struct facts *facts, enum fact_problem problem, const char *sentence);
-    int loaded_percent; /* for /health: set by a module that loads data at the start */
+    /* The progress shown by /health. A module that loads data at startup sets it. */
+    int loaded_percent;
     bool describing;
 };
 
 struct fact_source {
     enum fact_section section;
     void (*state)(struct facts *facts);
-    bool health; /* it may report a problem: every probe calls it, so it must be quick */
+    /* True if the source may report a problem. Every health probe calls it, so it must be fast. */
+    bool health;
 };
 
 /* ---- for sources ----------------------------------------------------------------------------- */
@@ -94,21 +106,25 @@ struct fact_source {
 
 static inline bool facts_if(const struct facts *facts, bool is) { return is || facts->describing; }
 
-/* facts_add - the fact is borrowed.  Values of the same metric and labels add up. */
+/* statistics_add() reports one statistic, which is borrowed for the call. Values with the same
+ * metric name and labels are summed. */
 void facts_add(struct facts *facts, const struct fact *fact);
-/* facts_line - "name:value", for a field of INFO that is no plain number. */
+/* statistics_line() adds a "name:value" line to INFO. Use it for a field that is not a plain
+ * number. */
 void facts_line(struct facts *facts, const char *format, ...) LOOM_PRINTF(2, 3);
-/* facts_zeros - fields that Redis' tools expect, of features that are not here: "name name ...". */
+/* statistics_zeros() adds INFO fields with the value 0. Use it for fields that Redis' tools expect,
+ * of features that LoomCache lacks. The names are separated by spaces. */
 void facts_zeros(struct facts *facts, const char *fields);
-/* facts_problem - a sentence for /health. */
+/* statistics_problem() adds a message to the reasons shown by /health. */
 void facts_problem(struct facts *facts, enum fact_problem problem, const char *format, ...)
     LOOM_PRINTF(3, 4);
 
 /* ---- for readers ----------------------------------------------------------------------------- */
 
-/* facts_read - call the section's sources, in the order of the modules. */
+/* statistics_read() calls all sources of one section, in module order. */
 void facts_read(struct facts *facts, enum fact_section section);
-/* facts_describe - every metric but those of plugins; static.  NULL: no memory.  [init] */
+/* statistics_describe() returns a static array that describes every metric, except the metrics that
+ * plugins create at run time. It returns NULL if memory ran out. [init] */
 const struct describe_metric *facts_describe(struct config *config, size_t *ret_n);
 
 #endif

@@ -1,4 +1,4 @@
-/* host_services.c - see host_services.h. */
+/* This file opens, updates and closes node-wide plugin instances (see host_services.h). */
 #include "core/server/host_services.h"
 
 #include <stdio.h>
@@ -50,7 +50,8 @@ static const void *extension(void *arg, const char *id)
     return found;
 }
 
-/* Returns the instance, which goes after its services: they may call into its memory until then. */
+/* withdraw_services() closes the services and returns the instance. The instance must be destroyed
+ * afterwards, because the services may use its memory until they are closed. */
 static struct plugin_instance *withdraw_services(struct host_services *services)
 {
     struct plugin_instance *instance = services->instance;
@@ -119,7 +120,8 @@ void host_services_update(struct host_services *services)
         const struct loom_option *option = &instance->plugin->options[i];
 
         if (!(option->flags & LOOM_LIVE)) continue;
-        config_lock(config); /* not while changed() runs, which may ask for the metrics */
+        /* The lock is released before the plugin's changed() runs, which may read the metrics. */
+        config_lock(config);
         snprintf(text, sizeof text, "%s", config_find_in(config, section, option->key)->text);
         config_unlock(config);
         option_load(option, instance->self, &is);

@@ -1,7 +1,8 @@
-/* host_services.h - a node-wide plugin instance (an exporter, the discovery) and what the host
- * serves it: "loom.loop/1" (ext_loop.h), and the extensions of the modules.  A function of an
- * extension finds these services by plugin_host_arg().  Thread: [control], but for loop's post().
- */
+/* A struct host_services holds a node-wide plugin instance (an exporter or the discovery plugin)
+ * and the services that the host provides to it. The services are "loom.loop/1" (ext_loop.h) and
+ * the extensions of the modules. An extension's functions get the struct from plugin_host_arg().
+ *
+ * Thread: [control], except for the post() function of "loom.loop/1". */
 #ifndef CORE_SERVER_HOST_SERVICES_H
 #define CORE_SERVER_HOST_SERVICES_H
 
@@ -10,28 +11,34 @@
 #include "core/server/server.h"
 
 struct host_services {
-    struct plugin_instance *instance; /* NULL: empty */
+    struct plugin_instance *instance; /* The plugin instance, or NULL if the struct is empty. */
     struct server *server;
     struct ext_loop *loop;
-    uint32_t digest; /* of the options that are not live, as configured when it was opened */
+    /* A checksum of the options that cannot change at run time, taken when the instance was
+     * opened. */
+    uint32_t digest;
 };
 
-/* host_services_open - an instance with its configured options.  The caller knows its kind, and
- * calls its init().  services must not move until it is closed. */
+/* host_services_open() creates an instance of the plugin with its configured options. The caller
+ * then calls init(), because its signature depends on the kind of plugin. *services must stay at
+ * the same address until it is closed. */
 int host_services_open(struct host_services *services, struct server *server,
                        const struct plugin *plugin, struct error *error);
-/* host_services_failed - init() returned code: put the plugin's sentence into error, take
- * everything away, return a negative code. */
+/* host_services_failed() cleans up after init() has failed with code. It copies the plugin's
+ * message to error, destroys the instance and its services, and returns a negative code. */
 int host_services_failed(struct host_services *services, int code, struct error *error);
-/* host_services_digest - the same now.  They can change while it is not chosen, and still runs. */
+/* host_services_digest() computes the digest from the current configuration. Such options can
+ * change while the plugin is deselected but its instance is still running. */
 uint32_t host_services_digest(const struct host_services *services);
 static inline bool host_services_is_stale(const struct host_services *services)
 {
     return services->digest != host_services_digest(services);
 }
-/* host_services_update - its live options get the configuration's values. */
+/* host_services_update() applies the configured values of the options that can change at run
+ * time. */
 void host_services_update(struct host_services *services);
-/* host_services_close - of one that has started: its fini(), then all of it.  Empty is fine. */
+/* host_services_close() calls fini() of a started instance, and then destroys the instance and its
+ * services. It does nothing if the struct is empty. */
 void host_services_close(struct host_services *services);
 
 #endif

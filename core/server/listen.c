@@ -1,8 +1,8 @@
-/* listen.c - see listen.h.
+/* This file implements the client listeners (see listen.h).
  *
- * When file descriptors run out a listening socket stays readable and would spin: so one descriptor
- * is kept in reserve, given up to accept the client, tell it why, and close it.
- */
+ * When the process runs out of file descriptors, a listening socket stays readable and the loop
+ * would spin. One descriptor is therefore kept in reserve. It is released in order to accept the
+ * client, send it an error and close it. */
 #include "core/server/listen.h"
 
 #include <errno.h>
@@ -20,9 +20,13 @@
 #include "core/server/loop.h"
 
 #define ACCEPTS_PER_TURN 128
-#define NEWCOMERS_MAX 8 /* on their way to a loop: each has a descriptor beyond the limit */
+/* The maximum number of excess connections queued for one loop. Each uses a descriptor beyond
+ * server.max_clients. */
+#define NEWCOMERS_MAX 8
 #define NEWCOMER_TURNS 4
-#define NEWCOMER_WAIT_US 100 /* for that loop; the listener stays readable and would spin */
+/* The sleep while that queue is full. Without it the loop would spin, because the listener stays
+ * readable. */
+#define NEWCOMER_WAIT_US 100
 
 struct listener {
     uv_poll_t poll;
@@ -32,8 +36,10 @@ struct listener {
 
 struct listeners {
     struct server *server;
-    struct listener at[2 * SERVER_LISTENERS_MAX]; /* of server.port, and of the second port */
-    uint32_t n; /* whose handles are open; the last that closes frees all */
+    /* The listeners for server.port and for the second port. */
+    struct listener at[2 * SERVER_LISTENERS_MAX];
+    /* The number of open handles. The struct is freed when the last one has closed. */
+    uint32_t n;
     int reserve_fd;
 };
 
@@ -89,13 +95,14 @@ static uint32_t newcomers_count(const struct server *server)
     return n;
 }
 
-/* A socket that was accepted when all places were taken. */
+/* An excess connection is a socket that was accepted while server.max_clients was reached. */
 struct newcomer {
     int fd;
     uint32_t n_turns;
 };
 
-/* newcomer_place - count it as a client: in a place that has become free, or in a stranger's. */
+/* excess_admit() counts an excess connection as a client, if a slot has become free or an
+ * unauthenticated connection can be closed for it. It returns false otherwise. */
 static bool newcomer_place(struct loop *loop)
 {
     struct server *server = loop->server;
@@ -105,15 +112,18 @@ static bool newcomer_place(struct loop *loop)
         if (__atomic_compare_exchange_n(&server->n_clients, &n, n + 1, false, __ATOMIC_RELAXED,
                                         __ATOMIC_RELAXED))
             return true;
-    conn_serve_turn(loop); /* a connection whose command has been read is no stranger */
+    /* Serve queued input first, so that a connection with a command to run is not closed as
+     * unauthenticated. */
+    conn_serve_turn(loop);
     if (!stranger_displace(loop, LISTEN_NO_PLACE)) return false;
     __atomic_fetch_add(&server->stats.connections_rejected, 1, __ATOMIC_RELAXED);
     __atomic_fetch_add(&server->n_clients, 1, __ATOMIC_RELAXED);
     return true;
 }
 
-/* newcomer_arrives - on the loop's thread.  It waits a few turns before it is refused: places may
- * be held by connections that are about to be read, or to close. */
+/* excess_handle() admits or refuses an excess connection on the loop's thread. It retries for a few
+ * event-loop iterations before refusing, because slots may be held by connections that are about to
+ * be read or closed. */
 static void newcomer_arrives(struct loop *loop, void *arg)
 {
     struct newcomer *newcomer = arg;
@@ -186,7 +196,8 @@ static void accept_some(struct listener *listener)
         if (fd < 0 && (errno == ECONNABORTED || errno == EINTR)) continue;
         if (fd < 0) return;
         METRIC_ADD(server->stats.connections_received, 1);
-        /* Not past the newcomers: they wait for the places that become free. */
+        /* Queued excess connections count too, so that a new connection cannot take a freed slot
+         * ahead of them. */
         if (METRIC_READ(server->n_clients) + newcomers_count(server) >=
             METRIC_READ(server->limits.max_clients))
             newcomer_send(crowded, fd);
@@ -230,10 +241,9 @@ static int bind_to(const struct config_address *address, uint32_t port, uint32_t
     return -1;
 }
 
-static bool absent(int why) /* the machine has no such address family or address */
-{
-    return why == EAFNOSUPPORT || why == EADDRNOTAVAIL;
-}
+/* is_unavailable() returns true if the errno value means that this machine lacks the address or its
+ * address family. */
+static bool absent(int why) { return why == EAFNOSUPPORT || why == EADDRNOTAVAIL; }
 
 int listen_on(struct config_address *address, uint32_t port, uint32_t backlog)
 {
@@ -323,7 +333,7 @@ static void on_listener_closed(uv_handle_t *handle)
     struct listener *listener = handle->data;
     struct listeners *all = listener->all;
 
-    /* Those who were connected, and not taken yet, would be reset. */
+    /* Accept the connections in the kernel's backlog first. Closing the socket would reset them. */
     if (all->server->n_loops > 0) accept_some(listener);
     close(listener->fd);
     if (--all->n == 0) listeners_free(all);

@@ -1,4 +1,5 @@
-/* listen.h - the client listeners, on the control thread: accept, refuse politely, hand over. */
+/* This header declares the client listeners. They run on the control thread, accept connections,
+ * and either pass each to an I/O thread or refuse it with an error message. */
 #ifndef CORE_SERVER_LISTEN_H
 #define CORE_SERVER_LISTEN_H
 
@@ -6,24 +7,31 @@
 
 struct listeners;
 
-/* listeners_open - one per address of server.bind.  Refuses an address beyond loopback while there
- * is no password, unless server.allow_open.  Errors: LOOM_E_CONFIG, LOOM_E_IO, with a sentence.
- * Close them after a failure too.  Nothing is accepted before the control thread's loop runs. */
+/* listeners_open() opens a listener on each address of server.bind. It refuses a non-loopback
+ * address if no password is required, unless server.allow_open is set. No connection is accepted
+ * until the control thread's loop runs.
+ * Ownership: the caller must call listeners_close(), even after a failure.
+ * Errors: LOOM_E_CONFIG, LOOM_E_IO or LOOM_E_NOMEM, with a message. */
 int listeners_open(struct server *server, struct listeners **ret, struct error *error);
-/* listeners_close - accept no more; handles close in the loop's next turns.  NULL is fine. */
+/* listeners_close() stops accepting connections. The handles close in a later event-loop iteration.
+ * listeners may be NULL. */
 void listeners_close(struct listeners *listeners);
 
-/* listen_refuse - tell an accepted socket why, close it, count it.  [any-thread] */
+/* This is the reply to a connection that exceeds server.max_clients. */
 #define LISTEN_NO_PLACE "-ERR max number of clients reached\r\n"
+/* listen_refuse() sends an error message to an accepted socket, closes the socket and counts it as
+ * rejected. [any-thread] */
 void listen_refuse(struct server *server, int fd, const char *sentence);
 
-/* listen_sockaddr - as bind() and connect() take it; returns its length. */
+/* listen_sockaddr() converts an address and a port to the form that bind() and connect() take. It
+ * returns the length of the result. */
 socklen_t listen_sockaddr(const struct config_address *address, uint32_t port,
                           struct sockaddr_storage *ret);
-/* listen_on - a socket bound to the address, or -1 with errno; backlog 0: not listening yet.  Where
- * there is no IPv6, "*" is IPv4's, and *address says so. */
+/* listen_on() returns a socket bound to the address, or -1 with errno set. If backlog is 0, it does
+ * not call listen(). On a machine without IPv6, "*" falls back to 0.0.0.0, and *address is
+ * updated. */
 int listen_on(struct config_address *address, uint32_t port, uint32_t backlog);
-/* listen_set_options - of an accepted socket: no delay, keep-alive.  [any-thread] */
+/* listen_set_options() sets TCP_NODELAY and TCP keepalive on an accepted socket. [any-thread] */
 void listen_set_options(const struct server *server, int fd);
 
 #endif

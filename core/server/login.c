@@ -1,4 +1,4 @@
-/* login.c - see login.h. */
+/* This file forwards authentication and authorization to the ACL module (see login.h). */
 #include "core/server/login.h"
 
 void login_begin(struct conn *conn)

@@ -1,47 +1,54 @@
-/* login.h - as which user a connection works, and whether that user may run a command.
+/* This header declares authentication and authorization: which user a connection is logged in as,
+ * and whether that user may run a command.
  *
- * The users are a module's (plugins/acl), which puts its functions into server->logins.  Whether a
- * new connection must log in at all says server_password_wanted() (server.h).
+ * The users belong to a module (plugins/acl), which installs its functions in server->logins.
+ * server_password_required() in server.h decides whether a new connection must log in.
  *
- * Thread: the connection's loop, but for what is marked.
- */
+ * Thread: the connection's loop, unless marked otherwise. */
 #ifndef CORE_SERVER_LOGIN_H
 #define CORE_SERVER_LOGIN_H
 
 #include "core/server/conn.h"
 
 struct login_ops {
-    /* Without a password, for one who has proved the name otherwise, as by a certificate.
-     * false: there is no such user, or it is off; the connection stays what it was. */
+    /* as() logs the connection in without a password. It is for a client that has proved its name
+     * in another way, such as with a certificate. It returns false, and leaves the connection's
+     * user unchanged, if the user does not exist or is disabled. */
     bool (*as)(struct conn *conn, struct slice name);
-    /* false: the reply has been written, or the command will run again later. */
+    /* by_password() logs the caller's connection in. If it returns false, either an error reply has
+     * been written or the command will run again later. */
     bool (*by_password)(struct call *call, struct slice name, struct slice password);
-    enum execute_way (*judge)(struct call *call); /* the executor's hook */
-    /* The same question for a call that passes by the executor; false may also mean "not now", and
-     * nothing is replied or counted. */
+    /* This is the executor's hook that authorizes a command. */
+    enum execute_way (*judge)(struct call *call);
+    /* permits() authorizes a call that bypasses the executor. It writes no reply and updates no
+     * counter. It also returns false if it cannot decide yet. */
     bool (*permits)(const struct call *call);
     void (*script_refused)(const struct call *script, const struct refusal *refusal);
     void (*end)(struct conn *conn);
-    bool (*exists)(struct server *server, struct slice name); /* [any-thread] */
-    int (*set_password)(struct server *server,
-                        struct error *error); /* server.requirepass' setter */
+    bool (*exists)(struct server *server, struct slice name); /* Any thread may call exists(). */
+    /* set_password() is the setter of server.requirepass. */
+    int (*set_password)(struct server *server, struct error *error);
 };
 
-/* A password is stored as its SHA-256 in hexadecimal: see hash_password in module.h. */
+/* A password is stored as its SHA-256 hash in hexadecimal (see hash_password in module.h). */
 #define LOGIN_HASH_BYTES 64u
-#define LOGIN_HASH_PREFIX "sha256:" /* of server.requirepass, where that is one */
+/* This prefix marks a value of server.requirepass that is a hash. */
+#define LOGIN_HASH_PREFIX "sha256:"
 
-/* login_begin - a connection is new, or reset: it is the default user's, if that needs no password.
- * login_end - before it is reset or closed. */
+/* login_begin() initializes a new or reset connection. The connection is authenticated as the
+ * default user if that user needs no password. */
 void login_begin(struct conn *conn);
+/* login_end() releases the connection's user. Call it before the connection is reset or closed. */
 void login_end(struct conn *conn);
-/* login_name - "default" until it has logged in as another.  Good until its next command; from any
- * thread while the loop's conns_lock is held. */
+/* login_name() returns the name of the connection's user, which is "default" until it logs in as
+ * another user. The string is valid until the connection's next command. Another thread may use it
+ * while holding the loop's conns_lock. */
 const char *login_name(const struct conn *conn);
 
-/* login_judge - execute_hooks.judge. */
+/* login_authorize() is the executor's hook that checks a command against the user's permissions. */
 enum execute_way login_judge(void *loop, struct call *call);
-/* login_script_refused - a command of this script was, on a thread that answers for it. */
+/* login_script_refused() reports that a command of this script was denied by the ACL. It is called
+ * on the thread that replies to the script's client. */
 void login_script_refused(const struct call *script, const struct refusal *refusal);
 
 #endif

@@ -1,4 +1,5 @@
-/* loop.c - see loop.h. */
+/* This file implements an I/O thread: its startup and shutdown, calls posted by other threads, and
+ * periodic housekeeping (see loop.h). */
 #include "core/server/loop.h"
 
 #include <stdio.h>
@@ -18,8 +19,10 @@
 #include "core/server/watchdog.h"
 #include "core/store/object.h"
 
-#define RECLAIM_STEP 256 /* allocations, each a cache miss or two: about 0.2 ms */
-#define IDLE_SWEEP 512   /* connections looked at per tick */
+/* The number of allocations freed per step. Each costs one or two cache misses, so a step takes
+ * about 0.2 ms. */
+#define RECLAIM_STEP 256
+#define IDLE_SWEEP 512 /* The number of connections checked for timeouts per tick. */
 
 struct loop_request {
     struct loop_request *next;
@@ -123,13 +126,15 @@ static void sweep_idle(struct loop *loop)
     loop->idle_cursor = conn;
 }
 
-/* A large value that has gone is freed in steps, with the thread's clients in between. */
+/* on_reclaim() frees large deleted values in small steps, so that the thread can serve clients
+ * between the steps. */
 static void on_reclaim(uv_timer_t *timer)
 {
     if (objects_reclaim(RECLAIM_STEP)) uv_timer_start(timer, on_reclaim, 1, 0);
 }
 
-/* on_housekeeping - expiry and debts of this loop's share of the partitions. */
+/* on_housekeeping() removes expired keys and performs deferred eviction in the partitions that are
+ * assigned to this loop. */
 static void on_housekeeping(uv_timer_t *timer)
 {
     struct loop *loop = timer->data;
@@ -147,8 +152,8 @@ static void on_housekeeping(uv_timer_t *timer)
         expired += store_tick(store, i, loop->now_ms, budget_us / ((n + n_loops - 1) / n_loops));
         behind |= METRIC_READ(store_partition(store, i)->expire_behind);
     }
-    if (loop->queue != NULL)
-        behind = requests_tick(loop, budget_us); /* keys leave by the log there */
+    if (loop->queue != NULL) /* On a node with a WAL, keys are removed through WAL entries. */
+        behind = requests_tick(loop, budget_us);
     pace_stepped(&loop->pace, behind);
     if (behind) uv_timer_start(&loop->catch_up, on_housekeeping, PACE_BEHIND_MS, 0);
     uint64_t ns = loop->pace.ended_ns - start_ns;
@@ -163,7 +168,7 @@ static void on_tick(uv_timer_t *timer)
     struct server *server = loop->server;
 
     if (__atomic_load_n(&server->n_loops, __ATOMIC_ACQUIRE) <= loop->index)
-        return; /* the control thread has not counted this one yet */
+        return; /* The control thread has not yet included this loop in n_loops. */
     if (loop->index == 0) timekeeping_tick(server);
     on_housekeeping(timer);
     sweep_idle(loop);
@@ -295,7 +300,7 @@ void loop_leave(struct loop *loop, void *arg)
 void loop_drain(struct loop *loop, void *arg)
 {
     (void)arg;
-    conn_serve_turn(loop); /* what has arrived is answered */
+    conn_serve_turn(loop); /* Serve the commands that have already been read. */
     for (struct conn *conn = LIST_FIRST(&loop->conns), *next; conn != NULL; conn = next) {
         next = LIST_NEXT(conn, link);
         conn_finish(conn);

@@ -1,7 +1,6 @@
-/* loop.h - one I/O thread: its event loop, its connections, its executor.
+/* A struct loop is one I/O thread, with its event loop, its connections and its executor.
  *
- * Nothing here is touched by another thread, except through loop_post() and what is marked so.
- */
+ * Other threads may use only loop_post() and the members and functions that are marked for them. */
 #ifndef CORE_SERVER_LOOP_H
 #define CORE_SERVER_LOOP_H
 
@@ -12,23 +11,27 @@
 #include "core/server/waker.h"
 #include <sys/queue.h>
 
-#define LOOP_READ_BYTES 65536                   /* room for one read */
-#define LOOP_BUFFER_BYTES (4 * LOOP_READ_BYTES) /* for the reads of one turn */
-#define LOOP_TURN 64                            /* connections served together */
+#define LOOP_READ_BYTES 65536 /* The maximum size of one read. */
+/* The size of the buffer for all reads of one event-loop iteration. */
+#define LOOP_BUFFER_BYTES (4 * LOOP_READ_BYTES)
+#define LOOP_TURN 64 /* The maximum number of connections that are served as one batch. */
 
 struct conn;
-struct conn_requests; /* conn_requests.h */
+struct conn_requests; /* It is described in conn_requests.h. */
 
-struct loop_stats { /* written by the loop, read by any thread (METRIC_READ) */
+/* The counters of one loop. Only the loop writes them. Any thread may read them with
+ * METRIC_READ(). */
+struct loop_stats {
     uint64_t bytes_in, bytes_out;
     uint64_t commands;
     uint64_t protocol_errors, output_overruns, idle_closed;
-    uint64_t n_blocked;          /* clients, now */
-    uint64_t turn_max_ns;        /* longest batch or housekeeping step */
-    uint64_t query_buffer_bytes; /* held by unfinished commands */
+    uint64_t n_blocked;          /* The current number of blocked clients. */
+    uint64_t turn_max_ns;        /* The duration of the longest housekeeping step. */
+    uint64_t query_buffer_bytes; /* The memory held by incomplete commands. */
 };
 
-/* What one connection has sent in this turn, and the key that it probably asks for. */
+/* The input of one connection in this event-loop iteration, and the key that it probably
+ * accesses. */
 struct loop_read {
     struct conn *conn;
     struct slice input;
@@ -36,11 +39,13 @@ struct loop_read {
     bool hinted;
 };
 
-struct loop_strangers {                   /* conn_stranger.h */
-    TAILQ_HEAD(stranger_list, conn) list; /* the oldest first */
+struct loop_strangers { /* The unauthenticated connections of one loop (see conn_unauth.h). */
+    TAILQ_HEAD(stranger_list, conn) list; /* The connections, oldest first. */
     size_t held_bytes;
-    uint32_t n;           /* METRIC_READ() by the control thread */
-    uint32_t n_newcomers; /* atomic: sockets on their way here to take a stranger's place */
+    uint32_t n; /* The length of the list. The control thread reads it with METRIC_READ(). */
+    /* The atomic number of sockets that were accepted beyond server.max_clients and are queued for
+     * this loop, to replace an unauthenticated connection. */
+    uint32_t n_newcomers;
 };
 
 struct loop {
@@ -49,68 +54,89 @@ struct loop {
     pthread_t thread;
     uv_loop_t uv;
     uv_async_t wake;
-    uv_timer_t tick, catch_up; /* the second one while housekeeping is behind */
-    uv_timer_t reclaim;        /* while large values are being freed */
+    uv_timer_t tick, catch_up; /* catch_up runs only while housekeeping has a backlog. */
+    uv_timer_t reclaim;        /* This timer runs while large values are being freed. */
     struct pace pace;
     struct executor executor;
     struct resp_batch batch;
-    struct reply reply;     /* scratch of the turn */
-    struct conn *addressed; /* NULL, or for whom that is being written; only compared */
+    struct reply reply; /* The reply buffer that all connections of the loop share. */
+    /* The connection for which reply is being written, or NULL. The pointer is only compared, never
+     * dereferenced. */
+    struct conn *addressed;
     uv_check_t turn_end;
-    uv_prepare_t before_sleep; /* while a module has asked for it */
-    char *read_buffer;         /* LOOP_BUFFER_BYTES, of which read_used belong to the reads below */
+    /* This handle is active after a module has called loop_before_sleep(). */
+    uv_prepare_t before_sleep;
+    /* A buffer of LOOP_BUFFER_BYTES. Its first read_used bytes hold the input in reads[]. */
+    char *read_buffer;
     uint32_t read_used, n_reads;
     struct loop_read reads[LOOP_TURN];
-    uint64_t now_ms;            /* unix; one reading per turn */
-    pthread_mutex_t conns_lock; /* guards the list, and what CLIENT LIST shows of a connection that
-                                 * is not a plain number: names.  Held for moments. */
-    LIST_HEAD(conn_list, conn) conns; /* all of this loop, newest first */
-    uint32_t n_conns;                 /* atomic for others: how the control thread balances */
-    struct conn *idle_cursor;         /* where the next sweep for idle clients goes on */
+    uint64_t now_ms; /* The Unix time, which loop_time() updates in each iteration. */
+    /* This lock protects conns, and the strings of a connection that CLIENT LIST shows, such as its
+     * name. It is held only briefly. */
+    pthread_mutex_t conns_lock;
+    LIST_HEAD(conn_list, conn) conns; /* All connections of this loop, newest first. */
+    /* The atomic number of connections. The control thread uses it for load balancing. */
+    uint32_t n_conns;
+    /* The connection at which the next sweep for idle clients continues. */
+    struct conn *idle_cursor;
     struct loop_strangers strangers;
-    struct loop_filter *filter; /* conn_filter.h; NULL: no connection has been filtered yet */
+    /* The filter's state (conn_filter.h), or NULL until a connection is filtered. */
+    struct loop_filter *filter;
     struct loop_stats stats;
-    struct submit_queue *queue; /* request_log.h, or NULL; the rest is conn_requests.c's */
+    /* The submit queue (wal_ops.h), or NULL on a node without a WAL. The next four lines belong to
+     * the code in conn_requests.h. */
+    struct submit_queue *queue;
     struct waker queue_waker;
     struct conn_requests *ready, *paused;
-    struct conn_requests *stalled;                 /* wait for a module, or for the store's fence */
-    bool has_stalled;                              /* atomic: requests_wake() wakes the thread */
-    LIST_HEAD(turn_clients, turn_client) yielding; /* conn_turn.h */
+    /* The connections that wait for a module or for the store's fence. */
+    struct conn_requests *stalled;
+    bool has_stalled; /* An atomic flag. If it is true, requests_wake() wakes this thread. */
+    /* The connections that yield to blocked clients (conn_priority.h). */
+    LIST_HEAD(turn_clients, turn_client) yielding;
     pthread_mutex_t post_lock;
     struct loop_request *posted, **posted_tail;
-    struct blocked *woken; /* conn_blocked.h; under post_lock too */
+    /* The blocked clients that have been woken (conn_blocked.h). post_lock protects this list
+     * too. */
+    struct blocked *woken;
 };
 
+/* loop_start() creates a loop and starts its thread. On failure it sets error and returns NULL. */
 struct loop *loop_start(struct server *server, uint32_t index, struct error *error);
-/* loop_set_tick - a request for loop_post(): arg is the new interval of housekeeping in ms. */
+/* loop_set_tick() sets the housekeeping interval to arg, an integer in milliseconds. Run it with
+ * loop_post(). */
 void loop_set_tick(struct loop *loop, void *arg);
-/* Requests too.  loop_leave - close each connection with its next reply; loop_drain - as soon as
- * its replies are out; loop_cut_off - now. */
+/* The next three functions close all connections of the loop, and are run with loop_post().
+ * loop_close_after_next_reply() closes each connection after its next reply. loop_drain() closes
+ * each as soon as its outstanding replies are sent. loop_close_connections() closes them
+ * immediately. */
 void loop_leave(struct loop *loop, void *arg);
 void loop_drain(struct loop *loop, void *arg);
 void loop_cut_off(struct loop *loop, void *arg);
-/* loop_join - close what is left, end the thread.  Others may still post and wake until
- * loop_release(), which frees the loop. */
+/* loop_join() closes the remaining connections and waits for the thread to end. Other threads may
+ * still post to the loop and wake it until loop_release() frees it. */
 void loop_join(struct loop *loop);
 void loop_release(struct loop *loop);
 
-/* loop_time - set now_ms for this turn: nearly free, from the time that the event loop has read. */
+/* loop_time() updates now_ms for this event-loop iteration. It is very cheap, because it uses
+ * libuv's cached time. */
 static inline void loop_time(struct loop *loop)
 {
     METRIC_SET(loop->now_ms, clock_steady_ms(server_clock(loop->server), uv_now(&loop->uv)));
 }
 
-/* loop_before_sleep - tell the modules (module.h) before this thread next waits for events.  It
- * costs no system call, unlike a post to itself. */
+/* loop_before_sleep() makes the loop call the modules' before_sleep hooks (module.h) before it next
+ * waits for events. Unlike a post to the same loop, it needs no system call. */
 void loop_before_sleep(struct loop *loop);
-/* loop_post - run a function on the loop's thread soon.  [any-thread] */
+/* loop_post() queues a call of run() on the loop's thread. It returns 0 or LOOM_E_NOMEM.
+ * [any-thread] */
 int loop_post(struct loop *loop, void (*run)(struct loop *loop, void *arg), void *arg);
-/* loop_post_all - on each of the node's. */
+/* loop_post_all() calls loop_post() for every loop of the node, and ignores failures. */
 void loop_post_all(struct server *server, void (*run)(struct loop *loop, void *arg), void *arg);
 
-/* loop_count_client - one more (1) or fewer (-1), of this loop and of the node.  [any-thread] */
+/* loop_count_client() adds change (1 or -1) to the client counts of this loop and of the node.
+ * [any-thread] */
 void loop_count_client(struct loop *loop, int change);
-/* loop_adopt - hand an accepted socket to this loop.  [any-thread]; on failure fd is closed. */
+/* loop_adopt() passes an accepted socket to this loop. On failure it closes fd. [any-thread] */
 void loop_adopt(struct loop *loop, int fd);
 
 #endif

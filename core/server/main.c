@@ -1,5 +1,6 @@
-/* main.c - the program loomcache: one of run, check, describe, commands, healthcheck, help,
- * version. */
+/* This file has main() of the program loomcache. Depending on the command line, it runs a node,
+ * checks or describes the configuration, lists the commands, probes a running node, or prints the
+ * help or the version. */
 #include <stdio.h>
 
 #include "core/base/log.h"
@@ -10,7 +11,7 @@
 #include "core/server/run.h"
 #include "core/server/watchdog.h"
 
-#define EXIT_CONFIG 2 /* the configuration is not acceptable */
+#define EXIT_CONFIG 2 /* The exit code for an invalid configuration. */
 
 extern char **environ;
 
@@ -20,7 +21,8 @@ static int report_failure(const struct error *error)
     return error->code == LOOM_E_CONFIG ? EXIT_CONFIG : EXIT_START;
 }
 
-/* The runtime may forbid a filter because it has its own: no reason not to start. */
+/* enter_sandbox() treats a failure as a warning only. A container runtime may forbid a seccomp
+ * filter because it has installed its own. */
 static void confine_node(struct config *config)
 {
     struct error error = {0};
@@ -59,6 +61,8 @@ static int run_node(const struct config_args *args)
     return code;
 }
 
+/* run_healthcheck_hook() calls the first healthcheck hook. One always exists, because the admin
+ * plugin provides it and cannot be disabled. */
 static int run_healthcheck_hook(const struct config *config, struct error *error)
 {
     MODULES_EACH (module)
@@ -66,7 +70,8 @@ static int run_healthcheck_hook(const struct config *config, struct error *error
     return error_set(error, LOOM_E_CONFIG, "health check: no loaded plugin implements it");
 }
 
-/* What a container engine asks every few seconds: silent and 0, or a sentence and 1. */
+/* healthcheck() implements --healthcheck, which a container engine runs every few seconds. It
+ * returns 0 silently if the node is alive. Otherwise it prints an error and returns 1. */
 static int healthcheck(const struct config_args *args)
 {
     struct error error = {0};

@@ -1,4 +1,5 @@
-/* module.c - see module.h. */
+/* This file keeps the list of modules and their states, and runs their startup and shutdown steps
+ * (see module.h). */
 #include "core/server/module.h"
 
 #include "core/base/mem.h"

@@ -1,8 +1,8 @@
-/* module.h - all that the server knows of a module: one table, of which every slot may be empty.
- * What a module needs of the server it calls by name.  plugins/README.md is the guide.
+/* A module is an internal plugin. The server calls a module only through its struct module, in
+ * which every hook is optional. A module calls the server's functions directly. plugins/README.md
+ * is the guide.
  *
- * Thread: [control], but for what is marked.
- */
+ * Thread: [control], unless marked otherwise. */
 #ifndef CORE_SERVER_MODULE_H
 #define CORE_SERVER_MODULE_H
 
@@ -16,113 +16,159 @@
 struct audit_event;
 struct conn;
 
-/* Each step is taken by all modules, in their order, before the next.  A failure ends the start. */
+/* The steps of startup. All modules complete one step, in module order, before the next step
+ * begins. A failure aborts the startup. */
 enum module_start {
-    MODULE_PREPARE, /* all commands are known, no port is open: read who may come in */
-    MODULE_OPEN,    /* the store is there, threads are not: take ports, folders, memory */
-    MODULE_ATTACH,  /* the I/O threads run, clients are not accepted yet: start plugins */
-    MODULE_LOAD,    /* signals are heard: begin what takes long (server->n_loading) */
-    MODULE_SERVE,   /* the data are there, commands get them next */
+    MODULE_PREPARE, /* All commands are registered, and no port is open yet. Load the users. */
+    /* The store exists, but the I/O threads do not. Acquire ports, directories and memory. */
+    MODULE_OPEN,
+    MODULE_ATTACH, /* The I/O threads run, but clients are not accepted yet. Start plugins. */
+    /* Signals are handled. Begin long work, such as loading data (see server->n_loading). */
+    MODULE_LOAD,
+    MODULE_SERVE, /* The data is loaded, and commands are about to get access to it. */
     MODULE_STARTS
 };
 
-/* In the reverse order of the modules; also after a start that has failed anywhere. */
+/* The steps of shutdown. They run in reverse module order, also after a startup that failed at any
+ * step. */
 enum module_stop {
-    MODULE_CANCEL, /* before the first phase of a shutdown: give up loading */
-    MODULE_DETACH, /* after its phases, while the I/O threads run: end plugins */
-    MODULE_HALT,   /* the I/O threads have ended and are freed next: end threads that wake them */
-    MODULE_CLOSE,  /* free the rest; the state lives until its libuv handles have closed */
+    MODULE_CANCEL, /* This step runs before the first shutdown phase. Abort loading. */
+    /* This step runs after the shutdown phases, while the I/O threads still run. Stop plugins. */
+    MODULE_DETACH,
+    /* The I/O threads have ended and are about to be freed. Stop the threads that wake them. */
+    MODULE_HALT,
+    /* Free everything else. The module's state remains valid until its libuv handles have
+     * closed. */
+    MODULE_CLOSE,
     MODULE_STOPS
 };
 
 struct module {
     const char *name;
-    size_t state_bytes; /* of module_state(), which begins zeroed */
+    /* The size of the state that module_state() returns. The state starts zeroed. */
+    size_t state_bytes;
 
-    const struct config_table *options;    /* its settings */
-    const struct command *const *commands; /* tables of rows, up to NULL */
-    const struct fact_source *facts;       /* up to a zeroed one */
-    const struct shutdown_phase *phases;   /* likewise */
-    const void *api; /* Its table of functions, for other plugins that run without a server. */
+    const struct config_table *options; /* The module's settings. */
+    /* A NULL-terminated array of tables of command definitions. */
+    const struct command *const *commands;
+    /* The sources of statistics, terminated by a zeroed entry. */
+    const struct fact_source *facts;
+    const struct shutdown_phase *phases; /* The shutdown phases, terminated by a zeroed entry. */
+    /* The module's table of functions, for other plugins that run without a server. */
+    const void *api;
 
-    /* Installs function tables in the core, once per process, before commands are registered. */
+    /* install() installs function tables in the core. It runs once per process, before commands are
+     * registered. */
     void (*install)(void);
     int (*start[MODULE_STARTS])(struct server *server, struct error *error);
     void (*stop[MODULE_STOPS])(struct server *server);
-    void (*reload)(struct server *server); /* SIGHUP, even if the configuration was refused. */
+    /* reload() runs on SIGHUP, even if the new configuration was refused. */
+    void (*reload)(struct server *server);
 
-    /* These run without a server.  check_config makes the checks of --check-config that a start
-     * would make, such as reading files.  healthcheck returns 0 if the configured node is alive. */
+    /* These two hooks run without a server. check_config() makes the checks for --check-config that
+     * a startup would make, such as reading files. healthcheck() returns 0 if the configured node
+     * is alive. */
     int (*check_config)(const struct config *config, struct error *error);
     int (*healthcheck)(const struct config *config, struct error *error);
-    /* Writes the LOGIN_HASH_BYTES digits of login.h.  false: no memory.  [any-thread] */
+    /* hash_password() writes the hash as LOGIN_HASH_BYTES hexadecimal digits (login.h). It returns
+     * false if memory ran out. [any-thread] */
     bool (*hash_password)(struct slice password, char *ret);
 
-    /* Events of the I/O threads, on those; none is on the path of an ordinary command. */
-    void (*tick)(struct server *server, uint64_t every_ms); /* housekeeping of the first thread */
-    void (*stalled)(struct loop *loop); /* from within a long script, or a wait for one: stall.h */
+    /* The following hooks run on the I/O threads. An ordinary command calls none of them. */
+    /* tick() runs with the periodic housekeeping of the first I/O thread. */
+    void (*tick)(struct server *server, uint64_t every_ms);
+    /* script_busy() runs periodically while this thread executes a long script or waits for one
+     * (stall.h). */
+    void (*stalled)(struct loop *loop);
     void (*keys_expired)(struct server *server, uint64_t took_ns);
-    void (*slow_command)(const struct call *call, uint64_t took_ns); /* executor.slow_ns or more */
+    /* slow_command() runs for a command that took at least executor.slow_ns. */
+    void (*slow_command)(const struct call *call, uint64_t took_ns);
     void (*client_closed)(struct server *server, uint64_t client_id);
-    /* Of a connection whose session has a subscriber: its commands run next, and what is written to
-     * the loop's reply goes before their replies; it is reset, or closed. */
+    /* These hooks are for a connection that has pub/sub state (session.subscriber).
+     * subscriber_served() runs before the connection's commands, so anything that it writes to
+     * loop->reply precedes their replies. subscriber_ended() runs when the connection is reset or
+     * closed. */
     void (*subscriber_served)(struct conn *conn);
     void (*subscriber_ended)(struct conn *conn);
-    void (*subscriber_addressed)(struct conn *conn); /* as tracker_addressed, and before it */
-    /* Its user's rights have changed; false: it listens to something that they do not allow. */
+    /* This hook is like tracker_before_reply(), and runs before it. */
+    void (*subscriber_addressed)(struct conn *conn);
+    /* subscriber_is_allowed() runs after the permissions of the connection's user have changed. It
+     * returns false if the connection has a subscription that they no longer allow. */
     bool (*subscriber_is_allowed)(struct conn *conn);
-    void (*before_sleep)(struct loop *loop); /* loop_before_sleep() */
-    /* Of a connection that has a tracker: something is about to be sent to it, and what is written
-     * to the loop's reply goes first; it is reset, or closed. */
+    /* This hook runs when requested with loop_before_sleep(). */
+    void (*before_sleep)(struct loop *loop);
+    /* These hooks are for a connection that uses client-side caching (conn->tracker).
+     * tracker_before_reply() runs before anything is sent to the connection, and anything that it
+     * writes to loop->reply is sent first. tracker_ended() runs when the connection is reset or
+     * closed. */
     void (*tracker_addressed)(struct conn *conn);
     void (*tracker_ended)(struct conn *conn);
-    /* While server_attend() asks for them.  A command that has been checked, before anything else
-     * is done with it; false: it waits, and comes again after requests_wake() and at every tick.
-     * again: it has been let through before.  It may be refused, with false and an error, where
-     * its session waits for nothing.  One that is kept, unchecked, behind one that waits.  One that
-     * EXEC or a script runs. */
+    /* The next three hooks run only while server_set_intercept() has enabled interception.
+     *
+     * command_arrived() runs for a validated command before anything else is done with it. If it
+     * returns false without a reply, the command is held, and is presented again after
+     * requests_wake() and at every tick. It may also refuse the command by writing an error and
+     * returning false, but only if the session has nothing pending. `again` is true if the command
+     * has passed this hook before.
+     *
+     * command_held() runs for a command that is queued, without validation, after a waiting
+     * command. command_nested() runs for a command that EXEC or a script executes. */
     bool (*command_arrived)(struct call *call, bool again);
     void (*command_held)(const struct call *call);
     void (*command_nested)(const struct call *call);
-    /* On a node without a log, after commands that were shown, or have changed what an observer was
-     * told of: what is written to the loop's reply goes behind their replies. */
+    /* client_served() runs on a node without a WAL, after commands that were intercepted or that
+     * caused a change notification (observer.h). Anything that it writes to loop->reply follows
+     * their replies. */
     void (*client_served)(struct conn *conn);
-    /* A module has a message for this node's subscribers. */
+    /* announced() publishes a module's message to the pub/sub subscribers on this node. */
     void (*announced)(struct server *server, const char *channel, const char *text);
-    int (*reset_stats)(struct server *server, struct loop *own); /* CONFIG RESETSTAT */
-    /* An HTTP request on the clients' port: write JSON.  Returns a status, or the sink's error. */
+    /* reset_stats() runs for CONFIG RESETSTAT. own is the calling thread's loop. */
+    int (*reset_stats)(struct server *server, struct loop *own);
+    /* http_page() handles an HTTP request on the client port by writing JSON to out. It returns the
+     * HTTP status, or the sink's negative error code. */
     int (*http_page)(struct server *server, struct slice path, const struct loom_sink *out);
 
-    /* Writes the reference of all commands for `loomcache --commands`; no server runs. */
+    /* document_commands() writes the command reference for `loomcache --commands`. No server is
+     * running. */
     void (*document_commands)(FILE *to);
 
-    /* Called on the client's thread for administrative commands and those about all keys, as the
-     * hooks admit and failed of execute.h.  On false, the hook has written an error reply. */
+    /* These hooks run on the client's thread, for administrative commands and for commands that
+     * affect all keys. They are called by audit_check_command() and audit_on_command_error()
+     * (audit.h). If command_audit() returns false, it has written an error reply. */
     bool (*command_admit)(struct call *call, bool again);
     void (*command_failed)(const struct call *call, struct slice error);
-    /* An event of audit.h, on any thread, with every field filled in; returns as audit_report(). */
+    /* audited() receives an event of audit.h with every field filled in. It may run on any thread.
+     * Its result has the same meaning as that of audit_report(). */
     bool (*audited)(struct server *server, const struct audit_event *event);
 
-    /* For node-wide plugins (host_services.h): the extension of this id, or NULL; and their end. */
+    /* The last three hooks concern node-wide plugins (host_services.h). extension() returns the
+     * extension with this id, or NULL. */
     const void *(*extension)(const char *id);
-    void (*plugins_changed)(struct server *server); /* the choice, or an option: plugins.h */
+    /* plugins_changed() runs after the selection of plugins or one of their options has changed
+     * (plugins.h). */
+    void (*plugins_changed)(struct server *server);
+    /* plugin_closed() runs when an instance is closed, so that the module can release its
+     * resources. */
     void (*plugin_closed)(struct server *server, const void *services);
 };
 
-/* The tables of the loaded internal plugins, in the order of the manifest, up to NULL. */
+/* This NULL-terminated array lists the loaded internal plugins, in the order of the manifest. */
 extern const struct module *modules[];
-/* modules_collect - fill that list after bundled_load(). */
+/* modules_collect() fills the array `modules`. Call it after bundled_load(). */
 void modules_collect(void);
 
 #define MODULES_EACH(m) for (const struct module *const *at_ = modules, *m; (m = *at_); at_++)
 #define MODULES_TELL(event, ...)                                                                   \
     MODULES_EACH (told_) told_->event != NULL ? told_->event(__VA_ARGS__) : (void)0
 
-/* modules_create, modules_free - the states.  LOOM_E_NOMEM: free them all the same. */
+/* modules_create() allocates the state of every module. It returns 0 or LOOM_E_NOMEM. Call
+ * modules_free() in both cases. */
 int modules_create(struct server *server, struct error *error);
 void modules_free(struct server *server);
-void *module_state(const struct server *server, const struct module *module); /* [any-thread] */
+/* module_state() returns the module's state. [any-thread] */
+void *module_state(const struct server *server, const struct module *module);
 
+/* modules_start() runs one startup step of every module, and stops at the first error. */
 int modules_start(struct server *server, enum module_start step, struct error *error);
 void modules_stop(struct server *server, enum module_stop step);
 

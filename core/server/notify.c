@@ -1,4 +1,4 @@
-/* notify.c - see notify.h. */
+/* This file sends state notifications to systemd (see notify.h). */
 #include "core/server/notify.h"
 
 #include <errno.h>
@@ -12,7 +12,8 @@
 
 #define WAIT_S 1
 
-/* "/path", or "@name" for a name that is in no folder: it begins with a zero byte. */
+/* manager_address() parses "/path", or "@name" for an abstract socket, which has an address that
+ * starts with a zero byte. It returns the address length, or 0 if the text is invalid. */
 static socklen_t manager_address(const char *text, struct sockaddr_un *ret)
 {
     size_t n = strlen(text);

@@ -1,9 +1,10 @@
-/* pace.h - how much of a thread's time housekeeping gets.
+/* This header decides how much of a thread's time goes to housekeeping, such as the removal of
+ * expired keys.
  *
- * A small budget per tick while it keeps up.  While it is behind it runs in every turn of the loop,
- * for half as long as the thread has worked for clients since: its share of the thread does not
- * shrink under load, and removing a key costs less than writing it did.
- */
+ * Normally housekeeping gets a small budget per tick. While it has a backlog, it runs in every
+ * event-loop iteration, for half as long as the thread has served clients since the previous step.
+ * Its share of the thread therefore does not shrink under load. That share is enough, because
+ * removing a key costs less than writing it. */
 #ifndef CORE_SERVER_PACE_H
 #define CORE_SERVER_PACE_H
 
@@ -13,10 +14,11 @@
 
 #define PACE_BUDGET_US 2000u
 #define PACE_BUDGET_MAX_US 25000u
-#define PACE_BEHIND_MS 1u /* between two steps, while behind */
+#define PACE_BEHIND_MS 1u /* The delay between two steps while there is a backlog. */
 
 struct pace {
-    uint64_t ended_ns; /* the last step */
+    uint64_t ended_ns; /* The monotonic time at which the last step ended. */
+    /* True if the last step left work undone. */
     bool behind;
 };
 

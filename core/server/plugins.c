@@ -1,4 +1,5 @@
-/* plugins.c - see plugins.h. */
+/* This file starts command plugins, and swaps and reconfigures plugins at run time (see
+ * plugins.h). */
 #include "core/server/plugins.h"
 
 #include "core/base/log.h"
@@ -8,7 +9,9 @@
 #include "core/store/policy.h"
 
 #define LOOK_MS 100u
-#define STEPS_PER_TURN 4u /* of a swap; then a millisecond for the control thread's other work */
+/* The number of steps of a policy swap per timer callback. The control thread then gets 1 ms for
+ * other work. */
+#define STEPS_PER_TURN 4u
 
 /* ---- setters --------------------------------------------------------------------------------- */
 
@@ -57,7 +60,8 @@ int plugins_apply_option(struct server *server, const struct config_key *key, st
     const struct plugin *plugin = key->plugin;
     const struct loom_option *option = options_find(plugin->options, key->row.option.key);
 
-    /* One that is not in use is checked when it is chosen: then all its keys have been set. */
+    /* An unused plugin is validated later, when it is selected. By then all of its keys have been
+     * set. */
     if (!(option->flags & LOOM_LIVE) || !config_uses(server->config, plugin)) return 0;
     int rc = config_check_plugin(server->config, plugin, error);
 

@@ -1,32 +1,36 @@
-/* plugins.h - the node's plugins while it runs: commands, swaps, options that change.
+/* This header manages the plugins of a running node: it starts command plugins, swaps plugins and
+ * changes their options.
  *
- * A swap is a change of a setting (eviction.policy, discovery.plugin, exporter.plugins), so CONFIG
- * SET, PLUGIN SWAP and SIGHUP all come here.  The setter loads the plugin and asks its check(), and
- * tries it in a process of its own (trial.h); a policy is started before the setter returns.
- * The rest is the control thread's: it moves the entries over in steps (store/policy.h), and lets
- * the modules bring their node-wide plugins into line with the settings.
- */
+ * A swap is a change of eviction.policy, discovery.plugin or exporter.plugins, so CONFIG SET,
+ * PLUGIN SWAP and SIGHUP all use these functions. The setter loads the plugin, calls its check(),
+ * and runs a pre-flight check in a separate process (trial.h). A new eviction policy is started
+ * before the setter returns. The control thread does the rest. It moves the entries to the new
+ * policy in steps (store/policy.h), and notifies the modules, which start and stop their node-wide
+ * plugins to match the settings. */
 #ifndef CORE_SERVER_PLUGINS_H
 #define CORE_SERVER_PLUGINS_H
 
 #include "core/config/config_table.h"
 #include "core/server/server.h"
 
-/* plugins_open - start the command plugins and the timer; before the I/O threads.  [control] */
+/* plugins_open() starts the command plugins and the timer that performs swaps. Call it before the
+ * I/O threads start. [control] */
 int plugins_open(struct server *server, struct error *error);
-/* plugins_stop - end the timer.  plugins_close - the commands; after the store.  [control] */
+/* plugins_stop() stops that timer. [control] */
 void plugins_stop(struct server *server);
+/* plugins_close() stops the command plugins. Call it after the store has been closed. [control] */
 void plugins_close(struct server *server);
 
-/* plugins_policy - the configuration's choice, as the store wants it.  With its lock held. */
+/* plugins_policy() returns the configured eviction policy in the form that the store takes. The
+ * configuration's lock must be held. */
 struct store_policy plugins_policy(const struct config *config);
 
-/* plugins_take_back - a node-wide plugin did not start: the key names again what runs.
- * [control] */
+/* plugins_revert_setting() handles a node-wide plugin that failed to start. It logs the error, and
+ * sets the key back to `running`, the names of the plugins that still run. [control] */
 void plugins_take_back(struct server *server, const char *key, const char *running,
                        const struct error *why);
 
-/* Setters: config_table.h. */
+/* These functions are setters of configuration keys (see config_table.h). */
 int plugins_apply_policy(struct server *server, struct error *error);
 int plugins_apply_node_wide(struct server *server, struct error *error);
 int plugins_apply_option(struct server *server, const struct config_key *key, struct error *error);

@@ -1,4 +1,4 @@
-/* process.c - see process.h. */
+/* This file measures and limits the resident memory, and restarts the process (see process.h). */
 #include "core/server/process.h"
 
 #include <inttypes.h>
@@ -11,11 +11,13 @@
 #include "core/base/log.h"
 
 #define RSS_INTERVAL_MS 100
-/* The guard lets go below 98 %: a node at its limit should not change its mind with every look. */
+/* Writes are accepted again only below 98 % of the limit, so that a node near the limit does not
+ * switch at every check. */
 #define RSS_RELEASE(max) ((max) - (max) / 50)
 
-/* Not uv_resident_set_memory(): it closes its file by a bare system call, which the thread
- * sanitizer does not see, and reports as a race with the descriptor's next user. */
+/* uv_resident_set_memory() is avoided because it closes its file with a raw system call.
+ * ThreadSanitizer does not see that call, and reports a race with the next user of the
+ * descriptor. */
 uint64_t process_rss_bytes(void)
 {
     unsigned long long n_pages;
@@ -64,11 +66,13 @@ void process_keep_arguments(char **argv) { kept_argv = argv; }
 
 void process_restart(void)
 {
-    char path[PATH_MAX]; /* by the link's own name the process would be called "exe" */
+    /* The real path is used because executing /proc/self/exe would rename the process to "exe". */
+    char path[PATH_MAX];
     sigset_t none;
 
     if (kept_argv == NULL || uv_exepath(path, &(size_t){sizeof path}) != 0) return;
-    sigemptyset(&none); /* the program inherits the mask of the thread that calls */
+    /* Unblock all signals, because the new program inherits the calling thread's signal mask. */
+    sigemptyset(&none);
     pthread_sigmask(SIG_SETMASK, &none, NULL);
     execv(path, kept_argv);
 }

@@ -1,19 +1,21 @@
-/* process.h - this process, as the kernel knows it.  [any-thread]; a few system calls each. */
+/* This header has functions that measure, limit and restart the current process. Each costs a few
+ * system calls, and any thread may call them unless marked otherwise. */
 #ifndef CORE_SERVER_PROCESS_H
 #define CORE_SERVER_PROCESS_H
 
 #include "core/server/server.h"
 
-/* process_rss_bytes - the resident set; 0: the kernel does not say.  About 10 us. */
+/* process_rss_bytes() returns the resident set size, or 0 if it cannot be read. It takes about 10
+ * us. */
 uint64_t process_rss_bytes(void);
-/* process_guard_rss - until server->rss_guard is closed, have the store refuse writes while the
- * resident set is over storage.rss_max.  [control] */
+/* process_guard_rss() starts the timer server->rss_guard, which makes the store refuse writes while
+ * the resident set exceeds storage.rss_max. The caller closes the timer. [control] */
 void process_guard_rss(struct server *server);
 
-/* process_keep_arguments - those of main(), for process_restart().  [init] */
+/* process_keep_arguments() saves the argv of main() for process_restart(). [init] */
 void process_keep_arguments(char **argv);
-/* process_restart - run the program anew in this process; nothing is flushed.  Returns only if
- * that cannot be done. */
+/* process_restart() executes the program again in this process, without flushing anything. It
+ * returns only on failure. */
 void process_restart(void);
 
 #endif

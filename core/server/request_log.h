@@ -1,9 +1,11 @@
-/* request_log.h - all that the server knows of commands that go through a log: one table.
+/* This header defines the table of functions through which the server sends commands to the
+ * write-ahead log (WAL).
  *
- * A module hands it over in MODULE_OPEN (server->log).  Each I/O thread then has a submit queue, to
- * which it proposes commands; they come back through requests_done(), in any order.  A node without
- * a log has no table and no queues.  Thread: the queue's loop.
- */
+ * A module installs the table in server->wal during MODULE_OPEN. Each I/O thread then has a submit
+ * queue, to which it proposes commands. Completed requests come back through requests_done(), in
+ * any order. A node without a WAL has no table and no queues.
+ *
+ * Thread: the queue's loop, unless marked otherwise. */
 #ifndef CORE_SERVER_REQUEST_LOG_H
 #define CORE_SERVER_REQUEST_LOG_H
 
@@ -12,25 +14,30 @@
 struct loop;
 
 struct request_log {
-    /* open - [control] before the thread starts.  The queue asks for run() by loop->queue_waker,
-     * until mute().  close - [control] after the thread has ended. */
+    /* open() creates the loop's queue before the loop's thread starts. [control] The queue uses
+     * loop->queue_waker to request a call of run(), until stop_waking() is called. close() frees
+     * the queue after the thread has ended. [control] */
     struct submit_queue *(*open)(struct loop *loop, struct error *error);
     void (*mute)(struct submit_queue *queue);
     void (*close)(struct submit_queue *queue);
-    /* propose - what becomes of this command.  EXECUTE_TAKEN: *ret is its request, gathered or
-     * (refused) done already; NULL: the reply has been written instead. */
+    /* propose() decides whether the command runs now, is held or is taken by the queue. With
+     * EXECUTE_TAKEN, *ret is the new request, which is either queued or already completed with an
+     * error. *ret is NULL if the reply was written directly instead. */
     enum execute_way (*propose)(struct submit_queue *queue, struct call *call,
                                 const struct store_key *key, struct promise **ret);
-    /* turn - what is gathered goes to the log; cheap when there is nothing.  run - what is done
-     * comes back.  tick - housekeeping; true: work is left. */
+    /* flush() submits the queued requests to the WAL, and is cheap if there are none. run() returns
+     * the completed requests to the loop. tick() does periodic housekeeping, and returns true if
+     * work remains. */
     void (*turn)(struct submit_queue *queue, uint64_t now_ms);
     void (*run)(struct submit_queue *queue, uint64_t now_ms);
     bool (*tick)(struct submit_queue *queue, uint64_t now_ms, uint32_t budget_us);
-    /* applies - do the changes of this partition reach this node's store?  congested - too much is
-     * under way: stop reading from clients. */
+    /* applies() returns true if this node's store applies the writes of this partition. */
     bool (*applies)(const struct submit_queue *queue, const struct partition *p);
+    /* congested() returns true if too many requests are in progress, so that the loop must stop
+     * reading from clients. */
     bool (*congested)(const struct submit_queue *queue);
-    /* Of a request that is done.  conclude - before its reply: what it means for the session. */
+    /* These two functions take a completed request. conclude() applies its effects to the session,
+     * and is called before the reply is sent. */
     void (*conclude)(struct promise *request, struct session *session);
     void (*free)(struct promise *request);
 };

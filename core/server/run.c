@@ -1,4 +1,4 @@
-/* run.c - see run.h. */
+/* This file runs the control thread's event loop and handles signals (see run.h). */
 #include "core/server/run.h"
 
 #include <signal.h>
@@ -18,10 +18,11 @@ struct runner {
     struct server *server;
     uv_signal_t term, interrupt, hangup;
     struct shutdown shutdown;
-    int code; /* the program's */
+    int code; /* The exit code of the program. */
 };
 
-/* The one wake-up that may come from another thread (SHUTDOWN). */
+/* server_stop() uses this handle to wake the control thread, because SHUTDOWN calls it from another
+ * thread. */
 static uv_async_t stop_wake;
 
 void server_stop(struct server *server, const char *why)
@@ -31,7 +32,7 @@ void server_stop(struct server *server, const char *why)
     uv_async_send(&stop_wake);
 }
 
-/* Not worth ending for: the manager will find out in its own way. */
+/* A failed notification to systemd is logged and otherwise ignored. */
 static void tell_manager(const char *lines)
 {
     struct error error;
@@ -73,20 +74,22 @@ static void on_hangup(uv_signal_t *handle, int number)
     struct error error;
 
     (void)number;
-    config_lock(runner->server->config); /* the log's file may have been moved away */
+    /* Reopen the log file, because it may have been rotated. */
+    config_lock(runner->server->config);
     if (server_apply_log(runner->server, &error) != 0) LOG_ERROR("config", "%s", error.text);
     config_unlock(runner->server->config);
     if (!audit_report(runner->server, &event, "SIGHUP: reading the configuration again")) {
         LOG_ERROR("config", "%s; nothing was changed", AUDIT_REFUSAL);
     } else if (config_reload(runner->server->config, log_reload, NULL, &error) != 0) {
         LOG_ERROR("config", "%s; nothing was changed", error.text);
-        event.outcome = AUDIT_FAILED; /* not the sentence: it may show a misplaced secret */
+        /* The audit event omits the error message, which might contain a misplaced secret. */
+        event.outcome = AUDIT_FAILED;
         audit_report(runner->server, &event, "SIGHUP: the configuration is not acceptable");
     }
     MODULES_TELL(reload, runner->server);
 }
 
-/* ---- the run --------------------------------------------------------------------------------- */
+/* ---- signal handles -------------------------------------------------------------------------- */
 
 static void watch_signals(struct runner *runner)
 {
@@ -104,7 +107,8 @@ static void watch_signals(struct runner *runner)
 
 static void on_runner_handle_closed(uv_handle_t *handle) { --*(int *)handle->data; }
 
-/* The handles live on the stack of server_run(): wait until the loop has let go of them. */
+/* close_handles() waits until libuv has released the handles, because they are on the stack of
+ * server_run(). */
 static void close_handles(struct runner *runner)
 {
     uv_handle_t *const handles[] = {(uv_handle_t *)&runner->term, (uv_handle_t *)&runner->interrupt,
@@ -119,7 +123,7 @@ static void close_handles(struct runner *runner)
     while (open > 0) uv_run(&runner->server->uv, UV_RUN_NOWAIT);
 }
 
-/* ---- the data -------------------------------------------------------------------------------- */
+/* ---- loading and serving --------------------------------------------------------------------- */
 
 static void cannot_serve(struct server *server, const char *what, const struct error *error)
 {
@@ -152,7 +156,8 @@ static void begin_serving(struct server *server)
 
 void server_loaded(struct server *server, const struct error *failure)
 {
-    if (METRIC_READ(server->stopping)) return; /* given up, or just too late */
+    /* Shutdown began during loading: do not start serving. */
+    if (METRIC_READ(server->stopping)) return;
     if (failure != NULL) cannot_serve(server, "the data cannot be read", failure);
     else if (--server->n_loading == 0) begin_serving(server);
 }

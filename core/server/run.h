@@ -1,23 +1,28 @@
-/* run.h - the node from start to end: what main() calls, and what signals do. */
+/* This header declares the functions that main() calls to start, run and stop a node. */
 #ifndef CORE_SERVER_RUN_H
 #define CORE_SERVER_RUN_H
 
 #include "core/server/server.h"
 
-/* server_open - everything, in order.  After a failure server_close() takes down what stands. */
+/* server_open() starts all components of the node in order. After a failure, call server_close() to
+ * stop the components that did start. */
 int server_open(struct server *server, struct config *config, struct error *error);
 void server_close(struct server *server);
 
-/* server_register_commands - every room's rows into the one table; a second time is nothing to do.
- */
+/* server_register_commands() registers the commands of the core and of all bundled plugins in the
+ * global command table. A second call does nothing. */
 int server_register_commands(struct error *error);
 
-#define EXIT_START 1  /* the node cannot start: a port is taken, no memory, data it cannot read */
-#define EXIT_BROKEN 3 /* it cannot go on without breaking a promise about its data */
+/* The exit code if the node cannot start, for example because a port is in use, memory ran out or
+ * the data is unreadable. */
+#define EXIT_START 1
+/* The exit code if the node cannot continue without violating a guarantee about its data. */
+#define EXIT_BROKEN 3
 
-/* server_run - bring back what is on disk, serve until a signal, SHUTDOWN or server_stop(), and
- * stop in order (shutdown.h); returns the exit code: 0, EXIT_START when the data cannot be read, or
- * SHUTDOWN_EXIT_LATE.  server_close() is the last phase. */
+/* server_run() recovers the data from disk and serves clients until a signal, SHUTDOWN or
+ * server_stop(). It then runs the shutdown phases (shutdown.h), except for the last, which is
+ * server_close(). It returns the exit code: 0, EXIT_START if the data cannot be read, or
+ * SHUTDOWN_EXIT_LATE. */
 int server_run(struct server *server);
 
 #endif

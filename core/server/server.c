@@ -1,4 +1,5 @@
-/* server.c - putting the node together and taking it apart; see server.h. */
+/* This file opens and closes the components of a node, and applies changes of the server's settings
+ * (see server.h). */
 #include "core/server/server.h"
 
 #include <inttypes.h>
@@ -55,15 +56,18 @@ int server_apply_limits(struct server *server, struct error *error)
     return 0;
 }
 
-/* Descriptors of the node itself, beside two for each group: its file of a snapshot that is
- * written, and the log where a member reads it. */
+/* The number of file descriptors reserved for the node itself. Two more are reserved per Raft
+ * group: one for a snapshot that is being written, and one for reading the WAL on behalf of another
+ * member. */
 #define FILES_OWN 256
 
-/* clients_max - as many as are wanted, or as leave the node itself enough descriptors: it must not
- * run out of them for a crowd's sake.  Raises the limit as far as that goes. */
+/* clients_max() returns the number of clients to allow. That is `wanted`, or fewer if the node
+ * would otherwise run out of descriptors for its own files. It first raises the limit on open files
+ * as far as is needed and permitted, and stores that limit in *ret_files. */
 static uint32_t clients_max(const struct server *server, uint32_t wanted, uint64_t *ret_files)
 {
-    /* Its folder may have more groups than cluster.groups says, but not more than partitions. */
+    /* The data directory may have more Raft groups than cluster.groups, but never more groups than
+     * partitions. */
     rlim_t own = FILES_OWN + 2 * server->config->storage.partitions, files = wanted + own;
     struct rlimit limit;
 
@@ -166,8 +170,9 @@ int server_register_commands(struct error *error)
 {
     static const struct command *const tables[] = {command_rows_blocking, command_rows_transaction};
 
-    if (command_count() > 0) return 0; /* a second server in one process: tests */
-    if (bundled_load("", error) != 0) return error->code; /* if no configuration has done it */
+    if (command_count() > 0) return 0; /* Tests run several servers in one process. */
+    /* Load the bundled plugins, unless loading a configuration has already done so. */
+    if (bundled_load("", error) != 0) return error->code;
     modules_collect();
     int rc = 0;
 
@@ -209,8 +214,9 @@ int server_open(struct server *server, struct config *config, struct error *erro
     if (rc == 0) rc = open_store(server, error);
     if (rc == 0) rc = modules_create(server, error);
     if (rc == 0) rc = modules_start(server, MODULE_PREPARE, error);
-    LOOM_ASSERT(rc != 0 || server->logins != NULL); /* no program is without its users */
-    /* The ports before the threads: a port that is taken should be known at once. */
+    /* The ACL plugin is always loaded, and it has set logins. */
+    LOOM_ASSERT(rc != 0 || server->logins != NULL);
+    /* Open the ports before starting the threads, so that a port in use is reported early. */
     if (rc == 0) rc = listeners_open(server, &server->listeners, error);
     if (rc == 0) rc = modules_start(server, MODULE_OPEN, error);
     if (rc == 0) rc = start_loops(server, error);
@@ -236,14 +242,16 @@ void server_close(struct server *server)
     if (server->rss_guard.data != NULL) uv_close((uv_handle_t *)&server->rss_guard, NULL);
     plugins_stop(server);
     modules_stop(server, MODULE_DETACH);
-    /* The log's thread wakes loops, and loops wake each other: none goes before all have ended. */
+    /* The WAL thread wakes the loops, and the loops wake each other. No loop is therefore freed
+     * until all of these threads have ended. */
     for (uint32_t i = 0; i < server->n_loops; i++) loop_join(server->loops[i]);
     modules_stop(server, MODULE_HALT);
     for (uint32_t i = 0; i < server->n_loops; i++) loop_release(server->loops[i]);
     server->n_loops = 0;
     modules_stop(server, MODULE_CLOSE);
     shutdown_safe();
-    while (uv_run(&server->uv, UV_RUN_NOWAIT) != 0) continue; /* handles that are closing */
+    /* Let libuv finish closing the handles. */
+    while (uv_run(&server->uv, UV_RUN_NOWAIT) != 0) continue;
     modules_free(server);
     store_close(server->store);
     plugins_close(server);

@@ -1,12 +1,13 @@
-/* server.h - the running node: what main() puts together, in order, and takes apart in reverse.
+/* A struct server is the running node. main() opens its components in order and closes them in
+ * reverse order. There are two kinds of threads.
  *
- *   control thread (main): signals, listening and accepting, health, metrics, discovery, timers
- *   I/O threads (loop.h):  connections, commands, housekeeping of their share of the partitions
+ * - The control thread (main) handles signals, listeners, health checks, metrics, discovery and
+ *   timers.
+ * - The I/O threads (loop.h) handle connections, commands, and the housekeeping of their share of
+ *   the partitions.
  *
- * The control thread accepts and hands each connection to the I/O thread with the fewest.  From
- * then on the connection never leaves that thread, and no request is ever handed from thread to
- * thread.
- */
+ * The control thread passes each accepted connection to the I/O thread with the fewest connections.
+ * The connection stays on that thread, and no request is ever passed from one thread to another. */
 #ifndef CORE_SERVER_SERVER_H
 #define CORE_SERVER_SERVER_H
 
@@ -22,12 +23,14 @@
 #define SERVER_LOOPS_MAX 64
 #define SERVER_LISTENERS_MAX 16
 #define SERVER_MODULES_MAX 32
-#define SERVER_REDIS_VERSION "7.2.4" /* what clients compare before they use a command */
+/* The Redis version that the node reports. Clients check it before they use a command. */
+#define SERVER_REDIS_VERSION "7.2.4"
 
 struct loop;
 struct listeners;
 
-/* What hot code needs of the live configuration: relaxed atomics, written by the setters. */
+/* Copies of the settings that hot paths need and that can change at run time. The setters write
+ * them, and all accesses are relaxed atomics. */
 struct server_limits {
     uint32_t max_clients;
     uint64_t query_buffer_max, bulk_max, inline_max, output_buffer_max;
@@ -35,79 +38,108 @@ struct server_limits {
     uint32_t idle_timeout_ms, login_timeout_ms, tcp_keepalive_ms, turn_max_ms;
 };
 
-struct server_stats { /* control thread's, and the loops' summed: see loop_stats in loop.h */
+/* Node-wide counters. The counters of each I/O thread are in struct loop_stats (loop.h). */
+struct server_stats {
     uint64_t connections_received, connections_rejected;
-    uint64_t audit_events; /* of audit.h */
+    uint64_t audit_events; /* The number of events reported through audit.h. */
 };
 
 struct server {
     struct config *config;
     struct store *store;
-    uv_loop_t uv; /* the control thread's */
+    uv_loop_t uv; /* The event loop of the control thread. */
     struct loop *loops[SERVER_LOOPS_MAX];
-    uint32_t n_loops; /* atomic while the threads start: how many have */
+    /* The number of I/O threads that have started. It is accessed atomically during startup. */
+    uint32_t n_loops;
     struct server_limits limits;
-    struct server_stats stats;     /* audit_events: atomic add, any thread */
-    uint64_t started_ms;           /* unix */
-    struct clock_steady clocks[2]; /* the second one once the log has said how late it was */
-    int64_t known_skew_s[2];       /* of each, at the last look: timekeeping.h */
-    const char *clock_dir;         /* where the second one's skew is kept */
-    uint32_t clock;                /* atomic: which one */
-    uint64_t next_client_id;       /* atomic */
-    uint32_t n_clients;            /* atomic: connections alive */
+    struct server_stats stats; /* Any thread may add to stats.audit_events atomically. */
+    uint64_t started_ms;       /* The Unix time of the start. */
+    /* clocks[0] is used from the start. clocks[1] replaces it once recovery has found the newest
+     * timestamp in the WAL. */
+    struct clock_steady clocks[2];
+    /* The offset of each clock from the system clock at the last check (timekeeping.h). */
+    int64_t known_skew_s[2];
+    const char *clock_dir;   /* The directory in which the offset of clocks[1] is saved. */
+    uint32_t clock;          /* The atomic index of the active element of clocks. */
+    uint64_t next_client_id; /* An atomic counter for client ids. */
+    uint32_t n_clients;      /* The atomic number of open connections. */
     char run_id[41];
-    struct listeners *listeners;          /* listen.h; NULL once the node stops */
-    const struct conn_filter_ops *filter; /* conn_filter.h; NULL: all connections are plain */
-    const struct tls_api *tls;            /* for plugins, opaque here; NULL: TLS is disabled */
-    struct certificates *certificates;    /* the state behind that table */
-    const struct request_log *log; /* request_log.h; NULL: volatile, nothing is kept on disk */
-    const struct broadcast_ops *broadcast; /* in a cluster */
-    struct replica *replica;               /* what is behind the first of them; opaque here */
-    struct cluster *cluster;               /* likewise, the second; NULL: a standalone node */
-    bool routes_reads;                     /* they go to the submit queue too; set in MODULE_OPEN */
-    void *module_states[SERVER_MODULES_MAX]; /* module.h */
+    /* The client listeners (listen.h), or NULL once shutdown has begun. */
+    struct listeners *listeners;
+    /* The connection filter (conn_filter.h), or NULL if all connections are plaintext. */
+    const struct conn_filter_ops *filter;
+    /* The TLS functions for plugins, or NULL if TLS is disabled. The core does not use them. */
+    const struct tls_api *tls;
+    struct certificates *certificates; /* The state that the functions in tls operate on. */
+    /* The interface to the WAL (wal_ops.h), or NULL on an in-memory node. */
+    const struct request_log *log;
+    /* The interface for messages to other nodes. It is set only in a cluster. */
+    const struct broadcast_ops *broadcast;
+    struct replica *replica; /* The WAL plugin's state, which is opaque to the core. */
+    /* The cluster plugin's opaque state, or NULL on a standalone node. */
+    struct cluster *cluster;
+    /* True if reads go through the submit queue too. It is set in MODULE_OPEN. */
+    bool routes_reads;
+    void *module_states[SERVER_MODULES_MAX]; /* The state of each module (module.h). */
     uint32_t n_modules;
-    uint32_t n_loading;     /* modules that will call server_loaded(); counted in MODULE_OPEN */
-    uint64_t plugin_now_ms; /* what node-wide plugins see as the time */
-    struct plugin_instance *command_plugins[CONFIG_COMMANDS_MAX]; /* plugins.h, as the next four */
+    /* The number of modules that have yet to call server_loaded(). They increment it in
+     * MODULE_OPEN. */
+    uint32_t n_loading;
+    uint64_t plugin_now_ms; /* The current Unix time as node-wide plugins see it. */
+    /* This member and the next four belong to plugins.c. */
+    struct plugin_instance *command_plugins[CONFIG_COMMANDS_MAX];
     uint32_t n_command_plugins, next_to_swap;
-    bool plugins_changed; /* atomic */
+    bool plugins_changed; /* An atomic flag that is set when node-wide plugins must be updated. */
     uv_timer_t plugins_timer;
-    uv_timer_t rss_guard;           /* process.h */
-    const struct login_ops *logins; /* login.h; set in MODULE_PREPARE */
-    bool password_wanted;           /* atomic; likewise */
-    uint32_t expire_paused;         /* atomic: DEBUG SET-ACTIVE-EXPIRE 0 */
-    uint64_t paused_until_ms;       /* atomic: CLIENT PAUSE, by clock_boot_ms(); no key expires */
-    uint32_t stopping;              /* atomic: a shutdown is under way */
-    uint32_t stop_save;             /* atomic: it was asked to take a snapshot */
-    bool is_attached;               /* atomic: every module is; they get ticks from then on */
-    uint32_t serving;               /* atomic: clients may come; what /readyz says */
+    uv_timer_t rss_guard; /* The timer that enforces storage.rss_max (process.h). */
+    /* The ACL module's functions (login.h). They are set in MODULE_PREPARE. */
+    const struct login_ops *logins;
+    /* An atomic flag that is true if new connections must log in. It is first set in
+     * MODULE_PREPARE. */
+    bool password_wanted;
+    uint32_t expire_paused; /* An atomic flag that DEBUG SET-ACTIVE-EXPIRE 0 sets. */
+    /* The atomic end time of CLIENT PAUSE, on the clock of clock_boot_ms(). No key expires before
+     * then. */
+    uint64_t paused_until_ms;
+    uint32_t stopping;  /* An atomic flag that is set when shutdown begins. */
+    uint32_t stop_save; /* An atomic flag that is set if the shutdown must take a snapshot. */
+    /* An atomic flag that is set when MODULE_ATTACH is complete. The modules get ticks from then
+     * on. */
+    bool is_attached;
+    /* An atomic flag that is set while the node is ready for clients. /readyz reports it. */
+    uint32_t serving;
 };
 
-/* server_of - the node that runs a call.  Not for commands that a log may hold: what they do
- * depends on the store and their arguments only. */
+/* server_of() returns the node that runs a call. Commands that can be written to the WAL must not
+ * use it, because their effect may depend only on the store and their arguments. */
 static inline struct server *server_of(const struct call *call) { return call->executor->owner; }
 
-/* server_clock - the node's time for stamps and expiry, by the event loop's clock. */
+/* server_clock() returns the clock for timestamps and expiry. It converts the event loop's
+ * monotonic time to the node's time. */
 static inline const struct clock_steady *server_clock(const struct server *server)
 {
     return &server->clocks[__atomic_load_n(&server->clock, __ATOMIC_ACQUIRE)];
 }
 
-/* server_uptime_ms - 0 if the wall clock was set back before the start. */
+/* server_uptime_ms() returns the time since the start, or 0 if the wall clock has been set back to
+ * before the start. */
 uint64_t server_uptime_ms(const struct server *server);
-/* server_loaded - a module has its data, or (failure is not NULL) cannot get them.  Until the last
- * one has, commands that need data are answered -LOADING.  [control] */
+/* server_loaded() is called by a module when it has loaded its data, or with the error in failure
+ * if it cannot. Commands that need data get -LOADING until every such module has succeeded.
+ * [control] */
 void server_loaded(struct server *server, const struct error *failure);
-/* server_attend - whether modules are shown every command (module.h), for this reason.  While there
- * is none it costs a command one branch.  [any-thread] */
+/* The reasons for intercepting commands. They are bits, so several can be active together. */
 enum attention { ATTEND_PAUSE = 1, ATTEND_MONITOR = 2, ATTEND_TRACKING = 4, ATTEND_TIER = 8 };
+/* server_set_intercept() switches one reason on or off. While any reason is on, every command is
+ * passed to the modules' command_arrived hooks (module.h). Otherwise interception costs one branch
+ * per command. [any-thread] */
 void server_attend(struct server *server, enum attention reason, bool on);
-/* server_stop - ask for an orderly shutdown; [any-thread], returns at once. */
+/* server_stop() requests an orderly shutdown and returns immediately. The reason is logged.
+ * [any-thread] */
 void server_stop(struct server *server, const char *why);
-/* server_password_wanted - must a new connection log in?  [any-thread] */
+/* server_password_required() returns true if a new connection must log in. [any-thread] */
 bool server_password_wanted(const struct server *server);
-/* Setters of live keys: config_table.h. */
+/* These functions are the setters of keys that can change at run time (see config_table.h). */
 int server_apply_limits(struct server *server, struct error *error);
 int server_apply_max_clients(struct server *server, struct error *error);
 int server_apply_log(struct server *server, struct error *error);

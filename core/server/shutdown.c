@@ -1,4 +1,4 @@
-/* shutdown.c - see shutdown.h. */
+/* This file runs the shutdown phases, and defines the server's own phases (see shutdown.h). */
 #include "core/server/shutdown.h"
 
 #include <inttypes.h>
@@ -15,13 +15,18 @@
 #include "core/server/module.h"
 
 #define PHASES_MAX 64
-#define POLL_MS 5        /* how often a phase that waits is asked whether it is over */
-#define ASK_MS 100       /* for clients to ask once more, and learn that we stop */
-#define OWED_MS 100      /* for what earlier phases have answered, before connections are cut */
-#define CLIENTS_MS 10000 /* a command that runs now may be a long one */
+#define POLL_MS 5 /* The interval at which a waiting phase is polled. */
+/* The time for active clients to send one more command and be disconnected cleanly with its
+ * reply. */
+#define ASK_MS 100
+/* The time for clients to receive the replies that earlier phases produced, before their
+ * connections are closed. */
+#define OWED_MS 100
+/* The time limit for a running command to finish. It is long, because commands can be slow. */
+#define CLIENTS_MS 10000
 #define CLEANUP_S 10
 
-/* Of this program, by rank; the final cleanup comes after them. */
+/* All phases of this program, sorted by rank. The final cleanup is not in the array. */
 static const struct shutdown_phase *phases[PHASES_MAX];
 static size_t n_phases;
 
@@ -41,8 +46,9 @@ static void log_phase(enum loom_log_level level, size_t number, uint64_t begun_n
            (clock_monotonic_ns() - begun_ns) / 1000000, *how ? ", " : "", how);
 }
 
-/* A disk that does not answer, a command that does not end: the log is whole at every moment, and
- * more than waiting cannot be done. */
+/* exit_on_timeout() ends the process when a phase is stuck, for example on a hung disk or an
+ * endless command. Nothing else can be done, and exiting is safe because the WAL is consistent at
+ * every moment. */
 static void exit_late(const struct shutdown *s)
 {
     log_phase(LOOM_LOG_ERROR, s->n_begun, s->begun_ns, "it does not end: exiting at once");
@@ -60,7 +66,7 @@ static uint32_t stop_accepting(struct shutdown *s)
     return 0;
 }
 
-/* True once: when the time that clients were given has passed. */
+/* grace_ends() returns true exactly once, when the clients' grace period has passed. */
 static bool grace_ends(struct shutdown *s)
 {
     if (s->grace_until_ms == 0 || uv_now(&s->server->uv) < s->grace_until_ms) return false;
@@ -68,8 +74,8 @@ static bool grace_ends(struct shutdown *s)
     return true;
 }
 
-/* A client that asks again soon gets the end of the connection with its reply: nothing is lost.  To
- * close at once would drop what is being asked at this moment. */
+/* drain_clients() first lets each active client send one more command, and closes its connection
+ * together with the reply. Closing immediately would lose the commands that are in transit. */
 static uint32_t drain_clients(struct shutdown *s)
 {
     struct server *server = s->server;
@@ -93,7 +99,8 @@ static bool clients_drained(struct shutdown *s, bool late)
     return n_clients == 0;
 }
 
-/* The loop goes on, so that its counters can be read, but does nothing by itself any more. */
+/* end_housekeeping() stops the loop's periodic work. The loop keeps running, so that its counters
+ * can still be read. */
 static void end_housekeeping(struct loop *loop, void *arg)
 {
     struct shutdown *s = arg;
@@ -102,7 +109,8 @@ static void end_housekeeping(struct loop *loop, void *arg)
     __atomic_fetch_sub(&s->n_busy_loops, 1, __ATOMIC_RELEASE);
 }
 
-/* Flushing the log may have answered some clients: they get a moment to take it. */
+/* close_clients() gives the remaining clients a short time to receive their replies, because
+ * flushing the WAL may have completed some of their requests. */
 static uint32_t close_clients(struct shutdown *s)
 {
     struct server *server = s->server;
@@ -123,7 +131,8 @@ static bool clients_closed(struct shutdown *s, bool late)
     uint32_t n_clients = METRIC_READ(server->n_clients);
 
     if (n_clients == 0 && __atomic_load_n(&s->n_busy_loops, __ATOMIC_ACQUIRE) == 0) return true;
-    /* A command that does not end holds its thread, and later phases want all of them at rest. */
+    /* An endless command occupies its thread, and the later phases need all I/O threads to be
+     * idle. */
     if (late) exit_late(s);
     if (n_clients == 0 || !grace_ends(s)) return false;
     shutdown_say(s, "clients cut off: %u", n_clients);
@@ -138,7 +147,7 @@ static const struct shutdown_phase own_phases[] = {
     {0},
 };
 
-/* ---- one after the other --------------------------------------------------------------------- */
+/* ---- running the phases ---------------------------------------------------------------------- */
 
 static void begin_phase(struct shutdown *s)
 {
@@ -149,7 +158,8 @@ static void begin_phase(struct shutdown *s)
     s->deadline_ms = uv_now(&s->server->uv) + phases[s->n_begun++]->begin(s);
 }
 
-/* Ends every phase that is over, and begins the next. */
+/* advance_phases() ends the current phase if it is complete and begins the next, until a phase has
+ * to wait. */
 static void advance_phases(uv_timer_t *timer)
 {
     struct shutdown *s = timer->data;
@@ -189,7 +199,8 @@ static void on_worked(uv_work_t *request, int status)
 void shutdown_work(struct shutdown *s, void (*work)(struct shutdown *s))
 {
     s->work = work;
-    uv_queue_work(&s->server->uv, &s->request, on_work, on_worked); /* fails without on_work only */
+    /* uv_queue_work() fails only if its work callback is NULL. */
+    uv_queue_work(&s->server->uv, &s->request, on_work, on_worked);
 }
 
 static void insert_phases(const struct shutdown_phase *phase)

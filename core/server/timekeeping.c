@@ -1,4 +1,5 @@
-/* timekeeping.c - see timekeeping.h. */
+/* This file tracks and saves the skew between the steady clock and the system clock (see
+ * timekeeping.h). */
 #include "core/server/timekeeping.h"
 
 #include <errno.h>
@@ -12,11 +13,14 @@
 #define CLOCK_FILE "clock"
 #define CLOCK_HEAD "loomcache clock 1 skew_s "
 #define SKEW_MAX_S (INT64_C(1) << 40)
-#define AHEAD_MS 1000 /* of a log, that is worth a warning */
-#define READING_MS 50 /* between two clocks' readings that count as one moment */
+/* A warning is logged if the WAL's newest timestamp is further ahead of the clock than this. */
+#define AHEAD_MS 1000
+/* Clock readings count as simultaneous if they are at most this far apart. */
+#define READING_MS 50
 
 struct moment {
-    uint64_t wall_ms, boot_ms, loop_ms; /* the last as the event loops count */
+    /* loop_ms is on the monotonic clock that the event loops use. */
+    uint64_t wall_ms, boot_ms, loop_ms;
 };
 
 static struct moment moment_now(void)
@@ -45,7 +49,8 @@ int64_t timekeeping_skew_s(const struct executor *x)
 
 /* ---- across restarts ------------------------------------------------------------------------- */
 
-/* skew_load - 0 where the clock was never set. */
+/* skew_load() returns the saved skew in seconds. It returns 0 if the file does not exist, which
+ * means that the system clock was never set. */
 static int64_t skew_load(const char *dir)
 {
     const size_t head = strlen(CLOCK_HEAD);
@@ -84,8 +89,8 @@ void timekeeping_resume(struct server *server, const char *dir, uint64_t stamp_m
     const struct moment now = moment_now();
     uint64_t steady_ms = (int64_t)now.wall_ms + skew_ms > 0 ? now.wall_ms + (uint64_t)skew_ms : 1;
 
-    /* The log may have been written under a clock that was ahead: time must not go back.  That skew
-     * is not saved, since it may be this start's clock that is wrong. */
+    /* The WAL may have been written while the clock was ahead, and time must not go backward. The
+     * resulting skew is not saved, because the current clock may be the wrong one. */
     clock_steady_init(&server->clocks[1], steady_ms, now.loop_ms, stamp_ms);
     server->known_skew_s[1] = skew_at(&server->clocks[1], now);
     server->clock_dir = dir;

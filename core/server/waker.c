@@ -1,7 +1,7 @@
-/* waker.c - see waker.h.
+/* This file implements the waker (see waker.h).
  *
- * Either the sleeper sees `wanted` or the caller sees `asleep` (Dekker, 1965): each writes its own
- * word before it reads the other's. */
+ * No wake-up can be lost: either the loop sees `requested`, or the caller sees `asleep`. Each side
+ * writes its own flag before it reads the other's, as in Dekker's algorithm (1965). */
 #include "core/server/waker.h"
 
 #include <errno.h>
@@ -14,7 +14,8 @@ static void on_poll(uv_poll_t *poll, int status, int events)
     uint64_t n;
 
     (void)status, (void)events;
-    if (read(waker->fd, &n, sizeof n) < 0) return; /* nothing was there */
+    /* The counter was already zero, which is harmless. */
+    if (read(waker->fd, &n, sizeof n) < 0) return;
 }
 
 static void on_busy(uv_idle_t *busy) { (void)busy; }
@@ -31,7 +32,8 @@ static void on_before(uv_prepare_t *before)
         return;
     }
     __atomic_store_n(&waker->asleep, 0, __ATOMIC_RELAXED);
-    uv_idle_start(&waker->busy, on_busy); /* who waits for sockets has a turn first */
+    /* Poll the sockets without blocking before run() is called again. */
+    uv_idle_start(&waker->busy, on_busy);
 }
 
 static void on_behind(uv_check_t *behind)
@@ -70,7 +72,7 @@ void waker_wake(struct waker *waker)
     if (!__atomic_load_n(&waker->asleep, __ATOMIC_SEQ_CST) ||
         !__atomic_exchange_n(&waker->asleep, 0, __ATOMIC_SEQ_CST))
         return;
-    /* It can only be full, and then the loop is woken all the same. */
+    /* The write fails only if the counter is full, and then the loop wakes up anyway. */
     if (write(waker->fd, &one, sizeof one) < 0) return;
 }
 

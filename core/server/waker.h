@@ -1,15 +1,13 @@
-/* waker.h - other threads tell an event loop that there is something to do.
+/* A waker lets other threads notify an event loop that it has work. The loop calls run() just
+ * before it next waits for events. waker_wake() writes to an eventfd only if the loop is waiting. A
+ * busy loop needs no system call, because it checks for work before it waits.
  *
- *   waker_wake() --loop waits--> eventfd --> the loop goes on ---\
- *                --loop is busy--> nothing: it comes by anyway ---+--> run(), right before it waits
+ * The waker replaces uv_async_t on paths that every command takes. uv_async_send() makes a system
+ * call even if the loop is awake. In addition, the woken loop spins until the sender has returned
+ * from uv_async_send(). If all processors are busy, the woken loop may have preempted the sender,
+ * and then it spins until the sender is scheduled again.
  *
- * In place of uv_async_t where it happens for every command.  uv_async_send() writes even to a loop
- * that is awake; and a loop woken by it spins until the sender has left the call, which with as
- * many busy threads as processors means: until the sender, whom it has just pushed aside, runs
- * again.
- *
- * Thread: the loop's, but for waker_wake().
- */
+ * Thread: the loop's thread, except for waker_wake(). */
 #ifndef CORE_SERVER_WAKER_H
 #define CORE_SERVER_WAKER_H
 
@@ -20,24 +18,27 @@
 struct waker {
     void (*run)(void *arg);
     void *arg;
-    bool always;             /* run() before each wait, called or not */
-    int fd;                  /* eventfd */
-    uint32_t wanted, asleep; /* atomic */
+    bool always; /* If true, run() is called before every wait, even without a waker_wake(). */
+    int fd;      /* The eventfd that interrupts the wait. */
+    /* Atomic flags: a call of run() has been requested, and the loop is waiting. */
+    uint32_t wanted, asleep;
     uv_poll_t poll;
-    uv_prepare_t before; /* the wait */
+    /* This handle runs before the loop waits, and the next one runs afterwards. */
+    uv_prepare_t before;
     uv_check_t behind;
-    uv_idle_t busy; /* active: the loop does not wait, there is more to do */
+    /* While this handle is active the loop does not wait, because more work is pending. */
+    uv_idle_t busy;
 };
 
-/* waker_open - returns 0 or libuv's error. */
+/* waker_open() attaches the waker to the loop. It returns 0 or a libuv error code. */
 int waker_open(uv_loop_t *loop, struct waker *waker, void (*run)(void *arg), void *arg,
                bool always);
-/* waker_wake - run() will be called, once for any number of calls before.  [any-thread] until
- * waker_free(); after waker_close() in vain. */
+/* waker_wake() requests a call of run(). Several requests may result in a single call. Any thread
+ * may call it until waker_free(). It has no effect after waker_close(). */
 void waker_wake(struct waker *waker);
-/* waker_close - its handles; the loop has to run once more.  waker_free - what others may still
- * use. */
+/* waker_close() closes the libuv handles. The loop must run once more afterwards. */
 void waker_close(struct waker *waker);
+/* waker_free() closes the eventfd. Call it when no thread can call waker_wake() any more. */
 void waker_free(struct waker *waker);
 
 #endif

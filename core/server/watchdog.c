@@ -1,4 +1,4 @@
-/* watchdog.c - see watchdog.h. */
+/* This file implements the watchdog for plugin calls that do not return (see watchdog.h). */
 #include "core/server/watchdog.h"
 
 #include <errno.h>
@@ -12,7 +12,7 @@
 #define LOOK_MS 250u
 #define ASK_EVERY_NS 250000000u
 #define STUCK_NS 1000000000u
-#define ASK_SIGNAL SIGURG /* which debuggers pass on in silence */
+#define ASK_SIGNAL SIGURG /* SIGURG is used because debuggers pass it on without stopping. */
 
 enum answer { ANSWER_AWAITED, ANSWER_TURNED, ANSWER_IN_CORE, ANSWER_IN_PLUGIN };
 
@@ -20,14 +20,15 @@ struct watched_thread {
     struct watched_thread *next;
     pthread_t thread;
     clockid_t clock;
-    /* The thread's own; where is the watchdog's once answer says so. */
+    /* The monitored thread owns these members. The watchdog may read `where` once `answer` is
+     * ANSWER_IN_PLUGIN. */
     uv_loop_t *uv;
     uint64_t turn_ms;
     uint32_t n_returns;
     char where[BLAME_TEXT_BYTES];
-    enum answer answer; /* atomic */
+    enum answer answer; /* The result of the last probe, accessed atomically. */
     struct slow_watch slow;
-    /* Under the lock. */
+    /* The watchdog's lock protects the members below. */
     bool is_asked;
     uint64_t asked_ns, step_ns, stuck_ns;
     char stuck_in[BLAME_TEXT_BYTES];
@@ -59,7 +60,8 @@ static void give_answer(struct watched_thread *t)
     __atomic_store_n(&t->answer, answer, __ATOMIC_RELEASE);
 }
 
-/* on_asked - by the watchdog, or by a timer of slow.h: two signals may arrive as one. */
+/* on_probe_signal() handles the signal from the watchdog and from the timer of slow.h. It does the
+ * work for both, because two signals may be merged into one. */
 static void on_asked(int number)
 {
     struct watched_thread *t = watched;
@@ -101,7 +103,8 @@ static void look_at(struct watched_thread *t)
     if (clock_gettime(t->clock, &used) != 0) return;
     uint64_t used_ns = (uint64_t)used.tv_sec * 1000000000u + (uint64_t)used.tv_nsec;
 
-    /* One that is suspected is asked whatever it has used: it may have returned, and be idle. */
+    /* A thread that was last seen in a plugin is probed regardless of its CPU time, because it may
+     * have returned and be idle. */
     if (used_ns - t->asked_ns < ASK_EVERY_NS && t->stuck_ns == 0) return;
     t->step_ns = used_ns - t->asked_ns;
     t->asked_ns = used_ns;

@@ -1,14 +1,16 @@
-/* watchdog.h - a plugin that does not return is named, and ends the node.
+/* The watchdog detects a call into a plugin that does not return. It logs the plugin's name and
+ * ends the process.
  *
- * A thread of its own looks at the processor time of each thread that has an event loop, not at the
- * clock: one that is starved is not at fault.  After every quarter of a second of it, a signal asks
- * that thread whether its loop has turned since, and if not, where it is (core/plugin/blame.h).
- * After a second in a plugin there is a line in the log, and the probes fail; after
- * plugins.watchdog the process ends, since a lock is held that no other thread can release.
- * The same threads are watched for slow calls (core/plugin/slow.h).
+ * A dedicated thread monitors the CPU time of every thread that has an event loop. It does not use
+ * wall-clock time, because a thread that is starved of CPU is not at fault. After each 250 ms of
+ * CPU time, the watchdog sends the thread a signal. The handler checks whether the event loop has
+ * advanced, and if not, which plugin is running (core/plugin/blame.h). After one second in a
+ * plugin, a warning is logged and the health probes fail. After plugins.watchdog the process exits,
+ * because the thread holds a lock that no other thread can release. The same threads are monitored
+ * for slow calls (core/plugin/slow.h).
  *
- * Not watched: the threads of a storage backend, which may block; no client stands behind them.
- */
+ * The threads of a storage backend are not monitored. They may block, and they serve no
+ * connections. */
 #ifndef CORE_SERVER_WATCHDOG_H
 #define CORE_SERVER_WATCHDOG_H
 
@@ -18,12 +20,14 @@
 
 #define WATCHDOG_EXIT 4
 
-/* watchdog_start - limit_ms 0: it never ends the process.  Once in a process. */
+/* watchdog_start() starts the watchdog thread. Call it once per process. If limit_ms is 0, the
+ * watchdog never ends the process. slow_ms is the threshold for slow calls. */
 int watchdog_start(uint32_t limit_ms, uint32_t slow_ms, struct error *error);
 void watchdog_stop(void);
-/* watchdog_run - uv_run() to the end, watched. */
+/* watchdog_run() calls uv_run() until the loop ends, and monitors the calling thread meanwhile. */
 void watchdog_run(uv_loop_t *uv);
-/* watchdog_is_stuck - some thread has been for over a second in what ret names.  [any-thread] */
+/* watchdog_is_stuck() returns true if a thread has been in one plugin call for more than a second.
+ * It then writes a description of that call to ret. [any-thread] */
 bool watchdog_is_stuck(char ret[BLAME_TEXT_BYTES]);
 
 #endif

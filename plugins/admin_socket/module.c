@@ -1,4 +1,4 @@
-/* module.c - the module "admin_socket": clients that come by server.admin_socket. */
+/* The admin_socket module accepts client connections on the Unix socket server.admin_socket. */
 #include <errno.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -10,15 +10,19 @@
 #include "core/server/module.h"
 
 #define BACKLOG 64
-#define SPARE_PLACES 16u /* beyond server.max_clients: a full node can still be administered */
-#define PAUSE_US 1000    /* without a descriptor the listener stays readable, and would spin */
+/* This many connections are allowed beyond server.max_clients, so that a full node can still be
+ * administered. */
+#define SPARE_PLACES 16u
+/* The sleep when no file descriptor is available. The listener stays readable, so the loop would
+ * otherwise spin. */
+#define PAUSE_US 1000
 
 extern const struct module admin_socket_module;
 
 struct admin_socket {
     bool is_bound;
     int fd;
-    uv_poll_t poll; /* .data is the server while it is watched */
+    uv_poll_t poll; /* poll.data points to the server while the socket is polled. */
 };
 
 static struct admin_socket *admin_socket_of(const struct server *server)
@@ -41,7 +45,8 @@ static void on_client(uv_poll_t *poll, int status, int events)
     else listen_refuse(server, fd, LISTEN_NO_PLACE);
 }
 
-/* remove_stale - what a node that was killed has left; never a file, or a running node's socket. */
+/* remove_stale() deletes a socket that a killed node left at this path. It never deletes a regular
+ * file, or the socket of a running node. */
 static void remove_stale(const struct sockaddr_un *at)
 {
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
@@ -66,7 +71,8 @@ static int admin_socket_open(struct server *server, struct error *error)
     remove_stale(&at);
     own->fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     own->is_bound = own->fd >= 0 && bind(own->fd, (struct sockaddr *)&at, sizeof at) == 0;
-    /* No client can connect before listen(): the mode that bind() has left lets none in. */
+    /* No client can connect before listen(), so the file mode between bind() and chmod() does not
+     * matter. */
     bool listens = own->is_bound && chmod(path, mode) == 0 && listen(own->fd, BACKLOG) == 0;
     int rc = listens ? uv_poll_init(&server->uv, &own->poll, own->fd) : -errno;
 

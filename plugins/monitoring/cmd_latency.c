@@ -1,4 +1,5 @@
-/* cmd_latency.c - LATENCY: spikes that events.h remembers, and the commands' own histograms. */
+/* This file implements LATENCY. It reports the latency spikes recorded by events.h, and the latency
+ * histogram of each command. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -105,7 +106,9 @@ static void run_doctor(struct call *call)
 
 /* ---- HISTOGRAM ------------------------------------------------------------------------------- */
 
-/* Upper edges are powers of two of 1.024 us, as clients' parsers have learned from Redis. */
+/* reply_histogram() writes the histogram of one command, and returns false if the command has no
+ * samples. The bucket bounds are 1.024 us times a power of two, as in Redis, because clients expect
+ * these bounds. */
 static bool reply_histogram(struct call *call, const struct command *command)
 {
     struct reply *reply = call->reply;
@@ -123,7 +126,8 @@ static bool reply_histogram(struct call *call, const struct command *command)
     reply_text(reply, "histogram_usec");
     place = reply_later(reply);
     for (uint64_t edge_ns = 1024; before < latency.count; edge_ns *= 2) {
-        bool last = edge_ns >= UINT64_C(1) << 34; /* what is slower is in the last bucket */
+        /* The last bucket also counts all slower calls. */
+        bool last = edge_ns >= UINT64_C(1) << 34;
         uint64_t up_to = last ? latency.count : histogram_up_to(&latency, edge_ns - 1);
 
         if (up_to == before) continue;

@@ -1,5 +1,5 @@
-/* cmd_memory.c - MEMORY: where the memory is, and what may be done about it.  USAGE, which looks at
- * a key, is the command room's. */
+/* This file implements MEMORY, which reports memory usage and gives advice. MEMORY USAGE reads a
+ * key, so its function is in core/command. */
 #include <malloc.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -9,11 +9,11 @@
 #include "plugins/keyspace/keyspace.h"
 #include "plugins/monitoring/info.h"
 
-/* jemalloc's, when it is linked in. */
+/* This is a function of jemalloc. The weak symbol is NULL if jemalloc is not linked in. */
 extern void malloc_stats_print(void (*write)(void *arg, const char *text), void *arg,
                                const char *options) __attribute__((weak));
 
-#define EVERY_ARENA 4096 /* MALLCTL_ARENAS_ALL */
+#define EVERY_ARENA 4096 /* This is the value of jemalloc's MALLCTL_ARENAS_ALL. */
 
 /* ---- STATS ----------------------------------------------------------------------------------- */
 

@@ -1,4 +1,4 @@
-/* cmd_slowlog.c - SLOWLOG: the slow commands that events.h remembers. */
+/* This file implements SLOWLOG, which reports the slow commands recorded by events.h. */
 #include "core/server/cmd_rows.h"
 #include "core/server/server.h"
 #include "plugins/monitoring/observe.h"

@@ -1,4 +1,4 @@
-/* events.c - see events.h. */
+/* This file records slow commands and latency spikes (see events.h). */
 #include "plugins/monitoring/events.h"
 
 #include <stdio.h>

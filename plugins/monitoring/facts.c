@@ -1,5 +1,6 @@
-/* facts.c - what every node says of itself: process, clients, memory, store, commands, plugins.
- * Outside the section LoomCache, names and forms of fields are Redis', since tools parse them. */
+/* This file reports the statistics that every node has, about the process, clients, memory, store,
+ * commands and plugins. Outside the LoomCache section, INFO fields have Redis' names and formats,
+ * because tools parse them. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -165,7 +166,8 @@ static void stats_facts(struct facts *f)
     const struct partition_stats s = sample_store(server->store).stats;
     const struct info_totals t = info_totals(server);
     const struct info_rates rates = info_rates(server);
-    uint64_t received, rejected; /* since CONFIG RESETSTAT, which leaves their metrics alone */
+    /* These two count from the last CONFIG RESETSTAT. The corresponding metrics are never reset. */
+    uint64_t received, rejected;
 
     info_connections(server, &received, &rejected);
     FACT(f, "total_connections_received", received);
@@ -206,7 +208,8 @@ static void stats_facts(struct facts *f)
                  "Clients cut because they read too slowly (server.output_buffer_max)."));
 }
 
-/* Only commands that a client has sent: a hundred others would be zeros for ever. */
+/* command_statistics() reports only commands that have been used. The others would add hundreds of
+ * series that stay at zero. */
 static void command_facts(struct facts *f)
 {
     FACTS_EACH (f, i, command_count()) {
@@ -346,7 +349,8 @@ static void loomcache_facts(struct facts *f)
                  "Logins, refusals, changes of the configuration and administrative commands."));
 }
 
-/* Apart from the numbers, so that a probe adds nothing up and opens no file. */
+/* limit_problems() is separate from the other sources, so that a health probe does not sum counters
+ * or open files. */
 static void limit_problems(struct facts *f)
 {
     const struct server *server = f->server;
@@ -374,7 +378,7 @@ static void purpose_facts(struct facts *f)
 
 /* ---- plugins --------------------------------------------------------------------------------- */
 
-/* The instances of a plugin have the same labels, so their values add up. */
+/* All instances of a plugin have the same labels, so their values are summed. */
 static void instance_facts(void *facts, const struct plugin_instance *instance)
 {
     const char *kind = plugin_kind_name(instance->plugin->kind), *plugin = instance->plugin->name;

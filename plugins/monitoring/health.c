@@ -1,4 +1,4 @@
-/* health.c - see health.h. */
+/* This file renders /health, /livez and /readyz (see health.h). */
 #include "plugins/monitoring/health.h"
 #include "core/server/watchdog.h"
 
@@ -8,8 +8,10 @@
 #include "core/base/json.h"
 #include "core/server/module.h"
 
-#define STRING_MAX_BYTES 255 /* of the node's name and of each reason, before escaping */
-#define FIXED_BYTES 160      /* of a body without the node's name and the reported problems */
+/* The maximum length of the node's name and of each reason, before JSON escaping. */
+#define STRING_MAX_BYTES 255
+/* The space reserved for the body apart from the node's name and the reported problems. */
+#define FIXED_BYTES 160
 
 static struct slice shortened(const char *text)
 {
@@ -17,8 +19,9 @@ static struct slice shortened(const char *text)
 }
 
 struct health {
-    struct facts reader; /* first: its callback finds the rest */
-    struct json reasons; /* each with a comma before it */
+    /* This member must be first, because note_problem() casts it to struct health. */
+    struct facts reader;
+    struct json reasons; /* The reasons as JSON strings, each preceded by a comma. */
     enum fact_problem worst;
     bool is_stuck;
 };
@@ -71,11 +74,13 @@ int health_render(struct server *server, struct slice path, const struct loom_si
 
     char where[BLAME_TEXT_BYTES];
 
-    /* Reasons that do not fit into the body are left out, so that the body stays valid JSON. */
+    /* Reasons that do not fit in the body are omitted, so that the body stays valid JSON. */
     health.reasons =
         json_to_buffer(reasons_buffer, HEALTH_BODY_BYTES - FIXED_BYTES - node_bytes, JSON_UTF8);
     health.is_stuck = watchdog_is_stuck(where);
-    if (health.is_stuck) /* the others may need a lock that it holds */
+    /* The other sources are then skipped, because they may need a lock that the stuck thread
+     * holds. */
+    if (health.is_stuck)
         facts_problem(&health.reader, PROBLEM_REMOVED, "%s does not return", where);
     MODULES_EACH (module)
         for (const struct fact_source *s = module->facts; s != NULL && s->state != NULL; s++)

@@ -1,18 +1,21 @@
-/* health.h - is this process alive, does it serve?  Three paths, JSON for people and for probes.
+/* This header renders the health endpoints, which report whether the process is alive and ready for
+ * clients. All three paths return JSON such as:
  *
- *   /health  200 {"status":"ok","node":"n1","version":"1.0.0","uptime_seconds":12,"reasons":[]}
- *            503 with "status":"stopping", or "starting"; or "recovering" and "percent":42, while
- *            the data are brought back from disk
- *            200 with "status":"waiting" on a node of a cluster that has not formed, or of which
- *            some group has no leader that can be reached: the reason says so.  An orchestrator
- *            may start or publish the other nodes only once this one is healthy.  503 if the node
- *            was removed from its cluster
- *   /livez   200 as long as the process answers: failing it means "restart me"
- *   /readyz  503 while starting, recovering, waiting or stopping: "send no clients"
+ *   {"status":"ok","node":"n1","version":"1.0.0","uptime_seconds":12,"reasons":[]}
  *
- * reasons says in sentences what is not as it should be, also while the status is ok (writes are
- * refused because of memory or disk space: a restart would not help).
- */
+ * - /health returns 503 with the status "starting" or "stopping", or with "recovering" and a
+ *   "percent" field while data is loaded from disk. It also returns 503 if the node was removed
+ *   from its cluster. It returns 200 with the status "waiting" if the cluster has not formed, or if
+ *   a Raft group has no reachable leader. That case is not an error, because an orchestrator may
+ *   start or publish the other nodes only once this one is healthy.
+ * - /livez returns 200 unless a plugin call is stuck. A failure means that the node should be
+ *   restarted.
+ * - /readyz returns 503 while the node is starting, recovering, waiting or stopping. A failure
+ *   means that clients should not be sent to the node.
+ *
+ * "reasons" lists the current problems as messages. It can be non-empty while the status is "ok",
+ * for problems that a restart would not fix, such as writes refused for lack of memory or disk
+ * space. */
 #ifndef PLUGINS_MONITORING_HEALTH_H
 #define PLUGINS_MONITORING_HEALTH_H
 
@@ -22,11 +25,12 @@
 #include "core/server/server.h"
 
 #define HEALTH_CONTENT_TYPE "application/json"
-#define HEALTH_BODY_BYTES 2048 /* a body is never longer */
+#define HEALTH_BODY_BYTES 2048 /* The maximum size of a response body. */
 
-/* health_render - the body for a path (without query), and its HTTP status; 404, and a body that
- * says so, for a path that is none of the three.  Negative: what the sink refused with.
- * Thread: [any-thread]; allocates nothing. */
+/* health_render() writes the response body for a path, which must not include a query string. It
+ * returns the HTTP status, or the sink's negative error code. An unknown path gets 404 and a body
+ * that lists the valid paths.
+ * Thread: [any-thread]. The function does not allocate memory. */
 int health_render(struct server *server, struct slice path, const struct loom_sink *out);
 
 #endif

@@ -1,14 +1,13 @@
-/* httpd.c - see httpd.h.
+/* This file implements the HTTP server (see httpd.h). A client goes through these states:
  *
  *   READING --request, or 408--> WRITING --all sent--> LINGERING --the client has closed--> closed
  *
- * Each state has a deadline, which a byte now and then does not renew.  The answer is followed by a
- * half-close, and what the client still sends is dropped: closing with bytes unread would reset the
- * connection and could take the answer away from the client.
+ * Each state has a fixed deadline, which partial progress does not extend. After the response the
+ * server half-closes the connection and discards further input. Closing a socket with unread input
+ * would reset the connection, and the client could lose the response.
  *
- * Sockets are only polled by libuv, so nothing is in flight when one is closed.  Each object begins
- * with its one handle, and is freed when that has closed.
- */
+ * libuv only polls the sockets, so no operation is in progress when a socket is closed. Each object
+ * has its libuv handle as its first member, and is freed when that handle has closed. */
 #include "plugins/monitoring/httpd.h"
 
 #include <netinet/tcp.h>
@@ -23,11 +22,15 @@
 #include "core/server/listen.h"
 #include "plugins/tls/api.h"
 
-#define BACKLOG 4096                 /* a connection that finds the queue full loses a second */
-#define INPUT_MAX_BYTES (256u << 10) /* of one connection, dropped ones included */
+/* The backlog is large, because a client that finds it full retries only after a second. */
+#define BACKLOG 4096
+/* The maximum input per connection, including discarded bytes. */
+#define INPUT_MAX_BYTES (256u << 10)
 #define SEAL_BYTES 65536u
 #define SWEEP_MS 50
-#define HANDSHAKES_NS UINT64_C(20000000) /* from sweep to sweep: this thread accepts clients, too */
+/* The time budget for TLS handshakes between two sweeps. It is limited because this thread also
+ * accepts the cache's clients. */
+#define HANDSHAKES_NS UINT64_C(20000000)
 #define CROWD_CLIENTS 8
 #define TRIP_NS UINT64_C(1000000000)
 #define SHARED_NS UINT64_C(100000000)
@@ -38,52 +41,61 @@ struct httpd_client {
     uv_poll_t poll;
     int fd;
     struct httpd_listener *listener;
-    uint32_t slot; /* in the listener's clients */
+    uint32_t slot; /* The index in listener->clients. */
     enum client_state state;
-    uint64_t since_ns; /* in this state */
+    uint64_t since_ns; /* The time at which the client entered its state. */
     size_t in_bytes, sent_bytes;
-    struct tls_session *tls; /* NULL: plaintext, or not heard yet */
-    bool is_answered;        /* its ClientHello */
-    bool is_paused;          /* its ClientHello waits for the next sweep */
-    bool is_sealed;          /* the next piece of out is in its output */
+    /* The TLS session, or NULL for plaintext and before the first bytes arrive. */
+    struct tls_session *tls;
+    bool is_answered; /* True once the server has responded to the TLS ClientHello. */
+    /* True while the ClientHello waits for the handshake budget of the next sweep. */
+    bool is_paused;
+    bool is_sealed; /* True while the next chunk of out is encrypted but not completely sent. */
     struct reply out;
-    char in[HTTP_REQUEST_BYTES + 1]; /* one more, so that a request too large is seen */
+    /* The extra byte makes it possible to detect an oversized request. */
+    char in[HTTP_REQUEST_BYTES + 1];
 };
 
 struct httpd_listener {
     uv_poll_t poll;
     int fd;
     struct httpd *httpd;
-    uint32_t bit; /* 1 << its slot in the httpd */
+    uint32_t bit; /* The value 1 << i, where i is the index in httpd->listeners. */
     struct config_address address;
-    bool any; /* opened for "*", which is 0.0.0.0 without IPv6 */
+    /* True if the listener was opened for "*". Without IPv6 its address is then 0.0.0.0. */
+    bool any;
     uint32_t port, n_clients;
-    uint32_t n_burst; /* accepted in this turn of the loop; they may have left already */
+    /* The number of clients accepted in this event-loop iteration, including clients that have
+     * already closed. */
+    uint32_t n_burst;
     struct httpd_client *clients[HTTPD_CLIENTS_MAX];
 };
 
 struct httpd_page {
     struct httpd_page *next;
-    struct httpd_route route; /* its bind and path are not kept */
+    /* A copy of the route. Its bind and path pointers must not be used after httpd_serve(). */
+    struct httpd_route route;
     char path[HTTPD_PATH_MAX];
-    uint32_t listeners; /* their bits */
-    struct reply body;  /* the last rendering, kept only for a crowd */
+    uint32_t listeners; /* A mask with the bit of each listener that serves this page. */
+    struct reply body;  /* The last rendered body. It is cached only while the listener is busy. */
     int status;
     uint64_t shared_until_ns;
 };
 
 struct httpd {
-    uv_timer_t sweep; /* runs while there are clients, or a listener has paused */
+    /* This timer runs while there are clients, or while a listener is paused. */
+    uv_timer_t sweep;
     struct httpd_settings settings;
-    struct httpd_listener *listeners[HTTPD_LISTENERS_MAX]; /* NULL: free */
+    struct httpd_listener *listeners[HTTPD_LISTENERS_MAX]; /* A NULL element is a free slot. */
     struct httpd_page *pages;
     struct httpd_stats stats;
-    uint64_t handshakes_ns; /* since the last sweep */
+    uint64_t handshakes_ns; /* The time spent on TLS handshakes since the last sweep. */
 };
 
 static void httpd_free_handle(uv_handle_t *handle) { mem_free(MEM_OTHER, handle); }
 
-/* An object of that size whose handle polls fd.  NULL: no memory, and fd is closed. */
+/* httpd_adopt() allocates a zeroed object of this size that begins with a poll handle for fd. On
+ * failure it closes fd and returns NULL. */
 static void *httpd_adopt(const struct httpd *httpd, int fd, size_t bytes)
 {
     uv_poll_t *poll = mem_zalloc(MEM_OTHER, bytes);
@@ -103,8 +115,9 @@ static struct httpd_page *page_find(const struct httpd_listener *listener, struc
     return NULL;
 }
 
-/* A crowd shares one rendering for a moment: the metrics take milliseconds, on the thread that also
- * accepts clients and answers probes.  false: there is no body to send. */
+/* page_render() renders the page into page->body, and returns false if that fails. While the
+ * listener has many clients, the body is cached briefly. Rendering the metrics takes milliseconds,
+ * and this thread must also accept clients and answer health probes. */
 static bool page_render(struct httpd_page *page, const struct httpd_listener *listener)
 {
     if (uv_hrtime() >= page->shared_until_ns) {
@@ -151,7 +164,8 @@ static void client_enter(struct httpd_client *client, enum client_state state)
                   client_on_ready);
 }
 
-/* As send(), of what is left of the answer.  With TLS a piece counts when all of it has left. */
+/* client_send() sends part of the remaining response, and has the same result as send(). With TLS,
+ * a chunk is counted only when all of it has been sent. */
 static ssize_t client_send(struct httpd_client *client)
 {
     const char *at = client->out.at + client->sent_bytes;
@@ -167,7 +181,8 @@ static ssize_t client_send(struct httpd_client *client)
     return errno != 0 ? -1 : client->is_sealed ? 0 : (ssize_t)n;
 }
 
-/* This and the next ones return false when the client is to be closed. */
+/* client_write() and the following functions that return bool return false if the client must be
+ * closed. */
 static bool client_write(struct httpd_client *client)
 {
     ssize_t n = client_send(client);
@@ -180,7 +195,8 @@ static bool client_write(struct httpd_client *client)
     return shutdown(client->fd, SHUT_WR) == 0;
 }
 
-/* With the page if status is HTTP_OK, else with the status and its name. */
+/* client_answer() starts sending the response. If status is HTTP_OK, the body is the requested
+ * page. Otherwise the body is the status code and its reason phrase. */
 static bool client_answer(struct httpd_client *client, int status, struct http_request request)
 {
     struct httpd_page *page = status == HTTP_OK ? page_find(client->listener, request.path) : NULL;
@@ -236,8 +252,8 @@ static bool client_read_sealed(struct httpd_client *client)
     tls_of(client)->feed(client->tls, slice_of(input, (size_t)n));
     n = tls_of(client)->read(client->tls, client->in + client->in_bytes,
                              sizeof client->in - client->in_bytes);
-    tls_of(client)->feed(client->tls,
-                         (struct slice){0}); /* what is left is beyond the largest request */
+    /* Discard any remaining input, because it exceeds the maximum request size. */
+    tls_of(client)->feed(client->tls, (struct slice){0});
     if (!was_established) httpd->handshakes_ns += uv_hrtime() - began_ns;
     client->is_answered |= tls_of(client)->output(client->tls).bytes > 0;
     if (tls_of(client)->send(client->tls, client->fd) != 0) return false;
@@ -245,7 +261,8 @@ static bool client_read_sealed(struct httpd_client *client)
         return client_refuse(client, tls_of(client)->failure(client->tls));
     if (!was_established && tls_of(client)->is_established(client->tls))
         tls_of(client)->accepted(httpd->settings.certificates, TLS_FOR_HTTP);
-    /* A handshake fits into a fresh socket's buffer. */
+    /* The handshake messages fit in the buffer of a new socket, so unsent output is treated as a
+     * failure. */
     if (n <= 0) return n == TLS_MORE && tls_of(client)->output(client->tls).bytes == 0;
     client->in_bytes += (size_t)n;
     int status = http_parse(slice_of(client->in, client->in_bytes), &request);
@@ -274,7 +291,8 @@ static bool client_read(struct httpd_client *client)
         tls_of(client) != NULL ? tls_of(client)->mode(certificates, TLS_FOR_HTTP) : TLS_OFF;
     char first[3];
 
-    if (client->state != CLIENT_READING) return client_read_plain(client); /* it is dropped */
+    /* The input is discarded. */
+    if (client->state != CLIENT_READING) return client_read_plain(client);
     if (client->tls != NULL) return client_read_sealed(client);
     if (mode == TLS_OFF || client->in_bytes > 0) return client_read_plain(client);
     ssize_t n = recv(client->fd, first, sizeof first, MSG_PEEK);
@@ -311,14 +329,17 @@ static void client_check_deadline(struct httpd_client *client, struct httpd *htt
     if (!half_open || !client_answer(client, 408, (struct http_request){0})) client_close(client);
 }
 
-/* A probe by TLS needs a second round trip, and must outlast a crowd that only connects. */
+/* client_rank_ns() ranks clients for closing at the client limit, lowest first. A client in a TLS
+ * handshake gets extra time. It needs a second round trip, and must survive a flood of clients that
+ * only connect. */
 static uint64_t client_rank_ns(const struct httpd_client *client)
 {
     return client->since_ns +
            (client->state == CLIENT_READING && client->is_answered ? TRIP_NS : 0);
 }
 
-/* Where places have run out, in that of the client that has been in its state for longest. */
+/* client_open() adds an accepted client. If the listener is full, it first closes the client that
+ * has been in its state for the longest time. */
 static void client_open(struct httpd_listener *listener, int fd)
 {
     struct httpd *httpd = listener->httpd;
@@ -339,7 +360,8 @@ static void client_open(struct httpd_listener *listener, int fd)
     listener->clients[client->slot] = client;
     httpd->stats.n_clients++;
     client_enter(client, CLIENT_READING);
-    /* Now: a queue of others may take its place before the loop comes back to it. */
+    /* Read immediately, because further accepted clients could displace this one before the loop
+     * polls it. */
     if (!client_read(client)) client_close(client);
 }
 
@@ -360,7 +382,8 @@ static void listener_on_ready(uv_poll_t *poll, int status, int events)
         if (fd >= 0) client_open(listener, fd);
     }
     listener->n_burst = 0;
-    /* Out of descriptors or memory: connections wait in the kernel until the next sweep. */
+    /* If descriptors or memory ran out, stop polling. New connections wait in the kernel until the
+     * next sweep. */
     if (fd < 0 && errno != EAGAIN && errno != ECONNABORTED) uv_poll_stop(poll);
     if (!uv_is_active((uv_handle_t *)sweep)) uv_timer_start(sweep, httpd_sweep, SWEEP_MS, SWEEP_MS);
 }
@@ -380,8 +403,9 @@ static void httpd_sweep(uv_timer_t *timer)
     if (httpd->stats.n_clients == 0) uv_timer_stop(timer);
 }
 
-/* The listener of an address, opened if there is none yet.  0 with *ret untouched: this machine has
- * no such loopback address, which is no failure as long as it has another one of the list. */
+/* listener_get() finds or opens the listener for an address. If this machine lacks the loopback
+ * address, it returns 0 and leaves *ret unchanged. The caller fails only if no address of its list
+ * is available. */
 static int listener_get(struct httpd *httpd, const struct config_address *address, uint32_t port,
                         struct httpd_listener **ret, struct error *error)
 {
@@ -409,8 +433,9 @@ static int listener_get(struct httpd *httpd, const struct config_address *addres
                          errno == EADDRINUSE
                              ? "; stop the other program, or choose another port (0: none)"
                              : "");
-    /* The kernel keeps a connection until its first bytes have come, for a second: so a probe
-     * cannot lose its place between connecting and asking, however many others connect. */
+    /* TCP_DEFER_ACCEPT makes the kernel hold a connection for up to a second, until its first bytes
+     * arrive. A health probe therefore cannot be displaced between connecting and sending its
+     * request, however many other clients connect. */
     setsockopt(fd, IPPROTO_TCP, TCP_DEFER_ACCEPT, &seconds, sizeof seconds);
     listener = httpd_adopt(httpd, fd, sizeof *listener);
     if (listener == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for an HTTP listener");

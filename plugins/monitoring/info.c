@@ -1,10 +1,11 @@
-/* info.c - INFO: the facts of the sections that are asked for, in any case, each once. */
+/* This file implements INFO. Section names are case-insensitive, and each requested section is
+ * printed once. */
 #include "core/server/cmd_rows.h"
 #include "plugins/monitoring/observe.h"
 
 static const struct {
-    const char *title; /* and, in any case, its name */
-    bool usual;        /* shown when no section is named */
+    const char *title; /* The heading, which is also the section's case-insensitive name. */
+    bool usual;        /* True if the section is shown when INFO has no arguments. */
 } sections[FACTS_SECTIONS] = {
     [FACTS_SERVER] = {"Server", true},
     [FACTS_CLIENTS] = {"Clients", true},

@@ -1,4 +1,5 @@
-/* info_sums.c - the sums behind INFO: loops, commands, memory, and rates from samples of them. */
+/* This file sums the counters of the I/O threads, measures memory usage and computes rates for INFO
+ * (see info.h). */
 #include <pthread.h>
 #include <string.h>
 
@@ -9,7 +10,8 @@
 #include "plugins/monitoring/observe.h"
 
 #define SAMPLE_EVERY_NS 100000000ull
-#define WINDOW_NS 1000000000ull /* rates look back at least so far, if samples reach */
+/* Rates are measured over at least this period, if the samples go back that far. */
+#define WINDOW_NS 1000000000ull
 
 /* ---- loops and commands ---------------------------------------------------------------------- */
 
@@ -75,7 +77,8 @@ void info_command(const struct server *server, size_t index, struct command_stat
 
 /* ---- memory ---------------------------------------------------------------------------------- */
 
-/* Two threads may both ask the system, to the same end. */
+/* info_rss_bytes() returns the cached resident set size. Two threads may refresh it concurrently,
+ * which is harmless. */
 static uint64_t info_rss_bytes(struct info_history *history)
 {
     uint64_t now_ns = clock_monotonic_ns();
@@ -102,7 +105,8 @@ struct info_memory info_memory(const struct server *server)
     for (int i = 0; i < MEM_PURPOSES; i++) m.used += mem_used((enum mem_purpose)i);
     m.used += m.arena_used;
     m.dataset = store_used_bytes(server->store);
-    /* Read one after another while others write. */
+    /* The counters were read at different moments while other threads changed them, so make them
+     * consistent. */
     if (m.dataset > m.used) m.dataset = m.used;
     if (m.arena_spans < m.arena_used) m.arena_spans = m.arena_used;
     m.active = m.used - m.arena_used + m.arena_spans;
@@ -150,7 +154,7 @@ void info_tick(struct server *server, uint64_t every_ms)
         if (history->n < INFO_SAMPLES) history->n++;
     }
     pthread_mutex_unlock(&history->lock);
-    if (due) info_memory(server); /* for the peak */
+    if (due) info_memory(server); /* This call updates the memory peak. */
 }
 
 static uint64_t rate(uint64_t before, uint64_t now, uint64_t ns)
@@ -159,7 +163,8 @@ static uint64_t rate(uint64_t before, uint64_t now, uint64_t ns)
     return (uint64_t)((double)(now - before) * 1e9 / (double)ns);
 }
 
-/* Since the youngest sample that is old enough to measure from, else the oldest there is. */
+/* The rates are measured from the newest sample that is at least WINDOW_NS old, or else from the
+ * oldest sample. */
 struct info_rates info_rates(const struct server *server)
 {
     struct info_history *history = &observe_of(server)->history;
@@ -177,7 +182,7 @@ struct info_rates info_rates(const struct server *server)
                                rate(before.bytes_out, now.bytes_out, ns)};
 }
 
-/* ---- from zero again ------------------------------------------------------------------------- */
+/* ---- resetting the counters ------------------------------------------------------------------ */
 
 void info_connections(const struct server *server, uint64_t *ret_received, uint64_t *ret_rejected)
 {
@@ -197,7 +202,7 @@ static void reset_histogram(struct histogram *histogram)
     for (size_t i = 0; i < HISTOGRAM_BUCKETS; i++) METRIC_SET(histogram->buckets[i], 0);
 }
 
-/* On the loop's own thread: its counters have one writer. */
+/* reset_loop() must run on the loop's own thread, because its counters have a single writer. */
 static void reset_loop(struct loop *loop, void *arg)
 {
     (void)arg;

@@ -1,4 +1,4 @@
-/* metrics.c - see metrics.h. */
+/* This file converts statistics to the metric series that exporters receive (see metrics.h). */
 #include "plugins/monitoring/metrics.h"
 
 #include <stdio.h>
@@ -7,17 +7,21 @@
 #include "core/base/mem.h"
 
 #define LABELS_BYTES 640
-#define LABEL_NAME_BYTES 32 /* with its comma, equals sign and quotes */
+/* The maximum size of a label name, including its comma, equals sign and quotes. */
+#define LABEL_NAME_BYTES 32
 
-/* A metric and what it points to.  Copies: a plugin or a peer may go while a sample is sent. */
+/* A metric with storage for its strings and buckets. They are copied because a plugin or a peer may
+ * be removed while the sample is being sent. */
 struct series {
-    struct loom_metric metric; /* first */
+    /* This member must be first, because pointers to it are cast to struct series. */
+    struct loom_metric metric;
     char name[160], help[256], labels[LABELS_BYTES];
     double bounds[FACT_BOUNDS];
     uint64_t buckets[FACT_BOUNDS];
 };
 
-/* As the exposition format wants them: a="1",b="2".  Values that have no room are cut. */
+/* render_labels() formats the labels for the Prometheus exposition format, as in a="1",b="2".
+ * Values that do not fit are truncated. */
 static void render_labels(const struct fact *fact, char *at)
 {
     const char *end = at + (LABELS_BYTES - FACT_LABELS_MAX * LABEL_NAME_BYTES);
@@ -50,8 +54,9 @@ static bool allocate_series(struct metrics *m)
     return true;
 }
 
-/* The fact's series; a new one stands behind the others of its name.  NULL: no memory.  After one
- * failure no series is begun, since it might lack a part of its sum. */
+/* series_of() finds or creates the series of a statistic. A new series is inserted after the other
+ * series with the same name. It returns NULL if memory ran out. After one failure it creates no
+ * more series in this sample, because their sums might be incomplete. */
 static struct series *series_of(struct metrics *m, const struct fact *fact)
 {
     char labels[LABELS_BYTES];
@@ -84,7 +89,8 @@ static void sample_fact(struct facts *reader, const struct fact *fact)
     if (s == NULL) return;
     s->metric.value += (double)fact->value / per_base_unit;
     if (fact->histogram == NULL) return;
-    /* From the buckets of a copy: the writer goes on, and no bucket may exceed the count. */
+    /* Use a copy of the histogram. Its writer keeps updating it, and no bucket may exceed the total
+     * count. */
     struct histogram copy = {0};
 
     histogram_merge(&copy, fact->histogram);

@@ -1,22 +1,25 @@
-/* metrics.h - the facts as exporters get them: one sample of everything that this node counts.
+/* This header collects all statistics of the node into one sample for the exporter plugins.
  *
- * Memory is kept from sample to sample; once the set of series has settled, a sample allocates
- * nothing.  If memory is short, series are left out, never wrong.  Thread: [control].
- */
+ * Memory is reused between samples, so sampling allocates nothing once the set of series is stable.
+ * If memory runs out, some series are omitted, but no value is wrong.
+ *
+ * Thread: [control]. */
 #ifndef PLUGINS_MONITORING_METRICS_H
 #define PLUGINS_MONITORING_METRICS_H
 
 #include "core/server/facts.h"
 
-struct metrics {              /* zeroed is empty */
-    struct facts reader;      /* first: its callback finds the rest */
-    struct loom_metric **all; /* n of this sample, then spare ones up to n_allocated */
+struct metrics { /* A zeroed struct is a valid empty sample. */
+    /* This member must be first, because the reader's callback casts it to struct metrics. */
+    struct facts reader;
+    /* The n series of this sample, followed by spare series up to n_allocated. */
+    struct loom_metric **all;
     size_t n, n_allocated;
-    bool incomplete; /* an allocation has failed in this sample */
+    bool incomplete; /* True if an allocation failed during this sample. */
 };
 
-/* metrics_sample - gather now.  Borrowed: good until the next call or metrics_free().  Series of
- * one name stand next to each other. */
+/* metrics_sample() takes a new sample. The result is valid until the next call or until
+ * metrics_free(). Series with the same name are adjacent. */
 const struct loom_metric *const *metrics_sample(struct metrics *metrics, struct server *server,
                                                 size_t *ret_n);
 void metrics_free(struct metrics *metrics);

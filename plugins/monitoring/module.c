@@ -1,4 +1,5 @@
-/* module.c - what the module "observe" hands to the server. */
+/* This file defines the monitoring module. It connects the slow log, the health endpoints and the
+ * exporter plugins to the server. */
 #include <stdio.h>
 #include <string.h>
 
@@ -11,7 +12,7 @@
 #include "plugins/monitoring/observe.h"
 #include "plugins/monitoring/options.h"
 
-/* ---- what was slow --------------------------------------------------------------------------- */
+/* ---- slow log and latency monitor ------------------------------------------------------------ */
 
 static void on_slow_command(const struct call *call, uint64_t ns)
 {
@@ -99,7 +100,8 @@ static const struct loom_metric *const *sample_for_exporter(void *server, size_t
 
 #define EXPORTER_PLACES (2 * CONFIG_EXPORTERS_MAX)
 
-/* find_exporter - plugin NULL: an empty place. */
+/* find_exporter() returns the slot of the plugin's running instance, or NULL if there is none. If
+ * plugin is NULL, it returns a free slot. */
 static struct host_services *find_exporter(struct server *server, const struct plugin *plugin)
 {
     struct host_services *all = observe_of(server)->exporters;
@@ -122,7 +124,8 @@ static int open_exporter(struct server *server, const struct plugin *plugin, str
     return rc == 0 ? 0 : host_services_failed(exporter, rc, error);
 }
 
-/* keep_exporters - all but these end. */
+/* keep_exporters() stops all exporters except the n plugins in kept, and updates the options of
+ * these plugins. */
 static void keep_exporters(struct server *server, const struct plugin *const *kept, size_t n)
 {
     for (size_t i = EXPORTER_PLACES, k; i-- > 0;) {
@@ -137,7 +140,8 @@ static void keep_exporters(struct server *server, const struct plugin *const *ke
 
 static void close_exporters(struct server *server) { keep_exporters(server, NULL, 0); }
 
-/* swap_exporters - new ones start beside the old; where one does not, all stays as it was. */
+/* swap_exporters() starts the newly configured exporters before it stops the old exporters. If one
+ * fails to start, the old set keeps running and the setting is reverted. */
 static void swap_exporters(struct server *server)
 {
     const struct plugin *old[EXPORTER_PLACES], *wanted[CONFIG_EXPORTERS_MAX];

@@ -1,4 +1,5 @@
-/* observe.h - what the files of this module share. */
+/* This header declares the state and the functions that the files of the monitoring module
+ * share. */
 #ifndef PLUGINS_MONITORING_OBSERVE_H
 #define PLUGINS_MONITORING_OBSERVE_H
 
@@ -22,8 +23,9 @@ struct observe {
     struct httpd *httpd;
     struct health_page pages[HEALTH_PATHS];
     struct metrics metrics;
-    struct loom_metrics_source source; /* lent to the exporters until fini() */
-    struct host_services exporters[2 * CONFIG_EXPORTERS_MAX]; /* in a swap old and new; or empty */
+    struct loom_metrics_source source; /* The exporters borrow this struct until their fini(). */
+    /* The exporter slots. During a swap they hold both the old and the new exporters. */
+    struct host_services exporters[2 * CONFIG_EXPORTERS_MAX];
 };
 
 extern const struct module monitoring_module;
@@ -35,7 +37,8 @@ static inline struct observe *observe_of(const struct server *server)
     return module_state(server, &monitoring_module);
 }
 
-/* observe_lock_events - for a command that reads them; it unlocks events->lock. */
+/* monitoring_lock_events() locks and returns the recorded events. The caller must unlock
+ * events->lock. */
 static inline struct events *observe_lock_events(const struct call *call)
 {
     struct events *events = &observe_of(server_of(call))->events;
@@ -44,6 +47,7 @@ static inline struct events *observe_lock_events(const struct call *call)
     return events;
 }
 
+/* info_run() implements the INFO command. */
 void info_run(struct call *call);
 
 #endif

@@ -1,4 +1,5 @@
-/* options.c - [health], and the thresholds of the slow log and the latency monitor. */
+/* This file defines the [health] settings, and the settings of the slow log and the latency
+ * monitor. */
 #include "plugins/monitoring/options.h"
 
 #include <inttypes.h>

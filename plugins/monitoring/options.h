@@ -1,15 +1,16 @@
-/* options.h - this module's settings; those marked * are live: see config.h. */
+/* This header declares the settings of the monitoring module. Fields marked "Live" can change at
+ * run time (see config.h). */
 #ifndef PLUGINS_MONITORING_OPTIONS_H
 #define PLUGINS_MONITORING_OPTIONS_H
 
 #include "core/config/config_table.h"
 
 struct observe_config {
-    int64_t slowlog_threshold_us;  /* * -1: off; 0: everything */
-    uint32_t slowlog_len;          /* * */
-    uint32_t latency_threshold_ms; /* * 0: off */
+    int64_t slowlog_threshold_us;  /* Live. -1 disables the slow log, and 0 logs every command. */
+    uint32_t slowlog_len;          /* Live. */
+    uint32_t latency_threshold_ms; /* Live. 0 disables the latency monitor. */
     struct {
-        uint32_t port; /* 0: no health listener */
+        uint32_t port; /* The health port, or 0 for none. */
         const char *bind;
     } health;
 };
@@ -21,7 +22,8 @@ static inline const struct observe_config *observe_config(const struct config *c
     return config_values(config, &observe_options);
 }
 
-/* observe_apply_thresholds - to the slow log, the latency monitor and the I/O threads. */
+/* monitoring_apply_thresholds() applies the configured thresholds to the slow log, the latency
+ * monitor and the I/O threads. */
 int observe_apply_thresholds(struct server *server, struct error *error);
 
 #endif
