@@ -96,37 +96,38 @@ static int config_translate(const struct config *config, const char *name, const
                             struct config_key **ret_key, struct config_translation *ret,
                             struct error *error)
 {
-    char near[CONFIG_NAME_MAX] = "";
+    char suggestion[CONFIG_NAME_MAX] = "";
 
     for (size_t i = 0; i < config->state->n_keys; i++) {
         struct config_key *key = &config->state->keys[i];
-        const struct config_row *row = &key->row;
-        bool is_old_name = row->redis_before != NULL && strcasecmp(row->redis_before, name) == 0;
+        const struct config_row *def = &key->row;
+        bool is_old_name = def->redis_before != NULL && strcasecmp(def->redis_before, name) == 0;
 
-        if (!is_old_name && (row->redis == NULL || strcasecmp(row->redis, name) != 0)) continue;
-        if (row->get == NULL || (row->set && (row->settable == NULL || row->settable(config)))) {
+        if (!is_old_name && (def->redis == NULL || strcasecmp(def->redis, name) != 0)) continue;
+        if (def->get == NULL || (def->set && (def->settable == NULL || def->settable(config)))) {
             *ret_key = key;
-            return row->set ? row->set(value, ret, error) : 0;
+            return def->set ? def->set(value, ret, error) : 0;
         }
-        row->get(config, key, ret->text);
-        if (row->advice || strcasecmp(ret->text, value) == 0) return 0;
+        def->get(config, key, ret->text);
+        if (def->advice || strcasecmp(ret->text, value) == 0) return 0;
         return error_set(error, LOOM_E_CONFIG,
-                         "it is \"%s\" on this server and cannot be changed while it runs",
+                         "this setting is \"%s\" and cannot be changed at run time",
                          PRINTABLE(64, ret->text));
     }
     for (size_t i = 0; i < config->state->n_keys; i++) {
         const struct config_key *key = &config->state->keys[i];
-        bytes_suggest(name, key->name, near, sizeof near);
-        if (key->row.redis != NULL) bytes_suggest(name, key->row.redis, near, sizeof near);
+        bytes_suggest(name, key->name, suggestion, sizeof suggestion);
+        if (key->row.redis != NULL)
+            bytes_suggest(name, key->row.redis, suggestion, sizeof suggestion);
     }
-    return error_set(error, LOOM_E_UNSUPPORTED, "there is no key '%s'%s%s%s", PRINTABLE(64, name),
-                     DID_YOU_MEAN(near));
+    return error_set(error, LOOM_E_UNSUPPORTED, "unknown setting '%s'%s%s%s", PRINTABLE(64, name),
+                     DID_YOU_MEAN(suggestion));
 }
 
 /* config_encode() converts the bytes that a client sent to the text form of the value. name is the
  * LoomCache or Redis name of the key. */
-static int config_spell(const struct config *config, const char *name, struct slice bytes,
-                        char ret[OPTION_TEXT_MAX], struct error *error)
+static int config_encode(const struct config *config, const char *name, struct slice bytes,
+                         char ret[OPTION_TEXT_MAX], struct error *error)
 {
     for (size_t i = 0; i < config->state->n_rows; i++) {
         const struct config_key *key = &config->state->keys[i];
@@ -146,36 +147,37 @@ static int config_batch_add(const struct config *config, struct config_batch *ba
                             const struct config_pair *pair, size_t at, struct error *error)
 {
     char name[CONFIG_NAME_MAX] = "", value[OPTION_TEXT_MAX];
-    struct config_translation ours = {.config = config};
+    struct config_translation translated = {.config = config};
     struct config_change change = {0};
     struct config_key *key;
     int rc;
 
     if (pair->name.bytes < sizeof name) memcpy(name, pair->name.at, pair->name.bytes);
-    rc = config_spell(config, name, pair->value, value, error);
+    rc = config_encode(config, name, pair->value, value, error);
     if (rc != 0) return rc;
-    memcpy(ours.text, value, strlen(value));
+    memcpy(translated.text, value, strlen(value));
     key = config_find(config, name);
-    if (key == NULL) rc = config_translate(config, name, value, &key, &ours, error);
+    if (key == NULL) rc = config_translate(config, name, value, &key, &translated, error);
     if (rc != 0 || key == NULL) return rc;
     bool is_live = config_is_live(config, key);
 
-    rc = config_stage(key, ours.text, &change, error);
+    rc = config_stage(key, translated.text, &change, error);
     if (rc == 0 && !is_live && !option_equal(&key->value, &change.value))
         rc = error_set(error, LOOM_E_CONFIG,
-                       "[%s] %s cannot change while the node runs: set it in the file and restart",
+                       "[%s] %s cannot be changed at run time. Set it in the configuration file "
+                       "and restart the node",
                        key->row.section, key->row.option.key);
     for (size_t i = 0; i < batch->n && rc == 0; i++)
         if (batch->changes[i].key == key)
-            rc = error_set(error, LOOM_E_CONFIG, "the same key is given twice");
+            rc = error_set(error, LOOM_E_CONFIG, "the same setting is given twice");
     if (rc == 0 && is_live) {
         batch->pair_of[batch->n] = at;
         batch->changes[batch->n++] = change;
     } else {
         mem_free(MEM_CONFIG, change.text);
     }
-    if (rc != 0 || ours.also.name.bytes == 0) return rc;
-    return config_batch_add(config, batch, &ours.also, at, error);
+    if (rc != 0 || translated.also.name.bytes == 0) return rc;
+    return config_batch_add(config, batch, &translated.also, at, error);
 }
 
 int config_set(struct config *config, const struct config_pair *pairs, size_t n_pairs,
@@ -187,7 +189,8 @@ int config_set(struct config *config, const struct config_pair *pairs, size_t n_
 
     if (n_pairs > PAIRS_MAX) {
         *ret_at = PAIRS_MAX;
-        return error_set(error, LOOM_E_LIMIT, "expected at most %d keys in one command", PAIRS_MAX);
+        return error_set(error, LOOM_E_LIMIT, "expected at most %d settings in one command",
+                         PAIRS_MAX);
     }
     config_lock(config);
     for (at = 0; at < n_pairs && rc == 0; at++) {

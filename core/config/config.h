@@ -188,7 +188,7 @@ struct config_address {
 /* config_addresses() parses a list of bind addresses into ret. "localhost" yields 127.0.0.1 and
  * ::1, and a machine may lack one of the two. "*" means every address. It returns the number of
  * addresses, or LOOM_E_CONFIG. */
-int config_addresses(const char *bind, struct config_address *ret, size_t room,
+int config_addresses(const char *bind, struct config_address *ret, size_t capacity,
                      struct error *error);
 
 /* config_is_remote() returns true if this valid bind list contains a non-loopback address. */
@@ -263,7 +263,7 @@ int config_rewrite(struct config *config, struct error *error);
  * applies the changed keys that are live. If the file has an error, it applies nothing. report()
  * receives one message for each key that was applied, was refused or needs a restart. */
 int config_reload(struct config *config,
-                  void (*said)(void *arg, enum loom_log_level level, const char *sentence),
+                  void (*report)(void *arg, enum loom_log_level level, const char *message),
                   void *arg, struct error *error);
 /* config_file() returns the path of the configuration file, or NULL if there is none. */
 const char *config_file(const struct config *config);

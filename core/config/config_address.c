@@ -10,7 +10,7 @@
 
 /* address_add() parses "*" or a numeric address, with or without brackets, into all[n]. It fails if
  * the address is already in the list. */
-static int address_add(struct config_address *all, size_t n, size_t room, const char *word,
+static int address_add(struct config_address *all, size_t n, size_t capacity, const char *word,
                        struct error *error)
 {
     struct config_address it = {.family = AF_INET, .dual = strcmp(word, "*") == 0};
@@ -27,35 +27,37 @@ static int address_add(struct config_address *all, size_t n, size_t room, const 
         it.loopback =
             IN6_IS_ADDR_LOOPBACK(&raw) || (IN6_IS_ADDR_V4MAPPED(&raw) && raw.s6_addr[12] == 127);
     } else {
-        return error_set(error, LOOM_E_CONFIG,
-                         "expected numeric addresses, localhost or *, separated by commas; \"%s\" "
-                         "is none of these",
-                         option_printable(text, shown, sizeof shown));
+        return error_set(
+            error, LOOM_E_CONFIG,
+            "expected numeric addresses, localhost or *, separated by commas, but found \"%s\"",
+            option_printable(text, shown, sizeof shown));
     }
     inet_ntop(it.family, &raw, it.text, sizeof it.text);
     for (size_t i = 0; i < n; i++)
         if (strcmp(all[i].text, it.text) == 0)
-            return error_set(error, LOOM_E_CONFIG, "expected each address once, %s is there twice",
-                             it.text);
-    if (n == room) return error_set(error, LOOM_E_CONFIG, "expected at most %zu addresses", room);
+            return error_set(error, LOOM_E_CONFIG,
+                             "expected each address once, but %s is listed twice", it.text);
+    if (n == capacity)
+        return error_set(error, LOOM_E_CONFIG, "expected at most %zu addresses", capacity);
     all[n] = it;
     return 0;
 }
 
-int config_addresses(const char *bind, struct config_address *ret, size_t room, struct error *error)
+int config_addresses(const char *bind, struct config_address *ret, size_t capacity,
+                     struct error *error)
 {
     char word[64];
     size_t n = 0;
 
     while (option_next_word(&bind, word, sizeof word)) {
         bool localhost = strcasecmp(word, "localhost") == 0;
-        int rc = address_add(ret, n++, room, localhost ? "127.0.0.1" : word, error);
-        if (rc == 0 && localhost) rc = address_add(ret, n++, room, "::1", error);
+        int rc = address_add(ret, n++, capacity, localhost ? "127.0.0.1" : word, error);
+        if (rc == 0 && localhost) rc = address_add(ret, n++, capacity, "::1", error);
         if (rc != 0) return rc;
     }
     if (n > 0) return (int)n;
     return error_set(error, LOOM_E_CONFIG,
-                     "expected at least one address; to listen on none, set the port to 0");
+                     "expected at least one address. To disable the listener, set the port to 0");
 }
 
 int config_verify_bind(const struct option_value *value, struct error *error)

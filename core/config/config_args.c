@@ -8,9 +8,10 @@
 static int take_file(struct config_args *args, const char *file, struct error *error)
 {
     if (args->file != NULL)
-        return error_set(error, LOOM_E_CONFIG,
-                         "command line: two configuration files, %.100s and %.100s", args->file,
-                         file);
+        return error_set(
+            error, LOOM_E_CONFIG,
+            "invalid command line: two configuration files are given, %.100s and %.100s",
+            args->file, file);
     args->file = file;
     return 0;
 }
@@ -18,7 +19,8 @@ static int take_file(struct config_args *args, const char *file, struct error *e
 static int take_set(struct config_args *args, const char *set, struct error *error)
 {
     if (args->n_sets == CONFIG_ARGS_MAX)
-        return error_set(error, LOOM_E_CONFIG, "command line: more than %d --set", CONFIG_ARGS_MAX);
+        return error_set(error, LOOM_E_CONFIG, "invalid command line: more than %d --set options",
+                         CONFIG_ARGS_MAX);
     args->sets[args->n_sets++] = set;
     return 0;
 }
@@ -26,7 +28,7 @@ static int take_set(struct config_args *args, const char *set, struct error *err
 static int take_port(struct config_args *args, const char *port, struct error *error)
 {
     if (args->port_set[0] != '\0')
-        return error_set(error, LOOM_E_CONFIG, "command line: --port is there twice");
+        return error_set(error, LOOM_E_CONFIG, "invalid command line: --port is given twice");
     snprintf(args->port_set, sizeof args->port_set, "server.port=%.16s", port);
     return take_set(args, args->port_set, error);
 }
@@ -38,21 +40,21 @@ static const struct flag {
     enum config_mode mode;
     int (*take)(struct config_args *args, const char *value, struct error *error);
 } flags[] = {
-    {"--config", "FILE", "read this configuration file (the same as naming it alone)", CONFIG_RUN,
+    {"--config", "FILE", "read this configuration file (--config may be omitted)", CONFIG_RUN,
      take_file},
-    {"--set", "SECTION.KEY=VALUE", "override a key; may be repeated, outranks file and environment",
-     CONFIG_RUN, take_set},
-    {"--port", "N", "the same as --set server.port=N", CONFIG_RUN, take_port},
-    {"--check-config", "FILE", "check the file and the plugins it names, then exit with 0 or 2",
+    {"--set", "SECTION.KEY=VALUE",
+     "override a setting from the file or the environment (repeatable)", CONFIG_RUN, take_set},
+    {"--port", "N", "set the client port, like --set server.port=N", CONFIG_RUN, take_port},
+    {"--check-config", "FILE", "validate the file and its plugins; exit with 0 if valid, else 2",
      CONFIG_CHECK, take_file},
-    {"--describe", NULL, "print every option and metric of the core and of all plugins, then exit",
+    {"--describe", NULL, "print all settings and metrics of the core and the plugins",
      CONFIG_DESCRIBE, NULL},
-    {"--commands", NULL, "print every command as markdown, then exit", CONFIG_COMMANDS, NULL},
-    {"--healthcheck", NULL, "ask the running node of this configuration, exit with 0 if it lives",
+    {"--commands", NULL, "print the command reference as Markdown", CONFIG_COMMANDS, NULL},
+    {"--healthcheck", NULL, "probe the node that uses this configuration; exit with 0 if alive",
      CONFIG_HEALTHCHECK, NULL},
-    {"--json", NULL, "with --describe: one JSON object per line", CONFIG_RUN, NULL},
-    {"--help", NULL, "print this, then exit", CONFIG_HELP, NULL},
-    {"--version", NULL, "print the version, then exit", CONFIG_VERSION, NULL},
+    {"--json", NULL, "make --describe print one JSON object per line", CONFIG_RUN, NULL},
+    {"--help", NULL, "print this help", CONFIG_HELP, NULL},
+    {"--version", NULL, "print the version", CONFIG_VERSION, NULL},
 };
 #define FLAGS (sizeof flags / sizeof flags[0])
 
@@ -66,8 +68,9 @@ void config_usage(FILE *out)
                  flags[i].value ? flags[i].value : "");
         fprintf(out, "  %-25s  %s\n", name, flags[i].help);
     }
-    fputs("\nEvery key can also be set by the environment: LOOMCACHE_<SECTION>_<KEY>, such as\n"
-          "LOOMCACHE_SERVER_PORT.  The command line outranks the environment, and that the file.\n",
+    fputs("\nEvery setting also has an environment variable, LOOMCACHE_<SECTION>_<KEY>, such "
+          "as\nLOOMCACHE_SERVER_PORT. The command line overrides the environment, and the "
+          "environment\noverrides the file.\n",
           out);
 }
 
@@ -86,11 +89,13 @@ static const struct flag *find_flag(const char *arg, const char **ret_value)
 
 static int unknown_flag(const char *arg, struct error *error)
 {
-    char near[32] = "";
+    char suggestion[32] = "";
 
-    for (size_t i = 0; i < FLAGS; i++) bytes_suggest(arg, flags[i].name, near, sizeof near);
-    return error_set(error, LOOM_E_CONFIG, "command line: unknown option %s%s%s%s%s",
-                     PRINTABLE(64, arg), DID_YOU_MEAN(near), *near ? "" : "; see --help");
+    for (size_t i = 0; i < FLAGS; i++)
+        bytes_suggest(arg, flags[i].name, suggestion, sizeof suggestion);
+    return error_set(error, LOOM_E_CONFIG, "invalid command line: unknown option %s%s%s%s%s",
+                     PRINTABLE(64, arg), DID_YOU_MEAN(suggestion),
+                     *suggestion ? "" : "; see --help");
 }
 
 int config_args_parse(int argc, char *const *argv, struct config_args *ret, struct error *error)
@@ -107,11 +112,12 @@ int config_args_parse(int argc, char *const *argv, struct config_args *ret, stru
         }
         if (flag == NULL) return unknown_flag(argv[i], error);
         if (flag->value == NULL && value != NULL)
-            return error_set(error, LOOM_E_CONFIG, "command line: %s takes no value", flag->name);
+            return error_set(error, LOOM_E_CONFIG, "invalid command line: %s takes no value",
+                             flag->name);
         if (flag->value != NULL && value == NULL && ++i < argc) value = argv[i];
         if (flag->value != NULL && value == NULL)
-            return error_set(error, LOOM_E_CONFIG, "command line: %s needs a value: %s", flag->name,
-                             flag->value);
+            return error_set(error, LOOM_E_CONFIG, "invalid command line: %s needs a value: %s",
+                             flag->name, flag->value);
         if (flag->take != NULL) rc = flag->take(ret, value, error);
         if (flag->mode != CONFIG_RUN) ret->mode = flag->mode;
         if (strcmp(flag->name, "--json") == 0) ret->json = true;

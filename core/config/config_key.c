@@ -32,15 +32,15 @@ void *config_values(const struct config *config, const struct config_table *tabl
 
 int config_no_memory(struct error *error)
 {
-    return error_set(error, LOOM_E_NOMEM, "out of memory reading the configuration");
+    return error_set(error, LOOM_E_NOMEM, "cannot load the configuration: out of memory");
 }
 
-int config_row_parse(const struct config_row *row, const char *text, struct option_value *ret,
+int config_row_parse(const struct config_row *def, const char *text, struct option_value *ret,
                      struct error *error)
 {
-    int rc = option_parse(&row->option, text, ret, error);
+    int rc = option_parse(&def->option, text, ret, error);
 
-    return rc == 0 && row->verify != NULL ? row->verify(ret, error) : rc;
+    return rc == 0 && def->verify != NULL ? def->verify(ret, error) : rc;
 }
 
 /* --- changes ---------------------------------------------------------------------------------- */
@@ -91,8 +91,8 @@ int config_verify(struct config *config, struct config_change *changes, size_t n
     return rc;
 }
 
-static int config_announce(const struct config_state *state, const struct config_change *change,
-                           struct error *error)
+static int config_notify_change(const struct config_state *state,
+                                const struct config_change *change, struct error *error)
 {
     if (state->on_change == NULL) return 0;
     if (option_equal(&change->value, &change->key->value) && !change->key->row.always_applied)
@@ -104,23 +104,24 @@ int config_commit(struct config *config, struct config_change *changes, size_t n
                   enum config_origin origin, size_t *ret_at, struct error *error)
 {
     int rc = config_verify(config, changes, n, error);
-    enum config_origin were[CONFIG_ROWS_MAX];
-    size_t n_told = 0;
+    enum config_origin old_origins[CONFIG_ROWS_MAX];
+    size_t n_notified = 0;
 
     *ret_at = n - 1;
     if (rc != 0) return rc;
     for (size_t i = 0; i < n; i++) {
         config_swap(&changes[i]);
-        were[i] = changes[i].key->origin;
+        old_origins[i] = changes[i].key->origin;
         changes[i].key->origin = origin;
     }
-    while (n_told < n && rc == 0) rc = config_announce(config->state, &changes[n_told++], error);
+    while (n_notified < n && rc == 0)
+        rc = config_notify_change(config->state, &changes[n_notified++], error);
     if (rc == 0) return 0;
     for (size_t i = 0; i < n; i++) {
         config_swap(&changes[i]);
-        changes[i].key->origin = were[i];
+        changes[i].key->origin = old_origins[i];
     }
-    for (size_t i = 0; i < n_told; i++) config_announce(config->state, &changes[i], NULL);
-    *ret_at = n_told - 1;
+    for (size_t i = 0; i < n_notified; i++) config_notify_change(config->state, &changes[i], NULL);
+    *ret_at = n_notified - 1;
     return rc;
 }

@@ -24,15 +24,15 @@ void config_warn(struct config *config, const char *format, ...)
 /* --- keys ------------------------------------------------------------------------------------- */
 
 struct config_key *config_insert_key(struct config_state *state, size_t at,
-                                     const struct config_row *row)
+                                     const struct config_row *def)
 {
     struct config_key *keys = state->keys;
 
     if (state->n_keys == CONFIG_KEYS_MAX) return NULL;
     memmove(&keys[at + 1], &keys[at], (state->n_keys++ - at) * sizeof *keys);
-    keys[at] = (struct config_key){.row = *row};
-    if (row->section != NULL)
-        snprintf(keys[at].name, sizeof keys[at].name, "%s.%s", row->section, row->option.key);
+    keys[at] = (struct config_key){.row = *def};
+    if (def->section != NULL)
+        snprintf(keys[at].name, sizeof keys[at].name, "%s.%s", def->section, def->option.key);
     return &keys[at];
 }
 
@@ -54,12 +54,12 @@ int config_add_table(struct config *config, const struct config_table *table, st
     LOOM_ASSERT(state->n_tables < CONFIG_TABLES_MAX);
     state->tables[state->n_tables] = table;
     state->values[state->n_tables++] = values;
-    for (const struct config_row *row = table->rows; row->section != NULL; row++) {
+    for (const struct config_row *def = table->rows; def->section != NULL; def++) {
         /* Insert the key after the last key of its section. Several tables may share a section. */
         size_t at = state->n_rows;
         for (size_t i = 0; i < state->n_rows; i++)
-            if (strcmp(state->keys[i].row.section, row->section) == 0) at = i + 1;
-        if (config_insert_key(state, at, row) == NULL) return config_no_memory(error);
+            if (strcmp(state->keys[i].row.section, def->section) == 0) at = i + 1;
+        if (config_insert_key(state, at, def) == NULL) return config_no_memory(error);
         state->keys[at].values = values;
         state->n_rows++;
     }
@@ -71,12 +71,12 @@ int config_load_key(struct config_key *key, const struct ini *sources, struct er
 {
     const char *text = config_source_text(sources, &key->row, &key->origin);
     bool derived = *text == '\0' && key->row.if_empty != NULL;
-    char of_machine[OPTION_TEXT_MAX];
+    char machine_default[OPTION_TEXT_MAX];
     struct config_change change = {0};
     int rc;
 
-    if (derived) key->row.if_empty(of_machine, (size_t)key->row.option.max + 1);
-    rc = config_stage(key, derived ? of_machine : text, &change, error);
+    if (derived) key->row.if_empty(machine_default, (size_t)key->row.option.max + 1);
+    rc = config_stage(key, derived ? machine_default : text, &change, error);
     if (rc != 0) return rc;
     config_swap(&change);
     key->loaded = mem_strdup(MEM_CONFIG, derived ? "" : key->text);
@@ -85,10 +85,10 @@ int config_load_key(struct config_key *key, const struct ini *sources, struct er
 
 /* --- read-only Redis settings, which exist only for CONFIG GET and CONFIG SET ----------------- */
 
-static bool config_add_constant(struct config_state *state, struct config_row row, const char *text)
+static bool config_add_constant(struct config_state *state, struct config_row def, const char *text)
 {
-    if (row.get == NULL) row.get = config_get_plain;
-    struct config_key *key = config_insert_key(state, state->n_keys, &row);
+    if (def.get == NULL) def.get = config_get_plain;
+    struct config_key *key = config_insert_key(state, state->n_keys, &def);
 
     if (key == NULL) return false;
     key->text = mem_strdup(MEM_CONFIG, text);
@@ -118,7 +118,7 @@ static bool config_add_constants(struct config *config)
     /* In Redis, these thresholds select the encoding of a value. LoomCache accepts and ignores
      * them. Its encoding is part of the replicated data, so a setting of one node must not affect
      * it. Only the reply of OBJECT ENCODING depends on the encoding. */
-    static const char *const advice[][2] = {
+    static const char *const ignored[][2] = {
         {"hash-max-listpack-entries", "128"}, {"hash-max-ziplist-entries", "128"},
         {"hash-max-listpack-value", "4096"},  {"hash-max-ziplist-value", "4096"},
         {"zset-max-listpack-entries", "128"}, {"zset-max-ziplist-entries", "128"},
@@ -133,9 +133,9 @@ static bool config_add_constants(struct config *config)
 
     for (size_t i = 0; i < sizeof absent / sizeof *absent && ok; i++)
         ok = config_add_constant(state, (struct config_row){.redis = absent[i]}, "no");
-    for (size_t i = 0; i < sizeof advice / sizeof *advice && ok; i++)
-        ok = config_add_constant(state, (struct config_row){.redis = advice[i][0], .advice = true},
-                                 advice[i][1]);
+    for (size_t i = 0; i < sizeof ignored / sizeof *ignored && ok; i++)
+        ok = config_add_constant(state, (struct config_row){.redis = ignored[i][0], .advice = true},
+                                 ignored[i][1]);
     return ok;
 }
 

@@ -17,13 +17,16 @@
 static int adopt_key(struct config *config, const struct plugin *plugin, struct config_plugin *own,
                      const struct loom_option *option, struct error *error)
 {
-    const struct config_row row = {.section = plugin->section,
+    const struct config_row def = {.section = plugin->section,
                                    .option = *option,
                                    .secret = (option->flags & LOOM_SECRET) != 0};
-    struct config_key *key = config_insert_key(config->state, config->state->n_keys, &row);
+    struct config_key *key = config_insert_key(config->state, config->state->n_keys, &def);
 
     if (key == NULL)
-        return error_set(error, LOOM_E_LIMIT, "more than %d settings in all", CONFIG_KEYS_MAX);
+        return error_set(
+            error, LOOM_E_LIMIT,
+            "too many settings: the core and the plugins together exceed the limit of %d",
+            CONFIG_KEYS_MAX);
     key->plugin = plugin;
     int rc = config_load_key(key, &config->state->sources, error);
 
@@ -120,7 +123,7 @@ int config_load_file(struct config *config, const char *file, struct error *erro
 
     snprintf(files, sizeof files, "%s%s%s", key->text, *key->text ? ", " : "", file);
     if (!option_lists_word(key->text, file) && config_stage(key, files, &change, error) != 0)
-        return error_wrap(error, "%s cannot be added to [plugins] load", file);
+        return error_wrap(error, "cannot add %s to [plugins] load", file);
     int rc = registry_load(config->registry, file, error);
 
     if (rc == 0) rc = config_adopt_plugins(config, error);
@@ -197,7 +200,8 @@ static int choose_list(struct config *config, enum plugin_kind kind, const char 
 
 /* validate_node_wide() calls the plugin's check(). If the plugin is not in use yet, it also runs
  * the pre-flight check in a separate process. */
-static int vet_node_wide(const struct config *c, const struct plugin *plugin, struct error *error)
+static int validate_node_wide(const struct config *c, const struct plugin *plugin,
+                              struct error *error)
 {
     size_t n;
     const struct option_setting *settings = config_settings(c, plugin->kind, plugin->name, &n);
@@ -212,11 +216,11 @@ int config_choose_node_wide(struct config *c, struct error *error)
     size_t n;
     int rc = config_load_plugin(c, PLUGIN_DISCOVERY, c->discovery.plugin, &discovery, error);
 
-    if (rc == 0) rc = vet_node_wide(c, discovery, error);
+    if (rc == 0) rc = validate_node_wide(c, discovery, error);
     if (rc == 0)
         rc = choose_list(c, PLUGIN_EXPORTER, c->exporter.plugins, CONFIG_EXPORTERS_MAX, exporters,
                          &n, error);
-    for (size_t i = 0; rc == 0 && i < n; i++) rc = vet_node_wide(c, exporters[i], error);
+    for (size_t i = 0; rc == 0 && i < n; i++) rc = validate_node_wide(c, exporters[i], error);
     if (rc != 0) return rc;
     c->discovery_plugin = discovery;
     c->n_exporters = n;

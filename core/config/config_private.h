@@ -62,7 +62,7 @@ int config_check_fixed_settings(const struct config *config, struct error *error
 /* config_insert_key() inserts a new key at this index, and moves the later keys up. It returns NULL
  * if the array is full. */
 struct config_key *config_insert_key(struct config_state *state, size_t at,
-                                     const struct config_row *row);
+                                     const struct config_row *def);
 /* config_load_key() gives a key its initial value, from the sources or from its default. */
 int config_load_key(struct config_key *key, const struct ini *sources, struct error *error);
 /* config_drop_key() removes and frees the last key. */
@@ -90,7 +90,7 @@ struct config_change {
 
 /* config_def_parse() parses and validates a value. On failure it returns LOOM_E_CONFIG with a
  * message of the form "expected ...". The caller adds the source location. */
-int config_row_parse(const struct config_row *row, const char *text, struct option_value *ret,
+int config_row_parse(const struct config_row *def, const char *text, struct option_value *ret,
                      struct error *error);
 /* config_stage() parses text into a change without applying it. The caller frees ret->text. */
 int config_stage(struct config_key *key, const char *text, struct config_change *ret,
@@ -147,7 +147,7 @@ int config_check_rows(const struct config *config, const struct ini *sources, st
 int config_check_plugins(const struct config *config, const struct ini *sources,
                          struct error *error);
 /* config_source_text() returns the value of a setting in the sources, or its default. */
-const char *config_source_text(const struct ini *sources, const struct config_row *row,
+const char *config_source_text(const struct ini *sources, const struct config_row *def,
                                enum config_origin *ret_origin);
 /* config_section_plugin() splits a section name such as "eviction.s3fifo". It returns the plugin's
  * name and stores its kind. It returns NULL if the section does not belong to a plugin. */

@@ -13,7 +13,7 @@ struct reload {
     struct config_change changes[CONFIG_KEYS_MAX];
     enum config_origin origins[CONFIG_KEYS_MAX];
     size_t n;
-    void (*said)(void *arg, enum loom_log_level level, const char *sentence);
+    void (*said)(void *arg, enum loom_log_level level, const char *message);
     void *arg;
 };
 
@@ -64,23 +64,24 @@ static int reload_apply(struct reload *r, size_t first, size_t n, struct error *
 {
     struct config_change *changes = &r->changes[first];
     enum loom_log_level level = LOOM_LOG_WARN;
-    const char *outcome = "needs a restart";
+    const char *outcome = "cannot be applied without a restart";
     struct error why = {0};
-    char sentence[768];
+    char message[768];
     size_t at;
 
     if (config_is_live(r->config, changes->key)) {
         int rc = config_commit(r->config, changes, n, r->origins[first], &at, &why);
         level = rc == 0 ? LOOM_LOG_INFO : LOOM_LOG_ERROR;
-        outcome = rc == 0 ? "is applied" : "is not applied: ";
+        outcome = rc == 0 ? "was applied" : "cannot be applied:";
     }
     for (size_t i = 0; i < n; i++) {
         struct config_key *key = changes[i].key;
         const char *text = level == LOOM_LOG_INFO ? key->text : changes[i].text;
 
-        snprintf(sentence, sizeof sentence, "[%s] %s = %.200s %s%.300s", key->row.section,
-                 key->row.option.key, key->row.secret ? "***" : text, outcome, why.text);
-        r->said(r->arg, level, sentence);
+        snprintf(message, sizeof message, "configuration reload: [%s] %s = %.200s %s%.300s",
+                 key->row.section, key->row.option.key, key->row.secret ? "***" : text, outcome,
+                 why.text);
+        r->said(r->arg, level, message);
         if (level != LOOM_LOG_INFO) continue;
         char *loaded = mem_strdup(MEM_CONFIG, text);
 
@@ -97,11 +98,11 @@ void config_on_reload(struct config *config, struct server *server)
 }
 
 int config_reload(struct config *config,
-                  void (*said)(void *arg, enum loom_log_level level, const char *sentence),
+                  void (*report)(void *arg, enum loom_log_level level, const char *message),
                   void *arg, struct error *error)
 {
     const struct ini *at_start = &config->state->sources;
-    struct reload r = {.config = config, .said = said, .arg = arg};
+    struct reload r = {.config = config, .said = report, .arg = arg};
     int rc;
 
     config_lock(config);
@@ -123,7 +124,7 @@ int config_reload(struct config *config,
 
         if (table->reloaded != NULL && config->state->server != NULL &&
             table->reloaded(config->state->server, &r.sources, &why) != 0)
-            said(arg, LOOM_LOG_ERROR, why.text);
+            report(arg, LOOM_LOG_ERROR, why.text);
     }
     config_unlock(config);
     for (size_t i = 0; i < r.n; i++) mem_free(MEM_CONFIG, r.changes[i].text);

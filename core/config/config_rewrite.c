@@ -84,8 +84,8 @@ static int draft_read_back(const struct draft *draft, const struct config_state 
         const struct ini_entry *entry = ini_find(&ini, key->row.section, key->row.option.key);
         if (entry != NULL && strcmp(entry->value, key->text) == 0) continue;
         rc = error_set(error, LOOM_E_CONFIG,
-                       "the value of [%s] %s cannot be written into an INI file: a blank at either "
-                       "end, or a ';' behind a blank, would be lost",
+                       "cannot write the value of [%s] %s to an INI file: leading or trailing "
+                       "whitespace, or a ';' after whitespace, would be lost",
                        key->row.section, key->row.option.key);
     }
     ini_free(&ini);

@@ -9,22 +9,23 @@
 #define PREFIX "LOOMCACHE_"
 #define STARTS(text, literal) (strncmp(text, literal, sizeof literal - 1) == 0)
 
-const char *config_source_text(const struct ini *sources, const struct config_row *row,
+const char *config_source_text(const struct ini *sources, const struct config_row *def,
                                enum config_origin *ret_origin)
 {
-    const struct ini_entry *entry = ini_find(sources, row->section, row->option.key);
+    const struct ini_entry *entry = ini_find(sources, def->section, def->option.key);
 
     *ret_origin = entry ? (enum config_origin)entry->rank : CONFIG_FROM_DEFAULT;
-    return entry ? entry->value : row->option.preset;
+    return entry ? entry->value : def->option.preset;
 }
 
 const struct ini *config_sources(const struct config *config) { return &config->state->sources; }
 
-int config_imply(struct config *config, const char *name, const char *value, const char *place,
+int config_imply(struct config *config, const char *name, const char *value, const char *location,
                  struct error *error)
 {
-    const struct config_row *row = &config_find(config, name)->row;
-    struct ini_entry entry = {row->section, row->option.key, value, place, CONFIG_FROM_DEFAULT, 0};
+    const struct config_row *def = &config_find(config, name)->row;
+    struct ini_entry entry = {def->section, def->option.key,     value,
+                              location,     CONFIG_FROM_DEFAULT, 0};
 
     return ini_add(&config->state->sources, &entry, error);
 }
@@ -66,14 +67,14 @@ static bool variable_parse(const struct config_state *state, const char *text, s
     snprintf(ret->name, sizeof ret->name, "%.*s", (int)(equals - text), text);
     snprintf(ret->place, sizeof ret->place, "environment %.*s", (int)(equals - text), text);
     for (size_t i = 0; i < state->n_rows && !ret->service_link; i++) {
-        const struct config_row *row = &state->keys[i].row;
-        option_env_name(row->section, row->option.key, name, sizeof name);
+        const struct config_row *def = &state->keys[i].row;
+        option_env_name(def->section, def->option.key, name, sizeof name);
         if (strncmp(name, ret->name, strlen(name)) != 0) continue;
         const char *rest = ret->name + strlen(name);
 
-        if (*rest != '\0' && !(row->secret && strcmp(rest, "_FILE") == 0)) continue;
-        ret->row = row;
-        snprintf(ret->key, sizeof ret->key, "%s%s", row->option.key, *rest != '\0' ? "_file" : "");
+        if (*rest != '\0' && !(def->secret && strcmp(rest, "_FILE") == 0)) continue;
+        ret->row = def;
+        snprintf(ret->key, sizeof ret->key, "%s%s", def->option.key, *rest != '\0' ? "_file" : "");
     }
     return true;
 }
@@ -88,23 +89,23 @@ static int variable_add(struct config *config, const struct variable *var, const
 
 static void variable_warn_unknown(struct config *config, const char *unknown)
 {
-    char name[CONFIG_NAME_MAX], near[CONFIG_NAME_MAX] = "";
+    char name[CONFIG_NAME_MAX], suggestion[CONFIG_NAME_MAX] = "";
 
     for (size_t i = 0; i < config->state->n_rows; i++) {
-        const struct config_row *row = &config->state->keys[i].row;
-        option_env_name(row->section, row->option.key, name, sizeof name);
-        bytes_suggest(unknown, name, near, sizeof near);
+        const struct config_row *def = &config->state->keys[i].row;
+        option_env_name(def->section, def->option.key, name, sizeof name);
+        bytes_suggest(unknown, name, suggestion, sizeof suggestion);
     }
     for (size_t i = 0; i < registry_count(config->registry); i++) {
         const struct plugin *plugin = registry_at(config->registry, i);
         for (const struct loom_option *o = plugin->options; o != NULL && o->key != NULL; o++)
             bytes_suggest(unknown, option_env_name(plugin->section, o->key, name, sizeof name),
-                          near, sizeof near);
+                          suggestion, sizeof suggestion);
     }
-    bytes_suggest(unknown, PREFIX "NODES", near, sizeof near);
-    bytes_suggest(unknown, PREFIX "SEEDS", near, sizeof near);
-    config_warn(config, "the environment variable %s is not known and is ignored%s%s%s", unknown,
-                DID_YOU_MEAN(near));
+    bytes_suggest(unknown, PREFIX "NODES", suggestion, sizeof suggestion);
+    bytes_suggest(unknown, PREFIX "SEEDS", suggestion, sizeof suggestion);
+    config_warn(config, "unknown environment variable %s is ignored%s%s%s", unknown,
+                DID_YOU_MEAN(suggestion));
 }
 
 /* variable_add_for_plugin() maps a variable such as LOOMCACHE_EVICTION_LRU_SAMPLED_SAMPLES to a
@@ -171,9 +172,8 @@ int config_read_plugin_variables(struct config *config, char *const *environment
         if (!var.service_link) rc = variable_add_for_plugin(config, &var, error);
         else
             config_warn(config,
-                        "the environment variable %s is ignored: its value is what Kubernetes sets "
-                        "for a Service; name the Service otherwise, or set enableServiceLinks: "
-                        "false",
+                        "ignoring environment variable %s: its value looks like a Kubernetes "
+                        "service link. Rename the Service, or set enableServiceLinks: false",
                         var.name);
     }
     return rc;
@@ -192,7 +192,7 @@ static int config_read_set(struct ini *sources, const char *set, struct error *e
     if (dot == NULL || dot == set || equals == dot + 1 || (size_t)(dot - set) >= sizeof section ||
         equals - dot > OPTION_KEY_MAX)
         return error_set(error, LOOM_E_CONFIG,
-                         "command line: --set %s: expected section.key=value, such as "
+                         "invalid command line: --set %s: expected section.key=value, such as "
                          "--set server.port=7654",
                          PRINTABLE(64, set));
     snprintf(section, sizeof section, "%.*s", (int)(dot - set), set);
@@ -232,25 +232,26 @@ const char *config_section_plugin(const char *section, enum plugin_kind *ret_kin
 static int section_unknown(const struct config_state *state, const struct ini_entry *entry,
                            struct error *error)
 {
-    char shown[64], near[CONFIG_NAME_MAX] = "";
+    char shown[64], suggestion[CONFIG_NAME_MAX] = "";
 
     for (size_t i = 0; i < state->n_rows; i++)
-        bytes_suggest(entry->section, state->keys[i].row.section, near, sizeof near);
+        bytes_suggest(entry->section, state->keys[i].row.section, suggestion, sizeof suggestion);
     option_printable(entry->section, shown, sizeof shown);
-    if (*near != '\0')
+    if (*suggestion != '\0')
         return error_set(error, LOOM_E_CONFIG, "%.200s: unknown section [%s]; did you mean [%s]?",
-                         entry->place, shown, near);
-    return error_set(error, LOOM_E_CONFIG,
-                     "%.200s: unknown section [%s]; a plugin's is [eviction.<name>], "
-                     "[storage.<name>], [discovery.<name>], [exporter.<name>] or [command.<name>]",
-                     entry->place, shown);
+                         entry->place, shown, suggestion);
+    return error_set(
+        error, LOOM_E_CONFIG,
+        "%.200s: unknown section [%s]. A plugin's section must be named [eviction.<name>], "
+        "[storage.<name>], [discovery.<name>], [exporter.<name>] or [command.<name>]",
+        entry->place, shown);
 }
 
 static int config_check_entry(const struct config_state *state, const struct ini_entry *entry,
                               struct error *error)
 {
     const struct config_row *found = NULL;
-    char near[CONFIG_NAME_MAX] = "";
+    char suggestion[CONFIG_NAME_MAX] = "";
     struct option_value value;
     bool has_section = false;
 
@@ -264,17 +265,17 @@ static int config_check_entry(const struct config_state *state, const struct ini
         return LOOM_E_CONFIG;
     }
     for (size_t i = 0; i < state->n_rows; i++) {
-        const struct config_row *row = &state->keys[i].row;
-        if (strcmp(row->section, entry->section) != 0) continue;
+        const struct config_row *def = &state->keys[i].row;
+        if (strcmp(def->section, entry->section) != 0) continue;
         has_section = true;
-        if (strcmp(row->option.key, entry->key) == 0) found = row;
-        else bytes_suggest(entry->key, row->option.key, near, sizeof near);
+        if (strcmp(def->option.key, entry->key) == 0) found = def;
+        else bytes_suggest(entry->key, def->option.key, suggestion, sizeof suggestion);
     }
     if (!has_section) return section_unknown(state, entry, error);
-    if (found == NULL && *near != '\0')
-        error_set(error, LOOM_E_CONFIG, "unknown key; did you mean %s?", near);
+    if (found == NULL && *suggestion != '\0')
+        error_set(error, LOOM_E_CONFIG, "unknown key; did you mean %s?", suggestion);
     else if (found == NULL)
-        error_set(error, LOOM_E_CONFIG, "unknown key; `loomcache --describe` lists all of them");
+        error_set(error, LOOM_E_CONFIG, "unknown key; `loomcache --describe` lists all keys");
     else if (config_row_parse(found, entry->value, &value, error) == 0) return 0;
     option_wrap(error, entry->place, entry->section, entry->key,
                 found != NULL && found->secret ? "***" : entry->value);

@@ -66,12 +66,12 @@ struct config_row {
  * .option.choices, a NULL-terminated array of words, and its uint32_t field holds the index. If min
  * equals max, the range is not checked. The variable arguments are the help text, followed by
  * designated initializers. */
-#define CONFIG_ROW(section_, key_, T, field, preset_, min_, max_, ...)                             \
+#define CONFIG_ROW(section_, key_, T, field, default_, min_, max_, ...)                            \
     {.section = section_,                                                                          \
      .option.key = key_,                                                                           \
      .option.type = LOOM_OPT_##T,                                                                  \
      .option.offset = offsetof(CONFIG_VALUES, field),                                              \
-     .option.preset = preset_,                                                                     \
+     .option.preset = default_,                                                                    \
      .option.min = min_,                                                                           \
      .option.max = max_,                                                                           \
      .option.help = __VA_ARGS__}
@@ -150,7 +150,7 @@ struct config_key *config_find_in(const struct config *config, const char *secti
                                   const char *key);
 /* config_imply() changes the default of a key. location names the setting that caused the change,
  * and appears in error messages. */
-int config_imply(struct config *config, const char *name, const char *value, const char *place,
+int config_imply(struct config *config, const char *name, const char *value, const char *location,
                  struct error *error);
 /* config_wrap_error() prefixes the error message with the key's source location and value, such as
  * "loomcache.ini:31: [eviction] policy = siev: ". It does nothing if rc is 0, and returns rc. */

@@ -34,40 +34,41 @@ static struct slice user_of(struct session *session)
 static void log_event(const struct audit_event *event)
 {
     /* Denials have their own rate limit, so that a flood of them cannot suppress other lines. */
-    static struct log_place places[2];
+    static struct log_place rate_limits[2];
     bool is_denied = event->outcome == AUDIT_DENIED;
     enum loom_log_level level =
         event->kind == AUDIT_LOGIN && !is_denied ? LOOM_LOG_DEBUG : LOOM_LOG_INFO;
-    char name[64], user[64], what[AUDIT_WHAT_BYTES];
+    char name[64], user[64], message[AUDIT_WHAT_BYTES];
 
     if (!log_wanted(level)) return;
     snprintf(name, sizeof name, "%.*s", (int)event->user.bytes,
              event->user.bytes > 0 ? event->user.at : "");
-    log_line(&places[is_denied], level, "audit", "%s %s: %s%s%s%s%s", audit_kind_name(event->kind),
-             audit_outcome_name(event->outcome), option_printable(event->what, what, sizeof what),
-             *name ? "; user " : "", option_printable(name, user, sizeof user),
-             *event->from ? " from " : "", event->from);
+    log_line(&rate_limits[is_denied], level, "audit", "%s %s: %s%s%s%s%s",
+             audit_kind_name(event->kind), audit_outcome_name(event->outcome),
+             option_printable(event->what, message, sizeof message), *name ? "; user " : "",
+             option_printable(name, user, sizeof user), *event->from ? " from " : "", event->from);
 }
 
 bool audit_report(struct server *server, const struct audit_event *event, const char *format, ...)
 {
-    struct audit_event whole = *event;
-    char what[AUDIT_WHAT_BYTES], peer[64] = "";
+    struct audit_event completed = *event;
+    char message[AUDIT_WHAT_BYTES], peer[64] = "";
     bool is_recorded = true;
     va_list args;
 
     va_start(args, format);
-    vsnprintf(what, sizeof what, format, args);
+    vsnprintf(message, sizeof message, format, args);
     va_end(args);
-    whole.what = what;
-    if (whole.session != NULL && whole.user.at == NULL) whole.user = user_of(whole.session);
-    if (whole.session != NULL && whole.from == NULL)
-        conn_peer(conn_of(whole.session), peer, sizeof peer);
-    if (whole.from == NULL) whole.from = peer;
+    completed.what = message;
+    if (completed.session != NULL && completed.user.at == NULL)
+        completed.user = user_of(completed.session);
+    if (completed.session != NULL && completed.from == NULL)
+        conn_peer(conn_of(completed.session), peer, sizeof peer);
+    if (completed.from == NULL) completed.from = peer;
     __atomic_fetch_add(&server->stats.audit_events, 1, __ATOMIC_RELAXED);
-    log_event(&whole);
+    log_event(&completed);
     MODULES_EACH (module)
-        if (module->audited != NULL && !module->audited(server, &whole)) is_recorded = false;
+        if (module->audited != NULL && !module->audited(server, &completed)) is_recorded = false;
     return is_recorded;
 }
 
@@ -82,8 +83,8 @@ bool audit_admit(void *loop, struct call *call, bool again)
         !conn_is_local(conn_of(call->session))) {
         audit_report(server,
                      &(struct audit_event){AUDIT_ACCESS, AUDIT_DENIED, .session = call->session},
-                     "%s: not on server.admin_socket", call->command->name);
-        reply_error(call->reply, "NOPERM '%s' is taken on server.admin_socket only",
+                     "%s: allowed only on server.admin_socket", call->command->name);
+        reply_error(call->reply, "NOPERM '%s' is allowed only on server.admin_socket",
                     call->command->name);
         return false;
     }

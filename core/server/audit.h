@@ -67,7 +67,7 @@ struct audit_event {
  * event, and only if audit.required is set. */
 bool audit_report(struct server *server, const struct audit_event *event, const char *format, ...)
     LOOM_PRINTF(3, 4);
-#define AUDIT_REFUSAL "NOAUDIT the audit record cannot be written, and audit.required is set"
+#define AUDIT_REFUSAL "NOAUDIT cannot write the audit log, and audit.required is set"
 
 /* These two functions are the executor's hooks (execute.h) for commands that may be administrative.
  * audit_check_command() runs before the command, and returns false after writing an error reply.

@@ -22,8 +22,8 @@ static int config_refused(struct config *config, const struct error *error, FILE
 
 /* config_load_and_report() loads the configuration and prints its warnings to err. If the
  * configuration is invalid, it prints the error and returns NULL. */
-static struct config *config_load_aloud(const struct config_args *args, char *const *environment,
-                                        FILE *err)
+static struct config *config_load_and_report(const struct config_args *args,
+                                             char *const *environment, FILE *err)
 {
     struct config *config = NULL;
     struct error error = {0};
@@ -56,7 +56,7 @@ static int check_commands(const struct config *config, struct error *error)
 int config_check(const struct config_args *args, char *const *environment, FILE *out, FILE *err)
 {
     struct error error = {0};
-    struct config *config = config_load_aloud(args, environment, err);
+    struct config *config = config_load_and_report(args, environment, err);
 
     if (config == NULL) return EXIT_CONFIG;
     MODULES_EACH (module)
@@ -64,22 +64,22 @@ int config_check(const struct config_args *args, char *const *environment, FILE 
             return config_refused(config, &error, err);
     if (config->n_commands > 0 && check_commands(config, &error) != 0)
         return config_refused(config, &error, err);
-    fprintf(out, "%s: good (eviction %s, storage %s, discovery %s, %zu exporters)\n",
+    fprintf(out, "%s: valid (eviction %s, storage %s, discovery %s, %zu exporters)\n",
             args->file ? args->file : "defaults", config->eviction_plugin->name,
             config->storage.backend, config->discovery_plugin->name, config->n_exporters);
     config_free(config);
     return 0;
 }
 
-static void config_describe_row(FILE *out, enum describe_format format,
-                                const struct config_row *row)
+static void config_describe_def(FILE *out, enum describe_format format,
+                                const struct config_row *def)
 {
-    bool true_alias = row->get == NULL || (row->set != NULL && row->settable == NULL);
-    const struct describe_option option = {.section = row->section,
-                                           .option = &row->option,
-                                           .form = row->accepts,
-                                           .redis = true_alias ? row->redis : NULL,
-                                           .live = row->apply != NULL};
+    bool true_alias = def->get == NULL || (def->set != NULL && def->settable == NULL);
+    const struct describe_option option = {.section = def->section,
+                                           .option = &def->option,
+                                           .form = def->accepts,
+                                           .redis = true_alias ? def->redis : NULL,
+                                           .live = def->apply != NULL};
 
     describe_option(out, format, &option);
 }
@@ -88,7 +88,7 @@ int config_describe(const struct config_args *args, char *const *environment, FI
 {
     enum describe_format format = args->json ? DESCRIBE_JSON : DESCRIBE_TEXT;
     struct error error = {0};
-    struct config *config = config_load_aloud(args, environment, err);
+    struct config *config = config_load_and_report(args, environment, err);
     int rc;
 
     if (config == NULL) return EXIT_CONFIG;
@@ -97,7 +97,7 @@ int config_describe(const struct config_args *args, char *const *environment, FI
 
     rc = metrics != NULL ? registry_load_all(config->registry, &error) : config_no_memory(&error);
     for (size_t i = 0; i < config->state->n_rows; i++)
-        config_describe_row(out, format, &config->state->keys[i].row);
+        config_describe_def(out, format, &config->state->keys[i].row);
     for (size_t i = 0; i < n_metrics; i++) describe_metric(out, format, &metrics[i]);
     for (size_t i = 0; rc == 0 && i < registry_count(config->registry); i++)
         rc = describe_plugin(out, format, registry_at(config->registry, i), &error);

@@ -51,7 +51,7 @@ static int verify_id(const struct option_value *value, struct error *error)
 {
     if (value->as.text[strspn(value->as.text, CONFIG_ID_LETTERS)] == '\0') return 0;
     return error_set(error, LOOM_E_CONFIG,
-                     "expected letters, digits, dots, dashes and underscores only");
+                     "expected only letters, digits, dots, dashes and underscores");
 }
 
 static int verify_databases(const struct option_value *value, struct error *error)
@@ -71,7 +71,7 @@ int config_verify_power_of_two(const struct option_value *value, struct error *e
 
 /* config_defines_users() returns true if ACL users are configured. Whether these users admit a
  * client without a password is known only after they have been loaded, so listen.c checks that. */
-static bool config_names_users(const struct config *config)
+static bool config_defines_users(const struct config *config)
 {
     const struct config_key *file = config_find(config, "acl.file");
     const struct ini *sources = config_sources(config);
@@ -85,29 +85,31 @@ static bool config_names_users(const struct config *config)
 static bool config_is_open(const struct config *config)
 {
     return config->server.enabled && config_client_port(config) != 0 &&
-           *config->server.requirepass == '\0' && !config_names_users(config) &&
+           *config->server.requirepass == '\0' && !config_defines_users(config) &&
            config_is_remote(config->server.bind);
 }
 
 static int check_open_port(const struct config *config, struct error *error)
 {
     if (config->server.admin_socket_only && *config->server.admin_socket == '\0')
-        return error_set(error, LOOM_E_CONFIG,
-                         "[server] admin_socket_only = true needs [server] admin_socket");
+        return error_set(
+            error, LOOM_E_CONFIG,
+            "[server] admin_socket_only = true requires a path in [server] admin_socket");
     if (config->server.allow_open || !config_is_open(config)) return 0;
-    return error_set(error, LOOM_E_CONFIG,
-                     "[server] bind = %.100s would let other machines in without a "
-                     "password: set requirepass, or allow_open = true if everybody on "
-                     "that network may read and write",
-                     config->server.bind);
+    return error_set(
+        error, LOOM_E_CONFIG,
+        "refusing to accept remote clients without a password: [server] bind = %.100s. Set "
+        "requirepass, or set allow_open = true if every host on that network may read and write",
+        config->server.bind);
 }
 
 static void warn_open_port(struct config *config)
 {
     if (!config_is_open(config)) return;
     config_warn(config,
-                "[server] bind = %.100s and no password: whoever reaches port %u may read and "
-                "write; set requirepass unless that network is trusted",
+                "unauthenticated remote access is allowed: [server] bind = %.100s and no password "
+                "is set, so any host that can reach port %u can read and write. Set requirepass "
+                "unless that network is trusted",
                 config->server.bind, config_client_port(config));
 }
 
@@ -121,7 +123,7 @@ int config_read_on_use(struct server *server, struct error *error)
 
 /* encode_password() replaces a password that contains control characters with its hash, because a
  * configuration file cannot hold such characters. It returns true if it wrote ret. */
-static bool spell_password(struct slice password, char ret[OPTION_TEXT_MAX])
+static bool encode_password(struct slice password, char ret[OPTION_TEXT_MAX])
 {
     size_t n = 0;
 
@@ -247,15 +249,17 @@ static int set_output_limit(const char *value, struct config_translation *ret, s
         value += used;
         if (strcmp(soft, "0") != 0)
             return error_set(error, LOOM_E_CONFIG,
-                             "expected a soft limit of 0: there is only the hard limit here");
+                             "expected a soft limit of 0: only the hard limit is supported");
         if (strcasecmp(class, "normal") == 0) snprintf(ret->text, sizeof ret->text, "%s", hard);
         else if (strcasecmp(class, "slave") != 0 && strcasecmp(class, "replica") != 0 &&
                  strcasecmp(class, "pubsub") != 0)
-            return error_set(error, LOOM_E_CONFIG, "expected the classes normal, replica, pubsub");
+            return error_set(error, LOOM_E_CONFIG,
+                             "expected the client class normal, replica or pubsub");
     }
     if (value[strspn(value, " ")] != '\0' || *ret->text == '\0')
         return error_set(error, LOOM_E_CONFIG,
-                         "expected \"normal <bytes> 0 0\", and the same for other classes");
+                         "expected \"normal <bytes> 0 0\", optionally with groups of the same form "
+                         "for other classes");
     return 0;
 }
 
@@ -299,185 +303,178 @@ static const char *const format_choices[] = {"text", "json", NULL};
 
 #define CONFIG_VALUES struct config
 /* clang-format off */
-static const struct config_row rows[] = {
+static const struct config_row defs[] = {
     CONFIG_ROW("node", "id", STR, node.id, "", 0, 64,
-        "Name of this node, shown in logs and metrics; empty: the host name.",
+        "The name of this node, which is shown in logs and metrics. If empty, the host name is used.",
         .verify = verify_id, .accepts = "up to 64 letters, digits, dots, dashes and underscores",
         .if_empty = default_id),
 
     CONFIG_ROW("server", "enabled", BOOL, server.enabled, "true", 0, 0,
-        "Whether clients are served; false leaves only the health and metrics ports."),
+        "Whether the node serves clients. If false, only the health and metrics ports are open."),
     CONFIG_ROW("server", "bind", STR, server.bind, "localhost", 0, 1024,
-        "Addresses to listen on, separated by commas; localhost is 127.0.0.1 and ::1, * is every "
-        "address.",
+        "The addresses to listen on, separated by commas. localhost means 127.0.0.1 and ::1, and * means every address.",
         .verify = config_verify_bind, .accepts = CONFIG_ACCEPTS_BIND, .redis = "bind",
         .get = get_bind),
     CONFIG_ROW("server", "port", U32, server.port, "7654", 0, 65535,
-        "TCP port for clients; 0: no listener.",
+        "The TCP port for clients. 0 disables this port.",
         .redis = "port"),
     CONFIG_ROW("server", "threads", U32, server.threads, "0", 0, 64,
-        "I/O threads; 0: one per processor, at most 64.",
+        "The number of I/O threads. 0 starts one per processor, up to 64.",
         .redis = "io-threads", .get = get_threads),
     CONFIG_ROW("server", "allow_open", BOOL, server.allow_open, "false", 0, 0,
-        "Allow other machines to connect without a password.",
+        "Whether clients on other machines may connect without a password.",
         .redis = "protected-mode", .get = get_protected),
     CONFIG_ROW("server", "requirepass", STR, server.requirepass, "", 0, 512,
-        "Password of the default user, or sha256: and its hash; empty: none. requirepass_file "
-        "names a file with it.",
-        .secret = true, .spell = spell_password, .apply = apply_password, .redis = "requirepass"),
+        "The password of the default user, or sha256: followed by its hash. If empty, no password is required. Use requirepass_file to read the password from a file.",
+        .secret = true, .spell = encode_password, .apply = apply_password, .redis = "requirepass"),
     CONFIG_ROW("server", "persistence_enabled", BOOL, server.persistence_enabled, "false", 0, 0,
-        "Keep the data on disk, in persistence.dir; false: in memory only.",
+        "Whether the data is stored on disk, in persistence.dir. If false, it is kept only in memory.",
         .redis = "appendonly", .get = config_get_plain),
     CONFIG_ROW("server", "databases", U32, server.databases, "16", 0, 0,
-        "Databases to SELECT from; always 16.",
+        "The number of databases that SELECT can choose from. It is always 16.",
         .verify = verify_databases, .accepts = "16", .redis = "databases"),
     CONFIG_ROW("server", "max_clients", U32, server.max_clients, "10000", 1, 1000000,
-        "Connections at a time; one more gets an error and is closed.",
+        "The maximum number of client connections. A further connection gets an error and is closed.",
         .apply = server_apply_max_clients, .redis = "maxclients"),
     CONFIG_ROW("server", "query_buffer_max", SIZE, server.query_buffer_max_bytes, "1GiB",
         MIB_BYTES, TIB_BYTES,
-        "Bytes one client may have sent that are not executed yet; beyond, it is closed.",
+        "The maximum size of the input that one client has sent and that has not been executed yet. A client that exceeds it is disconnected.",
         .apply = server_apply_limits, .redis = "client-query-buffer-limit"),
     CONFIG_ROW("server", "bulk_max", SIZE, server.bulk_max_bytes, "512MiB", MIB_BYTES,
         512 * MIB_BYTES,
-        "Largest single argument, so also the largest value.",
+        "The maximum size of one command argument, and therefore of one value.",
         .apply = server_apply_limits, .redis = "proto-max-bulk-len"),
     CONFIG_ROW("server", "args_max", U32, server.args_max, "1048576", 1024, 16777216,
-        "Arguments of one command, its name included.",
+        "The maximum number of arguments of one command, including its name.",
         .apply = server_apply_limits),
     CONFIG_ROW("server", "inline_max", SIZE, server.inline_max_bytes, "64KiB", KIB_BYTES,
         MIB_BYTES,
-        "Length of a command typed as a plain line.",
+        "The maximum length of an inline command, which is a command sent as a plain line of text.",
         .apply = server_apply_limits),
     CONFIG_ROW("server", "output_buffer_max", SIZE, server.output_buffer_max_bytes, "1GiB",
         MIB_BYTES, TIB_BYTES,
-        "Bytes of replies waiting for one client that reads too slowly; beyond, it is closed.",
+        "The maximum size of the unsent replies for one client. A client that reads too slowly and exceeds it is disconnected.",
         .apply = server_apply_limits, .redis = "client-output-buffer-limit",
         .get = get_output_limit, .set = set_output_limit),
     CONFIG_ROW("server", "idle_timeout", MS, server.idle_timeout_ms, "0", 0, 30 * DAY_MS,
-        "Close a client that has sent nothing for this long; 0: never.",
+        "A client that has sent nothing for this long is disconnected. 0 disables the timeout.",
         .apply = server_apply_limits, .redis = "timeout", .get = get_seconds, .set = set_seconds),
     CONFIG_ROW("server", "turn_max", MS, server.turn_max_ms, "50ms", 0, MINUTE_MS,
-        "How long commands on a key wait while its blocked clients are served; 0: not at all.",
+        "After a push, clients blocked on that key (BLPOP, XREAD) are served first. Other commands on the key wait at most this long. 0 disables this priority.",
         .apply = server_apply_limits),
     CONFIG_ROW("server", "turn_grace", MS, server.turn_grace_ms, "1s", 100, MINUTE_MS,
-        "How long blocked clients wait behind one of another node that does not take its turn.",
+        "In a cluster, blocked clients are served in their order of arrival. If the first one is connected to another node and does not respond within this time, it is skipped.",
         .apply = server_apply_limits),
     CONFIG_ROW("server", "tcp_keepalive", MS, server.tcp_keepalive_ms, "300s", 0, DAY_MS,
-        "Probe a silent connection after this long, to find dead peers; 0: never.",
+        "TCP keepalive probes are sent after a connection has been idle for this long, to detect dead peers. 0 disables the probes.",
         .apply = server_apply_limits, .redis = "tcp-keepalive", .get = get_seconds,
         .set = set_seconds),
     CONFIG_ROW("server", "backlog", U32, server.backlog, "511", 1, 65535,
-        "Connections the kernel keeps waiting to be accepted.",
+        "The maximum number of connections that the kernel queues until the node accepts them.",
         .redis = "tcp-backlog"),
     CONFIG_ROW("server", "login_timeout", MS, server.login_timeout_ms, "30s", 0, DAY_MS,
-        "Close a connection that must log in and has not after this long; 0: never.",
+        "A connection that must authenticate is closed if it has not done so within this time. 0 disables the timeout.",
         .apply = server_apply_limits),
     CONFIG_ROW("server", "admin_socket", STR, server.admin_socket, "", 0, 107,
-        "Path of a Unix socket for commands and the health pages; empty: none."),
+        "The path of a Unix socket that accepts commands and health requests. If empty, no socket is created."),
     CONFIG_ROW("server", "admin_socket_access", CHOICE, server.admin_socket_access, "owner", 0, 0,
-        "Who may connect to it: owner (mode 0600) or group (0660).",
+        "The users that may connect to admin_socket: owner (file mode 0600) or group (0660).",
         .option.choices = access_choices),
     CONFIG_ROW("server", "admin_socket_only", BOOL, server.admin_socket_only, "false", 0, 0,
-        "Refuse administrative commands (@admin) everywhere but on that socket."),
+        "Whether administrative commands (@admin) are accepted only on admin_socket."),
     CONFIG_ROW("server", "confine", BOOL, server.confine, "true", 0, 0,
-        "Give up capabilities and system calls that a cache has no use for; plugins too."),
+        "Whether the process, including its plugins, runs in a sandbox. The sandbox drops unneeded Linux capabilities and blocks unneeded system calls with seccomp."),
 
     CONFIG_ROW("storage", "backend", STR, storage.backend, "memory", 0, OPTION_KEY_MAX - 1,
-        "Storage plugin for the values that leave memory (file, lmdb); memory: there is none."),
+        "The storage plugin (such as file or lmdb) that holds the values that do not fit in memory. With memory, no storage plugin is used."),
     CONFIG_ROW("storage", "max_stored", SIZE, storage.max_stored_bytes, "10GiB", 8 * MIB_BYTES,
         1024 * TIB_BYTES,
-        "What the backend may take of its disk."),
+        "The maximum disk space that the storage backend may use."),
     CONFIG_ROW("storage", "readers", U32, storage.readers, "4", 1, TIER_READERS_MAX,
-        "Threads that read from the backend: as many as its disk serves at once."),
+        "The number of threads that read from the storage backend. Set it to the number of reads that the disk can serve in parallel."),
     CONFIG_ROW("storage", "timeout", MS, storage.timeout_ms, "5s", 10, MINUTE_MS,
-        "A command waits so long for a value from the backend, and then gets -IOERR."),
+        "A command that has waited this long for a value from the storage backend fails with -IOERR."),
     CONFIG_ROW("storage", "save_within", MS, storage.save_within_ms, "10s", 0, 60 * MINUTE_MS,
-        "A node without a log that stops puts its values into the backend for so long, and starts "
-        "with them again; 0: it starts empty."),
+        "At shutdown, a node without persistence spends at most this long saving its values to the storage backend, so that it has them after a restart. With 0, it restarts empty."),
     CONFIG_ROW("storage", "max_memory", SIZE, storage.max_memory_bytes, "1GiB", 0,
         1024 * TIB_BYTES,
-        "Memory for items, counted as the allocator takes it; 0: no limit.",
+        "The memory limit for stored items, including the allocator's overhead. 0 means no limit.",
         .apply = apply_store_limits, .redis = "maxmemory"),
     CONFIG_ROW("storage", "max_items", U32, storage.max_items, "0", 0, UINT32_MAX,
-        "Items at a time; 0: no limit.",
+        "The maximum number of stored items. 0 means no limit.",
         .apply = apply_store_limits),
     CONFIG_ROW("storage", "rss_max", SIZE, storage.rss_max_bytes, "0", 0, 1024 * TIB_BYTES,
-        "Refuse writes while the process is larger than this; 0: no guard.",
+        "Writes are refused while the resident memory (RSS) of the process exceeds this size. 0 means no limit.",
         .apply = config_read_on_use),
     CONFIG_ROW("storage", "partitions", U32, storage.partitions, "16", 1, 256,
-        "Parts with a lock of their own; a power of two.",
+        "The number of partitions of the keyspace, each with its own lock. It must be a power of two.",
         .verify = config_verify_power_of_two, .accepts = CONFIG_ACCEPTS_POWER_OF_TWO),
     CONFIG_ROW("storage", "compress", CHOICE, storage.compress, "none", 0, 0,
-        "Keep values compressed where that makes them smaller: none or lz4.",
+        "The compression of stored values: none or lz4. A value is stored compressed only if that makes it smaller.",
         .option.choices = compress_choices, .apply = apply_compression),
     CONFIG_ROW("storage", "compress_min", SIZE, storage.compress_min_bytes, "1KiB", 64,
         512 * MIB_BYTES,
-        "Smallest value that is worth compressing.",
+        "Values smaller than this are not compressed.",
         .apply = apply_compression),
     CONFIG_ROW("storage", "inline_max", SIZE, storage.inline_max_bytes, "16KiB", KIB_BYTES,
         31 * KIB_BYTES,
-        "Values up to this size lie beside their key; larger ones apart, and are sent uncopied."),
+        "Values up to this size are stored next to their key. Larger values are allocated separately, and are sent to clients without being copied."),
     CONFIG_ROW("storage", "track_access", BOOL, storage.track_access, "false", 0, 0,
-        "Note when and how often each key is used, for OBJECT IDLETIME and FREQ: 4 bytes a key."),
+        "Whether the time and frequency of access are recorded for each key, for OBJECT IDLETIME and OBJECT FREQ. This costs 4 bytes per key."),
     CONFIG_ROW("storage", "expire_interval", MS, storage.expire_interval_ms, "100ms", 10,
         MINUTE_MS,
-        "How often expired items that nobody asks for are looked for.",
+        "The interval of the background search for expired keys.",
         .apply = apply_expire_interval, .redis = "hz", .get = get_hz),
 
     CONFIG_ROW("eviction", "policy", STR, eviction.policy, "wtinylfu", 0, CONFIG_POLICY_BYTES - 1,
-        "Eviction plugin that decides what leaves at the limit; none: nothing does, writes fail; "
-        "volatile-NAME: only keys with an expiry do. Redis' names are understood.",
+        "The eviction plugin that chooses the keys to evict at the memory limit. With none, nothing is evicted and writes fail. With volatile-NAME, only keys with a TTL are evicted. Redis' policy names are accepted too.",
         .apply = plugins_apply_policy, .redis = "maxmemory-policy", .get = get_policy,
         .set = set_policy),
 
     CONFIG_ROW("discovery", "plugin", STR, discovery.plugin, "static", 0, OPTION_KEY_MAX - 1,
-        "Discovery plugin that says who the peers are.",
+        "The discovery plugin that supplies the addresses of the other nodes.",
         .apply = plugins_apply_node_wide),
 
     CONFIG_ROW("exporter", "plugins", STR, exporter.plugins, "prometheus", 0, 400,
-        "Exporter plugins that publish the metrics, separated by commas; empty: none.",
+        "The exporter plugins that publish the metrics, separated by commas. If empty, no metrics are published.",
         .apply = plugins_apply_node_wide),
 
     CONFIG_ROW("plugins", "path", STR, plugins.path, "", 0, 2048,
-        "Folders with plugins, separated by colons; empty: plugins/ beside the program, else "
-        "where they were installed.",
+        "The directories that are searched for plugins, separated by colons. If empty, plugins/ next to the executable is used, or else the installation directory.",
         .if_empty = plugin_file_default_path),
     CONFIG_ROW("plugins", "disable", STR, plugins.disable, "", 0, 1024,
-        "Bundled plugins that are not loaded, separated by commas, such as lua, tls, cluster."),
+        "The bundled plugins that are not loaded, separated by commas, for example lua, tls, cluster."),
     CONFIG_ROW("plugins", "optional_variables", STR, plugins.optional_variables, "", 0, 1024,
-        "Environment variables, separated by commas, that are ignored instead of refused if their "
-        "plugin is disabled; for the defaults of a container image."),
+        "The environment variables, separated by commas, that are ignored instead of refused if their plugin is disabled. This is meant for the defaults of a container image."),
     CONFIG_ROW("plugins", "load", STR, plugins.load, "", 0, 2048,
-        "More plugin files to load, separated by commas: a path, or a name to look for in path."),
+        "Additional plugin files to load, separated by commas. Each is a path, or a name that is searched for in plugins.path."),
     CONFIG_ROW("plugins", "commands", STR, plugins.commands, "", 0, 1024,
-        "Plugins that bring commands and types, separated by commas; a cluster uses those that "
-        "all its nodes have."),
+        "The plugins that add commands and data types, separated by commas. A cluster uses a plugin only if all of its nodes have it."),
     CONFIG_ROW("plugins", "watchdog", MS, plugins.watchdog_ms, "10s", 0, DAY_MS,
-        "End the node when one call of a plugin has computed for this long; 0: never."),
+        "The node exits if one call into a plugin has used this much CPU time. 0 disables the limit."),
     CONFIG_ROW("plugins", "slow", MS, plugins.slow_ms, "5ms", 0, DAY_MS,
-        "Count and name a call of a plugin that computes for longer than this; 0: never."),
+        "A call into a plugin that uses more CPU time than this is counted and logged. 0 disables the check."),
 
     CONFIG_ROW("log", "level", CHOICE, log.level, "info", 0, 0,
-        "Least important lines that are written: debug, info, warn or error.",
+        "The lowest severity that is logged: debug, info, warn or error.",
         .option.choices = level_choices, .apply = server_apply_log, .redis = "loglevel",
         .get = get_level, .set = set_level),
     CONFIG_ROW("log", "format", CHOICE, log.format, "text", 0, 0,
-        "Lines for people or for programs: text or json.",
+        "The format of log lines: text or json.",
         .option.choices = format_choices, .apply = server_apply_log),
     CONFIG_ROW("log", "file", STR, log.file, "", 0, 2048,
-        "File to append to, opened again on SIGHUP; empty: standard error.",
+        "The file that log lines are appended to. It is reopened on SIGHUP. If empty, the log goes to standard error.",
         .apply = server_apply_log, .redis = "logfile"),
 
     CONFIG_ROW("shutdown", "drain", MS, shutdown.drain_ms, "200ms", 0, 10 * MINUTE_MS,
-        "After a request to stop, wait this long for replies on their way before closing.",
+        "At shutdown, the node waits at most this long for outstanding replies to be sent before it closes the client connections.",
         .apply = config_read_on_use),
     {0},
 };
 /* clang-format on */
 
 const struct config_table config_core_table = {
-    .rows = rows, .check = check_open_port, .warn = warn_open_port};
+    .rows = defs, .check = check_open_port, .warn = warn_open_port};
 
 static int add_module_tables(struct config *config, struct error *error)
 {

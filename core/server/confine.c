@@ -42,7 +42,7 @@
 
 /* restart_allocator_thread() restarts jemalloc's background thread. That thread started before
  * main() with all capabilities. The new thread inherits the caller's reduced set. */
-static void renew_allocator_thread(void)
+static void restart_allocator_thread(void)
 {
 #ifdef LOOM_JEMALLOC
     bool was_on = false, off = false;
@@ -65,7 +65,7 @@ static int drop_capabilities(void)
     /* capset() is skipped if there is nothing to drop, because systemd's filter denies it. */
     if (memcmp(had, kept, sizeof had) == 0) return 0;
     if (syscall(SYS_capset, &header, kept) != 0) return -1;
-    renew_allocator_thread();
+    restart_allocator_thread();
     return 0;
 }
 
@@ -136,9 +136,9 @@ int confine_process(struct error *error)
     int rc = 0;
 
     if (drop_capabilities() != 0)
-        rc = error_set(error, LOOM_E_UNSUPPORTED, "capabilities stay: %s", strerror(errno));
+        rc = error_set(error, LOOM_E_UNSUPPORTED, "cannot drop capabilities: %s", strerror(errno));
     if (prctl(PR_SET_NO_NEW_PRIVS, 1L, 0L, 0L, 0L) != 0 || install_filter() != 0)
-        rc = error_set(error, LOOM_E_UNSUPPORTED, "system calls are not filtered: %s",
+        rc = error_set(error, LOOM_E_UNSUPPORTED, "cannot install the seccomp filter: %s",
                        strerror(errno));
     return rc;
 }

@@ -68,10 +68,10 @@ static void on_closed(uv_handle_t *handle)
 
 static void start_reading(struct conn *conn);
 
-void conn_close(struct conn *conn, const char *why)
+void conn_close(struct conn *conn, const char *reason)
 {
     if (conn->closing == CONN_CLOSED) return;
-    LOG_DEBUG("server", "client %" PRIu64 " closed: %s", conn->session.id, why);
+    LOG_DEBUG("server", "client connection closed: id %" PRIu64 ": %s", conn->session.id, reason);
     conn->closing = CONN_CLOSED;
     if (conn->filter != NULL) filter_of(conn)->close(conn);
     stranger_remove(conn);
@@ -127,7 +127,7 @@ void conn_leave(struct conn *conn)
 
 /* can_finish_draining() returns true if a draining connection can close: it has no unread input,
  * pending request, incomplete command or open transaction. */
-static bool is_last(const struct conn *conn)
+static bool can_finish_draining(const struct conn *conn)
 {
     int n = 0;
 
@@ -140,7 +140,7 @@ void conn_sweep(struct conn *conn, uint64_t quiet_ms)
 {
     if (conn->closing == CONN_LINGERING && is_delivered(conn)) conn_close(conn, "finished");
     else if ((conn->http || conn->closing == CONN_LINGERING) && quiet_ms > CONN_LINGER_MS)
-        conn_close(conn, "it lingers");
+        conn_close(conn, "the peer did not close in time");
     else if (conn->filter != NULL) filter_of(conn)->sweep(conn, quiet_ms);
 }
 
@@ -154,10 +154,10 @@ static void flush(struct conn *conn)
     if (reply->failed) {
         METRIC_ADD(conn->loop->stats.output_overruns, 1);
         LOG_WARN("server",
-                 "client %" PRIu64 ": a reply beyond server.output_buffer_max, or no memory "
-                 "for it: closed",
+                 "client disconnected: id %" PRIu64
+                 ": cannot buffer a reply. It exceeded server.output_buffer_max, or memory ran out",
                  conn->session.id);
-        conn_close(conn, "reply over the output limit");
+        conn_close(conn, "reply exceeded the output buffer limit");
         return;
     }
     if (total == 0) return;
@@ -166,9 +166,9 @@ static void flush(struct conn *conn)
         return;
     }
     for (int i = 0; conn->output == NULL && written < total && i < WRITE_ROUNDS; i++) {
-        struct iovec pieces[OUTPUT_PIECES];
-        size_t n = reply_iovecs(reply, written, pieces, OUTPUT_PIECES);
-        int rc = uv_try_write((uv_stream_t *)&conn->tcp, (uv_buf_t *)(void *)pieces, (unsigned)n);
+        struct iovec iovecs[OUTPUT_PIECES];
+        size_t n = reply_iovecs(reply, written, iovecs, OUTPUT_PIECES);
+        int rc = uv_try_write((uv_stream_t *)&conn->tcp, (uv_buf_t *)(void *)iovecs, (unsigned)n);
 
         if (rc == UV_EAGAIN) break;
         if (rc < 0) {
@@ -200,7 +200,7 @@ bool conn_begin_reply(struct conn *conn)
 
 void conn_send_reply(struct conn *conn, bool close)
 {
-    if (!close && is_last(conn)) {
+    if (!close && can_finish_draining(conn)) {
         int on = 1;
 
         /* TCP_CORK makes the kernel hold the reply and send it together with the FIN. */
@@ -259,7 +259,8 @@ static void run_batch(struct conn *conn, struct execute_item *items, size_t *n)
 
 /* parse_and_execute() parses and executes all commands in the input. It returns the parser's last
  * result. */
-static enum resp_result take(struct conn *conn, struct slice *input, struct slice *ret_http)
+static enum resp_result parse_and_execute(struct conn *conn, struct slice *input,
+                                          struct slice *ret_http)
 {
     struct execute_item items[EXECUTE_BATCH];
     struct loop *loop = conn->loop;
@@ -288,7 +289,7 @@ static enum resp_result take(struct conn *conn, struct slice *input, struct slic
 
 /* reply_fatal_error() sends an error and then closes the connection. The error is queued after the
  * replies of any pending requests. */
-static void last_words(struct conn *conn, const char *error)
+static void reply_fatal_error(struct conn *conn, const char *error)
 {
     stats_count_error(&conn->loop->executor, NULL, slice_of_text(error));
     if (conn_has_requests(conn)) {
@@ -309,16 +310,16 @@ static void serve(struct conn *conn, struct slice input)
     if (!conn_begin_reply(conn)) return;
     METRIC_SET(conn->active_ms, loop->now_ms);
     if (conn->session.subscriber != NULL && !had_requests) MODULES_TELL(subscriber_served, conn);
-    switch (take(conn, &input, &http)) {
+    switch (parse_and_execute(conn, &input, &http)) {
     case RESP_HTTP: answer_http(conn, http); return;
     case RESP_ERROR:
         METRIC_ADD(loop->stats.protocol_errors, 1);
         snprintf(text, sizeof text, "ERR %s", loop->batch.error);
-        last_words(conn, text);
+        reply_fatal_error(conn, text);
         close = true;
         break;
     case RESP_NOMEM:
-        last_words(conn, "OOM out of memory while reading the command");
+        reply_fatal_error(conn, "OOM out of memory while reading the command");
         close = true;
         break;
     default: break;
@@ -347,7 +348,7 @@ static void serve_counted(struct conn *conn, struct slice input)
 
 /* prefetch_keys() guesses the key of each queued read and prefetches all of these keys together.
  * With one command per connection, their cache misses would otherwise occur one after another. */
-static void hint(struct loop *loop)
+static void prefetch_keys(struct loop *loop)
 {
     struct store *store = loop->server->store;
 
@@ -367,7 +368,7 @@ static void hint(struct loop *loop)
 
 void conn_serve_turn(struct loop *loop)
 {
-    if (loop->n_reads > 1) hint(loop);
+    if (loop->n_reads > 1) prefetch_keys(loop);
     for (uint32_t i = 0; i < loop->n_reads; i++) {
         struct conn *conn = loop->reads[i].conn;
 
@@ -381,15 +382,15 @@ void conn_serve_turn(struct loop *loop)
 
 void conn_on_turn_end(uv_check_t *check) { conn_serve_turn(check->data); }
 
-static void on_room(uv_handle_t *handle, size_t suggested, uv_buf_t *ret)
+static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *ret)
 {
     struct conn *conn = handle->data;
     struct loop *loop = conn->loop;
-    size_t room;
+    size_t capacity;
 
     (void)suggested;
-    if (conn->pending != NULL && resp_room(conn->pending, &ret->base, &room)) {
-        ret->len = room;
+    if (conn->pending != NULL && resp_room(conn->pending, &ret->base, &capacity)) {
+        ret->len = capacity;
         return;
     }
     ret->base = loop->read_buffer + loop->read_used;
@@ -414,7 +415,7 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
             conn->ended = true;
             conn_finish(conn);
         } else {
-            conn_close(conn, n == UV_EOF ? "by the client" : uv_strerror((int)n));
+            conn_close(conn, n == UV_EOF ? "the client closed it" : uv_strerror((int)n));
         }
         return;
     }
@@ -438,11 +439,11 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
         conn_serve_turn(loop);
 }
 
-void conn_room(struct conn *conn, uv_buf_t *ret) { on_room((uv_handle_t *)&conn->tcp, 0, ret); }
+void conn_room(struct conn *conn, uv_buf_t *ret) { on_alloc((uv_handle_t *)&conn->tcp, 0, ret); }
 
-void conn_received(struct conn *conn, ssize_t n, const uv_buf_t *room)
+void conn_received(struct conn *conn, ssize_t n, const uv_buf_t *buffer)
 {
-    on_read((uv_stream_t *)&conn->tcp, n, room);
+    on_read((uv_stream_t *)&conn->tcp, n, buffer);
 }
 
 void conn_pause_reading(struct conn *conn) { uv_read_stop((uv_stream_t *)&conn->tcp); }
@@ -451,9 +452,9 @@ void conn_pause_reading(struct conn *conn) { uv_read_stop((uv_stream_t *)&conn->
 static void start_reading(struct conn *conn)
 {
     int rc = conn->filter != NULL ? filter_of(conn)->start_reading(conn)
-                                  : uv_read_start((uv_stream_t *)&conn->tcp, on_room, on_read);
+                                  : uv_read_start((uv_stream_t *)&conn->tcp, on_alloc, on_read);
 
-    if (rc != 0 && rc != UV_EALREADY) conn_close(conn, "cannot be read");
+    if (rc != 0 && rc != UV_EALREADY) conn_close(conn, "cannot start reading from the socket");
 }
 
 void conn_resume_reading(struct conn *conn)
@@ -485,11 +486,11 @@ struct conn *conn_open(struct loop *loop, int fd)
     pthread_mutex_unlock(&loop->conns_lock);
     stranger_add(conn);
     if (uv_tcp_open(&conn->tcp, fd) != 0) {
-        conn_close(conn, "cannot be watched");
+        conn_close(conn, "cannot add the socket to the event loop");
         close(fd);
         return NULL;
     }
     if (server->filter == NULL || server->filter->open(conn)) start_reading(conn);
-    else conn_close(conn, "its port is closed, or there is no memory for TLS");
+    else conn_close(conn, "the TLS filter refused it (closed port, or out of memory)");
     return conn->closing != CONN_CLOSED ? conn : NULL;
 }

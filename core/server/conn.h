@@ -101,7 +101,7 @@ void conn_serve_turn(struct loop *loop);
 void conn_on_turn_end(uv_check_t *check);
 /* conn_close() closes the connection immediately and discards unsent replies. The reason goes to
  * the debug log. */
-void conn_close(struct conn *conn, const char *why);
+void conn_close(struct conn *conn, const char *reason);
 /* conn_finish() closes the connection gracefully. It waits until all replies have been written, and
  * then for at most CONN_LINGER_MS until they are delivered. Closing earlier is unsafe: if input
  * arrives on a closed socket, the kernel resets the connection and the peer loses undelivered
@@ -127,12 +127,12 @@ void conn_write_page(struct conn *conn, struct slice line);
 void conn_room(struct conn *conn, uv_buf_t *ret);
 /* conn_received() processes n bytes in a buffer from conn_read_buffer(). A negative n is a libuv
  * error or UV_EOF. */
-void conn_received(struct conn *conn, ssize_t n, const uv_buf_t *room);
+void conn_received(struct conn *conn, ssize_t n, const uv_buf_t *buffer);
 void conn_pause_reading(struct conn *conn);
 void conn_resume_reading(struct conn *conn);
 /* conn_describe() writes the connection's line for CLIENT LIST, without a newline, and returns its
  * length. Any thread may call it while holding the loop's conns_lock. */
-size_t conn_describe(struct conn *conn, char *at, size_t room);
+size_t conn_describe(struct conn *conn, char *at, size_t capacity);
 /* conn_flags() writes the letters of the "flags" field of CLIENT LIST, and returns ret. */
 #define CONN_FLAGS_BYTES 8
 const char *conn_flags(const struct conn *conn, char ret[CONN_FLAGS_BYTES]);
@@ -148,8 +148,8 @@ struct conn *conn_lock(struct server *server, uint64_t id);
 void conn_each(struct server *server, void (*each)(void *arg, struct conn *conn), void *arg);
 /* conn_peer() writes the remote address and conn_local() writes the local address, in the form
  * "127.0.0.1:4711" or "[::1]:4711". */
-void conn_peer(struct conn *conn, char *at, size_t room);
-void conn_local(struct conn *conn, char *at, size_t room);
+void conn_peer(struct conn *conn, char *at, size_t capacity);
+void conn_local(struct conn *conn, char *at, size_t capacity);
 /* conn_is_local() returns true for a connection through a Unix socket. The peer address of such a
  * connection has the form "unix/uid=0/pid=4711:0". */
 bool conn_is_local(const struct conn *conn);

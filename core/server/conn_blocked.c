@@ -89,7 +89,7 @@ bool blocked_unblock(struct server *server, uint64_t client_id, bool with_error)
 
 static void on_blocked_timer(uv_timer_t *timer);
 
-static bool sees_changes(const struct blocked *b)
+static bool applies_key_writes(const struct blocked *b)
 {
     const struct loop *loop = b->conn->loop;
 
@@ -104,7 +104,7 @@ static void start_timer(struct blocked *b)
     uint64_t now_ms = uv_now(&loop->uv),
              ms = loop->server->routes_reads ? MEMBERSHIP_MS : UINT64_MAX;
 
-    b->polling |= !sees_changes(b);
+    b->polling |= !applies_key_writes(b);
     if (b->polling) ms = BLOCKED_POLL_MS;
     if (b->until_ms != 0 && (b->until_ms <= now_ms || b->until_ms - now_ms < ms))
         ms = b->until_ms > now_ms ? b->until_ms - now_ms : 0;
@@ -123,7 +123,7 @@ static void on_blocked_timer(uv_timer_t *timer)
 
 /* ---- wait queues of the keys ----------------------------------------------------------------- */
 
-static void leave_lines(struct blocked *b)
+static void leave_wait_queues(struct blocked *b)
 {
     for (uint32_t i = 0; i < b->n_waiters; i++) {
         struct waiter *waiter = &b->waiters[i];
@@ -137,7 +137,7 @@ static void leave_lines(struct blocked *b)
 
 /* rearm_waiters() ends the client's priority on its keys after a rerun found no data. It leaves the
  * priority in place if the client has been woken again in the meantime. */
-static void rest_in_lines(struct blocked *b)
+static void rearm_waiters(struct blocked *b)
 {
     struct loop *loop = b->conn->loop;
 
@@ -154,7 +154,7 @@ static void rest_in_lines(struct blocked *b)
 
 uint64_t blocked_ticket(struct conn *conn)
 {
-    static uint32_t n_tickets;
+    static uint32_t n_wait_ids;
     const struct server *server = conn->loop->server;
 
     if (conn->blocked != NULL)
@@ -162,29 +162,29 @@ uint64_t blocked_ticket(struct conn *conn)
     if (server->cluster == NULL) return 0;
     uint64_t node = hash_key(server->run_id, sizeof server->run_id, 0, 0) >> 33 | 1;
 
-    return node << 32 | __atomic_add_fetch(&n_tickets, 2, __ATOMIC_RELAXED);
+    return node << 32 | __atomic_add_fetch(&n_wait_ids, 2, __ATOMIC_RELAXED);
 }
 
-void blocked_unwait(struct loop *loop, uint64_t ticket, uint8_t db, uint32_t argc,
+void blocked_unwait(struct loop *loop, uint64_t wait_id, uint8_t db, uint32_t argc,
                     const struct slice *argv)
 {
-    struct key_places places;
+    struct key_places positions;
     char digits[24];
 
     if (METRIC_READ(loop->server->stopping) ||
-        !command_key_places(command_resolve(argc, argv), argc, argv, &places))
+        !command_key_places(command_resolve(argc, argv), argc, argv, &positions))
         return;
-    struct slice *words = mem_alloc(MEM_CONN, (2 + places.n) * sizeof *words);
+    struct slice *words = mem_alloc(MEM_CONN, (2 + positions.n) * sizeof *words);
 
     if (words == NULL) return;
     words[0] = slice_of(BLOCKING_UNWAIT, sizeof BLOCKING_UNWAIT - 1);
-    words[1] = slice_of(digits, bytes_from_i64(digits, (int64_t)ticket));
-    for (uint32_t i = 0; i < places.n; i++) words[2 + i] = argv[key_places_at(&places, i)];
-    requests_send(loop, db, 2 + places.n, words);
+    words[1] = slice_of(digits, bytes_from_i64(digits, (int64_t)wait_id));
+    for (uint32_t i = 0; i < positions.n; i++) words[2 + i] = argv[key_places_at(&positions, i)];
+    requests_send(loop, db, 2 + positions.n, words);
     mem_free(MEM_CONN, words);
 }
 
-static int join_lines(struct blocked *b, const struct key_places *places)
+static int join_wait_queues(struct blocked *b, const struct key_places *positions)
 {
     struct loop *loop = b->conn->loop;
     const struct loom_wait *wait = &b->notice->wait;
@@ -200,7 +200,7 @@ static int join_lines(struct blocked *b, const struct key_places *places)
                                         .on_removal = wait->on_removal,
                                         .wake = on_key_changed,
                                         .owner = b};
-        store_key_make(loop->server->store, b->notice->argv[key_places_at(places, i)],
+        store_key_make(loop->server->store, b->notice->argv[key_places_at(positions, i)],
                        b->conn->session.db, &key);
         partition_lock(key.partition, loop->now_ms);
         rc = waiter_add(&b->waiters[i], &key);
@@ -215,13 +215,13 @@ static int join_lines(struct blocked *b, const struct key_places *places)
  * physical database. */
 static int follow_database(struct blocked *b)
 {
-    struct key_places places;
+    struct key_places positions;
 
     if (b->db == store_db(b->conn->loop->server->store, b->conn->session.db)) return 0;
-    leave_lines(b);
+    leave_wait_queues(b);
     b->ticket = 0; /* The other members queued this client in the previous database. */
-    command_key_places(b->command, b->notice->wait.argc, b->notice->argv, &places);
-    return join_lines(b, &places);
+    command_key_places(b->command, b->notice->wait.argc, b->notice->argv, &positions);
+    return join_wait_queues(b, &positions);
 }
 
 /* ---- blocking and unblocking ----------------------------------------------------------------- */
@@ -236,35 +236,36 @@ static void set_blocked(struct conn *conn, struct blocked *b)
     METRIC_ADD(loop->stats.n_blocked, b != NULL ? 1 : UINT64_MAX);
 }
 
-static int blocked_begin(struct conn *conn, struct blocking_notice *notice, uint64_t ticket)
+static int blocked_begin(struct conn *conn, struct blocking_notice *marker, uint64_t wait_id)
 {
-    const struct command *command = command_resolve(notice->wait.argc, notice->argv);
+    const struct command *command = command_resolve(marker->wait.argc, marker->argv);
     struct loop *loop = conn->loop;
     struct blocked *b = NULL;
-    struct key_places places;
+    struct key_places positions;
 
-    if (command != NULL && command_key_places(command, notice->wait.argc, notice->argv, &places)) {
-        if (notice->wait.n_keys != 0 && notice->wait.n_keys < places.n)
-            places.n = notice->wait.n_keys;
-        b = mem_zalloc(MEM_CONN, sizeof *b + places.n * sizeof *b->waiters);
+    if (command != NULL &&
+        command_key_places(command, marker->wait.argc, marker->argv, &positions)) {
+        if (marker->wait.n_keys != 0 && marker->wait.n_keys < positions.n)
+            positions.n = marker->wait.n_keys;
+        b = mem_zalloc(MEM_CONN, sizeof *b + positions.n * sizeof *b->waiters);
     }
     if (b == NULL) {
-        mem_free(MEM_CONN, notice);
+        mem_free(MEM_CONN, marker);
         return LOOM_E_NOMEM;
     }
     b->conn = conn;
-    b->notice = notice;
+    b->notice = marker;
     b->command = command;
-    b->ticket = notice->wait.line != 0 ? ticket : 0;
-    b->n_waiters = places.n;
+    b->ticket = marker->wait.line != 0 ? wait_id : 0;
+    b->n_waiters = positions.n;
     uv_update_time(&loop->uv);
     /* Add 1 ms, because the loop's clock is truncated to milliseconds and the timeout must never be
      * too short. */
-    if (notice->wait.timeout_ms != 0) b->until_ms = uv_now(&loop->uv) + notice->wait.timeout_ms + 1;
+    if (marker->wait.timeout_ms != 0) b->until_ms = uv_now(&loop->uv) + marker->wait.timeout_ms + 1;
     uv_timer_init(&loop->uv, &b->timer);
     b->timer.data = b;
     set_blocked(conn, b);
-    return join_lines(b, &places);
+    return join_wait_queues(b, &positions);
 }
 
 static void on_blocked_closed(uv_handle_t *timer)
@@ -285,7 +286,7 @@ void blocked_end(struct conn *conn)
     METRIC_SET(conn->active_ms, loop->now_ms);
     if (b->ticket != 0)
         blocked_unwait(loop, b->ticket, conn->session.db, b->notice->wait.argc, b->notice->argv);
-    leave_lines(b);
+    leave_wait_queues(b);
     set_blocked(conn, NULL); /* After this, no other thread can find or wake b. */
     pthread_mutex_lock(&loop->post_lock);
     if (b->woken) {
@@ -301,17 +302,17 @@ void blocked_end(struct conn *conn)
 /* ---- waiting --------------------------------------------------------------------------------- */
 
 bool blocked_park(struct conn *conn, const struct reply *reply, size_t offset, bool silent,
-                  uint64_t ticket)
+                  uint64_t wait_id)
 {
     int rc = LOOM_E_NOMEM;
 
     if (conn->blocked != NULL) {
         rc = follow_database(conn->blocked);
-        if (rc == 0) rest_in_lines(conn->blocked);
+        if (rc == 0) rearm_waiters(conn->blocked);
     } else {
-        struct blocking_notice *notice = blocking_parse(reply, offset);
+        struct blocking_notice *marker = blocking_parse(reply, offset);
 
-        if (notice != NULL) rc = blocked_begin(conn, notice, ticket);
+        if (marker != NULL) rc = blocked_begin(conn, marker, wait_id);
     }
     if (rc != 0) {
         blocked_end(conn);
@@ -341,11 +342,11 @@ static bool any_key_is_due(const struct blocked *b)
  * case if the value that woke the client was replaced with another type before the command ran. A
  * node without the data cannot distinguish this from a destination key of the wrong type, so it
  * returns false. */
-static bool wrong_type_passes(struct blocked *b)
+static bool wrong_type_is_transient(struct blocked *b)
 {
     struct loop *loop = b->conn->loop;
 
-    if (!sees_changes(b) || follow_database(b) != 0) return false;
+    if (!applies_key_writes(b) || follow_database(b) != 0) return false;
     if (!any_key_is_due(b)) {
         b->doubted = false;
         return true;
@@ -358,19 +359,19 @@ static bool wrong_type_passes(struct blocked *b)
     return b->doubted;
 }
 
-bool blocked_goes_on(struct conn *conn, struct slice said)
+bool blocked_goes_on(struct conn *conn, struct slice reply)
 {
     struct blocked *b = conn->blocked;
 
     if (b == NULL) return false; /* Parking the client again failed for lack of memory. */
-    if (slice_begins(said, "-CLUSTERDOWN") || slice_begins(said, "-TRYAGAIN")) {
+    if (slice_begins(reply, "-CLUSTERDOWN") || slice_begins(reply, "-TRYAGAIN")) {
         b->polling = true;
-    } else if (!slice_begins(said, "-WRONGTYPE") || !wrong_type_passes(b)) {
+    } else if (!slice_begins(reply, "-WRONGTYPE") || !wrong_type_is_transient(b)) {
         /* Applying the successful command has removed the client from all members' wait queues. */
-        if (!slice_begins(said, "-")) b->ticket = 0;
+        if (!slice_begins(reply, "-")) b->ticket = 0;
         return false;
     }
-    rest_in_lines(b);
+    rearm_waiters(b);
     b->state = BLOCKED_PARKED;
     conn->session.waiting = SESSION_HELD;
     start_timer(b);
@@ -397,7 +398,7 @@ static void reply_ending(const struct blocked *b, struct loop *loop)
 /* yields_on_other_key() returns true if the client must wait for an earlier client. A client that
  * waits on several keys and is woken by one could otherwise take the data that another key holds
  * for that earlier client. */
-static bool yields_elsewhere(struct blocked *b)
+static bool yields_on_other_key(struct blocked *b)
 {
     bool yields = false;
 
@@ -424,7 +425,7 @@ bool blocked_step(struct conn *conn)
         struct reply *reply = &loop->reply;
         size_t before = reply->bytes;
 
-        if (!b->due || yields_elsewhere(b)) return false;
+        if (!b->due || yields_on_other_key(b)) return false;
         b->due = false;
         b->state = BLOCKED_RUNNING;
         session->waiting = SESSION_CLEAR;

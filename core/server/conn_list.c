@@ -11,7 +11,7 @@
 /* address() formats the address of one end of the socket. It queries the kernel each time, because
  * a stored address would cost memory for every idle client. For a Unix socket it writes nothing and
  * returns false. */
-static bool address(int fd, bool of_peer, char *at, size_t room)
+static bool address(int fd, bool of_peer, char *at, size_t capacity)
 {
     /* The port has the same offset in sockaddr_in, so this struct also serves for IPv4. */
     struct sockaddr_in6 from = {.sin6_family = AF_INET};
@@ -20,23 +20,23 @@ static bool address(int fd, bool of_peer, char *at, size_t room)
     (of_peer ? getpeername : getsockname)(fd, (struct sockaddr *)&from, &(socklen_t){sizeof from});
     if (from.sin6_family == AF_UNIX) return false;
     uv_ip_name((const struct sockaddr *)&from, text, sizeof text);
-    snprintf(at, room, from.sin6_family == AF_INET6 ? "[%s]:%u" : "%s:%u", text,
+    snprintf(at, capacity, from.sin6_family == AF_INET6 ? "[%s]:%u" : "%s:%u", text,
              ntohs(from.sin6_port));
     return true;
 }
 
-void conn_peer(struct conn *conn, char *at, size_t room)
+void conn_peer(struct conn *conn, char *at, size_t capacity)
 {
-    struct ucred who = {0, (uid_t)-1, (gid_t)-1};
+    struct ucred credentials = {0, (uid_t)-1, (gid_t)-1};
 
-    if (address(conn->fd, true, at, room)) return;
-    getsockopt(conn->fd, SOL_SOCKET, SO_PEERCRED, &who, &(socklen_t){sizeof who});
-    snprintf(at, room, "unix/uid=%u/pid=%d:0", (unsigned)who.uid, (int)who.pid);
+    if (address(conn->fd, true, at, capacity)) return;
+    getsockopt(conn->fd, SOL_SOCKET, SO_PEERCRED, &credentials, &(socklen_t){sizeof credentials});
+    snprintf(at, capacity, "unix/uid=%u/pid=%d:0", (unsigned)credentials.uid, (int)credentials.pid);
 }
 
-void conn_local(struct conn *conn, char *at, size_t room)
+void conn_local(struct conn *conn, char *at, size_t capacity)
 {
-    if (!address(conn->fd, false, at, room)) snprintf(at, room, "unix:0");
+    if (!address(conn->fd, false, at, capacity)) snprintf(at, capacity, "unix:0");
 }
 
 bool conn_is_local(const struct conn *conn)
@@ -66,7 +66,7 @@ const char *conn_flags(const struct conn *conn, char ret[CONN_FLAGS_BYTES])
 
 static const char *text_of(const char *text) { return text ? text : ""; }
 
-size_t conn_describe(struct conn *conn, char *at, size_t room)
+size_t conn_describe(struct conn *conn, char *at, size_t capacity)
 {
     const struct session *s = &conn->session;
     char peer[64], local[64], flags[CONN_FLAGS_BYTES];
@@ -78,7 +78,7 @@ size_t conn_describe(struct conn *conn, char *at, size_t room)
     conn_peer(conn, peer, sizeof peer);
     conn_local(conn, local, sizeof local);
     int n = snprintf(
-        at, room,
+        at, capacity,
         "id=%" PRIu64 " addr=%s laddr=%s fd=%d name=%s age=%" PRIu64 " idle=%" PRIu64
         " flags=%s db=%u sub=%u psub=%u ssub=%u multi=%d qbuf=%zu qbuf-free=0"
         " argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=%zu tot-mem=%zu events=r"
@@ -96,7 +96,7 @@ size_t conn_describe(struct conn *conn, char *at, size_t room)
         METRIC_READ(s->tracks) ? (int64_t)METRIC_READ(s->redirect) : -1, METRIC_READ(s->proto),
         text_of(s->lib_name), text_of(s->lib_version), conn->loop->index);
 
-    return n < 0 ? 0 : (size_t)n < room ? (size_t)n : room - 1;
+    return n < 0 ? 0 : (size_t)n < capacity ? (size_t)n : capacity - 1;
 }
 
 void conn_each(struct server *server, void (*each)(void *arg, struct conn *conn), void *arg)
@@ -136,7 +136,7 @@ static void kill_here(struct loop *loop, void *id)
 {
     struct conn *conn = conn_in(loop, (uintptr_t)id);
 
-    if (conn != NULL) conn_close(conn, "by CLIENT KILL");
+    if (conn != NULL) conn_close(conn, "killed by CLIENT KILL");
 }
 
 bool conn_kill(struct server *server, uint64_t id)

@@ -66,18 +66,18 @@ static void on_written(uv_write_t *request, int status)
 static void send_output(struct conn *conn)
 {
     struct conn_output *output = conn->output;
-    struct iovec pieces[OUTPUT_PIECES];
+    struct iovec iovecs[OUTPUT_PIECES];
 
     if (conn->filter != NULL && !filter_of(conn)->encode(conn, &output->sending, &output->sealed)) {
-        conn_close(conn, "its output cannot be encrypted");
+        conn_close(conn, "cannot encrypt the output");
         return;
     }
-    size_t n = reply_iovecs(conn->filter != NULL ? &output->sealed : &output->sending, 0, pieces,
+    size_t n = reply_iovecs(conn->filter != NULL ? &output->sealed : &output->sending, 0, iovecs,
                             OUTPUT_PIECES);
 
-    for (size_t i = 0; i < n; i++) output->n_asked += pieces[i].iov_len;
+    for (size_t i = 0; i < n; i++) output->n_asked += iovecs[i].iov_len;
     output->request.data = output;
-    int rc = uv_write(&output->request, (uv_stream_t *)&conn->tcp, (uv_buf_t *)(void *)pieces,
+    int rc = uv_write(&output->request, (uv_stream_t *)&conn->tcp, (uv_buf_t *)(void *)iovecs,
                       (unsigned)n, on_written);
 
     if (rc < 0) {
@@ -94,7 +94,7 @@ void output_keep(struct conn *conn, struct reply *reply, size_t written)
     if (output == NULL) {
         output = mem_zalloc(MEM_BUFFER, sizeof *output);
         if (output == NULL) {
-            conn_close(conn, "no memory for its output");
+            conn_close(conn, "out of memory for the output buffer");
             return;
         }
         output->conn = conn;
@@ -106,14 +106,15 @@ void output_keep(struct conn *conn, struct reply *reply, size_t written)
 
     METRIC_SET(conn->output_bytes, bytes);
     if (output->sending.failed || output->waiting.failed) {
-        conn_close(conn, "no memory for its output");
+        conn_close(conn, "out of memory for the output buffer");
     } else if (bytes > METRIC_READ(loop->server->limits.output_buffer_max)) {
         METRIC_ADD(loop->stats.output_overruns, 1);
         LOG_WARN("server",
-                 "client %" PRIu64 " reads too slowly: %zu bytes of replies wait, the limit "
-                 "is %" PRIu64 " (server.output_buffer_max): closed",
+                 "output buffer limit exceeded: disconnecting client %" PRIu64
+                 ", which reads too slowly. It has %zu bytes of unsent replies, and "
+                 "server.output_buffer_max is %" PRIu64,
                  conn->session.id, bytes, METRIC_READ(loop->server->limits.output_buffer_max));
-        conn_close(conn, "output buffer over its limit");
+        conn_close(conn, "output buffer limit exceeded");
     } else if (output->n_asked == 0) {
         send_output(conn);
     }

@@ -47,7 +47,7 @@ static struct held *held_new(const struct call *call)
     return held;
 }
 
-static struct held *held_words(const char *error)
+static struct held *held_new_error(const char *error)
 {
     size_t n = strlen(error);
     struct held *held = mem_zalloc(MEM_CONN, sizeof *held + sizeof(struct slice) + n);
@@ -110,7 +110,7 @@ static enum execute_way on_propose(void *arg, struct call *call, const struct st
     struct conn_requests *t = requests_of(conn_of(call->session));
     size_t before = call->reply->bytes;
     struct promise *request;
-    enum execute_way way;
+    enum execute_way action;
 
     if (t == NULL) {
         call_failed(call, LOOM_E_NOMEM);
@@ -118,24 +118,24 @@ static enum execute_way on_propose(void *arg, struct call *call, const struct st
     }
     if (call->command->flags & COMMAND_BLOCKS) call->ticket = blocked_ticket(t->conn);
     else if (waiters_expected(call->store)) turn_client_announce(t->conn, call, key);
-    way = loop->server->log->propose(loop->queue, call, key, &request);
+    action = loop->server->log->propose(loop->queue, call, key, &request);
     if (t->conn->turn != NULL) turn_client_proposed(t->conn, request);
-    if (way == EXECUTE_TAKEN && request != NULL) {
+    if (action == EXECUTE_TAKEN && request != NULL) {
         requests_append(t, request);
         if (call->command->flags & COMMAND_BLOCKS) call->session->waiting = SESSION_HELD;
     }
-    if (way == EXECUTE_TAKEN && request != NULL && request->done) {
+    if (action == EXECUTE_TAKEN && request != NULL && request->done) {
         const struct reply reply = promise_peek_reply(request);
 
         stats_count_refusal(call, &reply);
     }
-    if (way == EXECUTE_TAKEN && request == NULL && call->reply->bytes == before) {
+    if (action == EXECUTE_TAKEN && request == NULL && call->reply->bytes == before) {
         /* There was not even enough memory for an error reply. */
         call->session->close_after_reply = true;
-        LOG_WARN("server", "client %llu: no memory for a reply: closed",
+        LOG_WARN("server", "client disconnected: id %llu: cannot allocate memory for a reply",
                  (unsigned long long)call->session->id);
     }
-    return way;
+    return action;
 }
 
 static void hold(struct conn_requests *t, struct held *held)
@@ -146,7 +146,8 @@ static void hold(struct conn_requests *t, struct held *held)
     /* Close the connection, because one reply would be missing from the sequence. */
     if (held == NULL) {
         session->close_after_reply = true;
-        LOG_WARN("server", "client %llu: no memory to keep a command: closed",
+        LOG_WARN("server",
+                 "client disconnected: id %llu: cannot allocate memory to queue a command",
                  (unsigned long long)session->id);
         return;
     }
@@ -189,7 +190,7 @@ static bool on_yield(void *arg, struct call *call, struct partition *p, struct w
     return conn->blocked == NULL && requests_of(conn) != NULL && turn_client_yield(conn, p, watch);
 }
 
-static bool is_notice(struct promise *request)
+static bool is_would_block(struct promise *request)
 {
     return request->command != NULL && (request->command->flags & COMMAND_BLOCKS) &&
            promise_says(request, BLOCKING_MARK);
@@ -212,7 +213,7 @@ static void count_request(struct loop *loop, struct promise *request)
     stats_count_reply(&call, request->transaction, &reply, request->took_ns);
 }
 
-static void let_go(const struct loop *loop, struct promise *request)
+static void release_request(const struct loop *loop, struct promise *request)
 {
     if (request->queue != NULL) loop->server->log->free(request);
     else promise_free(request);
@@ -222,17 +223,17 @@ void requests_done(struct loop *loop, struct promise *request)
 {
     if (request->then != NULL) {
         request->then(request->owner, request);
-        let_go(loop, request);
+        release_request(loop, request);
         return;
     }
-    if (request->command != NULL && !is_notice(request)) count_request(loop, request);
+    if (request->command != NULL && !is_would_block(request)) count_request(loop, request);
     else if (request->owner == NULL && request->line_ticket != 0 &&
              !(request->line_ticket & BLOCKING_AGAIN))
         blocked_unwait(loop, request->line_ticket, request->db, request->argc, request->argv);
     if (request->command != NULL && !(request->command->flags & COMMAND_READ))
         request->ticket = fence_ticket(store_fence(loop->server->store));
     if (request->owner != NULL) make_ready(request->owner);
-    else let_go(loop, request);
+    else release_request(loop, request);
 }
 
 /* ---- answering ------------------------------------------------------------------------------- */
@@ -243,21 +244,21 @@ void requests_after_serve(struct conn *conn, bool had_requests)
     struct reply *reply = &conn->loop->reply;
 
     if (t == NULL || t->first == NULL || reply_waiting(reply) == 0 || reply->failed) return;
-    struct promise *said = promise_said(reply, false);
+    struct promise *queued = promise_said(reply, false);
 
-    if (said == NULL) {
-        conn_close(conn, "no memory to keep its replies in order");
+    if (queued == NULL) {
+        conn_close(conn, "out of memory for queued replies");
         return;
     }
     if (had_requests) {
-        requests_append(t, said);
+        requests_append(t, queued);
         return;
     }
-    said->owner = t;
-    said->after = t->first;
-    t->first = said;
+    queued->owner = t;
+    queued->after = t->first;
+    t->first = queued;
     t->n++;
-    t->bytes += said->bytes;
+    t->bytes += queued->bytes;
     make_ready(t);
 }
 
@@ -272,33 +273,34 @@ void requests_follow(struct conn *conn, struct reply *pushes)
         reply_move_rest(&conn->loop->reply, pushes, 0);
         return;
     }
-    struct promise *said = promise_said(pushes, false);
+    struct promise *queued = promise_said(pushes, false);
 
-    if (said != NULL) requests_append(conn->requests, said);
-    else conn_close(conn, "no memory to keep its replies in order");
+    if (queued != NULL) requests_append(conn->requests, queued);
+    else conn_close(conn, "out of memory for queued replies");
 }
 
 /* keeps_waiting() returns true if the request's reply must not be sent, because the command blocks
  * or continues to block. */
 static bool keeps_waiting(struct conn *conn, struct promise *request, struct reply *reply)
 {
-    bool notice = is_notice(request);
+    bool would_block = is_would_block(request);
 
     /* Without a WAL, the request is a reply that requests_fence() delayed. */
     if (conn->loop->queue == NULL) return false;
-    if (!notice && conn->blocked == NULL) return false;
-    const struct reply said = promise_peek_reply(request);
+    if (!would_block && conn->blocked == NULL) return false;
+    const struct reply peeked = promise_peek_reply(request);
 
-    if (!notice)
-        return blocked_goes_on(conn, slice_of(said.at + said.start, said.bytes - said.start));
-    if (!blocked_park(conn, &said, 0, request->silent, request->line_ticket) && !request->silent)
+    if (!would_block)
+        return blocked_goes_on(conn,
+                               slice_of(peeked.at + peeked.start, peeked.bytes - peeked.start));
+    if (!blocked_park(conn, &peeked, 0, request->silent, request->line_ticket) && !request->silent)
         reply_error(reply, REQUEST_NO_MEMORY);
     return true;
 }
 
 /* send_completed() appends the replies of the completed requests at the front of the queue to
  * reply. It returns true if no request remains. */
-static bool answer(struct conn_requests *t, struct reply *reply)
+static bool send_completed(struct conn_requests *t, struct reply *reply)
 {
     const struct loop *loop = t->conn->loop;
 
@@ -312,18 +314,18 @@ static bool answer(struct conn_requests *t, struct reply *reply)
         if (t->conn->turn != NULL) turn_client_answered(t->conn, request);
         if (request->queue != NULL) loop->server->log->conclude(request, &t->conn->session);
         if (!keeps_waiting(t->conn, request, reply)) promise_reply(request, reply);
-        let_go(loop, request);
+        release_request(loop, request);
     }
     return t->first == NULL;
 }
 
 void requests_last_words(struct conn *conn, const char *error)
 {
-    hold(conn->requests, held_words(error));
+    hold(conn->requests, held_new_error(error));
 }
 
 /* run_held() executes one held command. It returns false if the command must keep waiting. */
-static bool go_on(struct conn_requests *t, struct held *held, struct reply *reply)
+static bool run_held(struct conn_requests *t, struct held *held, struct reply *reply)
 {
     struct conn *conn = t->conn;
     const struct execute_item item = {held->argc, held->argv, held->blobs};
@@ -356,7 +358,7 @@ static void resume(struct conn_requests *t, struct reply *reply)
            !session->close_after_reply && !reply->failed) {
         struct held *held = t->held_first;
 
-        if (!go_on(t, held, reply)) return;
+        if (!run_held(t, held, reply)) return;
         t->held_first = held->next;
         if (t->held_first == NULL) t->held_last = &t->held_first;
         t->bytes -= held->bytes;
@@ -369,7 +371,7 @@ static bool is_congested(const struct loop *loop)
     return loop->queue != NULL && loop->server->log->congested(loop->queue);
 }
 
-static bool may_go_on(const struct conn_requests *t)
+static bool may_resume_reading(const struct conn_requests *t)
 {
     return t->n <= REQUESTS_MAX / 2 && t->bytes <= REQUESTS_BYTES_MAX / 2 &&
            !is_congested(t->conn->loop);
@@ -386,7 +388,7 @@ static void resume_paused(struct loop *loop)
         struct conn_requests *t = list;
 
         list = t->next_paused;
-        if (may_go_on(t)) {
+        if (may_resume_reading(t)) {
             t->paused = false;
             conn_resume_reading(t->conn); /* This call may close the connection. */
         } else {
@@ -409,14 +411,14 @@ void requests_pause_if_full(struct conn *conn)
     loop->paused = t;
 }
 
-static void settle_requests(struct conn_requests *t)
+static void process_connection(struct conn_requests *t)
 {
     struct conn *conn = t->conn;
     struct loop *loop = conn->loop;
     bool close;
 
     if (!conn_begin_reply(conn)) return;
-    if (answer(t, &loop->reply)) {
+    if (send_completed(t, &loop->reply)) {
         if (conn->session.subscriber != NULL) MODULES_TELL(subscriber_served, conn);
         if (conn->blocked == NULL || blocked_step(conn)) resume(t, &loop->reply);
     }
@@ -427,14 +429,14 @@ static void settle_requests(struct conn_requests *t)
     requests_pause_if_full(conn);
 }
 
-static void settle_ready(struct loop *loop)
+static void process_ready(struct loop *loop)
 {
     while (loop->ready != NULL) {
         struct conn_requests *t = loop->ready;
 
         loop->ready = t->next_ready;
         t->ready = false;
-        if (t->conn->closing != CONN_CLOSED) settle_requests(t);
+        if (t->conn->closing != CONN_CLOSED) process_connection(t);
     }
 }
 
@@ -443,7 +445,7 @@ void requests_turn(struct loop *loop)
     for (int i = 0; i < ROUNDS_MAX; i++) {
         if (loop->queue != NULL) loop->server->log->turn(loop->queue, loop->now_ms);
         if (loop->ready == NULL) break;
-        settle_ready(loop);
+        process_ready(loop);
     }
     /* Handle the remaining connections in the next event-loop iteration. */
     if (loop->ready != NULL) uv_async_send(&loop->wake);
@@ -493,38 +495,38 @@ void requests_answer(struct promise *request, struct loop *loop, struct reply *r
 }
 
 /* propose_internal() proposes a command that no client sent. It returns NULL if memory ran out. */
-static struct promise *propose_own(struct loop *loop, uint8_t db, uint32_t argc,
-                                   const struct slice *argv)
+static struct promise *propose_internal(struct loop *loop, uint8_t db, uint32_t argc,
+                                        const struct slice *argv)
 {
     struct session session = {.db = db, .proto = 2, .authenticated = true};
     struct promise *request = NULL;
-    struct reply unheard = {0};
+    struct reply discarded = {0};
     struct call call = {.command = command_resolve(argc, argv),
                         .executor = &loop->executor,
                         .store = loop->server->store,
                         .session = &session,
-                        .reply = &unheard,
+                        .reply = &discarded,
                         .argc = argc,
                         .argv = argv,
                         .now_ms = loop->now_ms};
 
-    reply_begin(&unheard, 2, 0);
+    reply_begin(&discarded, 2, 0);
     loop->server->log->propose(loop->queue, &call, NULL, &request);
-    reply_free(&unheard);
+    reply_free(&discarded);
     return request;
 }
 
 void requests_send(struct loop *loop, uint8_t db, uint32_t argc, const struct slice *argv)
 {
-    struct promise *request = propose_own(loop, db, argc, argv);
+    struct promise *request = propose_internal(loop, db, argc, argv);
 
-    if (request != NULL && request->done) let_go(loop, request);
+    if (request != NULL && request->done) release_request(loop, request);
 }
 
 int requests_submit(struct loop *loop, uint32_t argc, const struct slice *argv,
                     void (*then)(void *arg, struct promise *request), void *arg)
 {
-    struct promise *request = propose_own(loop, 0, argc, argv);
+    struct promise *request = propose_internal(loop, 0, argc, argv);
 
     if (request == NULL) return LOOM_E_NOMEM;
     request->then = then;
@@ -536,7 +538,7 @@ int requests_submit(struct loop *loop, uint32_t argc, const struct slice *argv,
 
 /* ---- opening and closing --------------------------------------------------------------------- */
 
-static void leave_lists(struct conn_requests *t)
+static void unlink_from_loop(struct conn_requests *t)
 {
     struct loop *loop = t->conn->loop;
 
@@ -560,10 +562,10 @@ void requests_drop(struct conn *conn)
     if (t == NULL) return;
     blocked_end(conn);
     turn_client_end(conn);
-    leave_lists(t);
+    unlink_from_loop(t);
     for (struct promise *request = t->first, *next; request != NULL; request = next) {
         next = request->after;
-        if (request->done) let_go(conn->loop, request);
+        if (request->done) release_request(conn->loop, request);
         else request->owner = NULL;
     }
     for (struct held *held = t->held_first, *next; held != NULL; held = next) {
@@ -587,8 +589,8 @@ int requests_open(struct loop *loop, struct error *error)
     int rc = waker_open(&loop->uv, &loop->queue_waker, on_queue_wake, loop, false);
 
     if (rc != 0)
-        return error_set(error, LOOM_E_IO, "I/O thread %u: no wake-up: %s", loop->index,
-                         uv_strerror(rc));
+        return error_set(error, LOOM_E_IO, "cannot create the wake-up handle of I/O thread %u: %s",
+                         loop->index, uv_strerror(rc));
     loop->queue = loop->server->log->open(loop, error);
     if (loop->queue == NULL) return error->code;
     loop->executor.hooks.propose = on_propose;

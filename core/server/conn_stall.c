@@ -4,7 +4,7 @@
 
 #include "core/server/module.h"
 
-static void stall(struct conn_requests *t)
+static void suspend(struct conn_requests *t)
 {
     struct loop *loop = t->conn->loop;
 
@@ -15,11 +15,11 @@ static void stall(struct conn_requests *t)
     loop->stalled = t;
 }
 
-static void stall_command(struct conn_requests *t)
+static void suspend_command(struct conn_requests *t)
 {
     METRIC_ADD(t->conn->loop->stats.n_blocked, !t->postponed);
     t->postponed = true;
-    stall(t);
+    suspend(t);
 }
 
 void stall_let_go(struct conn_requests *t)
@@ -79,7 +79,7 @@ bool stall_attend(void *arg, struct call *call)
         if (call->reply->bytes != before) return false;
         /* If there is no memory to hold the command, it runs anyway. */
         if (requests_of(conn) == NULL) continue;
-        stall_command(conn->requests);
+        suspend_command(conn->requests);
         return false;
     }
     return true;
@@ -101,7 +101,7 @@ bool requests_postpone(struct call *call)
     session->attended = METRIC_READ(call->executor->attention) != 0;
     session->admitted |= call->admitted;
     call->executor->hooks.hold(call->executor->hooks.arg, call);
-    stall_command(t);
+    suspend_command(t);
     return true;
 }
 
@@ -114,33 +114,33 @@ bool stall_keeps_back(struct conn_requests *t, const struct promise *request)
     if (request->ticket == 0) return false;
     const struct fence *fence = store_fence(t->conn->loop->server->store);
 
-    if (fence_holds(fence, request->ticket)) stall(t);
+    if (fence_holds(fence, request->ticket)) suspend(t);
     return fence_holds(fence, request->ticket);
 }
 
 void requests_fence(struct conn *conn)
 {
     struct loop *loop = conn->loop;
-    bool has_told = store_has_told;
+    bool has_notified = store_has_told;
 
     store_has_told = false;
     /* With a WAL, requests_done() reads the fence for each request instead. */
     if (loop->queue != NULL) return;
     store_writer.client = 0;
     MODULES_TELL(client_served, conn);
-    uint64_t ticket = has_told ? fence_ticket(store_fence(loop->server->store)) : 0;
+    uint64_t sequence = has_notified ? fence_ticket(store_fence(loop->server->store)) : 0;
 
-    if (ticket == 0 || reply_waiting(&loop->reply) == 0 || loop->reply.failed) return;
+    if (sequence == 0 || reply_waiting(&loop->reply) == 0 || loop->reply.failed) return;
     struct conn_requests *t = requests_of(conn);
-    struct promise *said = t != NULL ? promise_said(&loop->reply, false) : NULL;
+    struct promise *delayed = t != NULL ? promise_said(&loop->reply, false) : NULL;
 
-    if (said == NULL) {
-        conn_close(conn, "no memory to keep its replies back");
+    if (delayed == NULL) {
+        conn_close(conn, "out of memory for delayed replies");
         return;
     }
-    said->ticket = ticket;
-    requests_append(t, said);
+    delayed->ticket = sequence;
+    requests_append(t, delayed);
     conn->session.waiting = SESSION_HELD;
     /* The fence has already advanced, so wake the loop to call requests_retry(). */
-    if (!stall_keeps_back(t, said)) uv_async_send(&loop->wake);
+    if (!stall_keeps_back(t, delayed)) uv_async_send(&loop->wake);
 }

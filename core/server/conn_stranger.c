@@ -49,7 +49,7 @@ void stranger_weigh(struct conn *conn, size_t input_bytes)
     if (conn->session.authenticated) return;
     conn->stranger.n_commands += (uint16_t)(input_bytes / BYTES_PER_COMMAND);
     if (conn->closing == CONN_OPEN && conn->stranger.n_commands >= STRANGER_COMMANDS_MAX) {
-        conn_close(conn, "it sends much, and no password");
+        conn_close(conn, "too much input before authentication");
         return;
     }
     all->held_bytes -= conn->stranger.held_bytes;
@@ -63,7 +63,7 @@ void stranger_weigh(struct conn *conn, size_t input_bytes)
 
         next = TAILQ_NEXT(old, stranger.link);
         if (old->stranger.held_bytes > 0)
-            conn_close(old, "connections without the password hold too much memory");
+            conn_close(old, "unauthenticated connections exceeded their memory limit");
     }
 }
 
@@ -73,26 +73,26 @@ void stranger_sweep(struct conn *conn)
 
     if (!conn->session.authenticated && timeout_ms != 0 &&
         conn->loop->now_ms > conn->created_ms + timeout_ms)
-        conn_close(conn, "it has not logged in within server.login_timeout");
+        conn_close(conn, "not authenticated within server.login_timeout");
 }
 
-static bool stranger_is_unheard(const struct conn *conn)
+static bool has_unread_first_input(const struct conn *conn)
 {
     int n = 0;
 
     return !conn->stranger.served && ioctl(conn->fd, FIONREAD, &n) == 0 && n > 0;
 }
 
-bool stranger_displace(struct loop *loop, const char *last_words)
+bool stranger_displace(struct loop *loop, const char *message)
 {
     struct conn *conn = TAILQ_FIRST(&loop->strangers.list);
 
-    while (conn != NULL && stranger_is_unheard(conn)) conn = TAILQ_NEXT(conn, stranger.link);
+    while (conn != NULL && has_unread_first_input(conn)) conn = TAILQ_NEXT(conn, stranger.link);
     if (conn == NULL) return false;
-    if (conn->filter != NULL) filter_of(conn)->try_send(conn, slice_of_text(last_words));
+    if (conn->filter != NULL) filter_of(conn)->try_send(conn, slice_of_text(message));
     else if (conn->output == NULL)
-        (void)send(conn->fd, last_words, strlen(last_words), MSG_NOSIGNAL | MSG_DONTWAIT);
-    conn_close(conn, "it has run no command, and its place is needed");
+        (void)send(conn->fd, message, strlen(message), MSG_NOSIGNAL | MSG_DONTWAIT);
+    conn_close(conn, "server.max_clients was reached, and it had not run an authenticated command");
     return true;
 }
 

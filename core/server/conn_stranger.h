@@ -39,6 +39,6 @@ void stranger_sweep(struct conn *conn);
 /* unauth_close_oldest() sends the message to the oldest unauthenticated connection and closes it.
  * It skips connections that have not been served yet and have unread input. It returns false if it
  * finds none to close. */
-bool stranger_displace(struct loop *loop, const char *last_words);
+bool stranger_displace(struct loop *loop, const char *message);
 
 #endif

@@ -26,7 +26,7 @@ struct turn_client {
     struct announcement **fresh;
 };
 
-static struct turn_client *turn_client_of(struct conn *conn)
+static struct turn_client *priority_client_of(struct conn *conn)
 {
     struct turn_client *c = conn->turn;
 
@@ -40,7 +40,7 @@ static struct turn_client *turn_client_of(struct conn *conn)
 
 /* ---- yielding -------------------------------------------------------------------------------- */
 
-static void on_turn_step(struct waiter *waiter)
+static void on_priority_progress(struct waiter *waiter)
 {
     struct turn_client *c = waiter->owner;
 
@@ -48,11 +48,11 @@ static void on_turn_step(struct waiter *waiter)
         uv_async_send(&c->conn->loop->wake);
 }
 
-static void on_turn_over(uv_timer_t *timer)
+static void on_priority_timeout(uv_timer_t *timer)
 {
     struct turn_client *c = timer->data;
 
-    on_turn_step(&c->waiter);
+    on_priority_progress(&c->waiter);
 }
 
 static void stop_yielding(struct turn_client *c)
@@ -71,17 +71,17 @@ static void stop_yielding(struct turn_client *c)
 bool turn_client_yield(struct conn *conn, struct partition *p, struct watch *watch)
 {
     struct loop *loop = conn->loop;
-    struct turn_client *c = turn_client_of(conn);
+    struct turn_client *c = priority_client_of(conn);
 
     if (c == NULL) return false;
     /* A reply caused the command to be retried before the connection was woken. */
     if (c->yields) return true;
-    c->waiter = (struct waiter){.wake = on_turn_step, .owner = c};
+    c->waiter = (struct waiter){.wake = on_priority_progress, .owner = c};
     METRIC_SET(c->woken, false);
     uint64_t ms = turn_yield(&c->waiter, p, watch, METRIC_READ(loop->server->limits.turn_max_ms));
 
     if (ms == 0) return false;
-    uv_timer_start(&c->timer, on_turn_over, ms, 0);
+    uv_timer_start(&c->timer, on_priority_timeout, ms, 0);
     LIST_INSERT_HEAD(&loop->yielding, c, link);
     c->yields = true;
     return true;
@@ -108,7 +108,7 @@ bool turn_clients_run(struct loop *loop)
 static void announce_key(void *conn, const struct store_key *key)
 {
     struct watch *watch = turn_announce(key);
-    struct turn_client *c = watch != NULL ? turn_client_of(conn) : NULL;
+    struct turn_client *c = watch != NULL ? priority_client_of(conn) : NULL;
     struct announcement *a = c != NULL ? mem_alloc(MEM_CONN, sizeof *a) : NULL;
 
     if (a == NULL) {
@@ -157,7 +157,7 @@ void turn_client_answered(struct conn *conn, const struct promise *request)
 
 /* ---- closing --------------------------------------------------------------------------------- */
 
-static void on_turn_client_closed(uv_handle_t *timer) { mem_free(MEM_CONN, timer->data); }
+static void on_priority_client_closed(uv_handle_t *timer) { mem_free(MEM_CONN, timer->data); }
 
 void turn_client_end(struct conn *conn)
 {
@@ -167,5 +167,5 @@ void turn_client_end(struct conn *conn)
     stop_yielding(c);
     while (c->first != NULL) withdraw(c, &c->first);
     conn->turn = NULL;
-    uv_close((uv_handle_t *)&c->timer, on_turn_client_closed);
+    uv_close((uv_handle_t *)&c->timer, on_priority_client_closed);
 }

@@ -15,7 +15,8 @@
 /* After this many consecutive errors a watch stops, so that the loop does not spin. */
 #define WATCH_ERRORS_MAX 16
 
-LOOM_STATIC_ASSERT(EXT_LOOP_WAITERS_MAX == 1 << SLOT_BITS, "a slot fits in an id");
+LOOM_STATIC_ASSERT(EXT_LOOP_WAITERS_MAX == 1 << SLOT_BITS,
+                   "a slot index must fit in the low bits of an id");
 
 struct waiter {
     union {
@@ -145,7 +146,7 @@ static struct waiter *waiter_new(struct ext_loop *ext)
 
 /* waiter_register() puts a waiter with an initialized handle into its slot. After this call, the
  * waiter must be released with waiter_end(). */
-static void waiter_keep(struct waiter *waiter)
+static void waiter_register(struct waiter *waiter)
 {
     waiter->handle.any.data = waiter;
     waiter->ext->slots[slot_of(waiter->id)] = waiter;
@@ -172,7 +173,7 @@ uint64_t ext_loop_timer(struct ext_loop *ext, uint32_t first_ms, uint32_t repeat
     waiter->fire = fire;
     waiter->arg = arg;
     uv_timer_init(ext->uv, &waiter->handle.timer);
-    waiter_keep(waiter);
+    waiter_register(waiter);
     /* Measure the delay from now, not from the start of this event-loop iteration. */
     uv_update_time(ext->uv);
     uv_timer_start(&waiter->handle.timer, on_timer, first_ms, repeat_ms);
@@ -225,7 +226,7 @@ uint64_t ext_loop_watch(struct ext_loop *ext, int fd, bool readable, bool writab
             return 0;
         }
         waiter->fd = fd;
-        waiter_keep(waiter);
+        waiter_register(waiter);
     }
     waiter->ready = ready;
     waiter->arg = arg;
@@ -263,14 +264,16 @@ int ext_loop_open(uv_loop_t *uv, uint64_t *now_ms, struct ext_loop **ret, struct
     struct ext_loop *ext = mem_zalloc(MEM_PLUGIN, sizeof *ext);
     int rc;
 
-    if (ext == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for a plugin's timers");
+    if (ext == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot allocate memory for a plugin's timers");
     ext->uv = uv;
     ext->now_ms = now_ms;
     ext->posts_tail = &ext->posts;
     rc = uv_async_init(uv, &ext->wake, run_plugin_posts);
     if (rc != 0) {
         mem_free(MEM_PLUGIN, ext);
-        return error_set(error, LOOM_E_IO, "no wake-up for a plugin: %s", uv_strerror(rc));
+        return error_set(error, LOOM_E_IO, "cannot create the wake-up handle for a plugin: %s",
+                         uv_strerror(rc));
     }
     pthread_mutex_init(&ext->lock, NULL);
     ext->wake.data = ext;

@@ -10,55 +10,56 @@
 
 #define DESCRIBED_MAX 512
 
-void facts_line(struct facts *facts, const char *format, ...)
+void facts_line(struct facts *reader, const char *format, ...)
 {
     va_list args;
 
-    if (facts->info == NULL) return;
+    if (reader->info == NULL) return;
     va_start(args, format);
-    text_add_va(facts->info, format, args);
+    text_add_va(reader->info, format, args);
     va_end(args);
-    text_add_bytes(facts->info, "\r\n", 2);
+    text_add_bytes(reader->info, "\r\n", 2);
 }
 
-void facts_zeros(struct facts *facts, const char *fields)
+void facts_zeros(struct facts *reader, const char *fields)
 {
     for (size_t n; (n = strcspn(fields, " ")) > 0; fields += n + (fields[n] == ' '))
-        facts_line(facts, "%.*s:0", (int)n, fields);
+        facts_line(reader, "%.*s:0", (int)n, fields);
 }
 
-void facts_add(struct facts *facts, const struct fact *fact)
+void facts_add(struct facts *reader, const struct fact *statistic)
 {
-    double value = (double)fact->value;
+    double value = (double)statistic->value;
     int power = 0;
 
-    if (facts->metric != NULL && fact->metric != NULL) facts->metric(facts, fact);
-    if (facts->info == NULL || fact->field == NULL) return;
-    if (fact->unit == FACT_RATIO) facts_line(facts, "%s:%.3f", fact->field, value);
-    else if (fact->unit != FACT_NS) facts_line(facts, "%s:%.0Lf", fact->field, fact->value);
-    else facts_line(facts, "%s:%" PRIu64, fact->field, (uint64_t)fact->value / 1000);
-    if (fact->unit != FACT_SIZE) return;
+    if (reader->metric != NULL && statistic->metric != NULL) reader->metric(reader, statistic);
+    if (reader->info == NULL || statistic->field == NULL) return;
+    if (statistic->unit == FACT_RATIO) facts_line(reader, "%s:%.3f", statistic->field, value);
+    else if (statistic->unit != FACT_NS)
+        facts_line(reader, "%s:%.0Lf", statistic->field, statistic->value);
+    else facts_line(reader, "%s:%" PRIu64, statistic->field, (uint64_t)statistic->value / 1000);
+    if (statistic->unit != FACT_SIZE) return;
     for (; value >= 1024; power++) value /= 1024;
-    facts_line(facts, "%s_human:%.*f%c", fact->field, power ? 2 : 0, value, "BKMGTPE"[power]);
+    facts_line(reader, "%s_human:%.*f%c", statistic->field, power ? 2 : 0, value, "BKMGTPE"[power]);
 }
 
-void facts_problem(struct facts *facts, enum fact_problem problem, const char *format, ...)
+void facts_problem(struct facts *reader, enum fact_problem problem, const char *format, ...)
 {
-    char sentence[256];
+    char message[256];
     va_list args;
 
-    if (facts->problem == NULL) return;
+    if (reader->problem == NULL) return;
     va_start(args, format);
-    vsnprintf(sentence, sizeof sentence, format, args);
+    vsnprintf(message, sizeof message, format, args);
     va_end(args);
-    facts->problem(facts, problem, sentence);
+    reader->problem(reader, problem, message);
 }
 
-void facts_read(struct facts *facts, enum fact_section section)
+void facts_read(struct facts *reader, enum fact_section section)
 {
     MODULES_EACH (module)
         for (const struct fact_source *s = module->facts; s != NULL && s->state != NULL; s++)
-            if (s->section == section) s->state(facts);
+            if (s->section == section) s->state(reader);
 }
 
 /* ---- --describe ------------------------------------------------------------------------------ */
@@ -66,28 +67,29 @@ void facts_read(struct facts *facts, enum fact_section section)
 static struct describe_metric described[DESCRIBED_MAX];
 static size_t n_described;
 
-static void describe_fact(struct facts *facts, const struct fact *fact)
+static void describe_statistic(struct facts *reader, const struct fact *statistic)
 {
     static const char *const kinds[] = {
         [LOOM_COUNTER] = "counter", [LOOM_GAUGE] = "gauge", [LOOM_HISTOGRAM] = "histogram"};
 
-    (void)facts;
-    for (size_t i = 0; fact->labels != NULL && i < n_described; i++)
+    (void)reader;
+    for (size_t i = 0; statistic->labels != NULL && i < n_described; i++)
         /* This is another series of a metric that is already described. */
-        if (strcmp(described[i].name, fact->metric) == 0) return;
+        if (strcmp(described[i].name, statistic->metric) == 0) return;
     LOOM_ASSERT(n_described < DESCRIBED_MAX);
-    described[n_described++] = (struct describe_metric){fact->metric, kinds[fact->kind], fact->help,
-                                                        fact->labels ? fact->labels : ""};
+    described[n_described++] =
+        (struct describe_metric){statistic->metric, kinds[statistic->kind], statistic->help,
+                                 statistic->labels ? statistic->labels : ""};
 }
 
 const struct describe_metric *facts_describe(struct config *config, size_t *ret_n)
 {
     struct server blank = {.config = config};
-    struct facts facts = {.server = &blank, .metric = describe_fact, .describing = true};
+    struct facts reader = {.server = &blank, .metric = describe_statistic, .describing = true};
     int rc = modules_create(&blank, NULL);
 
     n_described = 0;
-    for (int i = 0; rc == 0 && i < FACTS_SECTIONS; i++) facts_read(&facts, i);
+    for (int i = 0; rc == 0 && i < FACTS_SECTIONS; i++) facts_read(&reader, i);
     modules_free(&blank);
     *ret_n = n_described;
     return rc == 0 ? described : NULL;

@@ -80,8 +80,8 @@ enum fact_problem {
 struct facts {
     struct server *server;
     struct text *info;
-    void (*metric)(struct facts *facts, const struct fact *fact);
-    void (*problem)(struct facts *facts, enum fact_problem problem, const char *sentence);
+    void (*metric)(struct facts *reader, const struct fact *statistic);
+    void (*problem)(struct facts *reader, enum fact_problem problem, const char *message);
     /* The progress shown by /health. A module that loads data at startup sets it. */
     int loaded_percent;
     bool describing;
@@ -89,40 +89,43 @@ struct facts {
 
 struct fact_source {
     enum fact_section section;
-    void (*state)(struct facts *facts);
+    void (*state)(struct facts *reader);
     /* True if the source may report a problem. Every health probe calls it, so it must be fast. */
     bool health;
 };
 
 /* ---- for sources ----------------------------------------------------------------------------- */
 
-#define FACT(facts, field_, value_, ...)                                                           \
-    facts_add(facts, &(struct fact){.field = field_, .value = value_, __VA_ARGS__})
+#define FACT(reader, field_, value_, ...)                                                          \
+    facts_add(reader, &(struct fact){.field = field_, .value = value_, __VA_ARGS__})
 #define COUNTER(name, help_) .kind = LOOM_COUNTER, .metric = name, .help = help_
 #define GAUGE(name, help_) .kind = LOOM_GAUGE, .metric = name, .help = help_
 #define HISTOGRAM(name, help_) .kind = LOOM_HISTOGRAM, .metric = name, .help = help_
 #define LABELS(names, ...) .labels = names, .label_values = {__VA_ARGS__}
-#define FACTS_EACH(facts, i, n) for (uint32_t i = 0; i < ((facts)->describing ? 1 : (n)); i++)
+#define FACTS_EACH(reader, i, n) for (uint32_t i = 0; i < ((reader)->describing ? 1 : (n)); i++)
 
-static inline bool facts_if(const struct facts *facts, bool is) { return is || facts->describing; }
+static inline bool facts_if(const struct facts *reader, bool is)
+{
+    return is || reader->describing;
+}
 
 /* statistics_add() reports one statistic, which is borrowed for the call. Values with the same
  * metric name and labels are summed. */
-void facts_add(struct facts *facts, const struct fact *fact);
+void facts_add(struct facts *reader, const struct fact *statistic);
 /* statistics_line() adds a "name:value" line to INFO. Use it for a field that is not a plain
  * number. */
-void facts_line(struct facts *facts, const char *format, ...) LOOM_PRINTF(2, 3);
+void facts_line(struct facts *reader, const char *format, ...) LOOM_PRINTF(2, 3);
 /* statistics_zeros() adds INFO fields with the value 0. Use it for fields that Redis' tools expect,
  * of features that LoomCache lacks. The names are separated by spaces. */
-void facts_zeros(struct facts *facts, const char *fields);
+void facts_zeros(struct facts *reader, const char *fields);
 /* statistics_problem() adds a message to the reasons shown by /health. */
-void facts_problem(struct facts *facts, enum fact_problem problem, const char *format, ...)
+void facts_problem(struct facts *reader, enum fact_problem problem, const char *format, ...)
     LOOM_PRINTF(3, 4);
 
 /* ---- for readers ----------------------------------------------------------------------------- */
 
 /* statistics_read() calls all sources of one section, in module order. */
-void facts_read(struct facts *facts, enum fact_section section);
+void facts_read(struct facts *reader, enum fact_section section);
 /* statistics_describe() returns a static array that describes every metric, except the metrics that
  * plugins create at run time. It returns NULL if memory ran out. [init] */
 const struct describe_metric *facts_describe(struct config *config, size_t *ret_n);

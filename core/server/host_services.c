@@ -114,7 +114,7 @@ void host_services_update(struct host_services *services)
     struct config *config = services->server->config;
     const char *section = instance->plugin->section;
     char text[OPTION_TEXT_MAX];
-    struct option_value is, wanted;
+    struct option_value current, wanted;
 
     for (size_t i = 0; i < options_count(instance->plugin->options); i++) {
         const struct loom_option *option = &instance->plugin->options[i];
@@ -124,11 +124,14 @@ void host_services_update(struct host_services *services)
         config_lock(config);
         snprintf(text, sizeof text, "%s", config_find_in(config, section, option->key)->text);
         config_unlock(config);
-        option_load(option, instance->self, &is);
-        if (option_parse(option, text, &wanted, NULL) != 0 || option_equal(&is, &wanted)) continue;
+        option_load(option, instance->self, &current);
+        if (option_parse(option, text, &wanted, NULL) != 0 || option_equal(&current, &wanted))
+            continue;
         if (plugin_instance_change(instance, option, &wanted) != 0)
-            LOG_ERROR("plugin", "no memory to change %s.%s: it keeps its value", section,
-                      option->key);
+            LOG_ERROR("plugin",
+                      "cannot change plugin option %s.%s: out of memory. The previous value is "
+                      "still in use",
+                      section, option->key);
     }
 }
 

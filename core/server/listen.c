@@ -19,14 +19,14 @@
 #include "core/server/conn_stranger.h"
 #include "core/server/loop.h"
 
-#define ACCEPTS_PER_TURN 128
+#define ACCEPTS_PER_ITERATION 128
 /* The maximum number of excess connections queued for one loop. Each uses a descriptor beyond
  * server.max_clients. */
-#define NEWCOMERS_MAX 8
-#define NEWCOMER_TURNS 4
+#define EXCESS_MAX 8
+#define EXCESS_ATTEMPTS 4
 /* The sleep while that queue is full. Without it the loop would spin, because the listener stays
  * readable. */
-#define NEWCOMER_WAIT_US 100
+#define EXCESS_WAIT_US 100
 
 struct listener {
     uv_poll_t poll;
@@ -58,10 +58,10 @@ void listen_set_options(const struct server *server, int fd)
     setsockopt(fd, IPPROTO_TCP, TCP_KEEPCNT, &probes, sizeof probes);
 }
 
-void listen_refuse(struct server *server, int fd, const char *sentence)
+void listen_refuse(struct server *server, int fd, const char *message)
 {
     if (server->filter == NULL || !server->filter->is_required(server, fd))
-        (void)send(fd, sentence, strlen(sentence), MSG_NOSIGNAL | MSG_DONTWAIT);
+        (void)send(fd, message, strlen(message), MSG_NOSIGNAL | MSG_DONTWAIT);
     close(fd);
     __atomic_fetch_add(&server->stats.connections_rejected, 1, __ATOMIC_RELAXED);
 }
@@ -76,7 +76,7 @@ static struct loop *least_busy(struct server *server)
     return best;
 }
 
-static struct loop *most_strangers(struct server *server)
+static struct loop *most_unauthenticated(struct server *server)
 {
     struct loop *best = server->loops[0];
 
@@ -86,7 +86,7 @@ static struct loop *most_strangers(struct server *server)
     return best;
 }
 
-static uint32_t newcomers_count(const struct server *server)
+static uint32_t excess_count(const struct server *server)
 {
     uint32_t n = 0;
 
@@ -103,7 +103,7 @@ struct newcomer {
 
 /* excess_admit() counts an excess connection as a client, if a slot has become free or an
  * unauthenticated connection can be closed for it. It returns false otherwise. */
-static bool newcomer_place(struct loop *loop)
+static bool excess_admit(struct loop *loop)
 {
     struct server *server = loop->server;
     uint32_t n = METRIC_READ(server->n_clients);
@@ -124,37 +124,37 @@ static bool newcomer_place(struct loop *loop)
 /* excess_handle() admits or refuses an excess connection on the loop's thread. It retries for a few
  * event-loop iterations before refusing, because slots may be held by connections that are about to
  * be read or closed. */
-static void newcomer_arrives(struct loop *loop, void *arg)
+static void excess_handle(struct loop *loop, void *arg)
 {
-    struct newcomer *newcomer = arg;
+    struct newcomer *excess = arg;
 
-    if (newcomer_place(loop)) {
+    if (excess_admit(loop)) {
         __atomic_fetch_add(&loop->n_conns, 1, __ATOMIC_RELAXED);
-        conn_open(loop, newcomer->fd);
-    } else if (++newcomer->n_turns < NEWCOMER_TURNS && !METRIC_READ(loop->server->stopping) &&
-               loop_post(loop, newcomer_arrives, newcomer) == 0) {
+        conn_open(loop, excess->fd);
+    } else if (++excess->n_turns < EXCESS_ATTEMPTS && !METRIC_READ(loop->server->stopping) &&
+               loop_post(loop, excess_handle, excess) == 0) {
         return;
     } else if (loop->server->filter != NULL &&
-               loop->server->filter->refuse(loop, newcomer->fd, LISTEN_NO_PLACE)) {
+               loop->server->filter->refuse(loop, excess->fd, LISTEN_NO_PLACE)) {
         __atomic_fetch_add(&loop->server->stats.connections_rejected, 1, __ATOMIC_RELAXED);
     } else {
-        listen_refuse(loop->server, newcomer->fd, LISTEN_NO_PLACE);
+        listen_refuse(loop->server, excess->fd, LISTEN_NO_PLACE);
     }
-    mem_free(MEM_CONN, newcomer);
+    mem_free(MEM_CONN, excess);
     __atomic_fetch_sub(&loop->strangers.n_newcomers, 1, __ATOMIC_RELAXED);
 }
 
-static void newcomer_send(struct loop *loop, int fd)
+static void excess_post(struct loop *loop, int fd)
 {
-    struct newcomer *newcomer = mem_zalloc(MEM_CONN, sizeof *newcomer);
+    struct newcomer *excess = mem_zalloc(MEM_CONN, sizeof *excess);
 
-    if (newcomer != NULL) {
-        newcomer->fd = fd;
+    if (excess != NULL) {
+        excess->fd = fd;
         __atomic_fetch_add(&loop->strangers.n_newcomers, 1, __ATOMIC_RELAXED);
-        if (loop_post(loop, newcomer_arrives, newcomer) == 0) return;
+        if (loop_post(loop, excess_handle, excess) == 0) return;
         __atomic_fetch_sub(&loop->strangers.n_newcomers, 1, __ATOMIC_RELAXED);
     }
-    mem_free(MEM_CONN, newcomer);
+    mem_free(MEM_CONN, excess);
     listen_refuse(loop->server, fd, LISTEN_NO_PLACE);
 }
 
@@ -165,9 +165,8 @@ static int accept_reserved(struct listeners *all, int listening)
     close(all->reserve_fd);
     fd = accept4(listening, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
     if (fd >= 0) {
-        LOG_WARN("server",
-                 "out of file descriptors: a client was refused; raise the limit (ulimit -n) "
-                 "or lower server.max_clients");
+        LOG_WARN("server", "client refused: out of file descriptors. Raise the limit (ulimit -n) "
+                           "or lower server.max_clients");
         listen_refuse(all->server, fd,
                       "-ERR max number of clients reached: out of file descriptors\r\n");
     }
@@ -180,11 +179,11 @@ static void accept_some(struct listener *listener)
     struct listeners *all = listener->all;
     struct server *server = all->server;
 
-    for (int i = 0; i < ACCEPTS_PER_TURN; i++) {
-        struct loop *crowded = most_strangers(server);
+    for (int i = 0; i < ACCEPTS_PER_ITERATION; i++) {
+        struct loop *crowded = most_unauthenticated(server);
 
-        if (METRIC_READ(crowded->strangers.n_newcomers) >= NEWCOMERS_MAX) {
-            usleep(NEWCOMER_WAIT_US);
+        if (METRIC_READ(crowded->strangers.n_newcomers) >= EXCESS_MAX) {
+            usleep(EXCESS_WAIT_US);
             return;
         }
         int fd = accept4(listener->fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
@@ -198,9 +197,9 @@ static void accept_some(struct listener *listener)
         METRIC_ADD(server->stats.connections_received, 1);
         /* Queued excess connections count too, so that a new connection cannot take a freed slot
          * ahead of them. */
-        if (METRIC_READ(server->n_clients) + newcomers_count(server) >=
+        if (METRIC_READ(server->n_clients) + excess_count(server) >=
             METRIC_READ(server->limits.max_clients))
-            newcomer_send(crowded, fd);
+            excess_post(crowded, fd);
         else loop_adopt(least_busy(server), fd);
     }
 }
@@ -243,13 +242,13 @@ static int bind_to(const struct config_address *address, uint32_t port, uint32_t
 
 /* is_unavailable() returns true if the errno value means that this machine lacks the address or its
  * address family. */
-static bool absent(int why) { return why == EAFNOSUPPORT || why == EADDRNOTAVAIL; }
+static bool is_unavailable(int code) { return code == EAFNOSUPPORT || code == EADDRNOTAVAIL; }
 
 int listen_on(struct config_address *address, uint32_t port, uint32_t backlog)
 {
     int fd = bind_to(address, port, backlog);
 
-    if (fd >= 0 || !address->dual || !absent(errno)) return fd;
+    if (fd >= 0 || !address->dual || !is_unavailable(errno)) return fd;
     *address = (struct config_address){.text = "0.0.0.0", .family = AF_INET};
     return bind_to(address, port, backlog);
 }
@@ -261,19 +260,20 @@ static int open_one(struct listeners *all, struct config_address *address, uint3
     bool optional = strcmp(config->server.bind, "localhost") == 0;
     int fd = listen_on(address, port, config->server.backlog);
 
-    if (fd < 0 && absent(errno) && optional) return 0;
+    if (fd < 0 && is_unavailable(errno) && optional) return 0;
     if (fd < 0)
-        return error_set(error, LOOM_E_IO, "cannot listen on %s port %u: %s; %s %s", address->text,
+        return error_set(error, LOOM_E_IO, "cannot listen on %s port %u: %s. %s %s", address->text,
                          port, strerror(errno),
-                         errno == EADDRINUSE ? "stop the other program, or choose another"
-                                             : "check server.bind and",
+                         errno == EADDRINUSE ? "Stop the other program, or change"
+                                             : "Check server.bind and",
                          key);
     struct listener *listener = &all->at[all->n];
     int rc = uv_poll_init(&all->server->uv, &listener->poll, fd);
 
     if (rc != 0) {
         close(fd);
-        return error_set(error, LOOM_E_IO, "cannot watch a listener: %s", uv_strerror(rc));
+        return error_set(error, LOOM_E_IO, "cannot add a listening socket to the event loop: %s",
+                         uv_strerror(rc));
     }
     listener->poll.data = listener;
     listener->all = all;
@@ -293,11 +293,11 @@ static int open_all(struct listeners *all, struct error *error)
     for (int i = 0; i < n && i < SERVER_LISTENERS_MAX; i++) {
         if (!addresses[i].loopback && !config->server.allow_open &&
             !server_password_wanted(all->server))
-            return error_set(
-                error, LOOM_E_CONFIG,
-                "server.bind = %s is open to the network (%s) and no password is set: set "
-                "server.requirepass, or server.allow_open = true if the network is trusted",
-                config->server.bind, addresses[i].text);
+            return error_set(error, LOOM_E_CONFIG,
+                             "refusing to accept remote clients without a password: server.bind = "
+                             "%s includes %s. Set server.requirepass, or set server.allow_open = "
+                             "true if the network is trusted",
+                             config->server.bind, addresses[i].text);
         uint32_t port = config->server.port, second_port = config_second_port(config);
         int rc = port != 0 ? open_one(all, &addresses[i], port, "server.port", error) : 0;
 
@@ -305,16 +305,20 @@ static int open_all(struct listeners *all, struct error *error)
             rc = open_one(all, &addresses[i], second_port, config->second_port->name, error);
         if (rc != 0) return rc;
     }
-    return all->n > 0 ? 0
-                      : error_set(error, LOOM_E_IO, "no address of server.bind = %s can be used",
-                                  config->server.bind);
+    return all->n > 0
+               ? 0
+               : error_set(
+                     error, LOOM_E_IO,
+                     "cannot listen: this machine has none of the addresses in server.bind = %s",
+                     config->server.bind);
 }
 
 int listeners_open(struct server *server, struct listeners **ret, struct error *error)
 {
     struct listeners *all = mem_zalloc(MEM_OTHER, sizeof *all);
 
-    if (all == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for listeners");
+    if (all == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot allocate memory for the listeners");
     all->server = server;
     all->reserve_fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
     *ret = all;

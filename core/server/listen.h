@@ -21,7 +21,7 @@ void listeners_close(struct listeners *listeners);
 #define LISTEN_NO_PLACE "-ERR max number of clients reached\r\n"
 /* listen_refuse() sends an error message to an accepted socket, closes the socket and counts it as
  * rejected. [any-thread] */
-void listen_refuse(struct server *server, int fd, const char *sentence);
+void listen_refuse(struct server *server, int fd, const char *message);
 
 /* listen_sockaddr() converts an address and a port to the form that bind() and connect() take. It
  * returns the length of the result. */

@@ -144,18 +144,18 @@ static void on_housekeeping(uv_timer_t *timer)
                   clock_boot_ms() < METRIC_READ(loop->server->paused_until_ms);
     uint32_t budget_us = paused ? 0 : pace_budget_us(&loop->pace);
     uint64_t start_ns = clock_monotonic_ns(), expired = 0;
-    bool behind = false;
+    bool has_backlog = false;
 
     uv_update_time(&loop->uv);
     loop_time(loop);
     for (uint32_t i = loop->index; i < n; i += n_loops) {
         expired += store_tick(store, i, loop->now_ms, budget_us / ((n + n_loops - 1) / n_loops));
-        behind |= METRIC_READ(store_partition(store, i)->expire_behind);
+        has_backlog |= METRIC_READ(store_partition(store, i)->expire_behind);
     }
     if (loop->queue != NULL) /* On a node with a WAL, keys are removed through WAL entries. */
-        behind = requests_tick(loop, budget_us);
-    pace_stepped(&loop->pace, behind);
-    if (behind) uv_timer_start(&loop->catch_up, on_housekeeping, PACE_BEHIND_MS, 0);
+        has_backlog = requests_tick(loop, budget_us);
+    pace_stepped(&loop->pace, has_backlog);
+    if (has_backlog) uv_timer_start(&loop->catch_up, on_housekeeping, PACE_BEHIND_MS, 0);
     uint64_t ns = loop->pace.ended_ns - start_ns;
 
     if (ns > METRIC_READ(loop->stats.turn_max_ns)) METRIC_SET(loop->stats.turn_max_ns, ns);
@@ -184,7 +184,7 @@ void loop_set_tick(struct loop *loop, void *arg)
     uv_timer_again(&loop->tick);
 }
 
-static void on_stall(void *loop, bool is_announced)
+static void on_busy_script(void *loop, bool is_announced)
 {
     if (!is_announced) MODULES_TELL(stalled, loop);
 }
@@ -198,10 +198,10 @@ static void on_slow(void *arg, const struct call *call, uint64_t ns)
 void server_attend(struct server *server, enum attention reason, bool on)
 {
     for (uint32_t i = 0; i < METRIC_READ(server->n_loops); i++) {
-        uint32_t *attention = &server->loops[i]->executor.attention;
+        uint32_t *mask = &server->loops[i]->executor.attention;
 
-        if (on) __atomic_fetch_or(attention, reason, __ATOMIC_SEQ_CST);
-        else __atomic_fetch_and(attention, ~(uint32_t)reason, __ATOMIC_SEQ_CST);
+        if (on) __atomic_fetch_or(mask, reason, __ATOMIC_SEQ_CST);
+        else __atomic_fetch_and(mask, ~(uint32_t)reason, __ATOMIC_SEQ_CST);
     }
 }
 
@@ -214,7 +214,7 @@ static void *loop_main(void *arg)
 
     snprintf(name, sizeof name, "io %u", loop->index);
     pthread_setname_np(pthread_self(), name);
-    stall_attend_with(on_stall, loop);
+    stall_attend_with(on_busy_script, loop);
     watchdog_run(&loop->uv);
     return NULL;
 }
@@ -241,7 +241,7 @@ static int loop_init(struct loop *loop, struct server *server, struct error *err
     pthread_mutex_init(&loop->conns_lock, NULL);
     loop->read_buffer = mem_alloc(MEM_BUFFER, LOOP_BUFFER_BYTES);
     if (loop->read_buffer == NULL)
-        return error_set(error, LOOM_E_NOMEM, "no memory for a read buffer");
+        return error_set(error, LOOM_E_NOMEM, "cannot allocate memory for a read buffer");
     int rc = executor_open(&loop->executor, server->store, error);
 
     if (rc != 0) return rc;
@@ -260,8 +260,8 @@ static int loop_init(struct loop *loop, struct server *server, struct error *err
     if (rc == 0) rc = uv_prepare_init(&loop->uv, &loop->before_sleep);
     if (rc == 0) rc = uv_check_init(&loop->uv, &loop->turn_end);
     if (rc != 0)
-        return error_set(error, LOOM_E_IO, "I/O thread %u: no event loop: %s", loop->index,
-                         uv_strerror(rc));
+        return error_set(error, LOOM_E_IO, "cannot create the event loop of I/O thread %u: %s",
+                         loop->index, uv_strerror(rc));
     loop->wake.data = loop->tick.data = loop->catch_up.data = loop->turn_end.data = loop;
     uv_check_start(&loop->turn_end, conn_on_turn_end);
     loop_time(loop);
@@ -275,15 +275,17 @@ struct loop *loop_start(struct server *server, uint32_t index, struct error *err
     struct loop *loop = mem_zalloc(MEM_OTHER, sizeof *loop);
 
     if (loop == NULL) {
-        error_set(error, LOOM_E_NOMEM, "no memory for an I/O thread");
+        error_set(error, LOOM_E_NOMEM, "cannot allocate memory for an I/O thread");
         return NULL;
     }
     loop->index = index;
     int rc = loop_init(loop, server, error);
 
     if (rc == 0 && pthread_create(&loop->thread, NULL, loop_main, loop) != 0)
-        rc =
-            error_set(error, LOOM_E_IO, "cannot start I/O thread %u: the limit on threads?", index);
+        rc = error_set(error, LOOM_E_IO,
+                       "cannot start I/O thread %u. Check the limit on threads (ulimit -u), or "
+                       "lower server.threads",
+                       index);
     if (rc == 0) return loop;
     loop_free(loop);
     return NULL;
@@ -312,7 +314,7 @@ void loop_cut_off(struct loop *loop, void *arg)
     (void)arg;
     for (struct conn *conn = LIST_FIRST(&loop->conns), *next; conn != NULL; conn = next) {
         next = LIST_NEXT(conn, link);
-        conn_close(conn, "the server stops");
+        conn_close(conn, "the server is shutting down");
     }
 }
 

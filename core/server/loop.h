@@ -92,7 +92,7 @@ struct loop {
     struct conn_requests *stalled;
     bool has_stalled; /* An atomic flag. If it is true, requests_wake() wakes this thread. */
     /* The connections that yield to blocked clients (conn_priority.h). */
-    LIST_HEAD(turn_clients, turn_client) yielding;
+    LIST_HEAD(priority_list, turn_client) yielding;
     pthread_mutex_t post_lock;
     struct loop_request *posted, **posted_tail;
     /* The blocked clients that have been woken (conn_blocked.h). post_lock protects this list

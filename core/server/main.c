@@ -23,12 +23,12 @@ static int report_failure(const struct error *error)
 
 /* enter_sandbox() treats a failure as a warning only. A container runtime may forbid a seccomp
  * filter because it has installed its own. */
-static void confine_node(struct config *config)
+static void enter_sandbox(struct config *config)
 {
     struct error error = {0};
 
     if (config->server.confine && confine_process(&error) != 0)
-        config_warn(config, "[server] confine: %s", error.text);
+        config_warn(config, "the sandbox ([server] confine) is incomplete: %s", error.text);
 }
 
 static int run_node(const struct config_args *args)
@@ -45,7 +45,7 @@ static int run_node(const struct config_args *args)
 
     server.config = config;
 
-    confine_node(config);
+    enter_sandbox(config);
     if (server_apply_log(&server, &error) != 0 ||
         watchdog_start(config->plugins.watchdog_ms, config->plugins.slow_ms, &error) != 0) {
         code = report_failure(&error);

@@ -26,7 +26,8 @@ int modules_create(struct server *server, struct error *error)
         void *state = mem_zalloc(MEM_OTHER, module->state_bytes);
 
         if (state == NULL)
-            return error_set(error, LOOM_E_NOMEM, "no memory for the module %s", module->name);
+            return error_set(error, LOOM_E_NOMEM, "cannot allocate memory for module %s",
+                             module->name);
         LOOM_ASSERT(server->n_modules < SERVER_MODULES_MAX);
         server->module_states[server->n_modules++] = state;
     }

@@ -159,7 +159,7 @@ void modules_collect(void);
 
 #define MODULES_EACH(m) for (const struct module *const *at_ = modules, *m; (m = *at_); at_++)
 #define MODULES_TELL(event, ...)                                                                   \
-    MODULES_EACH (told_) told_->event != NULL ? told_->event(__VA_ARGS__) : (void)0
+    MODULES_EACH (notified_) notified_->event != NULL ? notified_->event(__VA_ARGS__) : (void)0
 
 /* modules_create() allocates the state of every module. It returns 0 or LOOM_E_NOMEM. Call
  * modules_free() in both cases. */

@@ -38,7 +38,8 @@ int notify_send(const char *lines, struct error *error)
     n_to = manager_address(where, &to);
     if (n_to == 0)
         return error_set(error, LOOM_E_IO,
-                         "NOTIFY_SOCKET is %.100s: expected /path or @name of a socket", where);
+                         "invalid NOTIFY_SOCKET %.100s: expected /path or @name of a socket",
+                         where);
     fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
     if (fd >= 0) {
         setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &wait, sizeof wait);
@@ -47,6 +48,7 @@ int notify_send(const char *lines, struct error *error)
     code = errno;
     if (fd >= 0) close(fd);
     if (n >= 0) return 0;
-    return error_set(error, LOOM_E_IO, "the service manager at NOTIFY_SOCKET=%.100s: %s", where,
+    return error_set(error, LOOM_E_IO,
+                     "cannot notify the service manager at NOTIFY_SOCKET=%.100s: %s", where,
                      strerror(code));
 }

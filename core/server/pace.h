@@ -30,9 +30,9 @@ static inline uint32_t pace_budget_us(const struct pace *pace)
     return us < PACE_BUDGET_MAX_US ? (uint32_t)us : PACE_BUDGET_MAX_US;
 }
 
-static inline void pace_stepped(struct pace *pace, bool behind)
+static inline void pace_stepped(struct pace *pace, bool has_backlog)
 {
-    *pace = (struct pace){.ended_ns = clock_monotonic_ns(), .behind = behind};
+    *pace = (struct pace){.ended_ns = clock_monotonic_ns(), .behind = has_backlog};
 }
 
 #endif

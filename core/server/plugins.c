@@ -8,10 +8,10 @@
 #include "core/server/module.h"
 #include "core/store/policy.h"
 
-#define LOOK_MS 100u
+#define POLL_MS 100u
 /* The number of steps of a policy swap per timer callback. The control thread then gets 1 ms for
  * other work. */
-#define STEPS_PER_TURN 4u
+#define STEPS_PER_ITERATION 4u
 
 /* ---- setters --------------------------------------------------------------------------------- */
 
@@ -43,7 +43,7 @@ int plugins_apply_policy(struct server *server, struct error *error)
     if (rc != 0) return rc;
     __atomic_store_n(&config->eviction_plugin, choice.plugin, __ATOMIC_RELEASE);
     METRIC_SET(config->only_expiring, choice.only_expiring);
-    LOG_INFO("plugin", "the eviction policy is %s now", config_policy(config, name));
+    LOG_INFO("plugin", "eviction policy changed: now %s", config_policy(config, name));
     return 0;
 }
 
@@ -68,7 +68,7 @@ int plugins_apply_option(struct server *server, const struct config_key *key, st
     if (rc != 0) return rc;
     if (plugin->kind != PLUGIN_EVICTION) METRIC_SET(server->plugins_changed, true);
     else if (store_change_option(server->store, plugin, option, &key->value) != 0)
-        return error_set(error, LOOM_E_NOMEM, "no memory for the value");
+        return error_set(error, LOOM_E_NOMEM, "cannot allocate memory for the new value");
     return 0;
 }
 
@@ -81,7 +81,7 @@ void plugins_take_back(struct server *server, const char *key, const char *runni
     struct error error;
     size_t at;
 
-    LOG_ERROR("plugin", "%s; %s stays \"%s\"", why->text, key, running);
+    LOG_ERROR("plugin", "plugin swap failed: %s. %s remains \"%s\"", why->text, key, running);
     if (config_set(server->config, &pair, 1, &at, &error) != 0)
         LOG_ERROR("plugin", "%s", error.text);
 }
@@ -93,12 +93,12 @@ static void on_plugins_timer(uv_timer_t *timer)
 
     if (__atomic_exchange_n(&server->plugins_changed, false, __ATOMIC_RELAXED))
         MODULES_TELL(plugins_changed, server);
-    for (uint32_t i = 0; i < n && n_steps < STEPS_PER_TURN; i++) {
+    for (uint32_t i = 0; i < n && n_steps < STEPS_PER_ITERATION; i++) {
         server->next_to_swap = (server->next_to_swap + 1) % n;
         n_steps += store_swap_step(server->store, server->next_to_swap, clock_unix_ms());
     }
     uv_update_time(timer->loop);
-    uv_timer_start(timer, on_plugins_timer, n_steps > 0 ? 1 : LOOK_MS, 0);
+    uv_timer_start(timer, on_plugins_timer, n_steps > 0 ? 1 : POLL_MS, 0);
 }
 
 /* ---- commands -------------------------------------------------------------------------------- */
@@ -129,7 +129,7 @@ int plugins_open(struct server *server, struct error *error)
         rc = open_commands(server, server->config->command_plugins[i], error);
     uv_timer_init(&server->uv, &server->plugins_timer);
     server->plugins_timer.data = server;
-    if (rc == 0) uv_timer_start(&server->plugins_timer, on_plugins_timer, LOOK_MS, 0);
+    if (rc == 0) uv_timer_start(&server->plugins_timer, on_plugins_timer, POLL_MS, 0);
     return rc;
 }
 

@@ -47,10 +47,10 @@ static void on_rss(uv_timer_t *timer)
     store_set_write_guard(store, refuse);
     if (refuse)
         LOG_WARN("server",
-                 "the resident memory is %" PRIu64 " bytes, over storage.rss_max = "
-                 "%" PRIu64 ": writes that need memory are refused",
+                 "resident memory limit exceeded: the process uses %" PRIu64
+                 " bytes, and storage.rss_max is %" PRIu64 ". Writes that need memory are refused",
                  rss, max);
-    else LOG_INFO("server", "the resident memory is under its guard again: writes are taken");
+    else LOG_INFO("server", "resident memory is below storage.rss_max again: writes are accepted");
 }
 
 void process_guard_rss(struct server *server)

@@ -25,15 +25,15 @@ struct runner {
  * thread. */
 static uv_async_t stop_wake;
 
-void server_stop(struct server *server, const char *why)
+void server_stop(struct server *server, const char *reason)
 {
     if (__atomic_exchange_n(&server->stopping, 1, __ATOMIC_ACQ_REL) != 0) return;
-    LOG_INFO("server", "stopping: %s", why);
+    LOG_INFO("server", "stopping: %s", reason);
     uv_async_send(&stop_wake);
 }
 
 /* A failed notification to systemd is logged and otherwise ignored. */
-static void tell_manager(const char *lines)
+static void notify_manager(const char *lines)
 {
     struct error error;
 
@@ -46,7 +46,7 @@ static void on_stop(uv_async_t *wake)
 {
     struct runner *runner = wake->data;
 
-    tell_manager(NOTIFY_STOPPING);
+    notify_manager(NOTIFY_STOPPING);
     shutdown_begin(&runner->shutdown);
 }
 
@@ -55,16 +55,17 @@ static void on_end_signal(uv_signal_t *handle, int number)
     struct runner *runner = handle->data;
 
     if (METRIC_READ(runner->server->stopping)) {
-        LOG_WARN("server", "%s again: exiting at once", strsignal(number));
+        LOG_WARN("server", "second shutdown signal received (%s): exiting immediately",
+                 strsignal(number));
         _exit(SHUTDOWN_EXIT_SIGNAL);
     }
     server_stop(runner->server, strsignal(number));
 }
 
-static void log_reload(void *arg, enum loom_log_level level, const char *sentence)
+static void log_reload(void *arg, enum loom_log_level level, const char *message)
 {
     (void)arg;
-    LOG_AT(level, "config", "%s", sentence);
+    LOG_AT(level, "config", "%s", message);
 }
 
 static void on_hangup(uv_signal_t *handle, int number)
@@ -78,13 +79,13 @@ static void on_hangup(uv_signal_t *handle, int number)
     config_lock(runner->server->config);
     if (server_apply_log(runner->server, &error) != 0) LOG_ERROR("config", "%s", error.text);
     config_unlock(runner->server->config);
-    if (!audit_report(runner->server, &event, "SIGHUP: reading the configuration again")) {
-        LOG_ERROR("config", "%s; nothing was changed", AUDIT_REFUSAL);
+    if (!audit_report(runner->server, &event, "SIGHUP: reloading the configuration")) {
+        LOG_ERROR("config", "configuration reload refused: %s. Nothing was changed", AUDIT_REFUSAL);
     } else if (config_reload(runner->server->config, log_reload, NULL, &error) != 0) {
-        LOG_ERROR("config", "%s; nothing was changed", error.text);
+        LOG_ERROR("config", "configuration reload failed: %s. Nothing was changed", error.text);
         /* The audit event omits the error message, which might contain a misplaced secret. */
         event.outcome = AUDIT_FAILED;
-        audit_report(runner->server, &event, "SIGHUP: the configuration is not acceptable");
+        audit_report(runner->server, &event, "SIGHUP: the configuration is invalid");
     }
     MODULES_TELL(reload, runner->server);
 }
@@ -125,14 +126,14 @@ static void close_handles(struct runner *runner)
 
 /* ---- loading and serving --------------------------------------------------------------------- */
 
-static void cannot_serve(struct server *server, const char *what, const struct error *error)
+static void cannot_serve(struct server *server, const char *summary, const struct error *error)
 {
     struct runner *runner = stop_wake.data;
 
-    LOG_ERROR("server", "%s: %s", what, error->text);
+    LOG_ERROR("server", "%s: %s", summary, error->text);
     fprintf(stderr, "loomcache: %s\n", error->text);
     runner->code = EXIT_START;
-    server_stop(server, what);
+    server_stop(server, summary);
 }
 
 static void begin_serving(struct server *server)
@@ -141,7 +142,7 @@ static void begin_serving(struct server *server)
     struct error error = {0};
 
     if (modules_start(server, MODULE_SERVE, &error) != 0) {
-        cannot_serve(server, "the node cannot serve", &error);
+        cannot_serve(server, "cannot start serving", &error);
         return;
     }
     for (uint32_t i = 0; i < server->n_loops; i++)
@@ -151,14 +152,14 @@ static void begin_serving(struct server *server)
              server->config->node.id, server->config->server.bind,
              config_client_port(server->config), server->n_loops,
              config_policy(server->config, policy));
-    tell_manager(NOTIFY_READY);
+    notify_manager(NOTIFY_READY);
 }
 
 void server_loaded(struct server *server, const struct error *failure)
 {
     /* Shutdown began during loading: do not start serving. */
     if (METRIC_READ(server->stopping)) return;
-    if (failure != NULL) cannot_serve(server, "the data cannot be read", failure);
+    if (failure != NULL) cannot_serve(server, "cannot load the data", failure);
     else if (--server->n_loading == 0) begin_serving(server);
 }
 

@@ -93,8 +93,8 @@ static void open_clients_max(struct server *server)
     METRIC_SET(server->limits.max_clients, most);
     if (most < wanted)
         LOG_WARN("server",
-                 "the limit on open files is %" PRIu64 ": %u clients at once, not %u "
-                 "(server.max_clients)",
+                 "cannot allow server.max_clients connections: the limit on open files is %" PRIu64
+                 ", which allows %u clients instead of %u. Raise the limit (ulimit -n)",
                  files, most, wanted);
 }
 
@@ -105,10 +105,11 @@ int server_apply_max_clients(struct server *server, struct error *error)
     uint32_t most = clients_max(server, wanted, &files);
 
     if (most < wanted)
-        return error_set(error, LOOM_E_LIMIT,
-                         "the limit on open files is %" PRIu64 ", which allows %u clients: raise "
-                         "it (ulimit -n), or ask for no more",
-                         files, most);
+        return error_set(
+            error, LOOM_E_LIMIT,
+            "the limit on open files is %" PRIu64
+            ", which allows only %u clients. Raise the limit (ulimit -n), or choose a lower value",
+            files, most);
     METRIC_SET(server->limits.max_clients, wanted);
     return 0;
 }
@@ -185,10 +186,13 @@ int server_register_commands(struct error *error)
         for (size_t i = 0; rc == 0 && module->commands != NULL && module->commands[i] != NULL; i++)
             rc = command_register(module->commands[i]);
     if (rc == LOOM_E_UNSUPPORTED) return error_set(error, LOOM_E_CONFIG, SCRIPT_HOST_MISSING);
-    return rc ? error_set(error, rc, "a command is registered twice, or there are too many") : 0;
+    return rc ? error_set(error, rc,
+                          "cannot register the built-in commands: duplicate name, or the command "
+                          "table is full")
+              : 0;
 }
 
-static void name_run(struct server *server)
+static void generate_run_id(struct server *server)
 {
     uint8_t bytes[20];
 
@@ -204,11 +208,13 @@ int server_open(struct server *server, struct config *config, struct error *erro
     server->config = config;
     server->started_ms = clock_unix_ms();
     clock_steady_init(&server->clocks[0], server->started_ms, uv_hrtime() / 1000000, 0);
-    name_run(server);
+    generate_run_id(server);
     server_apply_limits(server, NULL);
     open_clients_max(server);
     rc = uv_loop_init(&server->uv);
-    if (rc != 0) return error_set(error, LOOM_E_IO, "no event loop: %s", uv_strerror(rc));
+    if (rc != 0)
+        return error_set(error, LOOM_E_IO, "cannot create the event loop of the control thread: %s",
+                         uv_strerror(rc));
     rc = server_register_commands(error);
     if (rc == 0) rc = plugins_open(server, error);
     if (rc == 0) rc = open_store(server, error);

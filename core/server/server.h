@@ -136,7 +136,7 @@ enum attention { ATTEND_PAUSE = 1, ATTEND_MONITOR = 2, ATTEND_TRACKING = 4, ATTE
 void server_attend(struct server *server, enum attention reason, bool on);
 /* server_stop() requests an orderly shutdown and returns immediately. The reason is logged.
  * [any-thread] */
-void server_stop(struct server *server, const char *why);
+void server_stop(struct server *server, const char *reason);
 /* server_password_required() returns true if a new connection must log in. [any-thread] */
 bool server_password_wanted(const struct server *server);
 /* These functions are the setters of keys that can change at run time (see config_table.h). */

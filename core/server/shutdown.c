@@ -18,10 +18,10 @@
 #define POLL_MS 5 /* The interval at which a waiting phase is polled. */
 /* The time for active clients to send one more command and be disconnected cleanly with its
  * reply. */
-#define ASK_MS 100
+#define LAST_COMMAND_MS 100
 /* The time for clients to receive the replies that earlier phases produced, before their
  * connections are closed. */
-#define OWED_MS 100
+#define LAST_REPLIES_MS 100
 /* The time limit for a running command to finish. It is long, because commands can be slow. */
 #define CLIENTS_MS 10000
 #define CLEANUP_S 10
@@ -39,19 +39,20 @@ void shutdown_say(struct shutdown *s, const char *format, ...)
     va_end(args);
 }
 
-static void log_phase(enum loom_log_level level, size_t number, uint64_t begun_ns, const char *how)
+static void log_phase(enum loom_log_level level, size_t number, uint64_t begun_ns,
+                      const char *outcome)
 {
     LOG_AT(level, "server", "shutdown %zu/%zu %s: %" PRIu64 " ms%s%s", number, n_phases + 1,
            number <= n_phases ? phases[number - 1]->name : "final cleanup",
-           (clock_monotonic_ns() - begun_ns) / 1000000, *how ? ", " : "", how);
+           (clock_monotonic_ns() - begun_ns) / 1000000, *outcome ? ", " : "", outcome);
 }
 
 /* exit_on_timeout() ends the process when a phase is stuck, for example on a hung disk or an
  * endless command. Nothing else can be done, and exiting is safe because the WAL is consistent at
  * every moment. */
-static void exit_late(const struct shutdown *s)
+static void exit_on_timeout(const struct shutdown *s)
 {
-    log_phase(LOOM_LOG_ERROR, s->n_begun, s->begun_ns, "it does not end: exiting at once");
+    log_phase(LOOM_LOG_ERROR, s->n_begun, s->begun_ns, "timed out: exiting immediately");
     _exit(SHUTDOWN_EXIT_LATE);
 }
 
@@ -85,7 +86,8 @@ static uint32_t drain_clients(struct shutdown *s)
     config_lock(server->config);
     limit_ms = server->config->shutdown.drain_ms;
     config_unlock(server->config);
-    s->grace_until_ms = uv_now(&server->uv) + (limit_ms / 2 < ASK_MS ? limit_ms / 2 : ASK_MS);
+    s->grace_until_ms =
+        uv_now(&server->uv) + (limit_ms / 2 < LAST_COMMAND_MS ? limit_ms / 2 : LAST_COMMAND_MS);
     return limit_ms;
 }
 
@@ -93,7 +95,7 @@ static bool clients_drained(struct shutdown *s, bool late)
 {
     uint32_t n_clients = METRIC_READ(s->server->n_clients);
 
-    if (n_clients == 0) shutdown_say(s, "every reply is out");
+    if (n_clients == 0) shutdown_say(s, "all replies were sent");
     else if (late) shutdown_say(s, "clients still waiting: %u", n_clients);
     if (n_clients > 0 && grace_ends(s)) loop_post_all(s->server, loop_drain, NULL);
     return n_clients == 0;
@@ -121,8 +123,8 @@ static uint32_t close_clients(struct shutdown *s)
     for (uint32_t i = 0; i < server->n_loops; i++)
         if (loop_post(server->loops[i], end_housekeeping, s) == 0)
             __atomic_fetch_add(&s->n_busy_loops, 1, __ATOMIC_RELAXED);
-    s->grace_until_ms = uv_now(&server->uv) + OWED_MS;
-    return OWED_MS + CLIENTS_MS;
+    s->grace_until_ms = uv_now(&server->uv) + LAST_REPLIES_MS;
+    return LAST_REPLIES_MS + CLIENTS_MS;
 }
 
 static bool clients_closed(struct shutdown *s, bool late)
@@ -133,9 +135,9 @@ static bool clients_closed(struct shutdown *s, bool late)
     if (n_clients == 0 && __atomic_load_n(&s->n_busy_loops, __ATOMIC_ACQUIRE) == 0) return true;
     /* An endless command occupies its thread, and the later phases need all I/O threads to be
      * idle. */
-    if (late) exit_late(s);
+    if (late) exit_on_timeout(s);
     if (n_clients == 0 || !grace_ends(s)) return false;
-    shutdown_say(s, "clients cut off: %u", n_clients);
+    shutdown_say(s, "clients forcibly disconnected: %u", n_clients);
     loop_post_all(server, loop_cut_off, NULL);
     return false;
 }
@@ -168,7 +170,7 @@ static void advance_phases(uv_timer_t *timer)
         const struct shutdown_phase *phase = phases[s->n_begun - 1];
         bool late = uv_now(&s->server->uv) >= s->deadline_ms;
 
-        if (s->work != NULL && late) exit_late(s);
+        if (s->work != NULL && late) exit_on_timeout(s);
         if (s->work != NULL) return;
         if (phase->is_over != NULL && !phase->is_over(s, late) && !late) return;
         s->failed |= s->phase_failed;
@@ -239,10 +241,10 @@ static volatile sig_atomic_t late_code = SHUTDOWN_EXIT_LATE;
 
 static void on_cleanup_signal(int number)
 {
-    const char *sentence = number == SIGALRM
-                               ? "loomcache: shutdown: final cleanup does not end: exiting\n"
-                               : "loomcache: a second signal: exiting at once\n";
-    ssize_t ignored = write(STDERR_FILENO, sentence, strlen(sentence));
+    const char *message = number == SIGALRM
+                              ? "loomcache: shutdown: final cleanup timed out: exiting\n"
+                              : "loomcache: second shutdown signal received: exiting immediately\n";
+    ssize_t ignored = write(STDERR_FILENO, message, strlen(message));
 
     (void)ignored;
     _exit(number == SIGALRM ? late_code : SHUTDOWN_EXIT_SIGNAL);

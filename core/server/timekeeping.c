@@ -64,8 +64,8 @@ static int64_t skew_load(const char *dir)
         skew_s > -SKEW_MAX_S && skew_s < SKEW_MAX_S)
         return skew_s;
     LOG_WARN("persistence",
-             "%s/" CLOCK_FILE " cannot be read, or is not of version 1: keys may end early or "
-             "late by as much as this machine's clock was set",
+             "cannot load the clock offset: %s/" CLOCK_FILE " is not a readable version 1 file. "
+             "If the system clock was ever changed, keys may expire early or late by that amount",
              dir);
     return 0;
 }
@@ -78,12 +78,12 @@ static void skew_save(const char *dir, int64_t skew_s)
 
     if (rc != 0)
         LOG_WARN("persistence",
-                 "cannot write %s/" CLOCK_FILE ": %s; after a restart keys may end "
-                 "early or late by as much as the clock was set",
+                 "cannot save the clock offset to %s/" CLOCK_FILE ": %s. After a restart, keys "
+                 "may expire early or late by the amount that the system clock was changed",
                  dir, strerror(-rc));
 }
 
-void timekeeping_resume(struct server *server, const char *dir, uint64_t stamp_ms)
+void timekeeping_resume(struct server *server, const char *dir, uint64_t timestamp_ms)
 {
     int64_t skew_ms = skew_load(dir) * 1000;
     const struct moment now = moment_now();
@@ -91,15 +91,16 @@ void timekeeping_resume(struct server *server, const char *dir, uint64_t stamp_m
 
     /* The WAL may have been written while the clock was ahead, and time must not go backward. The
      * resulting skew is not saved, because the current clock may be the wrong one. */
-    clock_steady_init(&server->clocks[1], steady_ms, now.loop_ms, stamp_ms);
+    clock_steady_init(&server->clocks[1], steady_ms, now.loop_ms, timestamp_ms);
     server->known_skew_s[1] = skew_at(&server->clocks[1], now);
     server->clock_dir = dir;
     __atomic_store_n(&server->clock, 1, __ATOMIC_RELEASE);
-    if (stamp_ms > steady_ms + AHEAD_MS)
+    if (timestamp_ms > steady_ms + AHEAD_MS)
         LOG_WARN("persistence",
-                 "the newest log entry is %" PRIu64 " ms ahead of the wall clock: time starts "
-                 "there; check the clock of this machine",
-                 stamp_ms - steady_ms);
+                 "WAL timestamp is in the future: the newest entry is %" PRIu64
+                 " ms ahead of the system clock, so the node's time continues from that entry. "
+                 "Check the clock of this machine",
+                 timestamp_ms - steady_ms);
 }
 
 void timekeeping_tick(struct server *server)
@@ -113,18 +114,18 @@ void timekeeping_tick(struct server *server)
     server->known_skew_s[which] = skew_s;
     if (which == 1) skew_save(server->clock_dir, skew_s);
     LOG_INFO("server",
-             "a clock was set: the time of the data is now %+" PRId64 " s from this "
-             "machine's; keys keep the time that they had left",
+             "clock change detected: the node's time now differs from the system clock by %+" PRId64
+             " s. Keys keep their remaining TTL",
              skew_s);
 }
 
 void timekeeping_agree(struct server *server, struct cluster *cluster,
-                       int64_t (*turn)(struct cluster *cluster, uint64_t steady_ms,
-                                       uint64_t boot_ms))
+                       int64_t (*get_shift_ms)(struct cluster *cluster, uint64_t steady_ms,
+                                               uint64_t boot_ms))
 {
     struct clock_steady *clock = &server->clocks[__atomic_load_n(&server->clock, __ATOMIC_ACQUIRE)];
     const struct moment now = moment_now();
-    int64_t by_ms = turn(cluster, clock_steady_ms(clock, now.loop_ms), now.boot_ms);
+    int64_t by_ms = get_shift_ms(cluster, clock_steady_ms(clock, now.loop_ms), now.boot_ms);
 
     if (by_ms != 0) clock_steady_shift(clock, nearest_s(by_ms) * 1000);
 }

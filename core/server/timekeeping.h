@@ -22,7 +22,7 @@ int64_t timekeeping_skew_s(const struct executor *x);
 /* timekeeping_resume() restarts the steady clock after recovery. It loads the skew from dir, and
  * ensures that the time is not earlier than timestamp_ms, the newest timestamp in the data.
  * [control] */
-void timekeeping_resume(struct server *server, const char *dir, uint64_t stamp_ms);
+void timekeeping_resume(struct server *server, const char *dir, uint64_t timestamp_ms);
 /* timekeeping_tick() gradually corrects the steady clock. If the skew has changed, it saves the new
  * value, waits for the disk and logs the change.
  * Thread: the first I/O thread. */
@@ -32,7 +32,7 @@ void timekeeping_tick(struct server *server);
  * milliseconds. The correction is rounded to whole seconds.
  * Thread: the cluster bus thread. */
 void timekeeping_agree(struct server *server, struct cluster *cluster,
-                       int64_t (*turn)(struct cluster *cluster, uint64_t steady_ms,
-                                       uint64_t boot_ms));
+                       int64_t (*get_shift_ms)(struct cluster *cluster, uint64_t steady_ms,
+                                               uint64_t boot_ms));
 
 #endif

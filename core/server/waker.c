@@ -36,9 +36,9 @@ static void on_before(uv_prepare_t *before)
     uv_idle_start(&waker->busy, on_busy);
 }
 
-static void on_behind(uv_check_t *behind)
+static void on_after(uv_check_t *after)
 {
-    struct waker *waker = behind->data;
+    struct waker *waker = after->data;
 
     __atomic_store_n(&waker->asleep, 0, __ATOMIC_RELAXED);
 }
@@ -60,7 +60,7 @@ int waker_open(uv_loop_t *loop, struct waker *waker, void (*run)(void *arg), voi
     uv_idle_init(loop, &waker->busy);
     waker->poll.data = waker->before.data = waker->behind.data = waker;
     uv_prepare_start(&waker->before, on_before);
-    uv_check_start(&waker->behind, on_behind);
+    uv_check_start(&waker->behind, on_after);
     return uv_poll_start(&waker->poll, UV_READABLE, on_poll);
 }
 

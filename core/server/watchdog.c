@@ -9,10 +9,10 @@
 #include "core/base/log.h"
 #include "core/plugin/slow.h"
 
-#define LOOK_MS 250u
-#define ASK_EVERY_NS 250000000u
+#define CHECK_INTERVAL_MS 250u
+#define PROBE_INTERVAL_NS 250000000u
 #define STUCK_NS 1000000000u
-#define ASK_SIGNAL SIGURG /* SIGURG is used because debuggers pass it on without stopping. */
+#define PROBE_SIGNAL SIGURG /* SIGURG is used because debuggers pass it on without stopping. */
 
 enum answer { ANSWER_AWAITED, ANSWER_TURNED, ANSWER_IN_CORE, ANSWER_IN_PLUGIN };
 
@@ -42,7 +42,7 @@ static struct {
     uint64_t limit_ns;
     uint32_t slow_ms;
     bool is_running;
-} dog = {.lock = PTHREAD_MUTEX_INITIALIZER, .wake = PTHREAD_COND_INITIALIZER};
+} watchdog = {.lock = PTHREAD_MUTEX_INITIALIZER, .wake = PTHREAD_COND_INITIALIZER};
 
 static _Thread_local struct watched_thread *watched;
 
@@ -62,7 +62,7 @@ static void give_answer(struct watched_thread *t)
 
 /* on_probe_signal() handles the signal from the watchdog and from the timer of slow.h. It does the
  * work for both, because two signals may be merged into one. */
-static void on_asked(int number)
+static void on_probe_signal(int number)
 {
     struct watched_thread *t = watched;
     int saved = errno;
@@ -83,17 +83,18 @@ static void take_answer(struct watched_thread *t, enum answer answer)
     if (t->stuck_ns < STUCK_NS) return;
     memcpy(t->stuck_in, t->where, sizeof t->stuck_in);
     if (!was_stuck)
-        LOG_WARN("plugin", "%s has computed for %.1f s and not returned", t->stuck_in,
-                 (double)t->stuck_ns / 1e9);
-    if (dog.limit_ns == 0 || t->stuck_ns < dog.limit_ns) return;
+        LOG_WARN("plugin",
+                 "plugin call is stuck: %s has used %.1f s of CPU time and has failed to return",
+                 t->stuck_in, (double)t->stuck_ns / 1e9);
+    if (watchdog.limit_ns == 0 || t->stuck_ns < watchdog.limit_ns) return;
     LOG_ERROR("plugin",
-              "%s has computed for %.1f s and not returned: the node ends (plugins.watchdog); "
-              "start it without that plugin",
+              "plugin call exceeded plugins.watchdog: %s has used %.1f s of CPU time without "
+              "returning. Exiting. Restart the node without that plugin",
               t->stuck_in, (double)t->stuck_ns / 1e9);
     _exit(WATCHDOG_EXIT);
 }
 
-static void look_at(struct watched_thread *t)
+static void check_thread(struct watched_thread *t)
 {
     enum answer answer = __atomic_load_n(&t->answer, __ATOMIC_ACQUIRE);
     struct timespec used;
@@ -105,73 +106,73 @@ static void look_at(struct watched_thread *t)
 
     /* A thread that was last seen in a plugin is probed regardless of its CPU time, because it may
      * have returned and be idle. */
-    if (used_ns - t->asked_ns < ASK_EVERY_NS && t->stuck_ns == 0) return;
+    if (used_ns - t->asked_ns < PROBE_INTERVAL_NS && t->stuck_ns == 0) return;
     t->step_ns = used_ns - t->asked_ns;
     t->asked_ns = used_ns;
     t->is_asked = true;
     __atomic_store_n(&t->answer, ANSWER_AWAITED, __ATOMIC_RELEASE);
-    pthread_kill(t->thread, ASK_SIGNAL);
+    pthread_kill(t->thread, PROBE_SIGNAL);
 }
 
 static void *watchdog_main(void *arg)
 {
 
     pthread_setname_np(pthread_self(), "watchdog");
-    pthread_mutex_lock(&dog.lock);
-    while (dog.is_running) {
-        for (struct watched_thread *t = dog.first; t != NULL; t = t->next) look_at(t);
+    pthread_mutex_lock(&watchdog.lock);
+    while (watchdog.is_running) {
+        for (struct watched_thread *t = watchdog.first; t != NULL; t = t->next) check_thread(t);
         slow_say();
-        uint64_t ns = uv_hrtime() + LOOK_MS * UINT64_C(1000000);
+        uint64_t ns = uv_hrtime() + CHECK_INTERVAL_MS * UINT64_C(1000000);
         const struct timespec until = {(time_t)(ns / 1000000000), (long)(ns % 1000000000)};
 
-        pthread_cond_clockwait(&dog.wake, &dog.lock, CLOCK_MONOTONIC, &until);
+        pthread_cond_clockwait(&watchdog.wake, &watchdog.lock, CLOCK_MONOTONIC, &until);
     }
-    pthread_mutex_unlock(&dog.lock);
+    pthread_mutex_unlock(&watchdog.lock);
     return arg;
 }
 
 int watchdog_start(uint32_t limit_ms, uint32_t slow_ms, struct error *error)
 {
-    const struct sigaction action = {.sa_handler = on_asked, .sa_flags = SA_RESTART};
+    const struct sigaction action = {.sa_handler = on_probe_signal, .sa_flags = SA_RESTART};
 
     blame_crashes();
-    sigaction(ASK_SIGNAL, &action, NULL);
-    dog.limit_ns = limit_ms * 1000000ull;
-    dog.slow_ms = slow_ms;
-    dog.is_running = true;
-    if (pthread_create(&dog.thread, NULL, watchdog_main, NULL) == 0) return 0;
-    dog.is_running = false;
-    return error_set(error, LOOM_E_NOMEM, "no thread for the watchdog");
+    sigaction(PROBE_SIGNAL, &action, NULL);
+    watchdog.limit_ns = limit_ms * 1000000ull;
+    watchdog.slow_ms = slow_ms;
+    watchdog.is_running = true;
+    if (pthread_create(&watchdog.thread, NULL, watchdog_main, NULL) == 0) return 0;
+    watchdog.is_running = false;
+    return error_set(error, LOOM_E_NOMEM, "cannot start the watchdog thread");
 }
 
 void watchdog_stop(void)
 {
-    pthread_mutex_lock(&dog.lock);
-    bool was_running = dog.is_running;
+    pthread_mutex_lock(&watchdog.lock);
+    bool was_running = watchdog.is_running;
 
-    dog.is_running = false;
-    pthread_cond_signal(&dog.wake);
-    pthread_mutex_unlock(&dog.lock);
-    if (was_running) pthread_join(dog.thread, NULL);
+    watchdog.is_running = false;
+    pthread_cond_signal(&watchdog.wake);
+    pthread_mutex_unlock(&watchdog.lock);
+    if (was_running) pthread_join(watchdog.thread, NULL);
 }
 
 void watchdog_run(uv_loop_t *uv)
 {
     struct watched_thread self = {.thread = pthread_self(), .uv = uv, .answer = ANSWER_TURNED};
-    struct watched_thread **at = &dog.first;
+    struct watched_thread **at = &watchdog.first;
 
     pthread_getcpuclockid(self.thread, &self.clock);
-    slow_open(&self.slow, dog.slow_ms, ASK_SIGNAL);
+    slow_open(&self.slow, watchdog.slow_ms, PROBE_SIGNAL);
     watched = &self;
-    pthread_mutex_lock(&dog.lock);
-    self.next = dog.first;
-    dog.first = &self;
-    pthread_mutex_unlock(&dog.lock);
+    pthread_mutex_lock(&watchdog.lock);
+    self.next = watchdog.first;
+    watchdog.first = &self;
+    pthread_mutex_unlock(&watchdog.lock);
     uv_run(uv, UV_RUN_DEFAULT);
-    pthread_mutex_lock(&dog.lock);
+    pthread_mutex_lock(&watchdog.lock);
     while (*at != &self) at = &(*at)->next;
     *at = self.next;
-    pthread_mutex_unlock(&dog.lock);
+    pthread_mutex_unlock(&watchdog.lock);
     watched = NULL;
     slow_close(&self.slow);
 }
@@ -180,9 +181,9 @@ bool watchdog_is_stuck(char ret[BLAME_TEXT_BYTES])
 {
     const struct watched_thread *t;
 
-    pthread_mutex_lock(&dog.lock);
-    for (t = dog.first; t != NULL && t->stuck_ns < STUCK_NS;) t = t->next;
+    pthread_mutex_lock(&watchdog.lock);
+    for (t = watchdog.first; t != NULL && t->stuck_ns < STUCK_NS;) t = t->next;
     if (t != NULL) memcpy(ret, t->stuck_in, BLAME_TEXT_BYTES);
-    pthread_mutex_unlock(&dog.lock);
+    pthread_mutex_unlock(&watchdog.lock);
     return t != NULL;
 }

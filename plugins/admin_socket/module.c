@@ -12,7 +12,7 @@
 #define BACKLOG 64
 /* This many connections are allowed beyond server.max_clients, so that a full node can still be
  * administered. */
-#define SPARE_PLACES 16u
+#define EXTRA_CLIENTS 16u
 /* The sleep when no file descriptor is available. The listener stays readable, so the loop would
  * otherwise spin. */
 #define PAUSE_US 1000
@@ -40,7 +40,7 @@ static void on_client(uv_poll_t *poll, int status, int events)
     if (fd < 0 && (errno == EMFILE || errno == ENFILE)) usleep(PAUSE_US);
     if (fd < 0) return;
     METRIC_ADD(server->stats.connections_received, 1);
-    if (METRIC_READ(server->n_clients) < METRIC_READ(server->limits.max_clients) + SPARE_PLACES)
+    if (METRIC_READ(server->n_clients) < METRIC_READ(server->limits.max_clients) + EXTRA_CLIENTS)
         loop_adopt(server->loops[0], fd);
     else listen_refuse(server, fd, LISTEN_NO_PLACE);
 }

@@ -13,7 +13,7 @@
 static void run_latest(struct call *call)
 {
     struct events *events = observe_lock_events(call);
-    size_t place = reply_later(call->reply), n = 0;
+    size_t offset = reply_later(call->reply), n = 0;
 
     for (const struct event_ring *r = events->spikes; r < events->spikes + LATENCY_KINDS; r++) {
         if (r->n == 0) continue;
@@ -25,7 +25,7 @@ static void run_latest(struct call *call)
         n++;
     }
     pthread_mutex_unlock(&events->lock);
-    reply_array_at(call->reply, place, n);
+    reply_array_at(call->reply, offset, n);
 }
 
 static void run_history(struct call *call)
@@ -65,9 +65,10 @@ static void run_reset(struct call *call)
 static const char *advice(const char *event)
 {
     if (strcmp(event, "command") == 0)
-        return "SLOWLOG GET names the commands.  KEYS over many keys is better done by SCAN.";
+        return "Use SLOWLOG GET to find the slow commands. Prefer SCAN to KEYS on a large "
+               "keyspace.";
     if (strcmp(event, "expire-cycle") == 0)
-        return "Many keys expire at the same moment: spread their times to live.";
+        return "Many keys expire at the same moment. Spread their TTLs over a longer period.";
     return "";
 }
 
@@ -95,10 +96,10 @@ static void run_doctor(struct call *call)
     for (const struct event_ring *r = events->spikes; r < events->spikes + LATENCY_KINDS; r++)
         if (r->n > 0) doctor_ring(&text, ++n, r);
     if (n == 0 && events->spike_ns == UINT64_MAX)
-        text_add(&text, "Spikes are not watched for: CONFIG SET latency-monitor-threshold "
-                        "<milliseconds> switches that on.\n");
+        text_add(&text, "Latency monitoring is disabled. Enable it with CONFIG SET "
+                        "latency-monitor-threshold <milliseconds>.\n");
     else if (n == 0)
-        text_add(&text, "Nothing took %u ms or longer since the last reset.\n",
+        text_add(&text, "No latency spike of %u ms or more was recorded since the last reset.\n",
                  (unsigned)(events->spike_ns / 1000000));
     pthread_mutex_unlock(&events->lock);
     text_reply(call, &text);
@@ -115,7 +116,7 @@ static bool reply_histogram(struct call *call, const struct command *command)
     struct command_stats sum;
     struct histogram latency = {0};
     uint64_t before = 0, n = 0;
-    size_t place;
+    size_t offset;
 
     info_command(server_of(call), command_index(command), &sum, &latency);
     if (latency.count == 0) return false;
@@ -124,7 +125,7 @@ static bool reply_histogram(struct call *call, const struct command *command)
     reply_text(reply, "calls");
     reply_int(reply, (int64_t)latency.count);
     reply_text(reply, "histogram_usec");
-    place = reply_later(reply);
+    offset = reply_later(reply);
     for (uint64_t edge_ns = 1024; before < latency.count; edge_ns *= 2) {
         /* The last bucket also counts all slower calls. */
         bool last = edge_ns >= UINT64_C(1) << 34;
@@ -136,13 +137,13 @@ static bool reply_histogram(struct call *call, const struct command *command)
         before = up_to;
         n++;
     }
-    reply_map_at(reply, place, n);
+    reply_map_at(reply, offset, n);
     return true;
 }
 
 static void run_histogram(struct call *call)
 {
-    size_t place = reply_later(call->reply);
+    size_t offset = reply_later(call->reply);
     uint64_t n = 0;
 
     for (size_t i = 0; call->argc == 2 && i < command_count(); i++)
@@ -152,22 +153,27 @@ static void run_histogram(struct call *call)
 
         if (command != NULL) n += reply_histogram(call, command);
     }
-    reply_map_at(call->reply, place, n);
+    reply_map_at(call->reply, offset, n);
 }
 
-#define ROW(name, run, arity, since, syntax, ...)                                                  \
+#define SUBCOMMAND(name, run, arity, since, syntax, ...)                                           \
     CMD_ROW("latency|" name, run, arity, COMMAND_ADMIN | COMMAND_LOADING, "server", since, syntax, \
             __VA_ARGS__)
 
 const struct command cmd_rows_latency[] = {
-    ROW("doctor", run_doctor, 2, "2.8.13", "", "Says in sentences what the spikes were."),
-    ROW("help", cmd_help, 2, "2.8.13", "", "Lists the subcommands.",
-        .excluded_categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
-    ROW("histogram", run_histogram, -2, "7.0.0", "[command [command ...]]",
-        "Replies how many calls took at most so many microseconds, by command."),
-    ROW("history", run_history, 3, "2.8.13", "event", "Replies the spikes of one kind."),
-    ROW("latest", run_latest, 2, "2.8.13", "",
-        "Replies each kind of spike: when last, how long, and the longest."),
-    ROW("reset", run_reset, -2, "2.8.13", "[event [event ...]]", "Forgets spikes."),
+    SUBCOMMAND("doctor", run_doctor, 2, "2.8.13", "",
+               "Returns a human-readable report of the latency spikes."),
+    SUBCOMMAND("help", cmd_help, 2, "2.8.13", "", "Lists the subcommands.",
+               .excluded_categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
+    SUBCOMMAND("histogram", run_histogram, -2, "7.0.0", "[command [command ...]]",
+               "Returns the cumulative latency distribution of each command, in microseconds."),
+    SUBCOMMAND("history", run_history, 3, "2.8.13", "event",
+               "Returns the time and duration of the latency spikes of one event."),
+    SUBCOMMAND("latest", run_latest, 2, "2.8.13", "",
+               "Returns the time and duration of the latest spike, and the longest duration, for "
+               "each event."),
+    SUBCOMMAND("reset", run_reset, -2, "2.8.13",
+               "Deletes the recorded latency spikes of the given events, or of all events.",
+               "Forgets spikes."),
     CMD_END,
 };

@@ -67,25 +67,28 @@ static void run_memory_doctor(struct call *call)
 
     store_stats(call->store, &stats);
     if (!store_can_write(call->store))
-        text_add(&text, " * Writes are refused: the process is larger than storage.rss_max.\n");
+        text_add(&text, " * Writes are refused: the resident memory exceeds storage.rss_max.\n");
     if (stats.oom > 0)
         text_add(&text,
-                 " * %llu writes found no room under the memory limit, and the eviction "
-                 "policy gave none: raise maxmemory, or choose a policy that evicts.\n",
+                 " * %llu writes were refused because the memory limit was reached and nothing "
+                 "could be evicted. Raise maxmemory, or choose a policy that evicts keys.\n",
                  (unsigned long long)stats.oom);
     if (limit > 0 && stats.used_bytes > limit)
-        text_add(&text, " * More is stored than maxmemory allows; writes are making room.\n");
+        text_add(
+            &text,
+            " * The stored data exceeds maxmemory. Writes are evicting keys to free memory.\n");
     if (m.dataset > LITTLE_BYTES && m.arena_spans > m.arena_used + m.arena_used / 2)
-        text_add(&text, " * Entries fill less than two thirds of the pages taken for them: sizes "
-                        "have changed since they were written.  Overwriting or deleting old keys "
-                        "gives pages back.\n");
+        text_add(
+            &text,
+            " * High fragmentation: entries fill less than two thirds of their pages, because "
+            "value sizes have changed over time. Overwriting or deleting old keys frees pages.\n");
     if (m.used > LITTLE_BYTES && m.rss > m.used + m.used / 2)
-        text_add(&text, " * The process is much larger than what it uses: MEMORY PURGE gives "
-                        "unused pages back.\n");
+        text_add(&text, " * The resident memory is much larger than the memory in use. MEMORY "
+                        "PURGE returns unused pages to the system.\n");
     if (m.peak > m.used + m.used / 2 && m.peak > LITTLE_BYTES)
-        text_add(&text, " * At its peak the node used more than one and a half times as much as "
-                        "now; part of the process' size may stem from then.\n");
-    if (text.used == 0 && !text.failed) text_add(&text, "Nothing to complain of.\n");
+        text_add(&text, " * Peak memory usage was more than 150%% of the current usage. Part of "
+                        "the resident memory may be left over from that peak.\n");
+    if (text.used == 0 && !text.failed) text_add(&text, "No memory problems were found.\n");
     text_reply(call, &text);
 }
 
@@ -112,33 +115,35 @@ static void add_stats(void *arg, const char *line) { text_add(arg, "%s", line); 
 static void run_malloc_stats(struct call *call)
 {
     struct text text = {0};
-    char *said = NULL;
+    char *output = NULL;
     size_t bytes = 0;
     FILE *out;
 
     if (malloc_stats_print != NULL) {
         malloc_stats_print(add_stats, &text, NULL);
-    } else if ((out = open_memstream(&said, &bytes)) != NULL) {
+    } else if ((out = open_memstream(&output, &bytes)) != NULL) {
         malloc_info(0, out);
         fclose(out);
-        text_add_bytes(&text, said, bytes);
-        free(said);
+        text_add_bytes(&text, output, bytes);
+        free(output);
     }
     text_reply(call, &text);
 }
 
-#define ROW(name, run, since, summary)                                                             \
+#define SUBCOMMAND(name, run, since, summary)                                                      \
     CMD_ROW("memory|" name, run, 2, 0, "server", since, "", summary)
 
 const struct command cmd_rows_memory[] = {
-    ROW("doctor", run_memory_doctor, "4.0.0", "Says in sentences what is wrong with the memory."),
+    SUBCOMMAND("doctor", run_memory_doctor, "4.0.0",
+               "Returns a human-readable report of memory problems."),
     CMD_ROW("memory|help", cmd_help, 2, COMMAND_LOADING, "server", "4.0.0", "",
             "Lists the subcommands."),
-    ROW("malloc-stats", run_malloc_stats, "4.0.0", "Replies what the allocator says of itself."),
-    ROW("purge", run_purge, "4.0.0", "Gives unused pages back to the system."),
-    ROW("stats", run_stats, "4.0.0", "Replies where the memory is."),
+    SUBCOMMAND("malloc-stats", run_malloc_stats, "4.0.0",
+               "Returns the internal statistics of the memory allocator."),
+    SUBCOMMAND("purge", run_purge, "4.0.0", "Returns unused memory pages to the operating system."),
+    SUBCOMMAND("stats", run_stats, "4.0.0", "Returns a breakdown of the node's memory usage."),
     CMD_ROW("memory|usage", command_memory_usage, -3, COMMAND_READ, "server", "4.0.0",
-            "key [SAMPLES count]", "Replies the bytes that a key and its value take.",
+            "key [SAMPLES count]", "Returns the number of bytes that a key and its value use.",
             CMD_KEYS(2, 2, 1), LOOM_USES(LOOM_USE_METADATA),
             .excluded_categories = LOOM_CATEGORY_KEYSPACE),
     CMD_END,

@@ -48,17 +48,17 @@ static void slowlog_reset(struct call *call)
     reply_ok(call->reply);
 }
 
-#define ROW(name, run, arity, syntax, ...)                                                         \
+#define SUBCOMMAND(name, run, arity, syntax, ...)                                                  \
     CMD_ROW("slowlog|" name, run, arity, COMMAND_ADMIN | COMMAND_LOADING, "server", "2.2.12",      \
             syntax, __VA_ARGS__)
 
 const struct command cmd_rows_slowlog[] = {
-    ROW("get", slowlog_get, -2, "[count]",
-        "Replies the newest slow commands, 10 or count: number, time, microseconds, arguments, "
-        "address and name of the client."),
-    ROW("help", cmd_help, 2, "", "Lists the subcommands.",
-        .excluded_categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
-    ROW("len", slowlog_len, 2, "", "Counts the slow commands that are remembered."),
-    ROW("reset", slowlog_reset, 2, "", "Forgets them."),
+    SUBCOMMAND("get", slowlog_get, -2, "[count]",
+               "Returns the newest slow-log entries (10 by default). Each has an id, a timestamp, "
+               "the duration in microseconds, the arguments, and the client's address and name."),
+    SUBCOMMAND("help", cmd_help, 2, "", "Lists the subcommands.",
+               .excluded_categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
+    SUBCOMMAND("len", slowlog_len, 2, "", "Returns the number of entries in the slow log."),
+    SUBCOMMAND("reset", slowlog_reset, 2, "", "Deletes all entries of the slow log."),
     CMD_END,
 };

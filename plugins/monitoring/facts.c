@@ -37,7 +37,7 @@ static struct store_sample sample_store(const struct store *store)
 
 /* ---- the process ----------------------------------------------------------------------------- */
 
-static void server_facts(struct facts *f)
+static void server_statistics(struct facts *f)
 {
     const struct server *server = f->server;
     const struct config *config = server->config;
@@ -47,14 +47,17 @@ static void server_facts(struct facts *f)
     char executable[1024] = "", policy[CONFIG_POLICY_BYTES];
 
     getrlimit(RLIMIT_NOFILE, &files);
-    FACT(f, NULL, 1, GAUGE("loomcache_info", "Always 1; what this node is, as labels."),
+    FACT(f, NULL, 1,
+         GAUGE("loomcache_info", "Always 1. The labels give the version, node name, eviction "
+                                 "policy and storage backend."),
          LABELS("version,node,policy,storage", LOOM_VERSION, config->node.id,
                 config_policy(config, policy), config->storage.backend));
     FACT(f, NULL, up_ms, .unit = FACT_MS,
          GAUGE("loomcache_uptime_seconds", "Time since the node started."));
     FACT(f, NULL, server->started_ms, .unit = FACT_MS,
-         GAUGE("process_start_time_seconds", "When the node started, in unix time."));
-    FACT(f, NULL, files.rlim_cur, GAUGE("process_max_fds", "Limit on open files."));
+         GAUGE("process_start_time_seconds", "Start time of the node, as a Unix time."));
+    FACT(f, NULL, files.rlim_cur,
+         GAUGE("process_max_fds", "Maximum number of open file descriptors."));
     if (f->info == NULL) return;
     uname(&os);
     uv_exepath(executable, &(size_t){sizeof executable});
@@ -82,7 +85,7 @@ static void server_facts(struct facts *f)
 
 static double seconds_of(struct timeval t) { return (double)t.tv_sec + (double)t.tv_usec / 1e6; }
 
-static void cpu_facts(struct facts *f)
+static void cpu_statistics(struct facts *f)
 {
     struct rusage self = {0}, children = {0};
 
@@ -93,10 +96,10 @@ static void cpu_facts(struct facts *f)
     facts_line(f, "used_cpu_sys_children:%f", seconds_of(children.ru_stime));
     facts_line(f, "used_cpu_user_children:%f", seconds_of(children.ru_utime));
     FACT(f, NULL, seconds_of(self.ru_stime) + seconds_of(self.ru_utime),
-         COUNTER("process_cpu_seconds_total", "User and system time of the process."));
+         COUNTER("process_cpu_seconds_total", "User and system CPU time of the process."));
 }
 
-static void memory_facts(struct facts *f)
+static void memory_statistics(struct facts *f)
 {
     uint64_t pages = (uint64_t)sysconf(_SC_PHYS_PAGES), page = (uint64_t)sysconf(_SC_PAGESIZE);
     const struct info_memory m = info_memory(f->server);
@@ -118,7 +121,7 @@ static void memory_facts(struct facts *f)
     FACT(f, "allocator_resident", m.rss);
     FACT(f, "total_system_memory", pages * page, .unit = FACT_SIZE);
     FACT(f, "maxmemory", sample_store(f->server->store).max_bytes, .unit = FACT_SIZE,
-         GAUGE("loomcache_max_bytes", "storage.max_memory; 0: no limit."));
+         GAUGE("loomcache_max_bytes", "The memory limit, storage.max_memory. 0 means no limit."));
     facts_line(f, "maxmemory_policy:%s",
                config_redis_policy(f->server->config, (char[CONFIG_POLICY_BYTES]){0}));
     facts_line(f, "allocator_frag_ratio:%.2f", info_ratio(m.arena_spans, m.arena_used));
@@ -137,30 +140,32 @@ static void memory_facts(struct facts *f)
 
 /* ---- clients and their commands -------------------------------------------------------------- */
 
-static void client_facts(struct facts *f)
+static void client_statistics(struct facts *f)
 {
     uint32_t n = METRIC_READ(f->server->n_clients),
              max = METRIC_READ(f->server->limits.max_clients);
 
-    FACT(f, "connected_clients", n, GAUGE("loomcache_connections", "Clients connected."));
+    FACT(f, "connected_clients", n, GAUGE("loomcache_connections", "Number of connected clients."));
     facts_zeros(f, "cluster_connections");
     FACT(f, "maxclients", max, GAUGE("loomcache_max_connections", "server.max_clients."));
     FACT(f, "client_query_buffer_bytes", info_totals(f->server).query_buffer_bytes,
-         GAUGE("loomcache_query_buffer_bytes", "Held by unfinished commands."));
+         GAUGE("loomcache_query_buffer_bytes", "Memory held by incompletely received commands."));
     FACT(f, "blocked_clients", info_totals(f->server).n_blocked,
-         GAUGE("loomcache_blocked_clients", "Clients that wait in a blocking command."));
+         GAUGE("loomcache_blocked_clients", "Number of clients waiting in a blocking command."));
     FACT(f, "total_blocking_keys", f->describing ? 0 : waiters_count_keys(f->server->store, false),
-         GAUGE("loomcache_blocking_keys", "Keys that blocked clients wait for."));
+         GAUGE("loomcache_blocking_keys", "Number of keys that blocked clients are waiting for."));
     FACT(f, "total_blocking_keys_on_nokey",
          f->describing ? 0 : waiters_count_keys(f->server->store, true),
-         GAUGE("loomcache_blocking_keys_on_removal", "Of those, keys whose removal ends a wait."));
+         GAUGE("loomcache_blocking_keys_on_removal",
+               "Number of keys with a blocked client that is unblocked if the key is deleted."));
     facts_zeros(f, "clients_in_timeout_table");
 }
 
 #define NETWORK_BYTES                                                                              \
-    COUNTER("loomcache_network_bytes_total", "Bytes from (in) and to (out) clients.")
+    COUNTER("loomcache_network_bytes_total", "Bytes received from (in) and sent to (out) "         \
+                                             "clients.")
 
-static void stats_facts(struct facts *f)
+static void general_statistics(struct facts *f)
 {
     const struct server *server = f->server;
     const struct partition_stats s = sample_store(server->store).stats;
@@ -184,33 +189,36 @@ static void stats_facts(struct facts *f)
     FACT(f, "rejected_connections", rejected);
     FACT(f, NULL, METRIC_READ(server->stats.connections_rejected),
          COUNTER("loomcache_connections_rejected_total",
-                 "Client connections refused: too many clients, or no file descriptors."));
+                 "Client connections refused because of server.max_clients or a lack of file "
+                 "descriptors."));
     facts_zeros(f, "sync_full sync_partial_ok sync_partial_err");
     FACT(f, "expired_keys", s.expired,
-         COUNTER("loomcache_expired_total", "Keys removed because their time was up."));
+         COUNTER("loomcache_expired_total", "Keys removed because their TTL expired."));
     FACT(f, "evicted_keys", s.evictions,
          LABELS("policy", config_policy(server->config, (char[CONFIG_POLICY_BYTES]){0})),
-         COUNTER("loomcache_evictions_total", "Keys evicted to make room."));
+         COUNTER("loomcache_evictions_total", "Keys evicted because of the memory or item limit."));
     facts_zeros(f, "evicted_clients");
     FACT(f, "keyspace_hits", s.hits,
-         COUNTER("loomcache_cache_hits_total", "Keys that a read has found."));
+         COUNTER("loomcache_cache_hits_total", "Key lookups by read commands that found the key."));
     FACT(f, "keyspace_misses", s.misses,
-         COUNTER("loomcache_cache_misses_total", "Keys that a read has not found."));
+         COUNTER("loomcache_cache_misses_total",
+                 "Key lookups by read commands that did not find the key."));
     FACT(f, NULL, s.inserts, COUNTER("loomcache_inserts_total", "New keys stored."));
     FACT(f, NULL, s.overwrites,
-         COUNTER("loomcache_overwrites_total", "Values replaced by another one."));
+         COUNTER("loomcache_overwrites_total",
+                 "Writes that replaced the value of an existing key."));
     FACT(f, NULL, s.deletes, COUNTER("loomcache_deletes_total", "Keys removed by a command."));
     facts_zeros(f, "latest_fork_usec total_forks");
     facts_zeros(f, "migrate_cached_sockets");
     FACT(f, "total_error_replies", t.errors);
     FACT(f, "client_output_buffer_limit_disconnections", t.output_overruns,
-         COUNTER("loomcache_output_overruns_total",
-                 "Clients cut because they read too slowly (server.output_buffer_max)."));
+         COUNTER("loomcache_output_overruns_total", "Clients disconnected because their unsent "
+                                                    "replies exceeded server.output_buffer_max."));
 }
 
 /* command_statistics() reports only commands that have been used. The others would add hundreds of
  * series that stay at zero. */
-static void command_facts(struct facts *f)
+static void command_statistics(struct facts *f)
 {
     FACTS_EACH (f, i, command_count()) {
         const char *name = f->describing ? "" : command_at(i)->name;
@@ -224,17 +232,18 @@ static void command_facts(struct facts *f)
                    name, sum.calls, sum.ns / 1000, info_ratio(sum.ns, sum.calls) / 1000,
                    sum.rejected, sum.failed);
         FACT(f, NULL, sum.calls, LABELS("command", name),
-             COUNTER("loomcache_commands_total", "Commands run, by name."));
+             COUNTER("loomcache_commands_total", "Commands executed, by command name."));
         FACT(f, NULL, sum.failed, LABELS("command", name),
              COUNTER("loomcache_command_failures_total",
-                     "Commands that ran and answered with an error."));
+                     "Commands that were executed and replied with an error."));
         FACT(f, NULL, sum.rejected, LABELS("command", name),
              COUNTER("loomcache_command_rejections_total",
-                     "Commands refused before they ran: wrong arguments, no authentication."));
+                     "Commands refused before execution, for example for wrong arguments or "
+                     "missing authentication."));
     }
 }
 
-static void duration_facts(struct facts *f)
+static void duration_statistics(struct facts *f)
 {
     static const uint64_t bounds_ns[FACT_BOUNDS] = {500, 1e3,  2e3, 5e3, 1e4, 25e3,
                                                     1e5, 25e4, 1e6, 1e7, 1e8, 1e9};
@@ -252,11 +261,12 @@ static void duration_facts(struct facts *f)
         FACT(f, NULL, 0, .histogram = &ns, .bounds = bounds_ns, .unit = FACT_NS,
              LABELS("command", name),
              HISTOGRAM("loomcache_command_duration_seconds",
-                       "Time to run a command; short ones of one batch share its time."));
+                       "Execution time of commands. Short commands in one batch are timed together "
+                       "and share the total."));
     }
 }
 
-static void error_facts(struct facts *f)
+static void error_statistics(struct facts *f)
 {
     struct error_stats sum;
 
@@ -267,7 +277,7 @@ static void error_facts(struct facts *f)
 
 /* ---- the store ------------------------------------------------------------------------------- */
 
-static void keyspace_facts(struct facts *f)
+static void keyspace_statistics(struct facts *f)
 {
     for (uint8_t db = 0; f->info != NULL && db < STORE_DBS; db++) {
         uint64_t expiring, n = store_db_items(f->server->store, db, &expiring);
@@ -278,10 +288,10 @@ static void keyspace_facts(struct facts *f)
 }
 
 #define ARENA_BYTES                                                                                \
-    GAUGE("loomcache_arena_bytes",                                                                 \
-          "Memory of entries: used by them, and taken from the system in spans to hold them.")
+    GAUGE("loomcache_arena_bytes", "Memory for entries: the bytes that they use (used), and the "  \
+                                   "bytes allocated from the system to hold them (span).")
 
-static void loomcache_facts(struct facts *f)
+static void loomcache_statistics(struct facts *f)
 {
     const struct server *server = f->server;
     const struct store_sample store = sample_store(server->store);
@@ -293,60 +303,63 @@ static void loomcache_facts(struct facts *f)
     facts_line(f, "eviction_policy:%s",
                config_policy(server->config, (char[CONFIG_POLICY_BYTES]){0}));
     FACT(f, "eviction_swap_left", server->store != NULL ? store_swap_left(server->store) : 0,
-         GAUGE("loomcache_eviction_swap_left",
-               "Entries that the former eviction policy still has."));
+         GAUGE("loomcache_eviction_swap_left", "Entries that have not yet been moved from the "
+                                               "previous eviction policy to the new one."));
     FACT(f, "eviction_swap_lock_max_us",
          server->store != NULL ? store_swap_step_max_ns(server->store) / 1000 : 0);
     facts_line(f, "storage_backend:%s", server->config->storage.backend);
     FACT(f, "io_threads", server->n_loops);
     FACT(f, "partitions", store.n_partitions);
     FACT(f, "items", s->n_items,
-         GAUGE("loomcache_items", "Keys stored, expired ones included until removed."));
+         GAUGE("loomcache_items",
+               "Number of stored keys, including expired keys that have not been removed yet."));
     FACT(f, "items_expiring", s->n_expiring,
-         GAUGE("loomcache_items_expiring", "Keys stored that have an expiry."));
+         GAUGE("loomcache_items_expiring", "Number of stored keys that have a TTL."));
     FACT(f, "max_items", store.max_items,
-         GAUGE("loomcache_max_items", "storage.max_items; 0: no limit."));
+         GAUGE("loomcache_max_items", "The item limit, storage.max_items. 0 means no limit."));
     FACT(f, "stored_bytes", s->used_bytes,
          GAUGE("loomcache_used_bytes",
-               "Entries, large values and index, as the memory limit counts them."));
+               "Memory that counts toward the memory limit: entries, large values and the index."));
     FACT(f, "arena_used_bytes", m.arena_used, ARENA_BYTES, LABELS("state", "used"));
     FACT(f, "arena_span_bytes", m.arena_spans, ARENA_BYTES, LABELS("state", "span"));
     FACT(f, "arena_fragmentation_ratio", m.arena_used ? info_ratio(m.arena_spans, m.arena_used) : 1,
          .unit = FACT_RATIO);
     FACT(f, "compressed_raw_bytes", s->raw_bytes,
          GAUGE("loomcache_compressed_raw_bytes",
-               "Values that are kept compressed: their bytes before."));
+               "Original size of the values that are stored compressed."));
     FACT(f, "compressed_packed_bytes", s->packed_bytes,
          GAUGE("loomcache_compressed_packed_bytes",
-               "Values that are kept compressed: their bytes after."));
-    FACT(
-        f, "compression_ratio", s->packed_bytes ? info_ratio(s->raw_bytes, s->packed_bytes) : 1,
-        .unit = FACT_RATIO,
-        GAUGE(
-            "loomcache_compression_ratio",
-            "Bytes before by bytes after, of values that are kept compressed; 1: there are none."));
+               "Compressed size of the values that are stored compressed."));
+    FACT(f, "compression_ratio", s->packed_bytes ? info_ratio(s->raw_bytes, s->packed_bytes) : 1,
+         .unit = FACT_RATIO,
+         GAUGE("loomcache_compression_ratio",
+               "Original size divided by compressed size of the values that are stored compressed, "
+               "or 1 if there are none."));
     FACT(f, "evict_fallbacks", s->evict_fallbacks,
          COUNTER("loomcache_evict_fallback_total",
-                 "Evictions for which the policy had no victim, so that one was drawn at random."));
+                 "Evictions of a random key because the eviction policy did not supply a victim."));
     FACT(f, "oom_errors", s->oom,
-         COUNTER("loomcache_oom_total", "Writes refused for lack of room."));
+         COUNTER("loomcache_oom_total", "Writes refused because not enough memory was available."));
     FACT(f, "writes_refused", store.refuses_writes,
-         GAUGE("loomcache_writes_refused", "1 while the resident memory is over storage.rss_max."));
+         GAUGE("loomcache_writes_refused", "1 while writes are refused because the resident memory "
+                                           "exceeds storage.rss_max, otherwise 0."));
     FACT(f, "protocol_errors", t.protocol_errors,
          COUNTER("loomcache_protocol_errors_total",
                  "Connections closed because of malformed requests."));
     FACT(f, "idle_closed", t.idle_closed,
          COUNTER("loomcache_connections_idle_closed_total",
                  "Client connections closed after server.idle_timeout."));
-    FACT(f, "turn_max_usec", t.turn_max_ns, .unit = FACT_NS,
-         GAUGE("loomcache_loop_turn_max_seconds",
-               "Longest batch of commands or housekeeping step of any I/O thread."));
+    FACT(
+        f, "turn_max_usec", t.turn_max_ns, .unit = FACT_NS,
+        GAUGE("loomcache_loop_turn_max_seconds",
+              "Duration of the longest housekeeping step, such as key expiry, on any I/O thread."));
     FACT(f, "lock_max_usec", s->lock_max_ns, .unit = FACT_NS,
          GAUGE("loomcache_lock_hold_max_seconds",
                "Longest time that housekeeping has held a partition's lock."));
     FACT(f, "audit_events", METRIC_READ(server->stats.audit_events),
-         COUNTER("loomcache_audit_events_total",
-                 "Logins, refusals, changes of the configuration and administrative commands."));
+         COUNTER(
+             "loomcache_audit_events_total",
+             "Audit events: logins, denials, configuration changes and administrative commands."));
 }
 
 /* limit_problems() is separate from the other sources, so that a health probe does not sum counters
@@ -359,37 +372,38 @@ static void limit_problems(struct facts *f)
     if (server->store != NULL && !store_can_write(server->store))
         facts_problem(
             f, PROBLEM_WARNING,
-            "the resident memory is over storage.rss_max: writes that need memory are refused");
+            "the resident memory exceeds storage.rss_max: writes that need memory are refused");
     if (max > 0 && METRIC_READ(server->n_clients) >= max)
         facts_problem(f, PROBLEM_WARNING,
                       "all %u client connections (server.max_clients) are in use", max);
 }
 
-static void purpose_facts(struct facts *f)
+static void purpose_statistics(struct facts *f)
 {
     for (enum mem_purpose i = 0; i < MEM_PURPOSES; i++) {
         char field[48];
 
         snprintf(field, sizeof field, "memory_%s", mem_purpose_name(i));
         FACT(f, field, mem_used(i), LABELS("purpose", mem_purpose_name(i)),
-             GAUGE("loomcache_memory_bytes", "Memory beside the entries, by what it is for."));
+             GAUGE("loomcache_memory_bytes",
+                   "Memory used for other purposes than entries, by purpose."));
     }
 }
 
 /* ---- plugins --------------------------------------------------------------------------------- */
 
 /* All instances of a plugin have the same labels, so their values are summed. */
-static void instance_facts(void *facts, const struct plugin_instance *instance)
+static void instance_statistics(void *reader, const struct plugin_instance *instance)
 {
     const char *kind = plugin_kind_name(instance->plugin->kind), *plugin = instance->plugin->name;
     char name[160];
 
     if (instance->env.quiet) return;
-    FACT(facts, NULL, METRIC_READ(instance->used_bytes), LABELS("kind,plugin", kind, plugin),
-         GAUGE("loomcache_plugin_memory_bytes", "Memory that a plugin's instances hold."));
-    FACT(facts, NULL, METRIC_READ(instance->n_faults), LABELS("kind,plugin", kind, plugin),
+    FACT(reader, NULL, METRIC_READ(instance->used_bytes), LABELS("kind,plugin", kind, plugin),
+         GAUGE("loomcache_plugin_memory_bytes", "Memory held by the instances of a plugin."));
+    FACT(reader, NULL, METRIC_READ(instance->n_faults), LABELS("kind,plugin", kind, plugin),
          COUNTER("loomcache_plugin_faults_total",
-                 "Victims and replies of a plugin that were refused."));
+                 "Invalid eviction victims and replies from a plugin that the node rejected."));
     for (uint32_t i = 0; i < plugin_instance_counters(instance); i++) {
         const struct plugin_counter *counter = instance->counters[i];
 
@@ -398,46 +412,46 @@ static void instance_facts(void *facts, const struct plugin_instance *instance)
         snprintf(name, sizeof name, "loomcache_plugin_%.64s_%s%s", plugin, counter->name,
                  counter->is_gauge ? "" : "_total");
         if (counter->is_gauge)
-            FACT(facts, NULL, value, LABELS("kind", kind), GAUGE(name, counter->help));
-        else FACT(facts, NULL, value, LABELS("kind", kind), COUNTER(name, counter->help));
+            FACT(reader, NULL, value, LABELS("kind", kind), GAUGE(name, counter->help));
+        else FACT(reader, NULL, value, LABELS("kind", kind), COUNTER(name, counter->help));
     }
 }
 
-static void slow_facts(void *facts, const struct plugin *plugin)
+static void slow_call_statistics(void *reader, const struct plugin *plugin)
 {
     if (plugin->kind == PLUGIN_STORAGE) return;
-    FACT(facts, NULL, METRIC_READ(blame_record(plugin)->n_slow),
+    FACT(reader, NULL, METRIC_READ(blame_record(plugin)->n_slow),
          LABELS("kind,plugin", plugin_kind_name(plugin->kind), plugin->name),
          COUNTER("loomcache_plugin_slow_total",
-                 "Calls of a plugin that computed for longer than plugins.slow."));
+                 "Calls into a plugin that used more CPU time than plugins.slow."));
 }
 
-static void plugin_facts(struct facts *f)
+static void plugin_statistics(struct facts *f)
 {
     static const struct plugin any = {.name = ""};
 
     if (f->describing) {
-        instance_facts(f, &(struct plugin_instance){.plugin = &any});
-        slow_facts(f, &any);
+        instance_statistics(f, &(struct plugin_instance){.plugin = &any});
+        slow_call_statistics(f, &any);
     } else if (f->metric != NULL) {
-        plugin_instances_each(f->server->config->registry, instance_facts, f);
-        blame_each(f->server->config->registry, slow_facts, f);
+        plugin_instances_each(f->server->config->registry, instance_statistics, f);
+        blame_each(f->server->config->registry, slow_call_statistics, f);
     }
 }
 
 const struct fact_source observe_facts[] = {
-    {FACTS_SERVER, .state = server_facts},
-    {FACTS_LOOMCACHE, .state = loomcache_facts},
+    {FACTS_SERVER, .state = server_statistics},
+    {FACTS_LOOMCACHE, .state = loomcache_statistics},
     {FACTS_LOOMCACHE, .state = limit_problems, .health = true},
-    {FACTS_LOOMCACHE, .state = purpose_facts},
-    {FACTS_LOOMCACHE, .state = plugin_facts},
-    {FACTS_CLIENTS, .state = client_facts},
-    {FACTS_MEMORY, .state = memory_facts},
-    {FACTS_STATS, .state = stats_facts},
-    {FACTS_CPU, .state = cpu_facts},
-    {FACTS_COMMANDSTATS, .state = command_facts},
-    {FACTS_ERRORSTATS, .state = error_facts},
-    {FACTS_LATENCYSTATS, .state = duration_facts},
-    {FACTS_KEYSPACE, .state = keyspace_facts},
+    {FACTS_LOOMCACHE, .state = purpose_statistics},
+    {FACTS_LOOMCACHE, .state = plugin_statistics},
+    {FACTS_CLIENTS, .state = client_statistics},
+    {FACTS_MEMORY, .state = memory_statistics},
+    {FACTS_STATS, .state = general_statistics},
+    {FACTS_CPU, .state = cpu_statistics},
+    {FACTS_COMMANDSTATS, .state = command_statistics},
+    {FACTS_ERRORSTATS, .state = error_statistics},
+    {FACTS_LATENCYSTATS, .state = duration_statistics},
+    {FACTS_KEYSPACE, .state = keyspace_statistics},
     {0},
 };

@@ -26,12 +26,12 @@ struct health {
     bool is_stuck;
 };
 
-static void note_problem(struct facts *reader, enum fact_problem problem, const char *sentence)
+static void note_problem(struct facts *reader, enum fact_problem problem, const char *message)
 {
     struct health *health = (struct health *)reader;
 
     if (problem > health->worst) health->worst = problem;
-    json_string(&health->reasons, ",", shortened(sentence));
+    json_string(&health->reasons, ",", shortened(message));
 }
 
 static void add_state(struct json *body, const struct health *health, bool serving, bool stopping)
@@ -81,7 +81,8 @@ int health_render(struct server *server, struct slice path, const struct loom_si
     /* The other sources are then skipped, because they may need a lock that the stuck thread
      * holds. */
     if (health.is_stuck)
-        facts_problem(&health.reader, PROBLEM_REMOVED, "%s does not return", where);
+        facts_problem(&health.reader, PROBLEM_REMOVED, "plugin call is stuck: %s has not returned",
+                      where);
     MODULES_EACH (module)
         for (const struct fact_source *s = module->facts; s != NULL && s->state != NULL; s++)
             if (s->health && !health.is_stuck) s->state(&health.reader);

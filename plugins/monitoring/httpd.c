@@ -26,14 +26,14 @@
 #define BACKLOG 4096
 /* The maximum input per connection, including discarded bytes. */
 #define INPUT_MAX_BYTES (256u << 10)
-#define SEAL_BYTES 65536u
+#define TLS_CHUNK_BYTES 65536u
 #define SWEEP_MS 50
 /* The time budget for TLS handshakes between two sweeps. It is limited because this thread also
  * accepts the cache's clients. */
 #define HANDSHAKES_NS UINT64_C(20000000)
-#define CROWD_CLIENTS 8
-#define TRIP_NS UINT64_C(1000000000)
-#define SHARED_NS UINT64_C(100000000)
+#define BUSY_CLIENTS 8
+#define ROUND_TRIP_NS UINT64_C(1000000000)
+#define CACHE_NS UINT64_C(100000000)
 
 enum client_state { CLIENT_READING, CLIENT_WRITING, CLIENT_LINGERING };
 
@@ -121,16 +121,17 @@ static struct httpd_page *page_find(const struct httpd_listener *listener, struc
 static bool page_render(struct httpd_page *page, const struct httpd_listener *listener)
 {
     if (uv_hrtime() >= page->shared_until_ns) {
-        bool crowd = listener->n_clients >= CROWD_CLIENTS || listener->n_burst >= CROWD_CLIENTS;
+        bool is_busy = listener->n_clients >= BUSY_CLIENTS || listener->n_burst >= BUSY_CLIENTS;
         struct loom_sink sink = {reply_sink_write, &page->body};
 
         reply_begin(&page->body, 2, (size_t)listener->httpd->settings.body_max_bytes);
         SLOW_CALLBACK(page->status = page->route.body(page->route.arg, &sink));
-        page->shared_until_ns = crowd ? uv_hrtime() + SHARED_NS : 0;
+        page->shared_until_ns = is_busy ? uv_hrtime() + CACHE_NS : 0;
     }
     if (page->status >= 200 && page->status <= 599 && !page->body.failed) return true;
-    LOG_WARN("httpd", "%s could not be rendered: %s", page->path,
-             page->body.failed ? "no memory, or the body is too large" : "the exporter says so");
+    LOG_WARN("httpd", "cannot render HTTP page %s: %s", page->path,
+             page->body.failed ? "the body exceeded the size limit or the available memory"
+                               : "the exporter returned an error");
     return false;
 }
 
@@ -169,7 +170,8 @@ static void client_enter(struct httpd_client *client, enum client_state state)
 static ssize_t client_send(struct httpd_client *client)
 {
     const char *at = client->out.at + client->sent_bytes;
-    size_t left = client->out.bytes - client->sent_bytes, n = left < SEAL_BYTES ? left : SEAL_BYTES;
+    size_t left = client->out.bytes - client->sent_bytes,
+           n = left < TLS_CHUNK_BYTES ? left : TLS_CHUNK_BYTES;
 
     if (client->tls == NULL) return send(client->fd, at, left, MSG_NOSIGNAL);
     if (!client->is_sealed && tls_of(client)->write(client->tls, at, n)) {
@@ -223,7 +225,7 @@ static bool client_answer(struct httpd_client *client, int status, struct http_r
     return !client->out.failed && client_write(client);
 }
 
-static bool client_refuse(const struct httpd_client *client, const char *why)
+static bool client_refuse(const struct httpd_client *client, const char *reason)
 {
     struct sockaddr_storage from = {0};
     socklen_t bytes = sizeof from;
@@ -232,11 +234,11 @@ static bool client_refuse(const struct httpd_client *client, const char *why)
     if (getpeername(client->fd, (struct sockaddr *)&from, &bytes) == 0)
         uv_ip_name((struct sockaddr *)&from, text, sizeof text);
     tls_of(client)->refused(client->listener->httpd->settings.certificates, TLS_FOR_HTTP, text,
-                            why);
+                            reason);
     return false;
 }
 
-static bool client_read_sealed(struct httpd_client *client)
+static bool client_read_tls(struct httpd_client *client)
 {
     struct http_request request = {0};
     char input[TLS_RECORD_BYTES];
@@ -293,17 +295,17 @@ static bool client_read(struct httpd_client *client)
 
     /* The input is discarded. */
     if (client->state != CLIENT_READING) return client_read_plain(client);
-    if (client->tls != NULL) return client_read_sealed(client);
+    if (client->tls != NULL) return client_read_tls(client);
     if (mode == TLS_OFF || client->in_bytes > 0) return client_read_plain(client);
     ssize_t n = recv(client->fd, first, sizeof first, MSG_PEEK);
 
     if (n <= 0) return n < 0 && (errno == EAGAIN || errno == EINTR);
     if (tls_of(client)->is_opening(slice_of(first, (size_t)n))) {
         client->tls = tls_of(client)->session(certificates, TLS_FOR_HTTP, TLS_ACCEPTS);
-        return client->tls != NULL && client_read_sealed(client);
+        return client->tls != NULL && client_read_tls(client);
     }
     if (mode == TLS_EITHER) return client_read_plain(client);
-    return client_refuse(client, "the client speaks no TLS, and this port nothing else");
+    return client_refuse(client, "the client did not use TLS, which this port requires");
 }
 
 static void client_on_ready(uv_poll_t *poll, int status, int events)
@@ -335,7 +337,7 @@ static void client_check_deadline(struct httpd_client *client, struct httpd *htt
 static uint64_t client_rank_ns(const struct httpd_client *client)
 {
     return client->since_ns +
-           (client->state == CLIENT_READING && client->is_answered ? TRIP_NS : 0);
+           (client->state == CLIENT_READING && client->is_answered ? ROUND_TRIP_NS : 0);
 }
 
 /* client_open() adds an accepted client. If the listener is full, it first closes the client that
@@ -424,21 +426,24 @@ static int listener_get(struct httpd *httpd, const struct config_address *addres
         }
     }
     if (slot < 0)
-        return error_set(error, LOOM_E_LIMIT, "more than %d HTTP listeners", HTTPD_LISTENERS_MAX);
+        return error_set(error, LOOM_E_LIMIT, "too many HTTP listeners: the limit is %d",
+                         HTTPD_LISTENERS_MAX);
     fd = listen_on(&bound, port, BACKLOG);
     if (fd < 0 && address->loopback && (errno == EADDRNOTAVAIL || errno == EAFNOSUPPORT)) return 0;
     if (fd < 0)
-        return error_set(error, LOOM_E_IO, "cannot listen on %s port %u: %s%s", bound.text, port,
-                         uv_strerror(-errno),
-                         errno == EADDRINUSE
-                             ? "; stop the other program, or choose another port (0: none)"
-                             : "");
+        return error_set(
+            error, LOOM_E_IO, "cannot listen on %s port %u: %s%s", bound.text, port,
+            uv_strerror(-errno),
+            errno == EADDRINUSE
+                ? ". Stop the other program, or choose another port (0 disables the listener)"
+                : "");
     /* TCP_DEFER_ACCEPT makes the kernel hold a connection for up to a second, until its first bytes
      * arrive. A health probe therefore cannot be displaced between connecting and sending its
      * request, however many other clients connect. */
     setsockopt(fd, IPPROTO_TCP, TCP_DEFER_ACCEPT, &seconds, sizeof seconds);
     listener = httpd_adopt(httpd, fd, sizeof *listener);
-    if (listener == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for an HTTP listener");
+    if (listener == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot allocate memory for an HTTP listener");
     listener->fd = fd;
     listener->httpd = httpd;
     listener->bit = 1u << slot;
@@ -477,19 +482,22 @@ static int check_route(const struct httpd *httpd, const struct httpd_route *rout
 
     if (route->path[0] != '/' || n_path >= HTTPD_PATH_MAX || strpbrk(route->path, " ?#\r\n\t"))
         return error_set(error, LOOM_E_CONFIG,
-                         "the path \"%.40s\" cannot be served: expected /, then at most %d "
-                         "letters, no blanks, no ? and #",
+                         "invalid HTTP path \"%.40s\": expected / followed by at most %d "
+                         "characters, without whitespace, ? or #",
                          route->path, HTTPD_PATH_MAX - 2);
     if (strlen(route->content_type) > 128 || strpbrk(route->content_type, "\r\n"))
-        return error_set(error, LOOM_E_CONFIG, "the content type of %s is not acceptable",
-                         route->path);
+        return error_set(
+            error, LOOM_E_CONFIG,
+            "invalid content type for HTTP path %s: expected one line of at most 128 bytes",
+            route->path);
     if (route->port > 65535)
-        return error_set(error, LOOM_E_CONFIG, "there is no port %u", route->port);
+        return error_set(error, LOOM_E_CONFIG, "invalid HTTP port %u: the maximum is 65535",
+                         route->port);
     if (!httpd->settings.allow_open && config_is_remote(route->bind))
         return error_set(error, LOOM_E_CONFIG,
-                         "bind = %.100s would show %s port %u to other machines, and "
-                         "no password is set: set server.requirepass, or server.allow_open = "
-                         "true if that network is trusted",
+                         "refusing to serve HTTP to other machines without a password: bind = "
+                         "%.100s exposes %s on port %u. Set server.requirepass, or set "
+                         "server.allow_open = true if that network is trusted",
                          route->bind, route->path, route->port);
     return 0;
 }
@@ -500,14 +508,15 @@ static int page_attach(struct httpd_page *page, const struct httpd_listener *lis
     uint32_t n = 0;
 
     if (page_find(listener, slice_of_text(page->path)) != NULL)
-        return error_set(error, LOOM_E_CONFIG,
-                         "%s on %s port %u is served already: choose another port or path",
-                         page->path, listener->address.text, listener->port);
+        return error_set(
+            error, LOOM_E_CONFIG,
+            "duplicate HTTP path: %s on %s port %u is already served. Choose another port or path",
+            page->path, listener->address.text, listener->port);
     for (const struct httpd_page *other = listener->httpd->pages; other; other = other->next)
         n += (other->listeners & listener->bit) != 0;
     if (n == HTTPD_ROUTES_MAX)
-        return error_set(error, LOOM_E_LIMIT, "more than %u paths on %s port %u", n,
-                         listener->address.text, listener->port);
+        return error_set(error, LOOM_E_LIMIT, "too many HTTP paths: the limit is %u on %s port %u",
+                         n, listener->address.text, listener->port);
     page->listeners |= listener->bit;
     return 0;
 }
@@ -522,7 +531,9 @@ int httpd_serve(struct httpd *httpd, const struct httpd_route *route, struct err
     n = config_addresses(route->bind, all, CONFIG_ADDRESSES_MAX, error);
     if (n < 0) return error_wrap(error, "bind = %.100s", route->bind);
     page = mem_alloc(MEM_OTHER, sizeof *page);
-    if (page == NULL) return error_set(error, LOOM_E_NOMEM, "no memory to serve %s", route->path);
+    if (page == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot allocate memory to serve HTTP path %s",
+                         route->path);
     *page = (struct httpd_page){.next = httpd->pages, .route = *route};
     snprintf(page->path, sizeof page->path, "%s", route->path);
     rc = check_route(httpd, route, error);
@@ -532,7 +543,8 @@ int httpd_serve(struct httpd *httpd, const struct httpd_route *route, struct err
         if (listener != NULL) rc = page_attach(page, listener, error);
     }
     if (rc == 0 && page->listeners == 0)
-        rc = error_set(error, LOOM_E_IO, "this machine has none of the addresses of bind = %.100s",
+        rc = error_set(error, LOOM_E_IO,
+                       "cannot listen: this machine has none of the addresses in bind = %.100s",
                        route->bind);
     if (rc != 0) {
         mem_free(MEM_OTHER, page);
@@ -563,7 +575,8 @@ int httpd_open(const struct httpd_settings *settings, struct httpd **ret, struct
     struct httpd *httpd = mem_zalloc(MEM_OTHER, sizeof *httpd);
 
     LOOM_ASSERT(settings->clients_max > 0 && settings->clients_max <= HTTPD_CLIENTS_MAX);
-    if (httpd == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for the HTTP server");
+    if (httpd == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot allocate memory for the HTTP server");
     httpd->settings = *settings;
     uv_timer_init(settings->uv, &httpd->sweep);
     *ret = httpd;

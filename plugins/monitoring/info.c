@@ -22,7 +22,7 @@ static const struct {
     [FACTS_LOOMCACHE] = {"LoomCache", true},
 };
 
-static bool is_asked_for(const struct call *call, enum fact_section section)
+static bool is_requested(const struct call *call, enum fact_section section)
 {
     for (uint32_t i = 1; i < call->argc; i++) {
         if (slice_is(call->argv[i], sections[section].title)) return true;
@@ -35,12 +35,12 @@ static bool is_asked_for(const struct call *call, enum fact_section section)
 void info_run(struct call *call)
 {
     struct text text = {0};
-    struct facts facts = {.server = server_of(call), .info = &text};
+    struct facts reader = {.server = server_of(call), .info = &text};
 
     for (enum fact_section i = 0; i < FACTS_SECTIONS; i++) {
-        if (!is_asked_for(call, i)) continue;
-        facts_line(&facts, "%s# %s", text.used == 0 ? "" : "\r\n", sections[i].title);
-        facts_read(&facts, i);
+        if (!is_requested(call, i)) continue;
+        facts_line(&reader, "%s# %s", text.used == 0 ? "" : "\r\n", sections[i].title);
+        facts_read(&reader, i);
     }
     text_reply(call, &text);
 }

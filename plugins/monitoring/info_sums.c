@@ -26,7 +26,7 @@ struct info_totals info_totals(const struct server *server)
 
     for (uint32_t i = 0; i < loops_of(server); i++) {
         const struct loop *loop = server->loops[i];
-        uint64_t turn_ns = METRIC_READ(loop->stats.turn_max_ns);
+        uint64_t step_ns = METRIC_READ(loop->stats.turn_max_ns);
 
         sum.commands += METRIC_READ(loop->stats.commands);
         sum.errors += METRIC_READ(loop->executor.n_errors);
@@ -37,7 +37,7 @@ struct info_totals info_totals(const struct server *server)
         sum.idle_closed += METRIC_READ(loop->stats.idle_closed);
         sum.n_blocked += METRIC_READ(loop->stats.n_blocked);
         sum.query_buffer_bytes += METRIC_READ(loop->stats.query_buffer_bytes);
-        if (turn_ns > sum.turn_max_ns) sum.turn_max_ns = turn_ns;
+        if (step_ns > sum.turn_max_ns) sum.turn_max_ns = step_ns;
     }
     return sum;
 }

@@ -22,17 +22,17 @@ struct series {
 
 /* render_labels() formats the labels for the Prometheus exposition format, as in a="1",b="2".
  * Values that do not fit are truncated. */
-static void render_labels(const struct fact *fact, char *at)
+static void render_labels(const struct fact *statistic, char *at)
 {
     const char *end = at + (LABELS_BYTES - FACT_LABELS_MAX * LABEL_NAME_BYTES);
-    const char *name = fact->labels != NULL ? fact->labels : "";
+    const char *name = statistic->labels != NULL ? statistic->labels : "";
 
     for (int i = 0; i < FACT_LABELS_MAX && *name != '\0'; i++) {
         int n = (int)strcspn(name, ",");
 
         LOOM_ASSERT(n + 4 < LABEL_NAME_BYTES);
         at += snprintf(at, LABEL_NAME_BYTES, "%s%.*s=\"", i > 0 ? "," : "", n, name);
-        for (const char *c = fact->label_values[i]; *c != '\0' && at < end; c++) {
+        for (const char *c = statistic->label_values[i]; *c != '\0' && at < end; c++) {
             if (*c == '"' || *c == '\\' || *c == '\n') *at++ = '\\';
             *at++ = *c == '\n' ? 'n' : *c;
         }
@@ -57,46 +57,46 @@ static bool allocate_series(struct metrics *m)
 /* series_of() finds or creates the series of a statistic. A new series is inserted after the other
  * series with the same name. It returns NULL if memory ran out. After one failure it creates no
  * more series in this sample, because their sums might be incomplete. */
-static struct series *series_of(struct metrics *m, const struct fact *fact)
+static struct series *series_of(struct metrics *m, const struct fact *statistic)
 {
     char labels[LABELS_BYTES];
-    size_t place = m->n;
+    size_t position = m->n;
 
-    render_labels(fact, labels);
-    while (place > 0 && strcmp(m->all[place - 1]->name, fact->metric) != 0) place--;
-    for (size_t i = place; i-- > 0 && strcmp(m->all[i]->name, fact->metric) == 0;)
+    render_labels(statistic, labels);
+    while (position > 0 && strcmp(m->all[position - 1]->name, statistic->metric) != 0) position--;
+    for (size_t i = position; i-- > 0 && strcmp(m->all[i]->name, statistic->metric) == 0;)
         if (strcmp(m->all[i]->labels, labels) == 0) return (struct series *)m->all[i];
-    if (place == 0) place = m->n;
+    if (position == 0) position = m->n;
     if (!m->incomplete && m->n == m->n_allocated) m->incomplete = !allocate_series(m);
     if (m->incomplete) return NULL;
     struct series *s = (struct series *)m->all[m->n];
 
-    memmove(&m->all[place + 1], &m->all[place], (m->n++ - place) * sizeof *m->all);
-    m->all[place] = &s->metric;
-    snprintf(s->name, sizeof s->name, "%s", fact->metric);
-    snprintf(s->help, sizeof s->help, "%s", fact->help);
+    memmove(&m->all[position + 1], &m->all[position], (m->n++ - position) * sizeof *m->all);
+    m->all[position] = &s->metric;
+    snprintf(s->name, sizeof s->name, "%s", statistic->metric);
+    snprintf(s->help, sizeof s->help, "%s", statistic->help);
     snprintf(s->labels, sizeof s->labels, "%s", labels);
-    s->metric =
-        (struct loom_metric){sizeof s->metric, fact->kind, s->name, s->help, .labels = s->labels};
+    s->metric = (struct loom_metric){sizeof s->metric, statistic->kind, s->name, s->help,
+                                     .labels = s->labels};
     return s;
 }
 
-static void sample_fact(struct facts *reader, const struct fact *fact)
+static void sample_statistic(struct facts *reader, const struct fact *statistic)
 {
-    double per_base_unit = fact->unit == FACT_NS ? 1e9 : fact->unit == FACT_MS ? 1e3 : 1;
-    struct series *s = fact->no_sample ? NULL : series_of((struct metrics *)reader, fact);
+    double per_base_unit = statistic->unit == FACT_NS ? 1e9 : statistic->unit == FACT_MS ? 1e3 : 1;
+    struct series *s = statistic->no_sample ? NULL : series_of((struct metrics *)reader, statistic);
 
     if (s == NULL) return;
-    s->metric.value += (double)fact->value / per_base_unit;
-    if (fact->histogram == NULL) return;
+    s->metric.value += (double)statistic->value / per_base_unit;
+    if (statistic->histogram == NULL) return;
     /* Use a copy of the histogram. Its writer keeps updating it, and no bucket may exceed the total
      * count. */
     struct histogram copy = {0};
 
-    histogram_merge(&copy, fact->histogram);
+    histogram_merge(&copy, statistic->histogram);
     for (int i = 0; i < FACT_BOUNDS; i++) {
-        s->bounds[i] = (double)fact->bounds[i] / per_base_unit;
-        s->buckets[i] = histogram_up_to(&copy, fact->bounds[i]);
+        s->bounds[i] = (double)statistic->bounds[i] / per_base_unit;
+        s->buckets[i] = histogram_up_to(&copy, statistic->bounds[i]);
     }
     s->metric.value = (double)copy.sum / per_base_unit;
     s->metric.count = histogram_up_to(&copy, UINT64_MAX);
@@ -108,7 +108,7 @@ static void sample_fact(struct facts *reader, const struct fact *fact)
 const struct loom_metric *const *metrics_sample(struct metrics *m, struct server *server,
                                                 size_t *ret_n)
 {
-    m->reader = (struct facts){.server = server, .metric = sample_fact};
+    m->reader = (struct facts){.server = server, .metric = sample_statistic};
     m->n = 0;
     m->incomplete = false;
     for (enum fact_section i = 0; i < FACTS_SECTIONS; i++) facts_read(&m->reader, i);

@@ -42,20 +42,20 @@ static int health_body(void *arg, const struct loom_sink *out)
 static int open_health(struct server *server, struct error *error)
 {
     static const char *const health_paths[HEALTH_PATHS] = {"/health", "/livez", "/readyz"};
-    struct observe *observe = observe_of(server);
+    struct observe *state = observe_of(server);
     const struct config *config = server->config;
     int rc = 0;
 
     for (size_t i = 0; i < HEALTH_PATHS && rc == 0; i++) {
-        observe->pages[i] = (struct health_page){server, health_paths[i]};
-        rc = httpd_serve(observe->httpd,
+        state->pages[i] = (struct health_page){server, health_paths[i]};
+        rc = httpd_serve(state->httpd,
                          &(struct httpd_route){.bind = observe_config(config)->health.bind,
                                                .port = observe_config(config)->health.port,
                                                .path = health_paths[i],
                                                .content_type = HEALTH_CONTENT_TYPE,
                                                .body = health_body,
-                                               .arg = &observe->pages[i],
-                                               .owner = observe},
+                                               .arg = &state->pages[i],
+                                               .owner = state},
                          error);
     }
     return rc == 0 ? 0 : error_wrap(error, "[health]");
@@ -98,7 +98,7 @@ static const struct loom_metric *const *sample_for_exporter(void *server, size_t
     return metrics_sample(&observe_of(server)->metrics, server, ret_n);
 }
 
-#define EXPORTER_PLACES (2 * CONFIG_EXPORTERS_MAX)
+#define EXPORTER_SLOTS (2 * CONFIG_EXPORTERS_MAX)
 
 /* find_exporter() returns the slot of the plugin's running instance, or NULL if there is none. If
  * plugin is NULL, it returns a free slot. */
@@ -106,7 +106,7 @@ static struct host_services *find_exporter(struct server *server, const struct p
 {
     struct host_services *all = observe_of(server)->exporters;
 
-    for (size_t i = 0; i < EXPORTER_PLACES; i++)
+    for (size_t i = 0; i < EXPORTER_SLOTS; i++)
         if ((all[i].instance != NULL ? all[i].instance->plugin : NULL) == plugin) return &all[i];
     return NULL;
 }
@@ -128,7 +128,7 @@ static int open_exporter(struct server *server, const struct plugin *plugin, str
  * these plugins. */
 static void keep_exporters(struct server *server, const struct plugin *const *kept, size_t n)
 {
-    for (size_t i = EXPORTER_PLACES, k; i-- > 0;) {
+    for (size_t i = EXPORTER_SLOTS, k; i-- > 0;) {
         struct host_services *exporter = &observe_of(server)->exporters[i];
 
         if (exporter->instance == NULL) continue;
@@ -144,13 +144,13 @@ static void close_exporters(struct server *server) { keep_exporters(server, NULL
  * fails to start, the old set keeps running and the setting is reverted. */
 static void swap_exporters(struct server *server)
 {
-    const struct plugin *old[EXPORTER_PLACES], *wanted[CONFIG_EXPORTERS_MAX];
-    char names[EXPORTER_PLACES * OPTION_KEY_MAX] = "";
+    const struct plugin *old[EXPORTER_SLOTS], *wanted[CONFIG_EXPORTERS_MAX];
+    char names[EXPORTER_SLOTS * OPTION_KEY_MAX] = "";
     size_t n_old = 0, bytes = 0;
     struct error error;
     int rc = 0;
 
-    for (size_t i = 0; i < EXPORTER_PLACES; i++) {
+    for (size_t i = 0; i < EXPORTER_SLOTS; i++) {
         struct host_services *exporter = &observe_of(server)->exporters[i];
 
         if (exporter->instance != NULL && host_services_is_stale(exporter))
@@ -175,22 +175,21 @@ static void swap_exporters(struct server *server)
 
 /* ---- the module ------------------------------------------------------------------------------ */
 
-static int observe_open(struct server *server, struct error *error)
+static int monitoring_open(struct server *server, struct error *error)
 {
-    struct observe *observe = observe_of(server);
+    struct observe *state = observe_of(server);
     struct httpd_settings settings = HTTPD_SETTINGS;
 
-    observe->events = (struct events)EVENTS_OFF;
-    observe->source =
-        (struct loom_metrics_source){sizeof observe->source, sample_for_exporter, server};
+    state->events = (struct events)EVENTS_OFF;
+    state->source = (struct loom_metrics_source){sizeof state->source, sample_for_exporter, server};
     settings.uv = &server->uv;
     settings.tls = server->tls;
     settings.certificates = server->certificates;
     settings.allow_open = server->config->server.allow_open || server_password_wanted(server);
-    return httpd_open(&settings, &observe->httpd, error);
+    return httpd_open(&settings, &state->httpd, error);
 }
 
-static int observe_attach(struct server *server, struct error *error)
+static int monitoring_attach(struct server *server, struct error *error)
 {
     int rc = open_health(server, error);
 
@@ -200,20 +199,24 @@ static int observe_attach(struct server *server, struct error *error)
     return rc;
 }
 
-static void observe_close(struct server *server)
+static void monitoring_close(struct server *server)
 {
     httpd_close(observe_of(server)->httpd);
     metrics_free(&observe_of(server)->metrics);
     events_free(&observe_of(server)->events);
 }
 
-static const struct command observe_commands[] = {
+static const struct command monitoring_commands[] = {
     CMD_ROW("info", info_run, -1, COMMAND_LOADING, "server", "1.0.0", "[section [section ...]]",
-            "Replies what the node says of itself, as lines of name:value in sections.",
+            "Returns information and statistics about the node, as name:value lines grouped in "
+            "sections.",
             .acl.categories = LOOM_CATEGORY_DANGEROUS),
-    CMD_CONTAINER("latency", cmd_rows_latency, "server", "2.8.13", "When the node was slow."),
-    CMD_CONTAINER("memory", cmd_rows_memory, "server", "4.0.0", "Where the memory is."),
-    CMD_CONTAINER("slowlog", cmd_rows_slowlog, "server", "2.2.12", "Commands that were slow."),
+    CMD_CONTAINER("latency", cmd_rows_latency, "server", "2.8.13",
+                  "A container for the latency monitoring commands."),
+    CMD_CONTAINER("memory", cmd_rows_memory, "server", "4.0.0",
+                  "A container for the memory diagnostics commands."),
+    CMD_CONTAINER("slowlog", cmd_rows_slowlog, "server", "2.2.12",
+                  "A container for the slow log commands."),
     CMD_END,
 };
 
@@ -221,10 +224,10 @@ const struct module monitoring_module = {
     .name = "monitoring",
     .options = &observe_options,
     .state_bytes = sizeof(struct observe),
-    .commands = (const struct command *const[]){observe_commands, NULL},
+    .commands = (const struct command *const[]){monitoring_commands, NULL},
     .facts = observe_facts,
-    .start = {[MODULE_OPEN] = observe_open, [MODULE_ATTACH] = observe_attach},
-    .stop = {[MODULE_DETACH] = close_exporters, [MODULE_CLOSE] = observe_close},
+    .start = {[MODULE_OPEN] = monitoring_open, [MODULE_ATTACH] = monitoring_attach},
+    .stop = {[MODULE_DETACH] = close_exporters, [MODULE_CLOSE] = monitoring_close},
     .tick = info_tick,
     .keys_expired = on_keys_expired,
     .slow_command = on_slow_command,

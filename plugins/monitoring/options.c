@@ -33,9 +33,9 @@ static int check_health_port(const struct config *config, struct error *error)
         for (int j = 0; j < m; j++)
             if (mine[i].dual || other[j].dual || strcmp(mine[i].text, other[j].text) == 0)
                 return error_set(error, LOOM_E_CONFIG,
-                                 "[server] port and [health] port are both %u on %s: change one, "
-                                 "or set the health port to 0 (the client port answers GET /health "
-                                 "too)",
+                                 "port conflict: [server] port and [health] port are both %u on "
+                                 "%s. Change one of them, or set the health port to 0 (the client "
+                                 "port also answers GET /health)",
                                  config->server.port, mine[i].text);
     return 0;
 }
@@ -49,32 +49,32 @@ static int set_microseconds(const char *value, struct config_translation *ret, s
         snprintf(ret->text, sizeof ret->text, "%" PRIu64 "us", n);
     else
         return error_set(error, LOOM_E_CONFIG,
-                         "expected a whole number of microseconds, or -1 for none");
+                         "expected a whole number of microseconds, or -1 to disable the slow log");
     return 0;
 }
 
 #define CONFIG_VALUES struct observe_config
 /* clang-format off */
-static const struct config_row rows[] = {
+static const struct config_row defs[] = {
     CONFIG_ROW("server", "slowlog_threshold", US, slowlog_threshold_us, "10ms", 0, 0,
-        "Commands that take longer are kept for SLOWLOG; 0: all, off: none.",
+        "Commands that take at least this long are recorded in the slow log (SLOWLOG). 0 records all commands, and off records none.",
         .apply = observe_apply_thresholds, .redis = "slowlog-log-slower-than",
         .set = set_microseconds),
     CONFIG_ROW("server", "slowlog_len", U32, slowlog_len, "128", 0, 100000,
-        "Slow commands that are remembered.",
+        "The maximum number of entries in the slow log.",
         .apply = observe_apply_thresholds, .redis = "slowlog-max-len"),
     CONFIG_ROW("server", "latency_threshold", MS, latency_threshold_ms, "0", 0, DAY_MS,
-        "Events that take at least this long are kept for LATENCY; 0: off.",
+        "Events that take at least this long are recorded by the latency monitor (LATENCY). 0 disables the monitor.",
         .apply = observe_apply_thresholds, .redis = "latency-monitor-threshold"),
 
     CONFIG_ROW("health", "port", U32, health.port, "8080", 0, 65535,
-        "HTTP port for /health, /livez and /readyz; 0: no listener."),
+        "The HTTP port for /health, /livez and /readyz. 0 disables this port."),
     CONFIG_ROW("health", "bind", STR, health.bind, "localhost", 0, 1024,
-        "Addresses of that port, as in [server] bind.",
+        "The addresses on which the health port listens, in the same format as [server] bind.",
         .verify = config_verify_bind, .accepts = CONFIG_ACCEPTS_BIND),
     {0},
 };
 /* clang-format on */
 
 const struct config_table observe_options = {
-    .rows = rows, .values_bytes = sizeof(struct observe_config), .check = check_health_port};
+    .rows = defs, .values_bytes = sizeof(struct observe_config), .check = check_health_port};

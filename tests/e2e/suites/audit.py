@@ -285,7 +285,7 @@ def test_required_refuses_what_it_cannot_record(scene):
         node.process.send_signal(signal.SIGHUP)
         until(lambda: info(known, "audit_refused") == "6", "SIGHUP to be refused")
         limit_files(node, "unlimited")
-        assert "cannot change while the node runs" in known.ask("CONFIG", "SET", "audit.required", "false")
+        assert "cannot be changed at run time" in known.ask("CONFIG", "SET", "audit.required", "false")
         assert late.ask("AUTH", "secret") == "OK" and late.ask("FLUSHDB") == "OK"
     assert "command denied flushall" in said(folder, "changes")
     verify(folder)

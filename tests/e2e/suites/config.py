@@ -133,7 +133,7 @@ def test_reload(scene):
         node.wait_log("backlog")  # said: changes only at the next start
         path.write_text("[server]\nmax_clients = none at all\n")
         node.process.send_signal(signal.SIGHUP)
-        node.wait_log("nothing was changed")
+        node.wait_log("Nothing was changed")
         assert "r.ini:2" in node.log() and clients() == b"60" and wire.ask("PING") == "PONG"
 
 

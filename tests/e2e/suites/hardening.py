@@ -70,12 +70,12 @@ def test_secrets_come_from_files(scene):
         with node.wire() as wire:
             assert wire.ask("PING").startswith("NOAUTH") and wire.ask("AUTH", "hush-1") == "OK"
             assert wire.ask("CONFIG", "SET", "server.requirepass_file", "/etc/hostname").startswith("ERR")
-            for text, words in (("hush-2", "requirepass = *** is applied"), ("", "it is empty; nothing was changed")):
+            for text, words in (("hush-2", "requirepass = *** was applied"), ("", "it is empty. Nothing was changed")):
                 password.write_text(text)
                 node.process.send_signal(signal.SIGHUP)
                 node.wait_log(words)
                 assert wire.ask("AUTH", "hush-2") == "OK"
-        assert "hush" not in node.log() and "not known" not in node.log()
+        assert "hush" not in node.log() and "unknown environment variable" not in node.log()
         node.stop()
     for text, words in (("hush\nhush\n", "one line of text"), ("hush" * 200, "= ***"), ("\n", "it is empty")):
         password.write_text(text)
@@ -123,7 +123,7 @@ def test_the_admin_socket(scene):
     with node.wire() as wire:
         assert wire.ask("AUTH", "secret") == "OK" and wire.ask("SET", "k", "v") == "OK"
         for words in (["CONFIG", "GET", "*"], ["SHUTDOWN"], ["DEBUG", "SLEEP", 0], ["MONITOR"]):
-            assert "server.admin_socket only" in wire.ask(*words), words
+            assert "allowed only on server.admin_socket" in wire.ask(*words), words
         ctl(node, "-h", path, "ping", code=1)
         ctl(node, "-h", path, "-a", "secret", "config", "set", "timeout", 99)  # though the node is full
         assert f"unix/uid={os.geteuid()}/pid=" in node.log()
@@ -135,7 +135,7 @@ def test_the_admin_socket(scene):
     assert not path.exists()
     path.write_text("mine")
     assert "Address already in use" in refusal(scene, 1, **options) and path.read_text() == "mine"
-    assert "needs [server] admin_socket" in refusal(scene, server__admin_socket_only="true")
+    assert "requires a path in [server] admin_socket" in refusal(scene, server__admin_socket_only="true")
 
 
 def test_a_stranger_has_its_time(scene):

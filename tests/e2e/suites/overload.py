@@ -51,7 +51,7 @@ def test_max_clients(scene):
 def test_fewer_descriptors_than_clients(scene):
     """The limit leaves room for the node itself; who is told of it can do something about it."""
     node = scene.node(prefix=("prlimit", "--nofile=64:64"))
-    assert "the limit on open files is 64: 32 clients at once, not 10000" in node.log(), node.log()
+    assert "the limit on open files is 64, which allows 32 clients instead of 10000" in node.log(), node.log()
     wires = [node.wire() for _ in range(32)]
     for wire in wires:
         healthy(wire)

@@ -55,7 +55,7 @@ def test_an_endless_loop_fails_the_probes_and_ends_the_node(scene):
         until(lambda: node.http("/livez")[0] == 503, "/livez to fail", limit_s=60)
         status, body = node.http("/readyz")
         assert status == 503 and "evict() of eviction policy wrong" in body, body
-        assert node.ended(120) == 4 and "the node ends (plugins.watchdog)" in node.log()
+        assert node.ended(120) == 4 and "plugin call exceeded plugins.watchdog" in node.log()
 
 
 def test_slow_calls_are_counted_and_named(scene):

@@ -144,7 +144,7 @@ def test_a_cluster_node_after_node(scene):
                 assert other.ask("CONFIG", "SET", "eviction.wrong.how", "nothing") == "OK"
         done = swap_all(cluster, "eviction", "wrong")
         assert done.returncode != 0 and "not its own" in done.stderr, done
-        assert not any("policy is wrong now" in node.log() for node in cluster.nodes)
+        assert not any("eviction policy changed: now wrong" in node.log() for node in cluster.nodes)
         done = swap_all(cluster, "exporter", "wrong")
         assert done.returncode != 0 and "has not started" in done.stderr, done
         assert sum("does not like it here" in node.log() for node in cluster.nodes) == 1

@@ -168,7 +168,7 @@ def test_second_signal(scene):
         node.wait_log("stopping")
         node.process.send_signal(signal.SIGTERM)
         assert node.ended() == 130
-    assert "exiting at once" in node.log()
+    assert "exiting immediately" in node.log()
 
 
 def test_status_while_stopping(scene):

@@ -44,7 +44,7 @@ def test_eight_lines(scene):
             node.process.send_signal(how)
             assert node.ended() == 0, node.log()
         lines = check_phases(node)
-        assert lines[1][1] == "clients connected: 1" and lines[2][1] == "every reply is out", lines
+        assert lines[1][1] == "clients connected: 1" and lines[2][1] == "all replies were sent", lines
         assert lines[5][1] == "clients left: 0", lines
         if where.has_log():
             assert all(lines[n][1] == "this node is the only voter" for n in (3, 6, 7)), lines
@@ -80,7 +80,7 @@ def test_drain_is_bounded(scene):
         assert time.monotonic() - began < 10
         lines = check_phases(node)
     assert 290 <= lines[2][0] < 3000 and lines[2][1] == "clients still waiting: 1", lines
-    assert lines[5][1] == "clients cut off: 1" and lines[5][0] < 3000, lines
+    assert lines[5][1] == "clients forcibly disconnected: 1" and lines[5][0] < 3000, lines
 
 
 def test_drain_ends_when_replies_are_out(scene):
@@ -93,7 +93,7 @@ def test_drain_ends_when_replies_are_out(scene):
         assert wire.file.read((8 << 20) + 2) == b"x" * (8 << 20) + b"\r\n"
         assert wire.is_closed()
     assert node.ended() == 0
-    assert check_phases(node)[2][1] == "every reply is out"
+    assert check_phases(node)[2][1] == "all replies were sent"
 
 
 def test_nothing_answered_is_lost(scene):
@@ -159,7 +159,7 @@ def test_nobody_asks_in_vain(scene):
         if in_vain == 0 or took_s < ASK_S:  # otherwise the machine held the clients up for too long
             break
     assert in_vain == 0, f"{in_vain} of 64 clients, in {took_s:.3f} s"
-    assert check_phases(node)[2][1] == "every reply is out"
+    assert check_phases(node)[2][1] == "all replies were sent"
 
 
 def test_second_signal_at_once(scene):

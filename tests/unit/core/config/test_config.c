@@ -141,7 +141,7 @@ Test(config, names_from_the_handbook)
     cr_expect(eq(str, (char *)s->value, "0.5"));
     cr_expect(eq(str, (char *)s->place, "environment LOOMCACHE_EVICTION_TOY_SMALL_RATIO"));
     cr_assert(c->n_warnings == 1, "%s", error.text);
-    cr_expect(strstr(c->warnings[0], "LOOMCACHE_EXPORTER_TOY_NAME is not known") != NULL);
+    cr_expect(strstr(c->warnings[0], "unknown environment variable LOOMCACHE_EXPORTER_TOY_NAME") != NULL);
     config_free(c);
 }
 
@@ -185,15 +185,15 @@ Test(config, unknown_variables_are_warned_of_with_the_nearest_name)
         "LOOMCACHE_SERVER_PROT=1",         "LOOMCACHE_EVICTION_TOY_SMAL_RATIO=1",       "LOOMCACHE_NODS=a",
         "LOOMCACHE_QQQQQQQQQQQQQQQQQQQ=1", "LOOMCACHE_SERVER_PORT=tcp://10.0.0.1:7654", NULL};
     static const char *const want[] = {
-        "the environment variable LOOMCACHE_SERVER_PROT is not known and is ignored; did you mean "
+        "unknown environment variable LOOMCACHE_SERVER_PROT is ignored; did you mean "
         "LOOMCACHE_SERVER_PORT?",
-        "the environment variable LOOMCACHE_EVICTION_TOY_SMAL_RATIO is not known and is ignored; "
+        "unknown environment variable LOOMCACHE_EVICTION_TOY_SMAL_RATIO is ignored; "
         "did you mean LOOMCACHE_EVICTION_TOY_SMALL_RATIO?",
-        "the environment variable LOOMCACHE_NODS is not known and is ignored; did you mean "
+        "unknown environment variable LOOMCACHE_NODS is ignored; did you mean "
         "LOOMCACHE_NODES?",
-        "the environment variable LOOMCACHE_QQQQQQQQQQQQQQQQQQQ is not known and is ignored",
-        "the environment variable LOOMCACHE_SERVER_PORT is ignored: its value is what Kubernetes "
-        "sets for a Service; name the Service otherwise, or set enableServiceLinks: false"};
+        "unknown environment variable LOOMCACHE_QQQQQQQQQQQQQQQQQQQ is ignored",
+        "ignoring environment variable LOOMCACHE_SERVER_PORT: its value looks like a Kubernetes service link. "
+        "Rename the Service, or set enableServiceLinks: false"};
     struct config *c = load_good(NULL, environment, NULL);
 
     cr_assert(c->n_warnings == 5);
@@ -210,7 +210,7 @@ static const struct {
     {"[server]\nport = 70000\n", "%s:2: [server] port = 70000: expected a whole number from 0 to 65535"},
     {"[server]\n\nprot = 1\n", "%s:3: [server] prot = 1: unknown key; did you mean port?"},
     {"[server]\nzzzzzzzzzzz = 1\n",
-     "%s:2: [server] zzzzzzzzzzz = 1: unknown key; `loomcache --describe` lists all of them"},
+     "%s:2: [server] zzzzzzzzzzz = 1: unknown key; `loomcache --describe` lists all keys"},
     {"[serve]\nport = 1\n", "%s:2: unknown section [serve]; did you mean [server]?"},
     {"[qqqqqqqqq]\nport = 1\n", "%s:2: unknown section [qqqqqqqqq]; a plugin's is "
                                 "[eviction.<name>], [storage.<name>], [discovery.<name>], "
@@ -264,15 +264,16 @@ static const struct {
      "%s:2: [cluster] heartbeat = 9ms: expected a time from 10ms to 1min, such as 100ms"},
     {"[cluster]\nrouting = guess\n", "%s:2: [cluster] routing = guess: expected forward or redirect"},
     {"[cluster]\nhost = a b\n", "%s:2: [cluster] host = a b: expected one name or address, without a port"},
-    {"[node]\nid = a b\n", "%s:2: [node] id = a b: expected letters, digits, dots, dashes and underscores only"},
+    {"[node]\nid = a b\n", "%s:2: [node] id = a b: expected only letters, digits, dots, dashes and underscores"},
     {"[server]\nbind = example.org\n",
      "%s:2: [server] bind = example.org: expected numeric addresses, localhost or *, separated by "
-     "commas; \"example.org\" is none of these"},
-    {"[server]\nbind = *\n", "[server] bind = * would let other machines in without a password: set requirepass, or "
-                             "allow_open = true if everybody on that network may read and write"},
+     "commas, but found \"example.org\""},
+    {"[server]\nbind = *\n",
+     "refusing to accept remote clients without a password: [server] bind = *. Set requirepass, or set "
+     "allow_open = true if every host on that network may read and write"},
     {"[server]\nport = 8080\n",
-     "[server] port and [health] port are both 8080 on 127.0.0.1: change one, or set the health "
-     "port to 0 (the client port answers GET /health too)"},
+     "port conflict: [server] port and [health] port are both 8080 on 127.0.0.1. Change one of them, or set the "
+     "health port to 0 (the client port also answers GET /health)"},
     {"[eviction.toy]\nn = 65\n", "%s:2: [eviction.toy] n = 65: expected a whole number from 1 to 64"},
     {"[eviction.toy]\nsmal_ratio = 1\n", "%s:2: [eviction.toy] smal_ratio = 1: unknown key; did you mean small_ratio?"},
     {"[discovery.toy]\nx = 1\n", "%s:2: [discovery.toy] x = 1: unknown key; this section has none"},
@@ -308,7 +309,7 @@ Test(config, errors_in_other_places_name_those)
     cr_expect(eq(str, (char *)refusal(NULL, NULL, "server.port=x"),
                  "command line: [server] port = x: expected a whole number from 0 to 65535"));
     cr_expect(eq(str, (char *)refusal(NULL, NULL, "port=1"),
-                 "command line: --set port=1: expected section.key=value, such as --set "
+                 "invalid command line: --set port=1: expected section.key=value, such as --set "
                  "server.port=7654"));
     cr_expect(strstr(refusal(NULL, NULL, "server.port"), "expected section.key=value") != NULL);
     cr_expect(strstr(refusal(NULL, NULL, ".port=1"), "expected section.key=value") != NULL);
@@ -378,7 +379,7 @@ Test(config, an_open_node_without_a_password_is_warned_about_once)
     struct config *c = load_good("[server]\nbind = *\nallow_open = true\n", NULL, NULL);
 
     cr_assert(c->n_warnings == 1);
-    cr_expect(strstr(c->warnings[0], "whoever reaches port 7654 may read and write") != NULL);
+    cr_expect(strstr(c->warnings[0], "any host that can reach port 7654 can read and write") != NULL);
     config_free(c);
     c = load_good("[server]\nbind = *\nallow_open = true\nrequirepass = x\n", NULL, NULL);
     cr_expect(c->n_warnings == 0);
@@ -472,14 +473,15 @@ Test(config, command_line)
     cr_expect(args.mode == CONFIG_VERSION);
 
     cr_expect(eq(str, (char *)usage_error(ARGS("--confg", "x")),
-                 "command line: unknown option --confg; did you mean --config?"));
-    cr_expect(
-        eq(str, (char *)usage_error(ARGS("--zzzzzzzzzz")), "command line: unknown option --zzzzzzzzzz; see --help"));
-    cr_expect(eq(str, (char *)usage_error(ARGS("--port")), "command line: --port needs a value: N"));
-    cr_expect(eq(str, (char *)usage_error(ARGS("--help=1")), "command line: --help takes no value"));
-    cr_expect(
-        eq(str, (char *)usage_error(ARGS("a.ini", "b.ini")), "command line: two configuration files, a.ini and b.ini"));
-    cr_expect(eq(str, (char *)usage_error(ARGS("--port", "1", "--port", "2")), "command line: --port is there twice"));
+                 "invalid command line: unknown option --confg; did you mean --config?"));
+    cr_expect(eq(str, (char *)usage_error(ARGS("--zzzzzzzzzz")),
+                 "invalid command line: unknown option --zzzzzzzzzz; see --help"));
+    cr_expect(eq(str, (char *)usage_error(ARGS("--port")), "invalid command line: --port needs a value: N"));
+    cr_expect(eq(str, (char *)usage_error(ARGS("--help=1")), "invalid command line: --help takes no value"));
+    cr_expect(eq(str, (char *)usage_error(ARGS("a.ini", "b.ini")),
+                 "invalid command line: two configuration files are given, a.ini and b.ini"));
+    cr_expect(eq(str, (char *)usage_error(ARGS("--port", "1", "--port", "2")),
+                 "invalid command line: --port is given twice"));
 }
 
 /* --- memory ----------------------------------------------------------------------------------- */
@@ -530,7 +532,7 @@ Test(config, check_config)
     cr_expect(config_check(&bad, NULL, out, err) == 2);
     fclose(out);
     fclose(err);
-    cr_expect(strstr(said, "good.ini: good (eviction toy, storage toy") != NULL, "%s", said);
+    cr_expect(strstr(said, "good.ini: valid (eviction toy, storage toy") != NULL, "%s", said);
     cr_expect(strstr(complained, "loomcache: ") == complained);
     cr_expect(strstr(complained, "bad.ini:2: [server] port = x") != NULL, "%s", complained);
 }

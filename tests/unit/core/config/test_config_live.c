@@ -183,25 +183,26 @@ static const struct {
     {"server.max_clients", "0", LOOM_E_CONFIG, "expected a whole number from 1 to 1000000"},
     {"timeout", "5s", LOOM_E_CONFIG, "expected a whole number of seconds"},
     {"timeout", "-1", LOOM_E_CONFIG, "expected a whole number of seconds"},
-    {"slowlog-log-slower-than", "x", LOOM_E_CONFIG, "expected a whole number of microseconds, or -1 for none"},
-    {"appendonly", "yes", LOOM_E_CONFIG, "it is \"no\" on this server and cannot be changed while it runs"},
-    {"save", "900 1", LOOM_E_CONFIG, "it is \"\" on this server"},
-    {"io-threads", "77", LOOM_E_CONFIG, "on this server and cannot be changed while it runs"},
-    {"port", "1", LOOM_E_CONFIG, "[server] port cannot change while the node runs: set it in the file and restart"},
-    {"server.persistence_enabled", "yes", LOOM_E_CONFIG,
-     "[server] persistence_enabled cannot change while the node runs"},
-    {"appendfsync", "always", LOOM_E_CONFIG, "it is \"no\" on this server"},
-    {"appendfsync", "everysec", LOOM_E_CONFIG, "it is \"no\" on this server"},
-    {"persistence.dir", "/elsewhere", LOOM_E_CONFIG, "[persistence] dir cannot change"},
+    {"slowlog-log-slower-than", "x", LOOM_E_CONFIG,
+     "expected a whole number of microseconds, or -1 to disable the slow log"},
+    {"appendonly", "yes", LOOM_E_CONFIG, "this setting is \"no\" and cannot be changed at run time"},
+    {"save", "900 1", LOOM_E_CONFIG, "this setting is \"\" and cannot"},
+    {"io-threads", "77", LOOM_E_CONFIG, "\" and cannot be changed at run time"},
+    {"port", "1", LOOM_E_CONFIG,
+     "[server] port cannot be changed at run time. Set it in the configuration file and restart"},
+    {"server.persistence_enabled", "yes", LOOM_E_CONFIG, "[server] persistence_enabled cannot be changed at run time"},
+    {"appendfsync", "always", LOOM_E_CONFIG, "this setting is \"no\" and cannot"},
+    {"appendfsync", "everysec", LOOM_E_CONFIG, "this setting is \"no\" and cannot"},
+    {"persistence.dir", "/elsewhere", LOOM_E_CONFIG, "[persistence] dir cannot be changed"},
     {"persistence.sync", "sometimes", LOOM_E_CONFIG, "expected always, interval or never"},
     {"client-output-buffer-limit", "normal 0 1 1", LOOM_E_CONFIG, "expected a soft limit of 0"},
-    {"client-output-buffer-limit", "fast 0 0 0", LOOM_E_CONFIG, "expected the classes"},
+    {"client-output-buffer-limit", "fast 0 0 0", LOOM_E_CONFIG, "expected the client class"},
     {"client-output-buffer-limit", "normal 0 0", LOOM_E_CONFIG, "expected \"normal <bytes> 0 0\""},
     {"client-output-buffer-limit", "normal 1 0 0", LOOM_E_CONFIG, "expected a size from 1MiB"},
-    {"eviction.toy.n", "4", LOOM_E_CONFIG, "[eviction.toy] n cannot change while the node runs"},
-    {"maxmemry", "1", LOOM_E_UNSUPPORTED, "there is no key 'maxmemry'; did you mean maxmemory?"},
-    {"server.prt", "1", LOOM_E_UNSUPPORTED, "there is no key 'server.prt'; did you mean server.port?"},
-    {"", "1", LOOM_E_UNSUPPORTED, "there is no key ''"},
+    {"eviction.toy.n", "4", LOOM_E_CONFIG, "[eviction.toy] n cannot be changed at run time"},
+    {"maxmemry", "1", LOOM_E_UNSUPPORTED, "unknown setting 'maxmemry'; did you mean maxmemory?"},
+    {"server.prt", "1", LOOM_E_UNSUPPORTED, "unknown setting 'server.prt'; did you mean server.port?"},
+    {"", "1", LOOM_E_UNSUPPORTED, "unknown setting ''"},
     {"log.file", "a\nb", LOOM_E_CONFIG, "without control characters"},
 };
 
@@ -300,7 +301,7 @@ Test(config_live, several_at_once_or_none)
     cr_expect(c->storage.max_memory_bytes == 1u << 30 && heard.n == 0);
     pairs[2] = pair("storage.max_memory", "6mb"); /* the first one, by its other name */
     cr_expect(config_set(c, pairs, 3, &at, &error) == LOOM_E_CONFIG && at == 2);
-    cr_expect(eq(str, error.text, "the same key is given twice"));
+    cr_expect(eq(str, error.text, "the same setting is given twice"));
     pairs[2] = pair("save", "");
     cr_expect(config_set(c, pairs, 3, &at, &error) == 0);
     cr_expect(c->storage.max_memory_bytes == 5u << 20 && c->server.max_clients == 7);
@@ -343,7 +344,7 @@ Test(config_live, conditions_across_keys_hold_while_running)
     struct config *c = live("[server]\nbind = *\nrequirepass = x\n");
 
     cr_expect(set(c, "requirepass", "") == LOOM_E_CONFIG);
-    cr_expect(strstr(set_error.text, "would let other machines in") != NULL);
+    cr_expect(strstr(set_error.text, "refusing to accept remote clients") != NULL);
     cr_expect(eq(str, (char *)c->server.requirepass, "x"));
     cr_expect(set(c, "requirepass", "y") == 0);
     cr_expect(eq(str, (char *)c->server.requirepass, "y"));
@@ -430,10 +431,10 @@ Test(config_live, reload_applies_what_changed_in_the_file)
 
     cr_expect(eq(str, (char *)reload(c, "[server]\nmax_clients = 5\nport = 1\nslowlog_len = 9\n"), ""));
     cr_expect(eq(str, (char *)reload(c, "[server]\nmax_clients = 6\nport = 2\nrequirepass = s\n"),
-                 "2 [server] port = 2 needs a restart\n"
-                 "1 [server] requirepass = *** is applied\n"
-                 "1 [server] max_clients = 6 is applied\n"
-                 "1 [server] slowlog_len = 128 is applied\n"));
+                 "2 configuration reload: [server] port = 2 cannot be applied without a restart\n"
+                 "1 configuration reload: [server] requirepass = *** was applied\n"
+                 "1 configuration reload: [server] max_clients = 6 was applied\n"
+                 "1 configuration reload: [server] slowlog_len = 128 was applied\n"));
     cr_expect(c->server.max_clients == 6 && c->server.port == 1 && observe_config(c)->slowlog_len == 128);
     cr_expect(config_find(c, "server.max_clients")->origin == CONFIG_FROM_FILE);
     cr_expect(config_find(c, "server.slowlog_len")->origin == CONFIG_FROM_DEFAULT);
@@ -445,7 +446,8 @@ Test(config_live, reload_keeps_secrets_out_of_the_log)
 {
     struct config *c = live("[cluster]\nsecret = old\n");
 
-    cr_expect(eq(str, (char *)reload(c, "[cluster]\nsecret = new\n"), "2 [cluster] secret = *** needs a restart\n"));
+    cr_expect(eq(str, (char *)reload(c, "[cluster]\nsecret = new\n"),
+                 "2 configuration reload: [cluster] secret = *** cannot be applied without a restart\n"));
     config_free(c);
 }
 
@@ -455,10 +457,10 @@ Test(config_live, reload_keeps_what_clients_set)
 
     cr_assert(set(c, "maxclients", "50") == 0);
     cr_expect(eq(str, (char *)reload(c, "[server]\nmax_clients = 5\nslowlog_len = 1\n"),
-                 "1 [server] slowlog_len = 1 is applied\n"));
+                 "1 configuration reload: [server] slowlog_len = 1 was applied\n"));
     cr_expect(c->server.max_clients == 50);
     cr_expect(eq(str, (char *)reload(c, "[server]\nmax_clients = 6\nslowlog_len = 1\n"),
-                 "1 [server] max_clients = 6 is applied\n"));
+                 "1 configuration reload: [server] max_clients = 6 was applied\n"));
     cr_expect(c->server.max_clients == 6);
     config_free(c);
 }
@@ -479,7 +481,7 @@ Test(config_live, reload_of_a_bad_file_applies_nothing)
 
     cr_expect(strstr(reload(c, "[server]\nbind = *\nrequirepass = x\nmax_clients = 6\nprt = 1\n"),
                      "t.ini:5: [server] prt = 1: unknown key") != NULL);
-    cr_expect(strstr(reload(c, "[server]\nbind = *\nmax_clients = 6\n"), "would let other machines in") != NULL);
+    cr_expect(strstr(reload(c, "[server]\nbind = *\nmax_clients = 6\n"), "refusing to accept remote clients") != NULL);
     cr_expect(strstr(reload(c, "[eviction.toy]\nn = 99\n"), "t.ini:2: [eviction.toy] n = 99") != NULL);
     cr_expect(strstr(reload(c, "[eviction.absent]\nn = 99\n"), "no eviction policy") != NULL);
     unlink(scratch_path("t.ini"));
@@ -495,9 +497,9 @@ Test(config_live, reload_tells_of_plugins_keys)
 
     cr_expect(eq(str, (char *)reload(c, "[eviction.toy]\nwait = 1s\nn = 5\n"), ""));
     cr_expect(eq(str, (char *)reload(c, "[eviction.toy]\nn = 6\nname = z\n"),
-                 "2 [eviction.toy] n = 6 needs a restart\n"
-                 "2 [eviction.toy] wait = 250ms needs a restart\n"
-                 "2 [eviction.toy] name = z needs a restart\n"));
+                 "2 configuration reload: [eviction.toy] n = 6 cannot be applied without a restart\n"
+                 "2 configuration reload: [eviction.toy] wait = 250ms cannot be applied without a restart\n"
+                 "2 configuration reload: [eviction.toy] name = z cannot be applied without a restart\n"));
     config_free(c);
 }
 
@@ -507,10 +509,11 @@ Test(config_live, reload_says_what_a_listener_refused_and_asks_again)
 
     heard.refuse = "server.max_clients";
     cr_expect(eq(str, (char *)reload(c, "[server]\nmax_clients = 6\n"),
-                 "3 [server] max_clients = 6 is not applied: not now\n"));
+                 "3 configuration reload: [server] max_clients = 6 cannot be applied: not now\n"));
     cr_expect(c->server.max_clients == 5);
     heard.refuse = "";
-    cr_expect(eq(str, (char *)reload(c, "[server]\nmax_clients = 6\n"), "1 [server] max_clients = 6 is applied\n"));
+    cr_expect(eq(str, (char *)reload(c, "[server]\nmax_clients = 6\n"),
+                 "1 configuration reload: [server] max_clients = 6 was applied\n"));
     config_free(c);
 }
 
@@ -604,7 +607,7 @@ Test(config_live, rewrite_refuses_what_would_not_come_back)
     for (size_t i = 0; i < sizeof values / sizeof values[0]; i++) {
         cr_assert(set(c, "requirepass", values[i]) == 0);
         cr_expect(config_rewrite(c, &error) == LOOM_E_CONFIG, "%s", values[i]);
-        cr_expect(strstr(error.text, "[server] requirepass cannot be written") != NULL, "%s", error.text);
+        cr_expect(strstr(error.text, "cannot write the value of [server] requirepass") != NULL, "%s", error.text);
         cr_expect(eq(str, scratch_read(scratch_path("t.ini"), NULL), (char *)before));
     }
     cr_assert(set(c, "requirepass", "x;y=#z") == 0);

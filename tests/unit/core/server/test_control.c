@@ -473,7 +473,7 @@ Test(health, gives_reasons_while_it_serves)
     store_set_write_guard(kit.server.store, true);
     kit.server.limits.max_clients = kit.server.n_clients = 7;
     cr_assert_eq(get(health_port, GET("/health")), 200, "a restart would not help");
-    cr_assert_not_null(strstr(body(), "over storage.rss_max"), "%s", body());
+    cr_assert_not_null(strstr(body(), "exceeds storage.rss_max"), "%s", body());
     cr_assert_not_null(strstr(body(), "all 7 client connections"), "%s", body());
 }
 

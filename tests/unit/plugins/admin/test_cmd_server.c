@@ -229,7 +229,7 @@ Test(cmd_server, memory)
     cr_expect_gt(atoi(reply + 1), 2);
     cr_expect_gt(strlen(cmd_body(&kit, "MEMORY MALLOC-STATS")), 100);
     CMD_STEPS(&kit, {"MEMORY USAGE nosuch", "$-1\r\n"}, {"MEMORY PURGE", OK},
-              {"MEMORY DOCTOR", "$24\r\nNothing to complain of.\n\r\n"});
+              {"MEMORY DOCTOR", "$31\r\nNo memory problems were found.\n\r\n"});
     store_set_write_guard(kit.server.store, true);
     cr_expect_not_null(strstr(cmd_body(&kit, "MEMORY DOCTOR"), "storage.rss_max"));
     cr_expect_gt(cmd_failures(&kit, "MEMORY DOCTOR"), 0);

@@ -204,7 +204,7 @@ Test(httpd, paths_share_a_port_and_go_with_their_owner)
     cr_assert_eq(serve("127.0.0.1", kit.port, "/b", &second, &error), 0, "%s", error.text);
     cr_assert_eq(n_listeners(), 1u);
     cr_assert_eq(serve("127.0.0.1", kit.port, "/a", &second, &error), LOOM_E_CONFIG);
-    cr_assert_not_null(strstr(error.text, "served already"), "%s", error.text);
+    cr_assert_not_null(strstr(error.text, "already served"), "%s", error.text);
     cr_assert_eq(ask(&kit, &client, GET("/a")), 200, "the first one stays");
     httpd_forget(kit.httpd, &first);
     cr_assert_eq(ask(&kit, &client, GET("/a")), 404);
@@ -238,7 +238,7 @@ Test(httpd, refuses_with_a_sentence_and_leaves_nothing)
                {"*", "/a", "server.allow_open", LOOM_E_CONFIG},
                {"nowhere", "/a", "numeric addresses", LOOM_E_CONFIG},
                {"127.0.0.1", "a", "expected /", LOOM_E_CONFIG},
-               {"127.0.0.1", "/a b", "no blanks", LOOM_E_CONFIG}};
+               {"127.0.0.1", "/a b", "without whitespace", LOOM_E_CONFIG}};
     struct error error;
 
     for (size_t i = 0; i < sizeof all / sizeof *all; i++) {

@@ -321,7 +321,7 @@ Test(info, works_inside_multi)
     CMD_STEPS(&kit, {"MULTI", OK}, {"SET k v", "+QUEUED\r\n"}, {"INFO keyspace", "+QUEUED\r\n"},
               {"MEMORY DOCTOR", "+QUEUED\r\n"},
               {"EXEC", "*3\r\n+OK\r\n$44\r\n# Keyspace\r\ndb0:keys=1,expires=0,avg_ttl=0\r\n\r\n"
-                       "$24\r\nNothing to complain of.\n\r\n"});
+                       "$31\r\nNo memory problems were found.\n\r\n"});
     cmd_kit_close(&kit);
 }
 
