@@ -65,9 +65,11 @@ static int run_node(const struct config_args *args)
  * plugin provides it and cannot be disabled. */
 static int run_healthcheck_hook(const struct config *config, struct error *error)
 {
-    MODULES_EACH (module)
-        if (module->healthcheck != NULL) return module->healthcheck(config, error);
-    return error_set(error, LOOM_E_CONFIG, "health check: no loaded plugin implements it");
+    const struct module *const *module = modules;
+
+    while (*module != NULL && (*module)->healthcheck == NULL) module++;
+    LOOM_ASSERT(*module != NULL);
+    return (*module)->healthcheck(config, error);
 }
 
 /* healthcheck() implements --healthcheck, which a container engine runs every few seconds. It
