@@ -305,14 +305,16 @@ static const char *const format_choices[] = {"text", "json", NULL};
 /* clang-format off */
 static const struct config_row defs[] = {
     CONFIG_ROW("node", "id", STR, node.id, "", 0, 64,
-        "The name of this node, which is shown in logs and metrics. If empty, the host name is used.",
+        "The name of this node, which is shown in logs and metrics. If empty, the host name is "
+        "used.",
         .verify = verify_id, .accepts = "up to 64 letters, digits, dots, dashes and underscores",
         .if_empty = default_id),
 
     CONFIG_ROW("server", "enabled", BOOL, server.enabled, "true", 0, 0,
         "Whether the node serves clients. If false, only the health and metrics ports are open."),
     CONFIG_ROW("server", "bind", STR, server.bind, "localhost", 0, 1024,
-        "The addresses to listen on, separated by commas. localhost means 127.0.0.1 and ::1, and * means every address.",
+        "The addresses to listen on, separated by commas. localhost means 127.0.0.1 and ::1, "
+        "and * means every address.",
         .verify = config_verify_bind, .accepts = CONFIG_ACCEPTS_BIND, .redis = "bind",
         .get = get_bind),
     CONFIG_ROW("server", "port", U32, server.port, "7654", 0, 65535,
@@ -325,20 +327,24 @@ static const struct config_row defs[] = {
         "Whether clients on other machines may connect without a password.",
         .redis = "protected-mode", .get = get_protected),
     CONFIG_ROW("server", "requirepass", STR, server.requirepass, "", 0, 512,
-        "The password of the default user, or sha256: followed by its hash. If empty, no password is required. Use requirepass_file to read the password from a file.",
+        "The password of the default user, or sha256: followed by its hash. If empty, no "
+        "password is required. Use requirepass_file to read the password from a file.",
         .secret = true, .spell = encode_password, .apply = apply_password, .redis = "requirepass"),
     CONFIG_ROW("server", "persistence_enabled", BOOL, server.persistence_enabled, "false", 0, 0,
-        "Whether the data is stored on disk, in persistence.dir. If false, it is kept only in memory.",
+        "Whether the data is stored on disk, in persistence.dir. If false, it is kept only in "
+        "memory.",
         .redis = "appendonly", .get = config_get_plain),
     CONFIG_ROW("server", "databases", U32, server.databases, "16", 0, 0,
         "The number of databases that SELECT can choose from. It is always 16.",
         .verify = verify_databases, .accepts = "16", .redis = "databases"),
     CONFIG_ROW("server", "max_clients", U32, server.max_clients, "10000", 1, 1000000,
-        "The maximum number of client connections. A further connection gets an error and is closed.",
+        "The maximum number of client connections. A further connection gets an error and is "
+        "closed.",
         .apply = server_apply_max_clients, .redis = "maxclients"),
     CONFIG_ROW("server", "query_buffer_max", SIZE, server.query_buffer_max_bytes, "1GiB",
         MIB_BYTES, TIB_BYTES,
-        "The maximum size of the input that one client has sent and that has not been executed yet. A client that exceeds it is disconnected.",
+        "The maximum size of the input that one client has sent and that has not been executed "
+        "yet. A client that exceeds it is disconnected.",
         .apply = server_apply_limits, .redis = "client-query-buffer-limit"),
     CONFIG_ROW("server", "bulk_max", SIZE, server.bulk_max_bytes, "512MiB", MIB_BYTES,
         512 * MIB_BYTES,
@@ -353,49 +359,60 @@ static const struct config_row defs[] = {
         .apply = server_apply_limits),
     CONFIG_ROW("server", "output_buffer_max", SIZE, server.output_buffer_max_bytes, "1GiB",
         MIB_BYTES, TIB_BYTES,
-        "The maximum size of the unsent replies for one client. A client that reads too slowly and exceeds it is disconnected.",
+        "The maximum size of the unsent replies for one client. A client that reads too slowly "
+        "and exceeds it is disconnected.",
         .apply = server_apply_limits, .redis = "client-output-buffer-limit",
         .get = get_output_limit, .set = set_output_limit),
     CONFIG_ROW("server", "idle_timeout", MS, server.idle_timeout_ms, "0", 0, 30 * DAY_MS,
         "A client that has sent nothing for this long is disconnected. 0 disables the timeout.",
         .apply = server_apply_limits, .redis = "timeout", .get = get_seconds, .set = set_seconds),
     CONFIG_ROW("server", "turn_max", MS, server.turn_max_ms, "50ms", 0, MINUTE_MS,
-        "After a push, clients blocked on that key (BLPOP, XREAD) are served first. Other commands on the key wait at most this long. 0 disables this priority.",
+        "After a push, clients blocked on that key (BLPOP, XREAD) are served first. Other "
+        "commands on the key wait at most this long. 0 disables this priority.",
         .apply = server_apply_limits),
     CONFIG_ROW("server", "turn_grace", MS, server.turn_grace_ms, "1s", 100, MINUTE_MS,
-        "In a cluster, blocked clients are served in their order of arrival. If the first one is connected to another node and does not respond within this time, it is skipped.",
+        "In a cluster, blocked clients are served in their order of arrival. If the first one "
+        "is connected to another node and does not respond within this time, it is skipped.",
         .apply = server_apply_limits),
     CONFIG_ROW("server", "tcp_keepalive", MS, server.tcp_keepalive_ms, "300s", 0, DAY_MS,
-        "TCP keepalive probes are sent after a connection has been idle for this long, to detect dead peers. 0 disables the probes.",
+        "TCP keepalive probes are sent after a connection has been idle for this long, to "
+        "detect dead peers. 0 disables the probes.",
         .apply = server_apply_limits, .redis = "tcp-keepalive", .get = get_seconds,
         .set = set_seconds),
     CONFIG_ROW("server", "backlog", U32, server.backlog, "511", 1, 65535,
         "The maximum number of connections that the kernel queues until the node accepts them.",
         .redis = "tcp-backlog"),
     CONFIG_ROW("server", "login_timeout", MS, server.login_timeout_ms, "30s", 0, DAY_MS,
-        "A connection that must authenticate is closed if it has not done so within this time. 0 disables the timeout.",
+        "A connection that must authenticate is closed if it has not done so within this time. "
+        "0 disables the timeout.",
         .apply = server_apply_limits),
     CONFIG_ROW("server", "admin_socket", STR, server.admin_socket, "", 0, 107,
-        "The path of a Unix socket that accepts commands and health requests. If empty, no socket is created."),
+        "The path of a Unix socket that accepts commands and health requests. If empty, no "
+        "socket is created."),
     CONFIG_ROW("server", "admin_socket_access", CHOICE, server.admin_socket_access, "owner", 0, 0,
         "The users that may connect to admin_socket: owner (file mode 0600) or group (0660).",
         .option.choices = access_choices),
     CONFIG_ROW("server", "admin_socket_only", BOOL, server.admin_socket_only, "false", 0, 0,
         "Whether administrative commands (@admin) are accepted only on admin_socket."),
     CONFIG_ROW("server", "confine", BOOL, server.confine, "true", 0, 0,
-        "Whether the process, including its plugins, runs in a sandbox. The sandbox drops unneeded Linux capabilities and blocks unneeded system calls with seccomp."),
+        "Whether the process, including its plugins, runs in a sandbox. The sandbox drops "
+        "unneeded Linux capabilities and blocks unneeded system calls with seccomp."),
 
     CONFIG_ROW("storage", "backend", STR, storage.backend, "memory", 0, OPTION_KEY_MAX - 1,
-        "The storage plugin (such as file or lmdb) that holds the values that do not fit in memory. With memory, no storage plugin is used."),
+        "The storage plugin (such as file or lmdb) that holds the values that do not fit in "
+        "memory. With memory, no storage plugin is used."),
     CONFIG_ROW("storage", "max_stored", SIZE, storage.max_stored_bytes, "10GiB", 8 * MIB_BYTES,
         1024 * TIB_BYTES,
         "The maximum disk space that the storage backend may use."),
     CONFIG_ROW("storage", "readers", U32, storage.readers, "4", 1, TIER_READERS_MAX,
-        "The number of threads that read from the storage backend. Set it to the number of reads that the disk can serve in parallel."),
+        "The number of threads that read from the storage backend. Set it to the number of "
+        "reads that the disk can serve in parallel."),
     CONFIG_ROW("storage", "timeout", MS, storage.timeout_ms, "5s", 10, MINUTE_MS,
-        "A command that has waited this long for a value from the storage backend fails with -IOERR."),
+        "A command that has waited this long for a value from the storage backend fails with "
+        "-IOERR."),
     CONFIG_ROW("storage", "save_within", MS, storage.save_within_ms, "10s", 0, 60 * MINUTE_MS,
-        "At shutdown, a node without persistence spends at most this long saving its values to the storage backend, so that it has them after a restart. With 0, it restarts empty."),
+        "At shutdown, a node without persistence spends at most this long saving its values to "
+        "the storage backend, so that it has them after a restart. With 0, it restarts empty."),
     CONFIG_ROW("storage", "max_memory", SIZE, storage.max_memory_bytes, "1GiB", 0,
         1024 * TIB_BYTES,
         "The memory limit for stored items, including the allocator's overhead. 0 means no limit.",
@@ -404,13 +421,16 @@ static const struct config_row defs[] = {
         "The maximum number of stored items. 0 means no limit.",
         .apply = apply_store_limits),
     CONFIG_ROW("storage", "rss_max", SIZE, storage.rss_max_bytes, "0", 0, 1024 * TIB_BYTES,
-        "Writes are refused while the resident memory (RSS) of the process exceeds this size. 0 means no limit.",
+        "Writes are refused while the resident memory (RSS) of the process exceeds this size. 0 "
+        "means no limit.",
         .apply = config_read_on_use),
     CONFIG_ROW("storage", "partitions", U32, storage.partitions, "16", 1, 256,
-        "The number of partitions of the keyspace, each with its own lock. It must be a power of two.",
+        "The number of partitions of the keyspace, each with its own lock. It must be a power "
+        "of two.",
         .verify = config_verify_power_of_two, .accepts = CONFIG_ACCEPTS_POWER_OF_TWO),
     CONFIG_ROW("storage", "compress", CHOICE, storage.compress, "none", 0, 0,
-        "The compression of stored values: none or lz4. A value is stored compressed only if that makes it smaller.",
+        "The compression of stored values: none or lz4. A value is stored compressed only if "
+        "that makes it smaller.",
         .option.choices = compress_choices, .apply = apply_compression),
     CONFIG_ROW("storage", "compress_min", SIZE, storage.compress_min_bytes, "1KiB", 64,
         512 * MIB_BYTES,
@@ -418,16 +438,20 @@ static const struct config_row defs[] = {
         .apply = apply_compression),
     CONFIG_ROW("storage", "inline_max", SIZE, storage.inline_max_bytes, "16KiB", KIB_BYTES,
         31 * KIB_BYTES,
-        "Values up to this size are stored next to their key. Larger values are allocated separately, and are sent to clients without being copied."),
+        "Values up to this size are stored next to their key. Larger values are allocated "
+        "separately, and are sent to clients without being copied."),
     CONFIG_ROW("storage", "track_access", BOOL, storage.track_access, "false", 0, 0,
-        "Whether the time and frequency of access are recorded for each key, for OBJECT IDLETIME and OBJECT FREQ. This costs 4 bytes per key."),
+        "Whether the time and frequency of access are recorded for each key, for OBJECT "
+        "IDLETIME and OBJECT FREQ. This costs 4 bytes per key."),
     CONFIG_ROW("storage", "expire_interval", MS, storage.expire_interval_ms, "100ms", 10,
         MINUTE_MS,
         "The interval of the background search for expired keys.",
         .apply = apply_expire_interval, .redis = "hz", .get = get_hz),
 
     CONFIG_ROW("eviction", "policy", STR, eviction.policy, "wtinylfu", 0, CONFIG_POLICY_BYTES - 1,
-        "The eviction plugin that chooses the keys to evict at the memory limit. With none, nothing is evicted and writes fail. With volatile-NAME, only keys with a TTL are evicted. Redis' policy names are accepted too.",
+        "The eviction plugin that chooses the keys to evict at the memory limit. With none, "
+        "nothing is evicted and writes fail. With volatile-NAME, only keys with a TTL are "
+        "evicted. Redis' policy names are accepted too.",
         .apply = plugins_apply_policy, .redis = "maxmemory-policy", .get = get_policy,
         .set = set_policy),
 
@@ -436,24 +460,32 @@ static const struct config_row defs[] = {
         .apply = plugins_apply_node_wide),
 
     CONFIG_ROW("exporter", "plugins", STR, exporter.plugins, "prometheus", 0, 400,
-        "The exporter plugins that publish the metrics, separated by commas. If empty, no metrics are published.",
+        "The exporter plugins that publish the metrics, separated by commas. If empty, no "
+        "metrics are published.",
         .apply = plugins_apply_node_wide),
 
     CONFIG_ROW("plugins", "path", STR, plugins.path, "", 0, 2048,
-        "The directories that are searched for plugins, separated by colons. If empty, plugins/ next to the executable is used, or else the installation directory.",
+        "The directories that are searched for plugins, separated by colons. If empty, plugins/ "
+        "next to the executable is used, or else the installation directory.",
         .if_empty = plugin_file_default_path),
     CONFIG_ROW("plugins", "disable", STR, plugins.disable, "", 0, 1024,
-        "The bundled plugins that are not loaded, separated by commas, for example lua, tls, cluster."),
+        "The bundled plugins that are not loaded, separated by commas, for example lua, tls, "
+        "cluster."),
     CONFIG_ROW("plugins", "optional_variables", STR, plugins.optional_variables, "", 0, 1024,
-        "The environment variables, separated by commas, that are ignored instead of refused if their plugin is disabled. This is meant for the defaults of a container image."),
+        "The environment variables, separated by commas, that are ignored instead of refused if "
+        "their plugin is disabled. This is meant for the defaults of a container image."),
     CONFIG_ROW("plugins", "load", STR, plugins.load, "", 0, 2048,
-        "Additional plugin files to load, separated by commas. Each is a path, or a name that is searched for in plugins.path."),
+        "Additional plugin files to load, separated by commas. Each is a path, or a name that "
+        "is searched for in plugins.path."),
     CONFIG_ROW("plugins", "commands", STR, plugins.commands, "", 0, 1024,
-        "The plugins that add commands and data types, separated by commas. A cluster uses a plugin only if all of its nodes have it."),
+        "The plugins that add commands and data types, separated by commas. A cluster uses a "
+        "plugin only if all of its nodes have it."),
     CONFIG_ROW("plugins", "watchdog", MS, plugins.watchdog_ms, "10s", 0, DAY_MS,
-        "The node exits if one call into a plugin has used this much CPU time. 0 disables the limit."),
+        "The node exits if one call into a plugin has used this much CPU time. 0 disables the "
+        "limit."),
     CONFIG_ROW("plugins", "slow", MS, plugins.slow_ms, "5ms", 0, DAY_MS,
-        "A call into a plugin that uses more CPU time than this is counted and logged. 0 disables the check."),
+        "A call into a plugin that uses more CPU time than this is counted and logged. 0 "
+        "disables the check."),
 
     CONFIG_ROW("log", "level", CHOICE, log.level, "info", 0, 0,
         "The lowest severity that is logged: debug, info, warn or error.",
@@ -463,11 +495,13 @@ static const struct config_row defs[] = {
         "The format of log lines: text or json.",
         .option.choices = format_choices, .apply = server_apply_log),
     CONFIG_ROW("log", "file", STR, log.file, "", 0, 2048,
-        "The file that log lines are appended to. It is reopened on SIGHUP. If empty, the log goes to standard error.",
+        "The file that log lines are appended to. It is reopened on SIGHUP. If empty, the log "
+        "goes to standard error.",
         .apply = server_apply_log, .redis = "logfile"),
 
     CONFIG_ROW("shutdown", "drain", MS, shutdown.drain_ms, "200ms", 0, 10 * MINUTE_MS,
-        "At shutdown, the node waits at most this long for outstanding replies to be sent before it closes the client connections.",
+        "At shutdown, the node waits at most this long for outstanding replies to be sent "
+        "before it closes the client connections.",
         .apply = config_read_on_use),
     {0},
 };

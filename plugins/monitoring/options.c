@@ -57,14 +57,16 @@ static int set_microseconds(const char *value, struct config_translation *ret, s
 /* clang-format off */
 static const struct config_row defs[] = {
     CONFIG_ROW("server", "slowlog_threshold", US, slowlog_threshold_us, "10ms", 0, 0,
-        "Commands that take at least this long are recorded in the slow log (SLOWLOG). 0 records all commands, and off records none.",
+        "Commands that take at least this long are recorded in the slow log (SLOWLOG). 0 "
+        "records all commands, and off records none.",
         .apply = observe_apply_thresholds, .redis = "slowlog-log-slower-than",
         .set = set_microseconds),
     CONFIG_ROW("server", "slowlog_len", U32, slowlog_len, "128", 0, 100000,
         "The maximum number of entries in the slow log.",
         .apply = observe_apply_thresholds, .redis = "slowlog-max-len"),
     CONFIG_ROW("server", "latency_threshold", MS, latency_threshold_ms, "0", 0, DAY_MS,
-        "Events that take at least this long are recorded by the latency monitor (LATENCY). 0 disables the monitor.",
+        "Events that take at least this long are recorded by the latency monitor (LATENCY). 0 "
+        "disables the monitor.",
         .apply = observe_apply_thresholds, .redis = "latency-monitor-threshold"),
 
     CONFIG_ROW("health", "port", U32, health.port, "8080", 0, 65535,
