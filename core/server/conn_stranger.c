@@ -1,4 +1,4 @@
-/* conn_stranger.c - see conn_stranger.h. */
+/* This file enforces the limits on unauthenticated connections (see conn_unauth.h). */
 #include "core/server/conn_stranger.h"
 
 #include <string.h>
@@ -8,7 +8,8 @@
 #include "core/server/conn_filter.h"
 #include "core/server/conn_requests.h"
 
-#define BYTES_PER_COMMAND 4096u /* empty lines are no commands, but work all the same */
+/* Input is counted by size too, because empty lines cause work without being commands. */
+#define BYTES_PER_COMMAND 4096u
 
 void stranger_add(struct conn *conn)
 {
@@ -44,10 +45,11 @@ void stranger_weigh(struct conn *conn, size_t input_bytes)
     size_t share_bytes = STRANGER_BYTES_MAX / METRIC_READ(conn->loop->server->n_loops);
 
     conn->stranger.served = true;
-    if (conn->session.authenticated) return; /* no password is set: a client's limits hold */
+    /* No password is required, so the ordinary client limits apply. */
+    if (conn->session.authenticated) return;
     conn->stranger.n_commands += (uint16_t)(input_bytes / BYTES_PER_COMMAND);
     if (conn->closing == CONN_OPEN && conn->stranger.n_commands >= STRANGER_COMMANDS_MAX) {
-        conn_close(conn, "it sends much, and no password");
+        conn_close(conn, "too much input before authentication");
         return;
     }
     all->held_bytes -= conn->stranger.held_bytes;
@@ -55,13 +57,13 @@ void stranger_weigh(struct conn *conn, size_t input_bytes)
         (uint32_t)(conn->pending_bytes + conn->output_bytes + requests_bytes(conn));
     all->held_bytes += conn->stranger.held_bytes;
     if (all->held_bytes <= share_bytes) return;
-    /* Down to a half, so that the walk is rare. */
+    /* Close connections until half of the quota is free, so that this scan is rare. */
     for (struct conn *next = TAILQ_FIRST(&all->list); all->held_bytes > share_bytes / 2;) {
         struct conn *old = next;
 
         next = TAILQ_NEXT(old, stranger.link);
         if (old->stranger.held_bytes > 0)
-            conn_close(old, "connections without the password hold too much memory");
+            conn_close(old, "unauthenticated connections exceeded their memory limit");
     }
 }
 
@@ -71,26 +73,26 @@ void stranger_sweep(struct conn *conn)
 
     if (!conn->session.authenticated && timeout_ms != 0 &&
         conn->loop->now_ms > conn->created_ms + timeout_ms)
-        conn_close(conn, "it has not logged in within server.login_timeout");
+        conn_close(conn, "not authenticated within server.login_timeout");
 }
 
-static bool stranger_is_unheard(const struct conn *conn)
+static bool has_unread_first_input(const struct conn *conn)
 {
     int n = 0;
 
     return !conn->stranger.served && ioctl(conn->fd, FIONREAD, &n) == 0 && n > 0;
 }
 
-bool stranger_displace(struct loop *loop, const char *last_words)
+bool stranger_displace(struct loop *loop, const char *message)
 {
     struct conn *conn = TAILQ_FIRST(&loop->strangers.list);
 
-    while (conn != NULL && stranger_is_unheard(conn)) conn = TAILQ_NEXT(conn, stranger.link);
+    while (conn != NULL && has_unread_first_input(conn)) conn = TAILQ_NEXT(conn, stranger.link);
     if (conn == NULL) return false;
-    if (conn->filter != NULL) filter_of(conn)->try_send(conn, slice_of_text(last_words));
+    if (conn->filter != NULL) filter_of(conn)->try_send(conn, slice_of_text(message));
     else if (conn->output == NULL)
-        (void)send(conn->fd, last_words, strlen(last_words), MSG_NOSIGNAL | MSG_DONTWAIT);
-    conn_close(conn, "it has run no command, and its place is needed");
+        (void)send(conn->fd, message, strlen(message), MSG_NOSIGNAL | MSG_DONTWAIT);
+    conn_close(conn, "server.max_clients was reached, and it had not run an authenticated command");
     return true;
 }
 

@@ -1,4 +1,4 @@
-/* conn_turn.c - see conn_turn.h. */
+/* This file makes a connection's commands yield to blocked clients (see conn_priority.h). */
 #include "core/server/conn_turn.h"
 
 #include "core/base/mem.h"
@@ -8,22 +8,25 @@
 
 struct announcement {
     struct announcement *next;
-    const struct promise *request; /* NULL: it is being proposed */
+    /* The request of the write, or NULL while it is being proposed. */
+    const struct promise *request;
     struct partition *partition;
     struct watch *watch;
 };
 
 struct turn_client {
     struct conn *conn;
-    LIST_ENTRY(turn_client) link; /* in loop->yielding, while it yields */
+    /* The link in loop->yielding, used while the connection yields. */
+    LIST_ENTRY(turn_client) link;
     struct waiter waiter;
     uv_timer_t timer;
-    bool yields, woken; /* the latter is atomic */
+    bool yields, woken; /* woken is accessed atomically. */
     struct announcement *first, **last;
-    struct announcement **fresh; /* from here on they have no request yet; NULL: all have */
+    /* The first announcement that has no request yet, or NULL if all have one. */
+    struct announcement **fresh;
 };
 
-static struct turn_client *turn_client_of(struct conn *conn)
+static struct turn_client *priority_client_of(struct conn *conn)
 {
     struct turn_client *c = conn->turn;
 
@@ -37,7 +40,7 @@ static struct turn_client *turn_client_of(struct conn *conn)
 
 /* ---- yielding -------------------------------------------------------------------------------- */
 
-static void on_turn_step(struct waiter *waiter)
+static void on_priority_progress(struct waiter *waiter)
 {
     struct turn_client *c = waiter->owner;
 
@@ -45,11 +48,11 @@ static void on_turn_step(struct waiter *waiter)
         uv_async_send(&c->conn->loop->wake);
 }
 
-static void on_turn_over(uv_timer_t *timer)
+static void on_priority_timeout(uv_timer_t *timer)
 {
     struct turn_client *c = timer->data;
 
-    on_turn_step(&c->waiter);
+    on_priority_progress(&c->waiter);
 }
 
 static void stop_yielding(struct turn_client *c)
@@ -68,22 +71,24 @@ static void stop_yielding(struct turn_client *c)
 bool turn_client_yield(struct conn *conn, struct partition *p, struct watch *watch)
 {
     struct loop *loop = conn->loop;
-    struct turn_client *c = turn_client_of(conn);
+    struct turn_client *c = priority_client_of(conn);
 
     if (c == NULL) return false;
-    if (c->yields) return true; /* a reply has let it look again before it was woken */
-    c->waiter = (struct waiter){.wake = on_turn_step, .owner = c};
+    /* A reply caused the command to be retried before the connection was woken. */
+    if (c->yields) return true;
+    c->waiter = (struct waiter){.wake = on_priority_progress, .owner = c};
     METRIC_SET(c->woken, false);
     uint64_t ms = turn_yield(&c->waiter, p, watch, METRIC_READ(loop->server->limits.turn_max_ms));
 
     if (ms == 0) return false;
-    uv_timer_start(&c->timer, on_turn_over, ms, 0);
+    uv_timer_start(&c->timer, on_priority_timeout, ms, 0);
     LIST_INSERT_HEAD(&loop->yielding, c, link);
     c->yields = true;
     return true;
 }
 
-/* The newest is first in this list, and so comes last in that of the loop's turn. */
+/* loop->yielding has the newest connection first. Each connection is pushed onto the front of
+ * loop->ready, so the oldest is processed first. */
 bool turn_clients_run(struct loop *loop)
 {
     bool any = false;
@@ -103,7 +108,7 @@ bool turn_clients_run(struct loop *loop)
 static void announce_key(void *conn, const struct store_key *key)
 {
     struct watch *watch = turn_announce(key);
-    struct turn_client *c = watch != NULL ? turn_client_of(conn) : NULL;
+    struct turn_client *c = watch != NULL ? priority_client_of(conn) : NULL;
     struct announcement *a = c != NULL ? mem_alloc(MEM_CONN, sizeof *a) : NULL;
 
     if (a == NULL) {
@@ -150,9 +155,9 @@ void turn_client_answered(struct conn *conn, const struct promise *request)
     while (c->first != NULL && c->first->request == request) withdraw(c, &c->first);
 }
 
-/* ---- the end --------------------------------------------------------------------------------- */
+/* ---- closing --------------------------------------------------------------------------------- */
 
-static void on_turn_client_closed(uv_handle_t *timer) { mem_free(MEM_CONN, timer->data); }
+static void on_priority_client_closed(uv_handle_t *timer) { mem_free(MEM_CONN, timer->data); }
 
 void turn_client_end(struct conn *conn)
 {
@@ -162,5 +167,5 @@ void turn_client_end(struct conn *conn)
     stop_yielding(c);
     while (c->first != NULL) withdraw(c, &c->first);
     conn->turn = NULL;
-    uv_close((uv_handle_t *)&c->timer, on_turn_client_closed);
+    uv_close((uv_handle_t *)&c->timer, on_priority_client_closed);
 }

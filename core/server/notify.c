@@ -1,4 +1,4 @@
-/* notify.c - see notify.h. */
+/* This file sends state notifications to systemd (see notify.h). */
 #include "core/server/notify.h"
 
 #include <errno.h>
@@ -12,7 +12,8 @@
 
 #define WAIT_S 1
 
-/* "/path", or "@name" for a name that is in no folder: it begins with a zero byte. */
+/* manager_address() parses "/path", or "@name" for an abstract socket, which has an address that
+ * starts with a zero byte. It returns the address length, or 0 if the text is invalid. */
 static socklen_t manager_address(const char *text, struct sockaddr_un *ret)
 {
     size_t n = strlen(text);
@@ -37,7 +38,8 @@ int notify_send(const char *lines, struct error *error)
     n_to = manager_address(where, &to);
     if (n_to == 0)
         return error_set(error, LOOM_E_IO,
-                         "NOTIFY_SOCKET is %.100s: expected /path or @name of a socket", where);
+                         "invalid NOTIFY_SOCKET %.100s: expected /path or @name of a socket",
+                         where);
     fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
     if (fd >= 0) {
         setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &wait, sizeof wait);
@@ -46,6 +48,7 @@ int notify_send(const char *lines, struct error *error)
     code = errno;
     if (fd >= 0) close(fd);
     if (n >= 0) return 0;
-    return error_set(error, LOOM_E_IO, "the service manager at NOTIFY_SOCKET=%.100s: %s", where,
+    return error_set(error, LOOM_E_IO,
+                     "cannot notify the service manager at NOTIFY_SOCKET=%.100s: %s", where,
                      strerror(code));
 }

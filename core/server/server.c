@@ -1,4 +1,5 @@
-/* server.c - putting the node together and taking it apart; see server.h. */
+/* This file opens and closes the components of a node, and applies changes of the server's settings
+ * (see server.h). */
 #include "core/server/server.h"
 
 #include <inttypes.h>
@@ -55,15 +56,18 @@ int server_apply_limits(struct server *server, struct error *error)
     return 0;
 }
 
-/* Descriptors of the node itself, beside two for each group: its file of a snapshot that is
- * written, and the log where a member reads it. */
+/* The number of file descriptors reserved for the node itself. Two more are reserved per Raft
+ * group: one for a snapshot that is being written, and one for reading the WAL on behalf of another
+ * member. */
 #define FILES_OWN 256
 
-/* clients_max - as many as are wanted, or as leave the node itself enough descriptors: it must not
- * run out of them for a crowd's sake.  Raises the limit as far as that goes. */
+/* clients_max() returns the number of clients to allow. That is `wanted`, or fewer if the node
+ * would otherwise run out of descriptors for its own files. It first raises the limit on open files
+ * as far as is needed and permitted, and stores that limit in *ret_files. */
 static uint32_t clients_max(const struct server *server, uint32_t wanted, uint64_t *ret_files)
 {
-    /* Its folder may have more groups than cluster.groups says, but not more than partitions. */
+    /* The data directory may have more Raft groups than cluster.groups, but never more groups than
+     * partitions. */
     rlim_t own = FILES_OWN + 2 * server->config->storage.partitions, files = wanted + own;
     struct rlimit limit;
 
@@ -89,8 +93,8 @@ static void open_clients_max(struct server *server)
     METRIC_SET(server->limits.max_clients, most);
     if (most < wanted)
         LOG_WARN("server",
-                 "the limit on open files is %" PRIu64 ": %u clients at once, not %u "
-                 "(server.max_clients)",
+                 "cannot allow server.max_clients connections: the limit on open files is %" PRIu64
+                 ", which allows %u clients instead of %u. Raise the limit (ulimit -n)",
                  files, most, wanted);
 }
 
@@ -101,10 +105,11 @@ int server_apply_max_clients(struct server *server, struct error *error)
     uint32_t most = clients_max(server, wanted, &files);
 
     if (most < wanted)
-        return error_set(error, LOOM_E_LIMIT,
-                         "the limit on open files is %" PRIu64 ", which allows %u clients: raise "
-                         "it (ulimit -n), or ask for no more",
-                         files, most);
+        return error_set(
+            error, LOOM_E_LIMIT,
+            "the limit on open files is %" PRIu64
+            ", which allows only %u clients. Raise the limit (ulimit -n), or choose a lower value",
+            files, most);
     METRIC_SET(server->limits.max_clients, wanted);
     return 0;
 }
@@ -166,8 +171,9 @@ int server_register_commands(struct error *error)
 {
     static const struct command *const tables[] = {command_rows_blocking, command_rows_transaction};
 
-    if (command_count() > 0) return 0; /* a second server in one process: tests */
-    if (bundled_load("", error) != 0) return error->code; /* if no configuration has done it */
+    if (command_count() > 0) return 0; /* Tests run several servers in one process. */
+    /* Load the bundled plugins, unless loading a configuration has already done so. */
+    if (bundled_load("", error) != 0) return error->code;
     modules_collect();
     int rc = 0;
 
@@ -180,10 +186,13 @@ int server_register_commands(struct error *error)
         for (size_t i = 0; rc == 0 && module->commands != NULL && module->commands[i] != NULL; i++)
             rc = command_register(module->commands[i]);
     if (rc == LOOM_E_UNSUPPORTED) return error_set(error, LOOM_E_CONFIG, SCRIPT_HOST_MISSING);
-    return rc ? error_set(error, rc, "a command is registered twice, or there are too many") : 0;
+    return rc ? error_set(error, rc,
+                          "cannot register the built-in commands: duplicate name, or the command "
+                          "table is full")
+              : 0;
 }
 
-static void name_run(struct server *server)
+static void generate_run_id(struct server *server)
 {
     uint8_t bytes[20];
 
@@ -199,18 +208,21 @@ int server_open(struct server *server, struct config *config, struct error *erro
     server->config = config;
     server->started_ms = clock_unix_ms();
     clock_steady_init(&server->clocks[0], server->started_ms, uv_hrtime() / 1000000, 0);
-    name_run(server);
+    generate_run_id(server);
     server_apply_limits(server, NULL);
     open_clients_max(server);
     rc = uv_loop_init(&server->uv);
-    if (rc != 0) return error_set(error, LOOM_E_IO, "no event loop: %s", uv_strerror(rc));
+    if (rc != 0)
+        return error_set(error, LOOM_E_IO, "cannot create the event loop of the control thread: %s",
+                         uv_strerror(rc));
     rc = server_register_commands(error);
     if (rc == 0) rc = plugins_open(server, error);
     if (rc == 0) rc = open_store(server, error);
     if (rc == 0) rc = modules_create(server, error);
     if (rc == 0) rc = modules_start(server, MODULE_PREPARE, error);
-    LOOM_ASSERT(rc != 0 || server->logins != NULL); /* no program is without its users */
-    /* The ports before the threads: a port that is taken should be known at once. */
+    /* The ACL plugin is always loaded, and it has set logins. */
+    LOOM_ASSERT(rc != 0 || server->logins != NULL);
+    /* Open the ports before starting the threads, so that a port in use is reported early. */
     if (rc == 0) rc = listeners_open(server, &server->listeners, error);
     if (rc == 0) rc = modules_start(server, MODULE_OPEN, error);
     if (rc == 0) rc = start_loops(server, error);
@@ -236,14 +248,16 @@ void server_close(struct server *server)
     if (server->rss_guard.data != NULL) uv_close((uv_handle_t *)&server->rss_guard, NULL);
     plugins_stop(server);
     modules_stop(server, MODULE_DETACH);
-    /* The log's thread wakes loops, and loops wake each other: none goes before all have ended. */
+    /* The WAL thread wakes the loops, and the loops wake each other. No loop is therefore freed
+     * until all of these threads have ended. */
     for (uint32_t i = 0; i < server->n_loops; i++) loop_join(server->loops[i]);
     modules_stop(server, MODULE_HALT);
     for (uint32_t i = 0; i < server->n_loops; i++) loop_release(server->loops[i]);
     server->n_loops = 0;
     modules_stop(server, MODULE_CLOSE);
     shutdown_safe();
-    while (uv_run(&server->uv, UV_RUN_NOWAIT) != 0) continue; /* handles that are closing */
+    /* Let libuv finish closing the handles. */
+    while (uv_run(&server->uv, UV_RUN_NOWAIT) != 0) continue;
     modules_free(server);
     store_close(server->store);
     plugins_close(server);

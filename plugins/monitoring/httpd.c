@@ -1,14 +1,13 @@
-/* httpd.c - see httpd.h.
+/* This file implements the HTTP server (see httpd.h). A client goes through these states:
  *
  *   READING --request, or 408--> WRITING --all sent--> LINGERING --the client has closed--> closed
  *
- * Each state has a deadline, which a byte now and then does not renew.  The answer is followed by a
- * half-close, and what the client still sends is dropped: closing with bytes unread would reset the
- * connection and could take the answer away from the client.
+ * Each state has a fixed deadline, which partial progress does not extend. After the response the
+ * server half-closes the connection and discards further input. Closing a socket with unread input
+ * would reset the connection, and the client could lose the response.
  *
- * Sockets are only polled by libuv, so nothing is in flight when one is closed.  Each object begins
- * with its one handle, and is freed when that has closed.
- */
+ * libuv only polls the sockets, so no operation is in progress when a socket is closed. Each object
+ * has its libuv handle as its first member, and is freed when that handle has closed. */
 #include "plugins/monitoring/httpd.h"
 
 #include <netinet/tcp.h>
@@ -23,14 +22,18 @@
 #include "core/server/listen.h"
 #include "plugins/tls/api.h"
 
-#define BACKLOG 4096                 /* a connection that finds the queue full loses a second */
-#define INPUT_MAX_BYTES (256u << 10) /* of one connection, dropped ones included */
-#define SEAL_BYTES 65536u
+/* The backlog is large, because a client that finds it full retries only after a second. */
+#define BACKLOG 4096
+/* The maximum input per connection, including discarded bytes. */
+#define INPUT_MAX_BYTES (256u << 10)
+#define TLS_CHUNK_BYTES 65536u
 #define SWEEP_MS 50
-#define HANDSHAKES_NS UINT64_C(20000000) /* from sweep to sweep: this thread accepts clients, too */
-#define CROWD_CLIENTS 8
-#define TRIP_NS UINT64_C(1000000000)
-#define SHARED_NS UINT64_C(100000000)
+/* The time budget for TLS handshakes between two sweeps. It is limited because this thread also
+ * accepts the cache's clients. */
+#define HANDSHAKES_NS UINT64_C(20000000)
+#define BUSY_CLIENTS 8
+#define ROUND_TRIP_NS UINT64_C(1000000000)
+#define CACHE_NS UINT64_C(100000000)
 
 enum client_state { CLIENT_READING, CLIENT_WRITING, CLIENT_LINGERING };
 
@@ -38,52 +41,61 @@ struct httpd_client {
     uv_poll_t poll;
     int fd;
     struct httpd_listener *listener;
-    uint32_t slot; /* in the listener's clients */
+    uint32_t slot; /* The index in listener->clients. */
     enum client_state state;
-    uint64_t since_ns; /* in this state */
+    uint64_t since_ns; /* The time at which the client entered its state. */
     size_t in_bytes, sent_bytes;
-    struct tls_session *tls; /* NULL: plaintext, or not heard yet */
-    bool is_answered;        /* its ClientHello */
-    bool is_paused;          /* its ClientHello waits for the next sweep */
-    bool is_sealed;          /* the next piece of out is in its output */
+    /* The TLS session, or NULL for plaintext and before the first bytes arrive. */
+    struct tls_session *tls;
+    bool is_answered; /* True once the server has responded to the TLS ClientHello. */
+    /* True while the ClientHello waits for the handshake budget of the next sweep. */
+    bool is_paused;
+    bool is_sealed; /* True while the next chunk of out is encrypted but not completely sent. */
     struct reply out;
-    char in[HTTP_REQUEST_BYTES + 1]; /* one more, so that a request too large is seen */
+    /* The extra byte makes it possible to detect an oversized request. */
+    char in[HTTP_REQUEST_BYTES + 1];
 };
 
 struct httpd_listener {
     uv_poll_t poll;
     int fd;
     struct httpd *httpd;
-    uint32_t bit; /* 1 << its slot in the httpd */
+    uint32_t bit; /* The value 1 << i, where i is the index in httpd->listeners. */
     struct config_address address;
-    bool any; /* opened for "*", which is 0.0.0.0 without IPv6 */
+    /* True if the listener was opened for "*". Without IPv6 its address is then 0.0.0.0. */
+    bool any;
     uint32_t port, n_clients;
-    uint32_t n_burst; /* accepted in this turn of the loop; they may have left already */
+    /* The number of clients accepted in this event-loop iteration, including clients that have
+     * already closed. */
+    uint32_t n_burst;
     struct httpd_client *clients[HTTPD_CLIENTS_MAX];
 };
 
 struct httpd_page {
     struct httpd_page *next;
-    struct httpd_route route; /* its bind and path are not kept */
+    /* A copy of the route. Its bind and path pointers must not be used after httpd_serve(). */
+    struct httpd_route route;
     char path[HTTPD_PATH_MAX];
-    uint32_t listeners; /* their bits */
-    struct reply body;  /* the last rendering, kept only for a crowd */
+    uint32_t listeners; /* A mask with the bit of each listener that serves this page. */
+    struct reply body;  /* The last rendered body. It is cached only while the listener is busy. */
     int status;
     uint64_t shared_until_ns;
 };
 
 struct httpd {
-    uv_timer_t sweep; /* runs while there are clients, or a listener has paused */
+    /* This timer runs while there are clients, or while a listener is paused. */
+    uv_timer_t sweep;
     struct httpd_settings settings;
-    struct httpd_listener *listeners[HTTPD_LISTENERS_MAX]; /* NULL: free */
+    struct httpd_listener *listeners[HTTPD_LISTENERS_MAX]; /* A NULL element is a free slot. */
     struct httpd_page *pages;
     struct httpd_stats stats;
-    uint64_t handshakes_ns; /* since the last sweep */
+    uint64_t handshakes_ns; /* The time spent on TLS handshakes since the last sweep. */
 };
 
 static void httpd_free_handle(uv_handle_t *handle) { mem_free(MEM_OTHER, handle); }
 
-/* An object of that size whose handle polls fd.  NULL: no memory, and fd is closed. */
+/* httpd_adopt() allocates a zeroed object of this size that begins with a poll handle for fd. On
+ * failure it closes fd and returns NULL. */
 static void *httpd_adopt(const struct httpd *httpd, int fd, size_t bytes)
 {
     uv_poll_t *poll = mem_zalloc(MEM_OTHER, bytes);
@@ -103,21 +115,23 @@ static struct httpd_page *page_find(const struct httpd_listener *listener, struc
     return NULL;
 }
 
-/* A crowd shares one rendering for a moment: the metrics take milliseconds, on the thread that also
- * accepts clients and answers probes.  false: there is no body to send. */
+/* page_render() renders the page into page->body, and returns false if that fails. While the
+ * listener has many clients, the body is cached briefly. Rendering the metrics takes milliseconds,
+ * and this thread must also accept clients and answer health probes. */
 static bool page_render(struct httpd_page *page, const struct httpd_listener *listener)
 {
     if (uv_hrtime() >= page->shared_until_ns) {
-        bool crowd = listener->n_clients >= CROWD_CLIENTS || listener->n_burst >= CROWD_CLIENTS;
+        bool is_busy = listener->n_clients >= BUSY_CLIENTS || listener->n_burst >= BUSY_CLIENTS;
         struct loom_sink sink = {reply_sink_write, &page->body};
 
         reply_begin(&page->body, 2, (size_t)listener->httpd->settings.body_max_bytes);
         SLOW_CALLBACK(page->status = page->route.body(page->route.arg, &sink));
-        page->shared_until_ns = crowd ? uv_hrtime() + SHARED_NS : 0;
+        page->shared_until_ns = is_busy ? uv_hrtime() + CACHE_NS : 0;
     }
     if (page->status >= 200 && page->status <= 599 && !page->body.failed) return true;
-    LOG_WARN("httpd", "%s could not be rendered: %s", page->path,
-             page->body.failed ? "no memory, or the body is too large" : "the exporter says so");
+    LOG_WARN("httpd", "cannot render HTTP page %s: %s", page->path,
+             page->body.failed ? "the body exceeded the size limit or the available memory"
+                               : "the exporter returned an error");
     return false;
 }
 
@@ -151,11 +165,13 @@ static void client_enter(struct httpd_client *client, enum client_state state)
                   client_on_ready);
 }
 
-/* As send(), of what is left of the answer.  With TLS a piece counts when all of it has left. */
+/* client_send() sends part of the remaining response, and has the same result as send(). With TLS,
+ * a chunk is counted only when all of it has been sent. */
 static ssize_t client_send(struct httpd_client *client)
 {
     const char *at = client->out.at + client->sent_bytes;
-    size_t left = client->out.bytes - client->sent_bytes, n = left < SEAL_BYTES ? left : SEAL_BYTES;
+    size_t left = client->out.bytes - client->sent_bytes,
+           n = left < TLS_CHUNK_BYTES ? left : TLS_CHUNK_BYTES;
 
     if (client->tls == NULL) return send(client->fd, at, left, MSG_NOSIGNAL);
     if (!client->is_sealed && tls_of(client)->write(client->tls, at, n)) {
@@ -167,7 +183,8 @@ static ssize_t client_send(struct httpd_client *client)
     return errno != 0 ? -1 : client->is_sealed ? 0 : (ssize_t)n;
 }
 
-/* This and the next ones return false when the client is to be closed. */
+/* client_write() and the following functions that return bool return false if the client must be
+ * closed. */
 static bool client_write(struct httpd_client *client)
 {
     ssize_t n = client_send(client);
@@ -180,7 +197,8 @@ static bool client_write(struct httpd_client *client)
     return shutdown(client->fd, SHUT_WR) == 0;
 }
 
-/* With the page if status is HTTP_OK, else with the status and its name. */
+/* client_answer() starts sending the response. If status is HTTP_OK, the body is the requested
+ * page. Otherwise the body is the status code and its reason phrase. */
 static bool client_answer(struct httpd_client *client, int status, struct http_request request)
 {
     struct httpd_page *page = status == HTTP_OK ? page_find(client->listener, request.path) : NULL;
@@ -207,7 +225,7 @@ static bool client_answer(struct httpd_client *client, int status, struct http_r
     return !client->out.failed && client_write(client);
 }
 
-static bool client_refuse(const struct httpd_client *client, const char *why)
+static bool client_refuse(const struct httpd_client *client, const char *reason)
 {
     struct sockaddr_storage from = {0};
     socklen_t bytes = sizeof from;
@@ -216,11 +234,11 @@ static bool client_refuse(const struct httpd_client *client, const char *why)
     if (getpeername(client->fd, (struct sockaddr *)&from, &bytes) == 0)
         uv_ip_name((struct sockaddr *)&from, text, sizeof text);
     tls_of(client)->refused(client->listener->httpd->settings.certificates, TLS_FOR_HTTP, text,
-                            why);
+                            reason);
     return false;
 }
 
-static bool client_read_sealed(struct httpd_client *client)
+static bool client_read_tls(struct httpd_client *client)
 {
     struct http_request request = {0};
     char input[TLS_RECORD_BYTES];
@@ -236,8 +254,8 @@ static bool client_read_sealed(struct httpd_client *client)
     tls_of(client)->feed(client->tls, slice_of(input, (size_t)n));
     n = tls_of(client)->read(client->tls, client->in + client->in_bytes,
                              sizeof client->in - client->in_bytes);
-    tls_of(client)->feed(client->tls,
-                         (struct slice){0}); /* what is left is beyond the largest request */
+    /* Discard any remaining input, because it exceeds the maximum request size. */
+    tls_of(client)->feed(client->tls, (struct slice){0});
     if (!was_established) httpd->handshakes_ns += uv_hrtime() - began_ns;
     client->is_answered |= tls_of(client)->output(client->tls).bytes > 0;
     if (tls_of(client)->send(client->tls, client->fd) != 0) return false;
@@ -245,7 +263,8 @@ static bool client_read_sealed(struct httpd_client *client)
         return client_refuse(client, tls_of(client)->failure(client->tls));
     if (!was_established && tls_of(client)->is_established(client->tls))
         tls_of(client)->accepted(httpd->settings.certificates, TLS_FOR_HTTP);
-    /* A handshake fits into a fresh socket's buffer. */
+    /* The handshake messages fit in the buffer of a new socket, so unsent output is treated as a
+     * failure. */
     if (n <= 0) return n == TLS_MORE && tls_of(client)->output(client->tls).bytes == 0;
     client->in_bytes += (size_t)n;
     int status = http_parse(slice_of(client->in, client->in_bytes), &request);
@@ -274,18 +293,19 @@ static bool client_read(struct httpd_client *client)
         tls_of(client) != NULL ? tls_of(client)->mode(certificates, TLS_FOR_HTTP) : TLS_OFF;
     char first[3];
 
-    if (client->state != CLIENT_READING) return client_read_plain(client); /* it is dropped */
-    if (client->tls != NULL) return client_read_sealed(client);
+    /* The input is discarded. */
+    if (client->state != CLIENT_READING) return client_read_plain(client);
+    if (client->tls != NULL) return client_read_tls(client);
     if (mode == TLS_OFF || client->in_bytes > 0) return client_read_plain(client);
     ssize_t n = recv(client->fd, first, sizeof first, MSG_PEEK);
 
     if (n <= 0) return n < 0 && (errno == EAGAIN || errno == EINTR);
     if (tls_of(client)->is_opening(slice_of(first, (size_t)n))) {
         client->tls = tls_of(client)->session(certificates, TLS_FOR_HTTP, TLS_ACCEPTS);
-        return client->tls != NULL && client_read_sealed(client);
+        return client->tls != NULL && client_read_tls(client);
     }
     if (mode == TLS_EITHER) return client_read_plain(client);
-    return client_refuse(client, "the client speaks no TLS, and this port nothing else");
+    return client_refuse(client, "the client did not use TLS, which this port requires");
 }
 
 static void client_on_ready(uv_poll_t *poll, int status, int events)
@@ -311,14 +331,17 @@ static void client_check_deadline(struct httpd_client *client, struct httpd *htt
     if (!half_open || !client_answer(client, 408, (struct http_request){0})) client_close(client);
 }
 
-/* A probe by TLS needs a second round trip, and must outlast a crowd that only connects. */
+/* client_rank_ns() ranks clients for closing at the client limit, lowest first. A client in a TLS
+ * handshake gets extra time. It needs a second round trip, and must survive a flood of clients that
+ * only connect. */
 static uint64_t client_rank_ns(const struct httpd_client *client)
 {
     return client->since_ns +
-           (client->state == CLIENT_READING && client->is_answered ? TRIP_NS : 0);
+           (client->state == CLIENT_READING && client->is_answered ? ROUND_TRIP_NS : 0);
 }
 
-/* Where places have run out, in that of the client that has been in its state for longest. */
+/* client_open() adds an accepted client. If the listener is full, it first closes the client that
+ * has been in its state for the longest time. */
 static void client_open(struct httpd_listener *listener, int fd)
 {
     struct httpd *httpd = listener->httpd;
@@ -339,7 +362,8 @@ static void client_open(struct httpd_listener *listener, int fd)
     listener->clients[client->slot] = client;
     httpd->stats.n_clients++;
     client_enter(client, CLIENT_READING);
-    /* Now: a queue of others may take its place before the loop comes back to it. */
+    /* Read immediately, because further accepted clients could displace this one before the loop
+     * polls it. */
     if (!client_read(client)) client_close(client);
 }
 
@@ -360,7 +384,8 @@ static void listener_on_ready(uv_poll_t *poll, int status, int events)
         if (fd >= 0) client_open(listener, fd);
     }
     listener->n_burst = 0;
-    /* Out of descriptors or memory: connections wait in the kernel until the next sweep. */
+    /* If descriptors or memory ran out, stop polling. New connections wait in the kernel until the
+     * next sweep. */
     if (fd < 0 && errno != EAGAIN && errno != ECONNABORTED) uv_poll_stop(poll);
     if (!uv_is_active((uv_handle_t *)sweep)) uv_timer_start(sweep, httpd_sweep, SWEEP_MS, SWEEP_MS);
 }
@@ -380,8 +405,9 @@ static void httpd_sweep(uv_timer_t *timer)
     if (httpd->stats.n_clients == 0) uv_timer_stop(timer);
 }
 
-/* The listener of an address, opened if there is none yet.  0 with *ret untouched: this machine has
- * no such loopback address, which is no failure as long as it has another one of the list. */
+/* listener_get() finds or opens the listener for an address. If this machine lacks the loopback
+ * address, it returns 0 and leaves *ret unchanged. The caller fails only if no address of its list
+ * is available. */
 static int listener_get(struct httpd *httpd, const struct config_address *address, uint32_t port,
                         struct httpd_listener **ret, struct error *error)
 {
@@ -400,20 +426,24 @@ static int listener_get(struct httpd *httpd, const struct config_address *addres
         }
     }
     if (slot < 0)
-        return error_set(error, LOOM_E_LIMIT, "more than %d HTTP listeners", HTTPD_LISTENERS_MAX);
+        return error_set(error, LOOM_E_LIMIT, "too many HTTP listeners: the limit is %d",
+                         HTTPD_LISTENERS_MAX);
     fd = listen_on(&bound, port, BACKLOG);
     if (fd < 0 && address->loopback && (errno == EADDRNOTAVAIL || errno == EAFNOSUPPORT)) return 0;
     if (fd < 0)
-        return error_set(error, LOOM_E_IO, "cannot listen on %s port %u: %s%s", bound.text, port,
-                         uv_strerror(-errno),
-                         errno == EADDRINUSE
-                             ? "; stop the other program, or choose another port (0: none)"
-                             : "");
-    /* The kernel keeps a connection until its first bytes have come, for a second: so a probe
-     * cannot lose its place between connecting and asking, however many others connect. */
+        return error_set(
+            error, LOOM_E_IO, "cannot listen on %s port %u: %s%s", bound.text, port,
+            uv_strerror(-errno),
+            errno == EADDRINUSE
+                ? ". Stop the other program, or choose another port (0 disables the listener)"
+                : "");
+    /* TCP_DEFER_ACCEPT makes the kernel hold a connection for up to a second, until its first bytes
+     * arrive. A health probe therefore cannot be displaced between connecting and sending its
+     * request, however many other clients connect. */
     setsockopt(fd, IPPROTO_TCP, TCP_DEFER_ACCEPT, &seconds, sizeof seconds);
     listener = httpd_adopt(httpd, fd, sizeof *listener);
-    if (listener == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for an HTTP listener");
+    if (listener == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot allocate memory for an HTTP listener");
     listener->fd = fd;
     listener->httpd = httpd;
     listener->bit = 1u << slot;
@@ -452,19 +482,22 @@ static int check_route(const struct httpd *httpd, const struct httpd_route *rout
 
     if (route->path[0] != '/' || n_path >= HTTPD_PATH_MAX || strpbrk(route->path, " ?#\r\n\t"))
         return error_set(error, LOOM_E_CONFIG,
-                         "the path \"%.40s\" cannot be served: expected /, then at most %d "
-                         "letters, no blanks, no ? and #",
+                         "invalid HTTP path \"%.40s\": expected / followed by at most %d "
+                         "characters, without whitespace, ? or #",
                          route->path, HTTPD_PATH_MAX - 2);
     if (strlen(route->content_type) > 128 || strpbrk(route->content_type, "\r\n"))
-        return error_set(error, LOOM_E_CONFIG, "the content type of %s is not acceptable",
-                         route->path);
+        return error_set(
+            error, LOOM_E_CONFIG,
+            "invalid content type for HTTP path %s: expected one line of at most 128 bytes",
+            route->path);
     if (route->port > 65535)
-        return error_set(error, LOOM_E_CONFIG, "there is no port %u", route->port);
+        return error_set(error, LOOM_E_CONFIG, "invalid HTTP port %u: the maximum is 65535",
+                         route->port);
     if (!httpd->settings.allow_open && config_is_remote(route->bind))
         return error_set(error, LOOM_E_CONFIG,
-                         "bind = %.100s would show %s port %u to other machines, and "
-                         "no password is set: set server.requirepass, or server.allow_open = "
-                         "true if that network is trusted",
+                         "refusing to serve HTTP to other machines without a password: bind = "
+                         "%.100s exposes %s on port %u. Set server.requirepass, or set "
+                         "server.allow_open = true if that network is trusted",
                          route->bind, route->path, route->port);
     return 0;
 }
@@ -475,14 +508,15 @@ static int page_attach(struct httpd_page *page, const struct httpd_listener *lis
     uint32_t n = 0;
 
     if (page_find(listener, slice_of_text(page->path)) != NULL)
-        return error_set(error, LOOM_E_CONFIG,
-                         "%s on %s port %u is served already: choose another port or path",
-                         page->path, listener->address.text, listener->port);
+        return error_set(
+            error, LOOM_E_CONFIG,
+            "duplicate HTTP path: %s on %s port %u is already served. Choose another port or path",
+            page->path, listener->address.text, listener->port);
     for (const struct httpd_page *other = listener->httpd->pages; other; other = other->next)
         n += (other->listeners & listener->bit) != 0;
     if (n == HTTPD_ROUTES_MAX)
-        return error_set(error, LOOM_E_LIMIT, "more than %u paths on %s port %u", n,
-                         listener->address.text, listener->port);
+        return error_set(error, LOOM_E_LIMIT, "too many HTTP paths: the limit is %u on %s port %u",
+                         n, listener->address.text, listener->port);
     page->listeners |= listener->bit;
     return 0;
 }
@@ -497,7 +531,9 @@ int httpd_serve(struct httpd *httpd, const struct httpd_route *route, struct err
     n = config_addresses(route->bind, all, CONFIG_ADDRESSES_MAX, error);
     if (n < 0) return error_wrap(error, "bind = %.100s", route->bind);
     page = mem_alloc(MEM_OTHER, sizeof *page);
-    if (page == NULL) return error_set(error, LOOM_E_NOMEM, "no memory to serve %s", route->path);
+    if (page == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot allocate memory to serve HTTP path %s",
+                         route->path);
     *page = (struct httpd_page){.next = httpd->pages, .route = *route};
     snprintf(page->path, sizeof page->path, "%s", route->path);
     rc = check_route(httpd, route, error);
@@ -507,7 +543,8 @@ int httpd_serve(struct httpd *httpd, const struct httpd_route *route, struct err
         if (listener != NULL) rc = page_attach(page, listener, error);
     }
     if (rc == 0 && page->listeners == 0)
-        rc = error_set(error, LOOM_E_IO, "this machine has none of the addresses of bind = %.100s",
+        rc = error_set(error, LOOM_E_IO,
+                       "cannot listen: this machine has none of the addresses in bind = %.100s",
                        route->bind);
     if (rc != 0) {
         mem_free(MEM_OTHER, page);
@@ -538,7 +575,8 @@ int httpd_open(const struct httpd_settings *settings, struct httpd **ret, struct
     struct httpd *httpd = mem_zalloc(MEM_OTHER, sizeof *httpd);
 
     LOOM_ASSERT(settings->clients_max > 0 && settings->clients_max <= HTTPD_CLIENTS_MAX);
-    if (httpd == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for the HTTP server");
+    if (httpd == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot allocate memory for the HTTP server");
     httpd->settings = *settings;
     uv_timer_init(settings->uv, &httpd->sweep);
     *ret = httpd;
