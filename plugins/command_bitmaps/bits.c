@@ -1,12 +1,12 @@
-/* bits.c - see bits.h. */
+/* This file implements the bit operations on byte buffers that bits.h declares. */
 #include "plugins/command_bitmaps/bits.h"
 
 #include <string.h>
 
 static bool bit_at(const uint8_t *at, uint64_t i) { return at[i / 8] >> (7 - i % 8) & 1; }
 
-/* Ones in a word by adding neighbours (SWAR).  The baseline of x86-64 has no popcount instruction;
- * this needs none, and compilers make vectors of it. */
+/* count_set_bits() counts the set bits of a word by adding adjacent bit fields (SWAR). Baseline
+ * x86-64 has no popcount instruction. This method needs none, and compilers can vectorize it. */
 static uint64_t ones(uint64_t word)
 {
     word -= word >> 1 & 0x5555555555555555ull;
@@ -34,7 +34,7 @@ uint64_t bits_count(const void *from, uint64_t first, uint64_t last)
 int64_t bits_find(const void *from, uint64_t first, uint64_t last, bool one)
 {
     const uint8_t *at = from;
-    const uint64_t skip = one ? 0 : ~0ull; /* a word in which there is nothing to find */
+    const uint64_t skip = one ? 0 : ~0ull; /* A word with this value contains no matching bit. */
 
     for (uint64_t i = first; i <= last;) {
         if (i % 8 == 0 && last - i >= 63) {
@@ -72,8 +72,9 @@ void bits_combine(enum bits_operation operation, void *into, const void *from, s
     }
 }
 
-/* Up to 64 bits that begin anywhere in a byte touch at most nine bytes: they are held, highest
- * first, in a wider integer. */
+/* bytes_touched() returns the number of bytes that a bit field overlaps. A field of up to 64 bits
+ * overlaps at most nine bytes, which the callers load into a 128-bit integer in big-endian
+ * order. */
 static unsigned bytes_touched(uint64_t offset, unsigned n_bits)
 {
     return (unsigned)((offset % 8 + n_bits + 7) / 8);

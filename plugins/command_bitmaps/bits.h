@@ -1,8 +1,8 @@
-/* bits.h - bits of a byte range: counted, searched, read and written as integers.
+/* These functions count, search and combine the bits of a byte buffer, and read and write integers
+ * at any bit offset.
  *
- * Bit 0 is the highest bit of byte 0, as Redis numbers them.  Plain functions of bytes: no keys,
- * no replies.
- */
+ * As in Redis, bit 0 is the most significant bit of byte 0. The functions do not access keys or
+ * send replies. */
 #ifndef PLUGINS_COMMAND_BITMAPS_BITS_H
 #define PLUGINS_COMMAND_BITMAPS_BITS_H
 
@@ -10,20 +10,23 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* bits_count - ones in bits first to last, both included.  Eight bytes at a time. */
+/* bits_count() returns the number of set bits from bit `first` to bit `last`, inclusive. It
+ * processes eight bytes at a time. */
 uint64_t bits_count(const void *at, uint64_t first, uint64_t last);
-/* bits_find - the first bit that is `one` in first to last, both included; -1: there is none. */
+/* bits_find() returns the position of the first bit that equals `one`, from bit `first` to bit
+ * `last`, inclusive. It returns -1 if there is none. */
 int64_t bits_find(const void *at, uint64_t first, uint64_t last, bool one);
 
 enum bits_operation { BITS_AND, BITS_OR, BITS_XOR, BITS_NOT };
-/* bits_combine - into[i] = into[i] op from[i] for n bytes; BITS_NOT: into[i] = ~from[i].  The two
- * are the same or do not overlap. */
+/* bits_combine() computes into[i] = into[i] op from[i] for n bytes. BITS_NOT computes into[i] =
+ * ~from[i]. The two buffers must be identical or must not overlap. */
 void bits_combine(enum bits_operation operation, void *into, const void *from, size_t n);
 
-/* bits_read - the unsigned integer of n_bits (1 to 64) at bit offset; bytes beyond the end of the
- * range are zero. */
+/* bits_read() returns the unsigned integer of n_bits bits (1 to 64) at a bit offset. The buffer is
+ * `bytes` long, and bits past its end read as zero. */
 uint64_t bits_read(const void *at, uint64_t bytes, uint64_t offset, unsigned n_bits);
-/* bits_write - the low n_bits of value to bit offset; all of them lie inside the range. */
+/* bits_write() stores the low n_bits bits of value at a bit offset. All of these bits must lie
+ * inside the buffer. */
 void bits_write(void *at, uint64_t offset, unsigned n_bits, uint64_t value);
 
 #endif

@@ -1,5 +1,6 @@
-/* cmd_bit.c - strings as rows of bits: SETBIT, GETBIT, BITCOUNT, BITPOS, BITOP; the module's table.
- * BITFIELD is in cmd_field.c, the work on bytes in bits.c. */
+/* This file implements SETBIT, GETBIT, BITCOUNT, BITPOS and BITOP, which treat a string as an array
+ * of bits. It also has the plugin's command table. BITFIELD is in cmd_field.c, and the low-level
+ * bit operations are in bits.c. */
 #include <string.h>
 
 #include "plugins/command_bitmaps/bitmaps.h"
@@ -11,7 +12,8 @@ int bitmap_offset(struct loom_call *call, uint32_t arg, unsigned n_bits, uint64_
     struct loom_span text = call->argv[arg];
     int64_t offset, unit = 1;
 
-    if (n_bits != 0 && text.bytes != 0 && text.at[0] == '#') { /* "#3": the third of its kind */
+    /* "#3" is the offset of field 3 in an array of fields of this width. */
+    if (n_bits != 0 && text.bytes != 0 && text.at[0] == '#') {
         text = span_of(text.at + 1, text.bytes - 1);
         unit = n_bits;
     }
@@ -61,10 +63,10 @@ static void run_getbit(struct loom_call *call)
 struct range_args {
     int64_t start, end;
     bool in_bits;
-    bool open; /* no end was given */
+    bool open; /* True if the command has no end argument. */
 };
 
-/* [start [end [BYTE | BIT]]] from argument i on. */
+/* range_parse() parses "[start [end [BYTE | BIT]]]", starting at argument i. */
 static int range_parse(struct loom_call *call, uint32_t i, struct range_args *ret)
 {
     *ret = (struct range_args){.start = 0, .end = -1, .open = call->argc <= i + 1};
@@ -76,7 +78,8 @@ static int range_parse(struct loom_call *call, uint32_t i, struct range_args *re
     return ret->in_bits || span_is(call->argv[i + 2], "byte") ? 0 : argument_syntax_error(call);
 }
 
-/* The bits it means in a value of this length; false: none. */
+/* range_bits() converts the range to its first and last bit position in a value of `bytes` bytes.
+ * It returns false if the range is empty. */
 static bool range_bits(const struct range_args *range, uint64_t bytes, uint64_t *ret_first,
                        uint64_t *ret_last)
 {
@@ -95,7 +98,7 @@ static void run_bitcount(struct loom_call *call)
     struct range_args range;
     uint64_t first, last, n = 0;
 
-    if (call->argc == 3) { /* a start wants an end */
+    if (call->argc == 3) { /* A start requires an end. */
         argument_syntax_error(call);
         return;
     }
@@ -122,10 +125,10 @@ static void run_bitpos(struct loom_call *call)
     if (range_parse(call, 3, &range) != 0) return;
     if (loom_read(call, 0, LOOM_AS_READ, &value) != 0) return;
     if (value.at == NULL) {
-        at = bit ? -1 : 0; /* an absent key is zeros without end */
+        at = bit ? -1 : 0; /* A missing key counts as an endless string of zero bits. */
     } else if (range_bits(&range, value.bytes, &first, &last)) {
         at = bits_find(value.at, first, last, bit != 0);
-        /* Without an end, zeros follow the value. */
+        /* If the range has no end, the value counts as padded with zero bits. */
         if (at < 0 && bit == 0 && range.open) at = (int64_t)(last + 1);
     }
     loom_reply_int(call, at);
@@ -133,7 +136,8 @@ static void run_bitpos(struct loom_call *call)
 
 /* ---- BITOP ---------------------------------------------------------------------------------- */
 
-/* The longest source; sources are keys 1 and on.  An access of each, as reading them is. */
+/* longest_source() stores the length of the longest source in *ret. The sources are keys 1 and up,
+ * and each lookup counts as a read access. It returns false after a -WRONGTYPE reply. */
 static bool longest_source(struct loom_call *call, uint64_t *ret)
 {
     struct loom_found found;
@@ -146,7 +150,8 @@ static bool longest_source(struct loom_call *call, uint64_t *ret)
     return true;
 }
 
-/* Sources shorter than the result, absent ones included, go on in zeros. */
+/* combine() is the loom_build() callback that computes the result of BITOP. Missing sources, and
+ * sources that are shorter than the result, are padded with zeros. */
 static int combine(struct loom_call *call, char *into, uint64_t bytes, void *arg)
 {
     enum bits_operation operation = *(enum bits_operation *)arg;
@@ -181,7 +186,8 @@ static void run_bitop(struct loom_call *call)
         loom_reply_error(call, "ERR BITOP NOT must be called with a single source key.");
         return;
     }
-    /* First with 0: one that is refused is no access of its sources. */
+    /* Check the memory quota with 0 bytes first, so that a command that it refuses does not count
+     * as an access to the sources. */
     if (loom_allow(call, 0) != 0 || !longest_source(call, &bytes) || loom_allow(call, bytes) != 0)
         return;
     if (bytes == 0) {
@@ -216,7 +222,8 @@ static const struct loom_command rows[] = {
     {"bitop", run_bitop, -4, EXPANDS,
      {LOOM_KEY(LOOM_KEY_OVERWRITE, 2), LOOM_KEYS(LOOM_KEY_READ, 3, -1)}, "2.6.0",
      "<AND | OR | XOR | NOT> destkey key [key ...]",
-     "Combines values bit by bit and stores the result.", LOOM_ACL_DEFAULT},
+     "Combines values bit by bit and stores the result.",
+     LOOM_ACL_DEFAULT},
     {"bitpos", run_bitpos, -3, READS, READ, "2.8.7", "key bit [start [end [BYTE | BIT]]]",
      "Finds the first bit of a value that is 0, or 1, in all of it or in a range.",
      LOOM_ACL_DEFAULT},

@@ -1,9 +1,9 @@
-/* cmd_field.c - BITFIELD: integers of any width at any bit of a string.
+/* This file implements BITFIELD, which accesses integers of any width at any bit offset of a
+ * string.
  *
- * The arguments are walked twice: once to check all of them and to learn how long the value must
- * be, once to do what they say.  So an error changes nothing, and nothing is allocated for the
- * list of operations, however long it is.
- */
+ * The arguments are parsed twice. The first pass validates them and computes the required length of
+ * the value, and the second pass executes the operations. An invalid argument therefore changes
+ * nothing, and the list of operations needs no memory, however long it is. */
 #include "plugins/command_bitmaps/bitmaps.h"
 #include "plugins/command_bitmaps/bits.h"
 #include "plugins/common/collection/argument.h"
@@ -18,15 +18,15 @@ struct operation {
     bool is_signed;
     unsigned n_bits;
     uint64_t offset;
-    int64_t number; /* to set, or to add */
+    int64_t number; /* The value of SET, or the increment of INCRBY. */
 };
 
 struct walk {
-    uint32_t arg; /* of the next operation */
+    uint32_t arg; /* Index of the argument where the next operation starts. */
     enum overflow overflow;
 };
 
-/* "i1" to "i64", "u1" to "u63". */
+/* type_parse() parses a field type: "i1" to "i64", or "u1" to "u63". */
 static int type_parse(struct loom_call *call, uint32_t arg, struct operation *op)
 {
     struct loom_span text = call->argv[arg];
@@ -44,8 +44,9 @@ static int type_parse(struct loom_call *call, uint32_t arg, struct operation *op
               "supported but i64 is.");
 }
 
-/* The next operation; OVERFLOW is none of its own, but holds for those after it.
- * 1: there is one; 0: no more; LOOM_E_INVALID after an error reply. */
+/* walk_next() parses the next operation. OVERFLOW is not an operation, but sets the mode for the
+ * operations after it. The function returns 1 for an operation, 0 at the end of the arguments, or
+ * LOOM_E_INVALID after an error reply. */
 static int walk_next(struct loom_call *call, struct walk *walk, struct operation *ret)
 {
     uint32_t left;
@@ -81,7 +82,8 @@ static __int128 field_read(const struct operation *op, const char *at, uint64_t 
     return op->is_signed ? (int64_t)(raw << unused) >> unused : (__int128)raw;
 }
 
-/* Bring the value into the field's range as OVERFLOW says; false: FAIL. */
+/* field_fit() brings *value into the field's range according to the OVERFLOW mode. It returns false
+ * if the value is out of range and the mode is FAIL. */
 static bool field_fit(const struct operation *op, __int128 *value)
 {
     __int128 one = 1;
@@ -101,8 +103,9 @@ static bool field_fit(const struct operation *op, __int128 *value)
     return true;
 }
 
-/* One operation on the value's bytes, and its reply.  grown: the value has, for this command.
- * true: that counts as a change. */
+/* operate() executes one operation on the value's bytes and sends its reply. `grown` is true if
+ * this command has lengthened the value. The function returns true if the operation counts as a
+ * modification. */
 static bool operate(struct loom_call *call, const struct operation *op, char *at, uint64_t bytes,
                     bool grown)
 {
@@ -112,7 +115,8 @@ static bool operate(struct loom_call *call, const struct operation *op, char *at
         loom_reply_int(call, (int64_t)old);
         return false;
     }
-    /* A negative number set to an unsigned field is a very large one, as in C. */
+    /* As in C, a negative number that is assigned to an unsigned field becomes a very large
+     * number. */
     if (op->verb == VERB_INCRBY) value = old + op->number;
     else value = op->is_signed ? (__int128)op->number : (__int128)(uint64_t)op->number;
     if (!field_fit(op, &value)) {
@@ -156,7 +160,7 @@ static void bitfield(struct loom_call *call, bool read_only)
         loom_reply_error(call, "ERR BITFIELD_RO only supports the GET subcommand");
         return;
     }
-    if (needed == 0) { /* it only reads */
+    if (needed == 0) { /* The command has only GET operations. */
         if (loom_read(call, 0, LOOM_AS_READ, &value) != 0) return;
         operate_all(call, n, (char *)(uintptr_t)value.at, value.bytes, false);
         return;

@@ -1,7 +1,7 @@
-/* cmd_expire.c - commands that give, take and tell the times of fields.
+/* This file implements the commands that set, remove and report the expiry times of hash fields.
  *
- * Which of several errors is said is as in Valkey, and differs from command to command.
- */
+ * If several errors apply, each command reports the same error as Valkey. That order of checks
+ * differs between commands. */
 #include "plugins/command_hashes/hashes.h"
 
 enum answer { NO_FIELD = -2, NO_TIME = -1, NOT_MET = 0, DONE = 1, REMOVED = 2 };
@@ -26,11 +26,11 @@ enum option {
 
 struct request {
     unsigned options;
-    uint32_t time_arg, first; /* where the time is, and the first field */
+    uint32_t time_arg, first; /* Argument indexes of the time and of the first field. */
     uint64_t expires_ms;
 };
 
-/* 0: it is none. */
+/* option_of() returns the enum option bit for a keyword, or 0 if the keyword is unknown. */
 static unsigned option_of(struct loom_span word)
 {
     static const char *const words[] = {"nx", "xx", "gt",   "lt",   "fnx",     "fxx",
@@ -43,7 +43,8 @@ static unsigned option_of(struct loom_span word)
 
 static bool has_several(unsigned options) { return (options & (options - 1)) != 0; }
 
-/* Returns where the word FIELDS is, with a count behind it; 0 after an error reply. */
+/* find_fields_word() returns the index of the FIELDS keyword, which must be followed by another
+ * argument. It returns 0 after an error reply. */
 static uint32_t find_fields_word(struct loom_call *call, uint32_t from)
 {
     for (uint32_t i = from; i + 1 < call->argc; i++)
@@ -52,7 +53,8 @@ static uint32_t find_fields_word(struct loom_call *call, uint32_t from)
     return 0;
 }
 
-/* The count before the first field, each of which takes so many arguments. */
+/* check_count() checks that numfields, the argument before index `first`, matches the number of
+ * fields that follow. Each field takes `each` arguments. `error` is the reply for a mismatch. */
 static int check_count(struct loom_call *call, uint32_t first, uint32_t each, const char *error)
 {
     uint32_t rest = call->argc - first;
@@ -62,7 +64,8 @@ static int check_count(struct loom_call *call, uint32_t first, uint32_t each, co
     return n > 0 && rest % each == 0 && n == rest / each ? 0 : loom_reply_error(call, "%s", error);
 }
 
-/* A time that has come is made now_ms, since 0 means never. */
+/* parse_time() converts the time argument, if any, to r->expires_ms. A time in the past is raised
+ * to now_ms, because 0 would mean no expiry. */
 static int parse_time(struct loom_call *call, struct request *r)
 {
     int64_t ms, from_ms = r->options & (EX | PX) ? (int64_t)call->now_ms : 0;
@@ -76,7 +79,8 @@ static int parse_time(struct loom_call *call, struct request *r)
     return 0;
 }
 
-/* Of HEXPIRE and its kin. */
+/* parse_conditions() parses the NX, XX, GT and LT options and the field count of HEXPIRE, HPEXPIRE,
+ * HEXPIREAT and HPEXPIREAT. */
 static int parse_conditions(struct loom_call *call, struct request *r)
 {
     uint32_t end = find_fields_word(call, 3);
@@ -100,7 +104,7 @@ static int parse_conditions(struct loom_call *call, struct request *r)
     return check_count(call, r->first, 1, FIELDS_MISCOUNTED);
 }
 
-/* Of HGETEX and HSETEX. */
+/* parse_request() parses the options and the field count of HGETEX and HSETEX. */
 static int parse_request(struct loom_call *call, unsigned allowed, uint32_t each, struct request *r)
 {
     uint32_t end = find_fields_word(call, 2);
@@ -125,9 +129,10 @@ static bool is_past(const struct loom_call *call, const struct request *r)
     return (r->options & WITH_TIME) && r->expires_ms <= call->now_ms;
 }
 
-/* ---- giving and taking ----------------------------------------------------------------------- */
+/* ---- setting and removing expiry times ------------------------------------------------------- */
 
-/* No time is later than any. */
+/* is_met() evaluates the NX, XX, GT and LT conditions for a field that expires at old_ms. No expiry
+ * (0) counts as later than any time. */
 static bool is_met(const struct request *r, uint64_t old_ms)
 {
     if (old_ms == 0) return !(r->options & (XX | GT));
@@ -200,7 +205,8 @@ static void run_hgetex(struct loom_call *call)
     hashes_commit_as(&hash, rc, r.options & PERSIST ? "hpersist" : "hexpire");
 }
 
-/* FNX and FXX. */
+/* fields_allow() returns false if FNX is given and one of the fields exists, or if FXX is given and
+ * one is missing. */
 static bool fields_allow(struct hash *hash, const struct request *r)
 {
     const struct loom_call *call = hash->all.call;
@@ -211,7 +217,8 @@ static bool fields_allow(struct hash *hash, const struct request *r)
     return true;
 }
 
-/* Fields whose time had come are never stored, but told as if they had been. */
+/* commit_expired() finishes an HSETEX with an expiry time in the past. The fields are never stored,
+ * but the keyspace events are published as if they had been set and had then expired. */
 static int commit_expired(struct hash *hash, int rc)
 {
     struct loom_call *call = hash->all.call;
@@ -254,9 +261,10 @@ static void run_hsetex(struct loom_call *call)
     loom_reply_int(call, 1);
 }
 
-/* ---- telling --------------------------------------------------------------------------------- */
+/* ---- reading expiry times -------------------------------------------------------------------- */
 
-/* Each field's time less from_ms, which may wrap, in units rounded to the nearest. */
+/* reply_times() replies with each field's expiry time minus from_ms, rounded to the nearest unit of
+ * unit_ms. The subtraction is modulo 2^64, so from_ms may be a negative clock skew. */
 static void tell_times(struct loom_call *call, uint64_t unit_ms, uint64_t from_ms)
 {
     struct hash hash;
@@ -296,24 +304,29 @@ const struct loom_command hashes_expire_rows[] = {
      "key unix-seconds" CONDITIONS, "Let fields of a hash expire at a time in seconds.",
      LOOM_USES(LOOM_USE_WRITE)},
     {"hpexpireat", run_hpexpireat, -6, LOOM_CMD_FAST | LOOM_CMD_AT_MS, UPDATES, "7.4.0",
-     "key unix-milliseconds" CONDITIONS, "Let fields of a hash expire at a time in milliseconds.",
-     LOOM_USES(LOOM_USE_WRITE)},
+     "key unix-milliseconds" CONDITIONS,
+     "Let fields of a hash expire at a time in milliseconds.", LOOM_USES(LOOM_USE_WRITE)},
     {"hpersist", run_hpersist, -5, LOOM_CMD_FAST, UPDATES, "7.4.0", "key " FIELDS,
      "Let fields of a hash no longer expire.", LOOM_USES(LOOM_USE_WRITE)},
     {"httl", run_httl, -5, LOOM_CMD_FAST, READS, "7.4.0", "key " FIELDS,
      "The seconds that fields of a hash have left.", LOOM_ACL_DEFAULT},
     {"hpttl", run_hpttl, -5, LOOM_CMD_FAST, READS, "7.4.0", "key " FIELDS,
-     "The milliseconds that fields of a hash have left.", LOOM_ACL_DEFAULT},
+     "The milliseconds that fields of a hash have left.",
+     LOOM_ACL_DEFAULT},
     {"hexpiretime", run_hexpiretime, -5, LOOM_CMD_FAST, READS, "7.4.0", "key " FIELDS,
-     "When fields of a hash expire, in seconds.", LOOM_ACL_DEFAULT},
+     "When fields of a hash expire, in seconds.",
+     LOOM_ACL_DEFAULT},
     {"hpexpiretime", run_hpexpiretime, -5, LOOM_CMD_FAST, READS, "7.4.0", "key " FIELDS,
-     "When fields of a hash expire, in milliseconds.", LOOM_ACL_DEFAULT},
+     "When fields of a hash expire, in milliseconds.",
+     LOOM_ACL_DEFAULT},
     {"hgetex", run_hgetex, -5, LOOM_CMD_FAST | LOOM_CMD_AT_OPTION, UPDATES, "8.0.0",
-     "key [" TIMES " | PERSIST] " FIELDS, "The values of fields, whose times are changed.",
+     "key [" TIMES " | PERSIST] " FIELDS,
+     "The values of fields, whose times are changed.",
      LOOM_ACL_DEFAULT},
     {"hsetex", run_hsetex, -6, LOOM_CMD_FAST | LOOM_CMD_GROWS | LOOM_CMD_AT_OPTION, UPDATES,
      "8.0.0", "key [NX | XX] [FNX | FXX] [" TIMES " | KEEPTTL] FIELDS numfields field value "
-     "[field value ...]", "Set fields of a hash, and when they expire.", LOOM_USES(LOOM_USE_WRITE)},
+     "[field value ...]", "Set fields of a hash, and when they expire.",
+     LOOM_USES(LOOM_USE_WRITE)},
     {0},
 };
 /* clang-format on */

@@ -1,4 +1,4 @@
-/* cmd_read.c - commands that read a hash. */
+/* This file implements the commands that read a hash. */
 #include <stdlib.h>
 
 #include "plugins/command_hashes/hashes.h"
@@ -80,7 +80,7 @@ static void run_hgetall(struct loom_call *call) { reply_all(call, BOTH); }
 static void run_hkeys(struct loom_call *call) { reply_all(call, NAMES); }
 static void run_hvals(struct loom_call *call) { reply_all(call, VALUES); }
 
-/* The ranks in HASH_VALUES of the fields that have expired, ascending. */
+/* The ranks in HASH_VALUES of the expired fields that are still stored, in ascending order. */
 struct gaps {
     uint64_t *ranks, n;
 };
@@ -104,7 +104,8 @@ static int find_gaps(struct hash *hash, struct gaps *ret)
     return 0;
 }
 
-/* rank: among the fields that have not expired. */
+/* reply_ranked() replies with the field at `rank`, counting only the fields that have not
+ * expired. */
 static void reply_ranked(struct hash *hash, const struct gaps *gaps, uint64_t rank,
                          enum parts parts)
 {
@@ -121,7 +122,8 @@ static void reply_ranked(struct hash *hash, const struct gaps *gaps, uint64_t ra
         reply_parts(hash->all.call, &at.element, parts);
 }
 
-/* A negative count: a field may come more than once. */
+/* reply_random() replies with `count` random fields. With a negative count, a field may be returned
+ * more than once. */
 static void reply_random(struct hash *hash, const struct gaps *gaps, int64_t count,
                          enum parts parts)
 {
@@ -181,15 +183,18 @@ const struct loom_command hashes_read_rows[] = {
      "The length of the value of a field.", LOOM_USES(LOOM_USE_METADATA)},
     {"hlen", run_hlen, 2, LOOM_CMD_FAST, READS, "2.0.0", "key",
      "How many fields a hash has.", LOOM_USES(LOOM_USE_METADATA)},
-    {"hgetall", run_hgetall, 2, 0, READS, "2.0.0", "key", "All fields and values of a hash.",
+    {"hgetall", run_hgetall, 2, 0, READS, "2.0.0", "key",
+     "All fields and values of a hash.", LOOM_ACL_DEFAULT},
+    {"hkeys", run_hkeys, 2, 0, READS, "2.0.0", "key", "All fields of a hash.",
      LOOM_ACL_DEFAULT},
-    {"hkeys", run_hkeys, 2, 0, READS, "2.0.0", "key", "All fields of a hash.", LOOM_ACL_DEFAULT},
-    {"hvals", run_hvals, 2, 0, READS, "2.0.0", "key", "All values of a hash.", LOOM_ACL_DEFAULT},
+    {"hvals", run_hvals, 2, 0, READS, "2.0.0", "key", "All values of a hash.",
+     LOOM_ACL_DEFAULT},
     {"hrandfield", run_hrandfield, -2, 0, READS, "6.2.0", "key [count [WITHVALUES]]",
      "Fields of a hash, drawn at random.", LOOM_ACL_DEFAULT},
     {"hscan", run_hscan, -3, 0, READS, "2.8.0",
      "key cursor [MATCH pattern] [COUNT count] [NOVALUES]",
-     "Walk the fields of a hash, some at a time.", LOOM_ACL_DEFAULT},
+     "Walk the fields of a hash, some at a time.",
+     LOOM_ACL_DEFAULT},
     {0},
 };
 /* clang-format on */

@@ -1,4 +1,4 @@
-/* cmd_write.c - commands that change a hash. */
+/* This file implements the commands that modify a hash. */
 #include <math.h>
 
 #include "plugins/command_hashes/hashes.h"
@@ -9,7 +9,8 @@ static int set_and_commit(struct hash *hash, struct field *field, struct loom_sp
     return hashes_commit_as(hash, field_set(hash, field, &value, LOOM_KEEP_TTL), event);
 }
 
-/* Returns how many fields are new, or LOOM_E_*. */
+/* set_pairs() sets the field-value pairs of HSET or HMSET. It returns the number of new fields, or
+ * a negative LOOM_E_* code. */
 static int64_t set_pairs(struct loom_call *call)
 {
     struct hash hash;
@@ -122,7 +123,8 @@ static int parse_fields(struct loom_call *call)
     return n == call->argc - 4 ? 0 : loom_reply_error(call, FIELDS_MISCOUNTED);
 }
 
-/* An error would take the values' place in the reply: so no field goes unless all can. */
+/* An error reply would replace the values and lose them, so the first loop ensures that every
+ * removal will succeed before any field is removed. */
 void fields_take(struct hash *hash, uint32_t first, const char *event)
 {
     struct loom_call *call = hash->all.call;
@@ -154,20 +156,23 @@ static void run_hgetdel(struct loom_call *call)
 /* clang-format off */
 const struct loom_command hashes_write_rows[] = {
     {"hset", run_hset, -4, SETS, UPDATES, "2.0.0", "key field value [field value ...]",
-     "Set fields of a hash; how many are new.", LOOM_USES(LOOM_USE_WRITE)},
+     "Set fields of a hash; how many are new.",
+     LOOM_USES(LOOM_USE_WRITE)},
     {"hmset", run_hmset, -4, SETS, UPDATES, "2.0.0", "key field value [field value ...]",
      "Set fields of a hash.", LOOM_USES(LOOM_USE_WRITE)},
     {"hsetnx", run_hsetnx, 4, SETS, UPDATES, "2.0.0", "key field value",
      "Set a field that a hash does not have.", LOOM_USES(LOOM_USE_WRITE)},
     {"hincrby", run_hincrby, 4, SETS, UPDATES, "2.0.0", "key field increment",
-     "Add an integer to a field.", LOOM_ACL_DEFAULT},
+     "Add an integer to a field.",
+     LOOM_ACL_DEFAULT},
     {"hincrbyfloat", run_hincrbyfloat, 4, SETS, UPDATES, "2.6.0", "key field increment",
-     "Add a number to a field.", LOOM_ACL_DEFAULT},
+     "Add a number to a field.",
+     LOOM_ACL_DEFAULT},
     {"hdel", run_hdel, -3, LOOM_CMD_FAST, UPDATES, "2.0.0", "key field [field ...]",
      "Remove fields of a hash.", LOOM_USES(LOOM_USE_WRITE)},
     {"hgetdel", run_hgetdel, -5, LOOM_CMD_FAST, UPDATES, "8.0.0",
-     "key FIELDS numfields field [field ...]", "Take fields out of a hash: their values.",
-     LOOM_ACL_DEFAULT},
+     "key FIELDS numfields field [field ...]",
+     "Take fields out of a hash: their values.", LOOM_ACL_DEFAULT},
     {0},
 };
 /* clang-format on */

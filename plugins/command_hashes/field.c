@@ -1,12 +1,15 @@
-/* field.c - the fields of a hash and their times, kept alike in its three sequences. */
+/* This file finds, sets and removes the fields of a hash and their expiry times. It keeps the
+ * hash's three sequences consistent (see hashes.h). */
 #include "plugins/command_hashes/hashes.h"
 
-#define SWEEP_FIELDS 16 /* part of what a log means: every replica removes the same */
+/* Base number of expired fields that a write removes. Changing it changes the result of replaying
+ * the WAL, and every replica must remove the same fields. */
+#define SWEEP_FIELDS 16
 #define TIME_BYTES 8
 
 static const struct loom_span nothing = {"", 0};
 
-/* ---- looking --------------------------------------------------------------------------------- */
+/* ---- lookup ---------------------------------------------------------------------------------- */
 
 int hashes_open(struct hash *hash, struct loom_call *call)
 {
@@ -76,7 +79,9 @@ void field_reply(struct loom_call *call, const struct field *field)
 
 /* ---- removing -------------------------------------------------------------------------------- */
 
-/* In all three sequences or in none.  By ranks: the name may go with the first change. */
+/* remove_timed() removes a field that has an expiry time from all three sequences, or from none if
+ * it fails. With only_prepare, it just ensures that the removal cannot fail later. It works with
+ * ranks, because the first modification may invalidate the name. */
 static int remove_timed(struct collection *all, const struct field *field, bool only_prepare)
 {
     uint64_t ranks[COLLECTION_SEQUENCES];
@@ -134,7 +139,8 @@ static int set_value(struct hash *hash, struct field *field, struct loom_span va
                             : cursor_insert(&field->at, &field->wanted);
 }
 
-/* Of an element that was inserted or prepared by this command, so it cannot fail. */
+/* drop_element() removes an element that this command has inserted or prepared for removal, so it
+ * cannot fail. */
 static void drop_element(struct collection *all, unsigned sequence, uint64_t order,
                          struct loom_span name)
 {
@@ -143,7 +149,9 @@ static void drop_element(struct collection *all, unsigned sequence, uint64_t ord
     if (collection_find(all, sequence, order, name, &at)) cursor_remove(&at, 1);
 }
 
-/* First all that needs memory and can be taken back, then the value, then what cannot fail. */
+/* set_with_time() changes a field's expiry time, and its value unless value is NULL. To be atomic,
+ * it first does the steps that need memory and can be undone, then sets the value, and ends with
+ * the steps that cannot fail. */
 static int set_with_time(struct hash *hash, struct field *field, const struct loom_span *value,
                          uint64_t new_ms)
 {
@@ -168,7 +176,8 @@ static int set_with_time(struct hash *hash, struct field *field, const struct lo
         collection_find(all, HASH_VALUES, order, name, &field->at);
         rc = set_value(hash, field, *value);
     }
-    if (rc == 0 && old_ms != 0 && new_ms != 0) { /* in its place: the leaf is private by now */
+    /* This update is in place, because the leaf is already unshared. */
+    if (rc == 0 && old_ms != 0 && new_ms != 0) {
         collection_find(all, HASH_TIMES, order, name, &at);
         rc = cursor_set_value(&at, time.value);
     }
@@ -197,7 +206,8 @@ int field_set(struct hash *hash, struct field *field, const struct loom_span *va
 
 /* ---- the beginning and the end of a write ---------------------------------------------------- */
 
-/* A command can add no more fields than it has arguments, so what has expired does not pile up. */
+/* A command cannot add more fields than it has arguments, so removing at least that many keeps
+ * expired fields from accumulating. */
 int hashes_open_to_write(struct hash *hash, struct loom_call *call)
 {
     int rc = hashes_open(hash, call);
@@ -226,7 +236,7 @@ int hashes_commit(struct hash *hash, int rc)
     int own_rc = collection_commit(all);
     if (own_rc != 0 || !hash->has_times) return rc != 0 ? rc : own_rc;
     uint64_t n = collection_count(all, HASH_VALUES);
-    /* The queue is that long only if every field has a time. */
+    /* HASH_QUEUE has n elements only if every field has an expiry time. */
     uint64_t ends_ms = collection_seek(all, HASH_QUEUE, n - 1, &last) ? last.element.order : 0;
 
     if (ends_ms != 0 && ends_ms <= all->call->now_ms) loom_remove(all->call, 0);

@@ -1,10 +1,13 @@
-/* hashes.h - a hash is a collection.  While it is packed it has HASH_VALUES alone, in the order of
- * insertion; a field that gets a time makes it a tree.
+/* A hash is stored as a collection (see plugins/common/collection/collection.h). A packed hash uses
+ * only the sequence HASH_VALUES, in insertion order. Setting an expiry time on a field converts the
+ * hash to a tree.
  *
- * A field whose time is not after call->now_ms is absent, though it may still be stored: reads pass
- * over it, and each write removes a few such.  Functions that return int return 0, or LOOM_E_*
- * after an error reply; the field is then as it was.  A name must not lie in the collection.
- */
+ * A field has expired if its expiry time is not after call->now_ms. It then counts as missing,
+ * although it may still be stored: reads skip it, and each write removes a few expired fields.
+ *
+ * Functions that return int return 0, or a negative LOOM_E_* code after an error reply, in which
+ * case the field is unchanged. A field name that is passed in must not point into the
+ * collection. */
 #ifndef PLUGINS_COMMAND_HASHES_HASHES_H
 #define PLUGINS_COMMAND_HASHES_HASHES_H
 
@@ -15,56 +18,64 @@ extern const struct loom_type hashes_type;
 extern const struct loom_command hashes_read_rows[], hashes_write_rows[], hashes_expire_rows[];
 
 enum hash_sequence {
-    HASH_VALUES, /* (collection_hash(field), field, value) */
-    HASH_QUEUE,  /* (time, field), of the fields that have one */
-    HASH_TIMES   /* (collection_hash(field), field, time in 8 bytes), of the same */
+    HASH_VALUES, /* Every field, as (collection_hash(field), field, value). */
+    HASH_QUEUE,  /* The fields that have an expiry time, as (expiry time, field). */
+    HASH_TIMES   /* The same fields, as (collection_hash(field), field, expiry time in 8 bytes). */
 };
 
 struct hash {
     struct collection all;
-    bool has_times; /* or had, since it was opened */
-    bool changed;   /* by field_set() or field_remove() */
-    bool is_new;    /* what the key holds is not touched before hashes_commit() */
+    bool has_times; /* True if any field has had an expiry time since the hash was opened. */
+    bool changed;   /* True if field_set() or field_remove() has modified the hash. */
+    bool is_new;    /* True if the key's stored value stays untouched until hashes_commit(). */
 };
 
-/* hashes_open - key 0.  hashes_open_to_write - the same, and some expired fields are removed. */
+/* hashes_open() opens the hash under the command's first key. hashes_open_to_write() also removes
+ * some expired fields. */
 int hashes_open(struct hash *hash, struct loom_call *call);
 int hashes_open_to_write(struct hash *hash, struct loom_call *call);
-/* hashes_commit - ends every write, also one that has failed with rc: the key ends when its last
- * field does.  Returns rc, or its own failure. */
+/* hashes_commit() must end every write, even one that has failed with the error rc. It stores the
+ * hash, and makes the key expire with its last field if all fields have an expiry time. It returns
+ * rc if that is not 0, and otherwise its own result. */
 int hashes_commit(struct hash *hash, int rc);
-/* hashes_commit_as - the same, and a change is told as this keyspace event. */
+/* hashes_commit_as() works like hashes_commit(). If the hash was modified, it also publishes the
+ * given keyspace event. */
 int hashes_commit_as(struct hash *hash, int rc, const char *event);
-/* hashes_expired - how many stored fields are: the first so many of HASH_QUEUE.  O(log n). */
+/* hashes_expired() returns the number of expired fields that are still stored. They are the first
+ * elements of HASH_QUEUE. It takes O(log n) time. */
 uint64_t hashes_expired(struct hash *hash);
-/* hashes_count - of the others. */
+/* hashes_count() returns the number of fields that have not expired. */
 uint64_t hashes_count(struct hash *hash);
-/* hashes_time_of - of an element of HASH_VALUES; 0: it has none. */
+/* hashes_time_of() returns the expiry time of an element of HASH_VALUES in Unix milliseconds, or 0
+ * if it has none. */
 uint64_t hashes_time_of(struct collection *all, const struct element *element);
-/* hashes_hides - has that time come? */
+/* hashes_is_expired() returns true if an element of HASH_VALUES has expired. */
 bool hashes_hides(struct collection *all, const struct element *element);
 
-/* A field that was looked for: at is at it, or at where it would be added.  Good for one change. */
+/* The result of a field lookup, which is valid for one modification. The cursor `at` is at the
+ * field, or at the position where it would be inserted. */
 struct field {
     struct element wanted;
-    bool exists, is_stored; /* the second alone: it has expired */
-    uint64_t expires_ms;    /* 0: never */
+    bool exists, is_stored; /* An expired field has is_stored set but not exists. */
+    uint64_t expires_ms;    /* Expiry time in Unix milliseconds, or 0 for none. */
     struct cursor at;
 };
 
-/* field_find - returns ret->exists. */
+/* field_find() looks up a field by name, and returns ret->exists. */
 bool field_find(struct hash *hash, struct loom_span name, struct field *ret);
-/* field_set - value NULL: it exists, and keeps its own.  expires_ms: later than now; 0: never;
- * LOOM_KEEP_TTL. */
+/* field_set() sets the value and the expiry time of a field. If value is NULL, the field must exist
+ * and keeps its value. expires_ms is a time in the future, 0 for no expiry, or LOOM_KEEP_TTL. */
 int field_set(struct hash *hash, struct field *field, const struct loom_span *value,
               uint64_t expires_ms);
-/* field_remove - one that is stored.  After field_prepare_removal() it cannot fail in a tree. */
+/* field_remove() removes a stored field. In a tree, it cannot fail after field_prepare_removal()
+ * has succeeded. */
 int field_remove(struct hash *hash, struct field *field);
 int field_prepare_removal(struct hash *hash, struct field *field);
-/* field_reply - its value, or null. */
+/* field_reply() replies with the field's value, or with null if the field does not exist. */
 void field_reply(struct loom_call *call, const struct field *field);
 
-/* fields_take - reply the values of the fields from this argument on, remove them, and commit. */
+/* fields_take() replies with the values of the fields that are named from argument `first` on. It
+ * then removes these fields and commits the hash with the given keyspace event. */
 void fields_take(struct hash *hash, uint32_t first, const char *event);
 #define FIELDS_MISCOUNTED                                                                          \
     "ERR numfields should be greater than 0 and match the provided number of fields"

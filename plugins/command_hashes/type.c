@@ -1,4 +1,5 @@
-/* type.c - the type "hash": its encodings in Redis' RDB, and the module's table. */
+/* This file defines the type "hash", its DUMP and RESTORE in Redis' RDB encodings, and the plugin's
+ * command tables. */
 #include "plugins/command_hashes/hashes.h"
 #include "plugins/common/collection/rdb_value.h"
 
@@ -7,11 +8,12 @@ enum {
     RDB_HASH_ZIPMAP = 9,
     RDB_HASH_ZIPLIST = 13,
     RDB_HASH_LISTPACK = 16,
-    /* Valkey 9: field, value, time in 8 bytes (-1: none).  Only release candidates of Redis 7.4
-     * meant something else by this byte. */
+    /* Valkey 9 stores each field as name, value and an 8-byte expiry time (-1 for none). Only
+     * release candidates of Redis 7.4 used this type number differently. */
     RDB_HASH_VALKEY = 22,
-    /* Redis 7.4: both begin with the soonest time.  Then 1 + the distance from it (0: none), field,
-     * value; or a listpack of field, value, time (0: none). */
+    /* Both encodings of Redis 7.4 start with the earliest expiry time. The first then stores each
+     * field as 1 + its distance from that time (0 for none), name and value. The second has a
+     * listpack of name, value and expiry time (0 for none). */
     RDB_HASH_METADATA = 24,
     RDB_HASH_LISTPACK_EX = 25
 };
@@ -47,14 +49,14 @@ static int hashes_dump(struct loom_call *call, struct loom_writer *to)
     return with_times ? RDB_VERSION_VALKEY_9 : 1;
 }
 
-/* A payload that is being read into a new hash. */
+/* The state of a RESTORE, which reads a payload into a new hash. */
 struct restoring {
     struct rdb_reader reader;
     struct hash hash;
     uint64_t n_read;
 };
 
-/* One whose time has come is left out. */
+/* restore_field() adds one field from the payload, unless the field has already expired. */
 static void restore_field(struct restoring *s, struct loom_span name, struct loom_span value,
                           uint64_t ms)
 {
@@ -118,7 +120,7 @@ static int hashes_restore(struct loom_call *call, struct loom_span rdb)
     case RDB_HASH_VALKEY: restore_table(&s, true); break;
     case RDB_HASH_METADATA: restore_table(&s, false); break;
     case RDB_HASH_LISTPACK_EX:
-        rdb_read_little(&s.reader, 8); /* the soonest time */
+        rdb_read_little(&s.reader, 8); /* Skip the earliest expiry time. */
         restore_items(&s, RDB_LISTPACK, true);
         break;
     default: return LOOM_E_UNSUPPORTED;

@@ -1,4 +1,5 @@
-/* cmd_hyperloglog.c - PFADD, PFCOUNT and PFMERGE, on strings; the module's table. */
+/* This file implements PFADD, PFCOUNT and PFMERGE, which store a HyperLogLog in a string. It also
+ * has the plugin's command table. */
 #include <loomcache/command.h>
 
 #include "plugins/command_hyperloglog/sketch.h"
@@ -8,7 +9,8 @@ static int damaged(struct loom_call *call)
     return loom_reply_error(call, "INVALIDOBJ Corrupted HLL object detected");
 }
 
-/* An absent key has sketch_empty. */
+/* get_sketch() stores the key's HyperLogLog in *ret, or sketch_empty if the key does not exist. It
+ * replies with an error if the key holds any other value. */
 static int look_at(struct loom_call *call, uint32_t key, struct loom_span *ret)
 {
     struct loom_held held;
@@ -41,7 +43,8 @@ static void run_pfadd(struct loom_call *call)
     loom_reply_int(call, changed);
 }
 
-/* Of all the command's keys. */
+/* merge_keys() merges the HyperLogLogs of all of the command's keys into registers. It sets
+ * *ret_dense if any of them is dense. */
 static int merge_keys(struct loom_call *call, uint8_t registers[SKETCH_REGISTERS], bool *ret_dense)
 {
     struct loom_span sketch;
@@ -89,7 +92,8 @@ static void run_pfmerge(struct loom_call *call)
 /* clang-format off */
 static const struct loom_command rows[] = {
     {"pfadd", run_pfadd, -2, LOOM_CMD_FAST | LOOM_CMD_GROWS, {LOOM_KEY(LOOM_KEY_UPDATE, 1)},
-     "2.8.9", "key [element ...]", "Add elements to a HyperLogLog; whether it has changed.",
+     "2.8.9", "key [element ...]",
+     "Add elements to a HyperLogLog; whether it has changed.",
      LOOM_USES(LOOM_USE_WRITE)},
     {"pfcount", run_pfcount, -2, 0, {LOOM_KEYS(LOOM_KEY_READ, 1, -1)}, "2.8.9", "key [key ...]",
      "About how many different elements HyperLogLogs have seen together.", LOOM_ACL_DEFAULT},

@@ -1,4 +1,4 @@
-/* sketch.c - see sketch.h. */
+/* This file implements the HyperLogLog encodings and the cardinality estimate. See sketch.h. */
 #include "plugins/command_hyperloglog/sketch.h"
 
 #include <endian.h>
@@ -8,7 +8,7 @@
 
 #define INDEX_BITS 14
 #define REST_BITS (64 - INDEX_BITS)
-#define SPARSE_MOST_BYTES 3000u /* Redis' default */
+#define SPARSE_MOST_BYTES 3000u /* This is Redis' default for hll-sparse-max-bytes. */
 #define SPARSE_MOST_VALUE 32u
 
 enum { DENSE, SPARSE };
@@ -24,7 +24,7 @@ static uint64_t load(const char *at, size_t bytes)
     return le64toh(bits);
 }
 
-/* MurmurHash64A (Appleby, 2008), with Redis' seed. */
+/* murmur() computes MurmurHash64A (Appleby, 2008) with the seed that Redis uses. */
 static uint64_t murmur(struct loom_span text)
 {
     const uint64_t m = UINT64_C(0xc6a4a7935bd1e995);
@@ -107,7 +107,9 @@ struct run {
     uint8_t value;
 };
 
-/* From a zeroed run and offset SKETCH_HEAD_BYTES on.  false: the end; see runs_were_sound(). */
+/* next_run() decodes the next run of a sparse sketch. Start with a zeroed run and *offset =
+ * SKETCH_HEAD_BYTES. It returns false at the end or at invalid data, and runs_were_valid() then
+ * distinguishes the two. */
 static bool next_run(struct loom_span sketch, size_t *offset, struct run *run)
 {
     run->first += run->n;
@@ -127,7 +129,8 @@ static bool runs_were_sound(struct loom_span sketch, size_t offset, const struct
     return offset == sketch.bytes && last->first == SKETCH_REGISTERS;
 }
 
-/* Joins equal neighbours.  Once the sketch is too long it stays so, and is not written to. */
+/* A writer for the sparse encoding, which merges adjacent runs of equal value. Once the output
+ * exceeds SPARSE_MAX_BYTES, it keeps that size and nothing more is written. */
 struct run_writer {
     struct sketch *to;
     uint32_t n;
@@ -158,7 +161,7 @@ static void put_run(struct run_writer *w, uint8_t value, uint32_t n)
     w->n += n;
 }
 
-/* By register, the highest value first. */
+/* compare_updates() sorts by register index, and within one register by descending value. */
 static int compare_marks(const void *a, const void *b)
 {
     const struct mark *x = a, *y = b;
@@ -192,7 +195,7 @@ static bool sparse_add(struct loom_span sketch, const struct mark *marks, size_t
     return runs_were_sound(sketch, offset, &run);
 }
 
-/* ---- either --------------------------------------------------------------------------------- */
+/* ---- both encodings ------------------------------------------------------------------------- */
 
 bool sketch_merge(struct loom_span sketch, uint8_t registers[SKETCH_REGISTERS])
 {
@@ -277,7 +280,8 @@ static double tau(double x)
 
 static uint64_t estimate(const uint32_t histogram[64])
 {
-    const double m = SKETCH_REGISTERS, alpha = 0.721347520444481703680; /* 1 / (2 ln 2) */
+    /* alpha is 1 / (2 ln 2). */
+    const double m = SKETCH_REGISTERS, alpha = 0.721347520444481703680;
     double z = m * tau((m - histogram[REST_BITS + 1]) / m);
 
     for (int value = REST_BITS; value >= 1; value--) z = (z + histogram[value]) / 2;

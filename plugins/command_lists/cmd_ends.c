@@ -1,7 +1,9 @@
-/* cmd_ends.c - commands at the ends of lists: push, pop and move, at once or after a wait. */
+/* This file implements the commands that work on the ends of lists: push, pop and move, and their
+ * blocking variants. */
 #include "plugins/command_lists/lists.h"
 
-#define LINE 1 /* all that wait for a list compete for its elements */
+/* All clients that block on a list compete for its elements, so they share one wait queue. */
+#define LINE 1
 
 enum end { LEFT, RIGHT };
 
@@ -13,7 +15,8 @@ static int parse_end(struct loom_call *call, uint32_t arg, enum end *ret)
     return *ret == LEFT || span_is(call->argv[arg], "right") ? 0 : argument_syntax_error(call);
 }
 
-/* To the first of the n elements at an end; with n = 0, to where one is added. */
+/* seek_end() positions *ret at the leftmost of the n elements at the given end. With n = 0, that is
+ * the position where a pushed element is inserted. */
 static void seek_end(struct collection *list, enum end end, uint64_t n, struct cursor *ret)
 {
     collection_seek(list, 0, end == LEFT ? 0 : list_length(list) - n, ret);
@@ -46,7 +49,8 @@ static void push(struct loom_call *call, enum end end, bool create)
     for (uint32_t i = 2; i < call->argc; i++) {
         if (end == RIGHT && i > 2) cursor_next(&at);
         if (cursor_insert(&at, &(struct element){.value = call->argv[i]}) == 0) continue;
-        if (in_place) remove_end(&list, end, i - 2); /* the client will send them all again */
+        /* Undo the partial push, because a client that retries sends all elements again. */
+        if (in_place) remove_end(&list, end, i - 2);
         return;
     }
     if (collection_commit_as(&list, LOOM_EVENT_LIST, pushed[end]) == 0)
@@ -107,8 +111,9 @@ static void pop(struct loom_call *call, enum end end)
 static void run_lpop(struct loom_call *call) { pop(call, LEFT); }
 static void run_rpop(struct loom_call *call) { pop(call, RIGHT); }
 
-/* From the first key that has a list; the keys' names begin with argument first_key.  count 0: one
- * element, not in an array.  wait: NULL, or how to wait if there is none. */
+/* pop_first() pops from the first key that holds a list. The key names start at argument first_key.
+ * A count of 0 pops one element and replies with it directly instead of in an array. If no list
+ * exists, the client blocks according to `wait`, unless that is NULL. */
 static void pop_first(struct loom_call *call, uint32_t first_key, enum end end, uint64_t count,
                       const struct loom_wait *wait)
 {
@@ -170,7 +175,8 @@ static void rotate(struct collection *list, struct cursor *at, enum end from, en
     remove_end(list, from, 1);
 }
 
-/* The element is in the destination before it leaves the source: no failure loses it. */
+/* move() adds the element to the destination before removing it from the source, so that a failure
+ * cannot lose it. */
 static void move(struct loom_call *call, enum end from, enum end to, const struct loom_wait *wait)
 {
     struct collection source, destination;
@@ -234,25 +240,30 @@ const struct loom_command list_end_rows[] = {
     {"rpush", run_rpush, -3, PUSHES, UPDATES, "1.0.0", "key element [element ...]",
      "Add elements at the tail of a list.", LOOM_USES(LOOM_USE_WRITE)},
     {"lpushx", run_lpushx, -3, PUSHES, UPDATES, "2.2.0", "key element [element ...]",
-     "Add elements at the head of a list that exists.", LOOM_USES(LOOM_USE_WRITE)},
+     "Add elements at the head of a list that exists.",
+     LOOM_USES(LOOM_USE_WRITE)},
     {"rpushx", run_rpushx, -3, PUSHES, UPDATES, "2.2.0", "key element [element ...]",
-     "Add elements at the tail of a list that exists.", LOOM_USES(LOOM_USE_WRITE)},
+     "Add elements at the tail of a list that exists.",
+     LOOM_USES(LOOM_USE_WRITE)},
     {"lpop", run_lpop, -2, LOOM_CMD_FAST, UPDATES, "1.0.0", "key [count]",
      "Take elements from the head of a list.", LOOM_ACL_DEFAULT},
     {"rpop", run_rpop, -2, LOOM_CMD_FAST, UPDATES, "1.0.0", "key [count]",
      "Take elements from the tail of a list.", LOOM_ACL_DEFAULT},
     {"blpop", run_blpop, -3, LOOM_CMD_BLOCKS, {LOOM_KEYS(LOOM_KEY_UPDATE, 1, -2)}, "2.0.0",
-     "key [key ...] timeout", "Take the head of the first list that has one, or wait.",
+     "key [key ...] timeout",
+     "Take the head of the first list that has one, or wait.",
      LOOM_ACL_DEFAULT},
     {"brpop", run_brpop, -3, LOOM_CMD_BLOCKS, {LOOM_KEYS(LOOM_KEY_UPDATE, 1, -2)}, "2.0.0",
-     "key [key ...] timeout", "Take the tail of the first list that has one, or wait.",
+     "key [key ...] timeout",
+     "Take the tail of the first list that has one, or wait.",
      LOOM_ACL_DEFAULT},
     {"lmpop", run_lmpop, -4, 0, {LOOM_KEYS_COUNTED(LOOM_KEY_UPDATE, 1)}, "7.0.0",
      "numkeys key [key ...] LEFT|RIGHT [COUNT count]",
      "Take elements from the first list that has any.", LOOM_ACL_DEFAULT},
     {"blmpop", run_blmpop, -5, LOOM_CMD_BLOCKS, {LOOM_KEYS_COUNTED(LOOM_KEY_UPDATE, 2)}, "7.0.0",
      "timeout numkeys key [key ...] LEFT|RIGHT [COUNT count]",
-     "Take elements from the first list that has any, or wait.", LOOM_ACL_DEFAULT},
+     "Take elements from the first list that has any, or wait.",
+     LOOM_ACL_DEFAULT},
     {"rpoplpush", run_rpoplpush, 3, LOOM_CMD_GROWS, TWO, "1.2.0", "source destination",
      "Move the tail of a list to the head of another.",
      LOOM_USES_KEYS(LOOM_USE_READ_WRITE, LOOM_USE_WRITE)},

@@ -1,9 +1,12 @@
-/* cmd_inside.c - commands that find elements of a list by their index or their value. */
+/* This file implements the commands that find the elements of a list by index or by value. */
 #include "plugins/command_lists/lists.h"
 
-#define TRIM_MANY 16384 /* elements */
+/* LTRIM copies the kept elements instead of trimming if the list is longer than this and very few
+ * are kept. */
+#define TRIM_MANY 16384
 
-/* A negative index counts from the end.  false: there is no such element. */
+/* seek_index() positions *ret at a list index. A negative index counts from the end. It returns
+ * false if the index is out of range. */
 static bool seek_index(struct collection *list, int64_t index, struct cursor *ret)
 {
     return collection_seek(list, 0, (uint64_t)index + (index < 0 ? list_length(list) : 0), ret);
@@ -14,7 +17,8 @@ static bool advance(struct cursor *at, bool backwards)
     return backwards ? cursor_previous(at) : cursor_next(at);
 }
 
-/* key start stop: returns how many elements lie between them, or LOOM_E_*. */
+/* open_range() parses the arguments "key start stop" and opens the list. It returns the number of
+ * elements in the range, or a negative LOOM_E_* code. */
 static int64_t open_range(struct collection *list, struct loom_call *call, uint64_t *ret_first)
 {
     int64_t start, stop;
@@ -99,7 +103,8 @@ static void run_linsert(struct loom_call *call)
         loom_reply_int(call, (int64_t)list_length(&list));
 }
 
-/* The few that stay become a new list, and the core frees the old one a step at a time. */
+/* keep_few() copies the n elements that LTRIM keeps into a new list, which replaces the old list.
+ * The core frees the old list incrementally. */
 static int keep_few(struct collection *list, uint64_t first, uint64_t n)
 {
     struct collection kept;
@@ -159,7 +164,7 @@ static void run_lrem(struct loom_call *call)
 }
 
 struct lpos {
-    int64_t rank, count, most_compared; /* count -1: not given */
+    int64_t rank, count, most_compared; /* The RANK, COUNT (-1 if absent) and MAXLEN options. */
 };
 
 static int parse_lpos(struct loom_call *call, struct lpos *ret)
@@ -223,9 +228,11 @@ const struct loom_command list_inside_rows[] = {
     {"lset", run_lset, 4, LOOM_CMD_GROWS, UPDATES, "1.0.0", "key index element",
      "Replace the element of a list at an index.", LOOM_USES(LOOM_USE_WRITE)},
     {"linsert", run_linsert, 5, LOOM_CMD_GROWS, UPDATES, "2.2.0", "key BEFORE|AFTER pivot element",
-     "Add an element to a list, next to another.", LOOM_USES(LOOM_USE_WRITE)},
+     "Add an element to a list, next to another.",
+     LOOM_USES(LOOM_USE_WRITE)},
     {"ltrim", run_ltrim, 4, 0, UPDATES, "1.0.0", "key start stop",
-     "Keep only the elements of a list between two indexes.", LOOM_USES(LOOM_USE_WRITE)},
+     "Keep only the elements of a list between two indexes.",
+     LOOM_USES(LOOM_USE_WRITE)},
     {"lrem", run_lrem, 4, 0, UPDATES, "1.0.0", "key count element",
      "Remove the elements of a list that equal one.", LOOM_USES(LOOM_USE_WRITE)},
     {0},

@@ -1,4 +1,5 @@
-/* lists.h - a list is sequence 0 of a collection; its elements have a value alone. */
+/* A list is stored as sequence 0 of a collection. Its elements use only the value, not the order or
+ * the name. */
 #ifndef PLUGINS_COMMAND_LISTS_LISTS_H
 #define PLUGINS_COMMAND_LISTS_LISTS_H
 

@@ -1,4 +1,4 @@
-/* plugin.c - the entry point of command_lists.so. */
+/* This file defines the entry point of command_lists.so. */
 #include <loomcache/command.h>
 
 extern const struct loom_command_ops lists_commands;

@@ -1,9 +1,10 @@
-/* type.c - the type "list": its encodings in Redis' RDB, and the module's table. */
+/* This file defines the type "list", its DUMP and RESTORE in Redis' RDB encodings, and the plugin's
+ * command tables. */
 #include "plugins/command_lists/lists.h"
 #include "plugins/common/collection/rdb_value.h"
 
 enum { RDB_LIST = 1, RDB_LIST_ZIPLIST = 10, RDB_LIST_QUICKLIST = 14, RDB_LIST_QUICKLIST_2 = 18 };
-enum { NODE_PLAIN = 1, NODE_PACKED = 2 }; /* of RDB_LIST_QUICKLIST_2 */
+enum { NODE_PLAIN = 1, NODE_PACKED = 2 }; /* The node kinds of RDB_LIST_QUICKLIST_2. */
 
 static const char *list_encoding(struct loom_call *call)
 {

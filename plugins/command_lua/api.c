@@ -1,11 +1,12 @@
-/* api.c - the table that scripts know as redis, and as server. */
+/* This file implements the Lua table that scripts access as `redis` or `server`. */
 #include <openssl/sha.h>
 
 #include "plugins/command_lua/convert.h"
 #include "plugins/command_lua/library.h"
 
 #define LOG_STEPS 10000
-/* Of Redis, that scripts are told: part of what a log means. */
+/* Scripts see this as the Redis version. Changing it could change the result of replaying a script
+ * from the WAL. */
 #define VERSION_TEXT "7.2.4"
 #define VERSION_NUMBER 0x070204
 
@@ -68,7 +69,8 @@ static int api_status_reply(lua_State *lua)
     return 1;
 }
 
-/* api_error_reply - its first word is the code, if there are more. */
+/* api_error_reply() implements redis.error_reply(). If the text has several words, the first is the
+ * error code. Otherwise ERR is prepended. */
 static int api_error_reply(lua_State *lua)
 {
     if (!api_has_one_string(lua)) return api_error_table(lua, "wrong number or type of arguments");
@@ -91,7 +93,8 @@ static int api_setresp(lua_State *lua)
     return 0;
 }
 
-/* api_log - a library that is loaded again is silent. */
+/* api_log() implements redis.log(). It logs nothing while a library is being reloaded in order to
+ * run one of its functions. */
 static int api_log(lua_State *lua)
 {
     const struct run *run = &engine_of(lua)->run;
@@ -126,7 +129,8 @@ static int api_replicate_commands(lua_State *lua)
     return 1;
 }
 
-/* api_set_repl - checked, and without effect: replicas hold the same data, whatever it says. */
+/* api_set_repl() validates its argument but has no effect, because every replica runs the whole
+ * script. */
 static int api_set_repl(lua_State *lua)
 {
     double flags = lua_tonumber(lua, 1);

@@ -1,21 +1,23 @@
-/* bitop.c - the library bit, as Lua BitOp has it: 32 bits in, a signed number out. */
+/* This file implements the Lua library `bit`, compatible with Lua BitOp. Arguments are reduced to
+ * 32 bits, and results are signed 32-bit numbers. */
 #include "plugins/command_lua/library.h"
 
 enum bitop {
     BITOP_TOBIT,
     BITOP_NOT,
     BITOP_SWAP,
-    BITOP_AND, /* these take any number of arguments */
+    BITOP_AND, /* AND, OR and XOR take any number of arguments. */
     BITOP_OR,
     BITOP_XOR,
-    BITOP_LEFT, /* these take two */
+    BITOP_LEFT, /* The shifts and rotations take two arguments. */
     BITOP_RIGHT,
     BITOP_RIGHT_SIGNED,
     BITOP_ROTATE_LEFT,
     BITOP_ROTATE_RIGHT
 };
 
-/* bitop_argument - adding 1.5 * 2^52 leaves the number, rounded, in the low bits. */
+/* bitop_argument() converts an argument to 32 bits. Adding 1.5 * 2^52 moves the rounded integer
+ * value into the low bits of the double. */
 static uint32_t bitop_argument(lua_State *lua, int arg)
 {
     double x = luaL_checknumber(lua, arg) + 0x1.8p52;
@@ -42,7 +44,7 @@ static uint32_t bitop_apply(enum bitop op, uint32_t a, uint32_t b)
     }
 }
 
-/* bitop_run - its upvalue says which. */
+/* bitop_run() implements all operations of enum bitop. Its upvalue selects the operation. */
 static int bitop_run(lua_State *lua)
 {
     enum bitop op = (enum bitop)lua_tointeger(lua, lua_upvalueindex(1));

@@ -1,4 +1,4 @@
-/* convert.c - see convert.h. */
+/* This file converts between RESP replies and Lua values. See convert.h. */
 #include "plugins/command_lua/convert.h"
 
 #include <stdlib.h>
@@ -6,7 +6,7 @@
 #include "plugins/command_lua/library.h"
 
 #define VALUE_STEPS 10
-#define KIND_BYTES 4u /* "txt:" */
+#define KIND_BYTES 4u /* Length of the format prefix of a verbatim string, such as "txt:". */
 
 /* ---- from a reply ---------------------------------------------------------------------------- */
 
@@ -63,7 +63,7 @@ void convert_from_reply(lua_State *lua, struct loom_span *said)
         else lua_pushnil(lua);
         break;
     case LOOM_DIGITS:
-        lua_pushnumber(lua, strtod(e.text.at, NULL)); /* a CR follows */
+        lua_pushnumber(lua, strtod(e.text.at, NULL)); /* The CR after the text ends the number. */
         convert_wrap(lua, "double");
         break;
     default: convert_from_many(lua, said, e.kind, (int)e.n);
@@ -82,7 +82,8 @@ bool convert_field(lua_State *lua, const char *name, int type)
     return false;
 }
 
-/* convert_text - the string on top, paid for. */
+/* convert_text() returns the string on top of the stack, and charges the script steps for its
+ * length. */
 static struct loom_span convert_text(lua_State *lua)
 {
     struct loom_span text = library_string(lua, -1);
@@ -105,7 +106,8 @@ void convert_line(lua_State *lua, enum loom_reply kind)
 
 static void convert_value(lua_State *lua, struct loom_call *call, int depth);
 
-/* convert_members - of the table on top, which is popped: its keys, or keys and values. */
+/* convert_members() pops a table, and replies with its keys as a set or with its keys and values as
+ * a map. */
 static void convert_members(lua_State *lua, struct loom_call *call, int depth, bool is_map)
 {
     uint64_t n = 0;
@@ -147,7 +149,8 @@ static bool convert_verbatim(lua_State *lua, struct loom_call *call)
     return is;
 }
 
-/* convert_array - up to its first nil. */
+/* convert_array() replies with the elements of the table on top of the stack, up to the first
+ * nil. */
 static void convert_array(lua_State *lua, struct loom_call *call, int depth)
 {
     int n = 0;

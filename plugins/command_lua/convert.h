@@ -1,20 +1,23 @@
-/* convert.h - replies as Lua's values and back, by Redis' rules.  Under an engine (engine.h). */
+/* These functions convert RESP replies to Lua values and back, by Redis' rules. They must be called
+ * while an engine runs a script (see engine.h). */
 #ifndef PLUGINS_COMMAND_LUA_CONVERT_H
 #define PLUGINS_COMMAND_LUA_CONVERT_H
 
 #include "plugins/command_lua/engine.h"
 
-/* convert_from_reply - push the value that *said begins with, and step over it.  It is a whole
- * reply of one of our commands. */
+/* convert_from_reply() pushes the value at the start of *reply onto the Lua stack, and advances
+ * *reply past it. The input must be a complete reply from one of the server's own commands. */
 void convert_from_reply(lua_State *lua, struct loom_span *said);
-/* convert_wrap - the value on top becomes {name = value}. */
+/* convert_wrap() replaces the value on top of the stack with the table {name = value}. */
 void convert_wrap(lua_State *lua, const char *name);
 
-/* convert_to_reply - pop a value, and write one reply.  No metamethod is called. */
+/* convert_to_reply() pops a value and sends it as one reply. It calls no metamethods. */
 void convert_to_reply(lua_State *lua);
-/* convert_line - pop a string, and write it as a line of this kind. */
+/* convert_line() pops a string and sends it as a single-line reply of the given kind. CR and LF are
+ * replaced with spaces. */
 void convert_line(lua_State *lua, enum loom_reply kind);
-/* convert_field - if the value on top is a table with such a field, push that. */
+/* convert_field() checks whether the value on top of the stack is a table with a field of this name
+ * and Lua type. If so, it pushes the field's value and returns true. */
 bool convert_field(lua_State *lua, const char *name, int type);
 
 #endif

@@ -1,4 +1,5 @@
-/* dispatch.c - redis.call: the stack as a command's words, and its reply as a value. */
+/* This file implements redis.call(). It converts the Lua stack to a command's arguments, runs the
+ * command, and converts the reply to a Lua value. */
 #include <stdlib.h>
 
 #include "plugins/command_lua/convert.h"
@@ -7,7 +8,8 @@
 #define ARGUMENT_STEPS 5
 #define FRACTION_STEPS 400
 
-/* dispatch_push_digits - a number as an argument: whole, or as short as reads back the same. */
+/* dispatch_push_digits() pushes the text of a number argument. The text is an integer if possible,
+ * and otherwise the shortest form (from 15 digits on) that parses back to the same number. */
 static void dispatch_push_digits(lua_State *lua, double x)
 {
     char text[32];
@@ -28,8 +30,8 @@ static void dispatch_push_digits(lua_State *lua, double x)
     }
 }
 
-/* dispatch_parse - the stack into the engine's argv; they stay on it.  Returns an error's text, and
- * there are no words then; or NULL. */
+/* dispatch_parse() fills e->argv with pointers to the values on the stack, which must stay there.
+ * It returns NULL on success. Otherwise it returns an error message and sets *ret_argc to 0. */
 static const char *dispatch_parse(lua_State *lua, struct engine *e, uint32_t *ret_argc)
 {
     const int n = lua_gettop(lua);
@@ -62,7 +64,8 @@ bool dispatch_would_allow(lua_State *lua)
     return rc;
 }
 
-/* dispatch_push_refusal - in Redis' words, where it is SORT itself that refuses its patterns. */
+/* dispatch_push_refusal() pushes the error for a refused command, with Redis' text. An ACL denial
+ * of a SORT pattern gets no "ACL failure" prefix, because in Redis SORT itself reports it. */
 static void dispatch_push_refusal(lua_State *lua, const char *why, bool is_denied)
 {
     if (is_denied)
@@ -72,8 +75,9 @@ static void dispatch_push_refusal(lua_State *lua, const char *why, bool is_denie
     convert_wrap(lua, "err");
 }
 
-/* dispatch_pay_for_keys - the host sorts what KEYS finds.  That once took this much of Lua's heap,
- * whose addresses are part of what a log means. */
+/* dispatch_charge_for_keys() allocates an unused block of Lua memory for a KEYS reply. The host now
+ * sorts that reply, but the sort used to take this much of the Lua heap. Scripts can observe heap
+ * addresses, so the allocation must stay for WAL replay to give the same results. */
 static void dispatch_pay_for_keys(lua_State *lua, struct loom_span said)
 {
     struct loom_element array;
@@ -88,7 +92,8 @@ bool dispatch_command(lua_State *lua)
     struct loom_span said;
     uint32_t argc;
     const char *error = dispatch_parse(lua, e, &argc);
-    /* Also without words: a call that fails here costs what any does. */
+    /* Call run() even if parsing failed, so that a failed call costs the same number of steps as
+     * any other. */
     int rc = e->run.script->run(e->run.script, argc, e->argv, e->run.resp3, &said);
 
     if (rc == LOOM_E_CANCELLED) engine_abort(e, ENGINE_CANCELLED);

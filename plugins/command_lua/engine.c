@@ -1,4 +1,4 @@
-/* engine.c - see engine.h. */
+/* This file implements the Lua engine that engine.h describes. */
 #include "plugins/command_lua/engine.h"
 
 #include <stdio.h>
@@ -11,25 +11,29 @@
 #define HOOK_STEPS 500
 #define ALLOCATION_STEPS 8
 #define ALLOCATED_STEP_BYTES 16
-#define LINE_BYTES 64u /* an image lies in cache lines as the heap does: it is copied faster */
+/* Images are aligned to cache lines like the heap, which makes copying faster. */
+#define LINE_BYTES 64u
 #define TEXT_KEPT_BYTES (64u << 10)
 #define IDLE_ENGINES_MAX 8u
 #define IMAGES_BYTES_MAX (32u << 20)
-#define FIRST_PAUSE_PERCENT 2000 /* most scripts end before the first collection */
+/* With this pause, most scripts end before the first garbage collection. */
+#define FIRST_PAUSE_PERCENT 2000
 #define PAUSE_PERCENT 200
 
-/* The stack of every image; the base has no script, a library its functions (functions.h). */
+/* The Lua stack slots of every image. The base image has no AT_SCRIPT. For a function library, that
+ * slot holds its table of functions (see functions.h). */
 enum { AT_GLOBALS = 1, AT_HANDLER, AT_SCRIPT };
 
 struct image {
     uint64_t last_run;
     size_t code_bytes, heap_bytes;
-    char *bytes; /* behind this head: the heap, then the code */
+    char *bytes; /* The heap contents followed by the source code, stored after this header. */
 };
 
 static pthread_mutex_t idle_lock = PTHREAD_MUTEX_INITIALIZER;
 static struct engine *idle;
-static uint64_t all_image_bytes; /* atomic */
+/* Total size of the cached images of all engines. It is accessed atomically. */
+static uint64_t all_image_bytes;
 
 /* ---- limits ---------------------------------------------------------------------------------- */
 
@@ -61,10 +65,11 @@ static void engine_count(lua_State *lua, lua_Debug *where)
     engine_charge(engine_of(lua), HOOK_STEPS);
 }
 
-/* engine_panic - outside of a script, Lua has nothing but sizes to complain of. */
+/* engine_panic() handles a Lua error outside a protected call. Such an error can only be about
+ * memory or a size limit. */
 static int engine_panic(lua_State *lua) { engine_abort(engine_of(lua), ENGINE_OUT_OF_HEAP); }
 
-/* ---- a string in the making ------------------------------------------------------------------ */
+/* ---- text buffer ----------------------------------------------------------------------------- */
 
 struct engine *engine_text_begin(lua_State *lua)
 {
@@ -162,7 +167,8 @@ static void images_drop_oldest(struct engine *e)
     e->hashes[oldest] = e->hashes[e->n_images];
 }
 
-/* images_keep - the heap as it is, if there is room: else the next run compiles again. */
+/* images_keep() caches the current heap as the script's image. If the image is too large or memory
+ * is exhausted, the next run compiles the script again. */
 static void images_keep(struct engine *e, struct loom_span code, uint64_t hash)
 {
     size_t bytes = heap_contents(e->heap).bytes + code.bytes;
@@ -176,7 +182,7 @@ static void images_keep(struct engine *e, struct loom_span code, uint64_t hash)
     e->images[e->n_images++] = image;
 }
 
-/* engine_on_error - notes where the script was. */
+/* engine_on_error() is the Lua error handler. It records the source and the line of the error. */
 static int engine_on_error(lua_State *lua)
 {
     struct run *run = &engine_of(lua)->run;
@@ -204,7 +210,8 @@ static void engine_make_base(struct engine *e)
     if (e->base == NULL) engine_abort(e, ENGINE_NOMEM);
 }
 
-/* engine_compile - onto the stack of the base.  false: the reply says why not. */
+/* engine_compile() compiles the source onto the stack of the base state, and runs the top-level
+ * code of a library. It returns false after an error reply. */
 static bool engine_compile(struct engine *e, const struct loom_source *source)
 {
     struct run *run = &e->run;
@@ -232,7 +239,8 @@ static bool engine_compile(struct engine *e, const struct loom_source *source)
     return false;
 }
 
-/* engine_load - the heap becomes the script's image.  false: the reply says why not. */
+/* engine_load() puts the heap into the state of the script's image, compiling the script if no
+ * image is cached. It returns false after an error reply. */
 static bool engine_load(struct engine *e, const struct loom_source *source)
 {
     const struct loom_span code = source->code;
@@ -261,7 +269,8 @@ static bool engine_load(struct engine *e, const struct loom_source *source)
 
 /* ---- a run ----------------------------------------------------------------------------------- */
 
-/* engine_push_list - a function's argument; for a script it becomes the global of this name. */
+/* engine_push_list() builds the table of keys or of arguments. For a function it stays on the stack
+ * as an argument. For a script it becomes the global variable `name`. */
 static void engine_push_list(struct engine *e, const char *name, const struct loom_span *all,
                              uint32_t n)
 {
@@ -275,7 +284,8 @@ static void engine_push_list(struct engine *e, const char *name, const struct lo
     if (!e->run.source->is_library) lua_setfield(lua, AT_GLOBALS, name);
 }
 
-/* engine_reply_error - the error on the stack, with the script's name and the line. */
+/* engine_reply_error() replies with the error on top of the stack, adding the script's name and the
+ * line number. */
 static void engine_reply_error(struct engine *e)
 {
     const struct run *run = &e->run;
@@ -314,7 +324,7 @@ static bool engine_evaluate(struct engine *e)
     return true;
 }
 
-/* engine_guard - engine_evaluate(), and where it lands when it is over a limit. */
+/* engine_guard() calls engine_evaluate(), and handles the longjmp() from engine_abort(). */
 static bool engine_guard(struct engine *e)
 {
     if (setjmp(e->exit) == 0) return engine_evaluate(e);
@@ -331,10 +341,11 @@ static bool engine_guard(struct engine *e)
     return run->has_begun;
 }
 
-/* ---- coming and going ------------------------------------------------------------------------ */
+/* ---- engine pool ----------------------------------------------------------------------------- */
 
-/* engine_take_idle - the thread's own, whose heap its processor has cached; another's only when
- * there are many. */
+/* engine_take_idle() prefers the engine that this thread used last, because its heap is probably
+ * still in the CPU cache. It takes another thread's engine only if many are idle. It returns NULL
+ * if it finds neither. */
 static struct engine *engine_take_idle(void)
 {
     struct engine **at = &idle;
@@ -357,7 +368,8 @@ static struct engine *engine_acquire(struct loom_heap *memory)
     if (e != NULL) return e;
     e = memory->alloc(memory, sizeof *e);
     if (e == NULL) return NULL;
-    memset(e, 0, offsetof(struct engine, argv)); /* the pages of the rest are seldom touched */
+    /* Do not clear argv, so that its rarely used pages stay untouched. */
+    memset(e, 0, offsetof(struct engine, argv));
     e->memory = memory;
     e->heap = heap_open();
     if (e->heap != NULL) return e;

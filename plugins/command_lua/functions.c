@@ -1,4 +1,5 @@
-/* functions.c - see functions.h. */
+/* This file implements redis.register_function() and the loading of function libraries. See
+ * functions.h. */
 #include "plugins/command_lua/functions.h"
 
 #include <ctype.h>
@@ -13,12 +14,12 @@
     "character long"
 #define DESCRIBED 128
 
-/* By the bits of enum loom_function_flag. */
+/* The flag names, in the order of the bits of enum loom_function_flag. */
 static const char *const flag_names[] = {"no-writes", "allow-oom", "allow-stale", "no-cluster",
                                          "allow-cross-slot-keys"};
 #define FLAGS (sizeof flag_names / sizeof *flag_names)
 
-/* ---- redis.register_function: its upvalue is the table --------------------------------------- */
+/* ---- redis.register_function ----------------------------------------------------------------- */
 
 enum { AT_NAME = 1, AT_CALLBACK, AT_DESCRIPTION, AT_FLAGS, AT_NAMED };
 
@@ -38,7 +39,8 @@ static unsigned functions_parse_flags(lua_State *lua)
     return flags;
 }
 
-/* functions_spread - the one table of named arguments becomes the places of the enum. */
+/* functions_spread() unpacks a table of named arguments into the stack slots AT_NAME to
+ * AT_FLAGS. */
 static void functions_spread(lua_State *lua)
 {
     static const struct {
@@ -83,6 +85,8 @@ static void functions_append(lua_State *lua, int table)
     lua_rawseti(lua, table, (int)lua_objlen(lua, table) + 1);
 }
 
+/* functions_register() implements redis.register_function(). Its upvalue is the library's table of
+ * functions. */
 static int functions_register(lua_State *lua)
 {
     const int table = lua_upvalueindex(1), n = lua_gettop(lua);
@@ -114,7 +118,8 @@ static int functions_register(lua_State *lua)
     lua_pushvalue(lua, AT_NAME);
     if (is_described) lua_pushvalue(lua, AT_DESCRIPTION);
     lua_concat(lua, 2 + is_described);
-    lua_pushvalue(lua, -3); /* the name in lower case, nil, the body, that name */
+    /* The stack now ends with: lower-case name, nil, descriptor string, lower-case name. */
+    lua_pushvalue(lua, -3);
     lua_pushvalue(lua, -1);
     functions_append(lua, table);
     lua_pushvalue(lua, AT_CALLBACK);
@@ -125,7 +130,8 @@ static int functions_register(lua_State *lua)
 
 /* ---- loading --------------------------------------------------------------------------------- */
 
-/* functions_swap_globals - the table on top and the one behind _G change places. */
+/* functions_swap_globals() exchanges the table on top of the stack with the table that backs the
+ * read-only _G. */
 static void functions_swap_globals(lua_State *lua)
 {
     lua_getmetatable(lua, LUA_GLOBALSINDEX);
@@ -136,7 +142,8 @@ static void functions_swap_globals(lua_State *lua)
     lua_pop(lua, 1);
 }
 
-/* functions_push_globals - all that a library sees while it is loaded: no data, time or chance. */
+/* functions_push_globals() pushes the globals that a library sees while it is loaded. They give no
+ * access to data, time or random numbers. */
 static void functions_push_globals(lua_State *lua, int table)
 {
     lua_newtable(lua);
@@ -163,7 +170,7 @@ bool functions_load(lua_State *lua)
     functions_swap_globals(lua);
     lua_insert(lua, -2);
     if (lua_pcall(lua, 0, 0, 0) != 0) return false;
-    lua_pushnil(lua); /* a function has them as its arguments */
+    lua_pushnil(lua); /* Remove KEYS and ARGV, because a function receives them as arguments. */
     lua_setfield(lua, -2, "KEYS");
     lua_pushnil(lua);
     lua_setfield(lua, -2, "ARGV");

@@ -1,19 +1,21 @@
-/* functions.h - the functions that a library registers while it is loaded.  Under an engine.
+/* This header handles the functions that a library registers during FUNCTION LOAD. Its functions
+ * must be called while an engine runs a script (see engine.h).
  *
- * They are one table, which stays in the library's image: callbacks by their names in lower case,
- * and in its array part each such name and a string about it:
+ * The registered functions are kept in one Lua table in the library's image. The table maps each
+ * lower-case name to its callback. Its array part holds, for each function, the lower-case name
+ * followed by a string with this layout:
  *
- *   u8 flags, and whether it is described | name as it was given | description
- */
+ *   1 byte of flags, including "has a description" | name as registered | description */
 #ifndef PLUGINS_COMMAND_LUA_FUNCTIONS_H
 #define PLUGINS_COMMAND_LUA_FUNCTIONS_H
 
 #include "plugins/command_lua/engine.h"
 
-/* functions_load - run the library on top of the stack, which gives way to the table; false: to its
- * error. */
+/* functions_load() runs the compiled library on top of the stack, and replaces it with the table of
+ * its functions. On failure it returns false and leaves the error on top of the stack. */
 bool functions_load(lua_State *lua);
-/* functions_list - tell the host that table's functions.  false: the reply says why not. */
+/* functions_list() reports each function in the table on top of the stack to the host. It returns
+ * false after an error reply. */
 bool functions_list(lua_State *lua);
 
 #endif

@@ -1,4 +1,4 @@
-/* heap.c - see heap.h. */
+/* This file implements the deterministic allocator for Lua states that heap.h describes. */
 #include "plugins/command_lua/heap.h"
 
 #include <string.h>
@@ -6,12 +6,14 @@
 
 #define ALIGNMENT_BYTES (UINT64_C(1) << 32)
 #define KEPT_BYTES (2u << 20)
-#define STEP_BYTES 16u /* between two classes, up to SMALL_BYTES; then four for each doubling */
+/* Size classes are this far apart up to SMALL_BYTES. Above that, there are four per doubling. */
+#define STEP_BYTES 16u
 #define SMALL_SHIFT 9u
 #define SMALL_BYTES (1u << SMALL_SHIFT)
 #define CLASSES (SMALL_BYTES / STEP_BYTES + 4 * (32 - SMALL_SHIFT))
 
-/* Offsets from the heap itself; 0: none. */
+/* The header at the start of the heap. Its members are byte offsets from the header, and 0 marks an
+ * empty free list. */
 struct heap {
     uint32_t top, free[CLASSES];
 } __attribute__((aligned(STEP_BYTES)));
@@ -42,7 +44,8 @@ void heap_close(struct heap *heap)
 
 void heap_clear(struct heap *heap) { *heap = (struct heap){.top = sizeof *heap}; }
 
-/* heap_class - of 1 to HEAP_BYTES bytes; *ret_bytes: the size of its blocks. */
+/* heap_class() returns the size class for 1 to HEAP_BYTES bytes, and stores the block size of that
+ * class in *ret_bytes. */
 static uint32_t heap_class(size_t bytes, uint32_t *ret_bytes)
 {
     uint32_t last = (uint32_t)bytes - 1;

@@ -1,10 +1,11 @@
-/* json.c - cjson.encode and the settings, with the bytes and errors of Lua CJSON 2.1. */
+/* This file implements cjson.encode and the cjson settings, with the same output and error texts as
+ * Lua CJSON 2.1. */
 #include "plugins/command_lua/json.h"
 
 #include <limits.h>
 #include <math.h>
 
-#define NUMBER_STEPS 100 /* where it takes printf() */
+#define NUMBER_STEPS 100 /* Steps charged for formatting a number with snprintf(). */
 
 struct json_settings *json_settings_of(lua_State *lua)
 {
@@ -70,7 +71,8 @@ static void json_add_number(lua_State *lua, int at)
     json_add(lua, !isfinite(x) && settings->encode_invalid == 2 ? "null" : isnan(x) ? "nan" : text);
 }
 
-/* json_array_length - of the table on top; 0: it is written as an object. */
+/* json_array_length() returns the array length of the table on top of the stack, or 0 if the table
+ * must be encoded as an object. */
 static int json_array_length(lua_State *lua)
 {
     const struct json_settings *settings = json_settings_of(lua);
@@ -126,7 +128,7 @@ static void json_add_table(lua_State *lua, int depth)
     json_add(lua, n > 0 ? "]" : "}");
 }
 
-/* json_add_value - the one on top, which is popped. */
+/* json_add_value() pops the value on top of the stack and appends its JSON encoding. */
 static void json_add_value(lua_State *lua, int depth)
 {
     engine_charge(engine_of(lua), JSON_VALUE_STEPS);
@@ -151,8 +153,10 @@ static int json_encode(lua_State *lua)
     return 1;
 }
 
-/* ---- settings: each is set if its argument is there, and returned ---------------------------- */
+/* ---- settings -------------------------------------------------------------------------------- */
 
+/* json_set_number() and json_set_switch() change a setting if the script passed an argument, and
+ * push the setting's current value. */
 static int json_set_number(lua_State *lua, int arg, int *setting, int least, int most)
 {
     if (!lua_isnoneornil(lua, arg)) {

@@ -1,4 +1,5 @@
-/* json.h - what the two halves of cjson share.  Its settings last for one run. */
+/* This header is shared by the cjson encoder and decoder. Changes to the cjson settings last for
+ * one script run. */
 #ifndef PLUGINS_COMMAND_LUA_JSON_H
 #define PLUGINS_COMMAND_LUA_JSON_H
 

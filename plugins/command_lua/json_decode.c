@@ -1,4 +1,5 @@
-/* json_decode.c - cjson.decode.  Lua ends each string with a zero, which ends every scan here. */
+/* This file implements cjson.decode. Lua terminates every string with a NUL, and all scanning loops
+ * here rely on it to stop. */
 #include <ctype.h>
 #include <stdlib.h>
 
@@ -16,7 +17,8 @@ static void json_fail(const struct json_reader *r, const char *expected, const c
                (int)(r->at - r->begin) + 1);
 }
 
-/* json_unexpected - what stands here, by the names that Lua CJSON has for tokens. */
+/* json_unexpected() raises an error for the token at the current position, using the token names of
+ * Lua CJSON. */
 static void json_unexpected(const struct json_reader *r, const char *expected)
 {
     static const char marks[] = "{}[]:,\"";
@@ -42,7 +44,8 @@ static bool json_skip(struct json_reader *r, const char *word)
     return true;
 }
 
-/* json_code_unit - of "\uABCD"; -1: it is none. */
+/* json_code_unit() returns the value of an escape such as "\uABCD", or -1 if `at` does not start
+ * with a valid escape. */
 static int32_t json_code_unit(const char *at)
 {
     int32_t unit = 0;

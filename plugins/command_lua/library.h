@@ -1,5 +1,6 @@
-/* library.h - what a script finds in its globals.  All of it runs under an engine (engine.h): it is
- * deterministic, owns no memory, and charges steps for work that grows with its arguments. */
+/* This header declares the libraries that are available to scripts. All of this code runs under an
+ * engine (see engine.h), so it must be deterministic, must own no memory, and must charge steps for
+ * work that grows with its arguments. */
 #ifndef PLUGINS_COMMAND_LUA_LIBRARY_H
 #define PLUGINS_COMMAND_LUA_LIBRARY_H
 
@@ -8,34 +9,40 @@
 
 #include "plugins/command_lua/engine.h"
 
-/* sandbox_open - all libraries, into a new state.  Pushes the table behind the read-only _G. */
+/* sandbox_open() loads all libraries into a new Lua state. It pushes the real table of globals,
+ * which backs the read-only _G. */
 void sandbox_open(lua_State *lua);
-/* sandbox_protect - the table on top gives way to its read-only view. */
+/* sandbox_protect() replaces the table on top of the stack with a read-only view of it. */
 void sandbox_protect(lua_State *lua);
-/* sandbox_forbid_unknown - to read what this table lacks is an error. */
+/* sandbox_forbid_unknown() makes it an error to read a missing field of the table at this stack
+ * index. */
 void sandbox_forbid_unknown(lua_State *lua, int table);
-/* sandbox_load - as luaL_loadbuffer(), of source text alone. */
+/* sandbox_load() works like luaL_loadbuffer(), but rejects precompiled bytecode. */
 int sandbox_load(lua_State *lua, struct loom_span code, const char *name);
 
-/* Each adds to the table on top of the stack. */
-void api_open(lua_State *lua);         /* redis, server */
-void api_open_loading(lua_State *lua); /* of that, what a library may use while it is loaded */
-void pattern_open(lua_State *lua);     /* string.find, match, gmatch, gsub */
-void json_open(lua_State *lua);        /* cjson */
-void msgpack_open(lua_State *lua);     /* cmsgpack */
-void packing_open(lua_State *lua);     /* struct */
-void bitop_open(lua_State *lua);       /* bit */
+/* Each of these functions adds a library's functions to the table on top of the stack. */
+void api_open(lua_State *lua); /* Adds the `redis` (or `server`) API. */
+/* Adds the subset of that API that is available while a function library is loaded. */
+void api_open_loading(lua_State *lua);
+void pattern_open(lua_State *lua); /* Adds string.find, match, gmatch and gsub. */
+void json_open(lua_State *lua);    /* Adds `cjson`. */
+void msgpack_open(lua_State *lua); /* Adds `cmsgpack`. */
+void packing_open(lua_State *lua); /* Adds `struct`. */
+void bitop_open(lua_State *lua);   /* Adds `bit`. */
 
 #define API_SHA1_BYTES 41u
-/* api_sha1 - in hex, and a zero.  false: the library has failed. */
+/* api_sha1() writes the SHA-1 of text as a NUL-terminated hex string. It returns false if OpenSSL
+ * fails. */
 bool api_sha1(struct loom_span text, char ret[API_SHA1_BYTES]);
-/* api_raise - as an error of redis.call; it does not return. */
+/* api_raise() raises a Lua error in the same form as an error from redis.call(). It does not
+ * return. */
 int api_raise(lua_State *lua, const char *text);
 
-/* dispatch_command - run the command whose words are the stack, and push its reply.  false: that is
- * an error, as a table. */
+/* dispatch_command() runs the command that the values on the stack form, and pushes its reply. It
+ * returns false if the pushed value is an error table. */
 bool dispatch_command(lua_State *lua);
-/* dispatch_would_allow - are those words within the rights of the script's caller? */
+/* dispatch_would_allow() returns true if the script's user has the ACL permissions for the command
+ * that the values on the stack form. */
 bool dispatch_would_allow(lua_State *lua);
 
 static inline struct loom_span library_string(lua_State *lua, int arg)
@@ -46,7 +53,8 @@ static inline struct loom_span library_string(lua_State *lua, int arg)
     return text;
 }
 
-/* library_integer - cut off, and alike on every processor where C leaves it open. */
+/* library_integer() truncates x to an integer. For NaN and out-of-range values, where C leaves the
+ * result undefined, it returns INT64_MIN on every processor. */
 static inline int64_t library_integer(double x)
 {
     return fabs(x) < 0x1p63 ? (int64_t)x : INT64_MIN;

@@ -1,10 +1,11 @@
-/* msgpack.c - cmsgpack: pack, unpack, unpack_one, unpack_limit, with the bytes of lua-cmsgpack. */
+/* This file implements the Lua library cmsgpack (pack, unpack, unpack_one and unpack_limit), with
+ * the same output as lua-cmsgpack. */
 #include <float.h>
 #include <math.h>
 
 #include "plugins/command_lua/library.h"
 
-#define NESTING_MAX 16 /* deeper tables are packed as nil: so are cycles ended */
+#define NESTING_MAX 16 /* Deeper tables are packed as nil, which also ends reference cycles. */
 #define VALUE_STEPS 15
 
 enum {
@@ -27,7 +28,8 @@ enum {
 
 /* ---- packing --------------------------------------------------------------------------------- */
 
-/* msgpack_add - a mark, then the low bytes of a number, the highest first. */
+/* msgpack_add() appends a type byte, followed by the low `bytes` bytes of value in big-endian
+ * order. */
 static void msgpack_add(lua_State *lua, unsigned mark, uint64_t value, unsigned bytes)
 {
     uint8_t at[9] = {(uint8_t)mark};
@@ -72,7 +74,7 @@ static void msgpack_add_string(lua_State *lua, struct loom_span text)
 
 static void msgpack_add_value(lua_State *lua, int depth);
 
-/* msgpack_add_table - an array if its keys are 1 to n. */
+/* msgpack_add_table() packs a table as an array if its keys are 1 to n, and otherwise as a map. */
 static void msgpack_add_table(lua_State *lua, int depth)
 {
     unsigned n = 0;
@@ -100,7 +102,7 @@ static void msgpack_add_table(lua_State *lua, int depth)
     }
 }
 
-/* msgpack_add_value - the one on top, which is popped. */
+/* msgpack_add_value() pops the value on top of the stack and appends its encoding. */
 static void msgpack_add_value(lua_State *lua, int depth)
 {
     int type = lua_type(lua, -1);
@@ -169,7 +171,8 @@ static void msgpack_read_table(lua_State *lua, struct loom_span *in, int depth, 
     }
 }
 
-/* msgpack_read_scalar - a mark from FLOAT_32 to the widest signed one. */
+/* msgpack_read_scalar() reads a number with a type byte from FLOAT_32 up to the 64-bit signed
+ * integer. */
 static double msgpack_read_scalar(lua_State *lua, struct loom_span *in, unsigned mark)
 {
     unsigned bytes = 1u << (mark & 3), unused = 64 - 8 * bytes;
@@ -208,8 +211,9 @@ static void msgpack_read_value(lua_State *lua, struct loom_span *in, int depth)
     else luaL_error(lua, "Bad data format in input.");
 }
 
-/* msgpack_read_some - up to limit values, after the offset of the next (-1: none); both 0: all
- * values, and no offset. */
+/* msgpack_read_some() unpacks up to `limit` values, starting at `offset`. Its Lua results are the
+ * offset of the next value (-1 at the end), followed by the values. If limit and offset are both 0,
+ * the results are all values, without an offset. */
 static int msgpack_read_some(lua_State *lua, double limit, double offset)
 {
     struct loom_span all = library_string(lua, 1), in = all;

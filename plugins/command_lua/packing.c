@@ -1,9 +1,14 @@
-/* packing.c - struct.pack, unpack and size, with the formats of Ierusalimschy's library:
+/* This file implements struct.pack, struct.unpack and struct.size, with the format characters of
+ * Roberto Ierusalimschy's library:
  *
- *   > <  byte order (little at first)     ![n]  align to n        x  a zero
- *   b B h H l L T  integers of 1, 2, 8 and 8 bytes                i[n] I[n]  of n, or 4
- *   f d  floating point                   s  a string and a zero  c[n]  n bytes; 0: all
- */
+ *   > <            big or little endian (the default)
+ *   ![n]           align fields to at most n bytes
+ *   x              a zero byte of padding
+ *   b B h H l L T  integers of 1 (b B), 2 (h H) and 8 (l L T) bytes; upper case is unsigned
+ *   i[n] I[n]      an integer of n bytes (default 4)
+ *   f d            float, double
+ *   s              a NUL-terminated string
+ *   c[n]           a string of n bytes; c0 packs the whole string */
 #include <ctype.h>
 #include <float.h>
 #include <math.h>
@@ -19,8 +24,8 @@ struct packing {
     const char *format;
     bool is_big;
     size_t alignment;
-    char kind;             /* of the field that is next */
-    size_t bytes, padding; /* its size, and what goes before it */
+    char kind;             /* Format character of the next field. */
+    size_t bytes, padding; /* Size of that field, and number of padding bytes before it. */
 };
 
 static struct packing packing_begin(lua_State *lua)
@@ -61,7 +66,8 @@ static size_t packing_size(struct packing *p)
     return n;
 }
 
-/* packing_next - the field that begins at this offset.  false: the format has ended. */
+/* packing_next() parses the format of the next field, which starts at this byte offset of the data.
+ * It returns false at the end of the format. */
 static bool packing_next(struct packing *p, size_t offset)
 {
     while ((p->kind = *p->format) != '\0') {
@@ -136,7 +142,8 @@ static double packing_read_number(const struct packing *p, const char *at)
     return islower(p->kind) ? (double)((int64_t)(bits << unused) >> unused) : (double)bits;
 }
 
-/* packing_read_string - c and s; sets p->bytes to all that it takes. */
+/* packing_read_string() pushes a 'c' or 's' field, and sets p->bytes to the number of bytes
+ * consumed. */
 static void packing_read_string(struct packing *p, struct loom_span rest)
 {
     lua_State *lua = p->lua;

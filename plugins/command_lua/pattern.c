@@ -1,8 +1,9 @@
-/* pattern.c - string.find, match, gmatch and gsub, as the manual of Lua 5.1 has them (5.4.1).
+/* This file implements string.find, match, gmatch and gsub as section 5.4.1 of the Lua 5.1 manual
+ * specifies them.
  *
- * Lua's own matcher backtracks without a bound, and recurses until the stack ends: one short script
- * would stop every replica, and each of them again when it recovers.  This one counts both.
- */
+ * Lua's own matcher backtracks without a limit, and recurses until the stack overflows. One short
+ * script could then stop every replica, and stop each again when it replays its WAL. This matcher
+ * charges steps for backtracking, and limits the recursion depth. */
 #include <ctype.h>
 
 #include "plugins/command_lua/library.h"
@@ -15,17 +16,18 @@ enum { CAPTURE_OPEN = -1, CAPTURE_POSITION = -2 };
 struct matcher {
     lua_State *lua;
     struct engine *engine;
-    const char *begin, *end; /* of the subject; the pattern ends at its first zero */
+    /* Bounds of the subject string. The pattern has no such bounds, and ends at its first NUL. */
+    const char *begin, *end;
     int depth, n_captures;
     struct capture {
         const char *at;
-        ptrdiff_t bytes; /* or CAPTURE_OPEN, CAPTURE_POSITION */
+        ptrdiff_t bytes; /* Length of the capture, or CAPTURE_OPEN or CAPTURE_POSITION. */
     } captures[CAPTURES_MAX];
 };
 
 /* ---- single characters ----------------------------------------------------------------------- */
 
-/* class_holds - %letter. */
+/* class_holds() returns true if c matches the character class %<letter>. */
 static bool class_holds(unsigned char letter, unsigned char c)
 {
     bool holds;
@@ -46,7 +48,8 @@ static bool class_holds(unsigned char letter, unsigned char c)
     return holds != (isupper(letter) != 0);
 }
 
-/* set_holds - from behind the [ to the ]. */
+/* set_holds() returns true if c matches a character set. `at` points after the '[', and `end`
+ * points to the ']'. */
 static bool set_holds(const unsigned char *at, const unsigned char *end, unsigned char c)
 {
     bool inverted = *at == '^', holds = false;
@@ -64,7 +67,8 @@ static bool set_holds(const unsigned char *at, const unsigned char *end, unsigne
     return holds != inverted;
 }
 
-/* item_end - behind what stands for one character. */
+/* item_end() returns the position after the pattern item at `item`, which matches a single
+ * character. */
 static const char *item_end(const struct matcher *m, const char *item)
 {
     const char *at = item + 1;
@@ -89,8 +93,10 @@ static bool item_holds(const struct matcher *m, const char *item, const char *en
                      (unsigned char)c);
 }
 
-/* ---- matching: each returns where the subject goes on; NULL: it does not match --------------- */
+/* ---- matching -------------------------------------------------------------------------------- */
 
+/* The match_*() functions return the position in the subject after the match, or NULL if there is
+ * no match. */
 static const char *match_rest(struct matcher *m, const char *at, const char *pattern);
 
 static const char *match_capture(struct matcher *m, const char *at, const char *pattern)
@@ -122,7 +128,7 @@ static const char *match_capture_end(struct matcher *m, const char *at, const ch
     return end;
 }
 
-/* match_again - %1 to %9. */
+/* match_again() matches a back reference, %1 to %9. */
 static const char *match_again(const struct matcher *m, const char *at, int i)
 {
     if (i < 0 || i >= m->n_captures || m->captures[i].bytes == CAPTURE_OPEN) {
@@ -136,7 +142,7 @@ static const char *match_again(const struct matcher *m, const char *at, int i)
     return memcmp(m->captures[i].at, at, (size_t)n) == 0 ? at + n : NULL;
 }
 
-/* match_balanced - %bxy. */
+/* match_balanced() matches %bxy, a balanced pair of delimiters. */
 static const char *match_balanced(const struct matcher *m, const char *at, const char *pair)
 {
     if (pair[0] == '\0' || pair[1] == '\0') luaL_error(m->lua, "unbalanced pattern");
@@ -149,7 +155,7 @@ static const char *match_balanced(const struct matcher *m, const char *at, const
     return NULL;
 }
 
-/* match_special - %b, %f, or % and a digit, which *pattern steps over. */
+/* match_special() matches %b, %f or a back reference, and advances *pattern past it. */
 static const char *match_special(const struct matcher *m, const char *at, const char **pattern)
 {
     const char *rest = *pattern + 2;
@@ -168,7 +174,8 @@ static const char *match_special(const struct matcher *m, const char *at, const 
     return !was_in && item_holds(m, rest, *pattern, at < m->end ? *at : '\0') ? at : NULL;
 }
 
-/* match_repeated - an item, then one of ? * + - at its end, then the rest. */
+/* match_repeated() matches an item with the quantifier at *end ('?', '*', '+' or '-'), and then the
+ * rest of the pattern. */
 static const char *match_repeated(struct matcher *m, const char *at, const char *item,
                                   const char *end)
 {
@@ -232,7 +239,7 @@ static const char *matcher_try(struct matcher *m, const char *at, const char *pa
     return match_rest(m, at, pattern);
 }
 
-/* matcher_push - capture i; without any, the first is the whole match. */
+/* matcher_push() pushes capture i. If the pattern has no captures, capture 0 is the whole match. */
 static void matcher_push(const struct matcher *m, int i, const char *at, const char *end)
 {
     if (i >= m->n_captures && i != 0) luaL_error(m->lua, "invalid capture index");
@@ -243,7 +250,8 @@ static void matcher_push(const struct matcher *m, int i, const char *at, const c
     else lua_pushlstring(m->lua, capture.at, (size_t)capture.bytes);
 }
 
-/* matcher_push_all - at NULL: the whole match is not wanted. */
+/* matcher_push_all() pushes all captures and returns their number. If there are none, it pushes the
+ * whole match, unless `at` is NULL. */
 static int matcher_push_all(const struct matcher *m, const char *at, const char *end)
 {
     int n = m->n_captures == 0 && at != NULL ? 1 : m->n_captures;
@@ -291,7 +299,8 @@ static int pattern_search(lua_State *lua, bool is_find)
 static int pattern_find(lua_State *lua) { return pattern_search(lua, true); }
 static int pattern_match(lua_State *lua) { return pattern_search(lua, false); }
 
-/* pattern_next - its upvalues: subject, pattern, offset. */
+/* pattern_next() is the iterator that gmatch returns. Its upvalues are the subject, the pattern and
+ * the current offset. */
 static int pattern_next(lua_State *lua)
 {
     struct loom_span subject = library_string(lua, lua_upvalueindex(1));

@@ -1,4 +1,4 @@
-/* plugin.c - the entry point of command_lua.so. */
+/* This file defines the entry point of command_lua.so. */
 #include <loomcache/command.h>
 
 extern const struct loom_command_ops lua_commands;

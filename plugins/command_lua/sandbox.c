@@ -1,8 +1,9 @@
-/* sandbox.c - Lua's own libraries, less what reaches outside, with a price on what takes long.
+/* This file sets up Lua's standard libraries for scripts. It removes the functions that access the
+ * system, and charges steps for functions that can take a long time.
  *
- * Globals and libraries are read-only as in Redis: a script sees empty tables that look things up
- * in the real ones.  Safety does not rest on that; whatever a run changes is dropped with it.
- */
+ * As in Redis, globals and libraries are read-only: a script sees empty proxy tables that forward
+ * reads to the real tables. Isolation does not depend on this, because every change that a run
+ * makes to the Lua state is discarded afterwards. */
 #include <lualib.h>
 #include <math.h>
 
@@ -10,9 +11,9 @@
 #include "plugins/command_lua/heap.h"
 #include "plugins/command_lua/library.h"
 
-#define STEP_SECONDS 2e-8 /* for os.clock() */
-#define SORT_STEPS 100    /* for each element */
-#define COMPILE_STEPS 8   /* for each byte */
+#define STEP_SECONDS 2e-8 /* Duration of one step, as os.clock() reports it. */
+#define SORT_STEPS 100    /* Steps charged per element that table.sort sorts. */
+#define COMPILE_STEPS 8   /* Steps charged per byte of compiled source code. */
 
 /* ---- read-only tables ------------------------------------------------------------------------ */
 
@@ -35,7 +36,8 @@ void sandbox_forbid_unknown(lua_State *lua, int table)
     lua_setmetatable(lua, table);
 }
 
-/* getmetatable() of the view is read-only too: it is the view itself. */
+/* getmetatable() of the view returns the view itself, so a script cannot modify the real
+ * metatable. */
 void sandbox_protect(lua_State *lua)
 {
     lua_newtable(lua);
@@ -59,8 +61,10 @@ static bool sandbox_is_view(lua_State *lua, int at)
     return is;
 }
 
-/* ---- in place of Lua's functions: each has the original as its upvalue ----------------------- */
+/* ---- wrappers around Lua's functions --------------------------------------------------------- */
 
+/* sandbox_original() charges n_steps and calls the original Lua function, which every wrapper has
+ * as its upvalue. */
 static int sandbox_original(lua_State *lua, int64_t n_steps)
 {
     if (n_steps > 0) engine_charge(engine_of(lua), (uint64_t)n_steps);
@@ -80,7 +84,9 @@ static int sandbox_change(lua_State *lua)
 static int sandbox_walk(lua_State *lua) { return sandbox_original(lua, 4 * sandbox_length(lua)); }
 static int sandbox_rep(lua_State *lua) { return sandbox_original(lua, luaL_checkint(lua, 2)); }
 static int sandbox_format(lua_State *lua) { return sandbox_original(lua, 40 * lua_gettop(lua)); }
-static int sandbox_create(lua_State *lua) { return sandbox_original(lua, 500); /* a new count */ }
+/* sandbox_create() charges in advance, because a new coroutine starts its own instruction count for
+ * the step hook. */
+static int sandbox_create(lua_State *lua) { return sandbox_original(lua, 500); }
 
 static int sandbox_sort(lua_State *lua)
 {
@@ -101,7 +107,8 @@ static int sandbox_remove(lua_State *lua)
     return sandbox_original(lua, first > 0 ? 2 * (sandbox_length(lua) - first) : 0);
 }
 
-/* sandbox_unpack - the original's count overflows. */
+/* sandbox_unpack() checks the number of results first, because that calculation overflows in Lua's
+ * own unpack(). */
 static int sandbox_unpack(lua_State *lua)
 {
     int64_t n = (int64_t)luaL_optint(lua, 3, (int)sandbox_length(lua)) - luaL_optint(lua, 2, 1);
@@ -110,7 +117,8 @@ static int sandbox_unpack(lua_State *lua)
     return sandbox_original(lua, n);
 }
 
-/* sandbox_collect - the collector's pace is not the script's to set: it is work without steps. */
+/* sandbox_collect() ignores attempts to tune the garbage collector, which would let a script cause
+ * work that is not counted in steps. */
 static int sandbox_collect(lua_State *lua)
 {
     const char *what = luaL_optstring(lua, 1, "collect");
@@ -124,7 +132,8 @@ static int sandbox_collect(lua_State *lua)
 
 /* ---- functions of our own -------------------------------------------------------------------- */
 
-/* sandbox_pairs - its upvalue is next(). */
+/* sandbox_pairs() implements pairs(), and iterates over the real table if it is given a read-only
+ * view. Its upvalue is next(). */
 static int sandbox_pairs(lua_State *lua)
 {
     luaL_checktype(lua, 1, LUA_TTABLE);
@@ -134,7 +143,8 @@ static int sandbox_pairs(lua_State *lua)
     return 3;
 }
 
-/* sandbox_pcall - a command's error comes as its text. */
+/* sandbox_pcall() implements pcall(). It returns a command's error as a string instead of as a
+ * table. */
 static int sandbox_pcall(lua_State *lua)
 {
     luaL_checkany(lua, 1);
@@ -166,7 +176,8 @@ static int sandbox_loadstring(lua_State *lua)
     return 2;
 }
 
-/* sandbox_tostring - of an address, the part that is the same on every node. */
+/* sandbox_tostring() implements tostring(). It prints only the low 32 bits of an address, which are
+ * the same on every node. */
 static int sandbox_tostring(lua_State *lua)
 {
     char text[32];
@@ -205,7 +216,8 @@ static int sandbox_random(lua_State *lua)
     if (n > 2) return luaL_error(lua, "wrong number of arguments");
     double x = (double)(loom_random(e->run.call) >> 11) * 0x1p-53;
 
-    engine_charge(e, 0); /* the host may have found no memory for the seed */
+    /* Abort if the host has cancelled the script because it had no memory for the seed. */
+    engine_charge(e, 0);
     if (n > 0) {
         double low = n == 2 ? trunc(luaL_checknumber(lua, 1)) : 1;
         double high = trunc(luaL_checknumber(lua, n));
@@ -219,7 +231,8 @@ static int sandbox_random(lua_State *lua)
 
 /* ---- the globals ----------------------------------------------------------------------------- */
 
-/* sandbox_replace - functions of the table on top; NULL removes one. */
+/* sandbox_replace() replaces functions in the table on top of the stack. An entry with a NULL
+ * function removes that function. */
 static void sandbox_replace(lua_State *lua, const luaL_Reg *all)
 {
     for (; all->name != NULL; all++) {
@@ -234,7 +247,7 @@ static void sandbox_replace(lua_State *lua, const luaL_Reg *all)
 }
 
 static const struct sandbox_library {
-    const char *name; /* NULL: the globals themselves */
+    const char *name; /* Name of the library's table, or NULL for the global table. */
     void (*open)(lua_State *lua);
     const luaL_Reg *replaced;
 } sandbox_libraries[] = {
@@ -260,7 +273,7 @@ static const struct sandbox_library {
     /* clang-format on */
 };
 
-/* sandbox_fill - the globals are the stack. */
+/* sandbox_fill() sets up one library. The table of globals must be the only value on the stack. */
 static void sandbox_fill(lua_State *lua, const struct sandbox_library *library)
 {
     if (library->name == NULL) {
@@ -287,7 +300,8 @@ void sandbox_open(lua_State *lua)
         sandbox_fill(lua, &sandbox_libraries[i]);
     lua_getfield(lua, 1, "redis");
     lua_setfield(lua, 1, "server");
-    lua_pushboolean(lua, false); /* so that a run finds their places made */
+    /* Create KEYS and ARGV now, so that a run need not add them to the table. */
+    lua_pushboolean(lua, false);
     lua_setfield(lua, 1, "KEYS");
     lua_pushboolean(lua, false);
     lua_setfield(lua, 1, "ARGV");

@@ -1,19 +1,22 @@
-/* cmd_algebra.c - intersection, union and difference of sets: answered, counted or stored. */
+/* This file computes the intersection, union and difference of sets. The result is returned,
+ * counted or stored, depending on the command. */
 #include "plugins/command_sets/sets.h"
 
 enum operation { INTERSECTION, UNION, DIFFERENCE };
 
-/* The sources are only read until the result is whole, so the destination may be one of them. */
+/* The state of one set operation. Nothing is stored until the result is complete, so the
+ * destination key may also be a source. */
 struct algebra {
     struct loom_call *call;
     struct loom_held *sources;
     uint32_t n_sources;
-    struct collection *result; /* NULL: members are not kept */
-    bool answer;               /* each member, as it is found */
-    uint64_t count, limit;     /* limit 0: none */
+    struct collection *result; /* Set that collects the result, or NULL if none is built. */
+    bool answer;           /* True if each member is sent to the client as soon as it is found. */
+    uint64_t count, limit; /* Number of members found so far, and the LIMIT (0 for none). */
 };
 
-/* The keys from this one on.  Every one must be a set or absent, also where the result is clear. */
+/* load_sources() looks up the source keys, starting at first_key. Every source must be a set or
+ * missing, even if an earlier source already determines the result. */
 static int look_at_sources(struct algebra *a, uint32_t first_key)
 {
     a->n_sources = a->call->n_keys - first_key;
@@ -41,7 +44,8 @@ static void put_smallest_first(struct algebra *a)
     }
 }
 
-/* Is the member in all (wanted) or in none (!wanted) of the sources but the first? */
+/* others_agree() checks the sources other than the first. It returns true if all of them contain
+ * the member (`wanted` is true), or if none does (`wanted` is false). */
 static bool others_agree(const struct algebra *a, struct loom_span member, bool wanted)
 {
     struct collection set;
@@ -88,7 +92,8 @@ static void run_sinter(struct loom_call *call)
     if (compute(&a, 0, INTERSECTION) == 0) loom_reply_end(call, place, LOOM_SET, a.count);
 }
 
-/* Through a set of its own, so that a result of integers comes in their order. */
+/* reply_result() builds the result in a temporary set before replying, so that a result of integers
+ * is returned in sorted order. */
 static void answer_result(struct loom_call *call, enum operation operation)
 {
     struct collection result;
@@ -153,11 +158,15 @@ const struct loom_command set_algebra_rows[] = {
     {"sdiff", run_sdiff, -2, 0, READ, "1.0.0", "key [key ...]",
      "The members that only the first of these sets has.", LOOM_ACL_DEFAULT},
     {"sinterstore", run_sinterstore, -3, LOOM_CMD_GROWS, STORE, "1.0.0",
-     "destination key [key ...]", "Store the intersection of sets.", LOOM_ACL_DEFAULT},
+     "destination key [key ...]",
+     "Store the intersection of sets.",
+     LOOM_ACL_DEFAULT},
     {"sunionstore", run_sunionstore, -3, LOOM_CMD_GROWS, STORE, "1.0.0",
-     "destination key [key ...]", "Store the union of sets.", LOOM_ACL_DEFAULT},
+     "destination key [key ...]",
+     "Store the union of sets.", LOOM_ACL_DEFAULT},
     {"sdiffstore", run_sdiffstore, -3, LOOM_CMD_GROWS, STORE, "1.0.0",
-     "destination key [key ...]", "Store the difference of sets.", LOOM_ACL_DEFAULT},
+     "destination key [key ...]",
+     "Store the difference of sets.", LOOM_ACL_DEFAULT},
     {"sintercard", run_sintercard, -3, 0, {LOOM_KEYS_COUNTED(LOOM_KEY_READ, 1)}, "7.0.0",
      "numkeys key [key ...] [LIMIT limit]", "How many members all of these sets have.",
      LOOM_ACL_DEFAULT},

@@ -1,4 +1,4 @@
-/* cmd_member.c - commands on the members of a set. */
+/* This file implements the commands that add, remove, test and pick the members of a set. */
 #include "plugins/command_sets/sets.h"
 #include "plugins/common/collection/scan.h"
 
@@ -32,14 +32,16 @@ static void run_srem(struct loom_call *call)
     if (collection_commit_as(&set, LOOM_EVENT_SET, "srem") == 0) loom_reply_int(call, removed);
 }
 
-/* The member is in the destination before it leaves the source: no failure loses it. */
+/* SMOVE adds the member to the destination before removing it from the source, so that a failure
+ * cannot lose it. */
 static void run_smove(struct loom_call *call)
 {
     struct loom_span member = call->argv[3];
     struct collection source, destination;
     struct cursor at;
 
-    if (!loom_has(call, 0, &set_type)) { /* then the destination's type does not matter */
+    /* Without a source set, the destination's type is not checked. */
+    if (!loom_has(call, 0, &set_type)) {
         if (set_open(&source, call, 0) == 0) loom_reply_int(call, 0);
         return;
     }
@@ -97,7 +99,7 @@ static void run_sscan(struct loom_call *call)
     scan_run(call, &shape);
 }
 
-/* ---- at random ------------------------------------------------------------------------------ */
+/* ---- random members ------------------------------------------------------------------------- */
 
 static void reply_rank(struct collection *set, uint64_t rank, struct member *ret)
 {
@@ -105,7 +107,8 @@ static void reply_rank(struct collection *set, uint64_t rank, struct member *ret
     loom_reply_bulk(set->call, ret->text.at, ret->text.bytes);
 }
 
-/* One member, or null.  false: the set is empty. */
+/* reply_any() replies with one random member. If the set is empty, it replies with null and returns
+ * false. */
 static bool reply_any(struct collection *set, struct member *ret)
 {
     uint64_t size = set_size(set);
@@ -115,7 +118,8 @@ static bool reply_any(struct collection *set, struct member *ret)
     return size > 0;
 }
 
-/* key [count] */
+/* open_counted() parses the arguments "key [count]" and opens the set. `error` is the reply text
+ * for a count below `least`, as in argument_range(). */
 static int open_counted(struct collection *set, struct loom_call *call, int64_t least,
                         const char *error, int64_t *ret_count)
 {
@@ -126,7 +130,7 @@ static int open_counted(struct collection *set, struct loom_call *call, int64_t 
     return LOOM_E_INVALID;
 }
 
-/* A negative count: a member may come more than once. */
+/* With a negative count, SRANDMEMBER may return a member more than once. */
 static void run_srandmember(struct loom_call *call)
 {
     const uint64_t *ranks = NULL;
@@ -147,7 +151,8 @@ static void run_srandmember(struct loom_call *call)
         reply_rank(&set, ranks ? ranks[i] : loom_random(call) % size, &member);
 }
 
-/* An error would take the members' place in the reply: so none goes unless all can. */
+/* pop_some() removes and returns n random members. An error reply would replace the members and
+ * lose them, so it first ensures that every removal will succeed. */
 static void pop_some(struct collection *set, uint64_t n)
 {
     const uint64_t *ranks = collection_sample(set->call, n, set_size(set));
@@ -187,13 +192,15 @@ static void run_spop(struct loom_call *call)
 /* clang-format off */
 const struct loom_command set_member_rows[] = {
     {"sadd", run_sadd, -3, LOOM_CMD_FAST | LOOM_CMD_GROWS, UPDATES, "1.0.0",
-     "key member [member ...]", "Add members to a set; how many are new.",
+     "key member [member ...]",
+     "Add members to a set; how many are new.",
      LOOM_USES(LOOM_USE_WRITE)},
     {"srem", run_srem, -3, LOOM_CMD_FAST, UPDATES, "1.0.0", "key member [member ...]",
      "Remove members of a set.", LOOM_USES(LOOM_USE_WRITE)},
     {"smove", run_smove, 4, LOOM_CMD_FAST | LOOM_CMD_GROWS,
      {LOOM_KEY(LOOM_KEY_UPDATE, 1), LOOM_KEY(LOOM_KEY_UPDATE, 2)}, "1.0.0",
-     "source destination member", "Move a member from one set to another.",
+     "source destination member",
+     "Move a member from one set to another.",
      LOOM_USES_KEYS(LOOM_USE_READ_WRITE, LOOM_USE_WRITE)},
     {"spop", run_spop, -2, LOOM_CMD_FAST, UPDATES, "1.0.0", "key [count]",
      "Take members out of a set, at random.", LOOM_ACL_DEFAULT},
@@ -208,7 +215,8 @@ const struct loom_command set_member_rows[] = {
     {"srandmember", run_srandmember, -2, 0, READS, "1.0.0", "key [count]",
      "Members of a set, drawn at random.", LOOM_ACL_DEFAULT},
     {"sscan", run_sscan, -3, 0, READS, "2.8.0", "key cursor [MATCH pattern] [COUNT count]",
-     "Walk the members of a set, some at a time.", LOOM_ACL_DEFAULT},
+     "Walk the members of a set, some at a time.",
+     LOOM_ACL_DEFAULT},
     {0},
 };
 /* clang-format on */

@@ -1,15 +1,17 @@
-/* type.c - the type "set": its members, its encodings in Redis' RDB, and the module's table. */
+/* This file defines the type "set": adding and iterating over members, DUMP and RESTORE in Redis'
+ * RDB encodings, and the plugin's command tables. */
 #include "plugins/command_sets/sets.h"
 #include "plugins/common/collection/rdb_value.h"
 #include "plugins/common/collection/scan.h"
 
-#define INTSET_MEMBERS 512 /* Redis' default */
+#define INTSET_MEMBERS 512 /* This is Redis' default for set-max-intset-entries. */
 
 enum { RDB_SET = 2, RDB_SET_INTSET = 11, RDB_SET_LISTPACK = 20 };
 
 /* ---- members -------------------------------------------------------------------------------- */
 
-/* Of a packed set.  Both forms of 128 numbers fit into it at once. */
+/* numbers_to_names() converts the integers of a packed set to names. Both forms of 128 integers fit
+ * into the packed form at the same time. */
 static int numbers_to_names(struct collection *set)
 {
     struct member member;
@@ -50,7 +52,8 @@ int set_add(struct collection *set, struct loom_span member)
     int rc = 0;
 
     if (set_locate(set, member, &element, &at)) return 0;
-    if (collection_is_packed(set) && element.name.bytes == member.bytes) { /* it is a name */
+    /* The new member is stored as a name. */
+    if (collection_is_packed(set) && element.name.bytes == member.bytes) {
         bool had_numbers = collection_count(set, SET_NUMBERS) > 0;
 
         if (had_numbers) rc = numbers_to_names(set);

@@ -1,8 +1,8 @@
-/* cmd_combine.c - unions, intersections and differences of sorted sets and plain sets.
+/* This file computes unions, intersections and differences of sorted sets and plain sets. The
+ * members of a plain set have the score 1.
  *
- * The result is an array of names that lie in the inputs, so nothing is copied before it is stored.
- * Members of a plain set have the score 1.
- */
+ * The result is an array of members with names that point into the inputs, so no name is copied
+ * until the result is stored. */
 #include "plugins/command_sorted_sets/sorted_set.h"
 #include "plugins/common/collection/scan.h"
 #include "plugins/common/collection/set_layout.h"
@@ -14,7 +14,8 @@ enum operation { UNION, INTERSECTION, DIFFERENCE };
 enum output { OUTPUT_REPLY, OUTPUT_STORE, OUTPUT_COUNT };
 enum aggregate { AGGREGATE_SUM, AGGREGATE_MIN, AGGREGATE_MAX };
 
-#define FILTER_BATCH 1024 /* members of the first input that are looked up in the others at once */
+/* Number of members of the first input that are looked up in the other inputs as one batch. */
+#define FILTER_BATCH 1024
 
 struct input {
     struct loom_held held;
@@ -30,7 +31,7 @@ struct combination {
     enum output output;
     enum aggregate aggregate;
     bool with_scores;
-    int64_t limit; /* 0: none */
+    int64_t limit; /* The LIMIT of ZINTERCARD, or 0 for none. */
     struct input *inputs;
     uint32_t n_inputs;
     struct member *members;
@@ -97,7 +98,9 @@ static int parse_combination(struct combination *c, uint32_t arg)
 
 static double or_zero(double score) { return isnan(score) ? 0 : score; }
 
-/* So many members from a rank on, weighed.  A plain set's numbers follow its names. */
+/* read_input() reads n members of an input into ret, starting at rank `first`, and multiplies their
+ * scores by the input's weight. In a plain set, the integer members come after the other
+ * members. */
 static int read_input(struct loom_call *call, const struct input *input, uint64_t first, size_t n,
                       struct member *ret)
 {
@@ -127,7 +130,8 @@ static double aggregate_scores(enum aggregate aggregate, double so_far, double s
     return or_zero(so_far + score);
 }
 
-/* Sums of doubles depend on their order, so this one is total, and is Valkey's. */
+/* compare_inputs() sorts the inputs by size, and then by argument position. A floating-point sum
+ * depends on the order of its terms, so this order must be total and must match Valkey's. */
 static int compare_inputs(const void *left, const void *right)
 {
     const struct input *a = left, *b = right;
@@ -137,7 +141,8 @@ static int compare_inputs(const void *left, const void *right)
 
 /* ---- results -------------------------------------------------------------------------------- */
 
-/* Keeps the members that an intersection finds in the input, or a difference does not. */
+/* filter_members() keeps the members that are in the input (intersection) or are not in it
+ * (difference). It returns the number kept. */
 static size_t filter_members(const struct combination *c, const struct input *input,
                              struct member *members, size_t n)
 {
@@ -179,7 +184,8 @@ static int filter_first(struct combination *c)
 
 struct occurrence {
     struct member member;
-    uint64_t order; /* the name's hash, then the input's number */
+    /* Hash of the name in the high 32 bits, and index of the input in the low 32 bits. */
+    uint64_t order;
 };
 
 static int compare_occurrences(const void *left, const void *right)
@@ -189,7 +195,8 @@ static int compare_occurrences(const void *left, const void *right)
     return by_name ? by_name : (a->order > b->order) - (a->order < b->order);
 }
 
-/* By sorting: a hash table under a hash that is the same everywhere could be flooded. */
+/* unite() computes a union by sorting. A hash table would be open to hash flooding, because the
+ * hash must be the same on every node. */
 static int unite(struct combination *c)
 {
     size_t n = 1;
@@ -256,22 +263,30 @@ static void run_zintercard(struct loom_call *call) { combine(call, INTERSECTION,
 /* clang-format off */
 const struct loom_command sorted_set_combine_commands[] = {
     {"zunion", run_zunion, -3, 0, READS_COUNTED, "6.2.0",
-     WEIGHED " [WITHSCORES]", "The union of sorted sets.", LOOM_ACL_DEFAULT},
+     WEIGHED " [WITHSCORES]",
+     "The union of sorted sets.", LOOM_ACL_DEFAULT},
     {"zinter", run_zinter, -3, 0, READS_COUNTED, "6.2.0",
-     WEIGHED " [WITHSCORES]", "The intersection of sorted sets.", LOOM_ACL_DEFAULT},
+     WEIGHED " [WITHSCORES]", "The intersection of sorted sets.",
+     LOOM_ACL_DEFAULT},
     {"zdiff", run_zdiff, -3, 0, READS_COUNTED, "6.2.0",
-     "numkeys key [key ...] [WITHSCORES]", "The members that only the first sorted set has.",
+     "numkeys key [key ...] [WITHSCORES]",
+     "The members that only the first sorted set has.",
      LOOM_ACL_DEFAULT},
     {"zunionstore", run_zunionstore, -4, LOOM_CMD_GROWS, STORES, "2.0.0",
-     "destination " WEIGHED, "Store the union of sorted sets.", LOOM_ACL_DEFAULT},
+     "destination " WEIGHED,
+     "Store the union of sorted sets.",
+     LOOM_ACL_DEFAULT},
     {"zinterstore", run_zinterstore, -4, LOOM_CMD_GROWS, STORES, "2.0.0",
-     "destination " WEIGHED, "Store the intersection of sorted sets.", LOOM_ACL_DEFAULT},
+     "destination " WEIGHED,
+     "Store the intersection of sorted sets.",
+     LOOM_ACL_DEFAULT},
     {"zdiffstore", run_zdiffstore, -4, LOOM_CMD_GROWS, STORES, "6.2.0",
      "destination numkeys key [key ...]",
-     "Store the members that only the first sorted set has.", LOOM_ACL_DEFAULT},
-    {"zintercard", run_zintercard, -3, 0, READS_COUNTED, "7.0.0",
-     "numkeys key [key ...] [LIMIT limit]", "How many members sorted sets have in common.",
+     "Store the members that only the first sorted set has.",
      LOOM_ACL_DEFAULT},
+    {"zintercard", run_zintercard, -3, 0, READS_COUNTED, "7.0.0",
+     "numkeys key [key ...] [LIMIT limit]",
+     "How many members sorted sets have in common.", LOOM_ACL_DEFAULT},
     {0},
 };
 /* clang-format on */

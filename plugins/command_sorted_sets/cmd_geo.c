@@ -1,4 +1,4 @@
-/* cmd_geo.c - commands on single places. */
+/* This file implements GEOADD, GEOPOS, GEOHASH and GEODIST, and the helpers that geo.h declares. */
 #include "plugins/command_sorted_sets/geo.h"
 
 #include <math.h>
@@ -42,9 +42,10 @@ void geo_reply_place(struct loom_call *call, struct place place)
 
 void geo_reply_distance(struct loom_call *call, double distance)
 {
-    char text[32]; /* half the equator has 8 digits in feet */
+    char text[32]; /* The longest distance, half the equator, has 8 integer digits in feet. */
     long long n = llrint(distance * 10000);
-    /* Before epoch 3, one in 100,000 was rounded unlike Valkey; a script may have stored it. */
+    /* Before epoch 3 of this plugin, one distance in 100,000 was rounded differently from Valkey. A
+     * script may have stored such a result, so calls of an older epoch keep the old rounding. */
     int bytes = call->epoch < 3 ? snprintf(text, sizeof text, "%.4f", distance)
                                 : snprintf(text, sizeof text, "%lld.%04lld", n / 10000, n % 10000);
 
@@ -125,13 +126,18 @@ static void run_geodist(struct loom_call *call)
 const struct loom_command geo_place_commands[] = {
     {"geoadd", run_geoadd, -5, LOOM_CMD_GROWS, UPDATES, "3.2.0",
      "key [NX|XX] [CH] longitude latitude member [longitude latitude member ...]",
-     "Add places to a sorted set, or move them.", LOOM_USES(LOOM_USE_WRITE)},
+     "Add places to a sorted set, or move them.",
+     LOOM_USES(LOOM_USE_WRITE)},
     {"geopos", run_geopos, -2, 0, READS, "3.2.0",
-     "key [member ...]", "The longitudes and latitudes of places.", LOOM_ACL_DEFAULT},
+     "key [member ...]", "The longitudes and latitudes of places.",
+     LOOM_ACL_DEFAULT},
     {"geohash", run_geohash, -2, 0, READS, "3.2.0",
-     "key [member ...]", "The standard geohashes of places.", LOOM_ACL_DEFAULT},
+     "key [member ...]",
+     "The standard geohashes of places.",
+     LOOM_ACL_DEFAULT},
     {"geodist", run_geodist, -4, 0, READS, "3.2.0",
-     "key member member [M|KM|FT|MI]", "The distance between two places.", LOOM_ACL_DEFAULT},
+     "key member member [M|KM|FT|MI]",
+     "The distance between two places.", LOOM_ACL_DEFAULT},
     {0},
 };
 /* clang-format on */

@@ -1,20 +1,21 @@
-/* cmd_geo_search.c - the places in a circle or a box: GEOSEARCH, and GEORADIUS before it. */
+/* This file finds the members within a circle or a box. It implements GEOSEARCH and the older
+ * GEORADIUS commands. */
 #include "plugins/command_sorted_sets/geo.h"
 
 #include <stdlib.h>
 #include <string.h>
 
 enum search_form {
-    FORM_RADIUS = 1,     /* the center and the radius come first, without words */
-    FORM_BY_MEMBER = 2,  /* that center is a member */
-    FORM_MAY_STORE = 4,  /* by an option */
-    FORM_STORE_FIRST = 8 /* the destination is argument 1 */
+    FORM_RADIUS = 1,     /* The center and the radius are positional arguments (GEORADIUS). */
+    FORM_BY_MEMBER = 2,  /* The center is given as a member. */
+    FORM_MAY_STORE = 4,  /* The STORE and STOREDIST options are accepted. */
+    FORM_STORE_FIRST = 8 /* The destination key is argument 1 (GEOSEARCHSTORE). */
 };
 
 struct hit {
     struct member member;
-    double distance; /* in the area's unit */
-    size_t number;   /* as found */
+    double distance; /* Distance from the center, in the unit of the search area. */
+    size_t number;   /* Position in the order in which the hits were found. */
 };
 
 struct search {
@@ -23,10 +24,11 @@ struct search {
     struct collection set;
     struct area area;
     bool from_member, from_place, by_radius, with_distance, with_hash, with_place, any;
-    int direction; /* 1: nearest first; -1: farthest first; 0: as found */
-    int64_t most;  /* 0: all */
+    /* 1 sorts the nearest first, -1 the farthest first, and 0 leaves the hits unsorted. */
+    int direction;
+    int64_t most; /* The COUNT option, or 0 for no limit. */
     bool stores, stores_distance;
-    uint32_t store_at; /* the last STORE or STOREDIST */
+    uint32_t store_at; /* Argument index of the last STORE or STOREDIST. */
     struct hit *hits;
     size_t n_hits, room;
 };
@@ -37,7 +39,7 @@ static int parse_member(struct search *s, uint32_t arg)
 {
     struct loom_span name = s->call->argv[arg];
     double score;
-    if (!sorted_set_count(&s->set)) return 0; /* nothing will be searched */
+    if (!sorted_set_count(&s->set)) return 0; /* The set is empty, so the center is not needed. */
     if (!sorted_set_score(&s->set, name, &score))
         return loom_reply_error(s->call, "ERR member %.*s does not exist",
                                 (int)(name.bytes < 128 ? name.bytes : 128), name.at);
@@ -70,7 +72,8 @@ static int parse_box(struct search *s, uint32_t arg)
     return geo_argument_unit(s->call, arg + 2, &s->area.unit_m);
 }
 
-/* An option that only GEOSEARCH has.  Returns how many arguments it has behind it, or an error. */
+/* parse_shape_option() parses an option that only GEOSEARCH and GEOSEARCHSTORE have. It returns the
+ * number of arguments that follow the keyword, or a negative LOOM_E_* code after an error reply. */
 static int parse_shape_option(struct search *s, uint32_t arg)
 {
     struct loom_span word = s->call->argv[arg];
@@ -93,7 +96,8 @@ static int parse_shape_option(struct search *s, uint32_t arg)
     return 0;
 }
 
-/* Returns as parse_shape_option() does. */
+/* parse_option() parses one option. It returns the number of arguments that follow the keyword, or
+ * a negative LOOM_E_* code after an error reply. */
 static int parse_option(struct search *s, uint32_t arg)
 {
     struct loom_call *call = s->call;
@@ -140,7 +144,8 @@ static int check_search(struct search *s, uint32_t options_at)
                                 (int)name.bytes, name.at);
     if (s->any && !s->most)
         return loom_reply_error(call, "ERR the ANY argument requires COUNT argument");
-    /* The key that is locked follows the first such word. */
+    /* The core has locked the key after the first occurrence of the keyword, so a later occurrence
+     * must be refused. */
     for (uint32_t arg = options_at; arg < s->store_at; arg++)
         if (span_is(call->argv[arg], s->stores_distance ? "storedist" : "store"))
             return loom_reply_error(call, "ERR STORE and STOREDIST can each be given once");
@@ -155,7 +160,8 @@ static int parse_search(struct search *s)
         if (s->form & FORM_BY_MEMBER ? parse_member(s, 2)
                                      : geo_argument_place(s->call, 2, &s->area.center))
             return LOOM_E_INVALID;
-        s->by_radius = s->form & FORM_BY_MEMBER && !sorted_set_count(&s->set); /* not looked at */
+        /* GEORADIUSBYMEMBER does not parse the radius if the set is empty. */
+        s->by_radius = s->form & FORM_BY_MEMBER && !sorted_set_count(&s->set);
         if (!s->by_radius && parse_radius(s, options_at - 2)) return LOOM_E_INVALID;
     }
     for (uint32_t arg = options_at; arg < s->call->argc; arg++) {
@@ -276,21 +282,27 @@ static void run_bymember(struct loom_call *call)
               "BYRADIUS radius unit|BYBOX width height unit "
 const struct loom_command geo_search_commands[] = {
     {"geosearch", run_geosearch, -7, 0, READS, "6.2.0",
-     "key " SHAPE WITH, "The places in a circle or a box.", LOOM_ACL_DEFAULT},
+     "key " SHAPE WITH,
+     "The places in a circle or a box.",
+     LOOM_ACL_DEFAULT},
     {"geosearchstore", run_geosearchstore, -8, LOOM_CMD_GROWS,
      {LOOM_KEY(LOOM_KEY_OVERWRITE, 1), LOOM_KEY(LOOM_KEY_READ, 2)}, "6.2.0",
      "destination source " SHAPE ORDER " [STOREDIST]",
-     "Store the places in a circle or a box.", LOOM_ACL_DEFAULT},
+     "Store the places in a circle or a box.",
+     LOOM_ACL_DEFAULT},
     {"georadius", run_radius, -6, LOOM_CMD_GROWS, MAY_STORE(6), "3.2.0",
      "key longitude latitude radius unit " WITH " [STORE key|STOREDIST key]",
      "The places around a point; it can store them.", LOOM_ACL_DEFAULT},
     {"georadius_ro", run_radius_ro, -6, 0, READS, "3.2.10",
-     "key longitude latitude radius unit " WITH, "The places around a point.", LOOM_ACL_DEFAULT},
+     "key longitude latitude radius unit " WITH,
+     "The places around a point.", LOOM_ACL_DEFAULT},
     {"georadiusbymember", run_bymember, -5, LOOM_CMD_GROWS, MAY_STORE(5), "3.2.0",
      "key member radius unit " WITH " [STORE key|STOREDIST key]",
      "The places around a member; it can store them.", LOOM_ACL_DEFAULT},
     {"georadiusbymember_ro", run_bymember_ro, -5, 0, READS, "3.2.10",
-     "key member radius unit " WITH, "The places around a member.", LOOM_ACL_DEFAULT},
+     "key member radius unit " WITH,
+     "The places around a member.",
+     LOOM_ACL_DEFAULT},
     {0},
 };
 /* clang-format on */

@@ -1,4 +1,5 @@
-/* cmd_member.c - commands on single members: adding, removing, scores, ranks, samples, ZSCAN. */
+/* This file implements the commands that work on individual members of a sorted set: adding,
+ * removing, scores, ranks, random members and ZSCAN. */
 #include "plugins/command_sorted_sets/sorted_set.h"
 #include "plugins/common/collection/scan.h"
 
@@ -163,7 +164,8 @@ static void reply_scanned_score(struct loom_call *call, const struct element *el
     char text[SCORE_TEXT_BYTES];
     struct loom_span score = score_to_text(
         text, sorted_set_score_at(element, packed ? SORTED_SET_BY_SCORE : SORTED_SET_BY_NAME));
-    loom_reply_bulk(call, score.at, score.bytes); /* no double, not even in RESP3 */
+    /* ZSCAN returns a score as a bulk string, even in RESP3. */
+    loom_reply_bulk(call, score.at, score.bytes);
 }
 
 static void run_zscan(struct loom_call *call)
@@ -183,7 +185,8 @@ const struct loom_command sorted_set_member_commands[] = {
      "key [NX|XX] [GT|LT] [CH] [INCR] score member [score member ...]",
      "Add members to a sorted set, or change their scores.", LOOM_USES(LOOM_USE_WRITE)},
     {"zincrby", run_zincrby, 4, LOOM_CMD_FAST | LOOM_CMD_GROWS, UPDATES, "1.2.0",
-     "key increment member", "Add to the score of a member.", LOOM_ACL_DEFAULT},
+     "key increment member", "Add to the score of a member.",
+     LOOM_ACL_DEFAULT},
     {"zrem", run_zrem, -3, LOOM_CMD_FAST, UPDATES, "1.2.0",
      "key member [member ...]", "Remove members from a sorted set.", LOOM_USES(LOOM_USE_WRITE)},
     {"zcard", run_zcard, 2, LOOM_CMD_FAST, READS, "1.2.0",
@@ -191,16 +194,23 @@ const struct loom_command sorted_set_member_commands[] = {
     {"zscore", run_zscore, 3, LOOM_CMD_FAST, READS, "1.2.0",
      "key member", "The score of a member.", LOOM_ACL_DEFAULT},
     {"zmscore", run_zmscore, -3, LOOM_CMD_FAST, READS, "6.2.0",
-     "key member [member ...]", "The scores of several members.", LOOM_ACL_DEFAULT},
+     "key member [member ...]", "The scores of several members.",
+     LOOM_ACL_DEFAULT},
     {"zrank", run_zrank, -3, LOOM_CMD_FAST, READS, "2.0.0",
-     "key member [WITHSCORE]", "The rank of a member, from the lowest score.", LOOM_ACL_DEFAULT},
+     "key member [WITHSCORE]",
+     "The rank of a member, from the lowest score.",
+     LOOM_ACL_DEFAULT},
     {"zrevrank", run_zrevrank, -3, LOOM_CMD_FAST, READS, "2.0.0",
-     "key member [WITHSCORE]", "The rank of a member, from the highest score.", LOOM_ACL_DEFAULT},
+     "key member [WITHSCORE]",
+     "The rank of a member, from the highest score.",
+     LOOM_ACL_DEFAULT},
     {"zrandmember", run_zrandmember, -2, 0, READS, "6.2.0",
-     "key [count [WITHSCORES]]", "Random members of a sorted set.", LOOM_ACL_DEFAULT},
+     "key [count [WITHSCORES]]", "Random members of a sorted set.",
+     LOOM_ACL_DEFAULT},
     {"zscan", run_zscan, -3, 0, READS, "2.8.0",
      "key cursor [MATCH pattern] [COUNT count] [NOSCORES]",
-     "Walk through a sorted set, a few members at a time.", LOOM_ACL_DEFAULT},
+     "Walk through a sorted set, a few members at a time.",
+     LOOM_ACL_DEFAULT},
     {0},
 };
 /* clang-format on */

@@ -1,9 +1,12 @@
-/* cmd_pop.c - taking the lowest or highest members, at once or when there are some. */
+/* This file implements the commands that pop the members with the lowest or highest scores, and
+ * their blocking variants. */
 #include "plugins/command_sorted_sets/sorted_set.h"
 
-#define POP_LINE 'z' /* all that wait for members compete with each other */
+/* All clients that block on a sorted set compete for its members, so they share one wait queue. */
+#define POP_LINE 'z'
 
-/* Answers before it removes, as the names lie in the set. */
+/* pop_members() sends the reply before it removes the members, because their names point into the
+ * set. */
 static void pop_members(struct collection *set, uint32_t key, bool highest, uint64_t most,
                         enum member_form form)
 {
@@ -29,7 +32,8 @@ static void pop_from_key(struct loom_call *call, bool highest)
                 call->argc == 3 ? member_form_of(call, true) : MEMBER_SCORED);
 }
 
-/* Opens the first key that has members.  false: the reply has been written. */
+/* open_first() opens the first key that has members. If it returns false, it has already replied
+ * with an error or a null array, and has blocked the client if `wait` allows that. */
 static bool open_first(struct loom_call *call, const struct loom_wait *wait, struct collection *set,
                        uint32_t *ret_key)
 {
@@ -84,23 +88,28 @@ static void run_bzmpop(struct loom_call *call) { pop_many(call, true); }
 /* clang-format off */
 const struct loom_command sorted_set_pop_commands[] = {
     {"zpopmin", run_zpopmin, -2, LOOM_CMD_FAST, UPDATES, "5.0.0",
-     "key [count]", "Take the members with the lowest scores.", LOOM_ACL_DEFAULT},
+     "key [count]", "Take the members with the lowest scores.",
+     LOOM_ACL_DEFAULT},
     {"zpopmax", run_zpopmax, -2, LOOM_CMD_FAST, UPDATES, "5.0.0",
-     "key [count]", "Take the members with the highest scores.", LOOM_ACL_DEFAULT},
+     "key [count]", "Take the members with the highest scores.",
+     LOOM_ACL_DEFAULT},
     {"bzpopmin", run_bzpopmin, -3, LOOM_CMD_FAST | LOOM_CMD_BLOCKS,
      {LOOM_KEYS(LOOM_KEY_UPDATE, 1, -2)}, "5.0.0",
-     "key [key ...] timeout", "Take the member with the lowest score, or wait for one.",
+     "key [key ...] timeout",
+     "Take the member with the lowest score, or wait for one.",
      LOOM_ACL_DEFAULT},
     {"bzpopmax", run_bzpopmax, -3, LOOM_CMD_FAST | LOOM_CMD_BLOCKS,
      {LOOM_KEYS(LOOM_KEY_UPDATE, 1, -2)}, "5.0.0",
-     "key [key ...] timeout", "Take the member with the highest score, or wait for one.",
+     "key [key ...] timeout",
+     "Take the member with the highest score, or wait for one.",
      LOOM_ACL_DEFAULT},
     {"zmpop", run_zmpop, -4, 0, {LOOM_KEYS_COUNTED(LOOM_KEY_UPDATE, 1)}, "7.0.0",
      "numkeys key [key ...] MIN|MAX [COUNT count]",
      "Take members from the first sorted set that has some.", LOOM_ACL_DEFAULT},
     {"bzmpop", run_bzmpop, -5, LOOM_CMD_BLOCKS, {LOOM_KEYS_COUNTED(LOOM_KEY_UPDATE, 2)}, "7.0.0",
      "timeout numkeys key [key ...] MIN|MAX [COUNT count]",
-     "Take members from the first sorted set that has some, or wait for one.", LOOM_ACL_DEFAULT},
+     "Take members from the first sorted set that has some, or wait for one.",
+     LOOM_ACL_DEFAULT},
     {0},
 };
 /* clang-format on */

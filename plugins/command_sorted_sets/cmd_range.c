@@ -1,5 +1,5 @@
-/* cmd_range.c - commands on a range of members.  Whether it is given by ranks, scores or names, it
- * is first turned into ranks: so counting and LIMIT cost O(log n). */
+/* This file implements the commands that work on a range of members. A range of scores or names is
+ * first converted to a range of ranks, so counting and LIMIT take O(log n) time. */
 #include "plugins/command_sorted_sets/sorted_set.h"
 
 #include <math.h>
@@ -13,7 +13,7 @@ struct bound {
     int64_t rank;
     double score;
     struct loom_span name;
-    int infinite; /* of names: -1 for "-", 1 for "+" */
+    int infinite; /* For a BYLEX bound: -1 for "-", 1 for "+", and otherwise 0. */
     bool excluded;
 };
 
@@ -21,11 +21,12 @@ struct range {
     enum range_kind kind;
     enum direction direction;
     struct bound min, max;
-    int64_t offset, limit; /* a negative limit is none */
+    int64_t offset, limit; /* The LIMIT option. A negative limit means no limit. */
     bool with_scores;
 };
 
-/* More lenient than a score is: an empty text is 0, and what overflows is infinite. */
+/* parse_score_bound() is more lenient than the parser for scores: an empty string is 0, and a
+ * number that overflows is infinite. */
 static bool parse_score_bound(struct loom_span text, struct bound *ret)
 {
     char copy[128], *end;
@@ -64,7 +65,7 @@ static int parse_bounds(struct loom_call *call, uint32_t arg, struct range *rang
     return argument_int(call, arg + 1, &range->max.rank);
 }
 
-/* The bounds at arg, and the options behind them. */
+/* parse_range() parses the two bounds that start at argument arg, and the options after them. */
 static int parse_range(struct loom_call *call, uint32_t arg, bool stores, struct range *range)
 {
     range->limit = -1;
@@ -105,7 +106,8 @@ static uint64_t count_below(struct collection *set, enum range_kind kind, const 
     return sorted_set_below_name(set, bound->name, or_equal);
 }
 
-/* How many members the range has, and the lowest of their ranks. */
+/* resolve_range() returns the number of members in the range, and stores their lowest rank in
+ * *ret_first. */
 static uint64_t resolve_range(struct collection *set, const struct range *range,
                               uint64_t *ret_first)
 {
@@ -119,7 +121,8 @@ static uint64_t resolve_range(struct collection *set, const struct range *range,
     }
     uint64_t first = count_below(set, range->kind, &range->min, range->min.excluded);
     uint64_t end = count_below(set, range->kind, &range->max, !range->max.excluded);
-    uint64_t offset = (uint64_t)range->offset; /* a negative one is beyond all */
+    /* A negative offset becomes huge and selects nothing. */
+    uint64_t offset = (uint64_t)range->offset;
     if (end <= first || offset >= end - first) return 0;
     uint64_t n = end - first - offset;
     if (n > (uint64_t)range->limit) n = (uint64_t)range->limit;
@@ -186,29 +189,35 @@ const struct loom_command sorted_set_range_commands[] = {
      "destination source start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count]",
      "Store a range of members under another key.", LOOM_ACL_DEFAULT},
     {"zrevrange", run_zrevrange, -4, 0, READS, "1.2.0",
-     "key start stop [WITHSCORES]", "The members in a range of ranks, highest first.",
-     LOOM_ACL_DEFAULT},
+     "key start stop [WITHSCORES]",
+     "The members in a range of ranks, highest first.", LOOM_ACL_DEFAULT},
     {"zrangebyscore", run_byscore, -4, 0, READS, "1.0.5",
-     "key min max [WITHSCORES] [LIMIT offset count]", "The members in a range of scores.",
-     LOOM_ACL_DEFAULT},
+     "key min max [WITHSCORES] [LIMIT offset count]",
+     "The members in a range of scores.", LOOM_ACL_DEFAULT},
     {"zrevrangebyscore", run_revbyscore, -4, 0, READS, "2.2.0",
      "key max min [WITHSCORES] [LIMIT offset count]",
-     "The members in a range of scores, highest first.", LOOM_ACL_DEFAULT},
-    {"zrangebylex", run_bylex, -4, 0, READS, "2.8.9",
-     "key min max [LIMIT offset count]", "The members in a range of names.", LOOM_ACL_DEFAULT},
-    {"zrevrangebylex", run_revbylex, -4, 0, READS, "2.8.9",
-     "key max min [LIMIT offset count]", "The members in a range of names, last first.",
+     "The members in a range of scores, highest first.",
      LOOM_ACL_DEFAULT},
+    {"zrangebylex", run_bylex, -4, 0, READS, "2.8.9",
+     "key min max [LIMIT offset count]",
+     "The members in a range of names.", LOOM_ACL_DEFAULT},
+    {"zrevrangebylex", run_revbylex, -4, 0, READS, "2.8.9",
+     "key max min [LIMIT offset count]",
+     "The members in a range of names, last first.", LOOM_ACL_DEFAULT},
     {"zcount", run_zcount, 4, LOOM_CMD_FAST, READS, "2.0.0",
      "key min max", "How many members lie in a range of scores.", LOOM_ACL_DEFAULT},
     {"zlexcount", run_zlexcount, 4, LOOM_CMD_FAST, READS, "2.8.9",
-     "key min max", "How many members lie in a range of names.", LOOM_ACL_DEFAULT},
+     "key min max", "How many members lie in a range of names.",
+     LOOM_ACL_DEFAULT},
     {"zremrangebyrank", run_rembyrank, 4, 0, UPDATES, "2.0.0",
-     "key start stop", "Remove the members in a range of ranks.", LOOM_USES(LOOM_USE_WRITE)},
+     "key start stop", "Remove the members in a range of ranks.",
+     LOOM_USES(LOOM_USE_WRITE)},
     {"zremrangebyscore", run_rembyscore, 4, 0, UPDATES, "1.2.0",
-     "key min max", "Remove the members in a range of scores.", LOOM_USES(LOOM_USE_WRITE)},
+     "key min max", "Remove the members in a range of scores.",
+     LOOM_USES(LOOM_USE_WRITE)},
     {"zremrangebylex", run_rembylex, 4, 0, UPDATES, "2.8.9",
-     "key min max", "Remove the members in a range of names.", LOOM_USES(LOOM_USE_WRITE)},
+     "key min max", "Remove the members in a range of names.",
+     LOOM_USES(LOOM_USE_WRITE)},
     {0},
 };
 /* clang-format on */

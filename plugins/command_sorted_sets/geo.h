@@ -1,4 +1,5 @@
-/* geo.h - what the commands on places share.  A place is a member whose score is a geohash. */
+/* This header declares the helpers that the geospatial commands share. A geospatial index is a
+ * sorted set in which each score is the geohash of a point. */
 #ifndef PLUGINS_COMMAND_SORTED_SETS_GEO_H
 #define PLUGINS_COMMAND_SORTED_SETS_GEO_H
 
@@ -7,7 +8,8 @@
 
 extern const struct loom_command geo_place_commands[], geo_search_commands[];
 
-/* These read arguments; 0, or LOOM_E_INVALID after an error reply. */
+/* These functions parse a longitude and latitude, or a unit (*ret_m receives its length in meters).
+ * They return 0, or LOOM_E_INVALID after an error reply. */
 int geo_argument_place(struct loom_call *call, uint32_t arg, struct place *ret);
 int geo_argument_unit(struct loom_call *call, uint32_t arg, double *ret_m);
 

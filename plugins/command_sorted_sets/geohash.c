@@ -1,4 +1,4 @@
-/* geohash.c - cells of the grid, and distances on a sphere. */
+/* This file computes the cells of the geohash grid and distances on a sphere. */
 #include "plugins/command_sorted_sets/geohash.h"
 
 #include <math.h>
@@ -6,12 +6,12 @@
 
 #define STEPS 26
 #define LONGITUDE_LIMIT 180.0
-#define LATITUDE_LIMIT 85.05112878 /* where the Mercator square ends */
+#define LATITUDE_LIMIT 85.05112878 /* The square Mercator projection ends at this latitude. */
 #define EARTH_RADIUS_M 6372797.560856
 #define MERCATOR_LIMIT_M 20037726.37
 #define DEGREE (3.14159265358979323846 / 180.0)
 
-/* One of 2^steps by 2^steps. */
+/* A cell of a grid that has 2^steps by 2^steps cells. */
 struct cell {
     uint32_t x, y;
     int steps;
@@ -36,7 +36,8 @@ static struct cell cell_of(struct place place, double latitude_limit, int steps)
 static uint64_t cell_bits(struct cell cell)
 {
     uint64_t bits = 0;
-    for (int i = 0; i <= STEPS; i++) /* one more, for a place on the far edge */
+    /* One extra bit is needed for a point exactly on the upper limit. */
+    for (int i = 0; i <= STEPS; i++)
         bits |= (uint64_t)((cell.x >> i & 1) << 1 | (cell.y >> i & 1)) << 2 * i;
     return bits;
 }
@@ -57,7 +58,7 @@ static double middle_of(uint32_t index, double limit)
     return fmax(-limit, fmin(middle, limit));
 }
 
-/* ---- places --------------------------------------------------------------------------------- */
+/* ---- points --------------------------------------------------------------------------------- */
 
 bool place_is_valid(struct place place)
 {
@@ -81,7 +82,7 @@ void place_to_text(struct place place, char ret[GEOHASH_TEXT_BYTES])
     uint64_t bits = cell_bits(cell_of(place, 90, STEPS));
     for (int i = 0; i < 10; i++)
         ret[i] = "0123456789bcdefghjkmnpqrstuvwxyz"[bits >> (2 * STEPS - 5 * (i + 1)) & 31];
-    ret[10] = '0'; /* 52 bits do not reach so far */
+    ret[10] = '0'; /* The 52 bits do not fill the eleventh character. */
 }
 
 static double meridian_distance_m(double from_latitude, double to_latitude)
@@ -113,7 +114,7 @@ bool area_contains(const struct area *area, struct place place, double *ret_dist
     return area->is_box || *ret_distance_m <= area->radius * area->unit_m;
 }
 
-/* How fine a grid has cells about as large as the area. */
+/* estimate_steps() returns the grid precision at which a cell is about as large as the area. */
 static int estimate_steps(const struct area *area)
 {
     double x = area->width / 2, y = area->height / 2, latitude = fabs(area->center.latitude);
@@ -139,7 +140,8 @@ static struct bounds area_bounds(const struct area *area)
     return (struct bounds){c.longitude - x, c.longitude + x, c.latitude - y, c.latitude + y};
 }
 
-/* Indexes wrap around, as the earth does from east to west. */
+/* cell_beside() returns the cell that is `east` columns and `north` rows away. Indexes wrap around,
+ * as longitudes do. */
 static struct cell cell_beside(struct cell cell, int east, int north)
 {
     uint32_t mask = (1u << cell.steps) - 1;
@@ -147,7 +149,8 @@ static struct cell cell_beside(struct cell cell, int east, int north)
                          north ? (cell.y + (uint32_t)north) & mask : cell.y, cell.steps};
 }
 
-/* The outer edges of the neighbours so far away; 0: of the cell itself. */
+/* cell_bounds() returns the outer edges of the block of cells within `reach` cells of this cell. A
+ * reach of 0 gives the edges of the cell itself. */
 static struct bounds cell_bounds(struct cell cell, int reach)
 {
     struct cell low = cell_beside(cell, -reach, -reach), high = cell_beside(cell, reach, reach);
@@ -159,7 +162,8 @@ static struct bounds cell_bounds(struct cell cell, int reach)
 
 size_t area_cover(const struct area *area, struct score_range ret[AREA_CELLS])
 {
-    /* East and north.  The order is that of an unsorted reply. */
+    /* These are the (east, north) offsets of the nine cells. Their order determines the order of an
+     * unsorted reply. */
     static const int moves[AREA_CELLS][2] = {{0, 0}, {0, 1},  {0, -1}, {1, 0},  {-1, 0},
                                              {1, 1}, {-1, 1}, {1, -1}, {-1, -1}};
     struct cell middle = cell_of(area->center, LATITUDE_LIMIT, estimate_steps(area));

@@ -1,8 +1,8 @@
-/* geohash.h - places on the earth as scores: 26 bits of longitude and of latitude, interleaved.
+/* These functions convert between points on the earth and sorted set scores. A score interleaves 26
+ * bits of longitude with 26 bits of latitude.
  *
- * The grid, the earth's radius and the order of arithmetic are Redis', as scores and distances must
- * come out the same.  Sines and cosines are the C library's.
- */
+ * The grid, the earth's radius and the order of arithmetic operations are the same as in Redis, so
+ * that scores and distances are identical. Sines and cosines come from the C library. */
 #ifndef PLUGINS_COMMAND_SORTED_SETS_GEOHASH_H
 #define PLUGINS_COMMAND_SORTED_SETS_GEOHASH_H
 
@@ -13,10 +13,11 @@
 #define AREA_CELLS 9
 
 struct place {
-    double longitude, latitude; /* degrees */
+    double longitude, latitude; /* Coordinates in degrees. */
 };
 
-/* A circle, or a box; lengths are in units. */
+/* A search area, which is a circle or a box. radius, width and height are in units of unit_m
+ * meters. */
 struct area {
     struct place center;
     bool is_box;
@@ -24,17 +25,22 @@ struct area {
 };
 
 struct score_range {
-    double min, end; /* end is not included */
+    double min, end; /* The range includes min and excludes end. */
 };
 
 bool place_is_valid(struct place place);
-double place_to_score(struct place place); /* of a valid one */
-struct place place_of_score(double score); /* the middle of its cell; any score gives one */
-void place_to_text(struct place place, char ret[GEOHASH_TEXT_BYTES]); /* the standard geohash */
+double place_to_score(struct place place); /* geo_point_to_score() requires a valid point. */
+/* geo_point_of_score() returns the center of the score's grid cell. It accepts any score. */
+struct place place_of_score(double score);
+/* geo_point_to_text() writes the standard geohash string, without a NUL. */
+void place_to_text(struct place place, char ret[GEOHASH_TEXT_BYTES]);
 double place_distance_m(struct place a, struct place b);
 
+/* area_contains() returns true if the point is inside the area. *ret_distance_m is then its
+ * distance from the center in meters. */
 bool area_contains(const struct area *area, struct place place, double *ret_distance_m);
-/* area_cover - disjoint ranges of scores among which all of the area lies; returns how many. */
+/* area_cover() computes disjoint score ranges that together cover the area. It returns the number
+ * of ranges. */
 size_t area_cover(const struct area *area, struct score_range ret[AREA_CELLS]);
 
 #endif

@@ -1,4 +1,4 @@
-/* module.c - the type "zset" and its commands, as the door takes them. */
+/* This file defines the type "zset" and the command tables that the plugin registers. */
 #include "plugins/command_sorted_sets/geo.h"
 
 static const char *sorted_set_encoding(struct loom_call *call)

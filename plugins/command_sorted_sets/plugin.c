@@ -1,4 +1,4 @@
-/* plugin.c - the entry point of command_sorted_sets.so. */
+/* This file defines the entry point of command_sorted_sets.so. */
 #include <loomcache/command.h>
 
 extern const struct loom_command_ops sorted_sets_commands;

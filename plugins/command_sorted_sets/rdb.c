@@ -1,4 +1,4 @@
-/* rdb.c - a sorted set in Redis' RDB: DUMP and RESTORE. */
+/* This file implements DUMP and RESTORE of a sorted set in Redis' RDB encodings. */
 #include "plugins/command_sorted_sets/sorted_set.h"
 #include "plugins/common/collection/rdb_value.h"
 
@@ -6,7 +6,8 @@
 #include <string.h>
 
 enum { RDB_ZSET_TEXT = 3, RDB_ZSET_BINARY = 5, RDB_ZSET_ZIPLIST = 12, RDB_ZSET_LISTPACK = 17 };
-enum { TEXT_NAN = 253, TEXT_INFINITY, TEXT_MINUS_INFINITY }; /* in the place of a text's length */
+/* These values replace the length byte of a score that is stored as text. */
+enum { TEXT_NAN = 253, TEXT_INFINITY, TEXT_MINUS_INFINITY };
 #define RDB_ZSET_TEXT_VERSION 6
 
 int sorted_set_dump(struct loom_call *call, struct loom_writer *to)
@@ -32,7 +33,8 @@ int sorted_set_dump(struct loom_call *call, struct loom_writer *to)
     return RDB_ZSET_TEXT_VERSION;
 }
 
-/* NaN: it is none. */
+/* read_score() reads a binary or text score, depending on the RDB type. It returns NaN if the score
+ * is invalid. */
 static double read_score(struct rdb_reader *r, uint8_t type)
 {
     double score = NAN;

@@ -1,25 +1,25 @@
-/* score.c - Grisu2, from Loitsch, "Printing Floating-Point Numbers Quickly and Accurately with
- * Integers" (2010).  Its digits are nearly always the shortest; where not, Valkey's are not either.
- */
+/* This file formats scores with the Grisu2 algorithm from Loitsch, "Printing Floating-Point Numbers
+ * Quickly and Accurately with Integers" (2010). The result is nearly always the shortest possible.
+ * In the other cases, Valkey's is not the shortest either. */
 #include "plugins/command_sorted_sets/score.h"
 
 #include <math.h>
 #include <stdlib.h>
 #include <string.h>
 
-struct binary { /* fraction * 2^exponent */
+struct binary { /* The value is fraction * 2^exponent. */
     uint64_t fraction;
     int exponent;
 };
 
-struct decimal { /* digits * 10^exponent */
+struct decimal { /* The value is digits * 10^exponent. */
     char digits[24];
     int n, exponent;
 };
 
 #define FIRST_POWER (-348)
 #define POWER_STEP 8
-/* 10^-348, 10^-340 and so on, rounded to 64 bits. */
+/* The powers 10^-348, 10^-340 and so on, rounded to 64 bits. */
 static const struct binary powers[] = {
     {0xfa8fd5a0081c0288, -1220}, {0xbaaee17fa23ebf76, -1193}, {0x8b16fb203055ac76, -1166},
     {0xcf42894a5dce35ea, -1140}, {0x9a6bb0aa55653b2d, -1113}, {0xe61acf033d1a45df, -1087},
@@ -58,7 +58,8 @@ static struct binary multiply(uint64_t fraction, int exponent, struct binary by)
     return (struct binary){(uint64_t)(product >> 64), exponent + by.exponent + 64};
 }
 
-/* The power that brings such an exponent between -60 and -32. */
+/* choose_power() returns the index of the power of ten that scales a binary exponent into the range
+ * from -60 to -32. */
 static int choose_power(int exponent)
 {
     int i = ((int)(-(exponent + 87) * 0.30102999566398114) - FIRST_POWER) / POWER_STEP;
@@ -67,8 +68,8 @@ static int choose_power(int exponent)
     return i;
 }
 
-/* Digits of the upper bound until the rest lies within width; then the last one is moved towards
- * the number, which lies distance below that bound. */
+/* generate_digits() emits digits of the upper bound until the remainder is within `width`. It then
+ * lowers the last digit towards the exact number, which lies `distance` below the upper bound. */
 static void generate_digits(struct binary upper, uint64_t width, uint64_t distance,
                             struct decimal *d)
 {

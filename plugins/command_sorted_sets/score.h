@@ -1,4 +1,5 @@
-/* score.h - a score as text, digit for digit as Valkey writes it: clients compare such texts. */
+/* These functions format a score with exactly the same digits as Valkey, because clients compare
+ * the text. */
 #ifndef PLUGINS_COMMAND_SORTED_SETS_SCORE_H
 #define PLUGINS_COMMAND_SORTED_SETS_SCORE_H
 
@@ -6,7 +7,7 @@
 
 #define SCORE_TEXT_BYTES 32
 
-/* score_to_text - digits that read back as the same number, which is not NaN. */
+/* score_to_text() returns text that parses back to the same number. score must not be NaN. */
 struct loom_span score_to_text(char at[SCORE_TEXT_BYTES], double score);
 void score_reply(struct loom_call *call, double score);
 

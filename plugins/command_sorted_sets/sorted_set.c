@@ -1,4 +1,5 @@
-/* sorted_set.c - keeps the two sequences of a sorted set in step. */
+/* This file finds, adds and removes the members of a sorted set, and keeps its two sequences
+ * consistent. sorted_set.h explains the sequences and the term "nameless element". */
 #include "plugins/command_sorted_sets/sorted_set.h"
 
 #include <math.h>
@@ -8,8 +9,9 @@
 
 /* ---- scores --------------------------------------------------------------------------------- */
 
-/* Negation, unlike the usual complement, gives both zeros one order, and leaves the low bytes of a
- * round number 0. */
+/* order_of_score() maps a score to an integer that sorts the same way. It negates the bits of a
+ * negative score instead of complementing them, as is usual. This gives 0 and -0 the same order,
+ * and keeps the low bytes of a round number zero. */
 static uint64_t order_of_score(double score)
 {
     uint64_t bits;
@@ -22,10 +24,11 @@ static double score_of_order(uint64_t order)
     uint64_t bits = order & SIGN_BIT ? order ^ SIGN_BIT : -order;
     double score;
     memcpy(&score, &bits, sizeof score);
-    return isnan(score) ? 0 : score; /* only in a damaged snapshot */
+    return isnan(score) ? 0 : score; /* A NaN can only come from a corrupt snapshot. */
 }
 
-/* As a value, an order is its bytes from the highest on, without the zeros at the end. */
+/* value_of_order() encodes an order as an element's value: big-endian, without trailing zero
+ * bytes. */
 static struct loom_span value_of_order(char at[8], uint64_t order)
 {
     size_t bytes = 0;
@@ -55,14 +58,17 @@ static bool find_scored(struct collection *set, struct member member, struct cur
                            ret);
 }
 
-/* To the first member that has at least this score.  true: it has this one. */
+/* find_score() positions *ret at the first member that has at least this score. It returns true if
+ * that member has exactly this score. */
 static bool find_score(struct collection *set, double score, struct cursor *ret)
 {
     find_scored(set, (struct member){span_of("", 0), score}, ret);
     return ret->valid && ret->element.order == order_of_score(score);
 }
 
-/* The empty name is a name too: its hash has no brief element. */
+/* may_be_nameless() returns true if the name may be omitted from SORTED_SET_BY_NAME. The empty
+ * string is a valid member, so an element with the hash of the empty string is never treated as
+ * nameless. */
 static bool may_be_brief(struct loom_span name, uint64_t hash)
 {
     return name.bytes > SORTED_SET_LONG_BYTES && hash != collection_hash(span_of("", 0));
@@ -79,7 +85,8 @@ static bool find_hashed(struct collection *set, uint64_t hash, struct loom_span 
     return collection_find(set, SORTED_SET_BY_NAME, hash, name, ret);
 }
 
-/* To the brief element of a member that has this score, if it has one. */
+/* find_nameless() positions *ret at the member's nameless element. It returns false if there is
+ * none with the member's hash and score. */
 static bool find_brief(struct collection *set, struct member member, struct cursor *ret)
 {
     if (member.name.bytes <= SORTED_SET_LONG_BYTES) return false;
@@ -94,7 +101,9 @@ static bool find_named(struct collection *set, struct member member, struct curs
            find_hashed(set, collection_hash(member.name), member.name, ret);
 }
 
-/* To the member in the sequence that finds names; in a tree else to where it would be, in full. */
+/* locate() finds a member by name, stores its score, and returns true if it exists. *ret is a
+ * cursor in SORTED_SET_BY_SCORE for a packed set, and in SORTED_SET_BY_NAME for a tree. If a tree
+ * does not have the member, *ret is where an element with the full name would be inserted. */
 static bool locate(struct collection *set, struct loom_span name, struct cursor *ret,
                    double *ret_score)
 {
@@ -154,7 +163,9 @@ uint64_t sorted_set_below_name(struct collection *set, struct loom_span name, bo
         bool found = collection_find(set, SORTED_SET_BY_SCORE, last.element.order, name, &at);
         return at.rank + (found && or_equal);
     }
-    while (low < high) { /* right, too, where names rise with the scores */
+    /* The scores differ. This binary search is still correct if the names ascend with the
+     * scores. */
+    while (low < high) {
         uint64_t middle = low + (high - low) / 2;
         collection_seek(set, SORTED_SET_BY_SCORE, middle, &at);
         if (span_compare(at.element.name, name) < (int)or_equal) low = middle + 1;
@@ -165,10 +176,11 @@ uint64_t sorted_set_below_name(struct collection *set, struct loom_span name, bo
 
 /* ---- changing ------------------------------------------------------------------------------- */
 
-/* A step that finds no memory takes back the steps before it, whose nodes are this tree's own by
- * then. */
+/* If a step runs out of memory, the functions below undo their earlier steps. The nodes that those
+ * steps modified are already unshared. */
 
-/* name: the member's, or none for a brief element. */
+/* insert_named() inserts the member's element of SORTED_SET_BY_NAME at the cursor. `name` is the
+ * member's name, or empty for a nameless element. */
 static int insert_named(struct cursor *at, struct member member, struct loom_span name)
 {
     char value[8];
@@ -177,7 +189,8 @@ static int insert_named(struct cursor *at, struct member member, struct loom_spa
                                            value_of_order(value, order_of_score(member.score))});
 }
 
-/* Replaces a member's brief element by a full one.  Its name must not lie in the set. */
+/* store_full_name() replaces a member's nameless element with an element that has the name.
+ * member.name must not point into the set. */
 static int spell_out(struct collection *set, struct member member)
 {
     struct cursor at;
@@ -188,7 +201,9 @@ static int spell_out(struct collection *set, struct member member)
     return rc;
 }
 
-/* The member that had this score to itself, if there is one, cannot stay brief. */
+/* insert_scored() inserts the member into SORTED_SET_BY_SCORE. If another member with a nameless
+ * element has the same score, that element first gets its full name, because the score is no longer
+ * unique. */
 static int insert_scored(struct collection *set, struct member member)
 {
     struct element element = {order_of_score(member.score), member.name, {0}};
@@ -220,7 +235,7 @@ static int remove_scored(struct collection *set, struct member member)
     return find_scored(set, member, &at) ? cursor_remove(&at, 1) : 0;
 }
 
-/* A packed set becomes a tree, and gets its second sequence. */
+/* unpack() converts a packed set to a tree, and builds SORTED_SET_BY_NAME. */
 static int unpack(struct collection *set)
 {
     char name[COLLECTION_PACKED_BYTES];
@@ -228,7 +243,8 @@ static int unpack(struct collection *set)
     int rc = collection_unpack(set);
     for (uint64_t rank = 0; !rc && collection_seek(set, SORTED_SET_BY_SCORE, rank, &at); rank++) {
         struct member member = member_at(&at);
-        if (member.name.bytes > sizeof name) continue; /* only in a damaged snapshot */
+        /* Such a long name can only come from a corrupt snapshot. */
+        if (member.name.bytes > sizeof name) continue;
         if (member.name.bytes) memcpy(name, member.name.at, member.name.bytes);
         member.name.at = name;
         find_named(set, member, &at);
@@ -237,7 +253,7 @@ static int unpack(struct collection *set)
     return rc;
 }
 
-/* at: where locate() has not found it. */
+/* add() inserts a new member. `at` is the cursor that the unsuccessful locate() returned. */
 static int add(struct collection *set, struct cursor *at, struct member member)
 {
     struct loom_span none = span_of("", 0);
@@ -264,7 +280,7 @@ static int set_named(struct cursor *at, double score)
     return cursor_set_value(at, value_of_order(value, order_of_score(score)));
 }
 
-/* at: where locate() has found it. */
+/* move() changes the score of an existing member. `at` is the cursor that locate() returned. */
 static int move(struct collection *set, struct cursor *at, struct member member, double old_score)
 {
     struct member old = {member.name, old_score};
@@ -328,7 +344,8 @@ int sorted_set_cut(struct collection *set, uint32_t key, uint64_t first, uint64_
         loom_notify(set->call, key, LOOM_EVENT_SORTED_SET, event);
         return 0;
     }
-    /* All or none, as a pop must not lose members: first comes what can fail. */
+    /* A failed pop must not lose members, so first do everything that can fail. Either all members
+     * are then removed, or none. */
     for (uint64_t i = 0; !rc && i < n && !collection_is_packed(set); i++) {
         collection_seek(set, SORTED_SET_BY_SCORE, first + i, &at);
         if (!(rc = cursor_prepare_removal(&at)) && find_named(set, member_at(&at), &named))
@@ -357,7 +374,7 @@ void sorted_set_store(struct loom_call *call, uint32_t key, const struct member 
     loom_reply_int(call, (int64_t)n);
 }
 
-/* ---- answering ------------------------------------------------------------------------------ */
+/* ---- replies -------------------------------------------------------------------------------- */
 
 struct member member_at(const struct cursor *at)
 {

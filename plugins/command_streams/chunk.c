@@ -1,4 +1,4 @@
-/* chunk.c - reads and writes the bytes of a chunk. */
+/* This file decodes and encodes the chunks of a stream. chunk.h describes the format. */
 #include "plugins/command_streams/chunk.h"
 
 #include <string.h>
@@ -60,7 +60,8 @@ bool chunk_next(const struct chunk *chunk, struct loom_span *rest, struct entry 
 __attribute__((flatten)) bool chunk_next_from(const struct chunk *chunk, struct loom_span *rest,
                                               struct stream_id id, struct entry *ret)
 {
-    struct loom_span from = *rest; /* both in registers, while entries are passed */
+    /* Work on local copies, which can stay in registers while entries are skipped. */
+    struct loom_span from = *rest;
     struct entry entry;
     do {
         if (!chunk_next(chunk, &from, &entry)) return false;
@@ -110,8 +111,10 @@ void entry_reply(struct loom_call *call, const struct chunk *chunk, const struct
     }
 }
 
-/* ---- writing: each takes an offset, and returns the one behind what it wrote ---------------- */
+/* ---- writing -------------------------------------------------------------------------------- */
 
+/* Each put_*() function writes at offset `at`, unless `to` is NULL, and returns the offset after
+ * its output. */
 static size_t put_number(char *to, size_t at, uint64_t number)
 {
     for (; number > 127; number >>= 7, at++)

@@ -1,29 +1,33 @@
-/* chunk.h - a run of entries as bytes: the value of one element.  Numbers are varints.
+/* A chunk stores consecutive stream entries as one byte string, which is the value of one
+ * collection element. Numbers are varints.
  *
- *   chunk   live (a byte), added (a byte), the bytes of the names, the names, then the entries
- *   names   how many, then each with its length: those of the first entry that was added
- *   entry   its body's bytes * 2 + has names of its own; ms and seq as distances from the chunk's
- *           id (seq as it is, if ms differs); the body
- *   body    the values; or how many fields, then name, value, name, value.  Each has its length
- *           before it, except the last
+ *   chunk   number of live entries (1 byte), number of entries ever added (1 byte),
+ *           size of names in bytes, names, entries
+ *   names   count, then each field name with its length.  They are taken from the first entry
+ *           that was added.
+ *   entry   body size * 2 + (1 if the entry has its own field names), ms and seq relative to the
+ *           chunk's ID (seq is absolute if ms differs), body
+ *   body    the values only, or the number of fields followed by name, value, name, value...
+ *           Each string except the last is preceded by its length.
  *
- * An entry depends on no other one, so removing it is cutting it out.  Readers stay within the
- * bytes whatever those are: a damaged chunk has fewer entries, or empty words.
- */
+ * No entry depends on another entry, so an entry is deleted by removing its bytes. The readers
+ * never go outside the chunk, even if it is corrupt. A corrupt chunk just yields fewer entries or
+ * empty strings. */
 #ifndef PLUGINS_COMMAND_STREAMS_CHUNK_H
 #define PLUGINS_COMMAND_STREAMS_CHUNK_H
 
 #include "plugins/command_streams/id.h"
 #include "plugins/common/collection/collection.h"
 
-/* Valkey's defaults for its nodes, so that approximate trimming takes like steps. */
+/* These limits are Valkey's defaults for stream nodes, so that approximate trimming removes entries
+ * in similar steps. */
 #define CHUNK_ENTRIES 100
-#define CHUNK_ENTRIES_BYTES 4096 /* passed only by a chunk of one entry */
+#define CHUNK_ENTRIES_BYTES 4096 /* Only a chunk with a single entry may exceed this size. */
 enum { CHUNK_LIVE_AT, CHUNK_ADDED_AT, CHUNK_COUNTS_BYTES };
 
-/* All spans lie in the element. */
+/* A decoded chunk. All spans point into the collection element. */
 struct chunk {
-    struct stream_id id; /* no entry has a lower one */
+    struct stream_id id; /* Lower bound for the IDs of the chunk's entries. */
     unsigned live, added;
     uint64_t n_names;
     struct loom_span whole, names, entries;
@@ -35,26 +39,31 @@ struct entry {
     struct loom_span whole, body;
 };
 
-/* Names and values in turn, as XADD has them. */
+/* Alternating field names and values, as in the arguments of XADD. */
 struct words {
     const struct loom_span *at;
-    size_t n; /* even, not 0 */
+    size_t n; /* Number of strings. It is even and not 0. */
 };
 
 void chunk_read(const struct element *element, struct chunk *ret);
-/* chunk_next - the first entry of rest, which begins as chunk->entries.  false: there is none. */
+/* chunk_next() decodes the first entry in *rest and advances *rest. Start with *rest =
+ * chunk->entries. It returns false at the end. */
 bool chunk_next(const struct chunk *chunk, struct loom_span *rest, struct entry *ret);
-/* chunk_next_from - the first that has at least this id. */
+/* chunk_next_from() works like chunk_next(), but skips entries with an ID below `id`. */
 bool chunk_next_from(const struct chunk *chunk, struct loom_span *rest, struct stream_id id,
                      struct entry *ret);
+/* chunk_has_names() returns true if the field names in words are the same as the chunk's shared
+ * names. */
 bool chunk_has_names(const struct chunk *chunk, struct words words);
 
-/* These return how many bytes they write; to NULL: would write. */
-size_t chunk_write_head(char *to, struct words words); /* with both counts 0 */
+/* These functions return the number of bytes written. If `to` is NULL, they only compute that
+ * number. */
+/* The header is written with both entry counts set to 0. */
+size_t chunk_write_head(char *to, struct words words);
 size_t chunk_write_entry(char *to, struct stream_id chunk_id, struct stream_id id,
                          struct words words, bool own_names);
 
-/* The fields of one entry. */
+/* An iterator over the fields of one entry. */
 struct fields {
     uint64_t left;
     bool own_names;
@@ -62,10 +71,11 @@ struct fields {
 };
 void fields_begin(struct fields *fields, const struct chunk *chunk, const struct entry *entry);
 bool fields_next(struct fields *fields, struct loom_span *ret_name, struct loom_span *ret_value);
-/* chunk_next_name - the first name of rest, which begins as chunk->names. */
+/* chunk_next_name() returns the first name in *rest and advances *rest. Start with *rest =
+ * chunk->names. */
 struct loom_span chunk_next_name(struct loom_span *rest);
 
-/* entry_reply - [id, [name, value, ...]] */
+/* entry_reply() replies with an entry in the form [id, [name, value, ...]]. */
 void entry_reply(struct loom_call *call, const struct chunk *chunk, const struct entry *entry);
 
 #endif

@@ -1,4 +1,5 @@
-/* cmd_delete.c - XDELEX and XACKDEL, of Redis 8.2: deleting entries with regard to the groups. */
+/* This file implements XDELEX and XACKDEL from Redis 8.2, which take consumer groups into account
+ * when they delete entries. */
 #include "plugins/command_streams/group.h"
 
 enum references { KEEP_REFERENCES, DELETE_REFERENCES, ONLY_ACKNOWLEDGED };
@@ -6,8 +7,8 @@ enum outcome { NOT_THERE = -1, DELETED = 1, STILL_REFERENCED = 2 };
 
 struct deletion {
     enum references references;
-    uint32_t first, n; /* the ids among the arguments */
-    bool any;          /* an entry has gone */
+    uint32_t first, n; /* Index of the first ID argument, and number of IDs. */
+    bool any;          /* True if at least one entry was deleted. */
 };
 
 static int parse_deletion(struct loom_call *call, uint32_t arg, struct deletion *ret)
@@ -34,7 +35,8 @@ static int parse_deletion(struct loom_call *call, uint32_t arg, struct deletion 
     return ret->n > 0 ? 0 : argument_syntax_error(call);
 }
 
-/* Has a group not read it yet, or not acknowledged it? */
+/* is_referenced() returns true if any consumer group has not yet read the entry, or has not
+ * acknowledged it. */
 static bool is_referenced(struct stream *s, struct stream_id id)
 {
     struct delivery delivery;
@@ -48,7 +50,8 @@ static bool is_referenced(struct stream *s, struct stream_id id)
     return false;
 }
 
-/* By ranks: a change ends the cursor. */
+/* delete_references() removes the ID from the pending entries of every group. It iterates by rank,
+ * because each removal invalidates the cursor. */
 static int delete_references(struct stream *s, struct stream_id id)
 {
     struct cursor at;
@@ -62,7 +65,8 @@ static int delete_references(struct stream *s, struct stream_id id)
     return rc < 0 ? rc : 0;
 }
 
-/* group: the one that acknowledges first, or NULL. */
+/* delete_entry() handles one ID and stores its reply code in *ret. For XACKDEL, `group` is the
+ * group that acknowledges the entry first. For XDELEX it is NULL. */
 static int delete_entry(struct stream *s, struct deletion *d, const struct group *group,
                         struct stream_id id, enum outcome *ret)
 {
@@ -111,7 +115,8 @@ const struct loom_command stream_delete_commands[] = {
      "Remove entries: also from all groups, or only those that all have acknowledged.",
      LOOM_USES(LOOM_USE_WRITE)},
     {"xackdel", run_xackdel, -6, LOOM_CMD_FAST | LOOM_CMD_SINCE(2), UPDATES, "8.2.0",
-     "key group " IDS, "Acknowledge entries, and remove them as XDELEX does.",
+     "key group " IDS,
+     "Acknowledge entries, and remove them as XDELEX does.",
      LOOM_USES(LOOM_USE_WRITE)},
     {0},
 };

@@ -1,4 +1,4 @@
-/* cmd_entry.c - commands on entries: adding, trimming, deleting, ranges. */
+/* This file implements the commands that add, trim, delete and list the entries of a stream. */
 #include "plugins/command_streams/stream.h"
 
 #include <string.h>
@@ -14,7 +14,8 @@ struct addition {
     uint32_t id_at;
 };
 
-/* MAXLEN or MINID at *arg, which is left at the last argument that belongs to it. */
+/* parse_threshold() parses the MAXLEN or MINID option at *arg, and leaves *arg at the option's last
+ * argument. */
 static int parse_threshold(struct loom_call *call, uint32_t *arg, struct trim *trim)
 {
     if (trim->by != TRIM_NONE)
@@ -31,7 +32,7 @@ static int parse_threshold(struct loom_call *call, uint32_t *arg, struct trim *t
     return loom_reply_error(call, "ERR The MAXLEN argument must be >= 0.");
 }
 
-/* "5-3", "5" or "5-*". */
+/* parse_new_id() parses the ID argument of XADD, in the form "5-3", "5" or "5-*". */
 static int parse_new_id(struct loom_call *call, struct loom_span text, struct addition *a)
 {
     const char *dash = text.bytes ? memchr(text.at, '-', text.bytes) : NULL;
@@ -238,19 +239,22 @@ const struct loom_command stream_entry_commands[] = {
      "key [NOMKSTREAM] [" TRIMMING "] *|id field value [field value ...]",
      "Append an entry to a stream.", LOOM_USES(LOOM_USE_WRITE)},
     {"xtrim", run_xtrim, -4, 0, UPDATES, "5.0.0",
-     "key " TRIMMING, "Remove the oldest entries of a stream.", LOOM_USES(LOOM_USE_WRITE)},
+     "key " TRIMMING, "Remove the oldest entries of a stream.",
+     LOOM_USES(LOOM_USE_WRITE)},
     {"xdel", run_xdel, -3, LOOM_CMD_FAST, UPDATES, "5.0.0",
-     "key id [id ...]", "Remove entries from a stream.", LOOM_USES(LOOM_USE_WRITE)},
+     "key id [id ...]", "Remove entries from a stream.",
+     LOOM_USES(LOOM_USE_WRITE)},
     {"xsetid", run_xsetid, -3, LOOM_CMD_FAST | LOOM_CMD_GROWS, UPDATES, "5.0.0",
      "key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]",
      "Set the last id and the counters of a stream.", LOOM_USES(LOOM_USE_WRITE)},
     {"xlen", run_xlen, 2, LOOM_CMD_FAST, READS, "5.0.0",
      "key", "How many entries a stream has.", LOOM_USES(LOOM_USE_METADATA)},
     {"xrange", run_xrange, -4, 0, READS, "5.0.0",
-     "key start end [COUNT count]", "The entries in a range of ids.", LOOM_ACL_DEFAULT},
+     "key start end [COUNT count]",
+     "The entries in a range of ids.", LOOM_ACL_DEFAULT},
     {"xrevrange", run_xrevrange, -4, 0, READS, "5.0.0",
-     "key end start [COUNT count]", "The entries in a range of ids, newest first.",
-     LOOM_ACL_DEFAULT},
+     "key end start [COUNT count]",
+     "The entries in a range of ids, newest first.", LOOM_ACL_DEFAULT},
     {0},
 };
 /* clang-format on */

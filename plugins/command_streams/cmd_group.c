@@ -1,4 +1,4 @@
-/* cmd_group.c - XGROUP: makes and removes groups and consumers. */
+/* This file implements XGROUP, which creates and removes consumer groups and consumers. */
 #include "plugins/command_streams/group.h"
 
 struct group_options {
@@ -117,15 +117,17 @@ static const struct loom_command subcommands[] = {
      "key group id|$ [MKSTREAM] [ENTRIESREAD entries-read]", "Create a consumer group.",
      LOOM_USES(LOOM_USE_WRITE)},
     {"xgroup|setid", run_setid, -5, 0, UPDATES_SECOND, "5.0.0",
-     "key group id|$ [ENTRIESREAD entries-read]", "Set the id that a group had last.",
-     LOOM_USES(LOOM_USE_WRITE)},
+     "key group id|$ [ENTRIESREAD entries-read]",
+     "Set the id that a group had last.", LOOM_USES(LOOM_USE_WRITE)},
     {"xgroup|destroy", run_destroy, 4, 0, UPDATES_SECOND, "5.0.0",
-     "key group", "Remove a consumer group.", LOOM_USES(LOOM_USE_WRITE)},
+     "key group", "Remove a consumer group.",
+     LOOM_USES(LOOM_USE_WRITE)},
     {"xgroup|createconsumer", run_createconsumer, 5, LOOM_CMD_GROWS, UPDATES_SECOND, "6.2.0",
      "key group consumer", "Add a consumer to a group.", LOOM_USES(LOOM_USE_WRITE)},
     {"xgroup|delconsumer", run_delconsumer, 5, 0, UPDATES_SECOND, "5.0.0",
-     "key group consumer", "Remove a consumer and its pending entries.", LOOM_USES(LOOM_USE_WRITE)},
-    /* Without a function: the core writes it, from these rows. */
+     "key group consumer", "Remove a consumer and its pending entries.",
+     LOOM_USES(LOOM_USE_WRITE)},
+    /* HELP has no function: the core generates its reply from this table. */
     {"xgroup|help", NULL, 2, 0, {{0}}, "5.0.0", "", "Lists the subcommands.", LOOM_ACL_DEFAULT},
     {0},
 };

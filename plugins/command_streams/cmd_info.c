@@ -1,4 +1,4 @@
-/* cmd_info.c - XINFO: a stream, its groups and their consumers. */
+/* This file implements XINFO, which describes a stream, its consumer groups and their consumers. */
 #include "plugins/command_streams/group.h"
 
 #include <string.h>
@@ -29,7 +29,7 @@ static void begin_named(struct loom_call *call, uint64_t n_pairs, struct loom_sp
     loom_reply_bulk(call, name.at, name.bytes);
 }
 
-/* Three pairs. */
+/* reply_progress() writes three pairs of a map: last-delivered-id, entries-read and lag. */
 static void say_progress(struct stream *s, const struct group *group)
 {
     struct loom_call *call = s->call;
@@ -85,7 +85,8 @@ static void run_consumers(struct loom_call *call)
 
 /* ---- XINFO STREAM --------------------------------------------------------------------------- */
 
-/* Two pairs, of the group's list or of a consumer's. */
+/* reply_pending() writes two pairs of a map, pel-count and pending, for the pending entries list of
+ * a group or a consumer. */
 static void say_pending(struct stream *s, const struct group *group, uint64_t list, uint64_t most)
 {
     struct loom_call *call = s->call;
@@ -167,7 +168,8 @@ static void run_stream(struct loom_call *call)
     loom_reply_map(call, full ? 9 : 10);
     say_number(call, "length", s.header.length);
     say_number(call, "radix-tree-keys", n_chunks);
-    say_number(call, "radix-tree-nodes", n_chunks + 1); /* the real tree differs among replicas */
+    /* The real node count is not reported, because it differs between replicas. */
+    say_number(call, "radix-tree-nodes", n_chunks + 1);
     say_id(call, "last-generated-id", s.header.last);
     say_id(call, "max-deleted-entry-id", s.header.max_deleted);
     say_number(call, "entries-added", s.header.added);
@@ -185,12 +187,13 @@ static void run_stream(struct loom_call *call)
 /* clang-format off */
 static const struct loom_command subcommands[] = {
     {"xinfo|stream", run_stream, -3, 0, READS_SECOND, "5.0.0",
-     "key [FULL [COUNT count]]", "Describe a stream.", LOOM_ACL_DEFAULT},
+     "key [FULL [COUNT count]]", "Describe a stream.",
+     LOOM_ACL_DEFAULT},
     {"xinfo|groups", run_groups, 3, 0, READS_SECOND, "5.0.0",
      "key", "Describe the consumer groups of a stream.", LOOM_ACL_DEFAULT},
     {"xinfo|consumers", run_consumers, 4, 0, READS_SECOND, "5.0.0",
      "key group", "Describe the consumers of a group.", LOOM_ACL_DEFAULT},
-    /* Without a function: the core writes it, from these rows. */
+    /* HELP has no function: the core generates its reply from this table. */
     {"xinfo|help", NULL, 2, 0, {{0}}, "5.0.0", "", "Lists the subcommands.", LOOM_ACL_DEFAULT},
     {0},
 };

@@ -1,7 +1,7 @@
-/* cmd_pending.c - commands on pending entries: acknowledging, listing, claiming. */
+/* This file implements the commands that acknowledge, list and claim pending entries. */
 #include "plugins/command_streams/group.h"
 
-#define ATTEMPTS_PER_CLAIM 10 /* XAUTOCLAIM looks at so many times COUNT entries */
+#define ATTEMPTS_PER_CLAIM 10 /* XAUTOCLAIM examines at most this many times COUNT entries. */
 
 static void run_xack(struct loom_call *call)
 {
@@ -11,7 +11,8 @@ static void run_xack(struct loom_call *call)
     int64_t removed = 0;
     if (stream_open(&s, call, 0)) return;
     bool found = stream_group_find(&s, call->argv[2], &group);
-    for (uint32_t arg = 4; found && arg < call->argc; arg++) /* the first is checked below */
+    /* The next loop validates the first ID. */
+    for (uint32_t arg = 4; found && arg < call->argc; arg++)
         if (stream_id_argument(call, arg, &id)) return;
     for (uint32_t arg = 3; found && arg < call->argc; arg++) {
         int rc = stream_id_argument(call, arg, &id);
@@ -58,7 +59,7 @@ static void reply_summary(struct stream *s, const struct group *group)
 struct pending_query {
     int64_t min_idle_ms, most;
     struct stream_id start, end;
-    uint32_t consumer_at; /* 0: of all consumers */
+    uint32_t consumer_at; /* Argument index of the consumer's name, or 0 for all consumers. */
 };
 
 static int parse_query(struct loom_call *call, struct pending_query *q)
@@ -123,14 +124,17 @@ struct claim {
     struct group group;
     struct consumer consumer;
     int64_t min_idle_ms, time_ms;
-    int64_t count; /* of deliveries, to be set; negative: one more */
+    /* Delivery count to set (RETRYCOUNT). If negative, the count is incremented, except with
+     * JUSTID. */
+    int64_t count;
     bool force, just_id;
     struct stream_id last;
 };
 
 enum claim_outcome { CLAIM_LEFT, CLAIM_TAKEN, CLAIM_DELETED };
 
-/* An enum claim_outcome, or an error.  An entry that was deleted is pending no longer. */
+/* claim_entry() tries to claim one entry. It returns an enum claim_outcome, or a negative LOOM_E_*
+ * code. If the entry was deleted from the stream, it is removed from the pending entries. */
 static int claim_entry(struct stream *s, struct claim *c, struct stream_id id)
 {
     struct delivery delivery;
@@ -194,7 +198,8 @@ static int parse_claim(struct loom_call *call, uint32_t arg, struct claim *c)
             rc = loom_reply_error(call, "ERR Unrecognized XCLAIM option '%.*s'", QUOTED(word));
         }
     }
-    if ((uint64_t)c->time_ms > call->now_ms) c->time_ms = (int64_t)call->now_ms; /* or negative */
+    /* The unsigned comparison also catches a negative time. */
+    if ((uint64_t)c->time_ms > call->now_ms) c->time_ms = (int64_t)call->now_ms;
     return rc;
 }
 
@@ -251,8 +256,8 @@ static void run_xautoclaim(struct loom_call *call)
     int64_t most = 100;
     if (parse_autoclaim(call, &c, &id, &most) || stream_group_open(&s, call, &c.group)) return;
 
-    /* The reply begins with where the search has ended.  Until then, the ids that were taken are
-     * kept from the front of an array, and the deleted ones from its back. */
+    /* The reply starts with the ID at which the scan stopped, so the results must be buffered.
+     * Claimed IDs fill the array from the front, and deleted IDs fill it from the back. */
     uint64_t list = c.group.state.list, attempts = (uint64_t)most * ATTEMPTS_PER_CLAIM;
     uint64_t room = stream_list_count(&s, STREAM_PENDING, list), n_taken = 0, n_deleted = 0;
     if (room > (uint64_t)most) room = (uint64_t)most;
@@ -278,11 +283,13 @@ static void run_xautoclaim(struct loom_call *call)
 /* clang-format off */
 const struct loom_command stream_pending_commands[] = {
     {"xack", run_xack, -4, LOOM_CMD_FAST, UPDATES, "5.0.0",
-     "key group id [id ...]", "Acknowledge entries: they are pending no longer.",
+     "key group id [id ...]",
+     "Acknowledge entries: they are pending no longer.",
      LOOM_USES(LOOM_USE_WRITE)},
     {"xpending", run_xpending, -3, 0, READS, "5.0.0",
      "key group [[IDLE min-idle-time] start end count [consumer]]",
-     "The entries that a group has not acknowledged.", LOOM_ACL_DEFAULT},
+     "The entries that a group has not acknowledged.",
+     LOOM_ACL_DEFAULT},
     {"xclaim", run_xclaim, -6, LOOM_CMD_FAST, UPDATES, "5.0.0",
      "key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds] "
      "[RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]",

@@ -1,26 +1,31 @@
-/* cmd_read.c - XREAD and XREADGROUP: what is new in several streams, at once or when it comes. */
+/* This file implements XREAD and XREADGROUP, which return the new entries of several streams and
+ * can block until entries arrive. */
 #include "plugins/command_streams/group.h"
 
 #include <string.h>
 
 #define XREAD_SEARCH_FROM 1
-#define XREADGROUP_SEARCH_FROM 4 /* behind GROUP group consumer */
-#define DELIVERY_BATCH 128       /* ids that are noted between two changes of the stream */
-/* A read that finds nothing changes the stream to say that its consumer was seen, and a change
- * wakes those that wait.  So a read that will wait says it only when this has passed. */
+#define XREADGROUP_SEARCH_FROM 4 /* The search for STREAMS starts after "GROUP group consumer". */
+/* Number of delivered IDs that are collected before they are added to the pending entries. */
+#define DELIVERY_BATCH 128
+/* A read that finds nothing still updates its consumer's seen-time. That modifies the stream, which
+ * wakes the blocked clients. A read that is about to block therefore updates the time only if this
+ * interval has passed. */
 #define WAITING_SEEN_STEP_MS 1000
 
 struct reading {
     struct loom_call *call;
     bool grouped, no_ack, blocks;
     struct loom_span group, consumer;
-    uint64_t most; /* entries of each stream; 0: all */
+    uint64_t most; /* Maximum number of entries per stream (COUNT), or 0 for no limit. */
     uint64_t timeout_ms;
     uint32_t keys_at, n_streams;
-    struct stream_id *after; /* for each stream; ID_MAX in a group: ">" */
-    bool relative;           /* one of them was "$" or "+" */
+    /* For each stream, the ID after which to read. ID_MAX represents ">". */
+    struct stream_id *after;
+    bool relative; /* True if any ID argument was "$" or "+". */
     uint32_t n_answered;
-    size_t place; /* of the reply, if n_answered */
+    /* Handle from loom_reply_later() for the outer reply, once a stream has been added to it. */
+    size_t place;
 };
 
 /* ---- arguments ------------------------------------------------------------------------------ */
@@ -80,7 +85,7 @@ static int parse_reading(struct reading *r)
     return check_keys(r);
 }
 
-/* Checks a stream, its group and its id, and sets r->after[key]. */
+/* resolve_id() validates the group and the ID argument for one stream, and sets r->after[key]. */
 static int resolve_id(struct reading *r, struct stream *s, uint32_t key, struct group *ret_group)
 {
     struct loom_call *call = r->call;
@@ -114,7 +119,8 @@ static int resolve_id(struct reading *r, struct stream *s, uint32_t key, struct 
 
 /* ---- serving -------------------------------------------------------------------------------- */
 
-/* The array of the stream's entries is to follow. */
+/* begin_stream_reply() writes a stream's key to the reply. The caller then writes the array of its
+ * entries. */
 static void answer_stream(struct reading *r, uint32_t key)
 {
     struct loom_span name = r->call->argv[r->keys_at + key];
@@ -123,7 +129,8 @@ static void answer_stream(struct reading *r, uint32_t key)
     loom_reply_bulk(r->call, name.at, name.bytes);
 }
 
-/* A walk that is at the first entry above an id. */
+/* walk_after() starts a walk at the first entry with an ID greater than `id`. It returns false if
+ * there is none. */
 static bool walk_after(struct walk *walk, struct stream *s, struct stream_id id)
 {
     if (stream_id_compare(id, s->header.last) >= 0) return false;
@@ -144,7 +151,8 @@ static void serve_reader(struct reading *r, struct stream *s, uint32_t key)
     loom_reply_end(r->call, place, LOOM_ARRAY, n);
 }
 
-/* Entries that the group has not had.  1: there were some; 0; or an error. */
+/* deliver_new() delivers entries that the group has not received yet. It returns 1 if there were
+ * any, 0 if there were none, or a negative LOOM_E_* code. */
 static int deliver_new(struct reading *r, struct stream *s, uint32_t key, struct group *group,
                        const struct consumer *consumer)
 {
@@ -172,7 +180,7 @@ static int deliver_new(struct reading *r, struct stream *s, uint32_t key, struct
     return (rc = stream_group_save(s, group)) ? rc : 1;
 }
 
-/* Entries that the consumer has had, and has not acknowledged. */
+/* deliver_again() redelivers entries that the consumer has received but not acknowledged. */
 static int deliver_again(struct reading *r, struct stream *s, uint32_t key,
                          const struct group *group, const struct consumer *consumer)
 {
@@ -228,7 +236,9 @@ static int wait_for_entries(const struct reading *r)
     struct loom_call *call = r->call;
     struct loom_wait wait = {.timeout_ms = r->timeout_ms, .on_removal = r->grouped};
     if (r->grouped) wait.line = UINT64_C(1) << 32 | collection_hash(r->group);
-    if (r->relative) { /* "$" is what is last now, not when the command runs again */
+    /* Replace "$" and "+" with explicit IDs, so that they keep their meaning when the command runs
+     * again. */
+    if (r->relative) {
         struct loom_span *argv =
             loom_scratch(call, call->argc * sizeof *argv + r->n_streams * (size_t)ID_TEXT_BYTES);
         if (!argv) return LOOM_E_NOMEM;
@@ -252,7 +262,8 @@ static void read_streams(struct loom_call *call, bool grouped)
     if (parse_reading(&r)) return;
     r.after = r.n_streams <= 4 ? few : loom_scratch(call, r.n_streams * sizeof *r.after);
     if (!r.after) return;
-    for (uint32_t key = 0; key < r.n_streams; key++) /* every error before any change */
+    /* Validate all streams before modifying any. */
+    for (uint32_t key = 0; key < r.n_streams; key++)
         if (stream_open(&s, call, key) || resolve_id(&r, &s, key, &group)) return;
     for (uint32_t key = 0; key < r.n_streams; key++) {
         if (r.n_streams > 1 && (stream_open(&s, call, key) || resolve_id(&r, &s, key, &group)))
@@ -275,7 +286,8 @@ static void run_xreadgroup(struct loom_call *call) { read_streams(call, true); }
 const struct loom_command stream_read_commands[] = {
     {"xread", run_xread, -4, LOOM_CMD_BLOCKS, STREAMS(LOOM_KEY_READ, XREAD_SEARCH_FROM), "5.0.0",
      "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]",
-     "The entries of streams above given ids; it may wait for some.", LOOM_ACL_DEFAULT},
+     "The entries of streams above given ids; it may wait for some.",
+     LOOM_ACL_DEFAULT},
     {"xreadgroup", run_xreadgroup, -7, LOOM_CMD_BLOCKS,
      STREAMS(LOOM_KEY_UPDATE, XREADGROUP_SEARCH_FROM), "5.0.0",
      "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] "

@@ -1,4 +1,5 @@
-/* group.c - keeps the lists of groups and consumers in step. */
+/* This file maintains the records of consumer groups, consumers and pending entries, and keeps
+ * their lists consistent. See group.h. */
 #include "plugins/command_streams/group.h"
 
 /* ---- lists ---------------------------------------------------------------------------------- */
@@ -89,8 +90,8 @@ int stream_group_create(struct stream *s, struct group *group)
     return rc ? rc : stream_group_save(s, group);
 }
 
-/* The group's own record goes first: should memory run out after that, the rest is out of reach,
- * as no list's number is given twice. */
+/* The group's own record is removed first. If memory runs out after that, the remaining records are
+ * unreachable, because list numbers are never reused. */
 int stream_group_destroy(struct stream *s, const struct group *group)
 {
     struct cursor at;
@@ -117,7 +118,8 @@ int64_t stream_group_estimate_read(const struct stream *s, struct stream_id firs
     return (int64_t)(h->added - h->length + (to_first == 0));
 }
 
-/* Does its count hold: has no entry been deleted from the group's place on? */
+/* read_count_is_valid() returns true if the group's entries-read counter is known, and no entry at
+ * or after its last delivered ID has been deleted. */
 static bool counts_on(const struct stream *s, const struct group *group)
 {
     const struct stream_header *h = &s->header;
@@ -225,7 +227,7 @@ bool pending_next(struct stream *s, uint64_t list, struct stream_id *id, struct 
     if (!stream_list_holds(ret, list)) return false;
     struct stream_id found = stream_id_from_raw(ret->element.name);
     if (stream_id_compare(found, *id) < 0)
-        return false; /* damaged; a caller's loop must still end */
+        return false; /* The data are corrupt, but the caller's loop must still end. */
     *id = found;
     return true;
 }
@@ -239,7 +241,8 @@ bool pending_find(struct stream *s, const struct group *group, struct stream_id 
     return found;
 }
 
-/* From now on its removal from this list cannot fail. */
+/* prepare_removal() ensures that removing the ID from this list cannot fail later in this
+ * command. */
 static int prepare_removal(struct stream *s, uint64_t list, struct stream_id id)
 {
     struct cursor at;

@@ -1,4 +1,4 @@
-/* id.c - ids as text and as bytes. */
+/* This file converts stream IDs to and from text and raw bytes. */
 #include "plugins/command_streams/id.h"
 
 #include <string.h>
@@ -20,7 +20,8 @@ struct stream_id stream_id_from_raw(struct loom_span raw)
     return (struct stream_id){__builtin_bswap64(swapped[0]), __builtin_bswap64(swapped[1])};
 }
 
-/* Returns where they begin. */
+/* put_digits_before() writes a decimal number that ends at offset `end`, and returns the offset of
+ * its first digit. */
 static size_t put_digits_before(char *at, size_t end, uint64_t number)
 {
     do at[--end] = (char)('0' + number % 10);

@@ -1,4 +1,4 @@
-/* module.c - the type "stream" and its commands, as the door takes them. */
+/* This file defines the type "stream" and the command tables that the plugin registers. */
 #include "plugins/command_streams/stream.h"
 
 const struct loom_type streams_type = {

@@ -1,4 +1,4 @@
-/* plugin.c - the entry point of command_streams.so. */
+/* This file defines the entry point of command_streams.so. */
 #include <loomcache/command.h>
 
 extern const struct loom_command_ops streams_commands;

@@ -1,18 +1,19 @@
-/* rdb.h - a stream in Redis' RDB, as rdb_dump.c writes it and rdb_restore.c reads it.
+/* This header describes a stream in Redis' RDB format, which rdb_dump.c writes and rdb_restore.c
+ * reads. "[2: ...]" marks fields that exist from RDB_STREAM_2 on.
  *
- *   stream     how many nodes, each a raw id and a listpack; length; last id;
- *              [2: first id, greatest deleted id, entries added]; how many groups
- *   group      name; last id; [2: entries read]; how many pending entries, each a raw id, a time
- *              and a count; how many consumers
- *   consumer   name; seen time; [3: active time]; how many pending entries, each a raw id
- *   listpack   live entries, deleted entries, how many names, the names, 0; then entries
- *   entry      flags; ms and seq less the node's; the values, or how many fields and their names
- *              and values; how many items these were
+ *   stream     node count, nodes (each a raw ID and a listpack); length; last ID;
+ *              [2: first ID, greatest deleted ID, entries added]; group count, groups
+ *   group      name; last ID; [2: entries read]; pending count, pending entries (each a raw ID,
+ *              delivery time and delivery count); consumer count, consumers
+ *   consumer   name; seen time; [3: active time]; pending count, raw IDs
+ *   listpack   live entry count, deleted entry count, name count, names, 0; entries
+ *   entry      flags; ms and seq relative to the node's ID; the values, or a field count with
+ *              names and values; the number of listpack items in this entry
  *
- * Redis 8.6 and 8.8 write 4 and 5, which are only read.  4 ends with what XADD's IDMP remembers:
- * that is left out.  In 5 a group ends with the entries that XNACK took from their consumers: there
- * must be none, since here every pending entry has one.
- */
+ * Redis 8.6 and 8.8 write encodings 4 and 5, which LoomCache reads but never writes. Encoding 4
+ * ends with the idempotency state of XADD IDMP, which is discarded. In encoding 5, a group ends
+ * with the pending entries that XNACK has detached from their consumers. That list must be empty,
+ * because in LoomCache every pending entry has a consumer. */
 #ifndef PLUGINS_COMMAND_STREAMS_RDB_H
 #define PLUGINS_COMMAND_STREAMS_RDB_H
 

@@ -1,9 +1,10 @@
-/* rdb_dump.c - DUMP of a stream: each chunk becomes a node. */
+/* This file implements DUMP of a stream. Each chunk becomes one RDB node. */
 #include "plugins/command_streams/rdb.h"
 
 /* ---- listpacks ------------------------------------------------------------------------------ */
 
-/* A listpack begins with its size, so it is gone through twice: first without a writer. */
+/* A listpack writer. A listpack starts with its total size, so it is generated twice: the first
+ * pass has `to` set to NULL and only measures. */
 struct listpack {
     struct loom_writer *to;
     uint64_t bytes, n_items;
@@ -80,7 +81,7 @@ static void dump_chunk(struct loom_writer *to, const struct chunk *chunk)
     rdb_write_byte(to, 0xff);
 }
 
-/* ---- the rest ------------------------------------------------------------------------------- */
+/* ---- groups and the whole stream ------------------------------------------------------------ */
 
 static void dump_id(struct loom_writer *to, struct stream_id id)
 {
@@ -121,7 +122,8 @@ static void dump_group(struct stream *s, struct loom_writer *to, const struct gr
     }
 }
 
-/* The oldest one whose reader makes up what it lacks just as it is here. */
+/* oldest_type() returns the oldest RDB encoding that loses no information. An encoding qualifies if
+ * a reader would derive the actual values for the fields that it omits. */
 static enum rdb_stream_type oldest_type(struct stream *s)
 {
     bool plain = s->header.added == s->header.length && stream_id_is_zero(s->header.max_deleted);

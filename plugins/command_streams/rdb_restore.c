@@ -1,24 +1,26 @@
-/* rdb_restore.c - RESTORE of a stream.  It is built entry by entry, as commands would build it, so
- * no bytes of the client's become structure. */
+/* This file implements RESTORE of a stream. The stream is rebuilt entry by entry, as commands would
+ * build it, so untrusted bytes are never used as internal structure. */
 #include "plugins/command_streams/rdb.h"
 
 #include <string.h>
 
 struct restoring {
-    struct rdb_reader reader; /* its rc is that of the whole */
+    struct rdb_reader reader; /* reader.rc holds the first error of the whole restore. */
     enum rdb_stream_type type;
     struct rdb_items items;
     struct stream stream;
 };
 
-/* Words that grow with the items that are really there, not with what a count claims. */
+/* A list of strings that grows as items are read. It is never sized from a count in the payload,
+ * which cannot be trusted. */
 struct word_list {
     struct loom_span *at;
-    char (*digits)[SPAN_DIGITS_BYTES]; /* for those that are integers */
+    char (*digits)[SPAN_DIGITS_BYTES]; /* Text buffers for the items that are integers. */
     size_t n, room;
 };
 
-/* Keeps the first failure; returns whether there is none. */
+/* record_result() records rc if it is the first error. It returns true if no error has occurred so
+ * far. */
 static bool note(struct restoring *r, int rc)
 {
     if (!r->reader.rc && rc < 0) r->reader.rc = rc;
@@ -38,10 +40,12 @@ static uint64_t next_integer(struct restoring *r)
     return (uint64_t)number;
 }
 
-/* Appends a word; NULL: the next item. */
+/* push_word() appends *word to the list, or the next listpack item if word is NULL. */
 static bool push_word(struct restoring *r, struct word_list *list, const struct loom_span *word)
 {
-    if (list->n == list->room) { /* the old digits stay where they are: scratch is not freed */
+    /* Earlier strings may still point to the old digit buffers. That is safe, because scratch
+     * memory is not freed until the command returns. */
+    if (list->n == list->room) {
         size_t room = list->room ? 2 * list->room : 32;
         struct loom_span *at =
             loom_scratch(r->reader.call, room * (sizeof *at + SPAN_DIGITS_BYTES));
@@ -54,7 +58,8 @@ static bool push_word(struct restoring *r, struct word_list *list, const struct 
     return require(r, word || rdb_items_next(&r->items, list->digits[i], &list->at[i]));
 }
 
-/* Returns whether it was a deleted one. */
+/* restore_entry() reads one entry, and appends it to the stream unless it is marked as deleted. It
+ * returns true for a deleted entry. */
 static bool restore_entry(struct restoring *r, struct stream_id id, const struct word_list *names,
                           struct word_list *words)
 {
@@ -80,7 +85,7 @@ static void restore_node(struct restoring *r, struct word_list *names, struct wo
     if (!require(r, raw.bytes == ID_RAW_BYTES)) return;
     struct stream_id id = stream_id_from_raw(raw);
     rdb_items_begin(&r->items, &r->reader, RDB_LISTPACK);
-    uint64_t left[2]; /* live and deleted entries */
+    uint64_t left[2]; /* Numbers of live and of deleted entries that remain to be read. */
     left[0] = next_integer(r);
     left[1] = next_integer(r);
     names->n = 0;
@@ -106,7 +111,7 @@ static struct stream_id read_raw_id(struct restoring *r)
 
 static int64_t read_time(struct restoring *r) { return (int64_t)rdb_read_little(&r->reader, 8); }
 
-/* Returns how many pending entries it has become the owner of. */
+/* restore_consumer() reads one consumer, and returns the number of pending entries that it owns. */
 static uint64_t restore_consumer(struct restoring *r, const struct group *group)
 {
     struct stream *s = &r->stream;
@@ -154,7 +159,8 @@ static void restore_group(struct restoring *r)
     if (r->type >= RDB_STREAM_5) require(r, rdb_read_length(&r->reader) == 0);
 }
 
-/* Two limits; producers, each a name and its tokens with their ids; two counters. */
+/* skip_producers() skips the idempotency state of XADD IDMP. That state consists of two limits, the
+ * producers (each a name and its tokens with their entry IDs) and two counters. */
 static void skip_producers(struct restoring *r)
 {
     for (int i = 0; i < 2; i++) rdb_read_length(&r->reader);
@@ -176,7 +182,7 @@ static void restore_header(struct restoring *r)
     require(r, stream_id_compare(last, header->last) >= 0);
     header->last = last;
     if (r->type >= RDB_STREAM_2) {
-        read_id(r); /* the first id follows from the entries */
+        read_id(r); /* The first ID is skipped, because the entries determine it. */
         header->max_deleted = read_id(r);
         header->added = rdb_read_length(&r->reader);
     }

@@ -1,4 +1,5 @@
-/* stream.c - adds, finds and removes entries, chunk by chunk. */
+/* This file appends, finds, deletes and trims the entries of a stream, which are stored in
+ * chunks. */
 #include "plugins/command_streams/stream.h"
 
 #include <string.h>
@@ -52,7 +53,8 @@ int stream_save(struct stream *s)
 
 /* ---- walking -------------------------------------------------------------------------------- */
 
-/* To the chunk in which the id would be, or to the first one. */
+/* seek_chunk() positions *ret at the chunk that would contain the ID, or at the first chunk if the
+ * ID is lower than all chunks. */
 static bool seek_chunk(struct stream *s, struct stream_id id, struct cursor *ret)
 {
     char raw[ID_RAW_BYTES];
@@ -133,7 +135,8 @@ void stream_walk_reply(struct loom_call *call, struct walk *walk, uint64_t most)
 
 /* ---- changing ------------------------------------------------------------------------------- */
 
-/* One buffer for all the chunks that a command rewrites.  NULL: the error has been written. */
+/* buffer_of() returns a scratch buffer of at least `bytes` bytes, which is reused for all chunks
+ * that a command rewrites. It returns NULL after an error reply. */
 static char *buffer_of(struct stream *s, size_t bytes)
 {
     if (bytes > s->buffer_bytes) {
@@ -170,12 +173,14 @@ static int append_entry(struct stream *s, struct stream_id id, struct words word
     if (chunk.added >= CHUNK_ENTRIES || chunk.entries.bytes + bytes > CHUNK_ENTRIES_BYTES)
         return begin_chunk(s, id, words);
     char *in_place = NULL;
-    /* A damaged chunk may be too short for its counts. */
+    /* If a corrupt chunk is too short for its counts, chunk.whole points to a substitute and cannot
+     * be extended in place. */
     int rc = chunk.whole.at == at.element.value.at ? cursor_extend_value(&at, bytes, &in_place) : 0;
     char *to = rc || in_place ? in_place : buffer_of(s, chunk.whole.bytes + bytes);
     if (!to) return rc ? rc : LOOM_E_NOMEM;
     if (!in_place) {
-        chunk_read(&at.element, &chunk); /* its leaf may have been copied */
+        /* Decode the chunk again, because its leaf may have been copied. */
+        chunk_read(&at.element, &chunk);
         memcpy(to, chunk.whole.at, chunk.whole.bytes);
     }
     chunk_write_entry(to + chunk.whole.bytes, chunk.id, id, words, own_names);
@@ -184,7 +189,9 @@ static int append_entry(struct stream *s, struct stream_id id, struct words word
     return in_place ? 0 : cursor_set_value(&at, span_of(to, chunk.whole.bytes + bytes));
 }
 
-/* The header is written first: if there is no memory for the rest, the old one still fits. */
+/* undo_header_on_error() restores the old header if rc is an error, and returns rc. Callers save
+ * the new header before they change the entries, so that restoring the old header needs no
+ * memory. */
 static int settle_header(struct stream *s, const struct stream_header *old, int rc)
 {
     if (!rc) return 0;
@@ -203,7 +210,8 @@ int stream_append(struct stream *s, struct stream_id id, struct words words)
     return rc ? rc : settle_header(s, &old, append_entry(s, id, words));
 }
 
-/* Cuts out so many bytes at an offset, which are n entries, from the chunk of this rank. */
+/* cut_entries() removes n entries, which occupy `bytes` bytes at `offset`, from the chunk at this
+ * rank. */
 static int cut_entries(struct stream *s, uint64_t rank, size_t offset, size_t bytes, unsigned n)
 {
     struct cursor at;
@@ -233,7 +241,8 @@ int stream_delete(struct stream *s, struct stream_id id)
     return settle_header(s, &old, rc) ? rc : 1;
 }
 
-/* How many of a chunk's first entries a trim would have go, and their bytes. */
+/* count_unwanted() returns how many leading entries of a chunk the trim would remove, and stores
+ * their size in *ret_bytes. */
 static unsigned count_unwanted(const struct chunk *chunk, const struct trim *trim, uint64_t length,
                                size_t *ret_bytes)
 {
@@ -269,7 +278,7 @@ static int remove_chunks(struct stream *s, uint64_t n_chunks, uint64_t n_entries
 int64_t stream_trim(struct stream *s, const struct trim *trim)
 {
     uint64_t removed = 0, n_chunks = 0;
-    unsigned n = 0; /* of the first chunk that stays */
+    unsigned n = 0; /* Number of entries to remove from the first chunk that is kept. */
     size_t offset = 0, bytes = 0;
     struct cursor at;
     int rc;

@@ -1,13 +1,14 @@
-/* cmd_counter.c - strings that are numbers: INCR, DECR, INCRBY, DECRBY, INCRBYFLOAT.
+/* This file implements INCR, DECR, INCRBY, DECRBY and INCRBYFLOAT.
  *
- * A number is stored as its digits, like any string.  Counting keeps the key's TTL. */
+ * A number is stored as decimal text, like any other string. These commands keep the key's TTL. */
 #include <math.h>
 #include <string.h>
 
 #include "plugins/command_strings/strings.h"
 #include "plugins/common/collection/argument.h"
 
-/* store_number - false: the reply says why not. */
+/* store_number() overwrites the key's value with text and publishes the keyspace event. It returns
+ * false after an error reply. */
 static bool store_number(struct loom_call *call, struct loom_span text, const char *event)
 {
     char *at;

@@ -1,4 +1,5 @@
-/* cmd_lcs.c - LCS: its options and its replies.  The search is lcs.h. */
+/* This file parses the options of LCS and builds its replies. The algorithm is declared in
+ * lcs.h. */
 #include <string.h>
 
 #include "plugins/command_strings/lcs.h"
@@ -85,7 +86,8 @@ static void *take_scratch(void *call, size_t bytes)
 
 void string_lcs(struct loom_call *call)
 {
-    struct loom_held a; /* it must outlast the other's read */
+    /* Use loom_look(), because this value must stay valid while the second key is read. */
+    struct loom_held a;
     struct loom_span b;
     struct lcs_options o;
     struct lcs lcs;

@@ -1,5 +1,5 @@
-/* cmd_many.c - several keys at one moment: MGET, MSET, MSETNX, MSETEX.  Their partitions are locked
- * together, so no client sees half of it. */
+/* This file implements MGET, MSET, MSETNX and MSETEX. The partitions of all their keys are locked
+ * together, so each command is atomic. */
 #include "plugins/command_strings/given.h"
 #include "plugins/command_strings/strings.h"
 #include "plugins/common/collection/argument.h"
@@ -13,8 +13,9 @@ void string_mget(struct loom_call *call)
     }
 }
 
-/* put_pairs - the value of key i is argument first + 2 * i.  All of them or, where there is no
- * room, none.  Only a machine without memory stops it half way.  Returns how many were stored. */
+/* put_pairs() stores argument first + 2 * i under key i, and returns the number of keys stored. The
+ * memory limit refuses either all of the values or none. Only a failed allocation can stop the
+ * function partway. */
 static uint32_t put_pairs(struct loom_call *call, uint32_t first, uint64_t expires_ms)
 {
     uint32_t i = 0;
@@ -23,7 +24,8 @@ static uint32_t put_pairs(struct loom_call *call, uint32_t first, uint64_t expir
     return i;
 }
 
-/* are_all - present, or absent. */
+/* are_all() returns true if all keys exist (`present` is true), or if all keys are missing
+ * (`present` is false). */
 static bool are_all(struct loom_call *call, bool present)
 {
     for (uint32_t i = 0; i < call->n_keys; i++)
@@ -50,8 +52,8 @@ void string_msetnx(struct loom_call *call)
     uint32_t n_put = put_pairs(call, 2, 0);
 
     if (n_put == call->n_keys) loom_reply_int(call, 1);
-    else
-        for (uint32_t i = 0; i < n_put; i++) loom_remove(call, i); /* all of these were absent */
+    else /* Undo the partial write. None of these keys existed before. */
+        for (uint32_t i = 0; i < n_put; i++) loom_remove(call, i);
 }
 
 void string_msetex(struct loom_call *call)

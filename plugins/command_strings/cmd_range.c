@@ -1,6 +1,7 @@
-/* cmd_range.c - a part of a value: APPEND, STRLEN, GETRANGE (SUBSTR), SETRANGE.
+/* This file implements the commands that work on part of a string: APPEND, STRLEN, GETRANGE
+ * (SUBSTR) and SETRANGE.
  *
- * What changes a part of a value keeps the key's TTL. */
+ * APPEND and SETRANGE keep the key's TTL. */
 #include "plugins/command_strings/strings.h"
 #include "plugins/common/collection/argument.h"
 
@@ -52,7 +53,7 @@ void string_setrange(struct loom_call *call)
         return;
     }
     if (loom_find_string(call, 0, LOOM_AS_WRITE, &found) == LOOM_HOLDS_OTHER) return;
-    if (part_bytes != 0) { /* writing nothing creates and changes nothing */
+    if (part_bytes != 0) { /* An empty argument neither creates nor modifies the key. */
         uint64_t needed = (uint64_t)offset + part_bytes;
 
         if (loom_edit_argument(call, 0, (uint64_t)offset, 3) != 0) return;

@@ -1,11 +1,10 @@
-/* cmd_whole.c - one key and its whole value: GET, SET and the commands that are a SET or a GET with
- * one more effect.
+/* This file implements GET, SET and their variants, which read or replace the whole value of one
+ * key.
  *
- * GET and SET without options are what a cache does all day: they are straight lines, everything
- * else is out of their way.  A SET only peeks at the old value, since the write counts as the one
- * access it is.  What answers with the old value does so first, while that lives; an error of the
- * write takes the answer's place.
- */
+ * GET and SET without options are the hot path of a cache, so all option handling is kept out of
+ * their code. SET looks at the old value with LOOM_AS_PEEK, because the write already counts as the
+ * command's one access. A command that returns the old value writes that reply first, while the
+ * value still exists. If the write then fails, its error replaces the reply. */
 #include "plugins/command_strings/given.h"
 #include "plugins/command_strings/strings.h"
 #include "plugins/common/collection/argument.h"
@@ -14,7 +13,8 @@ void string_get(struct loom_call *call) { loom_reply_string(call, 0, LOOM_AS_REA
 
 /* ---- SET ------------------------------------------------------------------------------------- */
 
-/* equals_argument - 1 or 0, which it also is for an absent key; negative: the reply says why. */
+/* equals_argument() returns 1 if the key's value equals argument arg, and 0 if it differs or the
+ * key is missing. It returns a negative LOOM_E_* code after an error reply. */
 static int equals_argument(struct loom_call *call, uint32_t arg)
 {
     struct loom_span value;
@@ -23,10 +23,11 @@ static int equals_argument(struct loom_call *call, uint32_t arg)
     return rc != 0 ? rc : value.at != NULL && span_equal(value, call->argv[arg]);
 }
 
-/* may_set - likewise. */
+/* may_set() returns 1 if the NX, XX or IFEQ condition allows the write, and 0 if it does not. It
+ * returns a negative LOOM_E_* code after an error reply. */
 static int may_set(struct loom_call *call, const struct given *given)
 {
-    /* NX GET of a present key writes nothing: it is a GET, and counts as one. */
+    /* SET NX GET does not write an existing key, so it counts as a read like GET. */
     enum loom_as as = given->options & GIVEN_GET ? LOOM_AS_READ : LOOM_AS_PEEK;
 
     if (given->options & GIVEN_IFEQ) return equals_argument(call, given->expected_arg);
@@ -36,7 +37,7 @@ static int may_set(struct loom_call *call, const struct given *given)
     return 1;
 }
 
-/* noinline: else a plain SET pays for this frame. */
+/* set_with_options() is not inlined, so that a plain SET does not pay for its stack frame. */
 __attribute__((noinline)) static void set_with_options(struct loom_call *call)
 {
     struct given given;

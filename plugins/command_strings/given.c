@@ -1,4 +1,4 @@
-/* given.c - see given.h. */
+/* This file parses the options of SET, MSETEX and GETEX. */
 #include "plugins/command_strings/given.h"
 
 #include "plugins/common/collection/argument.h"

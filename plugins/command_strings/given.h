@@ -1,6 +1,5 @@
-/* given.h - the options that SET, MSETEX and GETEX are given.
- *
- * Functions return 0, or LOOM_E_INVALID after an error reply in Redis' words. */
+/* These functions parse the options of SET, MSETEX and GETEX. They return 0, or LOOM_E_INVALID
+ * after sending Redis' error reply. */
 #ifndef PLUGINS_COMMAND_STRINGS_GIVEN_H
 #define PLUGINS_COMMAND_STRINGS_GIVEN_H
 
@@ -24,13 +23,15 @@ enum {
 
 struct given {
     uint32_t options;
-    uint32_t time_arg;     /* with GIVEN_TIME */
-    uint32_t expected_arg; /* with GIVEN_IFEQ */
+    uint32_t time_arg;     /* Index of the time argument, if a SET_OPTION_TIME bit is set. */
+    uint32_t expected_arg; /* Index of the comparison value, if SET_OPTION_IFEQ is set. */
 };
 
-/* given_parse - from argument i on.  A time given twice counts as given last, as in Redis. */
+/* set_options_parse() parses the options from argument i on. `allowed` is a mask of SET_OPTION_*
+ * bits. As in Redis, if the same time option is repeated, the last value applies. */
 int given_parse(struct loom_call *call, uint32_t i, uint32_t allowed, struct given *ret);
-/* given_expiry - as loom_write() takes it: unix ms, LOOM_KEEP_TTL or 0. */
+/* set_options_expiry() computes the expiry in the form that loom_write() takes: Unix milliseconds,
+ * LOOM_KEEP_TTL, or 0 for none. */
 int given_expiry(struct loom_call *call, const struct given *given, uint64_t *ret_ms);
 
 #endif

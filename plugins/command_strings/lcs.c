@@ -1,18 +1,19 @@
-/* lcs.c - see lcs.h.
+/* This file implements the longest common subsequence algorithm of lcs.h.
  *
- *   L(i, j)  the length for the first i bytes of a and the first j of b
+ *   L(i, j)  length of the LCS of the first i bytes of a and the first j bytes of b
  *   row i    bit j - 1 clear  <=>  L(i, j) = L(i, j - 1) + 1
  *
- * One row follows from the one above it by an addition whose carries do the work of the inner
- * loop.  The length is the number of clear bits in the last row.
- */
+ * Each row is computed from the previous row by an addition, in which the carries replace the inner
+ * loop of the classic algorithm. The length of the LCS is the number of clear bits in the last
+ * row. */
 #include "plugins/command_strings/lcs.h"
 
 #include <string.h>
 
 #define SYMBOLS 256
 
-/* Gives each symbol of s a number, from 1 on; returns how many there are. */
+/* number_symbols() numbers the distinct byte values of s, starting at 1, and returns their
+ * count. */
 static size_t number_symbols(struct loom_span s, uint16_t numbers[SYMBOLS])
 {
     uint16_t n = 0;
@@ -22,7 +23,7 @@ static size_t number_symbols(struct loom_span s, uint16_t numbers[SYMBOLS])
     return n;
 }
 
-/* to and from may be the same row. */
+/* row_step() computes the next row of the table. `to` and `from` may be the same row. */
 static void row_step(uint64_t *to, const uint64_t *from, const uint64_t *match, size_t n_words)
 {
     uint64_t carry = 0;
@@ -57,7 +58,8 @@ int lcs_open(struct lcs *lcs, struct loom_span a, struct loom_span b, bool want_
     if (a.bytes == 0 || b.bytes == 0) return 0;
     if (a.bytes > LCS_CELLS_MAX / b.bytes) return LOOM_E_LIMIT;
 
-    /* Where each symbol of a stands in b, as a bit row by its number; row 0 is for all others. */
+    /* For each distinct byte of a, build a bit mask of its positions in b. Mask 0 collects the
+     * bytes of b that do not occur in a. */
     size_t n_places = 1 + number_symbols(a, numbers);
     uint64_t *places = take(arg, (n_places + n_rows) * n_words * sizeof *places);
     if (places == NULL) return LOOM_E_NOMEM;
@@ -75,8 +77,9 @@ int lcs_open(struct lcs *lcs, struct loom_span a, struct loom_span b, bool want_
     return 0;
 }
 
-/* At a pair of unequal bytes: is L(i - 1, j) the larger neighbour?  It is when byte j of b made row
- * i longer, since without a match the new length can only have come down from the row above. */
+/* from_above() returns true if L(i - 1, j) is larger than L(i, j - 1), at a pair of unequal bytes.
+ * That is the case when byte j of b increased the length in row i, because without a match the
+ * increase can only come from the row above. */
 static bool from_above(const struct lcs *lcs, uint64_t i, uint64_t j)
 {
     const uint64_t *row = lcs->trace + (i - 1) * lcs->n_words;

@@ -1,4 +1,4 @@
-/* plugin.c - the entry point of command_strings.so. */
+/* This file defines the entry point of command_strings.so. */
 #include <loomcache/command.h>
 
 extern const struct loom_command_ops strings_commands;

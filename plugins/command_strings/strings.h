@@ -1,4 +1,4 @@
-/* strings.h - the run functions behind the module's table, by file. */
+/* This header declares the functions that implement the string commands in table.c. */
 #ifndef PLUGINS_COMMAND_STRINGS_STRINGS_H
 #define PLUGINS_COMMAND_STRINGS_STRINGS_H
 
@@ -6,7 +6,7 @@
 
 extern const struct loom_command_ops strings_commands;
 
-/* cmd_whole.c: one key, its whole value */
+/* These commands read or replace the whole value of one key. */
 void string_get(struct loom_call *call);
 void string_set(struct loom_call *call);
 void string_setnx(struct loom_call *call);
@@ -16,7 +16,8 @@ void string_getset(struct loom_call *call);
 void string_getdel(struct loom_call *call);
 void string_getex(struct loom_call *call);
 void string_delifeq(struct loom_call *call);
-/* string_put - an argument under a key, with its keyspace events.  Not 0: the reply says why. */
+/* string_put() stores argument arg under the command's key number `key`, and publishes the keyspace
+ * events. It returns 0, or a negative LOOM_E_* code after an error reply. */
 static inline int string_put(struct loom_call *call, uint32_t key, uint32_t arg,
                              uint64_t expires_ms)
 {
@@ -29,26 +30,26 @@ static inline int string_put(struct loom_call *call, uint32_t key, uint32_t arg,
     return 0;
 }
 
-/* cmd_many.c: several keys */
+/* These commands work on several keys. */
 void string_mget(struct loom_call *call);
 void string_mset(struct loom_call *call);
 void string_msetnx(struct loom_call *call);
 void string_msetex(struct loom_call *call);
 
-/* cmd_range.c: part of a value */
+/* These commands work on part of a value. */
 void string_append(struct loom_call *call);
 void string_strlen(struct loom_call *call);
 void string_getrange(struct loom_call *call);
 void string_setrange(struct loom_call *call);
 
-/* cmd_counter.c: numbers */
+/* These commands treat a value as a number. */
 void string_incr(struct loom_call *call);
 void string_decr(struct loom_call *call);
 void string_incrby(struct loom_call *call);
 void string_decrby(struct loom_call *call);
 void string_incrbyfloat(struct loom_call *call);
 
-/* cmd_lcs.c */
+/* This command compares two values. */
 void string_lcs(struct loom_call *call);
 
 #endif

@@ -1,4 +1,4 @@
-/* table.c - the module's rows. */
+/* This file holds the definitions of the string commands. */
 #include "plugins/command_strings/strings.h"
 
 #define SLOW LOOM_CMD_STRINGS
@@ -16,9 +16,10 @@
 #define OVERWRITE_ALL {LOOM_KEYS(LOOM_KEY_OVERWRITE, 1, -1)}
 
 static const struct loom_command rows[] = {
-    {"get", string_get, 2, FAST, READ, "1.0.0", "key", "Returns the value of a key.",
-     LOOM_ACL_DEFAULT},
-    /* With GET or IFEQ it reads what it overwrites; the core infers that from PAIRS | AT. */
+    {"get", string_get, 2, FAST, READ, "1.0.0", "key",
+     "Returns the value of a key.", LOOM_ACL_DEFAULT},
+    /* With GET or IFEQ, SET reads the value that it overwrites. The core infers that from the flags
+     * PAIRS | AT. */
     {"set", string_set, -3, FAST | PAIRS | AT, OVERWRITE, "1.0.0",
      "key value [NX | XX | IFEQ comparison-value] [GET] [EX seconds | PX milliseconds | "
      "EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
@@ -26,7 +27,8 @@ static const struct loom_command rows[] = {
      LOOM_USES(LOOM_USE_WRITE), .acl.read_write_options = "get",
      .acl.categories = LOOM_CATEGORY_SLOW},
     {"append", string_append, 3, FAST | EXPANDS, UPDATE, "2.0.0", "key value",
-     "Adds bytes to the end of a value; creates an absent key.", LOOM_USES(LOOM_USE_WRITE)},
+     "Adds bytes to the end of a value; creates an absent key.",
+     LOOM_USES(LOOM_USE_WRITE)},
     {"delifeq", string_delifeq, 3, FAST | LOOM_CMD_SINCE(2), UPDATE, "9.0.0", "key value",
      "Deletes a key if it has this value.", LOOM_USES(LOOM_USE_WRITE)},
     {"getdel", string_getdel, 2, FAST, UPDATE, "6.2.0", "key",
@@ -53,7 +55,8 @@ static const struct loom_command rows[] = {
      "Sets several keys at one moment, with one time to live; on a condition if asked.",
      LOOM_USES(LOOM_USE_WRITE)},
     {"msetnx", string_msetnx, -3, SLOW | PAIRS, OVERWRITE_ALL, "1.0.1", "key value [key value ...]",
-     "Sets several keys at one moment, unless one of them exists.", LOOM_USES(LOOM_USE_WRITE)},
+     "Sets several keys at one moment, unless one of them exists.",
+     LOOM_USES(LOOM_USE_WRITE)},
     {"psetex", string_psetex, 4, FAST | REPLACES, OVERWRITE, "2.6.0", "key milliseconds value",
      "Sets the value of a key and its time to live in milliseconds.", LOOM_USES(LOOM_USE_WRITE),
      .acl.categories = LOOM_CATEGORY_SLOW},
@@ -66,7 +69,8 @@ static const struct loom_command rows[] = {
      "Writes over a part of a value, with zero bytes in a gap; creates an absent key.",
      LOOM_USES(LOOM_USE_WRITE)},
     {"strlen", string_strlen, 2, FAST | LOOM_CMD_BLIND, READ, "2.2.0", "key",
-     "Returns the length of a value in bytes; 0 for an absent key.", LOOM_USES(LOOM_USE_METADATA)},
+     "Returns the length of a value in bytes; 0 for an absent key.",
+     LOOM_USES(LOOM_USE_METADATA)},
     {"substr", string_getrange, 4, SLOW, READ, "1.0.0", "key start end",
      "Returns a part of a value: the old name of GETRANGE.", LOOM_ACL_DEFAULT},
     {"decr", string_decr, 2, FAST | GROWS, UPDATE, "1.0.0", "key",

@@ -1,4 +1,4 @@
-/* folder.c - see folder.h. */
+/* This file checks, creates and locks the directory of a storage backend. */
 #include "folder.h"
 
 #include <errno.h>
@@ -10,7 +10,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define NAME_ROOM 64 /* for the names of files in it */
+/* Bytes of a path that are reserved for the name of a file in the directory. */
+#define NAME_ROOM 64
 
 int folder_check(const struct loom_host *host, const char *dir)
 {
@@ -24,7 +25,8 @@ int folder_check(const struct loom_host *host, const char *dir)
 
         if (errno != ENOENT)
             return host->fail(host, LOOM_E_CONFIG, "dir", "%s: %s", path, strerror(errno));
-        /* The working directory is not judged: --describe asks with the preset, from anywhere. */
+        /* The working directory is not checked, because --describe runs this check with the default
+         * value and may be started from any directory. */
         if (slash == NULL) return 0;
         slash[slash == path] = '\0';
     }
@@ -64,8 +66,8 @@ int folder_code(int number)
     return number == ENOMEM ? LOOM_E_NOMEM : LOOM_E_IO;
 }
 
-/* The thread sanitizer does not see openat(), nor libuv's close(): it would take the descriptor for
- * the socket that had its number before. */
+/* ThreadSanitizer intercepts neither openat() nor libuv's close(). It would mistake the new
+ * descriptor for the socket that had the same number before, so its builds use open(). */
 int folder_open_file(int dir_fd, const char *name, int flags)
 {
 #ifdef __SANITIZE_THREAD__

@@ -1,4 +1,5 @@
-/* folder.h - the folder of a storage backend: its option `dir`, judged, made and locked. */
+/* These functions check, create and lock the directory that the `dir` option of a storage backend
+ * names. */
 #ifndef PLUGINS_COMMON_FOLDER_H
 #define PLUGINS_COMMON_FOLDER_H
 
@@ -8,16 +9,19 @@
     LOOM_OPTION_FLAGS(LOOM_REQUIRED, STR, "dir", type, field, "loomcache-values", 0, 0,            \
                       "The folder of the values, on a local disk; it is made if it is missing.")
 
-/* folder_check - for check(): could it be made, or written to?  Changes nothing. */
+/* storage_dir_check() tests whether dir is a writable directory or could be created. It changes
+ * nothing, and is meant for the plugin's check() callback. It returns 0, or a negative LOOM_E_*
+ * code after calling host->fail(). */
 int folder_check(const struct loom_host *host, const char *dir);
 
-/* folder_open - for init(): makes it with its parents (0700), and locks it until the descriptor
- * that is returned is closed.  Negative: fail() has been called. */
+/* storage_dir_open() creates dir and its parents with mode 0700, and locks dir. It is meant for the
+ * plugin's init() callback. It returns a descriptor that holds the lock until it is closed, or a
+ * negative LOOM_E_* code after calling host->fail(). */
 int folder_open(const struct loom_host *host, const char *dir);
-/* folder_open_file - as openat(); a new file is 0600. */
+/* storage_dir_open_file() works like openat(). A new file gets mode 0600. */
 int folder_open_file(int dir_fd, const char *name, int flags);
 
-/* folder_code - errno as the result of a loom_io. */
+/* storage_errno_to_code() converts an errno value to the LOOM_E_* result of a struct loom_io. */
 int folder_code(int number);
 
 #endif

@@ -1,12 +1,15 @@
-/* ghost.c - a queue of fingerprints with chains through it; see ghost.h for the drawing. */
+/* This file implements the ghost list, a queue of fingerprints of evicted keys with hash chains
+ * running through it. ghost.h has a diagram. */
 #include "ghost.h"
 
 #include <string.h>
 
-#define BLOCK 512u    /* nodes: 4 KiB */
-#define LONG_CHAIN 8u /* nodes per head, at most, when there is no memory for more heads */
-#define MAX_TAKEN 3u  /* nodes that were taken, for each that may be remembered */
-#define TAKEN 0u      /* the fingerprint of a node that is no longer remembered */
+#define BLOCK 512u /* Number of nodes in a block of 4 KiB. */
+/* Maximum average length of a chain when there is no memory for more heads. */
+#define LONG_CHAIN 8u
+/* Maximum number of removed nodes in the queue, as a multiple of the list's limit. */
+#define MAX_TAKEN 3u
+#define TAKEN 0u /* Fingerprint that marks a node as removed by ghost_take(). */
 
 struct node {
     uint32_t fingerprint;
@@ -52,8 +55,8 @@ static bool more_blocks(struct ghost *g)
     return true;
 }
 
-/* Twice the heads, each half beginning with the chains as they were.  Nothing is sorted apart:
- * the nodes that two chains share grow old and are forgotten. */
+/* more_heads() doubles the number of heads. Both halves start as copies of the old heads. The
+ * chains are not split: the nodes that two chains share eventually age out of the queue. */
 static bool more_heads(struct ghost *g)
 {
     uint32_t n = g->n_heads > 0 ? 2 * g->n_heads : BLOCK;
@@ -69,7 +72,7 @@ static bool more_heads(struct ghost *g)
     return true;
 }
 
-/* Make sure that the node at next exists. */
+/* reserve() makes sure that memory exists for the node at position g->next. */
 static bool reserve(struct ghost *g)
 {
     if (g->n >= g->n_heads + g->n_heads / 2 && !more_heads(g)) return false;
@@ -91,8 +94,9 @@ static void forget_oldest(struct ghost *g)
     }
 }
 
-/* Nodes that were taken still lie in the queue.  They may be MAX_TAKEN times as many as what may be
- * remembered; so many that it is reached, and the oldest suffers, have been seen in no trace. */
+/* too_long() returns true if the oldest node should be dropped. Nodes that ghost_take() has removed
+ * stay in the queue, up to MAX_TAKEN times the limit. Beyond that, a valid node is dropped early,
+ * but no trace has been seen to reach that bound. */
 static bool too_long(const struct ghost *g, uint32_t limit)
 {
     uint32_t length = g->next - g->first;
@@ -131,7 +135,7 @@ bool ghost_take(struct ghost *g, uint64_t hash)
             g->n--;
             return true;
         }
-        length = place - g->first; /* only what is older still belongs to the chain */
+        length = place - g->first; /* Only older nodes can belong to the rest of the chain. */
         place = node->older;
     }
     return false;

@@ -1,19 +1,22 @@
-/* ghost.h - remember the fingerprints of what left; the oldest is forgotten first.
+/* A ghost list remembers the fingerprints of recently evicted keys, and drops the oldest
+ * fingerprint first.
  *
- * Not a set of keys: 32 bits of the hash stand for each, so a look-up is wrong with a chance of
- * (number remembered) / 2^32.  A queue in blocks that come and go one by one: memory follows the
- * number remembered, and nothing large is ever sorted anew while the partition waits.
+ * A fingerprint is 32 bits of the key's hash, so a lookup gives a false positive with a probability
+ * of (number of fingerprints) / 2^32. The list is a queue of blocks that are allocated and freed
+ * one at a time. Its memory therefore follows the number of fingerprints, and no large table is
+ * ever rehashed while the partition is locked.
  *
- *   heads[fingerprint & mask] = the newest node of a chain, by its place in the queue
+ *   heads[fingerprint & mask] = queue position of the newest node of a hash chain
  *
- *   | oldest ... | ... | ... | ... newest |    node = fingerprint, place of the next older node
- *     ^first                          ^next           of its chain
+ *   | oldest ... | ... | ... | ... newest |    node = fingerprint, position of the next older
+ *     ^first                          ^next           node of its chain
  *
- * Places only rise, and a chain runs from new to old.  So forgetting the oldest node is first++:
- * a lookup that follows a link to a place before first has reached the end of its chain.
+ * Positions only increase, and a chain runs from new to old. Dropping the oldest node is therefore
+ * just first++: a lookup that follows a link to a position before first has reached the end of its
+ * chain.
  *
- * Memory: 8 bytes per node, and 3 to 6 for its share of the heads.  Thread: its owner's.
- */
+ * Cost: 8 bytes per node, plus 3 to 6 bytes for its share of the heads.
+ * Thread: only the thread that owns the list may use it. */
 #ifndef PLUGINS_COMMON_GHOST_H
 #define PLUGINS_COMMON_GHOST_H
 
@@ -21,26 +24,29 @@
 
 struct ghost_block;
 
-/* Zeroed, but for host, it is empty and holds no memory. */
+/* A ghost list. If all members except host are zero, the list is empty and holds no memory. */
 struct ghost {
     const struct loom_host *host;
-    uint32_t *heads; /* n_heads of them, a power of two */
+    uint32_t *heads; /* Heads of the hash chains. n_heads is a power of two. */
     uint32_t n_heads;
-    struct ghost_block **blocks; /* a ring of n_blocks, a power of two */
+    struct ghost_block **blocks; /* Ring of blocks. n_blocks is a power of two. */
     uint32_t n_blocks;
-    uint32_t first, next; /* the queue: places first to next - 1, wrapping at 2^32 */
-    uint32_t n;           /* nodes still remembered; the others have been taken */
+    /* The queue occupies positions first to next - 1. Positions wrap at 2^32. */
+    uint32_t first, next;
+    uint32_t n; /* Number of nodes in the queue that ghost_take() has not removed. */
 };
 
-/* ghost_remember - add a hash as the newest.  When memory is short the oldest is forgotten instead.
- * Cost: O(1); a block is allocated now and then. */
+/* ghost_remember() adds the fingerprint of hash as the newest node. If memory is exhausted, it
+ * drops the oldest node instead.
+ * Cost: O(1), with an occasional allocation of a block. */
 void ghost_remember(struct ghost *ghost, uint64_t hash);
-/* ghost_trim - forget the oldest until limit remain. */
+/* ghost_trim() drops the oldest fingerprints until at most limit remain. */
 void ghost_trim(struct ghost *ghost, uint32_t limit);
-/* ghost_take - true if it was remembered; then it no longer is. */
+/* ghost_take() removes the fingerprint of hash. It returns true if the list contained it. */
 bool ghost_take(struct ghost *ghost, uint64_t hash);
-/* ghost_clear - empty, all memory given back. */
+/* ghost_clear() empties the list and frees all of its memory. */
 void ghost_clear(struct ghost *ghost);
-bool ghost_verify(const struct ghost *ghost); /* O(n) */
+/* ghost_verify() returns true if the counters match the queue. It takes O(n) time. */
+bool ghost_verify(const struct ghost *ghost);
 
 #endif

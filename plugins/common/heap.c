@@ -1,4 +1,4 @@
-/* heap.c - see heap.h. */
+/* This file implements the priority heap for eviction policies that heap.h describes. */
 #include "heap.h"
 
 #include <string.h>
@@ -8,7 +8,7 @@
 
 struct heap_node {
     double priority;
-    uint32_t sequence; /* wraps: only differences count */
+    uint32_t sequence; /* Insertion order. It wraps around, so only differences are meaningful. */
     loom_ref ref;
 };
 
@@ -29,7 +29,7 @@ static void put_node(struct heap *heap, uint32_t place, struct heap_node node)
     loom_at(&heap->env->space, node.ref)->word.mark.own = place;
 }
 
-/* sift - the node goes where it belongs, up or down from this empty place. */
+/* sift() moves node up or down from the vacant position `index` until the heap order holds. */
 static void sift(struct heap *heap, uint32_t place, struct heap_node node)
 {
     for (; place > 1 && is_before(&node, heap_node(heap, place / 2)); place /= 2)

@@ -1,4 +1,4 @@
-/* peers.c - see peers.h. */
+/* This file implements the peer set and the peer list parser that peers.h describes. */
 #include "peers.h"
 
 #include <arpa/inet.h>
@@ -111,7 +111,7 @@ bool peer_is_host_name(const char *text)
 {
     size_t label = 0, bytes = strlen(text), last = 0;
 
-    if (bytes > 1 && text[bytes - 1] == '.') bytes--; /* absolute: no search list */
+    if (bytes > 1 && text[bytes - 1] == '.') bytes--; /* A final dot marks an absolute name. */
     if (bytes == 0 || bytes > PEER_DNS_MAX) return false;
     for (size_t i = 0; i < bytes; i++) {
         if (text[i] == '.') {
@@ -122,18 +122,21 @@ bool peer_is_host_name(const char *text)
             return false;
         }
     }
-    /* No top-level domain is a number: this is a mistyped address (RFC 3696, section 2). */
+    /* No top-level domain is numeric, so a numeric last label indicates a mistyped address (RFC
+     * 3696, section 2). */
     return strspn(text + last, "0123456789") < bytes - last;
 }
 
 /* --- the list -------------------------------------------------------------------------------- */
 
 struct element {
-    size_t at;                        /* 1: the first of the list */
-    char text[PEER_TEXT_MAX * 2 + 1]; /* blanks cut off, taken apart in place */
-    char written[PEER_TEXT_MAX];      /* the same, whole: the name of what has none */
-    char address[INET6_ADDRSTRLEN];   /* an IPv6 host in its one canonical spelling */
-    char shown[72];                   /* the element as it was, for sentences */
+    size_t at; /* Position of the element in the list, counted from 1. */
+    /* Copy of the element without surrounding blanks. The parser splits it in place. */
+    char text[PEER_TEXT_MAX * 2 + 1];
+    /* Unsplit copy, which is the name of an element that has no explicit name. */
+    char written[PEER_TEXT_MAX];
+    char address[INET6_ADDRSTRLEN]; /* Canonical spelling of an IPv6 host. */
+    char shown[72];                 /* Printable copy of the element for error messages. */
     const char *name, *host;
     uint16_t port;
     char *ret_why;
@@ -153,7 +156,8 @@ static int refuse(const struct element *e, int code, const char *format, ...)
     return code;
 }
 
-/* For a log line: one line, no control characters, no longer than a person reads. */
+/* set_printable_text() fills e->shown for use in a log line. It replaces unprintable characters and
+ * truncates a long element. */
 static void show(struct element *e, const char *at, size_t bytes)
 {
     size_t n = bytes < sizeof e->shown ? bytes : sizeof e->shown - 4;

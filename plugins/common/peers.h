@@ -1,24 +1,31 @@
-/* peers.h - a set of peers while it is being gathered, and the list that people write.
+/* Discovery plugins use these functions to collect a set of peers and to parse the peer list that
+ * an operator writes:
  *
- *   list    = element *("," element)            blanks around an element mean nothing
+ *   list    = element *("," element)            blanks around an element are ignored
  *   element = [name "="] host [":" port]
  *   host    = DNS name | IPv4 | "[" IPv6 "]"    at most 253 bytes
  *
- * An element without a name is named as it is written ("host:port"): the operator wrote it, so it
- * is as stable as the operator.  Names stand once; so do places (host and port; no port is 7654).
+ * An element without a name uses its own text ("host:port") as the name, which stays the same until
+ * the operator edits the list. Names must be unique, and so must addresses (host and port). The
+ * default port is 7654.
  *
- * Not a place to keep peers: a set is gathered, told to the sink (which copies it) and freed.
- * Thread: that of the caller.  Compiled into each plugin that gathers peers.
- */
+ * A set is temporary: the plugin collects it, reports it to the discovery sink, which copies it,
+ * and then frees it. This code is compiled into each plugin that collects peers.
+ *
+ * Thread: the caller's thread. */
 #ifndef PLUGINS_COMMON_PEERS_H
 #define PLUGINS_COMMON_PEERS_H
 
 #include <loomcache/discovery.h>
 
-#define PEERS_MAX 1024    /* peers in one set */
-#define PEER_TEXT_MAX 264 /* bytes of a name or a host, NUL included: "[v6]:65535", 253 of DNS */
-#define PEER_DNS_MAX 253  /* bytes of a DNS name written out (RFC 1035, 2.3.4), without NUL */
-#define PEERS_WHY_MAX 320 /* bytes of a sentence from peers_parse(), NUL included */
+#define PEERS_MAX 1024 /* Maximum number of peers in one set. */
+/* Buffer size for a name or a host, including the NUL. It holds "[v6]:65535", or a DNS name of 253
+ * bytes with a port. */
+#define PEER_TEXT_MAX 264
+/* Maximum length of a DNS name as text (RFC 1035, 2.3.4), without the NUL. */
+#define PEER_DNS_MAX 253
+/* Buffer size for an error message from peers_parse(), including the NUL. */
+#define PEERS_WHY_MAX 320
 #define PEER_PORT_PRESET 7654
 
 struct peer_slot {
@@ -31,29 +38,34 @@ struct peers {
     size_t n, room;
 };
 
-/* peers_init - an empty set; allocates nothing. */
+/* peers_init() initializes an empty set. It does not allocate. */
 void peers_init(struct peers *peers, const struct loom_host *host);
-/* peers_free - as after peers_init().  A zeroed one is fine. */
+/* peers_free() frees the set's memory and leaves the set empty. It accepts a zeroed set. */
 void peers_free(struct peers *peers);
 
-/* peers_add - append a copy.  LOOM_E_LIMIT: PEERS_MAX reached; LOOM_E_NOMEM; LOOM_E_INVALID: a
- * text is empty or too long.  On failure the set is as it was. */
+/* peers_add() appends a peer, copying both strings. On failure the set is unchanged.
+ * Errors: LOOM_E_LIMIT if the set has PEERS_MAX peers, LOOM_E_INVALID if name or host is empty or
+ * too long, and LOOM_E_NOMEM. */
 int peers_add(struct peers *peers, const char *name, const char *host, uint16_t port);
 
-/* peers_settle - sort by name, host and port, and drop what is there twice.  O(n log n). */
+/* peers_sort_unique() sorts the set by name, host and port, and removes duplicates. It takes O(n
+ * log n) time. */
 void peers_settle(struct peers *peers);
 
-/* peers_tell - sink->found() with the whole set.  LOOM_E_NOMEM: the sink was not called. */
+/* peers_report() calls sink->found() with the whole set. If memory is exhausted, it returns
+ * LOOM_E_NOMEM without calling the sink. */
 int peers_tell(const struct peers *peers, const struct loom_discovery_sink *sink);
 
-/* peers_parse - append what the list says.  LOOM_E_CONFIG, LOOM_E_LIMIT or LOOM_E_NOMEM with a
- * sentence in ret_why that names the element and the accepted form.  Cost: O(n^2) compares. */
+/* peers_parse() parses a peer list and appends its elements to the set.
+ * Errors: LOOM_E_CONFIG, LOOM_E_LIMIT or LOOM_E_NOMEM. ret_error then holds a message that names
+ * the element and the accepted syntax.
+ * Cost: O(n^2) comparisons. */
 int peers_parse(struct peers *peers, const char *list, char ret_why[PEERS_WHY_MAX]);
 
-/* peer_is_address - an IPv4 or IPv6 address written out, without brackets. */
+/* peer_is_address() returns true if text is an IPv4 or IPv6 address without brackets. */
 bool peer_is_address(const char *text);
-/* peer_is_host_name - letters, digits, '-' and '_' in dotted labels of 1 to 63, perhaps with a
- * dot at the end; no address. */
+/* peer_is_host_name() returns true if text is a DNS name and not an address. A DNS name consists of
+ * dot-separated labels of 1 to 63 letters, digits, '-' and '_', and may end with a dot. */
 bool peer_is_host_name(const char *text);
 
 #endif

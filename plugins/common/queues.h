@@ -1,9 +1,11 @@
-/* queues.h - for policies that keep each entry in one of up to four ordered lists.  Two bits of the
- * touch byte's high half say which.
+/* These helpers serve eviction policies that keep each entry in one of up to four ordered lists.
+ * Two bits in the high half of the entry's touch byte hold the number of its list.
  *
- * An instance that begins with struct queues may put the queues_* functions that take `self` into
- * its table as they are.  All O(1), but queues_verify().  Thread: [owner].
- */
+ * A policy that has a struct queues as the first member of its instance may use the queues_*
+ * functions that take `self` directly as its callbacks.
+ *
+ * Cost: O(1), except for queues_verify().
+ * Thread: [owner]. */
 #ifndef PLUGINS_COMMON_QUEUES_H
 #define PLUGINS_COMMON_QUEUES_H
 
@@ -25,7 +27,8 @@ static inline void queues_push(struct queues *q, uint32_t to, loom_entry *e)
     loom_list_push(&q->env->space, &q->lists[to], e);
 }
 
-/* queues_take - out of its list; it still says which that was. */
+/* queues_take() removes e from its list and returns e, which may be NULL. The entry keeps its list
+ * number. */
 static inline loom_entry *queues_take(struct queues *q, loom_entry *e)
 {
     if (e != NULL) loom_list_remove(&q->env->space, &q->lists[queues_of(e)], e);
@@ -37,13 +40,14 @@ static inline void queues_move(struct queues *q, uint32_t to, loom_entry *e)
     queues_push(q, to, queues_take(q, e));
 }
 
-static inline loom_entry *queues_oldest(const struct queues *q, uint32_t of) /* NULL: it is empty */
+/* queues_oldest() returns the oldest entry of list number `of`, or NULL if that list is empty. */
+static inline loom_entry *queues_oldest(const struct queues *q, uint32_t of)
 {
     return q->lists[of].n > 0 ? loom_at(&q->env->space, q->lists[of].oldest) : NULL;
 }
 
-/* queues_capacity - how many entries the policy will have when its partition is full; with a limit
- * in bytes, if they go on being of this size. */
+/* queues_capacity() estimates how many entries the policy will have when its partition is full.
+ * With a limit in bytes, it assumes that the average entry size stays the same. */
 static inline uint32_t queues_capacity(const struct queues *q)
 {
     const struct loom_eviction_env *env = q->env;
@@ -73,7 +77,8 @@ static inline void queues_removed(void *self, loom_entry *e, uint64_t hash, enum
     if (why != LOOM_EVICTED) queues_take(self, e);
 }
 
-/* At the newest end of its list, so that the next call is given another entry. */
+/* queues_restored() puts an eviction candidate that was not evicted back at the newest end of its
+ * list, so that the next eviction selects a different entry. */
 static inline void queues_restored(void *self, loom_entry *e)
 {
     queues_push(self, queues_of(e), e);

@@ -1,12 +1,12 @@
-/* rdb.c - write and read the payload of DUMP; see rdb.h. */
+/* This file writes and reads the DUMP payload of a string. rdb.h describes the format. */
 #include "plugins/common/rdb.h"
 
 #include <string.h>
 
 #include "core/base/pack.h"
 
-#define LZF_GROWTH_MAX 88u    /* three bytes stand for 264 at most */
-#define PACKED_DIGITS_MAX 11u /* "-2147483648" */
+#define LZF_GROWTH_MAX 88u    /* Three bytes of LZF data expand to at most 264 bytes. */
+#define PACKED_DIGITS_MAX 11u /* Length of "-2147483648". */
 
 enum { LENGTH_32 = 0x80, LENGTH_64 = 0x81 };
 enum { INT_8 = 0xc0, INT_16 = 0xc1, INT_32 = 0xc2, LZF = 0xc3 };
@@ -20,7 +20,8 @@ size_t rdb_put_length(char *at, uint64_t length)
     return 1 + more;
 }
 
-/* A number of at most 32 bits, spelled the one way it can be: kept as a number.  0: it is none. */
+/* put_integer() encodes value as an integer if it is the canonical decimal text of a 32-bit number.
+ * It returns the number of bytes written, or 0 if value is not such a number. */
 static size_t put_integer(char *at, struct slice value)
 {
     int64_t number;
@@ -73,7 +74,8 @@ bool rdb_is_newer(struct slice payload) { return rdb_is_sound(payload, true); }
 
 const char *rdb_type_name(struct slice payload)
 {
-    /* Each type has one number for every encoding that a release of Redis or Valkey has used. */
+    /* A type has one RDB type number for each encoding that a release of Redis or Valkey has
+     * used. */
     static const char *const names[] = {
         [1] = "list",    [10] = "list",   [14] = "list",  [18] = "list",   [2] = "set",
         [11] = "set",    [20] = "set",    [3] = "zset",   [5] = "zset",    [12] = "zset",
@@ -85,7 +87,8 @@ const char *rdb_type_name(struct slice payload)
     return byte < sizeof names / sizeof *names ? names[byte] : NULL;
 }
 
-/* take_length - the rest of a plain one that begins with this byte. */
+/* take_length() reads the rest of an RDB length. `first` is its first byte, which the caller has
+ * read. */
 static uint64_t take_length(struct unpack *u, uint8_t first)
 {
     size_t more = first == LENGTH_64 ? 8 : first == LENGTH_32 ? 4 : first >> 6;
@@ -113,7 +116,8 @@ int rdb_take(struct slice *rest, uint64_t max_bytes, struct rdb_string *ret)
 
         ret->bytes = ret->packed ? take_length(&u, unpack_u8(&u)) : stored_bytes;
         ret->stored = unpack_slice(&u, stored_bytes);
-        /* Memory is set aside for what the payload claims: believe only what LZF can do. */
+        /* The caller allocates as many bytes as the payload declares, so reject a length that LZF
+         * cannot produce from the stored bytes. */
         if (ret->bytes > max_bytes || ret->bytes / LZF_GROWTH_MAX > stored_bytes ||
             (ret->packed && ret->bytes == 0))
             return LOOM_E_CORRUPT;

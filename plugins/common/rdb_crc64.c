@@ -1,8 +1,9 @@
-/* rdb_crc64.c - the checksum at the end of a DUMP: CRC-64 with Jones' polynomial.
+/* This file computes the checksum at the end of a DUMP payload: CRC-64 with Jones' polynomial.
  *
- * Eight bytes at a time through eight tables (Kounavis and Berry, 2005): large values are checked
- * while their partition is locked, so a byte at a time would be felt by others.  Where the
- * processor multiplies without carries, sixteen at a time are folded (Gopal et al., 2009). */
+ * Large values are checked while their partition is locked, so a bytewise loop would delay other
+ * clients. The portable code processes eight bytes at a time with eight tables (Kounavis and Berry,
+ * 2005). If the processor has carry-less multiplication, sixteen bytes are folded at a time (Gopal
+ * et al., 2009). */
 #include <pthread.h>
 #if defined(__x86_64__)
 #include <wmmintrin.h>
@@ -46,7 +47,7 @@ static uint64_t crc_by_tables(uint64_t crc, const void *from, size_t bytes)
 #if defined(__x86_64__)
 #define FOLD_MIN_BYTES 4096u
 
-/* power_of_x - modulo the polynomial, reflected. */
+/* power_of_x() returns x^n modulo the CRC polynomial, in reflected bit order. */
 static long long power_of_x(unsigned n)
 {
     uint64_t power = 1ull << 63;
@@ -55,8 +56,9 @@ static long long power_of_x(unsigned n)
     return (long long)power;
 }
 
-/* A block's halves lie 192 and 128 bits before the end of the next one; a product of reflected
- * numbers is shifted by one already. */
+/* crc_by_folding() folds each 16-byte block into the next. The halves of a block lie 192 and 128
+ * bits before the end of the next block. The exponents are one less, because a product of reflected
+ * numbers is already shifted by one bit. */
 __attribute__((target("pclmul"))) static uint64_t crc_by_folding(uint64_t crc, const char *at,
                                                                  size_t bytes)
 {

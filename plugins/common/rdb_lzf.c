@@ -1,14 +1,16 @@
-/* rdb_lzf.c - unpack LZF, in which Redis keeps longer strings.  We never pack with it.
+/* This file decompresses LZF, which Redis uses for longer strings in RDB data. LoomCache never
+ * compresses with LZF.
  *
- * A control byte c below 32 is followed by c + 1 literals.  From 32 on it is a reference: its three
- * high bits are the length less two (7: a byte with 7 less follows), its five low bits and the next
- * byte the distance less one. */
+ * A control byte c below 32 is followed by c + 1 literal bytes. Any other control byte starts a
+ * back reference. Its three high bits are the length minus two; if they are 7, the next byte is
+ * added to the length. Its five low bits and the following byte are the distance minus one. */
 #include <string.h>
 
 #include "core/base/pack.h"
 #include "plugins/common/rdb.h"
 
-/* lzf_repeat - the copy may read what it has just written: then byte by byte. */
+/* lzf_repeat() copies a back reference. If source and destination overlap, it copies byte by byte,
+ * because it must read bytes that it has just written. */
 static void lzf_repeat(char *to, size_t distance, size_t n)
 {
     if (distance >= n) memcpy(to, to - distance, n);

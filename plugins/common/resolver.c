@@ -1,9 +1,9 @@
-/* resolver.c - see resolver.h.
+/* This file implements the DNS resolver that resolver.h describes.
  *
- * c-ares tells which sockets to watch (sock_state) and when it wants to be called again
- * (ares_timeout); each call into it may run answer(), which may call into it again.  enter() and
- * leave() count the depth, so that a channel is destroyed only when c-ares is not on the stack.
- */
+ * c-ares reports the sockets to watch through socket_state(), and its next timeout through
+ * ares_timeout(). Any call into c-ares may run answer(), which may call c-ares again. enter() and
+ * leave() count the nesting depth, so that a channel is destroyed only when no c-ares function is
+ * on the stack. */
 #include "resolver.h"
 
 #include <string.h>
@@ -40,7 +40,7 @@ static void enter(struct resolver *resolver) { resolver->depth++; }
 
 static void destroy(struct resolver *resolver)
 {
-    resolver->depth++; /* what ares_destroy() calls back must not come here again */
+    resolver->depth++; /* Callbacks from ares_destroy() must not destroy the channel again. */
     ares_destroy(resolver->channel);
     resolver->depth--;
     resolver->channel = NULL;
@@ -49,7 +49,9 @@ static void destroy(struct resolver *resolver)
     stop(resolver, &resolver->retry);
 }
 
-/* Without memory for the retry timer a question is not repeated; the deadline still ends it. */
+/* leave() ends a call into c-ares. The outermost call destroys the channel if the lookup has ended,
+ * and otherwise restarts the retry timer. If there is no memory for that timer, the query is not
+ * retried, but the deadline still ends it. */
 static void leave(struct resolver *resolver)
 {
     struct timeval tv, *wait;
@@ -71,7 +73,7 @@ static void retry_due(void *arg)
 {
     struct resolver *resolver = arg;
 
-    resolver->retry = 0; /* spent */
+    resolver->retry = 0; /* The timer has fired. */
     enter(resolver);
     ares_process_fd(resolver->channel, ARES_SOCKET_BAD, ARES_SOCKET_BAD);
     leave(resolver);
@@ -81,7 +83,7 @@ static void deadline_due(void *arg)
 {
     struct resolver *resolver = arg;
 
-    resolver->deadline = 0; /* spent */
+    resolver->deadline = 0; /* The timer has fired. */
     resolver->late = true;
     enter(resolver);
     ares_cancel(resolver->channel);
@@ -98,8 +100,9 @@ static void socket_ready(void *arg, int fd, bool readable, bool writable)
     leave(resolver);
 }
 
-/* c-ares opens a socket, wants something else of it, or is about to close it (neither).  A socket
- * for which there is no watch goes unheard: the retry or the deadline moves on. */
+/* c-ares calls socket_state() when it opens a socket, changes the events of interest, or is about
+ * to close the socket (neither readable nor writable). If the socket cannot be watched, its
+ * responses are missed, and the retry timer or the deadline takes over. */
 static void socket_state(void *arg, ares_socket_t fd, int readable, int writable)
 {
     struct resolver *resolver = arg;
@@ -124,7 +127,7 @@ static int open_channel(struct resolver *resolver)
         .flags = ARES_FLAG_NOALIASES | ARES_FLAG_EDNS,
         .timeout = (int)(s->timeout_ms / (s->tries ? s->tries : 1)),
         .tries = (int)(s->tries ? s->tries : 1),
-        .ednspsz = 1232, /* what crosses any path unfragmented (DNS flag day 2020) */
+        .ednspsz = 1232, /* This size avoids fragmentation on any path (DNS flag day 2020). */
         .sock_state_cb = socket_state,
         .sock_state_cb_data = resolver,
     };
@@ -134,7 +137,7 @@ static int open_channel(struct resolver *resolver)
 
     if (options.timeout < 1) options.timeout = 1;
 #ifdef ARES_OPT_QUERY_CACHE
-    mask |= ARES_OPT_QUERY_CACHE; /* with qcache_max_ttl 0: ask when asked */
+    mask |= ARES_OPT_QUERY_CACHE; /* qcache_max_ttl is 0, so this disables the query cache. */
 #endif
     status = ares_init_options(&resolver->channel, &options, mask);
     if (status == ARES_SUCCESS && s->servers != NULL && s->servers[0] != '\0') {
@@ -167,7 +170,7 @@ void resolver_end(struct resolver *resolver)
     if (resolver->depth == 0) destroy(resolver);
 }
 
-/* Once a question, and never after the end. */
+/* deliver() calls answer() at most once per query, and never after the lookup has ended. */
 static void deliver(struct resolver *resolver, struct resolver_reply *reply)
 {
     if (resolver->ended || !resolver->waiting) return;
@@ -206,7 +209,8 @@ static void ask(struct resolver *resolver,
     enter(resolver);
 }
 
-/* Once the deadline has passed the answer to a further question would be of no use. */
+/* fail_if_timed_out() fails a new query with ARES_ETIMEOUT if the lookup's deadline has passed. It
+ * returns true in that case. */
 static bool refuse_late(struct resolver *resolver)
 {
     struct resolver_reply reply = {.status = ARES_ETIMEOUT};

@@ -1,4 +1,4 @@
-/* series.c - see series.h. */
+/* This file implements the helpers for metrics exporters that series.h describes. */
 #include "series.h"
 
 #include <math.h>
@@ -50,7 +50,8 @@ int series_reset(struct series *series, const struct loom_host *host, size_t n)
     return 0;
 }
 
-/* The slot of key, or the free one where it would be: half of them are free. */
+/* slot_of() returns the slot that holds key, or the free slot where key would be inserted. The
+ * search ends because at least half of the slots are free. */
 static struct series_slot *slot_of(const struct series *series, uint64_t key)
 {
     size_t at = key & (series->room - 1);

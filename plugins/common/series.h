@@ -1,43 +1,49 @@
-/* series.h - what exporters share: a name for each series, a table of them, and numbers as text.
+/* The metrics exporters share these helpers: a key for each time series, a hash table of series,
+ * and number formatting. They are compiled into each exporter.
  *
- * A series is known by a 64-bit FNV-1a hash (Fowler, Noll, Vo) of its name and labels: these are
- * the program's own words, no client aims them at each other.
- * Thread: that of the caller.  Compiled into each exporter.
- */
+ * A series is identified by the 64-bit FNV-1a hash (Fowler, Noll, Vo) of its name and labels. These
+ * strings come from the server itself, so a client cannot provoke collisions.
+ *
+ * Thread: the caller's thread. */
 #ifndef PLUGINS_COMMON_SERIES_H
 #define PLUGINS_COMMON_SERIES_H
 
 #include <loomcache/exporter.h>
 
-#define SERIES_MAX (1u << 18) /* entries of a table */
-#define SERIES_NUMBER_MAX 32  /* bytes of a number as text, NUL included */
+#define SERIES_MAX (1u << 18) /* Maximum number of entries in a table. */
+#define SERIES_NUMBER_MAX 32  /* Buffer size for a formatted number, including the NUL. */
 
-/* series_key - of a name, its labels and a part of it (a bucket, a quantile); never 0. */
+/* series_key() returns the key of a series, which is never 0. labels may be NULL. part
+ * distinguishes the buckets or quantiles of one metric. */
 uint64_t series_key(const char *name, const char *labels, uint64_t part);
 
-/* An open-addressed table that is refilled for every sample. */
+/* A slot of struct series, which is an open-addressing hash table that is refilled for every sample
+ * of the metrics. */
 struct series_slot {
-    uint64_t key; /* 0: free */
+    uint64_t key; /* 0 marks a free slot. */
     double value;
 };
 struct series {
     struct series_slot *slots;
-    size_t room, n; /* room: a power of two, or 0 */
+    size_t room, n; /* Number of slots (a power of two, or 0), and number of entries. */
 };
 
-/* series_reset - empty, with room for n.  LOOM_E_NOMEM or LOOM_E_LIMIT: the table is empty and has
- * no room.  A zeroed table is fine. */
+/* series_reset() empties the table and gives it capacity for n entries. It accepts a zeroed table.
+ * After LOOM_E_NOMEM or LOOM_E_LIMIT the table is empty and has no capacity. */
 int series_reset(struct series *series, const struct loom_host *host, size_t n);
 void series_free(struct series *series, const struct loom_host *host);
-/* series_find - its slot, or NULL. */
+/* series_find() returns the slot that holds key, or NULL. */
 const struct series_slot *series_find(const struct series *series, uint64_t key);
-/* series_add - false: it is there already, and stays as it is.  At most the n of series_reset(). */
+/* series_add() adds an entry. If key already exists, it changes nothing and returns false. The
+ * caller must not add more entries than it passed to series_reset(). */
 bool series_add(struct series *series, uint64_t key, double value);
 
-/* series_number - the shortest decimal that reads back as this value; "NaN", "+Inf", "-Inf". */
+/* series_number() formats value as the shortest decimal that parses back to the same value, or as
+ * "NaN", "+Inf" or "-Inf". It returns `at`. */
 const char *series_number(double value, char at[SERIES_NUMBER_MAX]);
 
-/* series_n_buckets - a histogram's, 0 when it was built without. */
+/* series_n_buckets() returns the number of buckets of a histogram, or 0 if the metric has no
+ * buckets. */
 static inline size_t series_n_buckets(const struct loom_metric *m)
 {
     return LOOM_HAS(m, n_buckets) && m->bounds != NULL && m->buckets != NULL ? m->n_buckets : 0;

@@ -1,4 +1,4 @@
-/* argument.c - see argument.h. */
+/* This file implements the argument parsers that argument.h describes. */
 #include "plugins/common/collection/argument.h"
 
 #include <errno.h>
@@ -56,8 +56,9 @@ struct loom_span span_from_int(char at[SPAN_DIGITS_BYTES], int64_t value)
     return span_of(at, bytes_from_i64(at, value));
 }
 
-/* Up to 15 digits and a power of ten are both exact, so their quotient is rounded as strtod() does.
- * false: it is written otherwise. */
+/* plain_decimal() is a fast path for short decimals without an exponent. It returns false for any
+ * other text. A number of up to 15 digits and a power of ten are both exact doubles, so their
+ * quotient is rounded as strtod() would round it. */
 static bool plain_decimal(struct loom_span text, double *ret)
 {
     size_t first = text.bytes > 0 && text.at[0] == '-', i = first;
@@ -81,7 +82,8 @@ bool span_to_double(struct loom_span text, double *ret)
 
     if (plain_decimal(text, ret)) return true;
     if (text.bytes == 0 || text.bytes >= sizeof copy) return false;
-    if (strchr(" \t\n\v\f\r", text.at[0]) != NULL) return false; /* strtod() would skip them */
+    /* Reject leading whitespace, which strtod() would skip. */
+    if (strchr(" \t\n\v\f\r", text.at[0]) != NULL) return false;
     memcpy(copy, text.at, text.bytes);
     copy[text.bytes] = '\0';
     errno = 0;
@@ -154,7 +156,7 @@ int argument_timeout(struct loom_call *call, uint32_t arg, bool seconds, uint64_
         exact *= 1000;
         if (exact > (long double)INT64_MAX) return refuse(call, "timeout is out of range");
         ms = exact <= -1 ? -1 : (int64_t)exact;
-        if (ms < exact) ms++; /* up: a very short time is not for ever */
+        if (ms < exact) ms++; /* Round up, because a timeout of 0 would block forever. */
     } else if (!span_to_int(call->argv[arg], &ms)) {
         return refuse(call, "timeout is not an integer or out of range");
     }

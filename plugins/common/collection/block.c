@@ -1,4 +1,4 @@
-/* block.c - see block.h. */
+/* This file implements the element blocks that block.h describes. */
 #include "plugins/common/collection/block.h"
 
 #include "plugins/common/collection/argument.h"
@@ -35,8 +35,9 @@ void block_need_range(struct block_needs *needs, const struct block *b, uint32_t
     *needs = sum;
 }
 
-/* The bits that the width has to spare are spread: for finer orders, lower and higher ones.  So a
- * block that fills up changes its format a few times only. */
+/* plan_orders() chooses the width, shift and base of the order field. Spare bits of the width are
+ * divided among finer, lower and higher orders, so that a block changes its format only a few times
+ * while it fills up. */
 static void plan_orders(const struct block_needs *needs, struct block_format *f)
 {
     unsigned zeros = needs->differences ? (unsigned)__builtin_ctzll(needs->differences) : 0;
@@ -162,7 +163,8 @@ void block_set_value(struct block *b, uint32_t index, uint32_t offset, struct lo
 
 /* ---- reading -------------------------------------------------------------------------------- */
 
-/* The first index whose order is not less, without a branch that depends on the data. */
+/* bisect_orders() returns the first index with an order that is not less than `order`. The search
+ * has no data-dependent branch. */
 BLOCK_INLINE uint32_t bisect_orders(const struct block *b, uint64_t order)
 {
     uint32_t low = 0, n = b->count;

@@ -1,17 +1,20 @@
-/* block.h - up to 255 elements in one run of bytes: a leaf of a tree, or a packed sequence.
+/* A block stores up to 255 elements in one contiguous byte string. It is either a leaf of a tree or
+ * one sequence of a packed collection (see collection.h).
  *
- *   | count | widths | body's bytes | shift | base | slots ... | body ... |
- *   | 1     | 1      | 2            | 1     | 8    |           |          |
+ *   | count | widths | body size | shift | base | slots ... | body ... |
+ *   | 1     | 1      | 2         | 1     | 8    |           |          |
  *
- *   slot     (order - base) >> shift, the name's length, the value's: each as wide as the block's
- *            widest needs, which may be 0 bytes.  Where all orders are 0, shift and base are absent
- *   body     names and values, in the order of their slots
+ *   slot     (order - base) >> shift, name length, value length.  Each field is as wide as its
+ *            largest value in the block requires, possibly 0 bytes.  If all orders are 0, shift
+ *            and base are omitted.
+ *   body     Names and values, in the order of their slots.
  *
- * Slots have one size, so orders are found by bisection and either neighbour in O(1).  A field is
- * read by a load that ends with it: the head before the slots makes that safe.
+ * All slots have the same size, so an order is found by binary search and either neighbor in O(1).
+ * A field is read with a wider load that ends at the field's last byte. The header before the slots
+ * keeps that load inside the block.
  *
- * Private to this folder.  Functions that write need room behind the block; none of them fails.
- */
+ * This header is private to this directory. Functions that write need enough free space after the
+ * block, and cannot fail. */
 #ifndef PLUGINS_COMMON_COLLECTION_BLOCK_H
 #define PLUGINS_COMMON_COLLECTION_BLOCK_H
 
@@ -24,17 +27,19 @@
 #define BLOCK_ELEMENTS 255u
 #define BLOCK_HEAD_BYTES 4u
 #define BLOCK_BASE_BYTES 9u
-#define BLOCK_FAR 0x8000u /* in a name's length: the body has the address of a struct far */
+/* This flag in a name length means that the body holds a pointer to a struct external_element. */
+#define BLOCK_FAR 0x8000u
 #define BLOCK_INLINE static inline __attribute__((always_inline))
 
-/* A part that is 0 or empty takes no room, or next to none. */
+/* An element of a collection. A member that is 0 or empty takes little or no space in a block. */
 struct element {
-    uint64_t order;         /* compared first */
-    struct loom_span name;  /* then this, as by memcmp(), the shorter one first */
-    struct loom_span value; /* not compared */
+    uint64_t order;         /* Primary sort key. */
+    struct loom_span name;  /* Secondary sort key, compared like memcmp(). A prefix sorts first. */
+    struct loom_span value; /* Payload, which does not affect the sort order. */
 };
 
-/* A large element's name and value, outside of its leaf.  Never changed while it is shared. */
+/* The name and value of a large element, allocated outside its leaf. It is never modified while it
+ * is shared. */
 struct far {
     atomic_uint references;
     uint32_t name_bytes, value_bytes;
@@ -46,21 +51,24 @@ struct block_format {
     uint8_t shift, order_width, name_width, value_width;
 };
 
-/* A block's head, taken apart. */
+/* The decoded header of a block. */
 struct block {
     char *head, *slots, *body;
     struct block_format format;
     uint32_t count, body_bytes, stride, name_mask;
-    uint8_t name_shift, value_shift; /* in the last four bytes of a slot */
+    /* Bit offsets of the two lengths within the last four bytes of a slot. */
+    uint8_t name_shift, value_shift;
 };
 
-/* An element as a block keeps it.  far: the name is the address of a struct far. */
+/* An element in the form that a block stores. If `external` is true, the name holds a pointer to a
+ * struct external_element. */
 struct item {
     struct element element;
     bool far;
 };
 
-/* What a format must be able to say.  Begin with BLOCK_NEEDS_NOTHING. */
+/* A summary of the elements that a block format must be able to encode. Initialize it with
+ * BLOCK_NEEDS_NOTHING. */
 struct block_needs {
     uint64_t least, most, first, differences;
     uint32_t count, body_bytes, name_bits, value_bits;
@@ -130,7 +138,7 @@ BLOCK_INLINE uint64_t block_order(const struct block *b, uint32_t index)
 }
 
 struct block_lengths {
-    uint32_t name, value; /* name: with BLOCK_FAR */
+    uint32_t name, value; /* Lengths in bytes. name includes the BLOCK_EXTERNAL flag. */
 };
 
 BLOCK_INLINE struct block_lengths block_lengths(const struct block *b, uint32_t index)
@@ -141,7 +149,7 @@ BLOCK_INLINE struct block_lengths block_lengths(const struct block *b, uint32_t 
                                   (uint32_t)(bits >> b->value_shift)};
 }
 
-/* block_size - what an element takes of the body. */
+/* block_size() returns the number of body bytes that an element occupies. */
 BLOCK_INLINE uint32_t block_size(const struct block *b, uint32_t index)
 {
     struct block_lengths lengths = block_lengths(b, index);
@@ -158,7 +166,8 @@ BLOCK_INLINE uint32_t block_sizes(const struct block *b, uint32_t from, uint32_t
     return sum;
 }
 
-/* block_offset - where an element begins in the body; counted from the nearer end. */
+/* block_offset() returns the offset of an element in the body. It adds up sizes from the nearer end
+ * of the block. */
 BLOCK_INLINE uint32_t block_offset(const struct block *b, uint32_t index)
 {
     if (2 * index <= b->count) return block_sizes(b, 0, index);
@@ -173,7 +182,8 @@ BLOCK_INLINE struct far *block_far(const struct block *b, uint32_t offset)
     return far;
 }
 
-/* block_read - returns the element's block_size(). */
+/* block_read() decodes the element at index, which starts at `offset` in the body. It returns the
+ * element's block_size(). */
 BLOCK_INLINE uint32_t block_read(const struct block *b, uint32_t index, uint32_t offset,
                                  struct element *ret)
 {
@@ -199,7 +209,7 @@ BLOCK_INLINE size_t item_size(const struct item *item)
     return item->element.name.bytes + item->element.value.bytes;
 }
 
-/* block_admits - can the block's format say this? */
+/* block_admits() returns true if the block's current format can encode the item. */
 BLOCK_INLINE bool block_admits(const struct block *b, const struct item *item)
 {
     const struct block_format *f = &b->format;
@@ -212,16 +222,21 @@ BLOCK_INLINE bool block_admits(const struct block *b, const struct item *item)
     return f->order_width == 8 || field >> 8 * f->order_width == 0;
 }
 
+/* block_need_item() and block_need_range() add an item, or the elements from index `from` to `to` -
+ * 1 of a block, to the summary in *needs. */
 void block_need_item(struct block_needs *needs, const struct item *item);
 void block_need_range(struct block_needs *needs, const struct block *b, uint32_t from, uint32_t to);
-/* block_plan - the narrowest format for these needs; returns the bytes of such a block. */
+/* block_plan() chooses the narrowest format for the elements that *needs summarizes. It returns the
+ * size of such a block in bytes. */
 uint32_t block_plan(const struct block_needs *needs, struct block_format *ret);
 
-/* block_create - an empty one at head. */
+/* block_create() writes an empty block at head and opens it. */
 void block_create(struct block *b, char *head, const struct block_format *format);
-/* block_extend - by elements of another block, which its format admits. */
+/* block_extend() appends the elements from index `from` to `to` - 1 of source. The format of b must
+ * be able to encode them. */
 void block_extend(struct block *b, const struct block *source, uint32_t from, uint32_t to);
-/* These four move the `trailing` bytes behind the block along with its end. */
+/* The next four functions change the size of the block. They move the `trailing` bytes that follow
+ * the block along with its end. */
 void block_insert(struct block *b, uint32_t index, uint32_t offset, const struct item *item,
                   uint32_t trailing);
 void block_remove(struct block *b, uint32_t index, uint32_t offset, uint32_t n, uint32_t trailing);
@@ -230,10 +245,12 @@ void block_resize_value(struct block *b, uint32_t index, uint32_t offset, uint32
 void block_set_value(struct block *b, uint32_t index, uint32_t offset, struct loom_span value,
                      uint32_t trailing);
 
-/* block_find - the index of the first element that is not less, in a sorted block. */
+/* block_find() returns the index of the first element of a sorted block that is not less than
+ * (order, name). It stores that element's body offset in *ret_offset. */
 uint32_t block_find(const struct block *b, uint64_t order, struct loom_span name,
                     uint32_t *ret_offset);
-/* block_check - the bytes of the block that untrusted ones begin with, if none is far; or 0. */
+/* block_check() validates the block at the start of untrusted input, and returns its size in bytes.
+ * It returns 0 if the block is malformed or has an external element. */
 uint32_t block_check(struct loom_span bytes);
 
 #endif

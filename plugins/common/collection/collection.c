@@ -1,4 +1,5 @@
-/* collection.c - a collection under its key, in either form; see collection.h. */
+/* This file opens, reads, modifies and stores a collection in its packed or tree form. See
+ * collection.h. */
 #include "plugins/common/collection/collection.h"
 
 #include "plugins/common/collection/argument.h"
@@ -8,7 +9,8 @@
 
 #define NO_KEY UINT32_MAX
 #define NO_SEQUENCE COLLECTION_SEQUENCES
-#define MANY_ELEMENTS 8192 /* a longer range that is removed is freed later */
+/* A removed range with more elements than this is freed later, in steps. */
+#define MANY_ELEMENTS 8192
 
 uint64_t collection_hash(struct loom_span name) { return XXH3_64bits(name.at, name.bytes) >> 32; }
 
@@ -89,8 +91,9 @@ int collection_commit_as(struct collection *c, enum loom_event event_class, cons
 
 /* ---- reading -------------------------------------------------------------------------------- */
 
-/* Returns where the sequence's block begins.  One that is absent is opened as an empty block, and
- * its place is where it would lie behind the empty ones before it. */
+/* open_sequence() opens the block of a sequence in a packed collection, and returns its byte
+ * offset. A sequence that is not stored is opened as an empty block. Its offset is then computed as
+ * if the empty blocks before it were stored. */
 BLOCK_INLINE uint32_t open_sequence(const struct collection *c, unsigned sequence,
                                     struct block *ret)
 {
@@ -115,7 +118,8 @@ uint64_t collection_count(const struct collection *c, unsigned sequence)
     return block.count;
 }
 
-/* Returns the sequence's tree; NULL: it is packed, and the cursor has its block. */
+/* begin() initializes a cursor and returns the tree of the sequence. For a packed collection it
+ * opens the block in the cursor and returns NULL. */
 BLOCK_INLINE struct tree *begin(struct collection *c, unsigned sequence, struct cursor *ret)
 {
     ret->collection = c;
@@ -166,7 +170,8 @@ bool collection_search(struct collection *c, unsigned sequence, struct loom_span
         struct block_lengths lengths = block_lengths(block, index);
         const char *at = block->body + offset;
 
-        /* Names of one length mostly differ at their end: "field:1", "field:2". */
+        /* Compare the last byte first, because names of equal length usually differ there
+         * ("field:1", "field:2"). */
         if (lengths.name == name.bytes &&
             (name.bytes == 0 || (at[name.bytes - 1] == name.at[name.bytes - 1] &&
                                  memcmp(at, name.at, name.bytes) == 0)))
@@ -239,14 +244,14 @@ int collection_unpack(struct collection *c) { return collection_unpack_hashed(c,
 
 /* ---- changes of the packed form ------------------------------------------------------------- */
 
-/* What a packed collection needs for a change of one sequence. */
+/* The format change, if any, that a block of a packed collection needs before it is modified. */
 struct plan {
     bool reformat;
     struct block_format format;
 };
 
-/* Does the item fit, in addition to the block's elements or in the place of one that takes `gone`
- * bytes of its body (else -1)? */
+/* plan_packed() returns true if the collection can stay packed with the item. The item replaces an
+ * element that occupies replaced_bytes of the block's body, or is added if replaced_bytes is -1. */
 BLOCK_INLINE bool plan_packed(const struct collection *c, unsigned sequence,
                               const struct block *block, const struct item *item, int64_t gone,
                               struct plan *ret)
@@ -255,7 +260,7 @@ BLOCK_INLINE bool plan_packed(const struct collection *c, unsigned sequence,
 
     if (size > COLLECTION_PACKED_BYTES) return false;
     if (gone < 0 && block->count >= COLLECTION_PACKED_ELEMENTS) return false;
-    if (block->count == 0) { /* it may be absent */
+    if (block->count == 0) { /* An empty block may not be stored yet. */
         struct block same;
         size_t end = open_sequence(c, sequence, &same) + block_bytes(block);
 
@@ -270,13 +275,16 @@ BLOCK_INLINE bool plan_packed(const struct collection *c, unsigned sequence,
         total += block_plan(&needs, &ret->format) - size - block_bytes(block);
         stride = block_stride(&ret->format);
         total -= stride;
-        if (total > COLLECTION_PACKED_BYTES) return false; /* before a value shrinks */
+        /* The block is reformatted before the old value is replaced, so it must also fit with that
+         * value. */
+        if (total > COLLECTION_PACKED_BYTES) return false;
     }
     return total + size + (gone < 0 ? stride : -(size_t)gone) <= COLLECTION_PACKED_BYTES;
 }
 
-/* Brings the bytes into the buffer, with the cursor's sequence present and in the plan's format.
- * Returns how many follow its block. */
+/* edit_packed() copies the packed bytes into c->buffer, and makes sure that the block of the
+ * cursor's sequence exists and has the planned format. It returns the number of bytes after that
+ * block. */
 static uint32_t edit_packed(struct cursor *cursor, const struct plan *plan)
 {
     struct collection *c = cursor->collection;
@@ -361,7 +369,8 @@ bool cursor_value_fits(const struct cursor *cursor, struct loom_span value)
 
 /* ---- changes -------------------------------------------------------------------------------- */
 
-/* Makes the cursor one of a tree that may be changed. */
+/* edit_tree() makes the collection a writable tree, converting it if it is packed, and positions
+ * the cursor in that tree. */
 BLOCK_INLINE int edit_tree(struct cursor *cursor)
 {
     struct collection *c = cursor->collection;
@@ -430,7 +439,8 @@ int cursor_extend_value(struct cursor *cursor, size_t more, char **ret)
     return rc;
 }
 
-/* Into an object under no key, which the core releases in steps. */
+/* remove_many() moves n elements into a temporary object that belongs to no key. The core frees
+ * that object incrementally. */
 static int remove_many(struct cursor *cursor, uint64_t n)
 {
     struct collection *c = cursor->collection;

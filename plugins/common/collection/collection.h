@@ -1,20 +1,22 @@
-/* collection.h - the one representation of hashes, lists, sets, sorted sets and streams.
+/* A collection is the common representation of hashes, lists, sets, sorted sets and streams.
  *
- * A collection is up to COLLECTION_SEQUENCES sequences of elements.  An element is found by its
- * rank, and in a sequence that its type keeps sorted by (order, name) also by those: O(log n).
+ * It consists of up to COLLECTION_SEQUENCES sequences of elements. An element can be found by its
+ * rank (its index in the sequence) in O(log n). If the data type keeps a sequence sorted by (order,
+ * name), an element can also be found by that pair. A collection has one of two forms:
  *
- *   packed   small: all sequences as one run of bytes behind the key
- *   tree     else: each sequence a counted B+-tree with packed leaves, copied on write
+ *   packed   A small collection stores all sequences as one byte string after the key.
+ *   tree     Each sequence is a counted, copy-on-write B+-tree with packed leaves.
  *
- * A packed collection becomes a tree by itself, with its elements in the same places, when it would
- * pass COLLECTION_PACKED_BYTES or COLLECTION_PACKED_ELEMENTS; never the other way.  A type that
- * lays out the two forms differently asks collection_fits() first, and rebuilds.  The shape of a
- * tree differs between replicas, so nothing that a command does may depend on it.
+ * A packed collection is converted to a tree automatically when it would exceed
+ * COLLECTION_PACKED_BYTES or COLLECTION_PACKED_ELEMENTS. Its elements keep their ranks. A tree is
+ * never converted back. A data type that lays out the two forms differently calls collection_fits()
+ * first, and rebuilds the collection itself. The shape of a tree differs between replicas, so the
+ * result of a command must not depend on it.
  *
- * A struct collection lives on the stack of one run function.  Functions that return int return 0,
- * or a negative LOOM_E_* after an error reply.  A change ends all cursors but the one it was given,
- * and all spans; what is inserted must not lie in the same collection.
- */
+ * A struct collection lives on the stack of one command function. Functions that return int return
+ * 0, or a negative LOOM_E_* code after sending an error reply. A modification invalidates all spans
+ * into the collection, and all cursors except the cursor that was used for it. Data to be inserted
+ * must not point into the same collection. */
 #ifndef PLUGINS_COMMON_COLLECTION_COLLECTION_H
 #define PLUGINS_COMMON_COLLECTION_COLLECTION_H
 
@@ -24,25 +26,30 @@
 
 #define COLLECTION_SEQUENCES FOREST_TREES
 #define COLLECTION_PACKED_BYTES 4096
-#define COLLECTION_PACKED_ELEMENTS 128 /* of one sequence */
+#define COLLECTION_PACKED_ELEMENTS 128 /* This limit applies to each sequence. */
 
-/* struct element {order, name, value}: block.h.  struct cursor {valid, rank, element}: tree.h.
- * A copy of a cursor is a cursor; a struct collection must stay where it is. */
+/* A handle for a collection. It must not be moved or copied, but a cursor may be copied. struct
+ * element {order, name, value} is defined in block.h, and struct cursor {valid, rank, element} in
+ * tree.h. */
 struct collection {
     struct loom_call *call;
 
-    /* the rest is private */
+    /* The remaining members are private. */
     const struct loom_type *type;
     uint32_t key;
-    bool changed;            /* since it was opened or committed */
-    bool created;            /* the forest is under no key yet */
-    struct owner owner;      /* forest NULL: it is packed; heap NULL: it is not to be changed yet */
-    struct loom_span packed; /* a block for each sequence, up to the last that has elements */
+    bool changed; /* True if the collection was modified since it was opened or committed. */
+    bool created; /* True if the trees are new and not yet stored under a key. */
+    /* The trees. owner.root is NULL for a packed collection. owner.heap is NULL until the trees
+     * have been made writable. */
+    struct owner owner;
+    /* The packed form: one block per sequence, up to the last non-empty sequence. */
+    struct loom_span packed;
     char buffer[COLLECTION_PACKED_BYTES];
 };
 
-/* The fields of a struct loom_type whose values are collections, but for name, version, encoding,
- * dump and restore.  They vouch for the form, not for what a type expects of its elements. */
+/* These initializers fill in a struct loom_type for values that are collections, except for name,
+ * version, encoding, dump and restore. The callbacks validate the collection format only, not the
+ * data type's own rules for its elements. */
 #define COLLECTION_TYPE_FIELDS                                                                     \
     .struct_size = sizeof(struct loom_type), .check = collection_check,                            \
     .object_size = sizeof(struct forest), .encode = collection_encode,                             \
@@ -53,80 +60,103 @@ void collection_encode(const void *object, uint64_t *cursor, struct loom_writer 
 int collection_decode(void *object, struct loom_heap *heap, struct loom_span piece);
 uint64_t collection_fingerprint(const void *object);
 
-/* The keys of most rows: argument 1. */
+/* Key specifications for the common case of a command with one key, in argument 1. */
 #define READS {LOOM_KEY(LOOM_KEY_READ, 1)}
 #define UPDATES {LOOM_KEY(LOOM_KEY_UPDATE, 1)}
 
-/* collection_open - of a key; an absent one is empty.  -WRONGTYPE. */
+/* collection_open() opens the collection under the command's key number `key`. A missing key gives
+ * an empty collection. A key of another type causes a -WRONGTYPE error. */
 int collection_open(struct collection *c, struct loom_call *call, uint32_t key,
                     const struct loom_type *type);
-/* collection_new - an empty one under no key: a result that is being built, or a temporary. */
+/* collection_new() initializes an empty collection that belongs to no key, for building a result or
+ * for temporary use. */
 void collection_new(struct collection *c, struct loom_call *call, const struct loom_type *type);
-/* collection_view - of what loom_look() gave, to be read only: one handle serves many keys. */
+/* collection_view() makes c a read-only view of a value that loom_look() returned. This lets one
+ * handle be reused for many keys. */
 void collection_view(struct collection *c, struct loom_call *call, const struct loom_held *held);
-/* collection_commit - after the last change of an opened one.  A key whose sequences are all empty
- * is removed.  Without a change it does nothing. */
+/* collection_commit() stores an opened collection under its key. Call it after the last
+ * modification. It deletes the key if all sequences are empty, and does nothing if nothing was
+ * modified. */
 int collection_commit(struct collection *c);
-/* collection_commit_as - the same, and a change is told as this keyspace event. */
+/* collection_commit_as() works like collection_commit(). If the collection was modified, it also
+ * publishes the given keyspace event. */
 int collection_commit_as(struct collection *c, enum loom_event event_class, const char *name);
-/* collection_store - a new one in the place of whatever the key holds; an empty one removes it.
- * expires_ms as for loom_write().  From now on it is like one that was opened by that key. */
+/* collection_store() replaces the value of a key with a new collection, or deletes the key if the
+ * collection is empty. expires_ms has the same meaning as for loom_write(). Afterwards c behaves as
+ * if it had been opened with that key. */
 int collection_store(struct collection *c, uint32_t key, uint64_t expires_ms);
 
 uint64_t collection_count(const struct collection *c, unsigned sequence);
 bool collection_is_packed(const struct collection *c);
-/* collection_fits - is it packed, and would it stay so with this element more? */
+/* collection_fits() returns true if the collection is packed and would stay packed after adding
+ * this element. */
 bool collection_fits(const struct collection *c, unsigned sequence, const struct element *element);
-/* collection_unpack - make it a tree now. */
+/* collection_unpack() converts a packed collection to the tree form. */
 int collection_unpack(struct collection *c);
-/* collection_unpack_hashed - the same, but the elements of this sequence get collection_hash() of
- * their names as their order, and are sorted. */
+/* collection_unpack_hashed() works like collection_unpack(). In the given sequence it also sets
+ * each element's order to the collection_hash() of its name, and sorts the elements. */
 int collection_unpack_hashed(struct collection *c, unsigned sequence);
 
-/* collection_seek - to a rank; beyond the last: behind it.  Returns ret->valid. */
+/* collection_seek() positions *ret at a rank, or after the last element if rank is too large. It
+ * returns ret->valid. */
 bool collection_seek(struct collection *c, unsigned sequence, uint64_t rank, struct cursor *ret);
-/* collection_find - in a sorted sequence: to the first element that is not less.  true: equal. */
+/* collection_find() positions *ret at the first element of a sorted sequence that is not less than
+ * (order, name). It returns true for an exact match. */
 bool collection_find(struct collection *c, unsigned sequence, uint64_t order, struct loom_span name,
                      struct cursor *ret);
-/* collection_search - in any sequence, O(n): to the first of this name; else behind the last. */
+/* collection_search() positions *ret at the first element with this name. If there is none, it
+ * positions *ret after the last element and returns false. The sequence need not be sorted. It
+ * takes O(n) time. */
 bool collection_search(struct collection *c, unsigned sequence, struct loom_span name,
                        struct cursor *ret);
-/* cursor_next, cursor_previous - O(1) on average.  Return cursor->valid.  From behind the last
- * element, cursor_previous() comes to it. */
+/* cursor_next() and cursor_previous() move by one element in O(1) average time, and return
+ * cursor->valid. From the position after the last element, cursor_previous() moves to the last
+ * element. */
 bool cursor_next(struct cursor *cursor);
 bool cursor_previous(struct cursor *cursor);
 
-/* cursor_insert - before the cursor's place; the cursor is then at the new element. */
+/* cursor_insert() inserts an element before the cursor's position, and leaves the cursor at the new
+ * element. */
 int cursor_insert(struct cursor *cursor, const struct element *element);
-/* cursor_value_fits - is the collection packed, and would it stay so with this value? */
+/* cursor_value_fits() returns true if the collection is packed and would stay packed if the
+ * cursor's element had this value. */
 bool cursor_value_fits(const struct cursor *cursor, struct loom_span value);
-/* cursor_set_value - of its element. */
+/* cursor_set_value() replaces the value of the cursor's element. */
 int cursor_set_value(struct cursor *cursor, struct loom_span value);
-/* cursor_extend_value - by so many bytes that are not set, if there is room for them where it lies:
- * *ret is then the whole value, to be written at once; else NULL, and cursor_set_value() is due. */
+/* cursor_extend_value() tries to lengthen the value of the cursor's element in place by `more`
+ * uninitialized bytes. On success *ret points to the start of the value, and the caller must fill
+ * in the new bytes immediately. Otherwise *ret is NULL, and the caller must use
+ * cursor_set_value(). */
 int cursor_extend_value(struct cursor *cursor, size_t more, char **ret);
-/* cursor_remove - n elements from the cursor on; it is then at what followed them.  All or
- * none: it needs memory in a shared tree. */
+/* cursor_remove() removes n elements, starting at the cursor, and leaves the cursor at the
+ * following element. It can fail, because modifying a shared tree needs memory. It then removes
+ * nothing. */
 int cursor_remove(struct cursor *cursor, uint64_t n);
-/* cursor_prepare_removal - of its element: from now on that cannot fail in this command.  Counts as
- * a change.  (The commit of a packed collection can, and leaves the key as it was.) */
+/* cursor_prepare_removal() guarantees that removing the cursor's element cannot fail later in this
+ * command. It counts as a modification. The commit of a packed collection can still fail, which
+ * leaves the key unchanged. */
 int cursor_prepare_removal(struct cursor *cursor);
-/* collection_append - behind the last element. */
+/* collection_append() adds an element at the end of a sequence. */
 int collection_append(struct collection *c, unsigned sequence, const struct element *element);
 
-/* collection_draws - how many elements a count asks of n (HRANDFIELD, SRANDMEMBER), or LOOM_E_*.
- * *ret_ranks says which; NULL for a negative count, whose elements are drawn one by one and may
- * repeat.  No data bound such a count, so more than COLLECTION_DRAWS are refused. */
+/* collection_random_ranks() interprets the count argument of HRANDFIELD or SRANDMEMBER for a
+ * collection of n elements. It returns the number of elements to reply with, or a negative LOOM_E_*
+ * code. For a positive count, *ret_ranks receives their ranks. For a negative count it is NULL, and
+ * the caller picks the elements one by one, with repetition. The size of the collection does not
+ * limit a negative count, so more than COLLECTION_RANDOM_MAX elements are refused. */
 #define COLLECTION_DRAWS (1 << 24)
 int64_t collection_draws(struct loom_call *call, int64_t count, uint64_t n,
                          const uint64_t **ret_ranks);
-/* collection_sample - k different ranks below n, 0 < k <= n, by loom_random(): ascending, in the
- * call's scratch.  NULL: the error has been written. */
+/* collection_sample() picks k distinct ranks below n with loom_random(), where 0 < k <= n. It
+ * returns them in ascending order in the call's scratch memory, or NULL after sending an error
+ * reply. */
 const uint64_t *collection_sample(struct loom_call *call, uint64_t k, uint64_t n);
-int collection_compare_ranks(const void *a, const void *b); /* for qsort() */
+/* This is a comparator for qsort(). */
+int collection_compare_ranks(const void *a, const void *b);
 
-/* collection_hash - an order for names that need none.  32 bits, the same everywhere and for ever;
- * names that collide cost comparisons, not the tree's balance. */
+/* collection_hash() returns a 32-bit hash of name, which serves as the order of elements that have
+ * no natural order. It must be the same on every node and in every release. Collisions cost extra
+ * comparisons, but do not unbalance the tree. */
 uint64_t collection_hash(struct loom_span name);
 
 #endif

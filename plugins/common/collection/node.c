@@ -1,4 +1,4 @@
-/* node.c - see node.h. */
+/* This file allocates, shares and releases the tree nodes that node.h describes. */
 #include "plugins/common/collection/node.h"
 
 #define FAR_ROUNDED_BYTES 8192u
@@ -28,7 +28,9 @@ static void retain(atomic_uint *references)
     atomic_fetch_add_explicit(references, 1, memory_order_relaxed);
 }
 
-/* true: it was the last reference, and stays: the caller frees.  false: hands off from now on. */
+/* drop_reference() returns true if the caller holds the last reference. The count then stays 1, and
+ * the caller must free the object. Otherwise it drops the reference, and the caller must not access
+ * the object again. */
 static bool let_go(atomic_uint *references)
 {
     if (atomic_load_explicit(references, memory_order_acquire) == 1) return true;
@@ -37,9 +39,10 @@ static bool let_go(atomic_uint *references)
     return true;
 }
 
-/* ---- far elements --------------------------------------------------------------------------- */
+/* ---- external elements ---------------------------------------------------------------------- */
 
-/* A small one has all of the allocator's size, into which its value may grow. */
+/* A small external element is rounded up to the allocator's size class, so that its value can grow
+ * in place. */
 size_t far_bytes_for(size_t bytes)
 {
     bytes += sizeof(struct far);
@@ -74,7 +77,8 @@ void far_release(const struct owner *owner, struct far *far)
     else disown(owner, bytes);
 }
 
-/* Collects the far ones among n elements; returns how many. */
+/* collect_externals() stores the external elements among n elements of a block in ret, and returns
+ * their number. */
 static uint32_t fars_of(const struct block *b, uint32_t index, uint32_t offset, uint32_t n,
                         struct far *ret[BLOCK_ELEMENTS])
 {
@@ -110,7 +114,8 @@ static struct node *node_new(const struct owner *owner, uint8_t height, size_t b
     return node;
 }
 
-/* jemalloc's sizes: multiples of 16, and four to each doubling. */
+/* The result follows jemalloc's size classes: multiples of 16 bytes, and four classes per
+ * doubling. */
 uint32_t leaf_room_for(uint32_t bytes)
 {
     uint32_t last = bytes + sizeof(struct node) - 1;
@@ -141,7 +146,8 @@ void node_free(const struct owner *owner, struct node *node)
     give_back(owner, node, node->bytes);
 }
 
-/* Adds to the references of all that a node points to; none of them comes to 0. */
+/* count_references() adds `more` to the reference count of every child or external element of a
+ * node. No count may drop to 0. */
 static void count_references(const struct node *node, int more)
 {
     struct far *fars[BLOCK_ELEMENTS];
@@ -167,7 +173,7 @@ struct node *node_unshare(const struct owner *owner, struct node *node)
     copy->count = node->count;
     memcpy(copy + 1, node + 1, node->bytes - sizeof *node);
     count_references(copy, 1);
-    if (let_go(&node->references)) { /* the other forests have gone meanwhile */
+    if (let_go(&node->references)) { /* All other references were dropped in the meantime. */
         count_references(copy, -1);
         node_free(owner, node);
     } else {
@@ -194,7 +200,9 @@ uint32_t leaf_release(const struct owner *owner, struct node *leaf)
     return 1 + found;
 }
 
-/* Its first tree is a chain of inner nodes, each the first branch of the next. */
+/* chain_with_free_branch() returns an inner node with a free branch in the collection `to`, which
+ * exists only to be released. The first tree of that collection is a chain of inner nodes, in which
+ * each node is the first branch of the next. */
 static struct inner *room_in_chain(const struct owner *to)
 {
     struct inner *newest = (struct inner *)to->forest->trees[0].root, *inner;
@@ -241,9 +249,10 @@ bool inner_hand_over(const struct owner *from, const struct owner *to, struct in
     return true;
 }
 
-/* ---- forests -------------------------------------------------------------------------------- */
+/* ---- whole collections ---------------------------------------------------------------------- */
 
-/* From the last branch down, so that what is left is where the next call goes on.  true: gone. */
+/* release_below() releases a subtree until *budget is used up, and returns true if it has finished.
+ * It starts at the last branch, so the next call continues with the remaining branches. */
 static bool release_below(const struct owner *owner, struct node *node, int64_t *budget)
 {
     struct inner *inner = (struct inner *)node;
@@ -274,7 +283,8 @@ bool collection_release(void *object, struct loom_heap *heap, uint32_t budget)
         if (tree->root != NULL && !release_below(&owner, tree->root, &left)) return false;
         *tree = (struct tree){0};
     }
-    if (owner.forest->bytes > 0) disown(&owner, owner.forest->bytes); /* the shared subtrees */
+    /* The remaining charge belongs to shared subtrees. */
+    if (owner.forest->bytes > 0) disown(&owner, owner.forest->bytes);
     return true;
 }
 

@@ -1,56 +1,59 @@
-/* node.h - the nodes of a collection's trees, and who owns them.
+/* This header defines the nodes of a collection's trees and their ownership.
  *
- * A node counts the roots and inner nodes that point to it.  It may be changed only if it and all
- * above it have one reference; other threads read and release shared nodes meanwhile.  A forest is
- * charged for all that it reaches, shared or not.
+ * Nodes are reference counted: each tree root pointer and each inner node that points to a node
+ * holds one reference. A node may be modified only if it and all of its ancestors have exactly one
+ * reference. Other threads may read and release shared nodes concurrently. The memory accounting
+ * charges a collection for every node that it can reach, shared or not.
  *
- * Private to this folder.  Functions that return a node return NULL when there is no memory, and
- * have then changed nothing.
- */
+ * This header is private to this directory. Functions that return a node return NULL if memory is
+ * exhausted, and then change nothing. */
 #ifndef PLUGINS_COMMON_COLLECTION_NODE_H
 #define PLUGINS_COMMON_COLLECTION_NODE_H
 
 #include "plugins/common/collection/block.h"
 
 #define FOREST_TREES 3
-#define INNER_BRANCHES 63u /* 7, 15, 31 and 63 of them fill one of the allocator's sizes */
+/* Inner nodes with 7, 15, 31 and 63 branches each fill one of the allocator's size classes. */
+#define INNER_BRANCHES 63u
 
 struct node {
     atomic_uint references;
-    uint16_t bytes; /* allocated */
-    uint8_t height; /* 0: a leaf, whose block follows */
-    uint8_t count;  /* of an inner node's branches */
+    uint16_t bytes; /* Allocated size of the node in bytes. */
+    uint8_t height; /* Height 0 is a leaf, and its block follows this header. */
+    uint8_t count;  /* Number of branches of an inner node. */
 };
 
-/* Ranks count modulo 2^32 from that of the first branch, whatever it is: so a change of the number
- * of elements is written to the branches on its shorter side, and is O(1) at either end. */
+/* A branch links an inner node to a child. Its rank is meaningful only relative to the rank of the
+ * node's first branch, modulo 2^32. A change in the number of elements therefore updates only the
+ * branches on the shorter side, which is O(1) at either end. */
 struct __attribute__((packed, aligned(4))) branch {
-    uint64_t order; /* of the first element below */
+    uint64_t order; /* Order of the first element in the subtree. */
     struct node *child;
     uint32_t rank;
 };
 
 struct inner {
     struct node node;
-    uint32_t end; /* the rank behind the last branch */
-    /* What its leaves are charged, or 0: unknown.  Known of the full parents that a list leaves
-     * behind as it grows, until something below changes: so trimming need not look at leaves. */
+    uint32_t end; /* Rank that follows the elements of the last branch. */
+    /* Cached total bytes of this node's leaves, or 0 if unknown. It is set when a list grows past a
+     * full parent of leaves, and is cleared when the subtree changes. It lets trimming skip the
+     * leaves. */
     uint32_t leaves_bytes;
     struct branch branches[];
 };
 
 struct tree {
-    struct node *root; /* NULL: empty.  No node is empty */
+    struct node *root; /* NULL if the tree is empty. A node is never empty. */
     uint64_t count;
 };
 
-/* The object that the core keeps for a collection. */
+/* The object that the core stores for a collection in tree form. */
 struct forest {
     struct tree trees[FOREST_TREES];
-    uint64_t bytes; /* that it is charged */
+    uint64_t bytes; /* Bytes of memory that are charged to the collection. */
 };
 
-/* A forest that may be changed. */
+/* A collection's trees, with the heap that is needed to modify them. */
 struct owner {
     struct forest *forest;
     struct loom_heap *heap;
@@ -67,32 +70,40 @@ BLOCK_INLINE bool node_is_shared(struct node *node)
     return atomic_load_explicit(&node->references, memory_order_acquire) != 1;
 }
 
-/* leaf_room_for - the room of the smallest leaf that holds a block of so many bytes. */
+/* leaf_capacity_for() returns the capacity in bytes of the smallest leaf that holds a block of
+ * `bytes` bytes. */
 uint32_t leaf_room_for(uint32_t bytes);
 struct node *leaf_new(const struct owner *owner, uint32_t room);
 struct inner *inner_new(const struct owner *owner, uint8_t height, uint32_t branches);
-/* node_free - one that is not shared, and whose content has moved to another. */
+/* node_free() frees an unshared node after its content has been moved to another node. */
 void node_free(const struct owner *owner, struct node *node);
-/* node_unshare - a private copy, for which the reference to the shared node is given up. */
+/* node_unshare() returns a private copy of a shared node, and drops the reference to the
+ * original. */
 struct node *node_unshare(const struct owner *owner, struct node *node);
-/* leaf_release - give up a leaf, shared or not, with its elements.  Returns how many frees. */
+/* leaf_release() drops a reference to a leaf. If it was the last reference, it frees the leaf and
+ * releases its external elements. It returns the number of allocations released, as a measure of
+ * work. */
 uint32_t leaf_release(const struct owner *owner, struct node *leaf);
 
-/* inner_weigh_leaves - of a parent of leaves: sets its leaves_bytes, and returns them. */
+/* inner_sum_leaf_bytes() returns the total bytes of the leaves under a parent of leaves, and caches
+ * the result in leaves_bytes. */
 uint64_t inner_weigh_leaves(struct inner *inner);
-/* inner_hand_over - a private parent of leaves, about to leave its tree, goes with its charge to
- * a forest that is only to be released.  false: no memory; it stays. */
+/* inner_transfer() moves an unshared parent of leaves, and its memory charge, to the collection
+ * `to`, which exists only to be released. The caller then unlinks the node from its tree. The
+ * function returns false and changes nothing if memory is exhausted. */
 bool inner_hand_over(const struct owner *from, const struct owner *to, struct inner *inner);
 
-/* far_bytes_for - what is allocated for so many bytes of name and value. */
+/* external_bytes_for() returns the allocation size of an external element with `bytes` bytes of
+ * name and value. */
 size_t far_bytes_for(size_t bytes);
 struct far *far_new(const struct owner *owner, const struct element *element);
 void far_release(const struct owner *owner, struct far *far);
-/* far_release_range - those among n elements of a block. */
+/* external_release_range() releases the external elements among n elements of a block, starting at
+ * index. It returns their number. */
 uint32_t far_release_range(const struct owner *owner, const struct block *b, uint32_t index,
                            uint32_t offset, uint32_t n);
 
-/* As in struct loom_type. */
+/* These functions implement the release() and share() callbacks of struct loom_type. */
 bool collection_release(void *object, struct loom_heap *heap, uint32_t budget);
 void collection_share(const void *object, void *copy);
 

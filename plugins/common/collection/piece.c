@@ -1,10 +1,11 @@
-/* piece.c - a collection in snapshots: the check of packed bytes, and a forest as pieces.
+/* This file handles collections in snapshots. It validates the packed form, and encodes and decodes
+ * the tree form as a series of chunks.
  *
- *   piece     | sequence, 1 byte | element ... |
- *   element   | order less the one before | name's length | value's length | name | value |
+ *   chunk     | sequence, 1 byte | element ... |
+ *   element   | order minus the previous order | name length | value length | name | value |
  *
- * Numbers are LEB128; orders count modulo 2^64, from 0 in each piece.
- */
+ * Numbers are encoded as LEB128. Order differences are modulo 2^64, and start from 0 in each
+ * chunk. */
 #include "core/base/pack.h"
 #include "plugins/common/collection/argument.h"
 #include "plugins/common/collection/collection.h"
@@ -37,7 +38,8 @@ uint64_t collection_fingerprint(const void *object)
     return sum;
 }
 
-/* Up to the element that fills the piece.  Small ones are gathered, to call the writer less. */
+/* encode_elements() writes elements until the chunk is full. It buffers small elements to reduce
+ * the number of calls to the writer. */
 static void encode_elements(struct cursor *from, struct loom_writer *to)
 {
     char buffer[4096], *at = buffer;
@@ -45,7 +47,8 @@ static void encode_elements(struct cursor *from, struct loom_writer *to)
 
     for (size_t bytes = 0; from->valid && bytes < LOOM_PIECE_BYTES; cursor_next(from)) {
         const struct element *e = &from->element;
-        size_t size = e->name.bytes + e->value.bytes; /* they lie side by side */
+        /* The value directly follows the name in memory. */
+        size_t size = e->name.bytes + e->value.bytes;
         const char *begin = at;
 
         at =
@@ -63,7 +66,9 @@ static void encode_elements(struct cursor *from, struct loom_writer *to)
     if (at > buffer) to->write(to, buffer, (size_t)(at - buffer));
 }
 
-/* A place is a sequence above a rank of 32 bits.  Moves it to an element; false: there is none. */
+/* advance_to_element() advances *position to the next existing element, unless it is at one. If
+ * there is none, it sets *position to 0 and returns false. A position has the sequence number in
+ * its high 32 bits and the rank in its low 32 bits. */
 static bool settle(const struct forest *forest, uint64_t *place)
 {
     for (; *place >> 32 < COLLECTION_SEQUENCES; *place = ((*place >> 32) + 1) << 32)

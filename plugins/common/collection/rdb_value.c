@@ -1,4 +1,5 @@
-/* rdb_value.c - see rdb_value.h.  plugins/common/rdb.h has the forms of lengths and strings. */
+/* This file implements the RDB readers and writers of rdb_value.h. plugins/common/rdb.h describes
+ * the encodings of lengths and strings. */
 #include "plugins/common/collection/rdb_value.h"
 
 #include "core/base/pack.h"
@@ -92,7 +93,8 @@ uint64_t rdb_read_length(struct rdb_reader *r)
     return r->rc == 0 ? length : 0;
 }
 
-/* digits NULL: an integer's are put into scratch. */
+/* read_string() reads an RDB string. The text of an integer is written to digits, or to scratch
+ * memory if digits is NULL. */
 static struct loom_span read_string(struct rdb_reader *r, char *digits)
 {
     struct slice rest = slice_of(r->rest.at, r->rest.bytes);
@@ -145,14 +147,15 @@ void rdb_items_begin(struct rdb_items *items, struct rdb_reader *r, enum rdb_con
     } else {
         if (rdb_read_little(in, 4) != all.bytes) corrupt(in);
         if (kind == RDB_ZIPLIST && rdb_read_little(in, 4) >= all.bytes)
-            corrupt(in); /* its last item */
+            corrupt(in); /* The offset of the last item must lie inside the ziplist. */
         items->promised = rdb_read_little(in, 2);
         if (items->promised == UINT16_MAX) items->promised = UNKNOWN;
     }
     if (in->rc != 0) corrupt(r);
 }
 
-/* An item is its form, its data, and the length of those two for a reader that walks backwards. */
+/* listpack_item() reads one listpack item. An item consists of an encoding byte, the data, and the
+ * length of both, which allows backward traversal. */
 static struct loom_span listpack_item(struct rdb_reader *in, char *digits)
 {
     static const uint8_t number_bytes[] = {2, 3, 4, 8};
@@ -175,7 +178,8 @@ static struct loom_span listpack_item(struct rdb_reader *in, char *digits)
     return said == bytes ? item : corrupt(in);
 }
 
-/* An item is the length of the one before it, its form and its data. */
+/* ziplist_item() reads one ziplist item. An item consists of the length of the previous item, an
+ * encoding byte and the data. */
 static struct loom_span ziplist_item(struct rdb_items *items, char *digits)
 {
     struct rdb_reader *in = &items->inside;
@@ -196,7 +200,8 @@ static struct loom_span ziplist_item(struct rdb_items *items, char *digits)
     return item;
 }
 
-/* A name is a length and bytes; a value also says how many unused bytes follow it. */
+/* zipmap_item() reads one zipmap item. A name is a length followed by bytes. A value also has a
+ * count of unused bytes that follow it. */
 static struct loom_span zipmap_item(struct rdb_reader *in, bool is_value)
 {
     uint64_t bytes = rdb_read_byte(in);

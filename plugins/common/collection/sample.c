@@ -1,4 +1,4 @@
-/* sample.c - ranks drawn without repetition; see collection.h. */
+/* This file picks random ranks without repetition. See collection.h. */
 #include <stdlib.h>
 
 #include "plugins/common/collection/collection.h"
@@ -15,12 +15,15 @@ const uint64_t *collection_sample(struct loom_call *call, uint64_t k, uint64_t n
     uint64_t *ranks = loom_scratch(call, k * sizeof *ranks), have = 0;
 
     if (ranks == NULL) return NULL;
-    if (k > n / 32) { /* each rank in turn, with the chance that is left (Knuth's algorithm S) */
+    /* For a large sample, visit every rank and select it with probability (ranks still needed) /
+     * (ranks left). This is Knuth's algorithm S. */
+    if (k > n / 32) {
         for (uint64_t rank = 0; have < k; rank++)
             if (k == n || loom_random(call) % (n - rank) < k - have) ranks[have++] = rank;
         return ranks;
     }
-    while (have < k) { /* few are drawn twice, and are drawn again */
+    /* For a small sample, duplicates are rare. Remove them and pick replacements. */
+    while (have < k) {
         while (have < k) ranks[have++] = loom_random(call) % n;
         qsort(ranks, k, sizeof *ranks, collection_compare_ranks);
         have = 1;

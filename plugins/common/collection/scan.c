@@ -1,28 +1,29 @@
-/* scan.c - see scan.h.
+/* This file implements HSCAN, SSCAN and ZSCAN. See scan.h.
  *
- * A cursor below 2^32 is a hash of names; a larger one stands for a number.  All of them are
- * below 2^53, since some clients keep a cursor in a double.
- */
+ * A scan cursor below 2^32 is the hash of a name. A larger cursor encodes an integer member of a
+ * set. All cursors are below 2^53, because some clients store a cursor in a double. */
 #include "plugins/common/collection/scan.h"
 
 #include "core/base/glob.h"
 #include "plugins/common/collection/argument.h"
 
-#define ZERO (UINT64_C(1) << 52) /* the cursor of the number 0 */
+#define ZERO (UINT64_C(1) << 52) /* Scan cursor of the integer 0. */
 #define EXACT_BITS 46
-#define FEW_NUMBERS 512 /* Redis answers an intset at once */
+/* Up to this many integers are returned in one reply, as Redis does for an intset. */
+#define FEW_NUMBERS 512
 
 struct scan {
     struct loom_call *call;
     const struct scan_shape *shape;
     struct collection collection;
-    struct loom_span pattern; /* at NULL: all match */
+    struct loom_span pattern; /* The MATCH pattern. If pattern.at is NULL, every name matches. */
     uint64_t cursor, count;
-    size_t longest; /* of the names that are given */
+    size_t longest; /* Length of the longest name that this call visits. */
     bool values;
 };
 
-/* Like a floating-point number, rounded down: large neighbours share a cursor. */
+/* cursor_of_number() encodes an integer like a floating-point number, rounding down. Adjacent large
+ * integers therefore share a scan cursor. */
 static uint64_t cursor_of_number(int64_t number)
 {
     uint64_t size = number < 0 ? ~(uint64_t)number : (uint64_t)number;
@@ -37,7 +38,7 @@ static uint64_t cursor_of_element(const struct cursor *at, bool numbers)
     return numbers ? cursor_of_number(scan_number_of(at->element.order)) : at->element.order;
 }
 
-/* The least order whose cursor is not less than this one. */
+/* order_of_cursor() returns the smallest order that has a scan cursor not less than `cursor`. */
 static uint64_t order_of_cursor(uint64_t cursor)
 {
     uint64_t low = 0, high = UINT64_MAX;
@@ -86,14 +87,15 @@ static struct loom_span name_of(struct scan *scan, const struct element *element
     return scan->shape->tree_name(&scan->collection, element);
 }
 
-/* What one call gives of one sequence: n elements from a place on. */
+/* The range of one sequence that one scan call visits: n elements, starting at `from`. */
 struct stretch {
     struct cursor from;
     uint64_t n;
     bool numbers;
 };
 
-/* Takes up to the count that is left, or all.  Returns the next cursor; 0: that was the last. */
+/* measure() extends the range until the remaining COUNT is used up, or to the end if `all` is true.
+ * It returns the next scan cursor, or 0 at the end of the sequence. */
 static uint64_t measure(struct scan *scan, struct stretch *stretch, bool all)
 {
     struct cursor at = stretch->from;
@@ -111,7 +113,8 @@ static uint64_t measure(struct scan *scan, struct stretch *stretch, bool all)
     return 0;
 }
 
-/* Returns the next cursor. */
+/* plan_ranges() selects the names and the integers that this call visits. It returns the next scan
+ * cursor. */
 static uint64_t plan_stretches(struct scan *scan, struct stretch *names, struct stretch *numbers)
 {
     struct collection *c = &scan->collection;
@@ -128,7 +131,8 @@ static uint64_t plan_stretches(struct scan *scan, struct stretch *names, struct 
     return measure(scan, numbers, collection_count(c, shape->number_sequence) <= FEW_NUMBERS);
 }
 
-/* Returns how many replies it has written. */
+/* reply_range() replies with the matching elements of a range, and returns the number of reply
+ * values written. */
 static uint64_t reply_stretch(struct scan *scan, struct stretch *stretch, struct glob *glob)
 {
     struct loom_call *call = scan->call;
@@ -151,7 +155,8 @@ static uint64_t reply_stretch(struct scan *scan, struct stretch *stretch, struct
     return n;
 }
 
-/* Returns NULL after an error reply.  The pattern is freed when the command returns. */
+/* compile_pattern() compiles the MATCH pattern into scratch memory, which is freed when the command
+ * returns. It returns NULL after an error reply. */
 static struct glob *compile_pattern(struct loom_call *call, const struct scan *scan)
 {
     struct slice pattern = slice_of(scan->pattern.at, scan->pattern.bytes);
@@ -180,7 +185,7 @@ void scan_run(struct loom_call *call, const struct scan_shape *shape)
         return;
     }
     if (collection_open(&scan.collection, call, 0, shape->type) != 0) return;
-    /* The options of a scan of no key are not looked at. */
+    /* The options are not parsed if the key does not exist. */
     if (loom_has(call, 0, shape->type) && parse_options(&scan) != 0) return;
     uint64_t next = plan_stretches(&scan, &names, &numbers);
     if (scan.pattern.at != NULL && (glob = compile_pattern(call, &scan)) == NULL) return;

@@ -1,5 +1,5 @@
-/* set_layout.h - how to read a set.  Two plugins need this: command_sets owns the type, and
- * command_sorted_sets reads sets as inputs of ZUNION, ZINTER and ZDIFF.  The two sequences are
+/* This header provides read access to a set. Two plugins need it: command_sets owns the type, and
+ * command_sorted_sets reads sets as inputs of ZUNION, ZINTER and ZDIFF. The two sequences are
  * described in plugins/command_sets/sets.h. */
 #ifndef PLUGINS_COMMON_COLLECTION_SET_LAYOUT_H
 #define PLUGINS_COMMON_COLLECTION_SET_LAYOUT_H
@@ -12,7 +12,8 @@
 
 enum { SET_NAMES, SET_NUMBERS };
 
-/* set_layout_type - returns the loaded set type, or NULL if there is none with this layout. */
+/* set_layout_type() returns the loaded set type, or NULL if no set type with this layout is
+ * loaded. */
 static inline const struct loom_type *set_layout_type(struct loom_call *call)
 {
     const struct loom_type *type =
@@ -27,7 +28,7 @@ static inline uint64_t set_size(const struct collection *set)
     return collection_count(set, SET_NAMES) + collection_count(set, SET_NUMBERS);
 }
 
-/* set_locate - returns true if the member exists.  The cursor is left at the member, or at the
+/* set_locate() returns true if the member exists. The cursor is left at the member, or at the
  * position where *ret_element would be inserted. */
 static inline bool set_locate(struct collection *set, struct loom_span member,
                               struct element *ret_element, struct cursor *ret)
@@ -45,7 +46,7 @@ static inline bool set_locate(struct collection *set, struct loom_span member,
                   : collection_find(set, SET_NAMES, ret_element->order, member, ret);
 }
 
-/* set_find - true: the cursor is at the member. */
+/* set_find() returns true if the member exists, and leaves the cursor at it. */
 static inline bool set_find(struct collection *set, struct loom_span member, struct cursor *ret)
 {
     struct element element;

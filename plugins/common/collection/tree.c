@@ -1,9 +1,10 @@
-/* tree.c - finding a place in a tree; see tree.h. */
+/* This file finds a position in a tree by rank or by (order, name). See tree.h. */
 #include "plugins/common/collection/tree.h"
 
 #include "plugins/common/collection/argument.h"
 
-#define COLD_ELEMENTS 4096 /* the two lowest levels of a larger tree are seldom in the cache */
+/* From this size on, the two lowest levels of a tree are rarely in the CPU cache. */
+#define COLD_ELEMENTS 4096
 
 BLOCK_INLINE void enter_leaf(struct cursor *cursor, struct node *leaf)
 {
@@ -13,7 +14,7 @@ BLOCK_INLINE void enter_leaf(struct cursor *cursor, struct node *leaf)
     block_open(&cursor->block, leaf ? leaf_head(leaf) : empty);
 }
 
-/* The last branch that does not begin behind this rank. */
+/* branch_by_rank() returns the last branch that starts at or before the given rank. */
 static uint32_t branch_by_rank(const struct inner *inner, uint32_t rank)
 {
     const struct branch *branches = inner->branches;
@@ -67,8 +68,9 @@ static bool begins_before(const struct branch *branch, uint64_t order, struct lo
     return span_compare(first.name, name) < 0;
 }
 
-/* The last branch whose first element is less, or else the first.  Inner nodes have no names: only
- * where branches begin with this very order are their leaves asked. */
+/* branch_by_order() returns the last branch that starts with an element less than (order, name), or
+ * the first branch if there is none. Inner nodes store no names, so it reads the first leaf of a
+ * branch when the orders are equal. */
 static uint32_t branch_by_order(const struct inner *inner, uint64_t order, struct loom_span name)
 {
     const struct branch *branches = inner->branches, *at = branches;
@@ -91,7 +93,8 @@ static uint32_t branch_by_order(const struct inner *inner, uint64_t order, struc
     return low;
 }
 
-/* A bisection would wait for one line after the other.  This is most of a node of either kind. */
+/* prefetch_node() prefetches 14 cache lines, which cover most of a leaf or inner node. A binary
+ * search would otherwise miss the cache on one line after another. */
 BLOCK_INLINE void prefetch_node(const struct node *node)
 {
 #pragma GCC unroll 14

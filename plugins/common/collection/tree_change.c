@@ -1,17 +1,21 @@
-/* tree_change.c - changing a tree; see tree.h.
+/* This file modifies a tree. See tree.h.
  *
- * A change first makes the cursor's path private.  Then room is made in steps, each of which
- * allocates before it touches anything and leaves the same elements in a sound tree.
- */
+ * A modification first unshares the nodes on the cursor's path, and then creates free space in
+ * steps. Each step allocates before it changes anything, and leaves a valid tree with the same
+ * elements. */
 #include "plugins/common/collection/tree.h"
 
-#define NEAR_BYTES 1024u /* a larger element lies outside of its leaf */
+/* A larger element is stored outside its leaf, as a struct external_element. */
+#define NEAR_BYTES 1024u
 #define LEAF_MOST_BYTES 8184u
-#define LARGE_TREE 1024u /* from so many elements on, a new leaf at an end has its final size */
+/* From this many elements on, a new leaf at either end is allocated at its final size. */
+#define LARGE_TREE 1024u
 
-/* Leaves that are searched and changed at random are small; those of lists are touched at the ends
- * alone, and the larger they are, the less their heads and branches weigh.  Not 2 KiB: jemalloc has
- * only two of those in a slab, and spends 128 bytes on each slab. */
+/* leaf_may_hold() returns true if a leaf may have this many elements and bytes. Leaves of sorted
+ * sequences are small, because they are searched and modified at random positions. Leaves of lists
+ * are larger, which reduces the overhead of headers and branches, because lists are accessed at the
+ * ends. Their limit is below 2 KiB because jemalloc puts only two 2 KiB allocations in a slab, and
+ * spends 128 bytes on each slab. */
 static bool leaf_may_hold(const struct block_format *format, uint32_t count, uint32_t bytes)
 {
     bool sorted = format->order_width > 0 || format->name_width == 1;
@@ -77,7 +81,8 @@ BLOCK_INLINE void count_more(struct cursor *cursor, int32_t more)
     cursor->tree->count += (uint64_t)(int64_t)more;
 }
 
-/* The node of this level begins with another element. */
+/* set_first_order() updates the ancestors after the first element under the node at this level has
+ * changed. */
 static void set_first_order(struct cursor *cursor, unsigned level, uint64_t order)
 {
     while (level-- > 0) {
@@ -101,7 +106,7 @@ static void drop_branch(struct inner *inner, uint32_t at)
             (--inner->node.count - at) * sizeof(struct branch));
 }
 
-/* Appends the branches of source, from one on. */
+/* take_branches() appends the branches of source, starting at index `from`. */
 static void take_branches(struct inner *inner, const struct inner *source, uint32_t from)
 {
     if (inner->node.count == 0) inner->end = 0;
@@ -140,7 +145,8 @@ static int grow_inner(const struct owner *owner, struct cursor *cursor, unsigned
     return 0;
 }
 
-/* In halves; but what grows at an end leaves full nodes behind. */
+/* split_inner() splits a full inner node in half. When the tree grows at either end, it moves off a
+ * single branch instead, so that the other node stays almost full. */
 static int split_inner(const struct owner *owner, struct cursor *cursor, unsigned level)
 {
     struct inner *left = cursor->path[level], *parent = cursor->path[level - 1];
@@ -160,11 +166,12 @@ static int split_inner(const struct owner *owner, struct cursor *cursor, unsigne
     return 0;
 }
 
-/* Until the leaf has a parent with room for one more branch. */
+/* reserve_parent_branch() grows or splits inner nodes until the cursor's leaf has a parent with
+ * space for one more branch. */
 static int make_parent_room(const struct owner *owner, struct cursor *cursor)
 {
     for (;;) {
-        unsigned full = cursor->depth; /* from this level down, nodes cannot grow */
+        unsigned full = cursor->depth; /* The inner nodes from this level down are full. */
         int rc;
 
         while (full > 0 && cursor->path[full - 1]->node.count == INNER_BRANCHES) full--;
@@ -178,7 +185,8 @@ static int make_parent_room(const struct owner *owner, struct cursor *cursor)
     }
 }
 
-/* Joins two neighbours, if they are private and small. */
+/* join_inners() merges the inner nodes at branches `at` and `at` + 1 if both are unshared and
+ * small. It returns true if it did. */
 static bool join_inners(const struct owner *owner, struct inner *parent, uint32_t at)
 {
     struct node *left = parent->branches[at].child, *right = parent->branches[at + 1].child;
@@ -197,7 +205,8 @@ static bool join_inners(const struct owner *owner, struct inner *parent, uint32_
     return true;
 }
 
-/* The inner node of this level has lost a branch.  Ends the cursor's path. */
+/* tidy_inners() merges small inner nodes and shortens the tree after the node at this level has
+ * lost a branch. It invalidates the cursor's path. */
 static void tidy_inners(const struct owner *owner, struct cursor *cursor, unsigned level)
 {
     struct tree *tree = cursor->tree;
@@ -220,7 +229,8 @@ static void tidy_inners(const struct owner *owner, struct cursor *cursor, unsign
 
 /* ---- leaves --------------------------------------------------------------------------------- */
 
-/* A new leaf in the narrowest format for some of a block's elements. */
+/* leaf_of_range() copies a range of a block's elements into a new leaf with the narrowest possible
+ * format. */
 static struct node *leaf_of_range(const struct owner *owner, const struct block *source,
                                   uint32_t from, uint32_t to)
 {
@@ -236,7 +246,8 @@ static struct node *leaf_of_range(const struct owner *owner, const struct block 
     return leaf;
 }
 
-/* The same elements with other room, and in another format unless that is NULL. */
+/* move_leaf() reallocates the cursor's leaf with a different capacity in bytes. It also converts
+ * the block to `format` unless that is NULL. */
 static int move_leaf(const struct owner *owner, struct cursor *cursor, uint32_t room,
                      const struct block_format *format)
 {
@@ -276,7 +287,8 @@ static int split_leaf(const struct owner *owner, struct cursor *cursor)
     return 0;
 }
 
-/* An empty leaf for this item, at the end of the tree where the cursor is; it moves into it. */
+/* add_end_leaf() adds an empty leaf for the item at the end of the tree where the cursor is, and
+ * moves the cursor into that leaf. */
 static int add_end_leaf(const struct owner *owner, struct cursor *cursor, const struct item *item)
 {
     struct inner *parent = cursor->path[cursor->depth - 1];
@@ -309,7 +321,8 @@ BLOCK_INLINE bool leaf_takes(const struct cursor *cursor, const struct item *ite
            block_bytes(block) + block->stride + item_size(item) <= leaf_room(cursor->leaf);
 }
 
-/* One step towards leaf_takes(). */
+/* make_leaf_space() performs one step towards making leaf_takes() true: it reallocates, splits or
+ * adds a leaf. */
 static int make_leaf_room(const struct owner *owner, struct cursor *cursor, const struct item *item)
 {
     const struct block *block = &cursor->block;
@@ -334,7 +347,8 @@ static int make_leaf_room(const struct owner *owner, struct cursor *cursor, cons
     return at_end ? add_end_leaf(owner, cursor, item) : split_leaf(owner, cursor);
 }
 
-/* Joins two neighbours, if they are private and small. */
+/* join_leaves() merges the leaves at branches `at` and `at` + 1 if both are unshared and small. It
+ * returns true if it did. */
 static bool join_leaves(const struct owner *owner, struct inner *parent, uint32_t at)
 {
     struct node *left = parent->branches[at].child, *right = parent->branches[at + 1].child;
@@ -345,7 +359,8 @@ static bool join_leaves(const struct owner *owner, struct inner *parent, uint32_
     if (node_is_shared(left) || node_is_shared(right)) return false;
     block_open(&a, leaf_head(left));
     block_open(&b, leaf_head(right));
-    uint32_t count = (a.count + b.count) * 4 / 3; /* a quarter stays free */
+    /* Leave a quarter of the merged leaf's limit unused. */
+    uint32_t count = (a.count + b.count) * 4 / 3;
     if (!leaf_may_hold(&a.format, count, (block_bytes(&a) + block_bytes(&b)) * 4 / 3)) return false;
     block_need_range(&needs, &a, 0, a.count);
     block_need_range(&needs, &b, 0, b.count);
@@ -362,7 +377,8 @@ static bool join_leaves(const struct owner *owner, struct inner *parent, uint32_
     return true;
 }
 
-/* A leaf at an end of a queue is about to be filled or emptied: it keeps its room. */
+/* leaf_is_sparse() returns true if the cursor's leaf should be shrunk or merged. The first and last
+ * of several leaves keep their capacity, because a queue is about to fill or empty them. */
 BLOCK_INLINE bool leaf_is_sparse(const struct cursor *cursor)
 {
     uint32_t used = block_bytes(&cursor->block) + 16, room = leaf_room(cursor->leaf);
@@ -373,7 +389,8 @@ BLOCK_INLINE bool leaf_is_sparse(const struct cursor *cursor)
     return first != 0 && first + cursor->block.count != cursor->tree->count;
 }
 
-/* Gives memory back, if there is some to do that with.  Ends the cursor's path. */
+/* tidy_leaf() merges or shrinks a sparse leaf, unless the allocation for that fails. It invalidates
+ * the cursor's path. */
 static void tidy_leaf(const struct owner *owner, struct cursor *cursor)
 {
     if (cursor->depth > 0) {
@@ -389,7 +406,9 @@ static void tidy_leaf(const struct owner *owner, struct cursor *cursor)
     (void)move_leaf(owner, cursor, block_bytes(&cursor->block), NULL);
 }
 
-/* The node at the end of the cursor's path has gone, with so many elements.  Ends that path. */
+/* unlink_node() removes the branch to the node at the end of the cursor's path. That node held
+ * n_elements elements and has already been released or transferred. The function invalidates the
+ * cursor's path. */
 static void unlink_node(const struct owner *owner, struct cursor *cursor, uint32_t n_elements)
 {
     unsigned level = cursor->depth;
@@ -433,7 +452,8 @@ int tree_insert(const struct owner *owner, struct cursor *cursor, const struct e
     return 0;
 }
 
-/* Leaves that go as a whole may stay shared, so it steps from one of their parents to the next. */
+/* Leaves that are removed entirely may stay shared, so the loop steps from one parent of leaves to
+ * the next. */
 int tree_own_range(const struct owner *owner, struct cursor *cursor, uint64_t n)
 {
     uint64_t first = cursor->rank, rest = cursor->tree->count - first;
@@ -464,7 +484,7 @@ BLOCK_INLINE void remove_owned(const struct owner *owner, struct cursor *cursor,
         if (here > n) here = (uint32_t)n;
         n -= here;
         if (here == block->count) {
-            leaf_release(owner, cursor->leaf); /* which need not be private */
+            leaf_release(owner, cursor->leaf); /* The leaf may be shared. */
             unlink_node(owner, cursor, here);
         } else {
             if (block->format.name_width == 2)
@@ -487,7 +507,8 @@ int tree_remove(const struct owner *owner, struct cursor *cursor, uint64_t n)
     return 0;
 }
 
-/* Leaves are freed up to where a parent begins, and behind the last one that goes as a whole. */
+/* Parents of leaves that lie entirely inside the range are moved to `waste`. The leaves before the
+ * first and after the last such parent are freed here. */
 int tree_remove_many(const struct owner *owner, struct cursor *cursor, uint64_t n,
                      const struct owner *waste)
 {
@@ -511,14 +532,15 @@ int tree_remove_many(const struct owner *owner, struct cursor *cursor, uint64_t 
     return 0;
 }
 
-/* The new element goes in before the old one, whose removal from a private path cannot fail. */
+/* replace_element() inserts the new element before the old element, and then removes the old
+ * element. That removal cannot fail, because the path is already unshared. */
 static int replace_element(const struct owner *owner, struct cursor *cursor, struct loom_span value)
 {
     struct element element = {cursor->element.order, cursor->element.name, value};
     uint64_t rank = cursor->rank;
     char name[NEAR_BYTES];
 
-    if (element.name.bytes <= sizeof name) /* a longer one is far, and does not move */
+    if (element.name.bytes <= sizeof name) /* A longer name is external and does not move. */
         element.name.at = memcpy(name, element.name.at, element.name.bytes);
     if (tree_insert(owner, cursor, &element) != 0) return LOOM_E_NOMEM;
     tree_seek(cursor->tree, rank + 1, cursor);
