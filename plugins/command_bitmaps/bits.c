@@ -7,7 +7,7 @@ static bool bit_at(const uint8_t *at, uint64_t i) { return at[i / 8] >> (7 - i %
 
 /* count_set_bits() counts the set bits of a word by adding adjacent bit fields (SWAR). Baseline
  * x86-64 has no popcount instruction. This method needs none, and compilers can vectorize it. */
-static uint64_t ones(uint64_t word)
+static uint64_t count_set_bits(uint64_t word)
 {
     word -= word >> 1 & 0x5555555555555555ull;
     word = (word & 0x3333333333333333ull) + (word >> 2 & 0x3333333333333333ull);
@@ -24,9 +24,9 @@ uint64_t bits_count(const void *from, uint64_t first, uint64_t last)
     for (; end - i >= 64; i += 64) {
         uint64_t word;
         memcpy(&word, at + i / 8, sizeof word);
-        n += ones(word);
+        n += count_set_bits(word);
     }
-    for (; end - i >= 8; i += 8) n += ones(at[i / 8]);
+    for (; end - i >= 8; i += 8) n += count_set_bits(at[i / 8]);
     for (; i < end; i++) n += bit_at(at, i);
     return n;
 }

@@ -207,36 +207,36 @@ static void run_bitop(struct loom_call *call)
 #define READ {LOOM_KEY(LOOM_KEY_READ, 1)}
 #define UPDATE {LOOM_KEY(LOOM_KEY_UPDATE, 1)}
 
-static const struct loom_command rows[] = {
+static const struct loom_command definitions[] = {
     {"bitcount", run_bitcount, -2, READS, READ, "2.6.0", "key [start end [BYTE | BIT]]",
-     "Counts the bits of a value that are 1, in all of it or in a range.", LOOM_ACL_DEFAULT},
+     "Counts the bits that are set to 1 in a string, or in a range of it.", LOOM_ACL_DEFAULT},
     {"bitfield", bitmap_field, -2, EXPANDS, UPDATE, "3.2.0",
      "key [GET encoding offset | [OVERFLOW <WRAP | SAT | FAIL>] <SET encoding offset value | "
      "INCRBY encoding offset increment> [GET encoding offset | [OVERFLOW <WRAP | SAT | FAIL>] "
      "<SET encoding offset value | INCRBY encoding offset increment> ...]]",
-     "Reads, writes and counts with integers of 1 to 64 bits at any bit of a value.",
+     "Reads, sets and increments integer fields of 1 to 64 bits at any bit offset of a string.",
      LOOM_USES(LOOM_USE_READ), .acl.read_write_options = "set incrby"},
     {"bitfield_ro", bitmap_field_ro, -2, READS | FAST, READ, "6.0.0",
      "key [GET encoding offset [GET encoding offset ...]]",
-     "Reads integers of 1 to 64 bits at any bit of a value.", LOOM_ACL_DEFAULT},
+     "Reads integer fields of 1 to 64 bits at any bit offset of a string.", LOOM_ACL_DEFAULT},
     {"bitop", run_bitop, -4, EXPANDS,
      {LOOM_KEY(LOOM_KEY_OVERWRITE, 2), LOOM_KEYS(LOOM_KEY_READ, 3, -1)}, "2.6.0",
      "<AND | OR | XOR | NOT> destkey key [key ...]",
-     "Combines values bit by bit and stores the result.",
+     "Combines strings with a bitwise AND, OR, XOR or NOT, and stores the result.",
      LOOM_ACL_DEFAULT},
     {"bitpos", run_bitpos, -3, READS, READ, "2.8.7", "key bit [start [end [BYTE | BIT]]]",
-     "Finds the first bit of a value that is 0, or 1, in all of it or in a range.",
+     "Returns the position of the first 0 or 1 bit in a string, or in a range of it.",
      LOOM_ACL_DEFAULT},
     {"getbit", run_getbit, 3, READS | FAST, READ, "2.2.0", "key offset",
-     "Returns a bit of a value; 0 beyond its end.", LOOM_ACL_DEFAULT},
+     "Returns one bit of a string; bits past its end are 0.", LOOM_ACL_DEFAULT},
     {"setbit", run_setbit, 4, EXPANDS | FAST, UPDATE, "2.2.0", "key offset value",
-     "Sets a bit of a value and returns what it was; the value grows as needed.",
+     "Sets one bit of a string, growing the string if needed, and returns the previous bit.",
      .acl.categories = LOOM_CATEGORY_SLOW},
     {0},
 };
 /* clang-format on */
 
-static const struct loom_command *const tables[] = {rows, NULL};
+static const struct loom_command *const tables[] = {definitions, NULL};
 
 const struct loom_command_ops bitmaps_commands = {
     .struct_size = sizeof bitmaps_commands, LOOM_COMMANDS(tables), .group = "bitmap"};

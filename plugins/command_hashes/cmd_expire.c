@@ -4,7 +4,7 @@
  * differs between commands. */
 #include "plugins/command_hashes/hashes.h"
 
-enum answer { NO_FIELD = -2, NO_TIME = -1, NOT_MET = 0, DONE = 1, REMOVED = 2 };
+enum field_result { NO_FIELD = -2, NO_TIME = -1, NOT_MET = 0, DONE = 1, REMOVED = 2 };
 
 /* ---- arguments ------------------------------------------------------------------------------- */
 
@@ -150,13 +150,13 @@ static void expire_fields(struct loom_call *call, enum option unit)
     int rc = hashes_open_to_write(&hash, call);
     if (rc == 0) loom_reply_array(call, call->argc - r.first);
     for (uint32_t i = r.first; i < call->argc && rc == 0; i++) {
-        enum answer answer = is_past(call, &r) ? REMOVED : DONE;
+        enum field_result result = is_past(call, &r) ? REMOVED : DONE;
 
-        if (!field_find(&hash, call->argv[i], &field)) answer = NO_FIELD;
-        else if (!is_met(&r, field.expires_ms)) answer = NOT_MET;
-        else if (answer == REMOVED) rc = field_remove(&hash, &field);
+        if (!field_find(&hash, call->argv[i], &field)) result = NO_FIELD;
+        else if (!is_met(&r, field.expires_ms)) result = NOT_MET;
+        else if (result == REMOVED) rc = field_remove(&hash, &field);
         else rc = field_set(&hash, &field, NULL, r.expires_ms);
-        if (rc == 0) loom_reply_int(call, answer);
+        if (rc == 0) loom_reply_int(call, result);
     }
     hashes_commit_as(&hash, rc, is_past(call, &r) ? "hexpired" : "hexpire");
 }
@@ -265,7 +265,7 @@ static void run_hsetex(struct loom_call *call)
 
 /* reply_times() replies with each field's expiry time minus from_ms, rounded to the nearest unit of
  * unit_ms. The subtraction is modulo 2^64, so from_ms may be a negative clock skew. */
-static void tell_times(struct loom_call *call, uint64_t unit_ms, uint64_t from_ms)
+static void reply_times(struct loom_call *call, uint64_t unit_ms, uint64_t from_ms)
 {
     struct hash hash;
     struct field field;
@@ -279,15 +279,15 @@ static void tell_times(struct loom_call *call, uint64_t unit_ms, uint64_t from_m
     }
 }
 
-static void run_httl(struct loom_call *call) { tell_times(call, 1000, call->now_ms); }
-static void run_hpttl(struct loom_call *call) { tell_times(call, 1, call->now_ms); }
+static void run_httl(struct loom_call *call) { reply_times(call, 1000, call->now_ms); }
+static void run_hpttl(struct loom_call *call) { reply_times(call, 1, call->now_ms); }
 static void run_hexpiretime(struct loom_call *call)
 {
-    tell_times(call, 1000, (uint64_t)loom_clock_skew_ms(call));
+    reply_times(call, 1000, (uint64_t)loom_clock_skew_ms(call));
 }
 static void run_hpexpiretime(struct loom_call *call)
 {
-    tell_times(call, 1, (uint64_t)loom_clock_skew_ms(call));
+    reply_times(call, 1, (uint64_t)loom_clock_skew_ms(call));
 }
 
 #define FIELDS "FIELDS numfields field [field ...]"
@@ -297,35 +297,35 @@ static void run_hpexpiretime(struct loom_call *call)
 /* clang-format off */
 const struct loom_command hashes_expire_rows[] = {
     {"hexpire", run_hexpire, -6, LOOM_CMD_FAST, UPDATES, "7.4.0", "key seconds" CONDITIONS,
-     "Let fields of a hash expire after seconds.", LOOM_USES(LOOM_USE_WRITE)},
+     "Makes fields of a hash expire after a number of seconds.", LOOM_USES(LOOM_USE_WRITE)},
     {"hpexpire", run_hpexpire, -6, LOOM_CMD_FAST, UPDATES, "7.4.0", "key milliseconds" CONDITIONS,
-     "Let fields of a hash expire after milliseconds.", LOOM_USES(LOOM_USE_WRITE)},
+     "Makes fields of a hash expire after a number of milliseconds.", LOOM_USES(LOOM_USE_WRITE)},
     {"hexpireat", run_hexpireat, -6, LOOM_CMD_FAST | LOOM_CMD_AT_S, UPDATES, "7.4.0",
-     "key unix-seconds" CONDITIONS, "Let fields of a hash expire at a time in seconds.",
+     "key unix-seconds" CONDITIONS, "Makes fields of a hash expire at a Unix time in seconds.",
      LOOM_USES(LOOM_USE_WRITE)},
     {"hpexpireat", run_hpexpireat, -6, LOOM_CMD_FAST | LOOM_CMD_AT_MS, UPDATES, "7.4.0",
      "key unix-milliseconds" CONDITIONS,
-     "Let fields of a hash expire at a time in milliseconds.", LOOM_USES(LOOM_USE_WRITE)},
+     "Makes fields of a hash expire at a Unix time in milliseconds.", LOOM_USES(LOOM_USE_WRITE)},
     {"hpersist", run_hpersist, -5, LOOM_CMD_FAST, UPDATES, "7.4.0", "key " FIELDS,
-     "Let fields of a hash no longer expire.", LOOM_USES(LOOM_USE_WRITE)},
+     "Removes the expiry time from fields of a hash.", LOOM_USES(LOOM_USE_WRITE)},
     {"httl", run_httl, -5, LOOM_CMD_FAST, READS, "7.4.0", "key " FIELDS,
-     "The seconds that fields of a hash have left.", LOOM_ACL_DEFAULT},
+     "Returns the number of seconds until each given field of a hash expires.", LOOM_ACL_DEFAULT},
     {"hpttl", run_hpttl, -5, LOOM_CMD_FAST, READS, "7.4.0", "key " FIELDS,
-     "The milliseconds that fields of a hash have left.",
+     "Returns the number of milliseconds until each given field of a hash expires.",
      LOOM_ACL_DEFAULT},
     {"hexpiretime", run_hexpiretime, -5, LOOM_CMD_FAST, READS, "7.4.0", "key " FIELDS,
-     "When fields of a hash expire, in seconds.",
+     "Returns the Unix time in seconds at which each given field of a hash expires.",
      LOOM_ACL_DEFAULT},
     {"hpexpiretime", run_hpexpiretime, -5, LOOM_CMD_FAST, READS, "7.4.0", "key " FIELDS,
-     "When fields of a hash expire, in milliseconds.",
+     "Returns the Unix time in milliseconds at which each given field of a hash expires.",
      LOOM_ACL_DEFAULT},
     {"hgetex", run_hgetex, -5, LOOM_CMD_FAST | LOOM_CMD_AT_OPTION, UPDATES, "8.0.0",
      "key [" TIMES " | PERSIST] " FIELDS,
-     "The values of fields, whose times are changed.",
+     "Returns the values of hash fields, and can set or remove their expiry time.",
      LOOM_ACL_DEFAULT},
     {"hsetex", run_hsetex, -6, LOOM_CMD_FAST | LOOM_CMD_GROWS | LOOM_CMD_AT_OPTION, UPDATES,
      "8.0.0", "key [NX | XX] [FNX | FXX] [" TIMES " | KEEPTTL] FIELDS numfields field value "
-     "[field value ...]", "Set fields of a hash, and when they expire.",
+     "[field value ...]", "Writes fields of a hash together with their expiry time.",
      LOOM_USES(LOOM_USE_WRITE)},
     {0},
 };

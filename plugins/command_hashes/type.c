@@ -93,7 +93,7 @@ static void restore_items(struct restoring *s, enum rdb_container kind, bool wit
 static void restore_table(struct restoring *s, bool of_valkey)
 {
     struct rdb_reader *r = &s->reader;
-    uint64_t soonest_ms = of_valkey ? 0 : rdb_read_little(r, 8);
+    uint64_t earliest_ms = of_valkey ? 0 : rdb_read_little(r, 8);
 
     for (uint64_t n = rdb_read_length(r); n > 0 && r->rc == 0; n--) {
         uint64_t distance = of_valkey ? 0 : rdb_read_length(r);
@@ -101,8 +101,8 @@ static void restore_table(struct restoring *s, bool of_valkey)
 
         if (of_valkey) restore_field(s, name, value, rdb_read_little(r, 8));
         else if (distance == 0) restore_field(s, name, value, RDB_NO_TIME);
-        else if ((distance | soonest_ms) <= INT64_MAX)
-            restore_field(s, name, value, soonest_ms + distance - 1);
+        else if ((distance | earliest_ms) <= INT64_MAX)
+            restore_field(s, name, value, earliest_ms + distance - 1);
         else if (r->rc == 0) r->rc = LOOM_E_CORRUPT;
     }
 }

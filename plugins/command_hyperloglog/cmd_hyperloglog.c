@@ -4,14 +4,14 @@
 
 #include "plugins/command_hyperloglog/sketch.h"
 
-static int damaged(struct loom_call *call)
+static int reply_corrupt(struct loom_call *call)
 {
     return loom_reply_error(call, "INVALIDOBJ Corrupted HLL object detected");
 }
 
 /* get_sketch() stores the key's HyperLogLog in *ret, or sketch_empty if the key does not exist. It
  * replies with an error if the key holds any other value. */
-static int look_at(struct loom_call *call, uint32_t key, struct loom_span *ret)
+static int get_sketch(struct loom_call *call, uint32_t key, struct loom_span *ret)
 {
     struct loom_held held;
     int rc = loom_look(call, key, NULL, &held);
@@ -23,17 +23,17 @@ static int look_at(struct loom_call *call, uint32_t key, struct loom_span *ret)
 
 static void run_pfadd(struct loom_call *call)
 {
-    struct mark few[16], *marks = few;
+    struct mark few[16], *updates = few;
     size_t n = call->argc - 2;
     struct loom_span old;
     struct sketch sketch;
 
-    if (look_at(call, 0, &old) != 0) return;
-    if (n > sizeof few / sizeof *few && (marks = loom_scratch(call, n * sizeof *marks)) == NULL)
+    if (get_sketch(call, 0, &old) != 0) return;
+    if (n > sizeof few / sizeof *few && (updates = loom_scratch(call, n * sizeof *updates)) == NULL)
         return;
-    for (size_t i = 0; i < n; i++) marks[i] = sketch_mark_of(call->argv[2 + i]);
-    if (!sketch_add(old, marks, n, &sketch)) {
-        damaged(call);
+    for (size_t i = 0; i < n; i++) updates[i] = sketch_mark_of(call->argv[2 + i]);
+    if (!sketch_add(old, updates, n, &sketch)) {
+        reply_corrupt(call);
         return;
     }
     bool changed = sketch.bytes > 0 || old.at == sketch_empty.at;
@@ -51,8 +51,8 @@ static int merge_keys(struct loom_call *call, uint8_t registers[SKETCH_REGISTERS
 
     *ret_dense = false;
     for (uint32_t key = 0; key < call->n_keys; key++) {
-        if (look_at(call, key, &sketch) != 0) return LOOM_E_INVALID;
-        if (!sketch_merge(sketch, registers)) return damaged(call);
+        if (get_sketch(call, key, &sketch) != 0) return LOOM_E_INVALID;
+        if (!sketch_merge(sketch, registers)) return reply_corrupt(call);
         *ret_dense |= sketch_is_dense(sketch);
     }
     return 0;
@@ -69,9 +69,9 @@ static void run_pfcount(struct loom_call *call)
 
         if (merge_keys(call, registers, &dense) == 0)
             loom_reply_int(call, (int64_t)sketch_count_registers(registers));
-    } else if (look_at(call, 0, &sketch) == 0) {
+    } else if (get_sketch(call, 0, &sketch) == 0) {
         if (sketch_count(sketch, &count)) loom_reply_int(call, (int64_t)count);
-        else damaged(call);
+        else reply_corrupt(call);
     }
 }
 
@@ -90,22 +90,22 @@ static void run_pfmerge(struct loom_call *call)
 }
 
 /* clang-format off */
-static const struct loom_command rows[] = {
+static const struct loom_command definitions[] = {
     {"pfadd", run_pfadd, -2, LOOM_CMD_FAST | LOOM_CMD_GROWS, {LOOM_KEY(LOOM_KEY_UPDATE, 1)},
      "2.8.9", "key [element ...]",
-     "Add elements to a HyperLogLog; whether it has changed.",
+     "Adds elements to a HyperLogLog, and returns 1 if that changed it.",
      LOOM_USES(LOOM_USE_WRITE)},
     {"pfcount", run_pfcount, -2, 0, {LOOM_KEYS(LOOM_KEY_READ, 1, -1)}, "2.8.9", "key [key ...]",
-     "About how many different elements HyperLogLogs have seen together.", LOOM_ACL_DEFAULT},
+     "Estimates the number of distinct elements in the union of HyperLogLogs.", LOOM_ACL_DEFAULT},
     {"pfmerge", run_pfmerge, -2, LOOM_CMD_GROWS,
      {LOOM_KEY(LOOM_KEY_UPDATE, 1), LOOM_KEYS(LOOM_KEY_READ, 2, -1)}, "2.8.9",
-     "destkey [sourcekey ...]", "Add to a HyperLogLog what others have seen.",
+     "destkey [sourcekey ...]", "Merges the source HyperLogLogs into the destination HyperLogLog.",
      LOOM_USES_KEYS(LOOM_USE_READ_WRITE, LOOM_USE_READ)},
     {0},
 };
 /* clang-format on */
 
-static const struct loom_command *const tables[] = {rows, NULL};
+static const struct loom_command *const tables[] = {definitions, NULL};
 
 const struct loom_command_ops hyperloglog_commands = {
     .struct_size = sizeof hyperloglog_commands, LOOM_COMMANDS(tables), .group = "hyperloglog"};

@@ -8,8 +8,8 @@
 
 #define INDEX_BITS 14
 #define REST_BITS (64 - INDEX_BITS)
-#define SPARSE_MOST_BYTES 3000u /* This is Redis' default for hll-sparse-max-bytes. */
-#define SPARSE_MOST_VALUE 32u
+#define SPARSE_MAX_BYTES 3000u /* This is Redis' default for hll-sparse-max-bytes. */
+#define SPARSE_MAX_VALUE 32u
 
 enum { DENSE, SPARSE };
 
@@ -86,17 +86,18 @@ static void dense_set(char *sketch, uint32_t index, uint8_t value)
     memcpy(sketch + SKETCH_HEAD_BYTES + index / 4 * 3, &four, 3);
 }
 
-static void dense_add(struct loom_span sketch, const struct mark *marks, size_t n,
+static void dense_add(struct loom_span sketch, const struct mark *updates, size_t n,
                       struct sketch *ret)
 {
     ret->bytes = 0;
     for (size_t i = 0; i < n; i++) {
-        if (dense_get(ret->bytes ? ret->at : sketch.at, marks[i].index) >= marks[i].value) continue;
+        if (dense_get(ret->bytes ? ret->at : sketch.at, updates[i].index) >= updates[i].value)
+            continue;
         if (ret->bytes == 0) {
             memcpy(ret->at, sketch.at, ret->bytes = SKETCH_DENSE_BYTES);
             ret->at[SKETCH_HEAD_BYTES - 1] |= (char)0x80;
         }
-        dense_set(ret->at, marks[i].index, marks[i].value);
+        dense_set(ret->at, updates[i].index, updates[i].value);
     }
 }
 
@@ -124,7 +125,7 @@ static bool next_run(struct loom_span sketch, size_t *offset, struct run *run)
     return true;
 }
 
-static bool runs_were_sound(struct loom_span sketch, size_t offset, const struct run *last)
+static bool runs_were_valid(struct loom_span sketch, size_t offset, const struct run *last)
 {
     return offset == sketch.bytes && last->first == SKETCH_REGISTERS;
 }
@@ -141,8 +142,8 @@ static void flush_run(struct run_writer *w)
 {
     struct sketch *to = w->to;
 
-    if (w->value > SPARSE_MOST_VALUE) to->bytes = SPARSE_MOST_BYTES + 1;
-    while (w->n > 0 && to->bytes <= SPARSE_MOST_BYTES) {
+    if (w->value > SPARSE_MAX_VALUE) to->bytes = SPARSE_MAX_BYTES + 1;
+    while (w->n > 0 && to->bytes <= SPARSE_MAX_BYTES) {
         uint32_t n = w->value > 0 && w->n > 4 ? 4 : w->n;
 
         if (w->value > 0) to->at[to->bytes++] = (char)(128u | (w->value - 1u) << 2 | (n - 1));
@@ -162,14 +163,14 @@ static void put_run(struct run_writer *w, uint8_t value, uint32_t n)
 }
 
 /* compare_updates() sorts by register index, and within one register by descending value. */
-static int compare_marks(const void *a, const void *b)
+static int compare_updates(const void *a, const void *b)
 {
     const struct mark *x = a, *y = b;
 
     return x->index != y->index ? x->index - y->index : y->value - x->value;
 }
 
-static bool sparse_add(struct loom_span sketch, const struct mark *marks, size_t n,
+static bool sparse_add(struct loom_span sketch, const struct mark *updates, size_t n,
                        struct sketch *ret)
 {
     struct run_writer w = {.to = ret};
@@ -181,18 +182,18 @@ static bool sparse_add(struct loom_span sketch, const struct mark *marks, size_t
     while (next_run(sketch, &offset, &run)) {
         uint32_t done = run.first, end = run.first + run.n;
 
-        for (; i < n && marks[i].index < end; i++) {
-            if (marks[i].index < done || marks[i].value <= run.value) continue;
-            put_run(&w, run.value, marks[i].index - done);
-            put_run(&w, marks[i].value, 1);
-            done = marks[i].index + 1u;
+        for (; i < n && updates[i].index < end; i++) {
+            if (updates[i].index < done || updates[i].value <= run.value) continue;
+            put_run(&w, run.value, updates[i].index - done);
+            put_run(&w, updates[i].value, 1);
+            done = updates[i].index + 1u;
             changed = true;
         }
         put_run(&w, run.value, end - done);
     }
     flush_run(&w);
     if (!changed) ret->bytes = 0;
-    return runs_were_sound(sketch, offset, &run);
+    return runs_were_valid(sketch, offset, &run);
 }
 
 /* ---- both encodings ------------------------------------------------------------------------- */
@@ -211,7 +212,7 @@ bool sketch_merge(struct loom_span sketch, uint8_t registers[SKETCH_REGISTERS])
     while (next_run(sketch, &offset, &run))
         for (uint32_t i = run.first; run.value > 0 && i < run.first + run.n; i++)
             if (registers[i] < run.value) registers[i] = run.value;
-    return runs_were_sound(sketch, offset, &run);
+    return runs_were_valid(sketch, offset, &run);
 }
 
 void sketch_write(const uint8_t registers[SKETCH_REGISTERS], bool may_be_sparse, struct sketch *ret)
@@ -222,7 +223,7 @@ void sketch_write(const uint8_t registers[SKETCH_REGISTERS], bool may_be_sparse,
         begin_sketch(ret, SPARSE);
         for (uint32_t i = 0; i < SKETCH_REGISTERS; i++) put_run(&w, registers[i], 1);
         flush_run(&w);
-        if (ret->bytes <= SPARSE_MOST_BYTES) return;
+        if (ret->bytes <= SPARSE_MAX_BYTES) return;
     }
     memset(ret->at, 0, sizeof ret->at);
     begin_sketch(ret, DENSE);
@@ -230,20 +231,21 @@ void sketch_write(const uint8_t registers[SKETCH_REGISTERS], bool may_be_sparse,
     ret->bytes = SKETCH_DENSE_BYTES;
 }
 
-bool sketch_add(struct loom_span sketch, struct mark *marks, size_t n, struct sketch *ret)
+bool sketch_add(struct loom_span sketch, struct mark *updates, size_t n, struct sketch *ret)
 {
     if (sketch_is_dense(sketch)) {
-        dense_add(sketch, marks, n, ret);
+        dense_add(sketch, updates, n, ret);
         return true;
     }
-    qsort(marks, n, sizeof *marks, compare_marks);
-    if (!sparse_add(sketch, marks, n, ret)) return false;
-    if (ret->bytes <= SPARSE_MOST_BYTES) return true;
+    qsort(updates, n, sizeof *updates, compare_updates);
+    if (!sparse_add(sketch, updates, n, ret)) return false;
+    if (ret->bytes <= SPARSE_MAX_BYTES) return true;
 
     uint8_t registers[SKETCH_REGISTERS] = {0};
     sketch_merge(sketch, registers);
     for (size_t i = 0; i < n; i++)
-        if (registers[marks[i].index] < marks[i].value) registers[marks[i].index] = marks[i].value;
+        if (registers[updates[i].index] < updates[i].value)
+            registers[updates[i].index] = updates[i].value;
     sketch_write(registers, false, ret);
     return true;
 }
@@ -312,7 +314,7 @@ bool sketch_count(struct loom_span sketch, uint64_t *ret)
                 histogram[four & 63]++;
     } else {
         while (next_run(sketch, &offset, &run)) histogram[run.value] += run.n;
-        if (!runs_were_sound(sketch, offset, &run)) return false;
+        if (!runs_were_valid(sketch, offset, &run)) return false;
     }
     *ret = estimate(histogram);
     return true;

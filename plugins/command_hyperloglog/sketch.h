@@ -40,7 +40,7 @@ bool sketch_is_dense(struct loom_span sketch);
 
 /* sketch_add() applies n register updates to a sketch, and writes the result to *ret. It may
  * reorder the updates. ret->bytes is 0 if no register changes. */
-bool sketch_add(struct loom_span sketch, struct mark *marks, size_t n, struct sketch *ret);
+bool sketch_add(struct loom_span sketch, struct mark *updates, size_t n, struct sketch *ret);
 /* sketch_merge() raises each of the registers to at least its value in the sketch. */
 bool sketch_merge(struct loom_span sketch, uint8_t registers[SKETCH_REGISTERS]);
 /* sketch_write() encodes registers as a sketch. It uses the sparse encoding if may_be_sparse is

@@ -3,7 +3,7 @@
 #include "plugins/command_lists/lists.h"
 
 /* All clients that block on a list compete for its elements, so they share one wait queue. */
-#define LINE 1
+#define WAIT_QUEUE 1
 
 enum end { LEFT, RIGHT };
 
@@ -136,7 +136,7 @@ static void pop_first(struct loom_call *call, uint32_t first_key, enum end end, 
 
 static void pop_or_wait(struct loom_call *call, enum end end)
 {
-    struct loom_wait wait = {.line = LINE};
+    struct loom_wait wait = {.line = WAIT_QUEUE};
 
     if (argument_timeout(call, call->argc - 1, true, &wait.timeout_ms) == 0)
         pop_first(call, 1, end, 0, &wait);
@@ -147,7 +147,7 @@ static void run_brpop(struct loom_call *call) { pop_or_wait(call, RIGHT); }
 
 static void pop_many(struct loom_call *call, bool blocks)
 {
-    struct loom_wait wait = {.line = LINE};
+    struct loom_wait wait = {.line = WAIT_QUEUE};
     uint32_t count_at = blocks ? 2 : 1;
     int64_t count;
     bool right;
@@ -180,7 +180,7 @@ static void rotate(struct collection *list, struct cursor *at, enum end from, en
 static void move(struct loom_call *call, enum end from, enum end to, const struct loom_wait *wait)
 {
     struct collection source, destination;
-    struct cursor at, place;
+    struct cursor at, insert_at;
 
     if (list_open(&source, call, 0) != 0) return;
     if (list_length(&source) == 0) {
@@ -195,8 +195,8 @@ static void move(struct loom_call *call, enum end from, enum end to, const struc
         return;
     }
     if (list_open(&destination, call, 1) != 0) return;
-    seek_end(&destination, to, 0, &place);
-    if (cursor_insert(&place, &at.element) != 0 ||
+    seek_end(&destination, to, 0, &insert_at);
+    if (cursor_insert(&insert_at, &at.element) != 0 ||
         collection_commit_as(&destination, LOOM_EVENT_LIST, pushed[to]) != 0)
         return;
     if (cursor_remove(&at, 1) != 0 ||
@@ -206,7 +206,7 @@ static void move(struct loom_call *call, enum end from, enum end to, const struc
 
 static void move_or_wait(struct loom_call *call, enum end from, enum end to)
 {
-    struct loom_wait wait = {.line = LINE, .n_keys = 1};
+    struct loom_wait wait = {.line = WAIT_QUEUE, .n_keys = 1};
 
     if (argument_timeout(call, call->argc - 1, true, &wait.timeout_ms) == 0)
         move(call, from, to, &wait);
@@ -230,54 +230,54 @@ static void run_blmove(struct loom_call *call)
         move_or_wait(call, from, to);
 }
 
-#define TWO {LOOM_KEY(LOOM_KEY_UPDATE, 1), LOOM_KEY(LOOM_KEY_UPDATE, 2)}
+#define UPDATES_TWO {LOOM_KEY(LOOM_KEY_UPDATE, 1), LOOM_KEY(LOOM_KEY_UPDATE, 2)}
 #define PUSHES (LOOM_CMD_FAST | LOOM_CMD_GROWS)
 
 /* clang-format off */
 const struct loom_command list_end_rows[] = {
     {"lpush", run_lpush, -3, PUSHES, UPDATES, "1.0.0", "key element [element ...]",
-     "Add elements at the head of a list.", LOOM_USES(LOOM_USE_WRITE)},
+     "Adds elements at the head of a list.", LOOM_USES(LOOM_USE_WRITE)},
     {"rpush", run_rpush, -3, PUSHES, UPDATES, "1.0.0", "key element [element ...]",
-     "Add elements at the tail of a list.", LOOM_USES(LOOM_USE_WRITE)},
+     "Adds elements at the tail of a list.", LOOM_USES(LOOM_USE_WRITE)},
     {"lpushx", run_lpushx, -3, PUSHES, UPDATES, "2.2.0", "key element [element ...]",
-     "Add elements at the head of a list that exists.",
+     "Adds elements at the head of a list, but only if the list exists.",
      LOOM_USES(LOOM_USE_WRITE)},
     {"rpushx", run_rpushx, -3, PUSHES, UPDATES, "2.2.0", "key element [element ...]",
-     "Add elements at the tail of a list that exists.",
+     "Adds elements at the tail of a list, but only if the list exists.",
      LOOM_USES(LOOM_USE_WRITE)},
     {"lpop", run_lpop, -2, LOOM_CMD_FAST, UPDATES, "1.0.0", "key [count]",
-     "Take elements from the head of a list.", LOOM_ACL_DEFAULT},
+     "Removes and returns elements from the head of a list.", LOOM_ACL_DEFAULT},
     {"rpop", run_rpop, -2, LOOM_CMD_FAST, UPDATES, "1.0.0", "key [count]",
-     "Take elements from the tail of a list.", LOOM_ACL_DEFAULT},
+     "Removes and returns elements from the tail of a list.", LOOM_ACL_DEFAULT},
     {"blpop", run_blpop, -3, LOOM_CMD_BLOCKS, {LOOM_KEYS(LOOM_KEY_UPDATE, 1, -2)}, "2.0.0",
      "key [key ...] timeout",
-     "Take the head of the first list that has one, or wait.",
+     "Pops the head of the first non-empty list, blocking while all lists are empty.",
      LOOM_ACL_DEFAULT},
     {"brpop", run_brpop, -3, LOOM_CMD_BLOCKS, {LOOM_KEYS(LOOM_KEY_UPDATE, 1, -2)}, "2.0.0",
      "key [key ...] timeout",
-     "Take the tail of the first list that has one, or wait.",
+     "Pops the tail of the first non-empty list, blocking while all lists are empty.",
      LOOM_ACL_DEFAULT},
     {"lmpop", run_lmpop, -4, 0, {LOOM_KEYS_COUNTED(LOOM_KEY_UPDATE, 1)}, "7.0.0",
      "numkeys key [key ...] LEFT|RIGHT [COUNT count]",
-     "Take elements from the first list that has any.", LOOM_ACL_DEFAULT},
+     "Removes and returns elements from one end of the first non-empty list.", LOOM_ACL_DEFAULT},
     {"blmpop", run_blmpop, -5, LOOM_CMD_BLOCKS, {LOOM_KEYS_COUNTED(LOOM_KEY_UPDATE, 2)}, "7.0.0",
      "timeout numkeys key [key ...] LEFT|RIGHT [COUNT count]",
-     "Take elements from the first list that has any, or wait.",
+     "Pops elements from the first non-empty list, blocking while all lists are empty.",
      LOOM_ACL_DEFAULT},
-    {"rpoplpush", run_rpoplpush, 3, LOOM_CMD_GROWS, TWO, "1.2.0", "source destination",
-     "Move the tail of a list to the head of another.",
+    {"rpoplpush", run_rpoplpush, 3, LOOM_CMD_GROWS, UPDATES_TWO, "1.2.0", "source destination",
+     "Moves the last element of a list to the head of another list.",
      LOOM_USES_KEYS(LOOM_USE_READ_WRITE, LOOM_USE_WRITE)},
-    {"brpoplpush", run_brpoplpush, 4, LOOM_CMD_GROWS | LOOM_CMD_BLOCKS, TWO, "2.2.0",
+    {"brpoplpush", run_brpoplpush, 4, LOOM_CMD_GROWS | LOOM_CMD_BLOCKS, UPDATES_TWO, "2.2.0",
      "source destination timeout",
-     "Move the tail of a list to the head of another, or wait.",
+     "Works like RPOPLPUSH, but blocks while the source list is empty.",
      LOOM_USES_KEYS(LOOM_USE_READ_WRITE, LOOM_USE_WRITE)},
-    {"lmove", run_lmove, 5, LOOM_CMD_GROWS, TWO, "6.2.0",
+    {"lmove", run_lmove, 5, LOOM_CMD_GROWS, UPDATES_TWO, "6.2.0",
      "source destination LEFT|RIGHT LEFT|RIGHT",
-     "Move an element from an end of a list to an end of another.",
+     "Moves an element from either end of a list to either end of another list.",
      LOOM_USES_KEYS(LOOM_USE_READ_WRITE, LOOM_USE_WRITE)},
-    {"blmove", run_blmove, 6, LOOM_CMD_GROWS | LOOM_CMD_BLOCKS, TWO, "6.2.0",
+    {"blmove", run_blmove, 6, LOOM_CMD_GROWS | LOOM_CMD_BLOCKS, UPDATES_TWO, "6.2.0",
      "source destination LEFT|RIGHT LEFT|RIGHT timeout",
-     "Move an element from an end of a list to an end of another, or wait.",
+     "Moves an element between the ends of two lists, blocking while the source is empty.",
      LOOM_USES_KEYS(LOOM_USE_READ_WRITE, LOOM_USE_WRITE)},
     {0},
 };

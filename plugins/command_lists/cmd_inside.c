@@ -203,38 +203,38 @@ static void run_lpos(struct loom_call *call)
     int64_t skip = (backwards ? -lpos.rank : lpos.rank) - 1, found = 0;
     int64_t wanted = !array ? 1 : lpos.count ? lpos.count : INT64_MAX;
     int64_t left = lpos.most_compared ? lpos.most_compared : INT64_MAX;
-    size_t place = array ? loom_reply_later(call) : 0;
+    size_t deferred = array ? loom_reply_later(call) : 0;
     seek_index(&list, backwards ? -1 : 0, &at);
     for (; at.valid && left > 0 && found < wanted; left--, advance(&at, backwards)) {
         if (!span_equal(at.element.value, call->argv[2]) || skip-- > 0) continue;
         loom_reply_int(call, (int64_t)at.rank);
         found++;
     }
-    if (array) loom_reply_end(call, place, LOOM_ARRAY, (uint64_t)found);
+    if (array) loom_reply_end(call, deferred, LOOM_ARRAY, (uint64_t)found);
     else if (found == 0) loom_reply_null(call);
 }
 
 /* clang-format off */
 const struct loom_command list_inside_rows[] = {
-    {"llen", run_llen, 2, LOOM_CMD_FAST, READS, "1.0.0", "key", "The length of a list.",
+    {"llen", run_llen, 2, LOOM_CMD_FAST, READS, "1.0.0", "key", "Counts the elements of a list.",
      LOOM_USES(LOOM_USE_METADATA)},
     {"lindex", run_lindex, 3, 0, READS, "1.0.0", "key index",
-     "The element of a list at an index.", LOOM_ACL_DEFAULT},
+     "Returns the element at an index of a list.", LOOM_ACL_DEFAULT},
     {"lrange", run_lrange, 4, 0, READS, "1.0.0", "key start stop",
-     "The elements of a list between two indexes.", LOOM_ACL_DEFAULT},
+     "Returns the elements of a list between two indexes, inclusive.", LOOM_ACL_DEFAULT},
     {"lpos", run_lpos, -3, 0, READS, "6.0.6",
      "key element [RANK rank] [COUNT num-matches] [MAXLEN len]",
-     "The indexes at which a list has an element.", LOOM_ACL_DEFAULT},
+     "Returns the indexes at which an element occurs in a list.", LOOM_ACL_DEFAULT},
     {"lset", run_lset, 4, LOOM_CMD_GROWS, UPDATES, "1.0.0", "key index element",
-     "Replace the element of a list at an index.", LOOM_USES(LOOM_USE_WRITE)},
+     "Replaces the element at an index of a list.", LOOM_USES(LOOM_USE_WRITE)},
     {"linsert", run_linsert, 5, LOOM_CMD_GROWS, UPDATES, "2.2.0", "key BEFORE|AFTER pivot element",
-     "Add an element to a list, next to another.",
+     "Inserts an element next to the first occurrence of a pivot element in a list.",
      LOOM_USES(LOOM_USE_WRITE)},
     {"ltrim", run_ltrim, 4, 0, UPDATES, "1.0.0", "key start stop",
-     "Keep only the elements of a list between two indexes.",
+     "Keeps only the elements of a list between two indexes, inclusive.",
      LOOM_USES(LOOM_USE_WRITE)},
     {"lrem", run_lrem, 4, 0, UPDATES, "1.0.0", "key count element",
-     "Remove the elements of a list that equal one.", LOOM_USES(LOOM_USE_WRITE)},
+     "Removes occurrences of an element from a list.", LOOM_USES(LOOM_USE_WRITE)},
     {0},
 };
 /* clang-format on */

@@ -23,13 +23,13 @@ static void convert_push(lua_State *lua, struct loom_span text, const char *wrap
     if (wrapper != NULL) convert_wrap(lua, wrapper);
 }
 
-static void convert_from_many(lua_State *lua, struct loom_span *said, enum loom_reply kind, int n)
+static void convert_from_many(lua_State *lua, struct loom_span *reply, enum loom_reply kind, int n)
 {
     luaL_checkstack(lua, 8, "a reply is nested too deeply");
     lua_createtable(lua, kind == LOOM_ARRAY ? n : 0, 0);
     for (int i = 1; i <= n; i++) {
-        convert_from_reply(lua, said);
-        if (kind == LOOM_MAP) convert_from_reply(lua, said);
+        convert_from_reply(lua, reply);
+        if (kind == LOOM_MAP) convert_from_reply(lua, reply);
         if (kind == LOOM_SET) lua_pushboolean(lua, true);
         if (kind == LOOM_ARRAY) lua_rawseti(lua, -2, i);
         else lua_rawset(lua, -3);
@@ -45,11 +45,11 @@ static void convert_from_verbatim(lua_State *lua, struct loom_span text)
     convert_wrap(lua, "verbatim_string");
 }
 
-void convert_from_reply(lua_State *lua, struct loom_span *said)
+void convert_from_reply(lua_State *lua, struct loom_span *reply)
 {
     struct loom_element e;
 
-    engine_of(lua)->run.script->take(said, &e);
+    engine_of(lua)->run.script->take(reply, &e);
     switch (e.kind) {
     case LOOM_INT: lua_pushnumber(lua, (double)e.n); break;
     case LOOM_BULK: convert_push(lua, e.text, NULL); break;
@@ -66,7 +66,7 @@ void convert_from_reply(lua_State *lua, struct loom_span *said)
         lua_pushnumber(lua, strtod(e.text.at, NULL)); /* The CR after the text ends the number. */
         convert_wrap(lua, "double");
         break;
-    default: convert_from_many(lua, said, e.kind, (int)e.n);
+    default: convert_from_many(lua, reply, e.kind, (int)e.n);
     }
 }
 

@@ -66,47 +66,47 @@ bool dispatch_would_allow(lua_State *lua)
 
 /* dispatch_push_refusal() pushes the error for a refused command, with Redis' text. An ACL denial
  * of a SORT pattern gets no "ACL failure" prefix, because in Redis SORT itself reports it. */
-static void dispatch_push_refusal(lua_State *lua, const char *why, bool is_denied)
+static void dispatch_push_refusal(lua_State *lua, const char *reason, bool is_denied)
 {
     if (is_denied)
-        why = lua_pushfstring(lua, "%s%s",
-                              strstr(why, " of SORT ") ? "" : "ACL failure in script: ", why);
-    lua_pushfstring(lua, "ERR %s", why);
+        reason = lua_pushfstring(
+            lua, "%s%s", strstr(reason, " of SORT ") ? "" : "ACL failure in script: ", reason);
+    lua_pushfstring(lua, "ERR %s", reason);
     convert_wrap(lua, "err");
 }
 
 /* dispatch_charge_for_keys() allocates an unused block of Lua memory for a KEYS reply. The host now
  * sorts that reply, but the sort used to take this much of the Lua heap. Scripts can observe heap
  * addresses, so the allocation must stay for WAL replay to give the same results. */
-static void dispatch_pay_for_keys(lua_State *lua, struct loom_span said)
+static void dispatch_charge_for_keys(lua_State *lua, struct loom_span reply)
 {
     struct loom_element array;
 
-    engine_of(lua)->run.script->take(&said, &array);
-    lua_newuserdata(lua, (size_t)array.n * sizeof said);
+    engine_of(lua)->run.script->take(&reply, &array);
+    lua_newuserdata(lua, (size_t)array.n * sizeof reply);
 }
 
 bool dispatch_command(lua_State *lua)
 {
     struct engine *e = engine_of(lua);
-    struct loom_span said;
+    struct loom_span reply;
     uint32_t argc;
     const char *error = dispatch_parse(lua, e, &argc);
     /* Call run() even if parsing failed, so that a failed call costs the same number of steps as
      * any other. */
-    int rc = e->run.script->run(e->run.script, argc, e->argv, e->run.resp3, &said);
+    int rc = e->run.script->run(e->run.script, argc, e->argv, e->run.resp3, &reply);
 
     if (rc == LOOM_E_CANCELLED) engine_abort(e, ENGINE_CANCELLED);
     if (rc != 0) {
-        dispatch_push_refusal(lua, error != NULL ? error : said.at, rc == LOOM_E_DENIED);
+        dispatch_push_refusal(lua, error != NULL ? error : reply.at, rc == LOOM_E_DENIED);
         return false;
     }
-    const bool good = *said.at != LOOM_SIMPLE_ERROR,
+    const bool good = *reply.at != LOOM_SIMPLE_ERROR,
                is_keys = argc == 2 && span_is(e->argv[0], "keys");
 
     lua_settop(lua, 0);
-    if (good && is_keys) dispatch_pay_for_keys(lua, said);
-    convert_from_reply(lua, &said);
+    if (good && is_keys) dispatch_charge_for_keys(lua, reply);
+    convert_from_reply(lua, &reply);
     if (good && is_keys) lua_replace(lua, -2);
     return good;
 }

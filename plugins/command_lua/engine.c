@@ -37,9 +37,9 @@ static uint64_t all_image_bytes;
 
 /* ---- limits ---------------------------------------------------------------------------------- */
 
-void engine_abort(struct engine *e, enum engine_end why)
+void engine_abort(struct engine *e, enum engine_end reason)
 {
-    e->run.end = why;
+    e->run.end = reason;
     longjmp(e->exit, 1);
 }
 
@@ -81,7 +81,7 @@ struct engine *engine_text_begin(lua_State *lua)
 
 static void engine_text_free(struct engine *e)
 {
-    if (e->text.at != NULL) e->memory->free(e->memory, e->text.at, e->text.room);
+    if (e->text.at != NULL) e->memory->free(e->memory, e->text.at, e->text.capacity);
     e->text = (struct text){0};
 }
 
@@ -90,14 +90,14 @@ char *engine_text_extend(struct engine *e, size_t bytes)
     const size_t used = e->text.bytes;
 
     if (bytes > HEAP_BYTES - used) engine_abort(e, ENGINE_OUT_OF_HEAP);
-    if (used + bytes >= e->text.room) {
-        size_t room = used + bytes + used / 2 + 1024;
-        char *at = e->memory->alloc(e->memory, room);
+    if (used + bytes >= e->text.capacity) {
+        size_t capacity = used + bytes + used / 2 + 1024;
+        char *at = e->memory->alloc(e->memory, capacity);
 
         if (at == NULL) engine_abort(e, ENGINE_NOMEM);
         if (used > 0) memcpy(at, e->text.at, used);
         engine_text_free(e);
-        e->text = (struct text){at, used, room};
+        e->text = (struct text){at, used, capacity};
     }
     e->text.bytes += bytes;
     return e->text.at + used;
@@ -125,10 +125,10 @@ static struct image *image_take(const struct engine *e, struct loom_span code)
         e->memory->alloc(e->memory, sizeof *image + LINE_BYTES + heap.bytes + code.bytes);
 
     if (image == NULL) return NULL;
-    char *behind = (char *)(image + 1);
+    char *after_header = (char *)(image + 1);
 
-    *image =
-        (struct image){e->n_runs, code.bytes, heap.bytes, behind + -(uintptr_t)behind % LINE_BYTES};
+    *image = (struct image){e->n_runs, code.bytes, heap.bytes,
+                            after_header + -(uintptr_t)after_header % LINE_BYTES};
     memcpy(image->bytes, heap.at, heap.bytes);
     memcpy(image->bytes + heap.bytes, code.at, code.bytes);
     return image;
@@ -333,8 +333,8 @@ static bool engine_guard(struct engine *e)
     if (run->end == ENGINE_NOMEM) loom_reply_nomem(run->call);
     else if (run->end == ENGINE_OUT_OF_HEAP)
         loom_reply_error(run->call,
-                         "ERR script was ended at %u MiB of memory; what it had written until then "
-                         "stays",
+                         "ERR script aborted: it exceeded the memory limit of %u MiB. Its earlier "
+                         "writes are not rolled back",
                          HEAP_BYTES >> 20);
     else if (run->is_loading && run->script->steps_left < 0)
         loom_reply_error(run->call, "ERR Error registering functions: ERR FUNCTION LOAD timeout");
@@ -380,7 +380,7 @@ static struct engine *engine_acquire(struct loom_heap *memory)
 static void engine_release(struct engine *e)
 {
     heap_trim(e->heap);
-    if (e->text.room > TEXT_KEPT_BYTES) engine_text_free(e);
+    if (e->text.capacity > TEXT_KEPT_BYTES) engine_text_free(e);
     pthread_mutex_lock(&idle_lock);
     e->thread = pthread_self();
     e->next = idle;

@@ -70,7 +70,7 @@ struct engine {
     uint64_t n_runs;
     struct text {
         char *at;
-        size_t bytes, room;
+        size_t bytes, capacity;
     } text; /* Buffer in which C code builds a string. */
     struct image *base, *images[ENGINE_IMAGES];
     uint64_t hashes[ENGINE_IMAGES]; /* Hash of the script of each image. */
@@ -90,7 +90,7 @@ static inline struct engine *engine_of(lua_State *lua)
 }
 /* engine_abort() ends the run immediately with a longjmp(). engine_charge() adds to the script's
  * step count, and aborts the run if the host cancels the script. */
-_Noreturn void engine_abort(struct engine *e, enum engine_end why);
+_Noreturn void engine_abort(struct engine *e, enum engine_end reason);
 static inline void engine_charge(struct engine *e, uint64_t n_steps)
 {
     if (__builtin_expect(loom_spend(e->run.script, n_steps) != 0, 0))

@@ -6,7 +6,7 @@
 
 #include "plugins/command_lua/library.h"
 
-#define WHO "server.register_function"
+#define REGISTER_NAME "server.register_function"
 #define REGISTER_STEPS 200
 #define NAME_LETTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_"
 #define BAD_NAME                                                                                   \
@@ -46,19 +46,24 @@ static void functions_spread(lua_State *lua)
     static const struct {
         const char *name, *complaint;
         int type;
-    } places[AT_NAMED] = {
-        [AT_NAME] = {"function_name", "function_name argument given to " WHO " must be a string",
+    } slots[AT_NAMED] = {
+        [AT_NAME] = {"function_name",
+                     "function_name argument given to " REGISTER_NAME " must be a string",
                      LUA_TSTRING},
-        [AT_CALLBACK] = {"callback", "callback argument given to " WHO " must be a function",
+        [AT_CALLBACK] = {"callback",
+                         "callback argument given to " REGISTER_NAME " must be a function",
                          LUA_TFUNCTION},
-        [AT_DESCRIPTION] = {"description", "description argument given to " WHO " must be a string",
+        [AT_DESCRIPTION] = {"description",
+                            "description argument given to " REGISTER_NAME " must be a string",
                             LUA_TSTRING},
         [AT_FLAGS] = {"flags",
-                      "flags argument to " WHO " must be a table representing function flags",
+                      "flags argument to " REGISTER_NAME
+                      " must be a table representing function flags",
                       LUA_TTABLE}};
 
     if (!lua_istable(lua, 1))
-        api_raise(lua, "calling " WHO " with a single argument is only applicable to Lua table "
+        api_raise(lua, "calling " REGISTER_NAME
+                       " with a single argument is only applicable to Lua table "
                        "(representing named arguments).");
     lua_settop(lua, AT_NAMED);
     lua_pushvalue(lua, 1);
@@ -68,16 +73,17 @@ static void functions_spread(lua_State *lua)
     for (lua_pushnil(lua); lua_next(lua, AT_NAMED);) {
         int at = AT_NAME;
 
-        if (lua_type(lua, -2) != LUA_TSTRING) api_raise(lua, "unknown argument given to " WHO);
-        while (at < AT_NAMED && !span_is(library_string(lua, -2), places[at].name)) at++;
-        if (at == AT_NAMED) api_raise(lua, "unknown argument given to " WHO);
-        else if (places[at].type == LUA_TSTRING ? !lua_isstring(lua, -1)
-                                                : lua_type(lua, -1) != places[at].type)
-            api_raise(lua, places[at].complaint);
+        if (lua_type(lua, -2) != LUA_TSTRING)
+            api_raise(lua, "unknown argument given to " REGISTER_NAME);
+        while (at < AT_NAMED && !span_is(library_string(lua, -2), slots[at].name)) at++;
+        if (at == AT_NAMED) api_raise(lua, "unknown argument given to " REGISTER_NAME);
+        else if (slots[at].type == LUA_TSTRING ? !lua_isstring(lua, -1)
+                                               : lua_type(lua, -1) != slots[at].type)
+            api_raise(lua, slots[at].complaint);
         lua_replace(lua, at);
     }
-    if (lua_isnil(lua, AT_NAME)) api_raise(lua, WHO " must get a function name argument");
-    if (lua_isnil(lua, AT_CALLBACK)) api_raise(lua, WHO " must get a callback argument");
+    if (lua_isnil(lua, AT_NAME)) api_raise(lua, REGISTER_NAME " must get a function name argument");
+    if (lua_isnil(lua, AT_CALLBACK)) api_raise(lua, REGISTER_NAME " must get a callback argument");
 }
 
 static void functions_append(lua_State *lua, int table)
@@ -93,13 +99,13 @@ static int functions_register(lua_State *lua)
     char lower[LOOM_FUNCTION_NAME_BYTES];
 
     if (!engine_of(lua)->run.is_loading)
-        return api_raise(lua, WHO " can only be called on FUNCTION LOAD command");
-    if (n < 1 || n > 2) return api_raise(lua, "wrong number of arguments to " WHO);
+        return api_raise(lua, REGISTER_NAME " can only be called on FUNCTION LOAD command");
+    if (n < 1 || n > 2) return api_raise(lua, "wrong number of arguments to " REGISTER_NAME);
     if (n == 1) functions_spread(lua);
     if (!lua_isstring(lua, AT_NAME))
-        return api_raise(lua, "first argument to " WHO " must be a string");
+        return api_raise(lua, "first argument to " REGISTER_NAME " must be a string");
     if (!lua_isfunction(lua, AT_CALLBACK))
-        return api_raise(lua, "second argument to " WHO " must be a function");
+        return api_raise(lua, "second argument to " REGISTER_NAME " must be a function");
     lua_settop(lua, AT_FLAGS);
     const struct loom_span name = library_string(lua, AT_NAME);
     bool is_described = !lua_isnil(lua, AT_DESCRIPTION);

@@ -30,9 +30,9 @@ static void json_add(lua_State *lua, const char *text)
     engine_text_add(engine_of(lua), text, strlen(text));
 }
 
-static void json_refuse(lua_State *lua, int at, const char *why)
+static void json_refuse(lua_State *lua, int at, const char *reason)
 {
-    luaL_error(lua, "Cannot serialise %s: %s", luaL_typename(lua, at), why);
+    luaL_error(lua, "Cannot serialise %s: %s", luaL_typename(lua, at), reason);
 }
 
 static void json_add_string(lua_State *lua, int at)

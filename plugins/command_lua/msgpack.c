@@ -30,9 +30,9 @@ enum {
 
 /* msgpack_add() appends a type byte, followed by the low `bytes` bytes of value in big-endian
  * order. */
-static void msgpack_add(lua_State *lua, unsigned mark, uint64_t value, unsigned bytes)
+static void msgpack_add(lua_State *lua, unsigned type_byte, uint64_t value, unsigned bytes)
 {
-    uint8_t at[9] = {(uint8_t)mark};
+    uint8_t at[9] = {(uint8_t)type_byte};
 
     for (unsigned i = bytes; i > 0; i--, value >>= 8) at[i] = (uint8_t)value;
     engine_text_add(engine_of(lua), at, 1 + bytes);
@@ -173,41 +173,42 @@ static void msgpack_read_table(lua_State *lua, struct loom_span *in, int depth, 
 
 /* msgpack_read_scalar() reads a number with a type byte from FLOAT_32 up to the 64-bit signed
  * integer. */
-static double msgpack_read_scalar(lua_State *lua, struct loom_span *in, unsigned mark)
+static double msgpack_read_scalar(lua_State *lua, struct loom_span *in, unsigned type_byte)
 {
-    unsigned bytes = 1u << (mark & 3), unused = 64 - 8 * bytes;
+    unsigned bytes = 1u << (type_byte & 3), unused = 64 - 8 * bytes;
     uint64_t bits = msgpack_read_number(lua, in, bytes);
     double wide;
     float narrow;
 
-    if (mark >= SIGNED_8) return (double)((int64_t)(bits << unused) >> unused);
-    if (mark >= UNSIGNED_8) return (double)bits;
+    if (type_byte >= SIGNED_8) return (double)((int64_t)(bits << unused) >> unused);
+    if (type_byte >= UNSIGNED_8) return (double)bits;
     memcpy(&wide, &bits, sizeof wide);
     memcpy(&narrow, &(uint32_t){(uint32_t)bits}, sizeof narrow);
-    return mark == FLOAT_64 ? wide : (double)narrow;
+    return type_byte == FLOAT_64 ? wide : (double)narrow;
 }
 
 static void msgpack_read_value(lua_State *lua, struct loom_span *in, int depth)
 {
-    unsigned mark = (unsigned)msgpack_read_number(lua, in, 1);
+    unsigned type_byte = (unsigned)msgpack_read_number(lua, in, 1);
 
     engine_charge(engine_of(lua), VALUE_STEPS);
     luaL_checkstack(lua, 4,
                     "too many return values at once; use unpack_one or unpack_limit instead.");
-    if (mark < FIX_MAP || mark >= FIX_NEGATIVE) lua_pushinteger(lua, (int8_t)mark);
-    else if (mark < FIX_STRING) msgpack_read_table(lua, in, depth, mark < FIX_ARRAY, mark & 15);
-    else if (mark < NIL) msgpack_read_string(lua, in, mark & 31);
-    else if (mark == NIL) lua_pushnil(lua);
-    else if (mark == NO || mark == YES) lua_pushboolean(lua, mark == YES);
-    else if (mark >= BINARY_8 && mark < BINARY_8 + 3)
-        msgpack_read_string(lua, in, msgpack_read_number(lua, in, 1u << (mark - BINARY_8)));
-    else if (mark >= FLOAT_32 && mark < SIGNED_8 + 4)
-        lua_pushnumber(lua, msgpack_read_scalar(lua, in, mark));
-    else if (mark >= ARRAY_16)
-        msgpack_read_table(lua, in, depth, mark >= MAP_16,
-                           msgpack_read_number(lua, in, mark & 1 ? 4 : 2));
-    else if (mark >= STRING_8)
-        msgpack_read_string(lua, in, msgpack_read_number(lua, in, 1u << (mark - STRING_8)));
+    if (type_byte < FIX_MAP || type_byte >= FIX_NEGATIVE) lua_pushinteger(lua, (int8_t)type_byte);
+    else if (type_byte < FIX_STRING)
+        msgpack_read_table(lua, in, depth, type_byte < FIX_ARRAY, type_byte & 15);
+    else if (type_byte < NIL) msgpack_read_string(lua, in, type_byte & 31);
+    else if (type_byte == NIL) lua_pushnil(lua);
+    else if (type_byte == NO || type_byte == YES) lua_pushboolean(lua, type_byte == YES);
+    else if (type_byte >= BINARY_8 && type_byte < BINARY_8 + 3)
+        msgpack_read_string(lua, in, msgpack_read_number(lua, in, 1u << (type_byte - BINARY_8)));
+    else if (type_byte >= FLOAT_32 && type_byte < SIGNED_8 + 4)
+        lua_pushnumber(lua, msgpack_read_scalar(lua, in, type_byte));
+    else if (type_byte >= ARRAY_16)
+        msgpack_read_table(lua, in, depth, type_byte >= MAP_16,
+                           msgpack_read_number(lua, in, type_byte & 1 ? 4 : 2));
+    else if (type_byte >= STRING_8)
+        msgpack_read_string(lua, in, msgpack_read_number(lua, in, 1u << (type_byte - STRING_8)));
     else luaL_error(lua, "Bad data format in input.");
 }
 

@@ -36,11 +36,11 @@ static struct packing packing_begin(lua_State *lua)
     return (struct packing){.lua = lua, .format = format.at, .alignment = 1};
 }
 
-static size_t packing_number(struct packing *p, size_t preset)
+static size_t packing_number(struct packing *p, size_t default_value)
 {
     size_t n = 0;
 
-    if (!isdigit((unsigned char)*p->format)) return preset;
+    if (!isdigit((unsigned char)*p->format)) return default_value;
     while (isdigit((unsigned char)*p->format)) {
         n = n * 10 + (size_t)(*p->format++ - '0');
         if (n > HEAP_BYTES) luaL_error(p->lua, "integral size overflow");

@@ -121,11 +121,11 @@ static int sandbox_unpack(lua_State *lua)
  * work that is not counted in steps. */
 static int sandbox_collect(lua_State *lua)
 {
-    const char *what = luaL_optstring(lua, 1, "collect");
+    const char *option = luaL_optstring(lua, 1, "collect");
     size_t bytes = heap_contents(engine_of(lua)->heap).bytes;
 
-    if (strncmp(what, "set", 3) != 0)
-        return sandbox_original(lua, strcmp(what, "count") == 0 ? 0 : (int64_t)bytes / 8);
+    if (strncmp(option, "set", 3) != 0)
+        return sandbox_original(lua, strcmp(option, "count") == 0 ? 0 : (int64_t)bytes / 8);
     lua_pushinteger(lua, 200);
     return 1;
 }

@@ -17,7 +17,7 @@ struct algebra {
 
 /* load_sources() looks up the source keys, starting at first_key. Every source must be a set or
  * missing, even if an earlier source already determines the result. */
-static int look_at_sources(struct algebra *a, uint32_t first_key)
+static int load_sources(struct algebra *a, uint32_t first_key)
 {
     a->n_sources = a->call->n_keys - first_key;
     a->sources = loom_scratch(a->call, a->n_sources * sizeof *a->sources);
@@ -76,7 +76,7 @@ static int walk_source(struct algebra *a, uint32_t source, enum operation operat
 
 static int compute(struct algebra *a, uint32_t first_key, enum operation operation)
 {
-    int rc = look_at_sources(a, first_key);
+    int rc = load_sources(a, first_key);
 
     if (rc == 0 && operation == INTERSECTION) put_smallest_first(a);
     for (uint32_t i = 0; rc == 0 && i < (operation == UNION ? a->n_sources : 1); i++)
@@ -87,14 +87,14 @@ static int compute(struct algebra *a, uint32_t first_key, enum operation operati
 static void run_sinter(struct loom_call *call)
 {
     struct algebra a = {.call = call, .answer = true};
-    size_t place = loom_reply_later(call);
+    size_t deferred = loom_reply_later(call);
 
-    if (compute(&a, 0, INTERSECTION) == 0) loom_reply_end(call, place, LOOM_SET, a.count);
+    if (compute(&a, 0, INTERSECTION) == 0) loom_reply_end(call, deferred, LOOM_SET, a.count);
 }
 
 /* reply_result() builds the result in a temporary set before replying, so that a result of integers
  * is returned in sorted order. */
-static void answer_result(struct loom_call *call, enum operation operation)
+static void reply_result(struct loom_call *call, enum operation operation)
 {
     struct collection result;
     struct algebra a = {.call = call, .result = &result};
@@ -103,8 +103,8 @@ static void answer_result(struct loom_call *call, enum operation operation)
     if (compute(&a, 0, operation) == 0) set_reply(&result, true);
 }
 
-static void run_sunion(struct loom_call *call) { answer_result(call, UNION); }
-static void run_sdiff(struct loom_call *call) { answer_result(call, DIFFERENCE); }
+static void run_sunion(struct loom_call *call) { reply_result(call, UNION); }
+static void run_sdiff(struct loom_call *call) { reply_result(call, DIFFERENCE); }
 
 static void store_result(struct loom_call *call, enum operation operation)
 {
@@ -152,23 +152,23 @@ static void run_sintercard(struct loom_call *call)
 /* clang-format off */
 const struct loom_command set_algebra_rows[] = {
     {"sinter", run_sinter, -2, 0, READ, "1.0.0", "key [key ...]",
-     "The members that all of these sets have.", LOOM_ACL_DEFAULT},
+     "Returns the members that are in all of the given sets.", LOOM_ACL_DEFAULT},
     {"sunion", run_sunion, -2, 0, READ, "1.0.0", "key [key ...]",
-     "The members that any of these sets has.", LOOM_ACL_DEFAULT},
+     "Returns the members that are in at least one of the given sets.", LOOM_ACL_DEFAULT},
     {"sdiff", run_sdiff, -2, 0, READ, "1.0.0", "key [key ...]",
-     "The members that only the first of these sets has.", LOOM_ACL_DEFAULT},
+     "Returns the members of the first set that are in none of the other sets.", LOOM_ACL_DEFAULT},
     {"sinterstore", run_sinterstore, -3, LOOM_CMD_GROWS, STORE, "1.0.0",
      "destination key [key ...]",
-     "Store the intersection of sets.",
+     "Computes the intersection of sets and stores it under the destination key.",
      LOOM_ACL_DEFAULT},
     {"sunionstore", run_sunionstore, -3, LOOM_CMD_GROWS, STORE, "1.0.0",
      "destination key [key ...]",
-     "Store the union of sets.", LOOM_ACL_DEFAULT},
+     "Computes the union of sets and stores it under the destination key.", LOOM_ACL_DEFAULT},
     {"sdiffstore", run_sdiffstore, -3, LOOM_CMD_GROWS, STORE, "1.0.0",
      "destination key [key ...]",
-     "Store the difference of sets.", LOOM_ACL_DEFAULT},
+     "Computes the difference of sets and stores it under the destination key.", LOOM_ACL_DEFAULT},
     {"sintercard", run_sintercard, -3, 0, {LOOM_KEYS_COUNTED(LOOM_KEY_READ, 1)}, "7.0.0",
-     "numkeys key [key ...] [LIMIT limit]", "How many members all of these sets have.",
+     "numkeys key [key ...] [LIMIT limit]", "Counts the members that are in all of the given sets.",
      LOOM_ACL_DEFAULT},
     {0},
 };

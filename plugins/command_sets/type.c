@@ -28,7 +28,7 @@ static int numbers_to_names(struct collection *set)
 static int names_to_tree(struct collection *set)
 {
     struct element element;
-    struct cursor at, place;
+    struct cursor at, insert_at;
     int64_t number;
     int rc = collection_unpack_hashed(set, SET_NAMES);
 
@@ -37,8 +37,8 @@ static int names_to_tree(struct collection *set)
             rank++;
             continue;
         }
-        if (!set_locate(set, at.element.name, &element, &place))
-            rc = cursor_insert(&place, &element);
+        if (!set_locate(set, at.element.name, &element, &insert_at))
+            rc = cursor_insert(&insert_at, &element);
         collection_seek(set, SET_NAMES, rank, &at);
         if (rc == 0) rc = cursor_remove(&at, 1);
     }

@@ -167,9 +167,10 @@ static int filter_first(struct combination *c)
 {
     bool counts = c->output == OUTPUT_COUNT;
     uint64_t count = c->inputs[0].count,
-             room = counts && count > FILTER_BATCH ? FILTER_BATCH : count;
+             capacity = counts && count > FILTER_BATCH ? FILTER_BATCH : count;
     uint64_t limit = c->limit ? (uint64_t)c->limit : UINT64_MAX;
-    if (!(c->members = loom_scratch(c->call, (room + 1) * sizeof *c->members))) return LOOM_E_NOMEM;
+    if (!(c->members = loom_scratch(c->call, (capacity + 1) * sizeof *c->members)))
+        return LOOM_E_NOMEM;
     for (uint64_t first = 0; first < count && c->n_members < limit; first += FILTER_BATCH) {
         struct member *batch = c->members + (counts ? 0 : c->n_members);
         size_t n = count - first < FILTER_BATCH ? count - first : FILTER_BATCH;
@@ -259,34 +260,34 @@ static void run_zintercard(struct loom_call *call) { combine(call, INTERSECTION,
 
 #define READS_COUNTED {LOOM_KEYS_COUNTED(LOOM_KEY_READ, 1)}
 #define STORES {LOOM_KEY(LOOM_KEY_OVERWRITE, 1), LOOM_KEYS_COUNTED(LOOM_KEY_READ, 2)}
-#define WEIGHED "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX]"
+#define WEIGHTED_KEYS "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX]"
 /* clang-format off */
 const struct loom_command sorted_set_combine_commands[] = {
     {"zunion", run_zunion, -3, 0, READS_COUNTED, "6.2.0",
-     WEIGHED " [WITHSCORES]",
-     "The union of sorted sets.", LOOM_ACL_DEFAULT},
+     WEIGHTED_KEYS " [WITHSCORES]",
+     "Returns the members that are in at least one of the given sorted sets.", LOOM_ACL_DEFAULT},
     {"zinter", run_zinter, -3, 0, READS_COUNTED, "6.2.0",
-     WEIGHED " [WITHSCORES]", "The intersection of sorted sets.",
+     WEIGHTED_KEYS " [WITHSCORES]", "Returns the members that are in all of the given sorted sets.",
      LOOM_ACL_DEFAULT},
     {"zdiff", run_zdiff, -3, 0, READS_COUNTED, "6.2.0",
      "numkeys key [key ...] [WITHSCORES]",
-     "The members that only the first sorted set has.",
+     "Returns the members of the first sorted set that are in none of the others.",
      LOOM_ACL_DEFAULT},
     {"zunionstore", run_zunionstore, -4, LOOM_CMD_GROWS, STORES, "2.0.0",
-     "destination " WEIGHED,
-     "Store the union of sorted sets.",
+     "destination " WEIGHTED_KEYS,
+     "Computes the union of sorted sets and stores it under the destination key.",
      LOOM_ACL_DEFAULT},
     {"zinterstore", run_zinterstore, -4, LOOM_CMD_GROWS, STORES, "2.0.0",
-     "destination " WEIGHED,
-     "Store the intersection of sorted sets.",
+     "destination " WEIGHTED_KEYS,
+     "Computes the intersection of sorted sets and stores it under the destination key.",
      LOOM_ACL_DEFAULT},
     {"zdiffstore", run_zdiffstore, -4, LOOM_CMD_GROWS, STORES, "6.2.0",
      "destination numkeys key [key ...]",
-     "Store the members that only the first sorted set has.",
+     "Computes the difference of sorted sets and stores it under the destination key.",
      LOOM_ACL_DEFAULT},
     {"zintercard", run_zintercard, -3, 0, READS_COUNTED, "7.0.0",
      "numkeys key [key ...] [LIMIT limit]",
-     "How many members sorted sets have in common.", LOOM_ACL_DEFAULT},
+     "Counts the members that are in all of the given sorted sets.", LOOM_ACL_DEFAULT},
     {0},
 };
 /* clang-format on */

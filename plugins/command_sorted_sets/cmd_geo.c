@@ -33,11 +33,11 @@ static void reply_degrees(struct loom_call *call, double degrees)
     loom_reply_digits(call, text, n - (text[n - 1] == '.'));
 }
 
-void geo_reply_place(struct loom_call *call, struct place place)
+void geo_reply_place(struct loom_call *call, struct place point)
 {
     loom_reply_array(call, 2);
-    reply_degrees(call, place.longitude);
-    reply_degrees(call, place.latitude);
+    reply_degrees(call, point.longitude);
+    reply_degrees(call, point.latitude);
 }
 
 void geo_reply_distance(struct loom_call *call, double distance)
@@ -68,14 +68,14 @@ static void run_geoadd(struct loom_call *call)
         return;
     }
     struct collection set;
-    struct place place;
+    struct place point;
     int64_t counted = 0;
     for (uint32_t arg = first; arg < call->argc; arg += 3)
-        if (geo_argument_place(call, arg, &place)) return;
+        if (geo_argument_place(call, arg, &point)) return;
     if (sorted_set_open(&set, call, 0)) return;
-    for (uint32_t arg = first; arg < call->argc && !geo_argument_place(call, arg, &place);
+    for (uint32_t arg = first; arg < call->argc && !geo_argument_place(call, arg, &point);
          arg += 3) {
-        struct member member = {call->argv[arg + 2], place_to_score(place)};
+        struct member member = {call->argv[arg + 2], place_to_score(point)};
         int outcome = sorted_set_put(&set, &member, options);
         if (outcome < 0) return;
         counted += outcome == PUT_ADDED || (count_changes && outcome == PUT_UPDATED);
@@ -83,7 +83,7 @@ static void run_geoadd(struct loom_call *call)
     if (!collection_commit_as(&set, LOOM_EVENT_SORTED_SET, "zadd")) loom_reply_int(call, counted);
 }
 
-static void reply_places(struct loom_call *call, bool as_text)
+static void reply_points(struct loom_call *call, bool as_text)
 {
     struct collection set;
     if (sorted_set_open(&set, call, 0)) return;
@@ -103,8 +103,8 @@ static void reply_places(struct loom_call *call, bool as_text)
     }
 }
 
-static void run_geopos(struct loom_call *call) { reply_places(call, false); }
-static void run_geohash(struct loom_call *call) { reply_places(call, true); }
+static void run_geopos(struct loom_call *call) { reply_points(call, false); }
+static void run_geohash(struct loom_call *call) { reply_points(call, true); }
 
 static void run_geodist(struct loom_call *call)
 {
@@ -126,18 +126,18 @@ static void run_geodist(struct loom_call *call)
 const struct loom_command geo_place_commands[] = {
     {"geoadd", run_geoadd, -5, LOOM_CMD_GROWS, UPDATES, "3.2.0",
      "key [NX|XX] [CH] longitude latitude member [longitude latitude member ...]",
-     "Add places to a sorted set, or move them.",
+     "Adds members with coordinates to a geospatial index, or updates their coordinates.",
      LOOM_USES(LOOM_USE_WRITE)},
     {"geopos", run_geopos, -2, 0, READS, "3.2.0",
-     "key [member ...]", "The longitudes and latitudes of places.",
+     "key [member ...]", "Returns the coordinates of the given members of a geospatial index.",
      LOOM_ACL_DEFAULT},
     {"geohash", run_geohash, -2, 0, READS, "3.2.0",
      "key [member ...]",
-     "The standard geohashes of places.",
+     "Returns the standard geohash string of each given member of a geospatial index.",
      LOOM_ACL_DEFAULT},
     {"geodist", run_geodist, -4, 0, READS, "3.2.0",
      "key member member [M|KM|FT|MI]",
-     "The distance between two places.", LOOM_ACL_DEFAULT},
+     "Computes how far apart two members of a geospatial index are.", LOOM_ACL_DEFAULT},
     {0},
 };
 /* clang-format on */

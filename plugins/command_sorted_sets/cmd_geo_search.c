@@ -47,10 +47,10 @@ static int parse_member(struct search *s, uint32_t arg)
     return 0;
 }
 
-static int parse_length(struct loom_call *call, uint32_t arg, const char *what, double *ret)
+static int parse_length(struct loom_call *call, uint32_t arg, const char *label, double *ret)
 {
     if (span_to_double(call->argv[arg], ret)) return 0;
-    return loom_reply_error(call, "ERR need numeric %s", what);
+    return loom_reply_error(call, "ERR need numeric %s", label);
 }
 
 static int parse_radius(struct search *s, uint32_t arg)
@@ -148,7 +148,8 @@ static int check_search(struct search *s, uint32_t options_at)
      * must be refused. */
     for (uint32_t arg = options_at; arg < s->store_at; arg++)
         if (span_is(call->argv[arg], s->stores_distance ? "storedist" : "store"))
-            return loom_reply_error(call, "ERR STORE and STOREDIST can each be given once");
+            return loom_reply_error(
+                call, "ERR syntax error, STORE and STOREDIST may each be given only once");
     return 0;
 }
 
@@ -283,25 +284,25 @@ static void run_bymember(struct loom_call *call)
 const struct loom_command geo_search_commands[] = {
     {"geosearch", run_geosearch, -7, 0, READS, "6.2.0",
      "key " SHAPE WITH,
-     "The places in a circle or a box.",
+     "Returns the members of a geospatial index that lie within a circle or a box.",
      LOOM_ACL_DEFAULT},
     {"geosearchstore", run_geosearchstore, -8, LOOM_CMD_GROWS,
      {LOOM_KEY(LOOM_KEY_OVERWRITE, 1), LOOM_KEY(LOOM_KEY_READ, 2)}, "6.2.0",
      "destination source " SHAPE ORDER " [STOREDIST]",
-     "Store the places in a circle or a box.",
+     "Stores the members of a geospatial index that lie within a circle or a box.",
      LOOM_ACL_DEFAULT},
     {"georadius", run_radius, -6, LOOM_CMD_GROWS, MAY_STORE(6), "3.2.0",
      "key longitude latitude radius unit " WITH " [STORE key|STOREDIST key]",
-     "The places around a point; it can store them.", LOOM_ACL_DEFAULT},
+     "Returns or stores the members within a radius of a point.", LOOM_ACL_DEFAULT},
     {"georadius_ro", run_radius_ro, -6, 0, READS, "3.2.10",
      "key longitude latitude radius unit " WITH,
-     "The places around a point.", LOOM_ACL_DEFAULT},
+     "Returns the members within a radius of a point; it cannot store them.", LOOM_ACL_DEFAULT},
     {"georadiusbymember", run_bymember, -5, LOOM_CMD_GROWS, MAY_STORE(5), "3.2.0",
      "key member radius unit " WITH " [STORE key|STOREDIST key]",
-     "The places around a member; it can store them.", LOOM_ACL_DEFAULT},
+     "Returns or stores the members within a radius of another member.", LOOM_ACL_DEFAULT},
     {"georadiusbymember_ro", run_bymember_ro, -5, 0, READS, "3.2.10",
      "key member radius unit " WITH,
-     "The places around a member.",
+     "Returns the members within a radius of another member; it cannot store them.",
      LOOM_ACL_DEFAULT},
     {0},
 };

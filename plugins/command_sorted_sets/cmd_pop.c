@@ -3,14 +3,14 @@
 #include "plugins/command_sorted_sets/sorted_set.h"
 
 /* All clients that block on a sorted set compete for its members, so they share one wait queue. */
-#define POP_LINE 'z'
+#define WAIT_QUEUE 'z'
 
 /* pop_members() sends the reply before it removes the members, because their names point into the
  * set. */
-static void pop_members(struct collection *set, uint32_t key, bool highest, uint64_t most,
+static void pop_members(struct collection *set, uint32_t key, bool highest, uint64_t max_count,
                         enum member_form form)
 {
-    uint64_t count = sorted_set_count(set), n = most < count ? most : count;
+    uint64_t count = sorted_set_count(set), n = max_count < count ? max_count : count;
     uint64_t first = highest ? count - n : 0;
     sorted_set_reply(set, first, n, highest, form);
     sorted_set_cut(set, key, first, n, highest ? "zpopmax" : "zpopmin");
@@ -19,16 +19,16 @@ static void pop_members(struct collection *set, uint32_t key, bool highest, uint
 static void pop_from_key(struct loom_call *call, bool highest)
 {
     struct collection set;
-    int64_t most = 1;
+    int64_t max_count = 1;
     if (call->argc > 3) {
         argument_syntax_error(call);
         return;
     }
-    if (call->argc == 3 &&
-        argument_range(call, 2, 0, INT64_MAX, "value is out of range, must be positive", &most))
+    if (call->argc == 3 && argument_range(call, 2, 0, INT64_MAX,
+                                          "value is out of range, must be positive", &max_count))
         return;
     if (sorted_set_open(&set, call, 0)) return;
-    pop_members(&set, 0, highest, (uint64_t)most,
+    pop_members(&set, 0, highest, (uint64_t)max_count,
                 call->argc == 3 ? member_form_of(call, true) : MEMBER_SCORED);
 }
 
@@ -48,7 +48,7 @@ static bool open_first(struct loom_call *call, const struct loom_wait *wait, str
 
 static void pop_one_or_wait(struct loom_call *call, bool highest)
 {
-    struct loom_wait wait = {.line = POP_LINE};
+    struct loom_wait wait = {.line = WAIT_QUEUE};
     struct collection set;
     struct cursor at;
     uint32_t key;
@@ -64,18 +64,18 @@ static void pop_one_or_wait(struct loom_call *call, bool highest)
 
 static void pop_many(struct loom_call *call, bool blocks)
 {
-    struct loom_wait wait = {.line = POP_LINE};
+    struct loom_wait wait = {.line = WAIT_QUEUE};
     struct collection set;
     uint32_t count_at = blocks ? 2 : 1, key;
-    int64_t most;
+    int64_t max_count;
     bool highest;
-    if (argument_mpop(call, count_at, "min", "max", &highest, &most)) return;
+    if (argument_mpop(call, count_at, "min", "max", &highest, &max_count)) return;
     if (blocks && argument_timeout(call, 1, true, &wait.timeout_ms)) return;
     if (!open_first(call, blocks ? &wait : NULL, &set, &key)) return;
     struct loom_span name = call->argv[count_at + 1 + key];
     loom_reply_array(call, 2);
     loom_reply_bulk(call, name.at, name.bytes);
-    pop_members(&set, key, highest, (uint64_t)most, MEMBER_PAIRED);
+    pop_members(&set, key, highest, (uint64_t)max_count, MEMBER_PAIRED);
 }
 
 static void run_zpopmin(struct loom_call *call) { pop_from_key(call, false); }
@@ -88,27 +88,27 @@ static void run_bzmpop(struct loom_call *call) { pop_many(call, true); }
 /* clang-format off */
 const struct loom_command sorted_set_pop_commands[] = {
     {"zpopmin", run_zpopmin, -2, LOOM_CMD_FAST, UPDATES, "5.0.0",
-     "key [count]", "Take the members with the lowest scores.",
+     "key [count]", "Removes and returns the members of a sorted set that have the lowest scores.",
      LOOM_ACL_DEFAULT},
     {"zpopmax", run_zpopmax, -2, LOOM_CMD_FAST, UPDATES, "5.0.0",
-     "key [count]", "Take the members with the highest scores.",
+     "key [count]", "Removes and returns the members of a sorted set that have the highest scores.",
      LOOM_ACL_DEFAULT},
     {"bzpopmin", run_bzpopmin, -3, LOOM_CMD_FAST | LOOM_CMD_BLOCKS,
      {LOOM_KEYS(LOOM_KEY_UPDATE, 1, -2)}, "5.0.0",
      "key [key ...] timeout",
-     "Take the member with the lowest score, or wait for one.",
+     "Pops the member with the lowest score, blocking while all given sorted sets are empty.",
      LOOM_ACL_DEFAULT},
     {"bzpopmax", run_bzpopmax, -3, LOOM_CMD_FAST | LOOM_CMD_BLOCKS,
      {LOOM_KEYS(LOOM_KEY_UPDATE, 1, -2)}, "5.0.0",
      "key [key ...] timeout",
-     "Take the member with the highest score, or wait for one.",
+     "Pops the member with the highest score, blocking while all given sorted sets are empty.",
      LOOM_ACL_DEFAULT},
     {"zmpop", run_zmpop, -4, 0, {LOOM_KEYS_COUNTED(LOOM_KEY_UPDATE, 1)}, "7.0.0",
      "numkeys key [key ...] MIN|MAX [COUNT count]",
-     "Take members from the first sorted set that has some.", LOOM_ACL_DEFAULT},
+     "Pops the lowest or highest members from the first non-empty sorted set.", LOOM_ACL_DEFAULT},
     {"bzmpop", run_bzmpop, -5, LOOM_CMD_BLOCKS, {LOOM_KEYS_COUNTED(LOOM_KEY_UPDATE, 2)}, "7.0.0",
      "timeout numkeys key [key ...] MIN|MAX [COUNT count]",
-     "Take members from the first sorted set that has some, or wait for one.",
+     "Pops members from the first non-empty sorted set, blocking while all are empty.",
      LOOM_ACL_DEFAULT},
     {0},
 };

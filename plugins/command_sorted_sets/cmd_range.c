@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum range_kind { RANGE_UNSAID, RANGE_RANKS, RANGE_SCORES, RANGE_NAMES };
+enum range_kind { RANGE_UNSPECIFIED, RANGE_RANKS, RANGE_SCORES, RANGE_NAMES };
 enum direction { DIRECTION_UNSAID, DIRECTION_UP, DIRECTION_DOWN };
 
 struct bound {
@@ -168,7 +168,7 @@ static void count_range(struct loom_call *call, enum range_kind kind, bool remov
 }
 
 /* clang-format off */
-static void run_zrange(struct loom_call *c) { reply_range(c, RANGE_UNSAID, DIRECTION_UNSAID); }
+static void run_zrange(struct loom_call *c) { reply_range(c, RANGE_UNSPECIFIED, DIRECTION_UNSAID); }
 static void run_zrevrange(struct loom_call *c) { reply_range(c, RANGE_RANKS, DIRECTION_DOWN); }
 static void run_byscore(struct loom_call *c) { reply_range(c, RANGE_SCORES, DIRECTION_UP); }
 static void run_revbyscore(struct loom_call *c) { reply_range(c, RANGE_SCORES, DIRECTION_DOWN); }
@@ -183,40 +183,40 @@ static void run_rembylex(struct loom_call *c) { count_range(c, RANGE_NAMES, true
 const struct loom_command sorted_set_range_commands[] = {
     {"zrange", run_zrange, -4, 0, READS, "1.2.0",
      "key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]",
-     "The members in a range of ranks, scores or names.", LOOM_ACL_DEFAULT},
+     "Returns the members of a sorted set in a range of ranks, scores or names.", LOOM_ACL_DEFAULT},
     {"zrangestore", run_zrangestore, -5, LOOM_CMD_GROWS,
      {LOOM_KEY(LOOM_KEY_OVERWRITE, 1), LOOM_KEY(LOOM_KEY_READ, 2)}, "6.2.0",
      "destination source start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count]",
-     "Store a range of members under another key.", LOOM_ACL_DEFAULT},
+     "Copies a range of members of a sorted set to the destination key.", LOOM_ACL_DEFAULT},
     {"zrevrange", run_zrevrange, -4, 0, READS, "1.2.0",
      "key start stop [WITHSCORES]",
-     "The members in a range of ranks, highest first.", LOOM_ACL_DEFAULT},
+     "Returns the members in a range of ranks, starting with the highest score.", LOOM_ACL_DEFAULT},
     {"zrangebyscore", run_byscore, -4, 0, READS, "1.0.5",
      "key min max [WITHSCORES] [LIMIT offset count]",
-     "The members in a range of scores.", LOOM_ACL_DEFAULT},
+     "Returns the members in a range of scores, starting with the lowest score.", LOOM_ACL_DEFAULT},
     {"zrevrangebyscore", run_revbyscore, -4, 0, READS, "2.2.0",
      "key max min [WITHSCORES] [LIMIT offset count]",
-     "The members in a range of scores, highest first.",
+     "Returns the members in a range of scores, starting with the highest score.",
      LOOM_ACL_DEFAULT},
     {"zrangebylex", run_bylex, -4, 0, READS, "2.8.9",
      "key min max [LIMIT offset count]",
-     "The members in a range of names.", LOOM_ACL_DEFAULT},
+     "Returns the members in a lexicographic range, in ascending order.", LOOM_ACL_DEFAULT},
     {"zrevrangebylex", run_revbylex, -4, 0, READS, "2.8.9",
      "key max min [LIMIT offset count]",
-     "The members in a range of names, last first.", LOOM_ACL_DEFAULT},
+     "Returns the members in a lexicographic range, in descending order.", LOOM_ACL_DEFAULT},
     {"zcount", run_zcount, 4, LOOM_CMD_FAST, READS, "2.0.0",
-     "key min max", "How many members lie in a range of scores.", LOOM_ACL_DEFAULT},
+     "key min max", "Counts the members of a sorted set in a range of scores.", LOOM_ACL_DEFAULT},
     {"zlexcount", run_zlexcount, 4, LOOM_CMD_FAST, READS, "2.8.9",
-     "key min max", "How many members lie in a range of names.",
+     "key min max", "Counts the members of a sorted set in a lexicographic range.",
      LOOM_ACL_DEFAULT},
     {"zremrangebyrank", run_rembyrank, 4, 0, UPDATES, "2.0.0",
-     "key start stop", "Remove the members in a range of ranks.",
+     "key start stop", "Removes the members in a range of ranks from a sorted set.",
      LOOM_USES(LOOM_USE_WRITE)},
     {"zremrangebyscore", run_rembyscore, 4, 0, UPDATES, "1.2.0",
-     "key min max", "Remove the members in a range of scores.",
+     "key min max", "Removes the members in a range of scores from a sorted set.",
      LOOM_USES(LOOM_USE_WRITE)},
     {"zremrangebylex", run_rembylex, 4, 0, UPDATES, "2.8.9",
-     "key min max", "Remove the members in a range of names.",
+     "key min max", "Removes the members in a lexicographic range from a sorted set.",
      LOOM_USES(LOOM_USE_WRITE)},
     {0},
 };

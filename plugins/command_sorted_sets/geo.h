@@ -13,7 +13,7 @@ extern const struct loom_command geo_place_commands[], geo_search_commands[];
 int geo_argument_place(struct loom_call *call, uint32_t arg, struct place *ret);
 int geo_argument_unit(struct loom_call *call, uint32_t arg, double *ret_m);
 
-void geo_reply_place(struct loom_call *call, struct place place);
+void geo_reply_place(struct loom_call *call, struct place point);
 void geo_reply_distance(struct loom_call *call, double distance);
 
 #endif

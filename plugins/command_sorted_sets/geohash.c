@@ -27,10 +27,10 @@ static double edge_of(uint32_t index, double limit, int steps)
     return -limit + index / (double)(1u << steps) * (2 * limit);
 }
 
-static struct cell cell_of(struct place place, double latitude_limit, int steps)
+static struct cell cell_of(struct place point, double latitude_limit, int steps)
 {
-    return (struct cell){index_of(place.longitude, LONGITUDE_LIMIT, steps),
-                         index_of(place.latitude, latitude_limit, steps), steps};
+    return (struct cell){index_of(point.longitude, LONGITUDE_LIMIT, steps),
+                         index_of(point.latitude, latitude_limit, steps), steps};
 }
 
 static uint64_t cell_bits(struct cell cell)
@@ -60,14 +60,14 @@ static double middle_of(uint32_t index, double limit)
 
 /* ---- points --------------------------------------------------------------------------------- */
 
-bool place_is_valid(struct place place)
+bool place_is_valid(struct place point)
 {
-    return fabs(place.longitude) <= LONGITUDE_LIMIT && fabs(place.latitude) <= LATITUDE_LIMIT;
+    return fabs(point.longitude) <= LONGITUDE_LIMIT && fabs(point.latitude) <= LATITUDE_LIMIT;
 }
 
-double place_to_score(struct place place)
+double place_to_score(struct place point)
 {
-    return (double)cell_bits(cell_of(place, LATITUDE_LIMIT, STEPS));
+    return (double)cell_bits(cell_of(point, LATITUDE_LIMIT, STEPS));
 }
 
 struct place place_of_score(double score)
@@ -77,9 +77,9 @@ struct place place_of_score(double score)
                           middle_of(even_bits(bits), LATITUDE_LIMIT)};
 }
 
-void place_to_text(struct place place, char ret[GEOHASH_TEXT_BYTES])
+void place_to_text(struct place point, char ret[GEOHASH_TEXT_BYTES])
 {
-    uint64_t bits = cell_bits(cell_of(place, 90, STEPS));
+    uint64_t bits = cell_bits(cell_of(point, 90, STEPS));
     for (int i = 0; i < 10; i++)
         ret[i] = "0123456789bcdefghjkmnpqrstuvwxyz"[bits >> (2 * STEPS - 5 * (i + 1)) & 31];
     ret[10] = '0'; /* The 52 bits do not fill the eleventh character. */
@@ -101,16 +101,16 @@ double place_distance_m(struct place a, struct place b)
 
 /* ---- areas ---------------------------------------------------------------------------------- */
 
-bool area_contains(const struct area *area, struct place place, double *ret_distance_m)
+bool area_contains(const struct area *area, struct place point, double *ret_distance_m)
 {
     if (area->is_box) {
-        struct place abreast = {area->center.longitude, place.latitude};
-        if (meridian_distance_m(place.latitude, area->center.latitude) >
+        struct place same_latitude = {area->center.longitude, point.latitude};
+        if (meridian_distance_m(point.latitude, area->center.latitude) >
                 area->height * area->unit_m / 2 ||
-            place_distance_m(place, abreast) > area->width * area->unit_m / 2)
+            place_distance_m(point, same_latitude) > area->width * area->unit_m / 2)
             return false;
     }
-    *ret_distance_m = place_distance_m(area->center, place);
+    *ret_distance_m = place_distance_m(area->center, point);
     return area->is_box || *ret_distance_m <= area->radius * area->unit_m;
 }
 

@@ -28,17 +28,17 @@ struct score_range {
     double min, end; /* The range includes min and excludes end. */
 };
 
-bool place_is_valid(struct place place);
-double place_to_score(struct place place); /* geo_point_to_score() requires a valid point. */
+bool place_is_valid(struct place point);
+double place_to_score(struct place point); /* geo_point_to_score() requires a valid point. */
 /* geo_point_of_score() returns the center of the score's grid cell. It accepts any score. */
 struct place place_of_score(double score);
 /* geo_point_to_text() writes the standard geohash string, without a NUL. */
-void place_to_text(struct place place, char ret[GEOHASH_TEXT_BYTES]);
+void place_to_text(struct place point, char ret[GEOHASH_TEXT_BYTES]);
 double place_distance_m(struct place a, struct place b);
 
 /* area_contains() returns true if the point is inside the area. *ret_distance_m is then its
  * distance from the center in meters. */
-bool area_contains(const struct area *area, struct place place, double *ret_distance_m);
+bool area_contains(const struct area *area, struct place point, double *ret_distance_m);
 /* area_cover() computes disjoint score ranges that together cover the area. It returns the number
  * of ranges. */
 size_t area_cover(const struct area *area, struct score_range ret[AREA_CELLS]);

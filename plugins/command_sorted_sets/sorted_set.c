@@ -69,12 +69,12 @@ static bool find_score(struct collection *set, double score, struct cursor *ret)
 /* may_be_nameless() returns true if the name may be omitted from SORTED_SET_BY_NAME. The empty
  * string is a valid member, so an element with the hash of the empty string is never treated as
  * nameless. */
-static bool may_be_brief(struct loom_span name, uint64_t hash)
+static bool may_be_nameless(struct loom_span name, uint64_t hash)
 {
     return name.bytes > SORTED_SET_LONG_BYTES && hash != collection_hash(span_of("", 0));
 }
 
-static bool is_brief(const struct element *element)
+static bool is_nameless(const struct element *element)
 {
     return !element->name.bytes && element->order != collection_hash(element->name);
 }
@@ -87,17 +87,17 @@ static bool find_hashed(struct collection *set, uint64_t hash, struct loom_span 
 
 /* find_nameless() positions *ret at the member's nameless element. It returns false if there is
  * none with the member's hash and score. */
-static bool find_brief(struct collection *set, struct member member, struct cursor *ret)
+static bool find_nameless(struct collection *set, struct member member, struct cursor *ret)
 {
     if (member.name.bytes <= SORTED_SET_LONG_BYTES) return false;
     uint64_t hash = collection_hash(member.name);
-    return may_be_brief(member.name, hash) && find_hashed(set, hash, span_of("", 0), ret) &&
+    return may_be_nameless(member.name, hash) && find_hashed(set, hash, span_of("", 0), ret) &&
            order_of_value(ret->element.value) == order_of_score(member.score);
 }
 
 static bool find_named(struct collection *set, struct member member, struct cursor *ret)
 {
-    return find_brief(set, member, ret) ||
+    return find_nameless(set, member, ret) ||
            find_hashed(set, collection_hash(member.name), member.name, ret);
 }
 
@@ -113,7 +113,7 @@ static bool locate(struct collection *set, struct loom_span name, struct cursor 
         return true;
     }
     uint64_t hash = collection_hash(name);
-    if (may_be_brief(name, hash) && find_hashed(set, hash, span_of("", 0), ret)) {
+    if (may_be_nameless(name, hash) && find_hashed(set, hash, span_of("", 0), ret)) {
         struct cursor scored;
         *ret_score = sorted_set_score_at(&ret->element, SORTED_SET_BY_NAME);
         if (find_scored(set, (struct member){name, *ret_score}, &scored)) return true;
@@ -126,7 +126,8 @@ static bool locate(struct collection *set, struct loom_span name, struct cursor 
 struct loom_span sorted_set_name_at(struct collection *set, const struct element *element)
 {
     struct cursor at;
-    if (is_brief(element) && find_score(set, sorted_set_score_at(element, SORTED_SET_BY_NAME), &at))
+    if (is_nameless(element) &&
+        find_score(set, sorted_set_score_at(element, SORTED_SET_BY_NAME), &at))
         return at.element.name;
     return element->name;
 }
@@ -191,12 +192,12 @@ static int insert_named(struct cursor *at, struct member member, struct loom_spa
 
 /* store_full_name() replaces a member's nameless element with an element that has the name.
  * member.name must not point into the set. */
-static int spell_out(struct collection *set, struct member member)
+static int store_full_name(struct collection *set, struct member member)
 {
     struct cursor at;
     find_hashed(set, collection_hash(member.name), member.name, &at);
     int rc = insert_named(&at, member, member.name);
-    if (rc || !find_brief(set, member, &at) || !(rc = cursor_remove(&at, 1))) return rc;
+    if (rc || !find_nameless(set, member, &at) || !(rc = cursor_remove(&at, 1))) return rc;
     if (find_hashed(set, collection_hash(member.name), member.name, &at)) cursor_remove(&at, 1);
     return rc;
 }
@@ -207,7 +208,7 @@ static int spell_out(struct collection *set, struct member member)
 static int insert_scored(struct collection *set, struct member member)
 {
     struct element element = {order_of_score(member.score), member.name, {0}};
-    struct cursor at, brief;
+    struct cursor at, nameless;
     find_scored(set, member, &at);
     if (collection_is_packed(set)) return cursor_insert(&at, &element);
     struct element beside = at.element;
@@ -218,11 +219,11 @@ static int insert_scored(struct collection *set, struct member member)
         shares = beside.order == element.order;
         cursor_next(&at);
     }
-    if (shares && find_brief(set, (struct member){beside.name, member.score}, &brief)) {
+    if (shares && find_nameless(set, (struct member){beside.name, member.score}, &nameless)) {
         char *name = loom_scratch(set->call, beside.name.bytes);
         if (!name) return LOOM_E_NOMEM;
         beside.name.at = memcpy(name, beside.name.at, beside.name.bytes);
-        int rc = spell_out(set, (struct member){beside.name, member.score});
+        int rc = store_full_name(set, (struct member){beside.name, member.score});
         if (rc) return rc;
         find_scored(set, member, &at);
     }
@@ -266,10 +267,10 @@ static int add(struct collection *set, struct cursor *at, struct member member)
         find_named(set, member, at);
     }
     uint64_t hash = collection_hash(member.name);
-    bool brief = may_be_brief(member.name, hash) && !find_score(set, member.score, &other) &&
-                 !find_hashed(set, hash, none, &other);
-    struct loom_span name = brief ? none : member.name;
-    if ((rc = insert_named(brief ? &other : at, member, name))) return rc;
+    bool nameless = may_be_nameless(member.name, hash) && !find_score(set, member.score, &other) &&
+                    !find_hashed(set, hash, none, &other);
+    struct loom_span name = nameless ? none : member.name;
+    if ((rc = insert_named(nameless ? &other : at, member, name))) return rc;
     if ((rc = insert_scored(set, member)) && find_hashed(set, hash, name, at)) cursor_remove(at, 1);
     return rc;
 }
@@ -287,8 +288,8 @@ static int move(struct collection *set, struct cursor *at, struct member member,
     struct cursor other;
     int rc;
     if (collection_is_packed(set)) return (rc = cursor_remove(at, 1)) ? rc : add(set, at, member);
-    if (is_brief(&at->element) && find_score(set, member.score, &other)) {
-        if ((rc = spell_out(set, old))) return rc;
+    if (is_nameless(&at->element) && find_score(set, member.score, &other)) {
+        if ((rc = store_full_name(set, old))) return rc;
         find_named(set, old, at);
     }
     struct loom_span name = span_of(member.name.at, at->element.name.bytes);

@@ -112,11 +112,11 @@ static void run_xackdel(struct loom_call *call) { delete_entries(call, true); }
 /* clang-format off */
 const struct loom_command stream_delete_commands[] = {
     {"xdelex", run_xdelex, -5, LOOM_CMD_FAST | LOOM_CMD_SINCE(2), UPDATES, "8.2.0", "key " IDS,
-     "Remove entries: also from all groups, or only those that all have acknowledged.",
+     "Deletes stream entries, with a choice of how to treat references from consumer groups.",
      LOOM_USES(LOOM_USE_WRITE)},
     {"xackdel", run_xackdel, -6, LOOM_CMD_FAST | LOOM_CMD_SINCE(2), UPDATES, "8.2.0",
      "key group " IDS,
-     "Acknowledge entries, and remove them as XDELEX does.",
+     "Acknowledges stream entries for a consumer group, and deletes them as XDELEX does.",
      LOOM_USES(LOOM_USE_WRITE)},
     {0},
 };

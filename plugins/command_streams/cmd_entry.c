@@ -211,22 +211,22 @@ static void reply_range(struct loom_call *call, bool reverse)
     struct stream_id start, end;
     struct stream s;
     struct walk walk;
-    int64_t most = INT64_MAX;
+    int64_t max_count = INT64_MAX;
     if (stream_id_argument_range(call, reverse ? 3 : 2, reverse ? 2 : 3, &start, &end)) return;
     for (uint32_t arg = 4; arg < call->argc; arg += 2) {
         if (arg + 1 == call->argc || !span_is(call->argv[arg], "count")) {
             argument_syntax_error(call);
             return;
         }
-        if (argument_int(call, arg + 1, &most)) return;
+        if (argument_int(call, arg + 1, &max_count)) return;
     }
     if (stream_open(&s, call, 0)) return;
-    if (s.exists && most <= 0) {
+    if (s.exists && max_count <= 0) {
         loom_reply_null_array(call);
         return;
     }
     stream_walk_begin(&walk, &s, start, end, reverse);
-    stream_walk_reply(call, &walk, (uint64_t)most);
+    stream_walk_reply(call, &walk, (uint64_t)max_count);
 }
 
 static void run_xrange(struct loom_call *call) { reply_range(call, false); }
@@ -237,24 +237,24 @@ static void run_xrevrange(struct loom_call *call) { reply_range(call, true); }
 const struct loom_command stream_entry_commands[] = {
     {"xadd", run_xadd, -5, LOOM_CMD_FAST | LOOM_CMD_GROWS, UPDATES, "5.0.0",
      "key [NOMKSTREAM] [" TRIMMING "] *|id field value [field value ...]",
-     "Append an entry to a stream.", LOOM_USES(LOOM_USE_WRITE)},
+     "Appends an entry to a stream, and returns its ID.", LOOM_USES(LOOM_USE_WRITE)},
     {"xtrim", run_xtrim, -4, 0, UPDATES, "5.0.0",
-     "key " TRIMMING, "Remove the oldest entries of a stream.",
+     "key " TRIMMING, "Removes the oldest entries of a stream, down to a length or a minimum ID.",
      LOOM_USES(LOOM_USE_WRITE)},
     {"xdel", run_xdel, -3, LOOM_CMD_FAST, UPDATES, "5.0.0",
-     "key id [id ...]", "Remove entries from a stream.",
+     "key id [id ...]", "Deletes the entries with the given IDs from a stream.",
      LOOM_USES(LOOM_USE_WRITE)},
     {"xsetid", run_xsetid, -3, LOOM_CMD_FAST | LOOM_CMD_GROWS, UPDATES, "5.0.0",
      "key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]",
-     "Set the last id and the counters of a stream.", LOOM_USES(LOOM_USE_WRITE)},
+     "Sets the last ID of a stream, and optionally its counters.", LOOM_USES(LOOM_USE_WRITE)},
     {"xlen", run_xlen, 2, LOOM_CMD_FAST, READS, "5.0.0",
-     "key", "How many entries a stream has.", LOOM_USES(LOOM_USE_METADATA)},
+     "key", "Counts the entries of a stream.", LOOM_USES(LOOM_USE_METADATA)},
     {"xrange", run_xrange, -4, 0, READS, "5.0.0",
      "key start end [COUNT count]",
-     "The entries in a range of ids.", LOOM_ACL_DEFAULT},
+     "Returns the entries of a stream between two IDs, oldest first.", LOOM_ACL_DEFAULT},
     {"xrevrange", run_xrevrange, -4, 0, READS, "5.0.0",
      "key end start [COUNT count]",
-     "The entries in a range of ids, newest first.", LOOM_ACL_DEFAULT},
+     "Returns the entries of a stream between two IDs, newest first.", LOOM_ACL_DEFAULT},
     {0},
 };
 /* clang-format on */

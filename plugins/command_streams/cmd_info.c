@@ -5,40 +5,40 @@
 
 #define DEFAULT_FULL_COUNT 10
 
-static void say_label(struct loom_call *call, const char *label)
+static void reply_label(struct loom_call *call, const char *label)
 {
     loom_reply_bulk(call, label, strlen(label));
 }
 
-static void say_number(struct loom_call *call, const char *label, uint64_t number)
+static void reply_number(struct loom_call *call, const char *label, uint64_t number)
 {
-    say_label(call, label);
+    reply_label(call, label);
     loom_reply_int(call, (int64_t)number);
 }
 
-static void say_id(struct loom_call *call, const char *label, struct stream_id id)
+static void reply_id(struct loom_call *call, const char *label, struct stream_id id)
 {
-    say_label(call, label);
+    reply_label(call, label);
     stream_id_reply(call, id);
 }
 
 static void begin_named(struct loom_call *call, uint64_t n_pairs, struct loom_span name)
 {
     loom_reply_map(call, n_pairs);
-    say_label(call, "name");
+    reply_label(call, "name");
     loom_reply_bulk(call, name.at, name.bytes);
 }
 
 /* reply_progress() writes three pairs of a map: last-delivered-id, entries-read and lag. */
-static void say_progress(struct stream *s, const struct group *group)
+static void reply_progress(struct stream *s, const struct group *group)
 {
     struct loom_call *call = s->call;
     int64_t lag;
-    say_id(call, "last-delivered-id", group->state.last);
-    say_label(call, "entries-read");
+    reply_id(call, "last-delivered-id", group->state.last);
+    reply_label(call, "entries-read");
     if (group->state.read != READ_UNKNOWN) loom_reply_int(call, group->state.read);
     else loom_reply_null(call);
-    say_label(call, "lag");
+    reply_label(call, "lag");
     if (stream_group_lag(s, group, &lag)) loom_reply_int(call, lag);
     else loom_reply_null(call);
 }
@@ -58,9 +58,9 @@ static void run_groups(struct loom_call *call)
     for (loom_reply_array(call, n); n; n--, cursor_next(&at)) {
         struct group group = stream_group_at(&at);
         begin_named(call, 6, group.name);
-        say_number(call, "consumers", stream_list_count(&s, STREAM_RECORDS, group.state.list));
-        say_number(call, "pending", stream_list_count(&s, STREAM_PENDING, group.state.list));
-        say_progress(&s, &group);
+        reply_number(call, "consumers", stream_list_count(&s, STREAM_RECORDS, group.state.list));
+        reply_number(call, "pending", stream_list_count(&s, STREAM_PENDING, group.state.list));
+        reply_progress(&s, &group);
     }
 }
 
@@ -76,9 +76,9 @@ static void run_consumers(struct loom_call *call)
         int64_t idle_ms = elapsed_ms(call, consumer.state.seen_ms);
         int64_t active_ms = consumer.state.active_ms;
         begin_named(call, 4, consumer.name);
-        say_number(call, "pending", stream_list_count(&s, STREAM_PENDING, consumer.state.list));
-        say_number(call, "idle", idle_ms < 0 ? 0 : (uint64_t)idle_ms);
-        say_label(call, "inactive");
+        reply_number(call, "pending", stream_list_count(&s, STREAM_PENDING, consumer.state.list));
+        reply_number(call, "idle", idle_ms < 0 ? 0 : (uint64_t)idle_ms);
+        reply_label(call, "inactive");
         loom_reply_int(call, active_ms == NEVER_ACTIVE ? -1 : elapsed_ms(call, active_ms));
     }
 }
@@ -87,15 +87,16 @@ static void run_consumers(struct loom_call *call)
 
 /* reply_pending() writes two pairs of a map, pel-count and pending, for the pending entries list of
  * a group or a consumer. */
-static void say_pending(struct stream *s, const struct group *group, uint64_t list, uint64_t most)
+static void reply_pending(struct stream *s, const struct group *group, uint64_t list,
+                          uint64_t max_count)
 {
     struct loom_call *call = s->call;
     bool with_owner = list == group->state.list;
     struct cursor at;
     uint64_t n = stream_list_seek(s, STREAM_PENDING, list, &at);
-    say_number(call, "pel-count", n);
-    say_label(call, "pending");
-    if (most && n > most) n = most;
+    reply_number(call, "pel-count", n);
+    reply_label(call, "pending");
+    if (max_count && n > max_count) n = max_count;
     for (loom_reply_array(call, n); n; n--, cursor_next(&at)) {
         struct stream_id id = stream_id_from_raw(at.element.name);
         struct delivery delivery;
@@ -111,43 +112,43 @@ static void say_pending(struct stream *s, const struct group *group, uint64_t li
     }
 }
 
-static void say_whole_group(struct stream *s, const struct group *group, uint64_t most)
+static void reply_full_group(struct stream *s, const struct group *group, uint64_t max_count)
 {
     struct loom_call *call = s->call;
     struct cursor at;
     begin_named(call, 7, group->name);
-    say_progress(s, group);
-    say_pending(s, group, group->state.list, most);
-    say_label(call, "consumers");
+    reply_progress(s, group);
+    reply_pending(s, group, group->state.list, max_count);
+    reply_label(call, "consumers");
     uint64_t n = stream_list_seek(s, STREAM_RECORDS, group->state.list, &at);
     for (loom_reply_array(call, n); n; n--, cursor_next(&at)) {
         struct consumer consumer = consumer_at(&at);
         begin_named(call, 5, consumer.name);
-        say_number(call, "seen-time", (uint64_t)consumer.state.seen_ms);
-        say_number(call, "active-time", (uint64_t)consumer.state.active_ms);
-        say_pending(s, group, consumer.state.list, most);
+        reply_number(call, "seen-time", (uint64_t)consumer.state.seen_ms);
+        reply_number(call, "active-time", (uint64_t)consumer.state.active_ms);
+        reply_pending(s, group, consumer.state.list, max_count);
     }
 }
 
-static void say_contents(struct stream *s, uint64_t most)
+static void reply_contents(struct stream *s, uint64_t max_count)
 {
     struct walk walk;
     struct cursor at;
-    say_label(s->call, "entries");
+    reply_label(s->call, "entries");
     stream_walk_begin(&walk, s, ID_ZERO, ID_MAX, false);
-    stream_walk_reply(s->call, &walk, most);
-    say_label(s->call, "groups");
+    stream_walk_reply(s->call, &walk, max_count);
+    reply_label(s->call, "groups");
     uint64_t n = stream_list_seek(s, STREAM_RECORDS, GROUPS_LIST, &at);
     for (loom_reply_array(s->call, n); n; n--, cursor_next(&at)) {
         struct group group = stream_group_at(&at);
-        say_whole_group(s, &group, most);
+        reply_full_group(s, &group, max_count);
     }
 }
 
-static void say_edge(struct stream *s, bool last)
+static void reply_edge(struct stream *s, bool last)
 {
     struct walk walk;
-    say_label(s->call, last ? "last-entry" : "first-entry");
+    reply_label(s->call, last ? "last-entry" : "first-entry");
     stream_walk_begin(&walk, s, ID_ZERO, ID_MAX, last);
     if (stream_walk_next(&walk)) entry_reply(s->call, &walk.chunk, &walk.entry);
     else loom_reply_null(s->call);
@@ -156,43 +157,43 @@ static void say_edge(struct stream *s, bool last)
 static void run_stream(struct loom_call *call)
 {
     bool full = call->argc > 3, counted = call->argc == 6 && span_is(call->argv[4], "count");
-    int64_t most = DEFAULT_FULL_COUNT;
+    int64_t max_count = DEFAULT_FULL_COUNT;
     struct stream s;
     if (open_described(&s, call)) return;
     if (full && (!span_is(call->argv[3], "full") || (call->argc > 4 && !counted))) {
         stream_subcommand_error(call, "XINFO");
         return;
     }
-    if (counted && argument_int(call, 5, &most)) return;
+    if (counted && argument_int(call, 5, &max_count)) return;
     uint64_t n_chunks = collection_count(&s.data, STREAM_CHUNKS);
     loom_reply_map(call, full ? 9 : 10);
-    say_number(call, "length", s.header.length);
-    say_number(call, "radix-tree-keys", n_chunks);
+    reply_number(call, "length", s.header.length);
+    reply_number(call, "radix-tree-keys", n_chunks);
     /* The real node count is not reported, because it differs between replicas. */
-    say_number(call, "radix-tree-nodes", n_chunks + 1);
-    say_id(call, "last-generated-id", s.header.last);
-    say_id(call, "max-deleted-entry-id", s.header.max_deleted);
-    say_number(call, "entries-added", s.header.added);
-    say_id(call, "recorded-first-entry-id", stream_edge(&s, false));
+    reply_number(call, "radix-tree-nodes", n_chunks + 1);
+    reply_id(call, "last-generated-id", s.header.last);
+    reply_id(call, "max-deleted-entry-id", s.header.max_deleted);
+    reply_number(call, "entries-added", s.header.added);
+    reply_id(call, "recorded-first-entry-id", stream_edge(&s, false));
     if (full) {
-        say_contents(&s, most < 0 ? DEFAULT_FULL_COUNT : (uint64_t)most);
+        reply_contents(&s, max_count < 0 ? DEFAULT_FULL_COUNT : (uint64_t)max_count);
         return;
     }
-    say_number(call, "groups", stream_list_count(&s, STREAM_RECORDS, GROUPS_LIST));
-    say_edge(&s, false);
-    say_edge(&s, true);
+    reply_number(call, "groups", stream_list_count(&s, STREAM_RECORDS, GROUPS_LIST));
+    reply_edge(&s, false);
+    reply_edge(&s, true);
 }
 
 #define READS_SECOND {LOOM_KEY(LOOM_KEY_READ, 2)}
 /* clang-format off */
 static const struct loom_command subcommands[] = {
     {"xinfo|stream", run_stream, -3, 0, READS_SECOND, "5.0.0",
-     "key [FULL [COUNT count]]", "Describe a stream.",
+     "key [FULL [COUNT count]]", "Reports the length, IDs and other details of a stream.",
      LOOM_ACL_DEFAULT},
     {"xinfo|groups", run_groups, 3, 0, READS_SECOND, "5.0.0",
-     "key", "Describe the consumer groups of a stream.", LOOM_ACL_DEFAULT},
+     "key", "Reports the state of each consumer group of a stream.", LOOM_ACL_DEFAULT},
     {"xinfo|consumers", run_consumers, 4, 0, READS_SECOND, "5.0.0",
-     "key group", "Describe the consumers of a group.", LOOM_ACL_DEFAULT},
+     "key group", "Reports the state of each consumer of a consumer group.", LOOM_ACL_DEFAULT},
     /* HELP has no function: the core generates its reply from this table. */
     {"xinfo|help", NULL, 2, 0, {{0}}, "5.0.0", "", "Lists the subcommands.", LOOM_ACL_DEFAULT},
     {0},
@@ -200,7 +201,7 @@ static const struct loom_command subcommands[] = {
 
 const struct loom_command stream_info_commands[] = {
     {.name = "xinfo", .arity = -2, .since = "5.0.0", .syntax = "subcommand [argument ...]",
-     .summary = "Describe streams, groups and consumers.", .children = subcommands},
+     .summary = "Reports on streams, consumer groups and consumers.", .children = subcommands},
     {0},
 };
 /* clang-format on */

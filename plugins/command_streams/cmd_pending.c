@@ -40,7 +40,7 @@ static void reply_summary(struct stream *s, const struct group *group)
     stream_id_reply(call, stream_id_from_raw(at.element.name));
     collection_seek(&s->data, STREAM_PENDING, at.rank + n - 1, &at);
     stream_id_reply(call, stream_id_from_raw(at.element.name));
-    size_t place = loom_reply_later(call);
+    size_t deferred = loom_reply_later(call);
     for (n = stream_list_seek(s, STREAM_RECORDS, group->state.list, &at); n;
          n--, cursor_next(&at)) {
         struct consumer consumer = consumer_at(&at);
@@ -53,7 +53,7 @@ static void reply_summary(struct stream *s, const struct group *group)
         loom_reply_bulk(call, text.at, text.bytes);
         n_owners++;
     }
-    loom_reply_end(call, place, LOOM_ARRAY, n_owners);
+    loom_reply_end(call, deferred, LOOM_ARRAY, n_owners);
 }
 
 struct pending_query {
@@ -80,7 +80,7 @@ static void reply_query(struct stream *s, const struct group *group, uint64_t li
                         struct pending_query *q)
 {
     struct loom_call *call = s->call;
-    size_t place = loom_reply_later(call);
+    size_t deferred = loom_reply_later(call);
     struct cursor at;
     int64_t n = 0;
     for (pending_next(s, list, &q->start, &at); n < q->most && stream_list_holds(&at, list);
@@ -101,7 +101,7 @@ static void reply_query(struct stream *s, const struct group *group, uint64_t li
         loom_reply_int(call, (int64_t)delivery.count);
         n++;
     }
-    loom_reply_end(call, place, LOOM_ARRAY, (uint64_t)n);
+    loom_reply_end(call, deferred, LOOM_ARRAY, (uint64_t)n);
 }
 
 static void run_xpending(struct loom_call *call)
@@ -169,10 +169,10 @@ static int finish_claim(struct stream *s, struct claim *c)
     return rc ? rc : collection_commit(&s->data);
 }
 
-static int claim_number(struct loom_call *call, uint32_t arg, const char *what, int64_t *ret)
+static int claim_number(struct loom_call *call, uint32_t arg, const char *label, int64_t *ret)
 {
     if (span_to_int(call->argv[arg], ret)) return 0;
-    return loom_reply_error(call, "ERR Invalid %s argument for XCLAIM", what);
+    return loom_reply_error(call, "ERR Invalid %s argument for XCLAIM", label);
 }
 
 static int parse_claim(struct loom_call *call, uint32_t arg, struct claim *c)
@@ -220,19 +220,19 @@ static void run_xclaim(struct loom_call *call)
         if (stream_group_save(&s, &c.group)) return;
     }
     if (consumer_enter(&s, 0, &c.group, call->argv[3], &c.consumer) < 0) return;
-    size_t place = loom_reply_later(call);
+    size_t deferred = loom_reply_later(call);
     for (uint32_t arg = 5; arg < options_at && stream_id_parse(call->argv[arg], 0, &id); arg++) {
         int outcome = claim_entry(&s, &c, id);
         if (outcome < 0) return;
         if (outcome == CLAIM_TAKEN) reply_claimed(&s, &c, id);
         n += outcome == CLAIM_TAKEN;
     }
-    loom_reply_end(call, place, LOOM_ARRAY, n);
+    loom_reply_end(call, deferred, LOOM_ARRAY, n);
     finish_claim(&s, &c);
 }
 
 static int parse_autoclaim(struct loom_call *call, struct claim *c, struct stream_id *ret_start,
-                           int64_t *ret_most)
+                           int64_t *ret_max_count)
 {
     struct stream_id end;
     if (!span_to_int(call->argv[4], &c->min_idle_ms))
@@ -240,7 +240,7 @@ static int parse_autoclaim(struct loom_call *call, struct claim *c, struct strea
     int rc = stream_id_argument_range(call, 5, 0, ret_start, &end);
     for (uint32_t arg = 6; !rc && arg < call->argc; arg++) {
         if (arg + 1 < call->argc && span_is(call->argv[arg], "count"))
-            rc = argument_range(call, ++arg, 1, INT64_MAX / 16, "COUNT must be > 0", ret_most);
+            rc = argument_range(call, ++arg, 1, INT64_MAX / 16, "COUNT must be > 0", ret_max_count);
         else if (span_is(call->argv[arg], "justid")) c->just_id = true;
         else rc = argument_syntax_error(call);
     }
@@ -253,22 +253,22 @@ static void run_xautoclaim(struct loom_call *call)
     struct stream s;
     struct stream_id id = ID_ZERO;
     struct cursor at;
-    int64_t most = 100;
-    if (parse_autoclaim(call, &c, &id, &most) || stream_group_open(&s, call, &c.group)) return;
+    int64_t max_count = 100;
+    if (parse_autoclaim(call, &c, &id, &max_count) || stream_group_open(&s, call, &c.group)) return;
 
     /* The reply starts with the ID at which the scan stopped, so the results must be buffered.
      * Claimed IDs fill the array from the front, and deleted IDs fill it from the back. */
-    uint64_t list = c.group.state.list, attempts = (uint64_t)most * ATTEMPTS_PER_CLAIM;
-    uint64_t room = stream_list_count(&s, STREAM_PENDING, list), n_taken = 0, n_deleted = 0;
-    if (room > (uint64_t)most) room = (uint64_t)most;
-    struct stream_id *ids = loom_scratch(call, (room + 1) * sizeof *ids);
+    uint64_t list = c.group.state.list, attempts = (uint64_t)max_count * ATTEMPTS_PER_CLAIM;
+    uint64_t capacity = stream_list_count(&s, STREAM_PENDING, list), n_taken = 0, n_deleted = 0;
+    if (capacity > (uint64_t)max_count) capacity = (uint64_t)max_count;
+    struct stream_id *ids = loom_scratch(call, (capacity + 1) * sizeof *ids);
     if (!ids || consumer_enter(&s, 0, &c.group, call->argv[3], &c.consumer) < 0) return;
     bool more = pending_next(&s, list, &id, &at);
-    for (; more && attempts && n_taken + n_deleted < room; attempts--) {
+    for (; more && attempts && n_taken + n_deleted < capacity; attempts--) {
         int outcome = claim_entry(&s, &c, id);
         if (outcome < 0) return;
         if (outcome == CLAIM_TAKEN) ids[n_taken++] = id;
-        if (outcome == CLAIM_DELETED) ids[room - ++n_deleted] = id;
+        if (outcome == CLAIM_DELETED) ids[capacity - ++n_deleted] = id;
         more = stream_id_increment(&id) && pending_next(&s, list, &id, &at);
     }
     loom_reply_array(call, 3);
@@ -276,7 +276,7 @@ static void run_xautoclaim(struct loom_call *call)
     loom_reply_array(call, n_taken);
     for (uint64_t i = 0; i < n_taken; i++) reply_claimed(&s, &c, ids[i]);
     loom_reply_array(call, n_deleted);
-    for (uint64_t i = 1; i <= n_deleted; i++) stream_id_reply(call, ids[room - i]);
+    for (uint64_t i = 1; i <= n_deleted; i++) stream_id_reply(call, ids[capacity - i]);
     finish_claim(&s, &c);
 }
 
@@ -284,19 +284,19 @@ static void run_xautoclaim(struct loom_call *call)
 const struct loom_command stream_pending_commands[] = {
     {"xack", run_xack, -4, LOOM_CMD_FAST, UPDATES, "5.0.0",
      "key group id [id ...]",
-     "Acknowledge entries: they are pending no longer.",
+     "Acknowledges entries, which removes them from the pending entries of a consumer group.",
      LOOM_USES(LOOM_USE_WRITE)},
     {"xpending", run_xpending, -3, 0, READS, "5.0.0",
      "key group [[IDLE min-idle-time] start end count [consumer]]",
-     "The entries that a group has not acknowledged.",
+     "Reports the entries that a consumer group has received but not acknowledged.",
      LOOM_ACL_DEFAULT},
     {"xclaim", run_xclaim, -6, LOOM_CMD_FAST, UPDATES, "5.0.0",
      "key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds] "
      "[RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]",
-     "Give pending entries to another consumer.", LOOM_USES(LOOM_USE_WRITE)},
+     "Transfers the given pending entries to another consumer.", LOOM_USES(LOOM_USE_WRITE)},
     {"xautoclaim", run_xautoclaim, -6, LOOM_CMD_FAST, UPDATES, "6.2.0",
      "key group consumer min-idle-time start [COUNT count] [JUSTID]",
-     "Find entries that have been pending for long, and give them to a consumer.",
+     "Finds pending entries that have been idle for a minimum time, and transfers them.",
      LOOM_USES(LOOM_USE_WRITE)},
     {0},
 };

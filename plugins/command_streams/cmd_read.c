@@ -52,8 +52,8 @@ static int check_keys(struct reading *r)
     r->n_streams = (call->argc - r->keys_at) / 2;
     while (found < r->keys_at && !span_is(call->argv[found], "streams")) found++;
     if (found + 1 == r->keys_at && r->n_streams == call->n_keys) return 0;
-    return loom_reply_error(call, "ERR GROUP must be the first option where the group or the "
-                                  "consumer is called 'streams'");
+    return loom_reply_error(call, "ERR syntax error, GROUP must be the first option if the group "
+                                  "or the consumer is named 'streams'");
 }
 
 static int parse_reading(struct reading *r)
@@ -62,12 +62,12 @@ static int parse_reading(struct reading *r)
     for (uint32_t arg = 1; arg < call->argc && !r->keys_at; arg++) {
         struct loom_span word = call->argv[arg];
         uint32_t left = call->argc - arg - 1;
-        int64_t most;
+        int64_t count;
         if (left && span_is(word, "streams")) {
             r->keys_at = arg + 1;
         } else if (left && span_is(word, "count")) {
-            if (argument_int(call, ++arg, &most)) return LOOM_E_INVALID;
-            r->most = most < 0 ? 0 : (uint64_t)most;
+            if (argument_int(call, ++arg, &count)) return LOOM_E_INVALID;
+            r->most = count < 0 ? 0 : (uint64_t)count;
         } else if (left && span_is(word, "block")) {
             if (argument_timeout(call, ++arg, false, &r->timeout_ms)) return LOOM_E_INVALID;
             r->blocks = true;
@@ -121,7 +121,7 @@ static int resolve_id(struct reading *r, struct stream *s, uint32_t key, struct 
 
 /* begin_stream_reply() writes a stream's key to the reply. The caller then writes the array of its
  * entries. */
-static void answer_stream(struct reading *r, uint32_t key)
+static void begin_stream_reply(struct reading *r, uint32_t key)
 {
     struct loom_span name = r->call->argv[r->keys_at + key];
     if (!r->n_answered++) r->place = loom_reply_later(r->call);
@@ -144,11 +144,11 @@ static void serve_reader(struct reading *r, struct stream *s, uint32_t key)
     struct walk walk;
     uint64_t n = 0;
     if (!walk_after(&walk, s, r->after[key])) return;
-    answer_stream(r, key);
-    size_t place = loom_reply_later(r->call);
+    begin_stream_reply(r, key);
+    size_t deferred = loom_reply_later(r->call);
     do entry_reply(r->call, &walk.chunk, &walk.entry);
     while (++n != r->most && !loom_reply_full(r->call) && stream_walk_next(&walk));
-    loom_reply_end(r->call, place, LOOM_ARRAY, n);
+    loom_reply_end(r->call, deferred, LOOM_ARRAY, n);
 }
 
 /* deliver_new() delivers entries that the group has not received yet. It returns 1 if there were
@@ -162,8 +162,8 @@ static int deliver_new(struct reading *r, struct stream *s, uint32_t key, struct
     int rc;
     if (!walk_after(&walk, s, group->state.last)) return 0;
     struct stream_id first = stream_edge(s, false), ids[DELIVERY_BATCH];
-    answer_stream(r, key);
-    size_t place = loom_reply_later(r->call);
+    begin_stream_reply(r, key);
+    size_t deferred = loom_reply_later(r->call);
     for (bool more = true; more;) {
         unsigned n_ids = 0;
         do {
@@ -176,7 +176,7 @@ static int deliver_new(struct reading *r, struct stream *s, uint32_t key, struct
             if ((rc = pending_put(s, group, ids[i], delivery))) return rc;
         more = more && walk_after(&walk, s, group->state.last);
     }
-    loom_reply_end(r->call, place, LOOM_ARRAY, n);
+    loom_reply_end(r->call, deferred, LOOM_ARRAY, n);
     return (rc = stream_group_save(s, group)) ? rc : 1;
 }
 
@@ -187,8 +187,8 @@ static int deliver_again(struct reading *r, struct stream *s, uint32_t key,
     struct loom_call *call = r->call;
     struct stream_id id = r->after[key];
     uint64_t list = consumer->state.list, n = 0;
-    answer_stream(r, key);
-    size_t place = loom_reply_later(call);
+    begin_stream_reply(r, key);
+    size_t deferred = loom_reply_later(call);
     for (; (!r->most || n < r->most) && stream_id_increment(&id); n++) {
         struct delivery delivery;
         struct cursor at;
@@ -206,7 +206,7 @@ static int deliver_again(struct reading *r, struct stream *s, uint32_t key,
                              (struct delivery){list, (int64_t)call->now_ms, delivery.count + 1});
         if (rc) return rc;
     }
-    loom_reply_end(call, place, LOOM_ARRAY, n);
+    loom_reply_end(call, deferred, LOOM_ARRAY, n);
     return 0;
 }
 
@@ -286,13 +286,13 @@ static void run_xreadgroup(struct loom_call *call) { read_streams(call, true); }
 const struct loom_command stream_read_commands[] = {
     {"xread", run_xread, -4, LOOM_CMD_BLOCKS, STREAMS(LOOM_KEY_READ, XREAD_SEARCH_FROM), "5.0.0",
      "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]",
-     "The entries of streams above given ids; it may wait for some.",
+     "Returns the stream entries after the given IDs, and can block until entries arrive.",
      LOOM_ACL_DEFAULT},
     {"xreadgroup", run_xreadgroup, -7, LOOM_CMD_BLOCKS,
      STREAMS(LOOM_KEY_UPDATE, XREADGROUP_SEARCH_FROM), "5.0.0",
      "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] "
      "STREAMS key [key ...] id [id ...]",
-     "Deliver new or pending entries to a consumer of a group; it may wait for some.",
+     "Delivers new or pending entries to a consumer, and can block until entries arrive.",
      LOOM_USES(LOOM_USE_READ)},
     {0},
 };

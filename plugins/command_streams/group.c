@@ -120,7 +120,7 @@ int64_t stream_group_estimate_read(const struct stream *s, struct stream_id firs
 
 /* read_count_is_valid() returns true if the group's entries-read counter is known, and no entry at
  * or after its last delivered ID has been deleted. */
-static bool counts_on(const struct stream *s, const struct group *group)
+static bool read_count_is_valid(const struct stream *s, const struct group *group)
 {
     const struct stream_header *h = &s->header;
     return group->state.read != READ_UNKNOWN &&
@@ -131,7 +131,7 @@ static bool counts_on(const struct stream *s, const struct group *group)
 void stream_group_advance(const struct stream *s, struct stream_id first, struct group *group,
                           struct stream_id id)
 {
-    if (counts_on(s, group) && stream_id_compare(group->state.last, first) >= 0)
+    if (read_count_is_valid(s, group) && stream_id_compare(group->state.last, first) >= 0)
         group->state.read = (int64_t)((uint64_t)group->state.read + 1);
     else if (s->header.added) group->state.read = stream_group_estimate_read(s, first, id);
     group->state.last = id;
@@ -139,7 +139,7 @@ void stream_group_advance(const struct stream *s, struct stream_id first, struct
 
 bool stream_group_lag(struct stream *s, const struct group *group, int64_t *ret)
 {
-    int64_t read = s->header.added && counts_on(s, group)
+    int64_t read = s->header.added && read_count_is_valid(s, group)
                        ? group->state.read
                        : stream_group_estimate_read(s, stream_edge(s, false), group->state.last);
     *ret = (int64_t)(s->header.added - (uint64_t)read);

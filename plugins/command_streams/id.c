@@ -3,7 +3,8 @@
 
 #include <string.h>
 
-_Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "numbers are swapped, records copied");
+_Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__,
+               "stream IDs and records require a little-endian machine");
 
 struct loom_span stream_id_to_raw(char at[ID_RAW_BYTES], struct stream_id id)
 {

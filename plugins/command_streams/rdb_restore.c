@@ -21,13 +21,16 @@ struct word_list {
 
 /* record_result() records rc if it is the first error. It returns true if no error has occurred so
  * far. */
-static bool note(struct restoring *r, int rc)
+static bool record_result(struct restoring *r, int rc)
 {
     if (!r->reader.rc && rc < 0) r->reader.rc = rc;
     return !r->reader.rc;
 }
 
-static bool require(struct restoring *r, bool holds) { return note(r, holds ? 0 : LOOM_E_CORRUPT); }
+static bool require(struct restoring *r, bool holds)
+{
+    return record_result(r, holds ? 0 : LOOM_E_CORRUPT);
+}
 
 /* ---- entries -------------------------------------------------------------------------------- */
 
@@ -46,12 +49,12 @@ static bool push_word(struct restoring *r, struct word_list *list, const struct 
     /* Earlier strings may still point to the old digit buffers. That is safe, because scratch
      * memory is not freed until the command returns. */
     if (list->n == list->room) {
-        size_t room = list->room ? 2 * list->room : 32;
+        size_t capacity = list->room ? 2 * list->room : 32;
         struct loom_span *at =
-            loom_scratch(r->reader.call, room * (sizeof *at + SPAN_DIGITS_BYTES));
-        if (!at) return note(r, LOOM_E_NOMEM);
+            loom_scratch(r->reader.call, capacity * (sizeof *at + SPAN_DIGITS_BYTES));
+        if (!at) return record_result(r, LOOM_E_NOMEM);
         if (list->n) memcpy(at, list->at, list->n * sizeof *at);
-        *list = (struct word_list){at, (void *)(at + room), list->n, room};
+        *list = (struct word_list){at, (void *)(at + capacity), list->n, capacity};
     }
     size_t i = list->n++;
     if (word) list->at[i] = *word;
@@ -74,7 +77,7 @@ static bool restore_entry(struct restoring *r, struct stream_id id, const struct
             return deleted;
     if (require(r, n && next_integer(r) == (same ? n + 3 : 2 * n + 4)) && !deleted &&
         require(r, stream_id_compare(id, r->stream.header.last) > 0))
-        note(r, stream_append(&r->stream, id, (struct words){words->at, words->n}));
+        record_result(r, stream_append(&r->stream, id, (struct words){words->at, words->n}));
     return deleted;
 }
 
@@ -119,17 +122,17 @@ static uint64_t restore_consumer(struct restoring *r, const struct group *group)
     struct consumer consumer;
     if (r->reader.rc) return 0;
     int created = consumer_obtain(s, group, name, &consumer);
-    if (!note(r, created) || !require(r, created)) return 0;
+    if (!record_result(r, created) || !require(r, created)) return 0;
     consumer.state.seen_ms = read_time(r);
     consumer.state.active_ms = r->type >= RDB_STREAM_3 ? read_time(r) : consumer.state.seen_ms;
-    note(r, consumer_save(s, group, &consumer));
+    record_result(r, consumer_save(s, group, &consumer));
     uint64_t n = rdb_read_length(&r->reader);
     for (uint64_t i = 0; i < n; i++) {
         struct delivery delivery;
         struct stream_id id = read_raw_id(r);
         if (!require(r, pending_find(s, group, id, &delivery) && !delivery.owner)) break;
         delivery.owner = consumer.state.list;
-        note(r, pending_put(s, group, id, delivery));
+        record_result(r, pending_put(s, group, id, delivery));
     }
     return n;
 }
@@ -143,7 +146,7 @@ static void restore_group(struct restoring *r)
                            ? (int64_t)rdb_read_length(&r->reader)
                            : stream_group_estimate_read(s, stream_edge(s, false), group.state.last);
     if (r->reader.rc || !require(r, !stream_group_find(s, group.name, &other))) return;
-    note(r, stream_group_create(s, &group));
+    record_result(r, stream_group_create(s, &group));
     uint64_t unowned = rdb_read_length(&r->reader);
     for (uint64_t i = 0; i < unowned; i++) {
         struct delivery delivery;
@@ -151,7 +154,7 @@ static void restore_group(struct restoring *r)
         if (!require(r, !pending_find(s, &group, id, &delivery))) break;
         delivery.time_ms = read_time(r);
         delivery.count = rdb_read_length(&r->reader);
-        note(r, pending_put(s, &group, id, delivery));
+        record_result(r, pending_put(s, &group, id, delivery));
     }
     for (uint64_t n = rdb_read_length(&r->reader); n && !r->reader.rc; n--)
         unowned -= restore_consumer(r, &group);
@@ -186,7 +189,7 @@ static void restore_header(struct restoring *r)
         header->max_deleted = read_id(r);
         header->added = rdb_read_length(&r->reader);
     }
-    if (require(r, header->added >= header->length)) note(r, stream_save(&r->stream));
+    if (require(r, header->added >= header->length)) record_result(r, stream_save(&r->stream));
 }
 
 int stream_restore(struct loom_call *call, struct loom_span rdb)

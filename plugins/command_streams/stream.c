@@ -124,13 +124,13 @@ struct stream_id stream_edge(struct stream *s, bool last)
     return stream_walk_next(&walk) ? walk.entry.id : ID_ZERO;
 }
 
-void stream_walk_reply(struct loom_call *call, struct walk *walk, uint64_t most)
+void stream_walk_reply(struct loom_call *call, struct walk *walk, uint64_t max_count)
 {
-    size_t place = loom_reply_later(call);
+    size_t deferred = loom_reply_later(call);
     uint64_t n = 0;
-    for (; (!most || n < most) && stream_walk_next(walk) && !loom_reply_full(call); n++)
+    for (; (!max_count || n < max_count) && stream_walk_next(walk) && !loom_reply_full(call); n++)
         entry_reply(call, &walk->chunk, &walk->entry);
-    loom_reply_end(call, place, LOOM_ARRAY, n);
+    loom_reply_end(call, deferred, LOOM_ARRAY, n);
 }
 
 /* ---- changing ------------------------------------------------------------------------------- */
@@ -192,7 +192,7 @@ static int append_entry(struct stream *s, struct stream_id id, struct words word
 /* undo_header_on_error() restores the old header if rc is an error, and returns rc. Callers save
  * the new header before they change the entries, so that restoring the old header needs no
  * memory. */
-static int settle_header(struct stream *s, const struct stream_header *old, int rc)
+static int undo_header_on_error(struct stream *s, const struct stream_header *old, int rc)
 {
     if (!rc) return 0;
     s->header = *old;
@@ -207,7 +207,7 @@ int stream_append(struct stream *s, struct stream_id id, struct words words)
     s->header.added++;
     s->header.last = id;
     int rc = stream_save(s);
-    return rc ? rc : settle_header(s, &old, append_entry(s, id, words));
+    return rc ? rc : undo_header_on_error(s, &old, append_entry(s, id, words));
 }
 
 /* cut_entries() removes n entries, which occupy `bytes` bytes at `offset`, from the chunk at this
@@ -238,7 +238,7 @@ int stream_delete(struct stream *s, struct stream_id id)
     int rc = stream_save(s);
     if (rc) return rc;
     rc = cut_entries(s, walk.cursor.rank, offset, walk.entry.whole.bytes, 1);
-    return settle_header(s, &old, rc) ? rc : 1;
+    return undo_header_on_error(s, &old, rc) ? rc : 1;
 }
 
 /* count_unwanted() returns how many leading entries of a chunk the trim would remove, and stores
@@ -272,7 +272,7 @@ static int remove_chunks(struct stream *s, uint64_t n_chunks, uint64_t n_entries
     int rc = stream_save(s);
     if (rc) return rc;
     collection_seek(&s->data, STREAM_CHUNKS, 0, &at);
-    return settle_header(s, &old, cursor_remove(&at, n_chunks));
+    return undo_header_on_error(s, &old, cursor_remove(&at, n_chunks));
 }
 
 int64_t stream_trim(struct stream *s, const struct trim *trim)
@@ -300,7 +300,8 @@ int64_t stream_trim(struct stream *s, const struct trim *trim)
     if (!n) return (int64_t)removed;
     struct stream_header old = s->header;
     s->header.length -= n;
-    if ((rc = stream_save(s)) || (rc = settle_header(s, &old, cut_entries(s, 0, offset, bytes, n))))
+    if ((rc = stream_save(s)) ||
+        (rc = undo_header_on_error(s, &old, cut_entries(s, 0, offset, bytes, n))))
         return rc;
     return (int64_t)(removed + n);
 }

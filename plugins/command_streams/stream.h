@@ -93,7 +93,7 @@ bool stream_find(struct stream *s, struct stream_id id, struct walk *ret);
 struct stream_id stream_edge(struct stream *s, bool last);
 /* stream_walk_reply() replies with an array of the iterator's next entries, up to max_count. A
  * max_count of 0 means no limit. */
-void stream_walk_reply(struct loom_call *call, struct walk *walk, uint64_t most);
+void stream_walk_reply(struct loom_call *call, struct walk *walk, uint64_t max_count);
 
 /* These functions implement the dump() and restore() callbacks of struct loom_type. */
 int stream_dump(struct loom_call *call, struct loom_writer *to);

@@ -65,7 +65,7 @@ static void reply_positions(struct loom_call *call, const struct lcs *lcs,
 
     loom_reply_map(call, 2);
     loom_reply_bulk(call, "matches", 7);
-    size_t place = loom_reply_later(call);
+    size_t deferred = loom_reply_later(call);
     while (lcs_next(lcs, &walk, &match)) {
         if ((int64_t)match.bytes < o->min_bytes) continue;
         loom_reply_array(call, o->with_lengths ? 3 : 2);
@@ -74,7 +74,7 @@ static void reply_positions(struct loom_call *call, const struct lcs *lcs,
         if (o->with_lengths) loom_reply_int(call, (int64_t)match.bytes);
         n++;
     }
-    loom_reply_end(call, place, LOOM_ARRAY, n);
+    loom_reply_end(call, deferred, LOOM_ARRAY, n);
     loom_reply_bulk(call, "len", 3);
     loom_reply_int(call, (int64_t)lcs->length);
 }

@@ -59,7 +59,7 @@ void string_msetnx(struct loom_call *call)
 void string_msetex(struct loom_call *call)
 {
     const uint32_t allowed = GIVEN_TIME | GIVEN_KEEPTTL | GIVEN_NX | GIVEN_XX;
-    struct given given;
+    struct given parsed;
     uint64_t expires_ms;
     int64_t n;
 
@@ -69,9 +69,9 @@ void string_msetex(struct loom_call *call)
         argument_syntax_error(call);
         return;
     }
-    if (given_parse(call, 2 + 2 * call->n_keys, allowed, &given) != 0) return;
-    if (given_expiry(call, &given, &expires_ms) != 0) return;
-    if ((given.options & GIVEN_IF) && !are_all(call, given.options & GIVEN_XX))
+    if (given_parse(call, 2 + 2 * call->n_keys, allowed, &parsed) != 0) return;
+    if (given_expiry(call, &parsed, &expires_ms) != 0) return;
+    if ((parsed.options & GIVEN_IF) && !are_all(call, parsed.options & GIVEN_XX))
         loom_reply_int(call, 0);
     else if (put_pairs(call, 3, expires_ms) == call->n_keys) loom_reply_int(call, 1);
 }

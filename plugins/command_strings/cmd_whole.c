@@ -25,14 +25,14 @@ static int equals_argument(struct loom_call *call, uint32_t arg)
 
 /* may_set() returns 1 if the NX, XX or IFEQ condition allows the write, and 0 if it does not. It
  * returns a negative LOOM_E_* code after an error reply. */
-static int may_set(struct loom_call *call, const struct given *given)
+static int may_set(struct loom_call *call, const struct given *parsed)
 {
     /* SET NX GET does not write an existing key, so it counts as a read like GET. */
-    enum loom_as as = given->options & GIVEN_GET ? LOOM_AS_READ : LOOM_AS_PEEK;
+    enum loom_as as = parsed->options & GIVEN_GET ? LOOM_AS_READ : LOOM_AS_PEEK;
 
-    if (given->options & GIVEN_IFEQ) return equals_argument(call, given->expected_arg);
-    if (given->options & GIVEN_NX) return loom_find(call, 0, as, NULL) == LOOM_HOLDS_NOTHING;
-    if (given->options & GIVEN_XX)
+    if (parsed->options & GIVEN_IFEQ) return equals_argument(call, parsed->expected_arg);
+    if (parsed->options & GIVEN_NX) return loom_find(call, 0, as, NULL) == LOOM_HOLDS_NOTHING;
+    if (parsed->options & GIVEN_XX)
         return loom_find(call, 0, LOOM_AS_PEEK, NULL) != LOOM_HOLDS_NOTHING;
     return 1;
 }
@@ -40,16 +40,16 @@ static int may_set(struct loom_call *call, const struct given *given)
 /* set_with_options() is not inlined, so that a plain SET does not pay for its stack frame. */
 __attribute__((noinline)) static void set_with_options(struct loom_call *call)
 {
-    struct given given;
+    struct given parsed;
     uint64_t expires_ms;
 
-    if (given_parse(call, 3, GIVEN_TIME | GIVEN_KEEPTTL | GIVEN_IF | GIVEN_GET, &given) != 0)
+    if (given_parse(call, 3, GIVEN_TIME | GIVEN_KEEPTTL | GIVEN_IF | GIVEN_GET, &parsed) != 0)
         return;
-    if (given_expiry(call, &given, &expires_ms) != 0) return;
-    int may = may_set(call, &given);
+    if (given_expiry(call, &parsed, &expires_ms) != 0) return;
+    int may = may_set(call, &parsed);
 
     if (may < 0) return;
-    if (given.options & GIVEN_GET) {
+    if (parsed.options & GIVEN_GET) {
         if (loom_reply_string(call, 0, LOOM_AS_PEEK) && may) string_put(call, 0, 2, expires_ms);
     } else if (!may) {
         loom_reply_null(call);
@@ -73,10 +73,10 @@ void string_setnx(struct loom_call *call)
 
 static void set_expiring(struct loom_call *call, uint32_t unit)
 {
-    const struct given given = {.options = unit, .time_arg = 2};
+    const struct given parsed = {.options = unit, .time_arg = 2};
     uint64_t expires_ms;
 
-    if (given_expiry(call, &given, &expires_ms) == 0 && string_put(call, 0, 3, expires_ms) == 0)
+    if (given_expiry(call, &parsed, &expires_ms) == 0 && string_put(call, 0, 3, expires_ms) == 0)
         loom_reply_ok(call);
 }
 
@@ -105,20 +105,20 @@ void string_getdel(struct loom_call *call)
 
 void string_getex(struct loom_call *call)
 {
-    struct given given;
+    struct given parsed;
     struct loom_found found;
     uint64_t expires_ms = 0;
 
-    if (given_parse(call, 2, GIVEN_TIME | GIVEN_PERSIST, &given) != 0) return;
+    if (given_parse(call, 2, GIVEN_TIME | GIVEN_PERSIST, &parsed) != 0) return;
     enum loom_holds holds = loom_find_string(call, 0, LOOM_AS_READ, &found);
 
     if (holds == LOOM_HOLDS_OTHER) return;
-    if (holds == LOOM_HOLDS_STRING && given_expiry(call, &given, &expires_ms) != 0) return;
+    if (holds == LOOM_HOLDS_STRING && given_expiry(call, &parsed, &expires_ms) != 0) return;
     if (expires_ms != 0 && expires_ms <= call->now_ms) {
         if (loom_reply_string(call, 0, LOOM_AS_PEEK)) loom_remove(call, 0);
         return;
     }
-    if (expires_ms != 0 || ((given.options & GIVEN_PERSIST) && found.expires_ms != 0)) {
+    if (expires_ms != 0 || ((parsed.options & GIVEN_PERSIST) && found.expires_ms != 0)) {
         if (loom_expire(call, 0, expires_ms) != 0) return;
         loom_notify(call, 0, LOOM_EVENT_GENERIC, expires_ms != 0 ? "expire" : "persist");
     }

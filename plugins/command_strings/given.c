@@ -46,14 +46,14 @@ int given_parse(struct loom_call *call, uint32_t i, uint32_t allowed, struct giv
     return 0;
 }
 
-int given_expiry(struct loom_call *call, const struct given *given, uint64_t *ret_ms)
+int given_expiry(struct loom_call *call, const struct given *parsed, uint64_t *ret_ms)
 {
-    int64_t unit_ms = given->options & (GIVEN_EX | GIVEN_EXAT) ? 1000 : 1, at;
-    bool is_relative = given->options & (GIVEN_EX | GIVEN_PX);
+    int64_t unit_ms = parsed->options & (GIVEN_EX | GIVEN_EXAT) ? 1000 : 1, at;
+    bool is_relative = parsed->options & (GIVEN_EX | GIVEN_PX);
 
-    *ret_ms = given->options & GIVEN_KEEPTTL ? LOOM_KEEP_TTL : 0;
-    if (!(given->options & GIVEN_TIME)) return 0;
-    if (argument_int(call, given->time_arg, &at) != 0) return LOOM_E_INVALID;
+    *ret_ms = parsed->options & GIVEN_KEEPTTL ? LOOM_KEEP_TTL : 0;
+    if (!(parsed->options & GIVEN_TIME)) return 0;
+    if (argument_int(call, parsed->time_arg, &at) != 0) return LOOM_E_INVALID;
     if (at <= 0 || __builtin_mul_overflow(at, unit_ms, &at) ||
         (is_relative && __builtin_add_overflow(at, (int64_t)call->now_ms, &at)))
         return loom_reply_error(call, "ERR invalid expire time in '%s' command", call->name);

@@ -32,6 +32,6 @@ struct given {
 int given_parse(struct loom_call *call, uint32_t i, uint32_t allowed, struct given *ret);
 /* set_options_expiry() computes the expiry in the form that loom_write() takes: Unix milliseconds,
  * LOOM_KEEP_TTL, or 0 for none. */
-int given_expiry(struct loom_call *call, const struct given *given, uint64_t *ret_ms);
+int given_expiry(struct loom_call *call, const struct given *parsed, uint64_t *ret_ms);
 
 #endif

@@ -60,17 +60,17 @@ int lcs_open(struct lcs *lcs, struct loom_span a, struct loom_span b, bool want_
 
     /* For each distinct byte of a, build a bit mask of its positions in b. Mask 0 collects the
      * bytes of b that do not occur in a. */
-    size_t n_places = 1 + number_symbols(a, numbers);
-    uint64_t *places = take(arg, (n_places + n_rows) * n_words * sizeof *places);
-    if (places == NULL) return LOOM_E_NOMEM;
-    memset(places, 0, n_places * n_words * sizeof *places);
+    size_t n_masks = 1 + number_symbols(a, numbers);
+    uint64_t *masks = take(arg, (n_masks + n_rows) * n_words * sizeof *masks);
+    if (masks == NULL) return LOOM_E_NOMEM;
+    memset(masks, 0, n_masks * n_words * sizeof *masks);
     for (size_t j = 0; j < b.bytes; j++)
-        places[numbers[(unsigned char)b.at[j]] * n_words + j / 64] |= 1ull << (j % 64);
-    uint64_t *last = lcs->trace = places + n_places * n_words;
+        masks[numbers[(unsigned char)b.at[j]] * n_words + j / 64] |= 1ull << (j % 64);
+    uint64_t *last = lcs->trace = masks + n_masks * n_words;
     memset(last, 0xff, n_words * sizeof *last);
     for (size_t i = 0; i < a.bytes; i++) {
         uint64_t *to = want_trace ? lcs->trace + i * n_words : last;
-        row_step(to, last, places + numbers[(unsigned char)a.at[i]] * n_words, n_words);
+        row_step(to, last, masks + numbers[(unsigned char)a.at[i]] * n_words, n_words);
         last = to;
     }
     lcs->length = clear_bits(last, b.bytes);

@@ -11,34 +11,36 @@
 #include <unistd.h>
 
 /* Bytes of a path that are reserved for the name of a file in the directory. */
-#define NAME_ROOM 64
+#define FILE_NAME_BYTES 64
 
 int folder_check(const struct loom_host *host, const char *dir)
 {
-    char path[PATH_MAX - NAME_ROOM];
+    char path[PATH_MAX - FILE_NAME_BYTES];
     struct stat status;
 
     if (*dir == '\0' || (size_t)snprintf(path, sizeof path, "%s", dir) >= sizeof path)
-        return host->fail(host, LOOM_E_CONFIG, "dir", "expected the path of a folder");
+        return host->fail(host, LOOM_E_CONFIG, "dir",
+                          "invalid directory path: it is empty or too long");
     while (stat(path, &status) != 0) {
         char *slash = strrchr(path, '/');
 
         if (errno != ENOENT)
-            return host->fail(host, LOOM_E_CONFIG, "dir", "%s: %s", path, strerror(errno));
+            return host->fail(host, LOOM_E_CONFIG, "dir", "cannot access %s: %s", path,
+                              strerror(errno));
         /* The working directory is not checked, because --describe runs this check with the default
          * value and may be started from any directory. */
         if (slash == NULL) return 0;
         slash[slash == path] = '\0';
     }
     if (!S_ISDIR(status.st_mode))
-        return host->fail(host, LOOM_E_CONFIG, "dir", "%s is not a folder", path);
+        return host->fail(host, LOOM_E_CONFIG, "dir", "cannot use %s: it is not a directory", path);
     if (faccessat(AT_FDCWD, path, W_OK | X_OK, AT_EACCESS) != 0)
         return host->fail(host, LOOM_E_CONFIG, "dir", "cannot write to %s: %s", path,
                           strerror(errno));
     return 0;
 }
 
-int folder_open(const struct loom_host *host, const char *dir)
+int storage_dir_open(const struct loom_host *host, const char *dir)
 {
     char path[PATH_MAX];
     int fd;
@@ -47,17 +49,20 @@ int folder_open(const struct loom_host *host, const char *dir)
     for (char *slash = path; (slash = strchr(slash + 1, '/')) != NULL; *slash = '/') {
         *slash = '\0';
         if (mkdir(path, 0700) != 0 && errno != EEXIST)
-            return host->fail(host, LOOM_E_IO, "dir", "cannot make %s: %s", path, strerror(errno));
+            return host->fail(host, LOOM_E_IO, "dir", "cannot create directory %s: %s", path,
+                              strerror(errno));
     }
     if ((fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC)) < 0)
-        return host->fail(host, LOOM_E_IO, "dir", "cannot open it: %s", strerror(errno));
+        return host->fail(host, LOOM_E_IO, "dir", "cannot open the directory: %s", strerror(errno));
     if (flock(fd, LOCK_EX | LOCK_NB) == 0) return fd;
     int number = errno;
 
     close(fd);
     if (number == EWOULDBLOCK)
-        return host->fail(host, LOOM_E_BUSY, "dir", "it is in use; each node needs its own");
-    return host->fail(host, LOOM_E_IO, "dir", "cannot lock it: %s", strerror(number));
+        return host->fail(
+            host, LOOM_E_BUSY, "dir",
+            "cannot lock the directory: it is in use. Give each node its own directory");
+    return host->fail(host, LOOM_E_IO, "dir", "cannot lock the directory: %s", strerror(number));
 }
 
 int folder_code(int number)

@@ -7,7 +7,8 @@
 
 #define FOLDER_OPTION(type, field)                                                                 \
     LOOM_OPTION_FLAGS(LOOM_REQUIRED, STR, "dir", type, field, "loomcache-values", 0, 0,            \
-                      "The folder of the values, on a local disk; it is made if it is missing.")
+                      "The directory that holds the values. It must be on a local disk, and is "   \
+                      "created if it does not exist.")
 
 /* storage_dir_check() tests whether dir is a writable directory or could be created. It changes
  * nothing, and is meant for the plugin's check() callback. It returns 0, or a negative LOOM_E_*
@@ -17,7 +18,7 @@ int folder_check(const struct loom_host *host, const char *dir);
 /* storage_dir_open() creates dir and its parents with mode 0700, and locks dir. It is meant for the
  * plugin's init() callback. It returns a descriptor that holds the lock until it is closed, or a
  * negative LOOM_E_* code after calling host->fail(). */
-int folder_open(const struct loom_host *host, const char *dir);
+int storage_dir_open(const struct loom_host *host, const char *dir);
 /* storage_dir_open_file() works like openat(). A new file gets mode 0600. */
 int folder_open_file(int dir_fd, const char *name, int flags);
 

@@ -25,14 +25,14 @@ static uint32_t fingerprint_of(uint64_t hash)
     return fingerprint != TAKEN ? fingerprint : 1;
 }
 
-static struct ghost_block **block_at(const struct ghost *g, uint32_t place)
+static struct ghost_block **block_at(const struct ghost *g, uint32_t position)
 {
-    return &g->blocks[(place / BLOCK) & (g->n_blocks - 1)];
+    return &g->blocks[(position / BLOCK) & (g->n_blocks - 1)];
 }
 
-static struct node *node_at(const struct ghost *g, uint32_t place)
+static struct node *node_at(const struct ghost *g, uint32_t position)
 {
-    return &(*block_at(g, place))->node[place % BLOCK];
+    return &(*block_at(g, position))->node[position % BLOCK];
 }
 
 static uint32_t blocks_used(const struct ghost *g)
@@ -46,8 +46,8 @@ static bool more_blocks(struct ghost *g)
     struct ghost_block **blocks = g->host->alloc(g->host, n * sizeof *blocks);
     if (blocks == NULL) return false;
     for (uint32_t i = 0; i < g->n_blocks; i++) {
-        uint32_t place = g->first + i * BLOCK;
-        blocks[(place / BLOCK) & (n - 1)] = *block_at(g, place);
+        uint32_t position = g->first + i * BLOCK;
+        blocks[(position / BLOCK) & (n - 1)] = *block_at(g, position);
     }
     if (g->blocks != NULL) g->host->free(g->host, g->blocks, g->n_blocks * sizeof *blocks);
     g->blocks = blocks;
@@ -127,16 +127,16 @@ bool ghost_take(struct ghost *g, uint64_t hash)
 {
     if (g->n == 0) return false;
     uint32_t fingerprint = fingerprint_of(hash);
-    uint32_t place = g->heads[fingerprint & (g->n_heads - 1)];
-    for (uint32_t length = g->next - g->first; place - g->first < length;) {
-        struct node *node = node_at(g, place);
+    uint32_t position = g->heads[fingerprint & (g->n_heads - 1)];
+    for (uint32_t length = g->next - g->first; position - g->first < length;) {
+        struct node *node = node_at(g, position);
         if (node->fingerprint == fingerprint) {
             node->fingerprint = TAKEN;
             g->n--;
             return true;
         }
-        length = place - g->first; /* Only older nodes can belong to the rest of the chain. */
-        place = node->older;
+        length = position - g->first; /* Only older nodes can belong to the rest of the chain. */
+        position = node->older;
     }
     return false;
 }
@@ -154,8 +154,8 @@ void ghost_clear(struct ghost *g)
 bool ghost_verify(const struct ghost *g)
 {
     uint32_t n = 0, n_blocks = 0;
-    for (uint32_t place = g->first; place != g->next; place++)
-        if (node_at(g, place)->fingerprint != TAKEN) n++;
+    for (uint32_t position = g->first; position != g->next; position++)
+        if (node_at(g, position)->fingerprint != TAKEN) n++;
     for (uint32_t i = 0; i < g->n_blocks; i++)
         if (g->blocks[i] != NULL) n_blocks++;
     return n == g->n && n_blocks == blocks_used(g);

@@ -12,9 +12,9 @@ struct heap_node {
     loom_ref ref;
 };
 
-static struct heap_node *heap_node(const struct heap *heap, uint32_t place)
+static struct heap_node *heap_node(const struct heap *heap, uint32_t index)
 {
-    return &heap->blocks[place / BLOCK_NODES][place % BLOCK_NODES];
+    return &heap->blocks[index / BLOCK_NODES][index % BLOCK_NODES];
 }
 
 static bool is_before(const struct heap_node *a, const struct heap_node *b)
@@ -23,27 +23,27 @@ static bool is_before(const struct heap_node *a, const struct heap_node *b)
                                       : (int32_t)(a->sequence - b->sequence) < 0;
 }
 
-static void put_node(struct heap *heap, uint32_t place, struct heap_node node)
+static void put_node(struct heap *heap, uint32_t index, struct heap_node node)
 {
-    *heap_node(heap, place) = node;
-    loom_at(&heap->env->space, node.ref)->word.mark.own = place;
+    *heap_node(heap, index) = node;
+    loom_at(&heap->env->space, node.ref)->word.mark.own = index;
 }
 
 /* sift() moves node up or down from the vacant position `index` until the heap order holds. */
-static void sift(struct heap *heap, uint32_t place, struct heap_node node)
+static void sift(struct heap *heap, uint32_t index, struct heap_node node)
 {
-    for (; place > 1 && is_before(&node, heap_node(heap, place / 2)); place /= 2)
-        put_node(heap, place, *heap_node(heap, place / 2));
-    while (place <= heap->n / 2) {
-        uint32_t child = 2 * place;
+    for (; index > 1 && is_before(&node, heap_node(heap, index / 2)); index /= 2)
+        put_node(heap, index, *heap_node(heap, index / 2));
+    while (index <= heap->n / 2) {
+        uint32_t child = 2 * index;
 
         if (child < heap->n && is_before(heap_node(heap, child + 1), heap_node(heap, child)))
             child++;
         if (!is_before(heap_node(heap, child), &node)) break;
-        put_node(heap, place, *heap_node(heap, child));
-        place = child;
+        put_node(heap, index, *heap_node(heap, child));
+        index = child;
     }
-    put_node(heap, place, node);
+    put_node(heap, index, node);
 }
 
 static bool add_block(struct heap *heap)
@@ -51,8 +51,8 @@ static bool add_block(struct heap *heap)
     const struct loom_host *host = heap->host;
 
     if (heap->n_blocks == heap->room_blocks) {
-        uint32_t room = heap->room_blocks > 0 ? 2 * heap->room_blocks : 8;
-        struct heap_node **blocks = host->alloc(host, room * sizeof *blocks);
+        uint32_t capacity = heap->room_blocks > 0 ? 2 * heap->room_blocks : 8;
+        struct heap_node **blocks = host->alloc(host, capacity * sizeof *blocks);
 
         if (blocks == NULL) return false;
         if (heap->blocks != NULL) {
@@ -60,7 +60,7 @@ static bool add_block(struct heap *heap)
             host->free(host, heap->blocks, heap->room_blocks * sizeof *blocks);
         }
         heap->blocks = blocks;
-        heap->room_blocks = room;
+        heap->room_blocks = capacity;
     }
     heap->blocks[heap->n_blocks] = host->alloc(host, BLOCK_BYTES);
     return heap->blocks[heap->n_blocks] != NULL && ++heap->n_blocks > 0;
@@ -84,11 +84,11 @@ void heap_update(struct heap *heap, loom_entry *e, double priority)
 
 static void take_out(struct heap *heap, loom_entry *e)
 {
-    uint32_t place = e->word.mark.own;
+    uint32_t index = e->word.mark.own;
 
-    if (place == 0) return;
+    if (index == 0) return;
     e->word.mark.own = 0;
-    if (place != heap->n--) sift(heap, place, *heap_node(heap, heap->n + 1));
+    if (index != heap->n--) sift(heap, index, *heap_node(heap, heap->n + 1));
     if (heap->n / BLOCK_NODES + 2 < heap->n_blocks)
         heap->host->free(heap->host, heap->blocks[--heap->n_blocks], BLOCK_BYTES);
 }
@@ -110,9 +110,9 @@ int heap_init(void *self, const struct loom_host *host, const struct loom_evicti
     return 0;
 }
 
-void heap_removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal why)
+void heap_removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal reason)
 {
-    (void)hash, (void)why;
+    (void)hash, (void)reason;
     take_out(self, e);
 }
 
@@ -140,9 +140,9 @@ bool heap_verify(void *self, size_t n_resident)
 {
     const struct heap *heap = self;
 
-    for (uint32_t place = 1; place <= heap->n; place++)
-        if (loom_at(&heap->env->space, heap_node(heap, place)->ref)->word.mark.own != place ||
-            (place > 1 && is_before(heap_node(heap, place), heap_node(heap, place / 2))))
+    for (uint32_t index = 1; index <= heap->n; index++)
+        if (loom_at(&heap->env->space, heap_node(heap, index)->ref)->word.mark.own != index ||
+            (index > 1 && is_before(heap_node(heap, index), heap_node(heap, index / 2))))
             return false;
     return heap->n <= n_resident;
 }

@@ -33,7 +33,7 @@ void heap_update(struct heap *heap, loom_entry *e, double priority);
 loom_entry *heap_pop(struct heap *heap, double *ret_priority);
 
 int heap_init(void *self, const struct loom_host *host, const struct loom_eviction_env *env);
-void heap_removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal why);
+void heap_removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal reason);
 void heap_moved(void *self, loom_ref from, loom_entry *to);
 /* heap_cleared() frees the heap, so it also serves as the fini() callback. */
 void heap_cleared(void *self);

@@ -9,7 +9,7 @@
 #include <strings.h>
 
 #define BLANKS " \t"
-#define FORM "write name=host:port, host:port, host or [v6 address]:port"
+#define FORM "write name=host:port, host:port, host or [IPv6 address]:port"
 
 void peers_init(struct peers *peers, const struct loom_host *host)
 {
@@ -27,15 +27,15 @@ void peers_free(struct peers *peers)
 
 static int grow(struct peers *peers)
 {
-    size_t room = peers->room ? peers->room * 2 : 8;
-    struct peer_slot *slots = peers->host->alloc(peers->host, room * sizeof *slots);
+    size_t capacity = peers->room ? peers->room * 2 : 8;
+    struct peer_slot *slots = peers->host->alloc(peers->host, capacity * sizeof *slots);
 
     if (slots == NULL) return LOOM_E_NOMEM;
     if (peers->n != 0) memcpy(slots, peers->slots, peers->n * sizeof *slots);
     if (peers->slots != NULL)
         peers->host->free(peers->host, peers->slots, peers->room * sizeof *slots);
     peers->slots = slots;
-    peers->room = room;
+    peers->room = capacity;
     return 0;
 }
 
@@ -146,19 +146,20 @@ struct element {
 static int refuse(const struct element *e, int code, const char *format, ...) LOOM_PRINTF(3, 4);
 static int refuse(const struct element *e, int code, const char *format, ...)
 {
-    char what[160];
+    char reason[160];
     va_list args;
 
     va_start(args, format);
-    vsnprintf(what, sizeof what, format, args);
+    vsnprintf(reason, sizeof reason, format, args);
     va_end(args);
-    snprintf(e->ret_why, PEERS_WHY_MAX, "element %zu \"%s\": %s; " FORM, e->at, e->shown, what);
+    snprintf(e->ret_why, PEERS_WHY_MAX, "invalid list element %zu \"%s\": %s; " FORM, e->at,
+             e->shown, reason);
     return code;
 }
 
 /* set_printable_text() fills e->shown for use in a log line. It replaces unprintable characters and
  * truncates a long element. */
-static void show(struct element *e, const char *at, size_t bytes)
+static void set_printable_text(struct element *e, const char *at, size_t bytes)
 {
     size_t n = bytes < sizeof e->shown ? bytes : sizeof e->shown - 4;
 
@@ -166,18 +167,18 @@ static void show(struct element *e, const char *at, size_t bytes)
     memcpy(e->shown + n, bytes > n ? "..." : "", bytes > n ? 4 : 1);
 }
 
-static int take_port(struct element *e, const char *digits)
+static int parse_port(struct element *e, const char *digits)
 {
     size_t n = strspn(digits, "0123456789");
     unsigned long port = n != 0 && n <= 5 ? strtoul(digits, NULL, 10) : 0;
 
     if (n == 0 || digits[n] != '\0') return REFUSE(e, "the port is not a number");
-    if (port == 0 || port > UINT16_MAX) return REFUSE(e, "a port is 1 to 65535");
+    if (port == 0 || port > UINT16_MAX) return REFUSE(e, "the port must be from 1 to 65535");
     e->port = (uint16_t)port;
     return 0;
 }
 
-static int take_bracketed(struct element *e)
+static int parse_bracketed(struct element *e)
 {
     struct in6_addr address;
     char *end = strchr(e->host, ']');
@@ -188,21 +189,22 @@ static int take_bracketed(struct element *e)
         return REFUSE(e, "there is no IPv6 address inside the brackets");
     e->host = inet_ntop(AF_INET6, &address, e->address, sizeof e->address);
     if (end[1] == '\0') return 0;
-    return end[1] == ':' ? take_port(e, end + 2) : REFUSE(e, "after ']' comes ':' or nothing");
+    return end[1] == ':' ? parse_port(e, end + 2)
+                         : REFUSE(e, "only ':' and a port may come after ']'");
 }
 
-static int take_host(struct element *e)
+static int parse_host(struct element *e)
 {
     struct in_addr address;
     char *colon = strchr(e->host, ':');
     int rc = 0;
 
-    if (e->host[0] == '[') return take_bracketed(e);
+    if (e->host[0] == '[') return parse_bracketed(e);
     if (colon != NULL && peer_is_address(e->host))
-        return REFUSE(e, "an IPv6 address stands in brackets");
+        return REFUSE(e, "an IPv6 address must be in brackets");
     if (colon != NULL) {
         *colon = '\0';
-        rc = take_port(e, colon + 1);
+        rc = parse_port(e, colon + 1);
     }
     if (rc != 0) return rc;
     if (e->host[0] == '\0') return REFUSE(e, "the host is missing");
@@ -210,7 +212,7 @@ static int take_host(struct element *e)
     return REFUSE(e, "the host is neither a DNS name nor an address");
 }
 
-static int take_name(struct element *e)
+static int parse_name(struct element *e)
 {
     char *equals = strchr(e->text, '='), *end = equals;
 
@@ -222,14 +224,14 @@ static int take_name(struct element *e)
     e->name = e->text;
     e->host = equals + 1 + strspn(equals + 1, BLANKS);
     if (e->name[0] == '\0') return REFUSE(e, "the name before '=' is missing");
-    if (strlen(e->name) > PEER_DNS_MAX) return REFUSE(e, "a name has at most 253 characters");
+    if (strlen(e->name) > PEER_DNS_MAX) return REFUSE(e, "the name is longer than 253 characters");
     for (const char *c = e->name; *c != '\0'; c++)
         if (!is_label_byte(*c) && *c != '.')
-            return REFUSE(e, "a name is made of letters, digits, '-', '_' and '.'");
+            return REFUSE(e, "a name may contain only letters, digits, '-', '_' and '.'");
     return 0;
 }
 
-static bool same_place(const struct element *e, const struct peer_slot *slot)
+static bool same_address(const struct element *e, const struct peer_slot *slot)
 {
     uint16_t a = e->port ? e->port : PEER_PORT_PRESET;
     uint16_t b = slot->port ? slot->port : PEER_PORT_PRESET;
@@ -237,33 +239,34 @@ static bool same_place(const struct element *e, const struct peer_slot *slot)
     return a == b && strcasecmp(e->host, slot->host) == 0;
 }
 
-static int take_element(struct peers *peers, struct element *e, const char *at, size_t bytes)
+static int parse_element(struct peers *peers, struct element *e, const char *at, size_t bytes)
 {
     int rc;
 
-    show(e, at, bytes);
+    set_printable_text(e, at, bytes);
     e->port = 0;
     if (bytes == 0) return REFUSE(e, "there is nothing between the commas");
-    if (bytes >= sizeof e->text) return REFUSE(e, "it is too long");
+    if (bytes >= sizeof e->text) return REFUSE(e, "the element is too long");
     snprintf(e->text, sizeof e->text, "%.*s", (int)bytes, at);
     snprintf(e->written, sizeof e->written, "%.*s", (int)bytes, at);
-    if ((rc = take_name(e)) != 0 || (rc = take_host(e)) != 0) return rc;
+    if ((rc = parse_name(e)) != 0 || (rc = parse_host(e)) != 0) return rc;
 
     for (size_t i = 0; i < peers->n; i++) {
         if (strcmp(e->name, peers->slots[i].name) == 0)
-            return REFUSE(e, "its name is that of element %zu", i + 1);
-        if (same_place(e, &peers->slots[i]))
-            return REFUSE(e, "host and port are those of element %zu", i + 1);
+            return REFUSE(e, "element %zu has the same name", i + 1);
+        if (same_address(e, &peers->slots[i]))
+            return REFUSE(e, "element %zu has the same host and port", i + 1);
     }
     rc = peers_add(peers, e->name, e->host, e->port);
-    if (rc == LOOM_E_LIMIT) return refuse(e, rc, "a list has at most %d peers", PEERS_MAX);
-    if (rc != 0) snprintf(e->ret_why, PEERS_WHY_MAX, "out of memory for %zu peers", e->at);
+    if (rc == LOOM_E_LIMIT) return refuse(e, rc, "the limit of %d peers is exceeded", PEERS_MAX);
+    if (rc != 0)
+        snprintf(e->ret_why, PEERS_WHY_MAX, "cannot store %zu peers: out of memory", e->at);
     return rc;
 }
 
-int peers_parse(struct peers *peers, const char *list, char ret_why[PEERS_WHY_MAX])
+int peers_parse(struct peers *peers, const char *list, char ret_error[PEERS_WHY_MAX])
 {
-    struct element e = {.at = 1, .ret_why = ret_why};
+    struct element e = {.at = 1, .ret_why = ret_error};
 
     for (const char *at = list;; e.at++) {
         const char *comma = at + strcspn(at, ","), *end = comma;
@@ -271,7 +274,7 @@ int peers_parse(struct peers *peers, const char *list, char ret_why[PEERS_WHY_MA
 
         at += strspn(at, BLANKS);
         while (end > at && is_blank(end[-1])) end--;
-        if ((rc = take_element(peers, &e, at, (size_t)(end - at))) != 0) return rc;
+        if ((rc = parse_element(peers, &e, at, (size_t)(end - at))) != 0) return rc;
         if (*comma == '\0') return 0;
         at = comma + 1;
     }

@@ -60,7 +60,7 @@ int peers_tell(const struct peers *peers, const struct loom_discovery_sink *sink
  * Errors: LOOM_E_CONFIG, LOOM_E_LIMIT or LOOM_E_NOMEM. ret_error then holds a message that names
  * the element and the accepted syntax.
  * Cost: O(n^2) comparisons. */
-int peers_parse(struct peers *peers, const char *list, char ret_why[PEERS_WHY_MAX]);
+int peers_parse(struct peers *peers, const char *list, char ret_error[PEERS_WHY_MAX]);
 
 /* peer_is_address() returns true if text is an IPv4 or IPv6 address without brackets. */
 bool peer_is_address(const char *text);

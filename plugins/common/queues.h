@@ -71,10 +71,11 @@ static inline int queues_init(void *self, const struct loom_host *host,
 
 static inline void queues_fini(void *self) { (void)self; }
 
-static inline void queues_removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal why)
+static inline void queues_removed(void *self, loom_entry *e, uint64_t hash,
+                                  enum loom_removal reason)
 {
     (void)hash;
-    if (why != LOOM_EVICTED) queues_take(self, e);
+    if (reason != LOOM_EVICTED) queues_take(self, e);
 }
 
 /* queues_restored() puts an eviction candidate that was not evicted back at the newest end of its

@@ -59,7 +59,7 @@ size_t rdb_seal(char *at, size_t n, uint16_t least_version)
     return n + RDB_TAIL_BYTES;
 }
 
-static bool rdb_is_sound(struct slice payload, bool newer)
+static bool rdb_is_valid(struct slice payload, bool newer)
 {
     const char *tail;
 
@@ -69,8 +69,8 @@ static bool rdb_is_sound(struct slice payload, bool newer)
     return le_get(tail + 2, 8) == rdb_crc64(0, payload.at, payload.bytes - 8);
 }
 
-bool rdb_verify(struct slice payload) { return rdb_is_sound(payload, false); }
-bool rdb_is_newer(struct slice payload) { return rdb_is_sound(payload, true); }
+bool rdb_verify(struct slice payload) { return rdb_is_valid(payload, false); }
+bool rdb_is_newer(struct slice payload) { return rdb_is_valid(payload, true); }
 
 const char *rdb_type_name(struct slice payload)
 {

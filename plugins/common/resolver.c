@@ -179,7 +179,7 @@ static void deliver(struct resolver *resolver, struct resolver_reply *reply)
     resolver->answer(resolver->arg, reply);
 }
 
-static void answered(void *arg, int status, int timeouts, unsigned char *message, int bytes)
+static void on_query_result(void *arg, int status, int timeouts, unsigned char *message, int bytes)
 {
     struct resolver_reply reply = {.status = status};
 
@@ -191,7 +191,7 @@ static void answered(void *arg, int status, int timeouts, unsigned char *message
     deliver(arg, &reply);
 }
 
-static void addressed(void *arg, int status, int timeouts, struct ares_addrinfo *addresses)
+static void on_addrinfo_result(void *arg, int status, int timeouts, struct ares_addrinfo *addresses)
 {
     struct resolver_reply reply = {.status = status, .addresses = addresses};
 
@@ -200,8 +200,8 @@ static void addressed(void *arg, int status, int timeouts, struct ares_addrinfo 
     if (addresses != NULL) ares_freeaddrinfo(addresses);
 }
 
-static void ask(struct resolver *resolver,
-                void (*answer)(void *arg, const struct resolver_reply *reply), void *arg)
+static void begin_query(struct resolver *resolver,
+                        void (*answer)(void *arg, const struct resolver_reply *reply), void *arg)
 {
     resolver->answer = answer;
     resolver->arg = arg;
@@ -211,7 +211,7 @@ static void ask(struct resolver *resolver,
 
 /* fail_if_timed_out() fails a new query with ARES_ETIMEOUT if the lookup's deadline has passed. It
  * returns true in that case. */
-static bool refuse_late(struct resolver *resolver)
+static bool fail_if_timed_out(struct resolver *resolver)
 {
     struct resolver_reply reply = {.status = ARES_ETIMEOUT};
 
@@ -222,8 +222,9 @@ static bool refuse_late(struct resolver *resolver)
 void resolver_ask(struct resolver *resolver, const char *name, int type,
                   void (*answer)(void *arg, const struct resolver_reply *reply), void *arg)
 {
-    ask(resolver, answer, arg);
-    if (!refuse_late(resolver)) ares_search(resolver->channel, name, 1, type, answered, resolver);
+    begin_query(resolver, answer, arg);
+    if (!fail_if_timed_out(resolver))
+        ares_search(resolver->channel, name, 1, type, on_query_result, resolver);
     leave(resolver);
 }
 
@@ -232,8 +233,8 @@ void resolver_addresses(struct resolver *resolver, const char *name,
 {
     struct ares_addrinfo_hints hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_DGRAM};
 
-    ask(resolver, answer, arg);
-    if (!refuse_late(resolver))
-        ares_getaddrinfo(resolver->channel, name, NULL, &hints, addressed, resolver);
+    begin_query(resolver, answer, arg);
+    if (!fail_if_timed_out(resolver))
+        ares_getaddrinfo(resolver->channel, name, NULL, &hints, on_addrinfo_result, resolver);
     leave(resolver);
 }

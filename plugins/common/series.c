@@ -32,19 +32,19 @@ void series_free(struct series *series, const struct loom_host *host)
 
 int series_reset(struct series *series, const struct loom_host *host, size_t n)
 {
-    size_t room = 16;
+    size_t capacity = 16;
 
     series->n = 0;
     if (n > SERIES_MAX) {
         series_free(series, host);
         return LOOM_E_LIMIT;
     }
-    while (room < n * 2) room *= 2;
-    if (series->room < room) {
+    while (capacity < n * 2) capacity *= 2;
+    if (series->room < capacity) {
         series_free(series, host);
-        series->slots = host->alloc(host, room * sizeof *series->slots);
+        series->slots = host->alloc(host, capacity * sizeof *series->slots);
         if (series->slots == NULL) return LOOM_E_NOMEM;
-        series->room = room;
+        series->room = capacity;
     }
     memset(series->slots, 0, series->room * sizeof *series->slots);
     return 0;

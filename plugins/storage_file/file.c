@@ -144,7 +144,7 @@ static int init(void *self, const struct loom_host *host, const struct loom_stor
     log->labels_in = log->labels_out + LABELS_BUFFER_BYTES;
     log->window = log->labels_in + LABELS_BUFFER_BYTES;
     log->has_manifest = env->is_warm;
-    rc = log->dir_fd = folder_open(host, log->dir);
+    rc = log->dir_fd = storage_dir_open(host, log->dir);
     if (rc >= 0 && !env->is_warm && (rc = begin_empty(log)) != 0) {
         host->fail(host, rc, "dir", "cannot remove the values of before; the log says why");
         close(log->dir_fd);

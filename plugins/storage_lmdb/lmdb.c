@@ -455,7 +455,7 @@ static int init(void *self, const struct loom_host *host, const struct loom_stor
     lmdb->map_bytes = MAX(env->capacity_bytes, MAP_MIN_BYTES + overhead) - overhead;
     lmdb->map_bytes -= lmdb->map_bytes % (uint64_t)getpagesize();
     lmdb->reserve_bytes = MIN(lmdb->map_bytes / 8, RESERVE_MAX_BYTES);
-    if ((lmdb->dir_fd = folder_open(host, lmdb->dir)) < 0) return lmdb->dir_fd;
+    if ((lmdb->dir_fd = storage_dir_open(host, lmdb->dir)) < 0) return lmdb->dir_fd;
     lmdb->env_lock = (pthread_rwlock_t)PTHREAD_RWLOCK_WRITER_NONRECURSIVE_INITIALIZER_NP;
     guard_install();
     if (!grow_drops(lmdb)) rc = ENOMEM;

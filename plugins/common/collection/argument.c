@@ -108,9 +108,9 @@ struct loom_span span_from_long_double(char at[SPAN_LONG_DOUBLE_BYTES], long dou
     return n == 2 && memcmp(at, "-0", 2) == 0 ? span_of(at + 1, 1) : span_of(at, n);
 }
 
-static int refuse(struct loom_call *call, const char *why)
+static int refuse(struct loom_call *call, const char *message)
 {
-    loom_reply_error(call, "ERR %s", why);
+    loom_reply_error(call, "ERR %s", message);
     return LOOM_E_INVALID;
 }
 

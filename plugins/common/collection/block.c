@@ -116,10 +116,10 @@ void block_insert(struct block *b, uint32_t index, uint32_t offset, const struct
                   uint32_t trailing)
 {
     const struct element *e = &item->element;
-    uint32_t size = (uint32_t)item_size(item), behind = b->body_bytes - offset + trailing;
+    uint32_t size = (uint32_t)item_size(item), tail_bytes = b->body_bytes - offset + trailing;
     char *slot = b->slots + index * b->stride, *at = b->body + offset;
 
-    if (behind) memmove(at + b->stride + size, at, behind);
+    if (tail_bytes) memmove(at + b->stride + size, at, tail_bytes);
     if (at > slot) memmove(slot + b->stride, slot, (size_t)(at - slot));
     at += b->stride;
     if (e->name.bytes) memcpy(at, e->name.at, e->name.bytes);
@@ -131,11 +131,11 @@ void block_insert(struct block *b, uint32_t index, uint32_t offset, const struct
 void block_remove(struct block *b, uint32_t index, uint32_t offset, uint32_t n, uint32_t trailing)
 {
     uint32_t size = block_sizes(b, index, index + n), gap = n * b->stride;
-    uint32_t behind = b->body_bytes - offset - size + trailing;
+    uint32_t tail_bytes = b->body_bytes - offset - size + trailing;
     char *slot = b->slots + index * b->stride, *at = b->body + offset;
 
     memmove(slot, slot + gap, (size_t)(at - slot) - gap);
-    if (behind) memmove(at - gap, at + size, behind);
+    if (tail_bytes) memmove(at - gap, at + size, tail_bytes);
     resize(b, b->count - n, b->body_bytes - size);
 }
 
@@ -143,10 +143,10 @@ void block_resize_value(struct block *b, uint32_t index, uint32_t offset, uint32
                         uint32_t trailing)
 {
     struct block_lengths old = block_lengths(b, index);
-    uint32_t begin = offset + old.name, behind = b->body_bytes - begin - old.value + trailing;
+    uint32_t begin = offset + old.name, tail_bytes = b->body_bytes - begin - old.value + trailing;
     unsigned width = b->format.value_width;
 
-    if (behind) memmove(b->body + begin + bytes, b->body + begin + old.value, behind);
+    if (tail_bytes) memmove(b->body + begin + bytes, b->body + begin + old.value, tail_bytes);
     store(b->slots + (index + 1) * b->stride - width, bytes, width);
     resize(b, b->count, b->body_bytes - old.value + bytes);
 }

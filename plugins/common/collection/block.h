@@ -176,10 +176,10 @@ BLOCK_INLINE uint32_t block_offset(const struct block *b, uint32_t index)
 
 BLOCK_INLINE struct far *block_far(const struct block *b, uint32_t offset)
 {
-    struct far *far;
+    struct far *external;
 
-    memcpy(&far, b->body + offset, sizeof far);
-    return far;
+    memcpy(&external, b->body + offset, sizeof external);
+    return external;
 }
 
 /* block_read() decodes the element at index, which starts at `offset` in the body. It returns the
@@ -193,10 +193,10 @@ BLOCK_INLINE uint32_t block_read(const struct block *b, uint32_t index, uint32_t
 
     ret->order = block_order(b, index);
     if (__builtin_expect(lengths.name & BLOCK_FAR, 0)) {
-        const struct far *far = block_far(b, offset);
+        const struct far *external = block_far(b, offset);
 
-        at = far->bytes;
-        lengths = (struct block_lengths){far->name_bytes, far->value_bytes};
+        at = external->bytes;
+        lengths = (struct block_lengths){external->name_bytes, external->value_bytes};
         size = sizeof(struct far *);
     }
     ret->name = (struct loom_span){at, lengths.name};

@@ -253,13 +253,13 @@ struct plan {
 /* plan_packed() returns true if the collection can stay packed with the item. The item replaces an
  * element that occupies replaced_bytes of the block's body, or is added if replaced_bytes is -1. */
 BLOCK_INLINE bool plan_packed(const struct collection *c, unsigned sequence,
-                              const struct block *block, const struct item *item, int64_t gone,
-                              struct plan *ret)
+                              const struct block *block, const struct item *item,
+                              int64_t replaced_bytes, struct plan *ret)
 {
     size_t total = c->packed.bytes, size = item_size(item), stride = block->stride;
 
     if (size > COLLECTION_PACKED_BYTES) return false;
-    if (gone < 0 && block->count >= COLLECTION_PACKED_ELEMENTS) return false;
+    if (replaced_bytes < 0 && block->count >= COLLECTION_PACKED_ELEMENTS) return false;
     if (block->count == 0) { /* An empty block may not be stored yet. */
         struct block same;
         size_t end = open_sequence(c, sequence, &same) + block_bytes(block);
@@ -279,7 +279,8 @@ BLOCK_INLINE bool plan_packed(const struct collection *c, unsigned sequence,
          * value. */
         if (total > COLLECTION_PACKED_BYTES) return false;
     }
-    return total + size + (gone < 0 ? stride : -(size_t)gone) <= COLLECTION_PACKED_BYTES;
+    return total + size + (replaced_bytes < 0 ? stride : -(size_t)replaced_bytes) <=
+           COLLECTION_PACKED_BYTES;
 }
 
 /* edit_packed() copies the packed bytes into c->buffer, and makes sure that the block of the
@@ -406,7 +407,8 @@ int cursor_insert(struct cursor *cursor, const struct element *element)
         return end_edit(cursor, trailing);
     }
     if (cursor->tree != NULL && cursor->tree->count == TREE_ELEMENTS)
-        return loom_reply_error(c->call, "ERR a value holds at most 4294967295 elements");
+        return loom_reply_error(c->call,
+                                "ERR too many elements: a value holds at most 4294967295 elements");
     int rc = edit_tree(cursor);
     if (rc != 0) return rc;
     return tree_insert(&c->owner, cursor, &item.element) == 0 ? 0 : loom_reply_nomem(c->call);

@@ -57,7 +57,7 @@ struct collection {
     .fingerprint = collection_fingerprint
 bool collection_check(struct loom_span packed);
 void collection_encode(const void *object, uint64_t *cursor, struct loom_writer *to);
-int collection_decode(void *object, struct loom_heap *heap, struct loom_span piece);
+int collection_decode(void *object, struct loom_heap *heap, struct loom_span chunk);
 uint64_t collection_fingerprint(const void *object);
 
 /* Key specifications for the common case of a command with one key, in argument 1. */

@@ -1,9 +1,9 @@
 /* This file allocates, shares and releases the tree nodes that node.h describes. */
 #include "plugins/common/collection/node.h"
 
-#define FAR_ROUNDED_BYTES 8192u
+#define EXTERNAL_ROUNDED_BYTES 8192u
 
-static void *take(const struct owner *owner, size_t bytes)
+static void *alloc_charged(const struct owner *owner, size_t bytes)
 {
     void *at = owner->heap->alloc(owner->heap, bytes);
 
@@ -11,7 +11,7 @@ static void *take(const struct owner *owner, size_t bytes)
     return at;
 }
 
-static void give_back(const struct owner *owner, void *at, size_t bytes)
+static void free_charged(const struct owner *owner, void *at, size_t bytes)
 {
     owner->forest->bytes -= bytes;
     owner->heap->free(owner->heap, at, bytes);
@@ -31,7 +31,7 @@ static void retain(atomic_uint *references)
 /* drop_reference() returns true if the caller holds the last reference. The count then stays 1, and
  * the caller must free the object. Otherwise it drops the reference, and the caller must not access
  * the object again. */
-static bool let_go(atomic_uint *references)
+static bool drop_reference(atomic_uint *references)
 {
     if (atomic_load_explicit(references, memory_order_acquire) == 1) return true;
     if (atomic_fetch_sub_explicit(references, 1, memory_order_acq_rel) != 1) return false;
@@ -46,41 +46,41 @@ static bool let_go(atomic_uint *references)
 size_t far_bytes_for(size_t bytes)
 {
     bytes += sizeof(struct far);
-    if (bytes > FAR_ROUNDED_BYTES) return bytes;
+    if (bytes > EXTERNAL_ROUNDED_BYTES) return bytes;
     return sizeof(struct node) + leaf_room_for((uint32_t)(bytes - sizeof(struct node)));
 }
 
-static size_t far_bytes(const struct far *far)
+static size_t external_bytes(const struct far *external)
 {
-    return far_bytes_for((size_t)far->name_bytes + far->value_bytes);
+    return far_bytes_for((size_t)external->name_bytes + external->value_bytes);
 }
 
 struct far *far_new(const struct owner *owner, const struct element *element)
 {
     struct loom_span name = element->name, value = element->value;
-    struct far *far = take(owner, far_bytes_for(name.bytes + value.bytes));
+    struct far *external = alloc_charged(owner, far_bytes_for(name.bytes + value.bytes));
 
-    if (far == NULL) return NULL;
-    atomic_init(&far->references, 1);
-    far->name_bytes = (uint32_t)name.bytes;
-    far->value_bytes = (uint32_t)value.bytes;
-    if (name.bytes) memcpy(far->bytes, name.at, name.bytes);
-    if (value.bytes) memcpy(far->bytes + name.bytes, value.at, value.bytes);
-    return far;
+    if (external == NULL) return NULL;
+    atomic_init(&external->references, 1);
+    external->name_bytes = (uint32_t)name.bytes;
+    external->value_bytes = (uint32_t)value.bytes;
+    if (name.bytes) memcpy(external->bytes, name.at, name.bytes);
+    if (value.bytes) memcpy(external->bytes + name.bytes, value.at, value.bytes);
+    return external;
 }
 
-void far_release(const struct owner *owner, struct far *far)
+void far_release(const struct owner *owner, struct far *external)
 {
-    size_t bytes = far_bytes(far);
+    size_t bytes = external_bytes(external);
 
-    if (let_go(&far->references)) give_back(owner, far, bytes);
+    if (drop_reference(&external->references)) free_charged(owner, external, bytes);
     else disown(owner, bytes);
 }
 
 /* collect_externals() stores the external elements among n elements of a block in ret, and returns
  * their number. */
-static uint32_t fars_of(const struct block *b, uint32_t index, uint32_t offset, uint32_t n,
-                        struct far *ret[BLOCK_ELEMENTS])
+static uint32_t collect_externals(const struct block *b, uint32_t index, uint32_t offset,
+                                  uint32_t n, struct far *ret[BLOCK_ELEMENTS])
 {
     uint32_t found = 0;
 
@@ -93,10 +93,10 @@ static uint32_t fars_of(const struct block *b, uint32_t index, uint32_t offset, 
 uint32_t far_release_range(const struct owner *owner, const struct block *b, uint32_t index,
                            uint32_t offset, uint32_t n)
 {
-    struct far *fars[BLOCK_ELEMENTS];
-    uint32_t found = fars_of(b, index, offset, n, fars);
+    struct far *externals[BLOCK_ELEMENTS];
+    uint32_t found = collect_externals(b, index, offset, n, externals);
 
-    for (uint32_t i = 0; i < found; i++) far_release(owner, fars[i]);
+    for (uint32_t i = 0; i < found; i++) far_release(owner, externals[i]);
     return found;
 }
 
@@ -104,7 +104,7 @@ uint32_t far_release_range(const struct owner *owner, const struct block *b, uin
 
 static struct node *node_new(const struct owner *owner, uint8_t height, size_t bytes)
 {
-    struct node *node = take(owner, bytes);
+    struct node *node = alloc_charged(owner, bytes);
 
     if (node == NULL) return NULL;
     atomic_init(&node->references, 1);
@@ -124,18 +124,18 @@ uint32_t leaf_room_for(uint32_t bytes)
     return (last | (step - 1)) + 1 - sizeof(struct node);
 }
 
-struct node *leaf_new(const struct owner *owner, uint32_t room)
+struct node *leaf_new(const struct owner *owner, uint32_t capacity)
 {
-    return node_new(owner, 0, sizeof(struct node) + leaf_room_for(room));
+    return node_new(owner, 0, sizeof(struct node) + leaf_room_for(capacity));
 }
 
 struct inner *inner_new(const struct owner *owner, uint8_t height, uint32_t branches)
 {
-    uint32_t room = 7;
+    uint32_t capacity = 7;
 
-    while (room < branches) room = 2 * room + 1;
+    while (capacity < branches) capacity = 2 * capacity + 1;
     struct inner *inner =
-        (struct inner *)node_new(owner, height, sizeof *inner + room * sizeof(struct branch));
+        (struct inner *)node_new(owner, height, sizeof *inner + capacity * sizeof(struct branch));
 
     if (inner != NULL) inner->leaves_bytes = 0;
     return inner;
@@ -143,14 +143,14 @@ struct inner *inner_new(const struct owner *owner, uint8_t height, uint32_t bran
 
 void node_free(const struct owner *owner, struct node *node)
 {
-    give_back(owner, node, node->bytes);
+    free_charged(owner, node, node->bytes);
 }
 
 /* count_references() adds `more` to the reference count of every child or external element of a
  * node. No count may drop to 0. */
 static void count_references(const struct node *node, int more)
 {
-    struct far *fars[BLOCK_ELEMENTS];
+    struct far *externals[BLOCK_ELEMENTS];
     struct block b;
 
     if (node->height > 0) {
@@ -161,8 +161,8 @@ static void count_references(const struct node *node, int more)
         return;
     }
     block_open(&b, leaf_head(node));
-    for (uint32_t i = fars_of(&b, 0, 0, b.count, fars); i-- > 0;)
-        atomic_fetch_add(&fars[i]->references, (unsigned)more);
+    for (uint32_t i = collect_externals(&b, 0, 0, b.count, externals); i-- > 0;)
+        atomic_fetch_add(&externals[i]->references, (unsigned)more);
 }
 
 struct node *node_unshare(const struct owner *owner, struct node *node)
@@ -173,7 +173,8 @@ struct node *node_unshare(const struct owner *owner, struct node *node)
     copy->count = node->count;
     memcpy(copy + 1, node + 1, node->bytes - sizeof *node);
     count_references(copy, 1);
-    if (let_go(&node->references)) { /* All other references were dropped in the meantime. */
+    if (drop_reference(
+            &node->references)) { /* All other references were dropped in the meantime. */
         count_references(copy, -1);
         node_free(owner, node);
     } else {
@@ -184,18 +185,18 @@ struct node *node_unshare(const struct owner *owner, struct node *node)
 
 uint32_t leaf_release(const struct owner *owner, struct node *leaf)
 {
-    struct far *fars[BLOCK_ELEMENTS];
+    struct far *externals[BLOCK_ELEMENTS];
     struct block b;
     size_t bytes = leaf->bytes;
 
     block_open(&b, leaf_head(leaf));
-    uint32_t found = fars_of(&b, 0, 0, b.count, fars);
-    for (uint32_t i = 0; i < found; i++) bytes += far_bytes(fars[i]);
-    if (!let_go(&leaf->references)) {
+    uint32_t found = collect_externals(&b, 0, 0, b.count, externals);
+    for (uint32_t i = 0; i < found; i++) bytes += external_bytes(externals[i]);
+    if (!drop_reference(&leaf->references)) {
         disown(owner, bytes);
         return 1;
     }
-    for (uint32_t i = 0; i < found; i++) far_release(owner, fars[i]);
+    for (uint32_t i = 0; i < found; i++) far_release(owner, externals[i]);
     node_free(owner, leaf);
     return 1 + found;
 }
@@ -203,7 +204,7 @@ uint32_t leaf_release(const struct owner *owner, struct node *leaf)
 /* chain_with_free_branch() returns an inner node with a free branch in the collection `to`, which
  * exists only to be released. The first tree of that collection is a chain of inner nodes, in which
  * each node is the first branch of the next. */
-static struct inner *room_in_chain(const struct owner *to)
+static struct inner *chain_with_free_branch(const struct owner *to)
 {
     struct inner *newest = (struct inner *)to->forest->trees[0].root, *inner;
 
@@ -222,7 +223,7 @@ static void move_charge(const struct owner *from, const struct owner *to, size_t
 
 uint64_t inner_weigh_leaves(struct inner *inner)
 {
-    struct far *fars[BLOCK_ELEMENTS];
+    struct far *externals[BLOCK_ELEMENTS];
     struct block b;
     uint64_t bytes = 0;
 
@@ -232,7 +233,8 @@ uint64_t inner_weigh_leaves(struct inner *inner)
         const struct node *leaf = inner->branches[i].child;
 
         block_open(&b, leaf_head(leaf));
-        for (uint32_t k = fars_of(&b, 0, 0, b.count, fars); k-- > 0;) bytes += far_bytes(fars[k]);
+        for (uint32_t k = collect_externals(&b, 0, 0, b.count, externals); k-- > 0;)
+            bytes += external_bytes(externals[k]);
         bytes += leaf->bytes;
     }
     if (bytes <= UINT32_MAX) inner->leaves_bytes = (uint32_t)bytes;
@@ -241,7 +243,7 @@ uint64_t inner_weigh_leaves(struct inner *inner)
 
 bool inner_hand_over(const struct owner *from, const struct owner *to, struct inner *inner)
 {
-    struct inner *chain = room_in_chain(to);
+    struct inner *chain = chain_with_free_branch(to);
 
     if (chain == NULL) return false;
     move_charge(from, to, inner_weigh_leaves(inner) + inner->node.bytes);
@@ -261,7 +263,7 @@ static bool release_below(const struct owner *owner, struct node *node, int64_t 
         *budget -= leaf_release(owner, node);
         return true;
     }
-    if (!let_go(&node->references)) {
+    if (!drop_reference(&node->references)) {
         --*budget;
         return true;
     }
@@ -290,9 +292,9 @@ bool collection_release(void *object, struct loom_heap *heap, uint32_t budget)
 
 void collection_share(const void *object, void *copy)
 {
-    struct forest *forest = copy;
+    struct forest *root = copy;
 
-    *forest = *(const struct forest *)object;
+    *root = *(const struct forest *)object;
     for (unsigned i = 0; i < FOREST_TREES; i++)
-        if (forest->trees[i].root != NULL) retain(&forest->trees[i].root->references);
+        if (root->trees[i].root != NULL) retain(&root->trees[i].root->references);
 }

@@ -73,7 +73,7 @@ BLOCK_INLINE bool node_is_shared(struct node *node)
 /* leaf_capacity_for() returns the capacity in bytes of the smallest leaf that holds a block of
  * `bytes` bytes. */
 uint32_t leaf_room_for(uint32_t bytes);
-struct node *leaf_new(const struct owner *owner, uint32_t room);
+struct node *leaf_new(const struct owner *owner, uint32_t capacity);
 struct inner *inner_new(const struct owner *owner, uint8_t height, uint32_t branches);
 /* node_free() frees an unshared node after its content has been moved to another node. */
 void node_free(const struct owner *owner, struct node *node);
@@ -97,7 +97,7 @@ bool inner_hand_over(const struct owner *from, const struct owner *to, struct in
  * name and value. */
 size_t far_bytes_for(size_t bytes);
 struct far *far_new(const struct owner *owner, const struct element *element);
-void far_release(const struct owner *owner, struct far *far);
+void far_release(const struct owner *owner, struct far *external);
 /* external_release_range() releases the external elements among n elements of a block, starting at
  * index. It returns their number. */
 uint32_t far_release_range(const struct owner *owner, const struct block *b, uint32_t index,

@@ -30,11 +30,11 @@ bool collection_check(struct loom_span packed)
 
 uint64_t collection_fingerprint(const void *object)
 {
-    const struct forest *forest = object;
+    const struct forest *root = object;
     uint64_t sum = 0;
 
     for (unsigned i = COLLECTION_SEQUENCES; i-- > 0;)
-        sum = sum * UINT64_C(0x9e3779b97f4a7c15) + forest->trees[i].count;
+        sum = sum * UINT64_C(0x9e3779b97f4a7c15) + root->trees[i].count;
     return sum;
 }
 
@@ -69,37 +69,37 @@ static void encode_elements(struct cursor *from, struct loom_writer *to)
 /* advance_to_element() advances *position to the next existing element, unless it is at one. If
  * there is none, it sets *position to 0 and returns false. A position has the sequence number in
  * its high 32 bits and the rank in its low 32 bits. */
-static bool settle(const struct forest *forest, uint64_t *place)
+static bool advance_to_element(const struct forest *root, uint64_t *position)
 {
-    for (; *place >> 32 < COLLECTION_SEQUENCES; *place = ((*place >> 32) + 1) << 32)
-        if ((uint32_t)*place < forest->trees[*place >> 32].count) return true;
-    *place = 0;
+    for (; *position >> 32 < COLLECTION_SEQUENCES; *position = ((*position >> 32) + 1) << 32)
+        if ((uint32_t)*position < root->trees[*position >> 32].count) return true;
+    *position = 0;
     return false;
 }
 
 void collection_encode(const void *object, uint64_t *cursor, struct loom_writer *to)
 {
-    struct forest *forest = (struct forest *)object;
+    struct forest *root = (struct forest *)object;
     struct cursor from;
 
-    if (!settle(forest, cursor)) return;
+    if (!advance_to_element(root, cursor)) return;
     uint8_t sequence = (uint8_t)(*cursor >> 32);
     to->write(to, &sequence, 1);
-    tree_seek(&forest->trees[sequence], (uint32_t)*cursor, &from);
+    tree_seek(&root->trees[sequence], (uint32_t)*cursor, &from);
     encode_elements(&from, to);
     *cursor = (uint64_t)sequence << 32 | from.rank;
-    settle(forest, cursor);
+    advance_to_element(root, cursor);
 }
 
-int collection_decode(void *object, struct loom_heap *heap, struct loom_span piece)
+int collection_decode(void *object, struct loom_heap *heap, struct loom_span chunk)
 {
     struct owner owner = {object, heap};
     struct cursor end;
     uint64_t order = 0, step, name, value;
 
-    if (piece.bytes < 2 || (uint8_t)piece.at[0] >= COLLECTION_SEQUENCES) return LOOM_E_CORRUPT;
-    struct tree *tree = &owner.forest->trees[(uint8_t)piece.at[0]];
-    struct unpack rest = unpack_of(slice_of(piece.at + 1, piece.bytes - 1));
+    if (chunk.bytes < 2 || (uint8_t)chunk.at[0] >= COLLECTION_SEQUENCES) return LOOM_E_CORRUPT;
+    struct tree *tree = &owner.forest->trees[(uint8_t)chunk.at[0]];
+    struct unpack rest = unpack_of(slice_of(chunk.at + 1, chunk.bytes - 1));
     tree_seek(tree, tree->count, &end);
     while (rest.at < rest.end) {
         if (!varint_take(&rest.at, rest.end, &step) || !varint_take(&rest.at, rest.end, &name) ||

@@ -172,10 +172,11 @@ static struct loom_span listpack_item(struct rdb_reader *in, char *digits)
     else if (form <= 0xf4) item = read_digits(in, number_bytes[form - 0xf1], digits);
     else return corrupt(in);
 
-    size_t bytes = before - in->rest.bytes, said = 0;
+    size_t bytes = before - in->rest.bytes, back_length = 0;
     size_t n = 1u + (bytes > 127) + (bytes >= 16383) + (bytes >= 2097151) + (bytes >= 268435455);
-    while (n-- > 0 && said != bytes) said = said << 7 | (rdb_read_byte(in) & 127);
-    return said == bytes ? item : corrupt(in);
+    while (n-- > 0 && back_length != bytes)
+        back_length = back_length << 7 | (rdb_read_byte(in) & 127);
+    return back_length == bytes ? item : corrupt(in);
 }
 
 /* ziplist_item() reads one ziplist item. An item consists of the length of the previous item, an

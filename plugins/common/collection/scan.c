@@ -96,13 +96,13 @@ struct stretch {
 
 /* measure() extends the range until the remaining COUNT is used up, or to the end if `all` is true.
  * It returns the next scan cursor, or 0 at the end of the sequence. */
-static uint64_t measure(struct scan *scan, struct stretch *stretch, bool all)
+static uint64_t measure(struct scan *scan, struct stretch *range, bool all)
 {
-    struct cursor at = stretch->from;
+    struct cursor at = range->from;
     uint64_t last = 0;
 
-    for (; at.valid; stretch->n++, cursor_next(&at)) {
-        uint64_t cursor = cursor_of_element(&at, stretch->numbers);
+    for (; at.valid; range->n++, cursor_next(&at)) {
+        uint64_t cursor = cursor_of_element(&at, range->numbers);
 
         if (!all && scan->count == 0 && cursor != last) return cursor;
         last = cursor;
@@ -115,7 +115,7 @@ static uint64_t measure(struct scan *scan, struct stretch *stretch, bool all)
 
 /* plan_ranges() selects the names and the integers that this call visits. It returns the next scan
  * cursor. */
-static uint64_t plan_stretches(struct scan *scan, struct stretch *names, struct stretch *numbers)
+static uint64_t plan_ranges(struct scan *scan, struct stretch *names, struct stretch *numbers)
 {
     struct collection *c = &scan->collection;
     const struct scan_shape *shape = scan->shape;
@@ -133,17 +133,16 @@ static uint64_t plan_stretches(struct scan *scan, struct stretch *names, struct 
 
 /* reply_range() replies with the matching elements of a range, and returns the number of reply
  * values written. */
-static uint64_t reply_stretch(struct scan *scan, struct stretch *stretch, struct glob *glob)
+static uint64_t reply_range(struct scan *scan, struct stretch *range, struct glob *glob)
 {
     struct loom_call *call = scan->call;
     char digits[SPAN_DIGITS_BYTES];
     uint64_t n = 0;
 
-    for (uint64_t i = 0; i < stretch->n && !loom_reply_full(call);
-         i++, cursor_next(&stretch->from)) {
-        const struct element *e = &stretch->from.element;
+    for (uint64_t i = 0; i < range->n && !loom_reply_full(call); i++, cursor_next(&range->from)) {
+        const struct element *e = &range->from.element;
         struct loom_span name =
-            stretch->numbers ? span_from_int(digits, scan_number_of(e->order)) : name_of(scan, e);
+            range->numbers ? span_from_int(digits, scan_number_of(e->order)) : name_of(scan, e);
 
         if (scan->shape->hides != NULL && scan->shape->hides(&scan->collection, e)) continue;
         if (glob != NULL && !glob_match(glob, slice_of(name.at, name.bytes))) continue;
@@ -187,11 +186,11 @@ void scan_run(struct loom_call *call, const struct scan_shape *shape)
     if (collection_open(&scan.collection, call, 0, shape->type) != 0) return;
     /* The options are not parsed if the key does not exist. */
     if (loom_has(call, 0, shape->type) && parse_options(&scan) != 0) return;
-    uint64_t next = plan_stretches(&scan, &names, &numbers);
+    uint64_t next = plan_ranges(&scan, &names, &numbers);
     if (scan.pattern.at != NULL && (glob = compile_pattern(call, &scan)) == NULL) return;
     loom_reply_array(call, 2);
     loom_reply_bulk(call, digits, bytes_from_u64(digits, next));
-    size_t place = loom_reply_later(call);
-    uint64_t n = reply_stretch(&scan, &names, glob);
-    loom_reply_end(call, place, LOOM_ARRAY, n + reply_stretch(&scan, &numbers, glob));
+    size_t deferred = loom_reply_later(call);
+    uint64_t n = reply_range(&scan, &names, glob);
+    loom_reply_end(call, deferred, LOOM_ARRAY, n + reply_range(&scan, &numbers, glob));
 }

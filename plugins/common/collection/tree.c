@@ -41,12 +41,12 @@ bool tree_seek(struct tree *tree, uint64_t rank, struct cursor *ret)
     uint32_t rest = (uint32_t)ret->rank;
     for (; node != NULL && node->height > 0; depth++) {
         struct inner *inner = (struct inner *)node;
-        uint32_t turn = branch_by_rank(inner, rest);
+        uint32_t branch_index = branch_by_rank(inner, rest);
 
         ret->path[depth] = inner;
-        ret->turns[depth] = (uint8_t)turn;
-        rest -= inner->branches[turn].rank - inner->branches[0].rank;
-        node = inner->branches[turn].child;
+        ret->turns[depth] = (uint8_t)branch_index;
+        rest -= inner->branches[branch_index].rank - inner->branches[0].rank;
+        node = inner->branches[branch_index].child;
     }
     ret->depth = depth;
     enter_leaf(ret, node);
@@ -110,12 +110,12 @@ void tree_find(struct tree *tree, uint64_t order, struct loom_span name, struct 
 
     for (unsigned level = 0; level < depth; level++) {
         struct inner *inner = (struct inner *)node;
-        uint32_t turn = branch_by_order(inner, order, name);
+        uint32_t branch_index = branch_by_order(inner, order, name);
 
         ret->path[level] = inner;
-        ret->turns[level] = (uint8_t)turn;
-        rank += inner->branches[turn].rank - inner->branches[0].rank;
-        node = inner->branches[turn].child;
+        ret->turns[level] = (uint8_t)branch_index;
+        rank += inner->branches[branch_index].rank - inner->branches[0].rank;
+        node = inner->branches[branch_index].child;
         if (tree->count >= COLD_ELEMENTS && depth - level <= 2) prefetch_node(node);
     }
     ret->tree = tree;

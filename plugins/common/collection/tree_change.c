@@ -6,8 +6,8 @@
 #include "plugins/common/collection/tree.h"
 
 /* A larger element is stored outside its leaf, as a struct external_element. */
-#define NEAR_BYTES 1024u
-#define LEAF_MOST_BYTES 8184u
+#define INLINE_MAX_BYTES 1024u
+#define LEAF_MAX_BYTES 8184u
 /* From this many elements on, a new leaf at either end is allocated at its final size. */
 #define LARGE_TREE 1024u
 
@@ -20,7 +20,7 @@ static bool leaf_may_hold(const struct block_format *format, uint32_t count, uin
 {
     bool sorted = format->order_width > 0 || format->name_width == 1;
 
-    if (count > BLOCK_ELEMENTS || bytes > LEAF_MOST_BYTES) return false;
+    if (count > BLOCK_ELEMENTS || bytes > LEAF_MAX_BYTES) return false;
     return bytes + sizeof(struct node) <= (sorted ? 1024u : 1792u) || count <= (sorted ? 16u : 64u);
 }
 
@@ -68,13 +68,14 @@ BLOCK_INLINE void count_more(struct cursor *cursor, int32_t more)
 {
     for (unsigned level = 0; level < cursor->depth; level++) {
         struct inner *inner = cursor->path[level];
-        uint32_t turn = cursor->turns[level], count = inner->node.count;
+        uint32_t branch_index = cursor->turns[level], count = inner->node.count;
 
         inner->leaves_bytes = 0;
-        if (2 * turn < count) {
-            for (uint32_t i = 0; i <= turn; i++) inner->branches[i].rank -= (uint32_t)more;
+        if (2 * branch_index < count) {
+            for (uint32_t i = 0; i <= branch_index; i++) inner->branches[i].rank -= (uint32_t)more;
         } else {
-            for (uint32_t i = turn + 1; i < count; i++) inner->branches[i].rank += (uint32_t)more;
+            for (uint32_t i = branch_index + 1; i < count; i++)
+                inner->branches[i].rank += (uint32_t)more;
             inner->end += (uint32_t)more;
         }
     }
@@ -150,7 +151,7 @@ static int grow_inner(const struct owner *owner, struct cursor *cursor, unsigned
 static int split_inner(const struct owner *owner, struct cursor *cursor, unsigned level)
 {
     struct inner *left = cursor->path[level], *parent = cursor->path[level - 1];
-    uint32_t turn = cursor->turns[level - 1], keep = INNER_BRANCHES / 2;
+    uint32_t branch_index = cursor->turns[level - 1], keep = INNER_BRANCHES / 2;
 
     if (cursor->rank == 0) keep = 1;
     if (cursor->rank == cursor->tree->count) keep = INNER_BRANCHES - 1;
@@ -159,8 +160,9 @@ static int split_inner(const struct owner *owner, struct cursor *cursor, unsigne
     take_branches(right, left, keep);
     left->end = left->branches[keep].rank;
     left->node.count = (uint8_t)keep;
-    uint32_t rank = parent->branches[turn].rank + left->end - left->branches[0].rank;
-    add_branch(parent, turn + 1, (struct branch){right->branches[0].order, &right->node, rank});
+    uint32_t rank = parent->branches[branch_index].rank + left->end - left->branches[0].rank;
+    add_branch(parent, branch_index + 1,
+               (struct branch){right->branches[0].order, &right->node, rank});
     if (left->node.height == 1 && keep != INNER_BRANCHES / 2)
         inner_weigh_leaves(keep == 1 ? right : left);
     return 0;
@@ -168,7 +170,7 @@ static int split_inner(const struct owner *owner, struct cursor *cursor, unsigne
 
 /* reserve_parent_branch() grows or splits inner nodes until the cursor's leaf has a parent with
  * space for one more branch. */
-static int make_parent_room(const struct owner *owner, struct cursor *cursor)
+static int reserve_parent_branch(const struct owner *owner, struct cursor *cursor)
 {
     for (;;) {
         unsigned full = cursor->depth; /* The inner nodes from this level down are full. */
@@ -213,11 +215,12 @@ static void tidy_inners(const struct owner *owner, struct cursor *cursor, unsign
 
     while (level-- > 0) {
         struct inner *parent = cursor->path[level];
-        uint32_t turn = cursor->turns[level];
+        uint32_t branch_index = cursor->turns[level];
 
-        if (parent->branches[turn].child->count >= INNER_BRANCHES / 4) break;
-        if (turn > 0 && join_inners(owner, parent, turn - 1)) continue;
-        if (turn + 1 >= parent->node.count || !join_inners(owner, parent, turn)) break;
+        if (parent->branches[branch_index].child->count >= INNER_BRANCHES / 4) break;
+        if (branch_index > 0 && join_inners(owner, parent, branch_index - 1)) continue;
+        if (branch_index + 1 >= parent->node.count || !join_inners(owner, parent, branch_index))
+            break;
     }
     while (tree->root->height > 0 && tree->root->count == 1 && !node_is_shared(tree->root)) {
         struct inner *root = (struct inner *)tree->root;
@@ -248,10 +251,10 @@ static struct node *leaf_of_range(const struct owner *owner, const struct block 
 
 /* move_leaf() reallocates the cursor's leaf with a different capacity in bytes. It also converts
  * the block to `format` unless that is NULL. */
-static int move_leaf(const struct owner *owner, struct cursor *cursor, uint32_t room,
+static int move_leaf(const struct owner *owner, struct cursor *cursor, uint32_t capacity,
                      const struct block_format *format)
 {
-    struct node *leaf = leaf_new(owner, room);
+    struct node *leaf = leaf_new(owner, capacity);
     struct block block;
 
     if (leaf == NULL) return LOOM_E_NOMEM;
@@ -270,7 +273,7 @@ static int split_leaf(const struct owner *owner, struct cursor *cursor)
 {
     const struct block *block = &cursor->block;
     struct inner *parent = cursor->path[cursor->depth - 1];
-    uint32_t turn = cursor->turns[cursor->depth - 1], keep = block->count / 2;
+    uint32_t branch_index = cursor->turns[cursor->depth - 1], keep = block->count / 2;
     struct node *left = leaf_of_range(owner, block, 0, keep);
     struct node *right = left ? leaf_of_range(owner, block, keep, block->count) : NULL;
 
@@ -278,10 +281,10 @@ static int split_leaf(const struct owner *owner, struct cursor *cursor)
         if (left != NULL) node_free(owner, left);
         return LOOM_E_NOMEM;
     }
-    parent->branches[turn].child = left;
-    add_branch(
-        parent, turn + 1,
-        (struct branch){block_order(block, keep), right, parent->branches[turn].rank + keep});
+    parent->branches[branch_index].child = left;
+    add_branch(parent, branch_index + 1,
+               (struct branch){block_order(block, keep), right,
+                               parent->branches[branch_index].rank + keep});
     node_free(owner, cursor->leaf);
     tree_seek(cursor->tree, cursor->rank, cursor);
     return 0;
@@ -297,9 +300,9 @@ static int add_end_leaf(const struct owner *owner, struct cursor *cursor, const 
     uint32_t used = block_bytes(&cursor->block);
 
     block_need_item(&needs, item);
-    uint32_t room = block_plan(&needs, &format);
-    if (cursor->tree->count >= LARGE_TREE && used > room) room = used;
-    struct node *leaf = leaf_new(owner, room);
+    uint32_t capacity = block_plan(&needs, &format);
+    if (cursor->tree->count >= LARGE_TREE && used > capacity) capacity = used;
+    struct node *leaf = leaf_new(owner, capacity);
     if (leaf == NULL) return LOOM_E_NOMEM;
     if (leaf_room_for(used) < leaf_room(cursor->leaf)) (void)move_leaf(owner, cursor, used, NULL);
 
@@ -323,7 +326,8 @@ BLOCK_INLINE bool leaf_takes(const struct cursor *cursor, const struct item *ite
 
 /* make_leaf_space() performs one step towards making leaf_takes() true: it reallocates, splits or
  * adds a leaf. */
-static int make_leaf_room(const struct owner *owner, struct cursor *cursor, const struct item *item)
+static int make_leaf_space(const struct owner *owner, struct cursor *cursor,
+                           const struct item *item)
 {
     const struct block *block = &cursor->block;
     struct block_format format = block->format;
@@ -343,7 +347,7 @@ static int make_leaf_room(const struct owner *owner, struct cursor *cursor, cons
             bytes = leaf_room(cursor->leaf);
         return move_leaf(owner, cursor, bytes, admitted ? NULL : &format);
     }
-    if (make_parent_room(owner, cursor) != 0) return LOOM_E_NOMEM;
+    if (reserve_parent_branch(owner, cursor) != 0) return LOOM_E_NOMEM;
     return at_end ? add_end_leaf(owner, cursor, item) : split_leaf(owner, cursor);
 }
 
@@ -381,11 +385,11 @@ static bool join_leaves(const struct owner *owner, struct inner *parent, uint32_
  * of several leaves keep their capacity, because a queue is about to fill or empty them. */
 BLOCK_INLINE bool leaf_is_sparse(const struct cursor *cursor)
 {
-    uint32_t used = block_bytes(&cursor->block) + 16, room = leaf_room(cursor->leaf);
+    uint32_t used = block_bytes(&cursor->block) + 16, capacity = leaf_room(cursor->leaf);
     uint64_t first = cursor->rank - cursor->index;
 
-    if (3 * used >= 2 * room) return false;
-    if (cursor->depth == 0) return 3 * used < room;
+    if (3 * used >= 2 * capacity) return false;
+    if (cursor->depth == 0) return 3 * used < capacity;
     return first != 0 && first + cursor->block.count != cursor->tree->count;
 }
 
@@ -395,10 +399,10 @@ static void tidy_leaf(const struct owner *owner, struct cursor *cursor)
 {
     if (cursor->depth > 0) {
         struct inner *parent = cursor->path[cursor->depth - 1];
-        uint32_t turn = cursor->turns[cursor->depth - 1];
+        uint32_t branch_index = cursor->turns[cursor->depth - 1];
 
-        if ((turn > 0 && join_leaves(owner, parent, turn - 1)) ||
-            (turn + 1 < parent->node.count && join_leaves(owner, parent, turn))) {
+        if ((branch_index > 0 && join_leaves(owner, parent, branch_index - 1)) ||
+            (branch_index + 1 < parent->node.count && join_leaves(owner, parent, branch_index))) {
             tidy_inners(owner, cursor, cursor->depth - 1);
             return;
         }
@@ -432,16 +436,17 @@ static void unlink_node(const struct owner *owner, struct cursor *cursor, uint32
 int tree_insert(const struct owner *owner, struct cursor *cursor, const struct element *element)
 {
     struct item item = {*element, false};
-    struct far *far = NULL;
+    struct far *external = NULL;
 
     if (own_leaf(owner, cursor) != 0) return LOOM_E_NOMEM;
-    if (item_size(&item) > NEAR_BYTES) {
-        if ((far = far_new(owner, element)) == NULL) return LOOM_E_NOMEM;
-        item = (struct item){{element->order, {(const char *)&far, sizeof far}, {0}}, true};
+    if (item_size(&item) > INLINE_MAX_BYTES) {
+        if ((external = far_new(owner, element)) == NULL) return LOOM_E_NOMEM;
+        item =
+            (struct item){{element->order, {(const char *)&external, sizeof external}, {0}}, true};
     }
     while (!leaf_takes(cursor, &item)) {
-        if (make_leaf_room(owner, cursor, &item) == 0) continue;
-        if (far != NULL) far_release(owner, far);
+        if (make_leaf_space(owner, cursor, &item) == 0) continue;
+        if (external != NULL) far_release(owner, external);
         cursor_load(cursor);
         return LOOM_E_NOMEM;
     }
@@ -515,12 +520,13 @@ int tree_remove_many(const struct owner *owner, struct cursor *cursor, uint64_t 
     if (tree_own_range(owner, cursor, n) != 0) return LOOM_E_NOMEM;
     while (n > 0 && cursor->valid) {
         struct inner *parent = cursor->depth > 0 ? cursor->path[cursor->depth - 1] : NULL;
-        uint32_t turn = parent != NULL ? cursor->turns[cursor->depth - 1] : 0;
-        uint64_t rest = parent ? parent->end - parent->branches[turn].rank - cursor->index : n;
+        uint32_t branch_index = parent != NULL ? cursor->turns[cursor->depth - 1] : 0;
+        uint64_t rest =
+            parent ? parent->end - parent->branches[branch_index].rank - cursor->index : n;
         uint64_t here = rest < n ? rest : n;
 
         n -= here;
-        if (parent != NULL && here == rest && turn == 0 && cursor->index == 0 &&
+        if (parent != NULL && here == rest && branch_index == 0 && cursor->index == 0 &&
             inner_hand_over(owner, waste, parent)) {
             cursor->depth--;
             unlink_node(owner, cursor, (uint32_t)here);
@@ -538,7 +544,7 @@ static int replace_element(const struct owner *owner, struct cursor *cursor, str
 {
     struct element element = {cursor->element.order, cursor->element.name, value};
     uint64_t rank = cursor->rank;
-    char name[NEAR_BYTES];
+    char name[INLINE_MAX_BYTES];
 
     if (element.name.bytes <= sizeof name) /* A longer name is external and does not move. */
         element.name.at = memcpy(name, element.name.at, element.name.bytes);
@@ -555,7 +561,7 @@ int tree_set_value(const struct owner *owner, struct cursor *cursor, struct loom
 
     if (own_leaf(owner, cursor) != 0) return LOOM_E_NOMEM;
     struct block_lengths old = block_lengths(block, cursor->index);
-    if (old.name + value.bytes > NEAR_BYTES || value.bytes >> 8 * block->format.value_width)
+    if (old.name + value.bytes > INLINE_MAX_BYTES || value.bytes >> 8 * block->format.value_width)
         return replace_element(owner, cursor, value);
     uint32_t bytes = block_bytes(block) - old.value + (uint32_t)value.bytes;
     if (bytes > leaf_room(cursor->leaf)) {
@@ -575,15 +581,15 @@ char *tree_extend_value(const struct owner *owner, struct cursor *cursor, size_t
     if (own_leaf(owner, cursor) != 0) return NULL;
     struct block_lengths old = block_lengths(block, cursor->index);
     if (old.name & BLOCK_FAR) {
-        struct far *far = block_far(block, cursor->offset);
-        size_t bytes = (size_t)far->name_bytes + far->value_bytes;
+        struct far *external = block_far(block, cursor->offset);
+        size_t bytes = (size_t)external->name_bytes + external->value_bytes;
 
-        if (atomic_load_explicit(&far->references, memory_order_acquire) != 1 ||
+        if (atomic_load_explicit(&external->references, memory_order_acquire) != 1 ||
             far_bytes_for(bytes + more) != far_bytes_for(bytes))
             return NULL;
-        far->value_bytes += (uint32_t)more;
+        external->value_bytes += (uint32_t)more;
     } else {
-        if (old.name + old.value + more > NEAR_BYTES ||
+        if (old.name + old.value + more > INLINE_MAX_BYTES ||
             (old.value + more) >> 8 * block->format.value_width ||
             block_bytes(block) + more > leaf_room(cursor->leaf))
             return NULL;

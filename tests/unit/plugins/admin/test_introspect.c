@@ -186,28 +186,26 @@ Test(introspect, docs)
     FIXTURE_STEPS(
         &f,
         {"COMMAND DOCS getex nosuch getdel",
-         ARRAY("4") BULK("5", "getex") ARRAY("8") BULK("7", "summary")
-             BULK("64", "Returns the value of a key and sets or removes its time to live.") BULK("5", "since") BULK(
-                 "5", "6.2.0") BULK("5", "group") BULK("6", "string") BULK("9", "arguments") ARRAY("2") ARRAY("6")
-                 BULK("4", "name") BULK("3", "key") BULK("4", "type") BULK("3", "key") BULK("14", "key_spec_index")
-                     INT("0") ARRAY("8") BULK("4", "name") BULK("7", "seconds") BULK("4", "type") BULK("5", "oneof")
-                         BULK("5", "flags") ARRAY("1") TEXT("optional") BULK("9", "arguments") ARRAY("5") ARRAY("6")
-                             BULK("4", "name") BULK("7", "seconds") BULK("4", "type") BULK("7", "integer") BULK(
-                                 "5", "token") BULK("2", "EX") ARRAY("6") BULK("4", "name") BULK("12", "milliseconds")
-                                 BULK("4", "type") BULK("7", "integer") BULK("5", "token") BULK("2", "PX") ARRAY("6")
-                                     BULK("4", "name") BULK("17", "unix-time-seconds") BULK("4", "type")
-                                         BULK("9", "unix-time") BULK("5", "token") BULK("4", "EXAT") ARRAY("6")
-                                             BULK("4", "name") BULK("22", "unix-time-milliseconds") BULK("4", "type")
-                                                 BULK("9", "unix-time") BULK("5", "token") BULK("4", "PXAT") ARRAY("6")
-                                                     BULK("4", "name") BULK("7", "persist") BULK("4", "type") BULK(
-                                                         "10", "pure-token") BULK("5", "token") BULK("7", "PERSIST")
-                                                         BULK("6", "getdel") ARRAY("8") BULK("7", "summary") BULK(
-                                                             "42", "Returns the value of a key and deletes it.")
-                                                             BULK("5", "since") BULK("5", "6.2.0") BULK("5", "group")
-                                                                 BULK("6", "string") BULK("9", "arguments") ARRAY("1")
-                                                                     ARRAY("6") BULK("4", "name") BULK("3", "key")
-                                                                         BULK("4", "type") BULK("3", "key")
-                                                                             BULK("14", "key_spec_index") INT("0")},
+         ARRAY("4") BULK("5", "getex") ARRAY("8") BULK("7", "summary") BULK(
+             "71", "Returns the string under a key, and can set or remove its time to live.") BULK("5", "since")
+             BULK("5", "6.2.0") BULK("5", "group") BULK("6", "string") BULK("9", "arguments") ARRAY("2") ARRAY(
+                 "6") BULK("4", "name") BULK("3", "key") BULK("4", "type") BULK("3", "key") BULK("14", "key_spec_index")
+                 INT("0") ARRAY("8") BULK("4", "name") BULK("7", "seconds") BULK("4", "type") BULK("5", "oneof") BULK(
+                     "5", "flags") ARRAY("1") TEXT("optional") BULK("9", "arguments") ARRAY("5")
+                     ARRAY("6") BULK("4", "name") BULK("7", "seconds") BULK("4", "type") BULK("7", "integer") BULK(
+                         "5", "token") BULK("2", "EX") ARRAY("6") BULK("4", "name") BULK("12", "milliseconds")
+                         BULK("4", "type") BULK("7", "integer") BULK("5", "token") BULK("2", "PX") ARRAY("6") BULK(
+                             "4", "name") BULK("17", "unix-time-seconds") BULK("4", "type") BULK("9", "unix-time")
+                             BULK("5", "token") BULK("4", "EXAT") ARRAY("6") BULK("4", "name")
+                                 BULK("22", "unix-time-milliseconds") BULK("4", "type") BULK("9", "unix-time") BULK(
+                                     "5", "token") BULK("4", "PXAT") ARRAY("6") BULK("4", "name") BULK("7", "persist")
+                                     BULK("4", "type") BULK("10", "pure-token") BULK("5", "token")
+                                         BULK("7", "PERSIST") BULK("6", "getdel") ARRAY("8") BULK("7", "summary")
+                                             BULK("50", "Deletes a key and returns the string that it held.")
+                                                 BULK("5", "since") BULK("5", "6.2.0") BULK("5", "group")
+                                                     BULK("6", "string") BULK("9", "arguments") ARRAY("1") ARRAY("6")
+                                                         BULK("4", "name") BULK("3", "key") BULK("4", "type")
+                                                             BULK("3", "key") BULK("14", "key_spec_index") INT("0")},
         {"COMMAND DOCS nosuch", ARRAY("0")});
 }
 
@@ -254,8 +252,8 @@ Test(introspect, the_document_has_every_command)
     fclose(to);
     cr_expect_eq(strncmp(text, "# Commands\n", 11), 0);
     cr_expect_not_null(strstr(text, "\n## String\n"));
-    cr_expect_not_null(strstr(text, "| **SETNX** key value | Sets the value of a key that is "
-                                    "absent. | 1.0.0 |\n"));
+    cr_expect_not_null(strstr(text, "| **SETNX** key value | Stores a string under a key unless the key "
+                                    "already exists. | 1.0.0 |\n"));
     cr_expect_not_null(strstr(text, "| **COMMAND GETKEYS** command \\[arg \\[arg ...\\]\\] |"));
     for (size_t i = 0; i < command_count(); i++) {
         char name[64];

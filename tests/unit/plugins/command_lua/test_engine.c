@@ -2,7 +2,7 @@
 #include "tests/unit/core/server/script_kit.h"
 
 #define STEPS "-ERR script was ended after 100000000 steps"
-#define MEMORY "-ERR script was ended at 256 MiB"
+#define MEMORY "-ERR script aborted: it exceeded the memory limit of 256 MiB"
 #define READ_ONLY "Attempt to modify a readonly table"
 /* Spends all but a million steps at once. */
 #define LATE "pcall(string.rep, nil, 99e6) "

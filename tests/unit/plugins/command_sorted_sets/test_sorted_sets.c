@@ -101,7 +101,8 @@ Test(sorted_sets, places)
         {"GEOSEARCH g FROMLONLAT 15 37 BYBOX 400 400 km ASC WITHDIST", "*2 *2 Catania 56.4413 *2 Palermo 190.4424"},
         {"GEORADIUS g 15 37 100 km STOREDIST store ASC", ":1"}, {"ZRANGE store 56 57 BYSCORE", "*1 Catania"},
         {"GEORADIUS g 15 37 200 km STOREDIST a STORE b", ":2"}, {"ZCARD b", ":2"}, {"EXISTS a", ":0"},
-        {"GEORADIUS g 15 37 1 m STORE a STORE b", "-ERR STORE and STOREDIST can each be given once"});
+        {"GEORADIUS g 15 37 1 m STORE a STORE b",
+         "-ERR syntax error, STORE and STOREDIST may each be given only once"});
 }
 
 static char *unchanged;

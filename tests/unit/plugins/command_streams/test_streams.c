@@ -100,7 +100,7 @@ Test(streams, waiting)
     fill("x", 2);
     TYPE_STEPS(&f, {"XGROUP CREATE x streams $", "+OK"}, {"XREADGROUP GROUP streams streams STREAMS x >", "*-1"},
                {"XREADGROUP NOACK GROUP g streams STREAMS x >",
-                "-ERR GROUP must be the first option where the group or the consumer is called 'streams'"});
+                "-ERR syntax error, GROUP must be the first option if the group or the consumer is named 'streams'"});
     struct blocking_notice *reader = notice_of("XREAD BLOCK 5 STREAMS x none $ +");
     cr_assert(reader->wait.timeout_ms == 5 && reader->wait.line == 0 && !reader->wait.on_removal);
     cr_assert(memcmp(reader->argv[6].at, "2-0", 3) == 0 && memcmp(reader->argv[7].at, "0-0", 3) == 0);

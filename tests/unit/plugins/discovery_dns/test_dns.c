@@ -472,7 +472,7 @@ static const struct {
     {"name = x.test\nmin_refresh = 2s\nmax_refresh = 1s", "min_refresh: it is longer than max_refresh"},
     {"name = x.test\nserver = ns.test", "server: give up to 8 addresses"},
     {"name = x.test\nserver = a=10.0.0.1", "server: give up to 8 addresses"},
-    {"name = x.test\nserver = 10.0.0.1:0", "server: element 1 \"10.0.0.1:0\": a port is"},
+    {"name = x.test\nserver = 10.0.0.1:0", "server: invalid list element 1 \"10.0.0.1:0\": the port must be"},
     {"name = x.test\nserver = 1.0.0.1,1.0.0.2,1.0.0.3,1.0.0.4,1.0.0.5,1.0.0.6,1.0.0.7,1.0.0.8,"
      "1.0.0.9",
      "give up to 8 addresses"},

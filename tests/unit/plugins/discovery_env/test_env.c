@@ -95,8 +95,8 @@ static const struct {
     {"x:0", "element 1 \"x:0\"", "1 to 65535"},
     {"x:65536", "element 1 \"x:65536\"", "1 to 65535"},
     {"x:999999999999999999999", "element 1", "1 to 65535"},
-    {"::1", "element 1 \"::1\"", "stands in brackets"},
-    {"fd00::7:7001", "element 1 \"fd00::7:7001\"", "stands in brackets"},
+    {"::1", "element 1 \"::1\"", "must be in brackets"},
+    {"fd00::7:7001", "element 1 \"fd00::7:7001\"", "must be in brackets"},
     {"[::1", "element 1 \"[::1\"", "']' is missing"},
     {"[]:1", "element 1 \"[]:1\"", "no IPv6 address"},
     {"[10.0.0.1]:1", "element 1 \"[10.0.0.1]:1\"", "no IPv6 address"},
@@ -114,14 +114,14 @@ static const struct {
     {"x\x01y", "element 1 \"x?y\"", "neither a DNS name nor an address"},
     {"gr\xc3\xbcn", "element 1 \"gr??n\"", "neither a DNS name nor an address"},
     {NAME_63 "l", "element 1", "neither a DNS name nor an address"},
-    {"a b=x", "element 1 \"a b=x\"", "a name is made of"},
+    {"a b=x", "element 1 \"a b=x\"", "a name may contain only"},
     {"a=b=c", "element 1 \"a=b=c\"", "neither a DNS name nor an address"},
     {"a;b", "element 1 \"a;b\"", "neither a DNS name nor an address"},
-    {"a=x,a=y", "element 2 \"a=y\"", "its name is that of element 1"},
-    {"x,b=y,x:1,x", "element 4 \"x\"", "its name is that of element 1"},
-    {"a=x:1,b=x:1", "element 2 \"b=x:1\"", "host and port are those of element 1"},
-    {"a=x,b=X:7654", "element 2 \"b=X:7654\"", "host and port are those of element 1"},
-    {"a=[::1]:1,b=[0:0::1]:1", "element 2 \"b=[0:0::1]:1\"", "host and port are those of element 1"},
+    {"a=x,a=y", "element 2 \"a=y\"", "element 1 has the same name"},
+    {"x,b=y,x:1,x", "element 4 \"x\"", "element 1 has the same name"},
+    {"a=x:1,b=x:1", "element 2 \"b=x:1\"", "element 1 has the same host and port"},
+    {"a=x,b=X:7654", "element 2 \"b=X:7654\"", "element 1 has the same host and port"},
+    {"a=[::1]:1,b=[0:0::1]:1", "element 2 \"b=[0:0::1]:1\"", "element 1 has the same host and port"},
 };
 
 Test(discovery_env, every_malformed_form_names_the_element_and_the_form)
@@ -132,7 +132,7 @@ Test(discovery_env, every_malformed_form_names_the_element_and_the_form)
         cr_assert(strstr(h.failure, "LOOMCACHE_NODES: ") == h.failure, "%s", h.failure);
         cr_assert(strstr(h.failure, refused[i].element), "%s: %s", refused[i].list, h.failure);
         cr_assert(strstr(h.failure, refused[i].why), "%s: %s", refused[i].list, h.failure);
-        cr_assert(strstr(h.failure, "write name=host:port, host:port, host or [v6 address]:port"), "%s", h.failure);
+        cr_assert(strstr(h.failure, "write name=host:port, host:port, host or [IPv6 address]:port"), "%s", h.failure);
         cr_assert_eq(h.answers.n_found, 0, "%s", refused[i].list);
     }
 }
@@ -144,7 +144,7 @@ Test(discovery_env, long_texts_are_bounded)
     memset(list, 'a', sizeof list);
     list[sizeof list - 1] = '\0';
     cr_assert_eq(start(list, NULL), LOOM_E_CONFIG);
-    cr_assert(strstr(h.failure, "aaa...\": it is too long"), "%s", h.failure);
+    cr_assert(strstr(h.failure, "aaa...\": the element is too long"), "%s", h.failure);
 
     for (size_t i = 0; i < sizeof dotted; i++) dotted[i] = i % 50 == 49 ? '.' : 'a';
     dotted[253] = '\0'; /* the longest DNS name there is */
@@ -160,7 +160,7 @@ Test(discovery_env, long_texts_are_bounded)
     node_stop(&h);
     snprintf(list, sizeof list, "%.254s=x", dotted);
     cr_assert_eq(start(list, NULL), LOOM_E_CONFIG);
-    cr_assert(strstr(h.failure, "at most 253 characters"), "%s", h.failure);
+    cr_assert(strstr(h.failure, "longer than 253 characters"), "%s", h.failure);
 }
 
 static char *many(size_t n)
@@ -182,7 +182,7 @@ Test(discovery_env, a_list_holds_1024_peers_and_not_one_more)
     free(list);
     list = many(1025);
     cr_assert_eq(start(list, NULL), LOOM_E_LIMIT);
-    cr_assert(strstr(h.failure, "element 1025 \"n1024\": a list has at most 1024 peers"), "%s", h.failure);
+    cr_assert(strstr(h.failure, "element 1025 \"n1024\": the limit of 1024 peers is exceeded"), "%s", h.failure);
     free(list);
 }
 
@@ -208,7 +208,7 @@ Test(discovery_env, seeds_speak_when_there_are_no_nodes)
     cr_assert_eq(h.n_lines, 0);
     node_stop(&h);
     cr_assert_eq(start("", "s=x:y"), LOOM_E_CONFIG);
-    cr_assert(strstr(h.failure, "LOOMCACHE_SEEDS: element 1 \"s=x:y\"") == h.failure, "%s", h.failure);
+    cr_assert(strstr(h.failure, "LOOMCACHE_SEEDS: invalid list element 1 \"s=x:y\"") == h.failure, "%s", h.failure);
 }
 
 Test(discovery_env, nodes_outrank_seeds_and_say_so)

@@ -36,10 +36,10 @@ Test(discovery_static, no_list_is_a_node_alone)
 static const struct {
     const char *settings, *sentence;
 } refused[] = {
-    {"nodes = ,", "nodes: element 1 \"\": there is nothing between the commas; write name="},
-    {"nodes = a=b:99999", "nodes: element 1 \"a=b:99999\": a port is 1 to 65535; write name="},
-    {"nodes = a,b,", "nodes: element 3 \"\": there is nothing between the commas; write name="},
-    {"nodes = a=x,a=y", "nodes: element 2 \"a=y\": its name is that of element 1; write name="},
+    {"nodes = ,", "nodes: invalid list element 1 \"\": there is nothing between the commas; write name="},
+    {"nodes = a=b:99999", "nodes: invalid list element 1 \"a=b:99999\": the port must be from 1 to 65535; write name="},
+    {"nodes = a,b,", "nodes: invalid list element 3 \"\": there is nothing between the commas; write name="},
+    {"nodes = a=x,a=y", "nodes: invalid list element 2 \"a=y\": element 1 has the same name; write name="},
 };
 
 Test(discovery_static, a_bad_list_is_a_sentence)
