@@ -1,11 +1,12 @@
-/* functions.c - see functions.h. */
+/* This file implements redis.register_function() and the loading of function libraries. See
+ * functions.h. */
 #include "plugins/command_lua/functions.h"
 
 #include <ctype.h>
 
 #include "plugins/command_lua/library.h"
 
-#define WHO "server.register_function"
+#define REGISTER_NAME "server.register_function"
 #define REGISTER_STEPS 200
 #define NAME_LETTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_"
 #define BAD_NAME                                                                                   \
@@ -13,12 +14,12 @@
     "character long"
 #define DESCRIBED 128
 
-/* By the bits of enum loom_function_flag. */
+/* The flag names, in the order of the bits of enum loom_function_flag. */
 static const char *const flag_names[] = {"no-writes", "allow-oom", "allow-stale", "no-cluster",
                                          "allow-cross-slot-keys"};
 #define FLAGS (sizeof flag_names / sizeof *flag_names)
 
-/* ---- redis.register_function: its upvalue is the table --------------------------------------- */
+/* ---- redis.register_function ----------------------------------------------------------------- */
 
 enum { AT_NAME = 1, AT_CALLBACK, AT_DESCRIPTION, AT_FLAGS, AT_NAMED };
 
@@ -38,25 +39,31 @@ static unsigned functions_parse_flags(lua_State *lua)
     return flags;
 }
 
-/* functions_spread - the one table of named arguments becomes the places of the enum. */
+/* functions_spread() unpacks a table of named arguments into the stack slots AT_NAME to
+ * AT_FLAGS. */
 static void functions_spread(lua_State *lua)
 {
     static const struct {
         const char *name, *complaint;
         int type;
-    } places[AT_NAMED] = {
-        [AT_NAME] = {"function_name", "function_name argument given to " WHO " must be a string",
+    } slots[AT_NAMED] = {
+        [AT_NAME] = {"function_name",
+                     "function_name argument given to " REGISTER_NAME " must be a string",
                      LUA_TSTRING},
-        [AT_CALLBACK] = {"callback", "callback argument given to " WHO " must be a function",
+        [AT_CALLBACK] = {"callback",
+                         "callback argument given to " REGISTER_NAME " must be a function",
                          LUA_TFUNCTION},
-        [AT_DESCRIPTION] = {"description", "description argument given to " WHO " must be a string",
+        [AT_DESCRIPTION] = {"description",
+                            "description argument given to " REGISTER_NAME " must be a string",
                             LUA_TSTRING},
         [AT_FLAGS] = {"flags",
-                      "flags argument to " WHO " must be a table representing function flags",
+                      "flags argument to " REGISTER_NAME
+                      " must be a table representing function flags",
                       LUA_TTABLE}};
 
     if (!lua_istable(lua, 1))
-        api_raise(lua, "calling " WHO " with a single argument is only applicable to Lua table "
+        api_raise(lua, "calling " REGISTER_NAME
+                       " with a single argument is only applicable to Lua table "
                        "(representing named arguments).");
     lua_settop(lua, AT_NAMED);
     lua_pushvalue(lua, 1);
@@ -66,16 +73,17 @@ static void functions_spread(lua_State *lua)
     for (lua_pushnil(lua); lua_next(lua, AT_NAMED);) {
         int at = AT_NAME;
 
-        if (lua_type(lua, -2) != LUA_TSTRING) api_raise(lua, "unknown argument given to " WHO);
-        while (at < AT_NAMED && !span_is(library_string(lua, -2), places[at].name)) at++;
-        if (at == AT_NAMED) api_raise(lua, "unknown argument given to " WHO);
-        else if (places[at].type == LUA_TSTRING ? !lua_isstring(lua, -1)
-                                                : lua_type(lua, -1) != places[at].type)
-            api_raise(lua, places[at].complaint);
+        if (lua_type(lua, -2) != LUA_TSTRING)
+            api_raise(lua, "unknown argument given to " REGISTER_NAME);
+        while (at < AT_NAMED && !span_is(library_string(lua, -2), slots[at].name)) at++;
+        if (at == AT_NAMED) api_raise(lua, "unknown argument given to " REGISTER_NAME);
+        else if (slots[at].type == LUA_TSTRING ? !lua_isstring(lua, -1)
+                                               : lua_type(lua, -1) != slots[at].type)
+            api_raise(lua, slots[at].complaint);
         lua_replace(lua, at);
     }
-    if (lua_isnil(lua, AT_NAME)) api_raise(lua, WHO " must get a function name argument");
-    if (lua_isnil(lua, AT_CALLBACK)) api_raise(lua, WHO " must get a callback argument");
+    if (lua_isnil(lua, AT_NAME)) api_raise(lua, REGISTER_NAME " must get a function name argument");
+    if (lua_isnil(lua, AT_CALLBACK)) api_raise(lua, REGISTER_NAME " must get a callback argument");
 }
 
 static void functions_append(lua_State *lua, int table)
@@ -83,19 +91,21 @@ static void functions_append(lua_State *lua, int table)
     lua_rawseti(lua, table, (int)lua_objlen(lua, table) + 1);
 }
 
+/* functions_register() implements redis.register_function(). Its upvalue is the library's table of
+ * functions. */
 static int functions_register(lua_State *lua)
 {
     const int table = lua_upvalueindex(1), n = lua_gettop(lua);
     char lower[LOOM_FUNCTION_NAME_BYTES];
 
     if (!engine_of(lua)->run.is_loading)
-        return api_raise(lua, WHO " can only be called on FUNCTION LOAD command");
-    if (n < 1 || n > 2) return api_raise(lua, "wrong number of arguments to " WHO);
+        return api_raise(lua, REGISTER_NAME " can only be called on FUNCTION LOAD command");
+    if (n < 1 || n > 2) return api_raise(lua, "wrong number of arguments to " REGISTER_NAME);
     if (n == 1) functions_spread(lua);
     if (!lua_isstring(lua, AT_NAME))
-        return api_raise(lua, "first argument to " WHO " must be a string");
+        return api_raise(lua, "first argument to " REGISTER_NAME " must be a string");
     if (!lua_isfunction(lua, AT_CALLBACK))
-        return api_raise(lua, "second argument to " WHO " must be a function");
+        return api_raise(lua, "second argument to " REGISTER_NAME " must be a function");
     lua_settop(lua, AT_FLAGS);
     const struct loom_span name = library_string(lua, AT_NAME);
     bool is_described = !lua_isnil(lua, AT_DESCRIPTION);
@@ -114,7 +124,8 @@ static int functions_register(lua_State *lua)
     lua_pushvalue(lua, AT_NAME);
     if (is_described) lua_pushvalue(lua, AT_DESCRIPTION);
     lua_concat(lua, 2 + is_described);
-    lua_pushvalue(lua, -3); /* the name in lower case, nil, the body, that name */
+    /* The stack now ends with: lower-case name, nil, descriptor string, lower-case name. */
+    lua_pushvalue(lua, -3);
     lua_pushvalue(lua, -1);
     functions_append(lua, table);
     lua_pushvalue(lua, AT_CALLBACK);
@@ -125,7 +136,8 @@ static int functions_register(lua_State *lua)
 
 /* ---- loading --------------------------------------------------------------------------------- */
 
-/* functions_swap_globals - the table on top and the one behind _G change places. */
+/* functions_swap_globals() exchanges the table on top of the stack with the table that backs the
+ * read-only _G. */
 static void functions_swap_globals(lua_State *lua)
 {
     lua_getmetatable(lua, LUA_GLOBALSINDEX);
@@ -136,7 +148,8 @@ static void functions_swap_globals(lua_State *lua)
     lua_pop(lua, 1);
 }
 
-/* functions_push_globals - all that a library sees while it is loaded: no data, time or chance. */
+/* functions_push_globals() pushes the globals that a library sees while it is loaded. They give no
+ * access to data, time or random numbers. */
 static void functions_push_globals(lua_State *lua, int table)
 {
     lua_newtable(lua);
@@ -163,7 +176,7 @@ bool functions_load(lua_State *lua)
     functions_swap_globals(lua);
     lua_insert(lua, -2);
     if (lua_pcall(lua, 0, 0, 0) != 0) return false;
-    lua_pushnil(lua); /* a function has them as its arguments */
+    lua_pushnil(lua); /* Remove KEYS and ARGV, because a function receives them as arguments. */
     lua_setfield(lua, -2, "KEYS");
     lua_pushnil(lua);
     lua_setfield(lua, -2, "ARGV");

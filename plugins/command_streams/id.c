@@ -1,9 +1,10 @@
-/* id.c - ids as text and as bytes. */
+/* This file converts stream IDs to and from text and raw bytes. */
 #include "plugins/command_streams/id.h"
 
 #include <string.h>
 
-_Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "numbers are swapped, records copied");
+_Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__,
+               "stream IDs and records require a little-endian machine");
 
 struct loom_span stream_id_to_raw(char at[ID_RAW_BYTES], struct stream_id id)
 {
@@ -20,7 +21,8 @@ struct stream_id stream_id_from_raw(struct loom_span raw)
     return (struct stream_id){__builtin_bswap64(swapped[0]), __builtin_bswap64(swapped[1])};
 }
 
-/* Returns where they begin. */
+/* put_digits_before() writes a decimal number that ends at offset `end`, and returns the offset of
+ * its first digit. */
 static size_t put_digits_before(char *at, size_t end, uint64_t number)
 {
     do at[--end] = (char)('0' + number % 10);

@@ -1,4 +1,4 @@
-/* series.c - see series.h. */
+/* This file implements the helpers for metrics exporters that series.h describes. */
 #include "series.h"
 
 #include <math.h>
@@ -32,25 +32,26 @@ void series_free(struct series *series, const struct loom_host *host)
 
 int series_reset(struct series *series, const struct loom_host *host, size_t n)
 {
-    size_t room = 16;
+    size_t capacity = 16;
 
     series->n = 0;
     if (n > SERIES_MAX) {
         series_free(series, host);
         return LOOM_E_LIMIT;
     }
-    while (room < n * 2) room *= 2;
-    if (series->room < room) {
+    while (capacity < n * 2) capacity *= 2;
+    if (series->room < capacity) {
         series_free(series, host);
-        series->slots = host->alloc(host, room * sizeof *series->slots);
+        series->slots = host->alloc(host, capacity * sizeof *series->slots);
         if (series->slots == NULL) return LOOM_E_NOMEM;
-        series->room = room;
+        series->room = capacity;
     }
     memset(series->slots, 0, series->room * sizeof *series->slots);
     return 0;
 }
 
-/* The slot of key, or the free one where it would be: half of them are free. */
+/* slot_of() returns the slot that holds key, or the free slot where key would be inserted. The
+ * search ends because at least half of the slots are free. */
 static struct series_slot *slot_of(const struct series *series, uint64_t key)
 {
     size_t at = key & (series->room - 1);

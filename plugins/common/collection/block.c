@@ -1,4 +1,4 @@
-/* block.c - see block.h. */
+/* This file implements the element blocks that block.h describes. */
 #include "plugins/common/collection/block.h"
 
 #include "plugins/common/collection/argument.h"
@@ -35,8 +35,9 @@ void block_need_range(struct block_needs *needs, const struct block *b, uint32_t
     *needs = sum;
 }
 
-/* The bits that the width has to spare are spread: for finer orders, lower and higher ones.  So a
- * block that fills up changes its format a few times only. */
+/* plan_orders() chooses the width, shift and base of the order field. Spare bits of the width are
+ * divided among finer, lower and higher orders, so that a block changes its format only a few times
+ * while it fills up. */
 static void plan_orders(const struct block_needs *needs, struct block_format *f)
 {
     unsigned zeros = needs->differences ? (unsigned)__builtin_ctzll(needs->differences) : 0;
@@ -115,10 +116,10 @@ void block_insert(struct block *b, uint32_t index, uint32_t offset, const struct
                   uint32_t trailing)
 {
     const struct element *e = &item->element;
-    uint32_t size = (uint32_t)item_size(item), behind = b->body_bytes - offset + trailing;
+    uint32_t size = (uint32_t)item_size(item), tail_bytes = b->body_bytes - offset + trailing;
     char *slot = b->slots + index * b->stride, *at = b->body + offset;
 
-    if (behind) memmove(at + b->stride + size, at, behind);
+    if (tail_bytes) memmove(at + b->stride + size, at, tail_bytes);
     if (at > slot) memmove(slot + b->stride, slot, (size_t)(at - slot));
     at += b->stride;
     if (e->name.bytes) memcpy(at, e->name.at, e->name.bytes);
@@ -130,11 +131,11 @@ void block_insert(struct block *b, uint32_t index, uint32_t offset, const struct
 void block_remove(struct block *b, uint32_t index, uint32_t offset, uint32_t n, uint32_t trailing)
 {
     uint32_t size = block_sizes(b, index, index + n), gap = n * b->stride;
-    uint32_t behind = b->body_bytes - offset - size + trailing;
+    uint32_t tail_bytes = b->body_bytes - offset - size + trailing;
     char *slot = b->slots + index * b->stride, *at = b->body + offset;
 
     memmove(slot, slot + gap, (size_t)(at - slot) - gap);
-    if (behind) memmove(at - gap, at + size, behind);
+    if (tail_bytes) memmove(at - gap, at + size, tail_bytes);
     resize(b, b->count - n, b->body_bytes - size);
 }
 
@@ -142,10 +143,10 @@ void block_resize_value(struct block *b, uint32_t index, uint32_t offset, uint32
                         uint32_t trailing)
 {
     struct block_lengths old = block_lengths(b, index);
-    uint32_t begin = offset + old.name, behind = b->body_bytes - begin - old.value + trailing;
+    uint32_t begin = offset + old.name, tail_bytes = b->body_bytes - begin - old.value + trailing;
     unsigned width = b->format.value_width;
 
-    if (behind) memmove(b->body + begin + bytes, b->body + begin + old.value, behind);
+    if (tail_bytes) memmove(b->body + begin + bytes, b->body + begin + old.value, tail_bytes);
     store(b->slots + (index + 1) * b->stride - width, bytes, width);
     resize(b, b->count, b->body_bytes - old.value + bytes);
 }
@@ -162,7 +163,8 @@ void block_set_value(struct block *b, uint32_t index, uint32_t offset, struct lo
 
 /* ---- reading -------------------------------------------------------------------------------- */
 
-/* The first index whose order is not less, without a branch that depends on the data. */
+/* bisect_orders() returns the first index with an order that is not less than `order`. The search
+ * has no data-dependent branch. */
 BLOCK_INLINE uint32_t bisect_orders(const struct block *b, uint64_t order)
 {
     uint32_t low = 0, n = b->count;

@@ -473,7 +473,7 @@ static const struct {
      "min_refresh: expected a value that is not longer than max_refresh"},
     {"name = x.test\nserver = ns.test", "server: expected up to 8 addresses"},
     {"name = x.test\nserver = a=10.0.0.1", "server: expected up to 8 addresses"},
-    {"name = x.test\nserver = 10.0.0.1:0", "server: element 1 \"10.0.0.1:0\": a port is"},
+    {"name = x.test\nserver = 10.0.0.1:0", "server: invalid list element 1 \"10.0.0.1:0\": the port must be"},
     {"name = x.test\nserver = 1.0.0.1,1.0.0.2,1.0.0.3,1.0.0.4,1.0.0.5,1.0.0.6,1.0.0.7,1.0.0.8,"
      "1.0.0.9",
      "expected up to 8 addresses"},
