@@ -1,4 +1,5 @@
-/* cluster.c - the clustered half as a whole; see cluster.h. */
+/* This file opens and closes the cluster, runs its timers and dispatches the frames that peers
+ * send. */
 #include "plugins/wal/replica/membership/reconciler.h"
 
 #include <inttypes.h>
@@ -11,9 +12,10 @@
 #include "plugins/wal/replica/stream/forward.h"
 #include "plugins/wal/replica/stream/route.h"
 
-#define WAITING_MAX (16u << 20) /* bytes for the log that are in memory alone */
+/* Limit on WAL bytes that are buffered in memory but not yet durable. */
+#define WAITING_MAX (16u << 20)
 
-/* ---- coming and going ------------------------------------------------------------------------ */
+/* ---- opening and closing --------------------------------------------------------------------- */
 
 int cluster_open(struct replica *replica, const struct cluster_settings *settings,
                  struct cluster **ret, struct error *error)
@@ -28,7 +30,8 @@ int cluster_open(struct replica *replica, const struct cluster_settings *setting
     replica->cluster = c;
     replica->sequencer = &sequencer_replicated;
     while (c->stream == 0) random_entropy(&c->stream, sizeof c->stream);
-    replica->epochs = (struct epochs){{0}}; /* until its folder says which are in force */
+    /* The active epochs are read from the data directory later. */
+    replica->epochs = (struct epochs){{0}};
     peers_open_all(c);
     bool has_secret = settings->secret != NULL && settings->secret[0] != '\0';
 
@@ -82,7 +85,7 @@ void cluster_start(struct cluster *c, struct submit_queue *queue, uint64_t now_m
     cluster_wake(c);
 }
 
-/* ---- the turn -------------------------------------------------------------------------------- */
+/* ---- the event-loop iteration ---------------------------------------------------------------- */
 
 static uint64_t earlier_ms(uint64_t a, uint64_t b) { return a < b ? a : b; }
 
@@ -106,7 +109,8 @@ static uint64_t groups_turn(struct cluster *c, uint64_t now_ms)
     return next_ms;
 }
 
-/* run_timers - what happens by the clock, not by the command. */
+/* run_timers() does the work that is driven by time rather than by commands. It returns the time at
+ * which more work is due. */
 static uint64_t run_timers(struct cluster *c, uint64_t now_ms)
 {
     uint64_t next_ms;
@@ -133,13 +137,16 @@ uint64_t cluster_turn(struct cluster *c, uint64_t now_ms)
     if (!__atomic_load_n(&c->started, __ATOMIC_ACQUIRE)) return now_ms + 100;
     METRIC_SET(c->now_ms, now_ms);
     next_ms = earlier_ms(groups_turn(c, now_ms), reads_turn(c, now_ms));
-    /* Under load there are many turns in a millisecond: once in each is enough. */
+    /* Under load the loop iterates many times per millisecond. The timers run at most once per
+     * millisecond. */
     next_ms = earlier_ms(next_ms, now_ms == c->looked_ms ? now_ms + 1 : run_timers(c, now_ms));
     c->looked_ms = now_ms;
     if (__atomic_exchange_n(&c->fenced, false, __ATOMIC_SEQ_CST)) forward_answer(c);
     submit_queue_turn(c->queue, c->queue->now_ms);
-    if (c->answers != NULL) next_ms = now_ms + 1; /* the next chunks of large ones */
-    /* What was received is made durable, requests or no requests. */
+    /* Pending replies, such as the next chunks of a large reply, are sent in the next iteration. */
+    if (c->answers != NULL) next_ms = now_ms + 1;
+    /* Entries received from leaders must become durable even if this node has no requests of its
+     * own. */
     if (log_position(c->replica->log) != log_durable_position(c->replica->log))
         log_write(c->replica->log);
     return next_ms > now_ms ? next_ms : now_ms + 1;
@@ -165,7 +172,7 @@ void cluster_done(void *arg, struct request *request)
     struct cluster *c = arg;
 
     if (request->origin == REQUEST_OF_PEER) forward_done(c, request);
-    else request_free(request); /* its client is gone */
+    else request_free(request); /* No client waits for the reply. */
 }
 
 /* ---- broadcasts ------------------------------------------------------------------------------ */
@@ -313,9 +320,10 @@ void cluster_link_down(struct cluster *c, uint32_t i, uint64_t now_ms)
     cluster_wake(c);
 }
 
-/* log_is_backed_up - the disk has no room for more than was set aside when the log stopped
- * accepting, or memory has enough of what should be on it: more entries count as lost, and come
- * again.  A message without any is shorter, and always heard. */
+/* wal_is_backed_up() returns true if the WAL cannot take more entries from leaders. This is the
+ * case when the disk is full and the reserved space is used up, or when too much unwritten data is
+ * buffered in memory. The caller then drops messages that carry entries, and the leader resends
+ * them. Messages without entries are shorter and are always processed. */
 static bool log_is_backed_up(struct cluster *c)
 {
     const struct log *log = c->replica->log;
@@ -338,15 +346,17 @@ static int raft_frame(struct cluster *c, struct peer *peer, uint16_t stream, str
     if (stream < LINK_STREAM_GROUP || group >= c->n_all)
         return error_set(error, LOOM_E_INVALID, "a message for group %u, there are %u", group,
                          c->n_all);
-    if (cluster_group_at(c, group)->member == NULL) return 0; /* not started yet */
+    if (cluster_group_at(c, group)->member == NULL) return 0; /* The group has not started yet. */
     if (log_is_backed_up(c) && payload.bytes > MESSAGE_HEAD_MAX) return 0;
     return member_receive(c->queue, cluster_group_at(c, group), peer, payload, now_ms, error);
 }
 
-/* has_a_say - not a node of another cluster.  A removed node may have been down when that happened,
- * as another one was: together they could be a majority of what a group was then.  So neither side
- * believes the other in anything that groups are about; what its clients ask is carried out until
- * it knows. */
+/* accepts_group_frame() returns true if a group-related frame from this peer may be processed.
+ * Frames from a node of another cluster are ignored.
+ *
+ * Such frames are also ignored if either side has been removed from the cluster. Two nodes that
+ * were removed while they were down could otherwise form a majority of a group's old configuration.
+ * Commands that a removed node forwards are still executed until it learns of its removal. */
 static bool has_a_say(const struct cluster *c, const struct peer *peer, uint8_t kind)
 {
     if (!cluster_belongs(c) || (peer->bootstrap != BOOTSTRAP_NONE && !peer_is_ours(c, peer)))
@@ -364,7 +374,7 @@ static int bootstrap_frame(struct cluster *c, struct peer *peer, struct unpack u
     case BOOTSTRAP_SAYS_HAVE: return log_loss_heard(c, peer, &u, error);
     case BOOTSTRAP_SAYS_LOG_LOST: return log_loss_accused(c, peer, &u, error);
     case BOOTSTRAP_SAYS_SENTENCE: join_refused(c, peer, unpack_rest(&u)); return 0;
-    default: return 0; /* of a later version */
+    default: return 0; /* Subtypes from later protocol versions are ignored. */
     }
 }
 

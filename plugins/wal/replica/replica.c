@@ -1,4 +1,4 @@
-/* replica.c - putting the room together and taking it apart; see replica.h. */
+/* This file opens, inspects and closes the replica. */
 #include "plugins/wal/replica/replica.h"
 
 #include <errno.h>
@@ -16,7 +16,7 @@ static int open_groups(struct replica *r, struct error *error)
 {
     uint32_t n_partitions = store_n_partitions(r->store), each = n_partitions / r->n_groups;
 
-    /* And one for the metadata of a cluster, without data. */
+    /* The extra group is a cluster's metadata group, which has no partitions. */
     r->groups = mem_zalloc(MEM_OTHER, (r->n_groups + 1) * sizeof *r->groups);
     if (r->groups == NULL)
         return error_set(error, LOOM_E_NOMEM, "no memory for %u groups", r->n_groups);
@@ -72,7 +72,8 @@ int replica_open(const struct replica_settings *settings, struct store *store, s
     r->settings = *settings;
     r->lock_fd = -1;
     r->store = store;
-    r->sequencer = &sequencer_standalone; /* until cluster_open() */
+    /* cluster_open() replaces the sequencer in clustered mode. */
+    r->sequencer = &sequencer_standalone;
     r->epochs = *epochs_newest();
     r->disk = settings->disk != NULL ? settings->disk : disk_real();
     r->dir = mem_strdup(MEM_OTHER, settings->dir);
@@ -95,7 +96,7 @@ int replica_open(const struct replica_settings *settings, struct store *store, s
     return 0;
 }
 
-/* ---- looking --------------------------------------------------------------------------------- */
+/* ---- status and settings --------------------------------------------------------------------- */
 
 void replica_status(const struct replica *r, struct replica_status *ret)
 {
@@ -192,7 +193,9 @@ static void free_queue(struct group *group)
 void replica_halt(struct replica *r)
 {
     if (METRIC_READ(r->phase) == REPLICA_LOADING || METRIC_READ(r->phase) == REPLICA_REPLAYING)
-        return; /* it is the recovery's; submit queues have nothing under way */
+        /* The recovery thread still owns the WAL, and the submit queues have no requests in
+         * flight. */
+        return;
     snapshotter_close(r);
     replica_set_phase(r, REPLICA_CLOSED);
     log_close(r->log);

@@ -1,14 +1,15 @@
-/* replica.h - the node's state machine behind its log: what is proposed, made durable, committed
- * and then applied, and what a restart brings back.
+/* The replica is the node's state machine together with its write-ahead log (WAL). A write is
+ * proposed, made durable, committed and then applied. After a restart the replica recovers the data
+ * from a snapshot and the WAL.
  *
- *   request (a client's command) -> submit queue (a thread's requests of this turn, by group)
- *     -> group: one entry in the shared log -> durable -> committed -> applied -> reply
+ *   request (a client's command) -> submit queue (one thread's requests, batched by group)
+ *     -> group: one entry in the shared WAL -> durable -> committed -> applied -> reply
  *
- * A single node and a cluster differ in what decides the order: state/sequencer.h.  This file
- * is what plugins/wal sees of it; submit_queue.h and request.h are the path of a command.
+ * A standalone node and a cluster differ only in how entries are ordered (state/sequencer.h). This
+ * header is the interface that plugins/wal uses. submit_queue.h and request.h describe the path of
+ * a command.
  *
- * Order of locks: groups (ascending) -> partitions (ascending) -> log.
- */
+ * Locks: The lock order is groups (ascending), then partitions (ascending), then the WAL. */
 #ifndef PLUGINS_WAL_REPLICA_REPLICA_H
 #define PLUGINS_WAL_REPLICA_REPLICA_H
 
@@ -18,123 +19,151 @@
 #include "plugins/wal/journal/snapshot.h"
 
 #define REPLICA_GROUPS_MAX 256u
-#define REPLICA_QUEUES_MAX 65u /* one for each I/O thread, and the cluster's */
+#define REPLICA_QUEUES_MAX 65u /* One queue for each I/O thread, plus the cluster's queue. */
 
 struct replica_settings {
     const char *dir;
-    struct disk *disk; /* NULL: the real one */
+    struct disk *disk; /* Disk implementation. NULL selects the real file system. */
     const char *node_id;
-    uint32_t n_groups; /* power of two; lowered to the number of partitions.  Fixed by the first
-                        * start: a folder that says otherwise wins, with a warning */
+    /* Number of Raft groups: a power of two, capped at the number of partitions. The first start
+     * fixes it. If the data directory has a different value, that value is used and a warning is
+     * logged. */
+    uint32_t n_groups;
     enum log_sync sync;
     uint32_t interval_ms;
     uint64_t segment_bytes, reserve_bytes, retain_ms, retain_bytes;
-    uint64_t snapshot_entries;      /* 0: never by itself */
-    uint64_t snapshot_memory_bytes; /* of pre-images */
-    uint64_t snapshot_rate_bytes;   /* a second; 0: no limit */
-    /* Of a group's log, at hand before its snapshot for members of a cluster that are a little
-     * behind: entries, and how far back in the log; 0: as capture.c has them. */
+    /* Number of entries after which a snapshot starts automatically. 0 disables automatic
+     * snapshots. */
+    uint64_t snapshot_entries;
+    /* Memory limit for the old values (pre-images) that a running snapshot must keep. */
+    uint64_t snapshot_memory_bytes;
+    /* Limit in bytes per second for writing snapshots. 0 means unlimited. */
+    uint64_t snapshot_rate_bytes;
+    /* Amount of a group's Raft log that is kept before its snapshot, for members that lag slightly.
+     * The limits are a number of entries and a distance in WAL bytes. 0 selects the defaults in
+     * capture.c. */
     uint64_t trailing_entries, trailing_bytes;
     bool inline_log,
-        inline_snapshots; /* no threads for them: replica_snapshot_step().  For tests */
-    /* [any thread] the node cannot go on (fsync failed): say so and exit.  Does not return in
-     * production. */
+        /* If set, the WAL or the snapshots get no background thread. Tests use this, with
+         * replica_snapshot_step(). */
+        inline_snapshots;
+    /* fatal() must log the error and exit, because the node cannot continue (for example after a
+     * failed fsync). It does not return in production. Any thread may call it. */
     void (*fatal)(void *arg, const struct error *error);
     void *arg;
 };
 
 enum replica_phase {
-    REPLICA_OPENING = 0, /* reading identity and manifests */
-    REPLICA_LOADING,     /* a snapshot */
-    REPLICA_REPLAYING,   /* the log after it */
+    REPLICA_OPENING = 0, /* Reading the node identity and the manifests. */
+    REPLICA_LOADING,     /* Loading a snapshot. */
+    REPLICA_REPLAYING,   /* Replaying the WAL after the snapshot. */
     REPLICA_READY,
     REPLICA_FAILED,
     REPLICA_CLOSED
 };
 
-/* For INFO, health and metrics; every number a plain copy. */
+/* replica_status is a copy of the replica's statistics for INFO, health checks and metrics. */
 struct replica_status {
     enum replica_phase phase;
-    uint32_t percent; /* of loading and replaying together */
+    uint32_t percent; /* Combined progress of loading and replaying. */
     uint64_t done_bytes, all_bytes, replayed_entries;
-    uint64_t recovery_ms; /* how long the last recovery took */
+    uint64_t recovery_ms; /* Duration of the last recovery. */
     uint64_t torn_bytes, quarantined;
-    uint64_t restored_ms; /* first start on a restored backup: when that was taken; else 0 */
+    /* On the first start from a restored backup, the time at which the backup was taken. Otherwise
+     * 0. */
+    uint64_t restored_ms;
     uint32_t n_groups;
-    uint64_t applied;         /* requests */
-    uint64_t in_flight_bytes; /* appended, not yet durable */
-    bool accepts_writes;      /* the disk has room */
-    char refusal[256];        /* why not */
-    /* snapshots */
+    uint64_t applied;         /* Number of requests applied. */
+    uint64_t in_flight_bytes; /* Bytes appended to the WAL that are not yet durable. */
+    bool accepts_writes; /* True if the WAL accepts writes, that is, the disk has free space. */
+    char refusal[256];   /* Reason why writes are refused. */
+    /* The following members describe snapshots. */
     bool snapshot_running;
-    uint64_t snapshot_running_ms; /* for so long */
+    uint64_t snapshot_running_ms; /* Time for which the current snapshot has been running. */
     uint32_t snapshot_percent;
-    uint64_t snapshot_last_ms; /* unix, of the last good one (LASTSAVE); 0: none */
+    /* Unix time of the last successful snapshot (LASTSAVE), or 0 if there is none. */
+    uint64_t snapshot_last_ms;
     uint64_t snapshot_last_took_ms, snapshot_last_bytes, snapshot_last_records;
     bool snapshot_last_ok;
     uint64_t snapshots, snapshot_failures;
-    /* Of the last one: the longest hold of a partition's lock, and the one hold of all groups'
-     * locks at its beginning; how much of each was work, not waiting for a processor or a lock. */
+    /* Lock times of the last snapshot. lock_max is the longest time for which a partition's lock
+     * was held. cut is the time for which all groups' locks were held at the start. The cpu values
+     * exclude time spent waiting for a processor or a lock. */
     uint64_t snapshot_lock_max_ns, snapshot_lock_max_cpu_ns, snapshot_cut_ns, snapshot_cut_cpu_ns;
     uint64_t snapshot_memory_max_bytes;
-    uint64_t entries_since_snapshot; /* writes since then */
+    uint64_t entries_since_snapshot; /* Number of entries applied since the last snapshot. */
 };
 struct replica_group_status {
     uint64_t term, commit, applied, last;
 };
 
 struct replica;
-/* replica_open - lock the folder, read who we are.  The store is empty, and logged from now on.
- * LOOM_E_BUSY: another process holds the folder (its pid is in the sentence). */
+/* replica_open() locks the data directory and reads the node's identity. The store must be empty,
+ * and from now on writes to it go through the WAL. The function returns LOOM_E_BUSY if another
+ * process holds the directory. The error message then contains the pid of that process. */
 int replica_open(const struct replica_settings *settings, struct store *store, struct replica **ret,
                  struct error *error);
-/* replica_recover - load and replay, then open the log and start the groups.  Long: on a thread of
- * its own; replica_status() may be asked meanwhile, nothing else. */
+/* replica_recover() loads the snapshot, replays the WAL, opens the WAL for writing and starts the
+ * groups. It can take long, so run it on its own thread. Meanwhile other threads may call only
+ * replica_status() and replica_cancel(). */
 int replica_recover(struct replica *replica, struct error *error);
-/* replica_cancel - make a recovery under way return LOOM_E_CANCELLED soon.  [any-thread] */
+/* replica_cancel() makes a recovery in progress return LOOM_E_CANCELLED soon. Any thread may call
+ * it. */
 void replica_cancel(struct replica *replica);
 void replica_status(const struct replica *replica, struct replica_status *ret);
-/* replica_sync_soon - what the log holds now goes to the disk, whatever sync says.  Returns what to
- * ask replica_is_synced() for; not 0.  [any-thread] */
+/* replica_sync_soon() requests an fsync of the current contents of the WAL, regardless of the sync
+ * policy. It returns a non-zero position to pass to replica_is_synced(). Any thread may call it. */
 uint64_t replica_sync_soon(struct replica *replica);
 bool replica_is_synced(const struct replica *replica, uint64_t position);
 void replica_group_status(const struct replica *replica, uint32_t group,
                           struct replica_group_status *ret);
-const struct log_stats *replica_log_stats(const struct replica *replica); /* NULL before READY */
+/* replica_log_stats() returns the WAL's statistics, or NULL before REPLICA_READY. */
+const struct log_stats *replica_log_stats(const struct replica *replica);
 bool replica_ready(const struct replica *replica);
-/* replica_newest_stamp_ms - of the recovered entries: the node's clock must not start before it. */
+/* replica_newest_timestamp_ms() returns the newest timestamp among the recovered entries. The
+ * node's clock must not start before that time. */
 uint64_t replica_newest_stamp_ms(const struct replica *replica);
-/* replica_set_sync, replica_set_snapshot_entries - live configuration. */
+/* replica_set_sync() and replica_set_snapshot_entries() change settings at run time. */
 void replica_set_sync(struct replica *replica, enum log_sync sync, uint32_t interval_ms);
 void replica_set_snapshot_entries(struct replica *replica, uint64_t entries);
 
-/* replica_snapshot_start - begin one in the background.  LOOM_E_BUSY: one is running.
- * replica_snapshot_wait - until the one running is over; its result, with a sentence.
- * LOOM_E_TIMEOUT: it is not; with timeout_ms 0 at once. */
+/* replica_snapshot_start() starts a snapshot in the background. It returns LOOM_E_BUSY if a
+ * snapshot is already running.
+ *
+ * replica_snapshot_wait() waits for the running snapshot and returns its result. It returns
+ * LOOM_E_TIMEOUT if the snapshot has not finished within timeout_ms. With a timeout of 0 it does
+ * not block. */
 int replica_snapshot_start(struct replica *replica, struct error *error);
 int replica_snapshot_wait(struct replica *replica, uint64_t timeout_ms, struct error *error);
 
-/* replica_snapshot_step - with inline_snapshots: take the one that is wanted, here and now.  false:
- * none is, or it must wait, or it failed. */
+/* replica_snapshot_step() takes a requested snapshot synchronously, for use with inline_snapshots.
+ * It returns false if no snapshot is requested, if the snapshot must wait, or if it failed. */
 bool replica_snapshot_step(struct replica *replica);
 
-/* replica_snapshot_pin - keep a snapshot's files from being deleted for lease_ms (pins.h): the
- * newest one taken since the start with sequence 0, or again the one that the owner has pinned.
- * owner: not 0, one pin each.  Quick, no disk.  LOOM_E_INVALID: there is none, or its lease is
- * over; LOOM_E_LIMIT: too many owners.  [any-thread] replica_snapshot_unpin - the owner has
- * finished: the next snapshot may replace it. */
+/* replica_snapshot_pin() protects a snapshot's files from deletion for lease_ms (pins.h). A
+ * sequence of 0 pins the newest snapshot taken since startup. Another sequence renews the owner's
+ * existing pin. owner must not be 0, and each owner has one pin. The function does no disk I/O, and
+ * any thread may call it.
+ * Errors: LOOM_E_INVALID if the snapshot does not exist or its lease has expired, and LOOM_E_LIMIT
+ * if there are too many owners.
+ *
+ * replica_snapshot_unpin() releases the owner's pin, so that the next snapshot may replace the
+ * files. */
 int replica_snapshot_pin(struct replica *replica, uint64_t owner, uint64_t sequence,
                          uint64_t lease_ms, uint64_t *ret_sequence, struct error *error);
 void replica_snapshot_unpin(struct replica *replica, uint64_t owner);
 
-/* replica_flush - everything proposed so far is durable.  Not on a submit queue's thread. */
+/* replica_flush() waits until all entries proposed so far are durable. Do not call it on the thread
+ * of a submit queue. */
 int replica_flush(struct replica *replica, uint64_t timeout_ms, struct error *error);
-/* replica_stop - no more proposals, no more snapshots; submit queues must have drained. */
+/* replica_stop() refuses all further proposals and snapshots. The submit queues must have
+ * drained. */
 void replica_stop(struct replica *replica);
-/* replica_halt - every submit queue's thread has ended: the log is flushed and closed, no thread is
- * woken any more.  Then submit_queue_close(), then replica_close(). */
+/* replica_halt() flushes and closes the WAL, after which no thread is woken any more. The threads
+ * of all submit queues must have ended. Afterwards call submit_queue_close() and then
+ * replica_close(). */
 void replica_halt(struct replica *replica);
-/* replica_close - flush, close the log, unlock the folder. */
+/* replica_close() flushes and closes the WAL, unlocks the data directory and frees the replica. */
 void replica_close(struct replica *replica);
 
 #endif

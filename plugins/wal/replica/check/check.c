@@ -1,13 +1,15 @@
-/* check.c - the self-check as a whole, and the checksums of entries; see check.h. */
+/* This file opens, closes and drives the consistency check, and records the checksums of applied
+ * entries. */
 #include "plugins/wal/replica/check/check_private.h"
 
 #include "core/base/mem.h"
 
-/* How far members may be apart and still compare every entry: of all groups, and of each. */
+/* The size of the checksum rings limits how far members may lag and still compare every entry. The
+ * first value is the total for all groups, and the second is the minimum for each group. */
 #define RING_ENTRIES 32768u
 #define RING_ENTRIES_MIN 512u
 
-/* check_of - NULL for the metadata group. */
+/* check_of() returns the check state of a group, or NULL for the metadata group. */
 static struct check *check_of(const struct group *group)
 {
     const struct replica *r = group->replica;
@@ -34,7 +36,7 @@ void check_applied(struct group *group, uint64_t index)
     if (entry->type == ADAPTER_BARRIER && entry->bytes > 0) scrub_begin(check, index);
 }
 
-/* ---- coming and going ------------------------------------------------------------------------ */
+/* ---- opening and closing --------------------------------------------------------------------- */
 
 int checks_open(struct cluster *c, struct error *error)
 {
@@ -81,7 +83,7 @@ void checks_close(struct cluster *c)
     c->checks = NULL;
 }
 
-/* ---- the turn -------------------------------------------------------------------------------- */
+/* ---- periodic work --------------------------------------------------------------------------- */
 
 static void check_group(struct check *check, uint64_t now_ms)
 {
@@ -113,11 +115,12 @@ uint64_t checks_turn(struct cluster *c, uint64_t now_ms)
     evidence_save(all, now_ms);
     uint64_t step_ms = scrubs_step(all, now_ms);
 
-    /* The cluster has a turn every heartbeat anyway. */
+    /* The cluster thread runs at least once per heartbeat interval, so the next regular check needs
+     * no timer. */
     return all->look_ms <= now_ms ? now_ms + 1 : step_ms;
 }
 
-/* ---- what the rest of the node asks ---------------------------------------------------------- */
+/* ---- queries and notifications --------------------------------------------------------------- */
 
 bool check_is_quarantined(const struct group *group)
 {
@@ -161,7 +164,8 @@ void check_replaced(struct group *group)
     quarantine_set_state(check, CHECK_SOUND, 0,
                          group->applied > 0 ? "it was reinstalled from another member's snapshot"
                                             : "it has moved to other nodes");
-    check->scrub.asked = true; /* to confirm the new copy, and to end the others' dispute */
+    /* A scrub confirms the new copy and ends any dispute among the other members. */
+    check->scrub.asked = true;
 }
 
 void check_view(struct cluster *c, struct check_view *ret)

@@ -1,74 +1,87 @@
-/* check.h - a running cluster checks that the members of each data group hold the same.  How it
- * works: README.md, "A cluster checks itself".  The states of one group on one node:
+/* The consistency check verifies, in a running cluster, that the members of each data group hold
+ * the same data. It compares a checksum of every applied entry. It also runs periodic scrubs, which
+ * compare a digest of all data. README.md describes the design. A group on one node has these state
+ * transitions:
  *
- *   SOUND        -> QUARANTINED  a majority of voters agrees on another checksum or digest
- *   SOUND        -> DISPUTED     members differ, and no majority agrees
- *   DISPUTED     -> SOUND        a late vote, or a later scrub, puts this member in a majority
- *   DISPUTED     -> QUARANTINED  or outside of one
- *   QUARANTINED  -> SOUND        another member's snapshot has replaced the data, durably
+ *   CONSISTENT  -> QUARANTINED  a majority of the voters agrees on another checksum or digest
+ *   CONSISTENT  -> DISPUTED     members differ, and no majority agrees
+ *   DISPUTED    -> CONSISTENT   a late vote or a later scrub puts this member in a majority
+ *   DISPUTED    -> QUARANTINED  a late vote or a later scrub puts it outside the majority
+ *   QUARANTINED -> CONSISTENT   another member's snapshot has durably replaced the data
  *
- * A quarantined member keeps its log and its vote; no command that comes later sees its data.
- */
+ * A quarantined member keeps its Raft log and its vote, but no later command reads its data. */
 #ifndef PLUGINS_WAL_REPLICA_CHECK_CHECK_H
 #define PLUGINS_WAL_REPLICA_CHECK_CHECK_H
 
 #include "core/base/pack.h"
 #include "plugins/wal/replica/cluster.h"
 
-#define CHECK_EVIDENCE_MAX 32u /* the newest lines are kept */
+/* Number of evidence lines that are kept. Older lines are dropped. */
+#define CHECK_EVIDENCE_MAX 32u
 #define CHECK_EVIDENCE_BYTES 480u
 
 enum check_state { CHECK_SOUND, CHECK_DISPUTED, CHECK_QUARANTINED };
 
-/* ---- for core/server: [any-thread] ----------------------------------------------------------- */
+/* ---- for core/server (any thread) ------------------------------------------------------------ */
 
 struct check_view {
-    uint8_t states[REPLICA_GROUPS_MAX]; /* enum check_state */
-    uint32_t n_quarantined, n_disputed; /* groups, now */
-    /* Since the start: */
-    uint64_t n_compared;    /* checksums of entries, with each other voter's */
-    uint64_t n_scrubs;      /* of a group, in which a majority had the digest of this node */
-    uint64_t n_divergences; /* quarantines and disputes */
+    uint8_t states[REPLICA_GROUPS_MAX]; /* An enum check_state for each group. */
+    /* Numbers of groups that are currently quarantined and disputed. */
+    uint32_t n_quarantined, n_disputed;
+    /* The following counters are totals since startup. */
+    /* Number of comparisons of an entry's checksum with that of another voter. */
+    uint64_t n_compared;
+    uint64_t n_scrubs;      /* Number of group scrubs in which a majority had this node's digest. */
+    uint64_t n_divergences; /* Number of times that a group became quarantined or disputed. */
     uint64_t n_reinstalls;
 };
 void check_view(struct cluster *c, struct check_view *ret);
-/* check_evidence - a copy of line i, the oldest first.  false: there are fewer. */
+/* check_evidence() copies line i of the recorded findings, where line 0 is the oldest. It returns
+ * false if that line does not exist. */
 bool check_evidence(struct cluster *c, uint32_t i, char ret[CHECK_EVIDENCE_BYTES]);
-/* check_ask_scrub - every group of this node is to be scrubbed now, at full speed. */
+/* check_request_scrub() requests an immediate scrub, at full speed, of every group on this node. */
 void check_ask_scrub(struct cluster *c);
-/* check_ask_reinstall - an operator says whose copy of a group is right: this node takes it, or,
- * where that is its own, is sound again.  LOOM_E_INVALID, LOOM_E_STATE with a sentence. */
+/* check_request_reinstall() applies an operator's decision that node `source` has the correct copy
+ * of a group. This node installs that copy. If source is this node, the group becomes consistent
+ * again. The function fails with LOOM_E_INVALID or LOOM_E_STATE. */
 int check_ask_reinstall(struct cluster *c, uint32_t group, uint64_t source, struct error *error);
 
-/* ---- for this room --------------------------------------------------------------------------- */
+/* ---- for the rest of replica/ ---------------------------------------------------------------- */
 
 struct group;
 struct peer;
 
-int checks_open(struct cluster *c, struct error *error); /* reads the folder */
+/* checks_open() allocates the checks and loads their saved state from the data directory. */
+int checks_open(struct cluster *c, struct error *error);
 void checks_close(struct cluster *c);
-/* checks_turn - returns when to come again.  The cluster's thread, as the next two. */
+/* checks_poll() does the checks that are due and returns the time at which it must be called again.
+ * This function and the next two run on the cluster thread. */
 uint64_t checks_turn(struct cluster *c, uint64_t now_ms);
-/* check_report - what is appended to the gossip for a peer; borrowed until the next call.
- * check_report_heard - keeps nothing of u.  LOOM_E_INVALID: close the link. */
+/* check_report() builds the checksum report that is appended to the gossip for a peer. The result
+ * is valid until the next call. check_report_receive() processes a peer's report and keeps no
+ * reference to u. If it returns LOOM_E_INVALID, the caller must close the link. */
 struct slice check_report(struct cluster *c, const struct peer *peer, uint64_t now_ms);
 int check_report_heard(struct cluster *c, const struct peer *peer, struct unpack *u,
                        struct error *error);
 
-/* check_is_quarantined - nothing may be read from this node's copy.  [any-thread] */
+/* check_is_quarantined() returns true if this node's copy of the group must not be read. Any thread
+ * may call it. */
 bool check_is_quarantined(const struct group *group);
 
-/* With the group's lock held; the metadata group is always sound. */
-/* check_applying, check_applied - before and after each entry of the log. */
+/* The caller of the following functions holds the group's lock. The metadata group always counts as
+ * consistent. */
+/* check_applying() and check_applied() are called before and after each log entry is applied. */
 void check_applying(struct group *group);
 void check_applied(struct group *group, uint64_t index);
-/* check_awaits_snapshot - no entry is applied meanwhile, so that the snapshot is not older. */
+/* check_awaits_snapshot() returns true while a quarantined member waits for a replacement snapshot.
+ * No entry is applied meanwhile, so that the snapshot cannot be older than the local data. */
 bool check_awaits_snapshot(const struct group *group);
-/* check_may_send_snapshot - false: the data may be wrong, and must not win by being copied. */
+/* check_may_send_snapshot() returns false if this node's data may be wrong. Copying such data to
+ * another member could give it a majority. */
 bool check_may_send_snapshot(const struct group *group, const struct peer *to);
-/* check_may_lead - false: that member says that it is quarantined. */
+/* check_may_lead() returns false if member id has reported that it is quarantined. */
 bool check_may_lead(const struct group *group, uint64_t id);
-/* check_replaced - the data have been replaced by a snapshot, or dropped. */
+/* check_replaced() is called after the group's data has been replaced by a snapshot or dropped. */
 void check_replaced(struct group *group);
 
 #endif

@@ -1,11 +1,13 @@
-/* check_ballot.c - who differs from whom.  Each member hears every other voter, and judges itself
- * alone: no member has to be trusted with the verdict, the leader no more than any other. */
+/* This file determines which members differ. Each member receives the checksums of all other voters
+ * and decides only its own state. No member, not even the leader, has to be trusted with the
+ * decision for others. */
 #include "plugins/wal/replica/check/check_private.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 
-#define VOTES_WAIT_MS 5000u /* for a voter that is silent, before there is said to be no majority */
+/* Time to wait for a silent voter before concluding that no majority exists. */
+#define VOTES_WAIT_MS 5000u
 #define WHAT_BYTES 240u
 
 enum verdict { VERDICT_OPEN, VERDICT_AGREED, VERDICT_OUTVOTED, VERDICT_SPLIT };
@@ -26,7 +28,8 @@ static uint32_t ballot_votes_for(const struct ballot *ballot, uint64_t value)
     return n;
 }
 
-/* ballot_rival - of the values that are not ours the most frequent; NULL: there is none. */
+/* vote_rival() returns a vote for the most frequent value that differs from ours, or NULL if all
+ * votes agree. */
 static const struct ballot_vote *ballot_rival(const struct ballot *ballot)
 {
     const struct ballot_vote *rival = NULL;
@@ -48,14 +51,16 @@ static enum verdict ballot_verdict(const struct check *check, struct ballot *bal
     if (ballot_votes_for(ballot, ballot->votes[0].value) >= majority) return VERDICT_AGREED;
     if (rival == NULL) return VERDICT_OPEN;
     if (ballot_votes_for(ballot, rival->value) >= majority) return VERDICT_OUTVOTED;
-    if (check->state == CHECK_DISPUTED) return VERDICT_OPEN; /* that has been said */
+    /* The dispute has already been reported. */
+    if (check->state == CHECK_DISPUTED) return VERDICT_OPEN;
     if (ballot->since_ms == 0) ballot->since_ms = now_ms;
     bool all = ballot->n > check->group->member->voters.n_others;
 
     return all || now_ms > ballot->since_ms + VOTES_WAIT_MS ? VERDICT_SPLIT : VERDICT_OPEN;
 }
 
-/* ballot_lost - what was compared, and what each voter has, is the evidence. */
+/* vote_lost() quarantines the group or marks it as disputed. The evidence consists of the
+ * description and the value from each voter. */
 static void ballot_lost(struct check *check, const struct ballot *ballot, enum verdict verdict,
                         const char *what)
 {
@@ -76,7 +81,8 @@ static void ballot_lost(struct check *check, const struct ballot *ballot, enum v
 
 /* ---- entries --------------------------------------------------------------------------------- */
 
-/* first_difference - among the entries that both have, and have not compared yet; 0: none. */
+/* first_difference() compares the checksums that both members have and that were not compared
+ * before. It returns the first index at which they differ, or 0. */
 static uint64_t first_difference(struct check *check, struct check_voter *voter)
 {
     const struct check_sums *ours = &check->sums, *theirs = &voter->sums;
@@ -120,7 +126,8 @@ static void describe_entry(struct group *group, uint64_t index, char ret[WHAT_BY
     snprintf(ret, WHAT_BYTES, "the checksum of entry %" PRIu64 " (%s) differs", index, commands);
 }
 
-/* count_entry - true: another member was outvoted, and there may be more to compare. */
+/* count_entry() opens and counts a vote on the first entry with differing checksums. It returns
+ * true if this node is in the majority, in which case more entries may need comparing. */
 static bool count_entry(struct check *check, struct check_voter **voters, uint32_t n,
                         uint64_t now_ms)
 {
@@ -162,14 +169,16 @@ static uint64_t whole_digest(const struct check *check, const struct check_sums 
 void ballot_open_scrub(struct check *check)
 {
     struct ballot *ballot = &check->scrub_ballot;
-    /* Scrubs may follow each other faster than votes are waited for. */
+    /* The waiting time carries over, because a new scrub may finish before the wait for votes has
+     * expired. */
     uint64_t since_ms = ballot->index != 0 ? ballot->since_ms : 0;
 
     *ballot = (struct ballot){.index = check->sums.scrub_index, .since_ms = since_ms};
     ballot_cast(ballot, check->group->replica->self, whole_digest(check, &check->sums));
 }
 
-/* describe_ranges - that differ; the search for the key begins in the first. */
+/* describe_ranges() describes the slot ranges in which the digests differ. It also starts the
+ * search for the differing key in the first of these ranges. */
 static void describe_ranges(struct check *check, char ret[WHAT_BYTES])
 {
     const struct ballot *ballot = &check->scrub_ballot;
@@ -192,7 +201,8 @@ static void describe_ranges(struct check *check, char ret[WHAT_BYTES])
              slot + DIGEST_RANGE_SLOTS - 1);
 }
 
-/* scrub_confirms - this copy: whatever differed before that scrub is settled. */
+/* scrub_confirms() records that a majority has this node's digest. This resolves any difference
+ * that was found before the scrub. */
 static void scrub_confirms(struct check *check, struct check_voter **voters, uint32_t n)
 {
     uint64_t index = check->scrub_ballot.index;
@@ -218,7 +228,8 @@ static void count_scrub(struct check *check, struct check_voter **voters, uint32
             ballot_cast(ballot, voters[i]->id, whole_digest(check, &voters[i]->sums));
         else if (ballot_rival(ballot) != NULL && voters[i]->scrubbing &&
                  peer_reachable(peer_of_id(check->all->c, voters[i]->id)))
-            ballot->since_ms = 0; /* slow is not silent */
+            /* A voter that is still scrubbing is slow, not silent, so the wait restarts. */
+            ballot->since_ms = 0;
     }
     enum verdict verdict = ballot_verdict(check, ballot, now_ms);
 

@@ -1,10 +1,10 @@
-/* check_evidence.c - what the self-check has found.  A damaged value may be in the node's own
- * snapshot, so a quarantine outlasts a restart: in the file `divergence`, made when first needed.
+/* This file records the findings (the evidence) of the consistency check. A corrupt value may also
+ * be in the node's own snapshot, so a quarantine must survive a restart. The state is saved in the
+ * file `divergence`, which is created when it is first needed:
  *
  *   version 1
  *   quarantined GROUP INDEX      or: disputed GROUP INDEX
- *   evidence TEXT
- */
+ *   evidence TEXT */
 #include "plugins/wal/replica/check/check_private.h"
 
 #include <errno.h>

@@ -1,15 +1,15 @@
-/* check_private.h - what check*.c share.
+/* This header is shared by the files of the consistency check.
  *
- *   check.c             the whole: opened, its turn, the checksums of entries
- *   check_voters.c      what each voter has computed
- *   check_report.c      what members tell each other, as bytes
- *   check_scrub.c       when a scrub begins, and its pace
- *   check_ballot.c      who differs from whom
- *   check_quarantine.c  what a member does that differs
- *   check_evidence.c    what was found, and the file that keeps it
+ *   check.c             opening, periodic work, checksums of entries
+ *   check_voters.c      the checksums received from each voter
+ *   check_report.c      the wire format of the reports between members
+ *   check_scrub.c       starting and pacing scrubs
+ *   check_vote.c        majority votes on checksums and digests
+ *   check_quarantine.c  the handling of a member that differs
+ *   check_evidence.c    the findings, and the file that stores them
  *
- * A struct check is under its group's lock, and functions that take one want the lock held.
- */
+ * Locks: The group's lock protects a struct check. The caller of any function that takes a struct
+ * check holds that lock. */
 #ifndef PLUGINS_WAL_REPLICA_CHECK_CHECK_PRIVATE_H
 #define PLUGINS_WAL_REPLICA_CHECK_CHECK_PRIVATE_H
 
@@ -17,79 +17,93 @@
 #include "plugins/wal/replica/check/check.h"
 #include "plugins/wal/replica/group/member.h"
 
-/* What a member has computed: the checksums of its newest entries, and its newest digest. */
+/* check_sums holds one member's checksums of its newest entries, and its newest digest. */
 struct check_sums {
-    uint64_t first, end;         /* entries [first, end) */
-    uint32_t *ring;              /* checks->ring_entries, by index */
-    uint64_t scrub_index;        /* 0: there is no digest */
-    struct digest_range *ranges; /* checks->n_ranges */
+    uint64_t first, end;  /* The ring has the checksums of the indexes [first, end). */
+    uint32_t *ring;       /* Ring of checks->ring_entries checksums, addressed by log index. */
+    uint64_t scrub_index; /* Log index at which the digest was taken, or 0 without a digest. */
+    struct digest_range *ranges; /* The digest, as checks->n_ranges ranges of slots. */
 };
 
-/* Another voter of the group. */
+/* A check_voter is this node's record of another voter of the group. */
 struct check_voter {
     uint64_t id;
     struct check_sums sums;
     enum check_state state;
     bool scrubbing, asks_scrub;
-    bool forced;                   /* an operator has told it to take our copy */
-    uint64_t confirmed_index;      /* see struct check */
-    uint64_t compared_end;         /* its entries before this one have been compared with ours */
-    uint64_t sent_end, sent_epoch; /* our entries, and over which connection */
-    uint64_t sent_scrub_index, sent_scrub_ms; /* our digest */
+    bool forced; /* True if an operator has instructed the voter to install our copy. */
+    uint64_t confirmed_index; /* The voter's value of check.confirmed_index. */
+    /* The voter's checksums before this index have been compared with ours. */
+    uint64_t compared_end;
+    /* End of the checksums that we have sent, and the number of the connection that carried
+     * them. */
+    uint64_t sent_end, sent_epoch;
+    /* Index and send time of the last digest that we sent. */
+    uint64_t sent_scrub_index, sent_scrub_ms;
 };
 
-/* The checksums, or the digests, that the voters have at one index. */
+/* A checksum_vote collects the checksums or digests that the voters have at one index. */
 struct ballot {
-    uint64_t index;    /* 0: none is open */
-    uint64_t since_ms; /* when two were seen to differ; 0: they do not */
+    uint64_t index;    /* Log index of the vote, or 0 if no vote is open. */
+    uint64_t since_ms; /* Time at which a difference was first seen, or 0. */
     uint32_t n;
     struct ballot_vote {
         uint64_t id, value;
-    } votes[ADAPTER_MEMBERS_MAX]; /* the first is ours */
+    } votes[ADAPTER_MEMBERS_MAX]; /* The first vote is this node's vote. */
 };
 
 struct check {
     struct checks *all;
     struct group *group;
-    enum check_state state; /* relaxed for others */
-    uint64_t differs_index; /* not SOUND: at which entry the difference was seen */
-    uint64_t *checksum;     /* of the entry that is being applied; the store's */
+    enum check_state state; /* Other threads read the state with a relaxed atomic load. */
+    /* Index at which the difference was seen, unless the state is CHECK_CONSISTENT. */
+    uint64_t differs_index;
+    uint64_t *checksum; /* Checksum of the entry being applied. The store owns and updates it. */
     struct check_sums sums;
-    struct check_voter *voters[CLUSTER_NODES_MAX]; /* by place in cluster->peers */
+    /* The other voters, indexed like cluster->peers. */
+    struct check_voter *voters[CLUSTER_NODES_MAX];
     struct ballot entry_ballot, scrub_ballot;
-    uint64_t confirmed_index; /* of the newest scrub in which a majority had our digest */
+    uint64_t confirmed_index; /* Index of the newest scrub in which a majority had our digest. */
     struct scrub {
-        uint64_t index;    /* of the one under way; 0: none */
-        uint64_t step_ms;  /* atomic: when it goes on; 0: none is under way */
-        uint64_t began_ms; /* the last one, or this node */
+        uint64_t index; /* Log index of the scrub in progress, or 0. */
+        /* Time of the scrub's next step, or 0 if no scrub is in progress (atomic). */
+        uint64_t step_ms;
+        /* Start time of the last scrub, or of this node if it has not scrubbed yet. */
+        uint64_t began_ms;
         uint64_t end_ms, work_left;
-        bool asked;    /* this member wants one now */
-        bool obsolete; /* the one under way is of data that count no more */
+        bool asked; /* True if this member requests an immediate scrub. */
+        /* True if the scrub in progress covers data that has since been quarantined or replaced. */
+        bool obsolete;
     } scrub;
-    struct partition *searched; /* for the key that differs; NULL: none is */
+    struct partition *searched; /* Partition being searched for the key that differs, or NULL. */
     struct digest_search search;
-    uint64_t source; /* QUARANTINED: whose snapshot is awaited; 0: none yet */
-    bool forced;     /* an operator has named it */
+    /* While quarantined: id of the node from which a snapshot is expected, or 0 if none is chosen
+     * yet. */
+    uint64_t source;
+    bool forced; /* True if an operator chose the source. */
 };
 
 struct checks {
     struct cluster *c;
-    uint32_t ring_entries, n_ranges; /* of each group */
-    uint64_t look_ms;                /* when the groups are looked at next */
-    uint32_t next_group;             /* whose scrub has the next step */
+    /* Number of checksums and of digest ranges for each group. */
+    uint32_t ring_entries, n_ranges;
+    uint64_t look_ms;    /* Time at which the groups are checked next. */
+    uint32_t next_group; /* Group that gets the next scrub step. */
     char *report;
-    uint64_t n_compared, n_scrubs, n_divergences, n_reinstalls; /* atomic */
-    pthread_mutex_t lock;                                       /* a leaf: of the evidence */
+    /* Atomic counters. See struct check_view. */
+    uint64_t n_compared, n_scrubs, n_divergences, n_reinstalls;
+    pthread_mutex_t lock; /* Leaf lock that protects the evidence. */
     char evidence[CHECK_EVIDENCE_MAX][CHECK_EVIDENCE_BYTES];
     uint32_t n_evidence;
-    bool unsaved;     /* atomic */
-    uint64_t save_ms; /* not before: it has failed */
+    bool unsaved;     /* True if the file `divergence` is out of date (atomic). */
+    uint64_t save_ms; /* Earliest time at which to retry after a failed save. */
     struct check groups[];
 };
 
 /* ---- check_voters.c -------------------------------------------------------------------------- */
 
-bool check_sums_open(const struct checks *all, struct check_sums *sums); /* false: no memory */
+/* check_sums_open() allocates the arrays. It returns false if memory is exhausted. */
+bool check_sums_open(const struct checks *all, struct check_sums *sums);
 void check_sums_close(struct check_sums *sums);
 void check_voter_drop(struct check_voter **at);
 
@@ -98,11 +112,14 @@ static inline uint32_t check_sum_at(const struct checks *all, const struct check
 {
     return sums->ring[index & (all->ring_entries - 1)];
 }
-/* check_sum_add - after a gap the older ones are forgotten. */
+/* check_sum_add() records the checksum of an entry. If index is not consecutive, it discards all
+ * older checksums. */
 void check_sum_add(const struct checks *all, struct check_sums *sums, uint64_t index, uint32_t sum);
-/* check_voter_of - NULL: one of the two nodes does not vote in the group, or no memory. */
+/* check_voter_of() finds or creates the record of voter id. It returns NULL if that node or this
+ * node is not a voter of the group, or if memory is exhausted. */
 struct check_voter *check_voter_of(struct check *check, uint64_t id);
-/* check_voters - the other voters that are not quarantined; reachable: and can be reached. */
+/* check_voters() lists the other voters that are not quarantined and returns their number. If
+ * reachable is true, it lists only reachable voters. */
 uint32_t check_voters(struct check *check, bool reachable,
                       struct check_voter *ret[ADAPTER_MEMBERS_MAX]);
 static inline uint32_t check_majority(const struct check *check)
@@ -117,32 +134,40 @@ size_t check_report_bytes_max(const struct checks *all);
 /* ---- check_scrub.c --------------------------------------------------------------------------- */
 
 void scrub_propose_if_due(struct check *check, uint64_t now_ms);
-/* scrub_begin - the entry at index, a barrier with a payload, has just been applied. */
+/* scrub_begin() starts a scrub. The entry at index, a barrier with a payload, has just been
+ * applied. */
 void scrub_begin(struct check *check, uint64_t index);
-/* scrubs_step - one step of one group.  Takes its lock.  Returns when to come again. */
+/* scrubs_step() performs one step of one group's scrub and takes that group's lock itself. It
+ * returns the time at which it must be called again. */
 uint64_t scrubs_step(struct checks *all, uint64_t now_ms);
 
-/* ---- check_ballot.c -------------------------------------------------------------------------- */
+/* ---- check_vote.c ---------------------------------------------------------------------------- */
 
-void ballot_open_scrub(struct check *check); /* check->sums has a new digest */
-/* ballots_count - compare what has come, and change the state where that decides something. */
+/* check_vote_open_scrub() opens a vote on the new digest in check->sums. */
+void ballot_open_scrub(struct check *check);
+/* check_votes_count() compares the checksums and digests received so far. It changes the group's
+ * state if a vote is decided. */
 void ballots_count(struct check *check, uint64_t now_ms);
 
 /* ---- check_quarantine.c ---------------------------------------------------------------------- */
 
-/* quarantine_forget_sums - what was computed from the data so far has no say any more. */
+/* quarantine_forget_sums() discards the checksums and digests computed so far, so that they no
+ * longer count in any vote. */
 void quarantine_forget_sums(struct check *check);
-/* quarantine_set_state - why goes into the evidence. */
+/* quarantine_set_state() changes the group's state and adds the reason `why` to the evidence. */
 void quarantine_set_state(struct check *check, enum check_state state, uint64_t index,
                           const char *why);
-/* quarantine_turn - returns the member to which the group is to be handed; 0: none. */
+/* quarantine_poll() advances the repair of a quarantined group. It returns the id of the member to
+ * which leadership must be transferred, or 0. */
 uint64_t quarantine_turn(struct check *check, uint64_t now_ms);
 
 /* ---- check_evidence.c ------------------------------------------------------------------------ */
 
-/* evidence_add - a line, which is logged too.  What cannot be printed becomes '?'. */
+/* evidence_add() records and logs one line of evidence. Non-printable characters are replaced with
+ * '?'. */
 void evidence_add(struct check *check, const char *format, ...) LOOM_PRINTF(2, 3);
 int evidence_load(struct checks *all, struct error *error);
-void evidence_save(struct checks *all, uint64_t now_ms); /* if it has changed; no lock is held */
+/* evidence_save() writes the file `divergence` if it has changed. The caller holds no lock. */
+void evidence_save(struct checks *all, uint64_t now_ms);
 
 #endif

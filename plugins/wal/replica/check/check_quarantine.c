@@ -1,8 +1,10 @@
-/* check_quarantine.c - a member that differs from the majority: it stops serving, hands the group
- * over, looks for the key, and asks a member whose copy a scrub has confirmed for its snapshot.
+/* This file handles a member with data that differs from the majority. The member stops serving,
+ * transfers leadership and searches for the differing key. It then requests a snapshot from a
+ * member with a copy that a scrub has confirmed.
  *
- * Only the data are replaced.  The log is sound, and may be one of the two that hold an answered
- * write; so the member goes on voting, and may even be elected: then it hands over again. */
+ * Only the data is replaced. The Raft log is intact and may be one of only two copies of an
+ * acknowledged write. The member therefore continues to vote. If it is elected, it transfers
+ * leadership again. */
 #include "plugins/wal/replica/check/check_private.h"
 
 void quarantine_forget_sums(struct check *check)
@@ -28,7 +30,7 @@ void quarantine_set_state(struct check *check, enum check_state state, uint64_t 
     check->forced = false;
     if (state == CHECK_QUARANTINED) quarantine_forget_sums(check);
     evidence_add(check, "%s: %s", words[state], why);
-    member_advance(NULL, check->group); /* which says whether it leads */
+    member_advance(NULL, check->group); /* This updates the result of member_leads(). */
     __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
     cluster_wake(c);
 }
@@ -45,8 +47,9 @@ static void search_key(struct check *check, uint64_t now_ms)
     check->searched = NULL;
 }
 
-/* choose_source - an equal checksum says nothing of a member's other keys: it takes a scrub, not
- * older than the difference.  Without it: the source's own damage gets a majority. */
+/* choose_source() selects the member from which to install a snapshot. Equal entry checksums prove
+ * nothing about a member's other keys. The source must therefore have passed a scrub that is not
+ * older than the difference. Otherwise corruption on the source could gain a majority. */
 static void choose_source(struct check *check, struct check_voter *const *voters, uint32_t n)
 {
     uint64_t source = 0;

@@ -1,24 +1,27 @@
-/* check_report.c - what the voters of a group tell each other, at the end of their gossip.
+/* This file encodes and decodes the checksum report that the voters of a group append to their
+ * gossip.
  *
  *   u8 version (1) | for each data group in which both nodes vote:
  *     u16 group | u8 state | u8 flags | u64 confirmed_index | u64 wanted_index |
  *     u64 first | u32 n | n x u32      checksums of the entries applied since the last report
  *     u64 scrub_index | unless 0, for each of the group's ranges: u64 sum | u64 weighted
  *
- * A node that does not know the version passes over the report, as do releases that know of none.
- */
+ * A node ignores a report with an unknown version. Releases without the consistency check ignore
+ * all reports. */
 #include "plugins/wal/replica/check/check_private.h"
 #include "plugins/wal/replica/snapshot/install.h"
 
 #define CHECK_REPORT_VERSION 1
 #define GROUP_HEAD_BYTES 40u
-#define DIGEST_AGAIN_MS 5000u /* a report may be dropped by a link that is full */
+/* The digest is sent again at this interval, because a full link may drop a report. */
+#define DIGEST_AGAIN_MS 5000u
 
 enum {
     REPORT_SCRUBBING = 1,
     REPORT_ASKS_SCRUB = 2,
-    REPORT_WANTS_SNAPSHOT = 4, /* the receiver's, up to wanted_index at least */
-    REPORT_FORCED = 8          /* because an operator said so */
+    /* The sender requests the receiver's snapshot, up to at least wanted_index. */
+    REPORT_WANTS_SNAPSHOT = 4,
+    REPORT_FORCED = 8 /* An operator ordered that snapshot request. */
 };
 
 size_t check_report_bytes_max(const struct checks *all)
@@ -97,7 +100,7 @@ struct group_report {
     uint16_t group;
     uint8_t state, flags;
     uint64_t confirmed_index, wanted_index, first, scrub_index;
-    struct unpack checksums, ranges; /* in the message */
+    struct unpack checksums, ranges; /* These readers point into the message. */
 };
 
 static bool unpack_group_report(const struct checks *all, struct unpack *u,
@@ -116,7 +119,8 @@ static bool unpack_group_report(const struct checks *all, struct unpack *u,
            ret->first <= INT64_MAX;
 }
 
-/* offer_snapshot - one that is not older than what the quarantined member has applied. */
+/* offer_snapshot() sends a quarantined member a snapshot that includes at least index, the last
+ * entry that the member has applied. */
 static void offer_snapshot(struct check *check, uint64_t id, uint64_t index)
 {
     struct adapter_message wanted = {

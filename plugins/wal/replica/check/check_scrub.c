@@ -1,18 +1,23 @@
-/* check_scrub.c - every member makes a digest of the group as it was at one entry of the log.
+/* This file implements scrubs. In a scrub, every member computes a digest of the group's data as of
+ * one log entry.
  *
- * That entry is a barrier with a payload, which a release without scrubs takes for any barrier:
+ * That entry is a barrier with the following payload. A release without scrubs treats it as an
+ * ordinary barrier.
  *
- *   u8 version (1) | u64 stamp_ms | u32 within_ms
+ *   u8 version (1) | u64 timestamp_ms | u32 within_ms
  *
- * The walk is spread over within_ms, in steps that are measured in work, not by a clock.
- */
+ * The scan of the data is spread over within_ms. The size of each step is measured in work done,
+ * not in time. */
 #include "plugins/wal/replica/check/check_private.h"
 
 #define SCRUB_VERSION 1
-#define STEP_WORK (2 << 20) /* two thousand small entries: about half a millisecond */
-#define PAUSE_MAX_MS 200u   /* between two steps: a small group is done soon */
-#define BACKEND_MS 5u       /* while a step waits for values that are offloaded */
-#define ASKED_MS 1000u      /* between two scrubs that members ask for */
+/* Work in one step: about two thousand small keys, or half a millisecond. */
+#define STEP_WORK (2 << 20)
+/* Maximum pause between two steps, so that a small group finishes early. */
+#define PAUSE_MAX_MS 200u
+/* Retry interval while a step waits for values that are offloaded to a storage tier. */
+#define BACKEND_MS 5u
+#define ASKED_MS 1000u /* Minimum interval between two scrubs that members request. */
 
 static struct partition *scrub_partition(const struct check *check, uint32_t i)
 {
@@ -46,7 +51,8 @@ static bool scrub_is_asked(struct check *check)
     return check->scrub.asked;
 }
 
-/* scrub_may_begin - a majority can take part, and no member is still at the last one. */
+/* scrub_may_begin() returns true if a majority can take part, no member is still running the
+ * previous scrub, and the WAL accepts writes. */
 static bool scrub_may_begin(struct check *check)
 {
     struct check_voter *voters[ADAPTER_MEMBERS_MAX];
@@ -67,7 +73,9 @@ void scrub_propose_if_due(struct check *check, uint64_t now_ms)
     char payload[16];
     struct pack p = pack_into(payload, sizeof payload);
 
-    if (asked) check->scrub.end_ms = now_ms; /* the one under way stands before it: hurry */
+    /* The requested scrub must wait for the scrub in progress, so that scrub finishes at full
+     * speed. */
+    if (asked) check->scrub.end_ms = now_ms;
     if (every_ms == 0 || now_ms < check->scrub.began_ms + every_ms || !member_leads(group) ||
         !scrub_may_begin(check))
         return;
@@ -97,8 +105,9 @@ void scrub_begin(struct check *check, uint64_t index)
 
     if (u.bad || version != SCRUB_VERSION) return;
     scrub->began_ms = scrub->end_ms = clock_boot_ms();
-    /* A walk that was given up would leave a mixture of marks: it is hurried to its end instead,
-     * and this member, which is catching up, has no part in the new one. */
+    /* A scan cannot be abandoned, because that would leave the keys inconsistently marked. A scan
+     * in progress is instead finished at full speed. This member is still catching up and skips the
+     * new scrub. */
     if (scrub->index != 0) return;
     scrub->index = index;
     scrub->end_ms += within_ms;
@@ -117,7 +126,8 @@ static void scrub_end(struct check *check, uint64_t now_ms)
     size_t n = check->all->n_ranges;
     bool whole = true;
 
-    ballots_count(check, now_ms); /* of the last one, before its digest goes */
+    /* The votes on the previous scrub are counted before its digest is overwritten. */
+    ballots_count(check, now_ms);
     for (uint32_t i = 0; i < check->group->n_partitions; i++)
         whole &= digest_end(scrub_partition(check, i), ranges);
     if (whole && !check->scrub.obsolete) {
@@ -129,7 +139,8 @@ static void scrub_end(struct check *check, uint64_t now_ms)
     METRIC_SET(check->scrub.step_ms, 0);
 }
 
-/* scrub_pause_ms - so that the steps that are left fill the time that is left. */
+/* scrub_pause_ms() returns the pause that spreads the remaining steps evenly over the remaining
+ * time. */
 static uint64_t scrub_pause_ms(const struct scrub *scrub, uint64_t now_ms)
 {
     uint64_t left_ms = scrub->end_ms > now_ms ? scrub->end_ms - now_ms : 0;
@@ -138,7 +149,8 @@ static uint64_t scrub_pause_ms(const struct scrub *scrub, uint64_t now_ms)
     return pause_ms < PAUSE_MAX_MS ? pause_ms : PAUSE_MAX_MS;
 }
 
-/* scrub_step - the group goes on meanwhile: one partition is locked at a time, and nothing else. */
+/* scrub_step() scans part of the group's data. It locks only one partition at a time while it
+ * scans, so the group keeps applying entries. */
 static void scrub_step(struct check *check, uint64_t now_ms)
 {
     struct group *group = check->group;

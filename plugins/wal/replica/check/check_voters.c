@@ -1,4 +1,4 @@
-/* check_voters.c - the checksums that each voter of a group has computed. */
+/* This file stores the checksums that each voter of a group has computed. */
 #include "core/base/mem.h"
 #include "plugins/wal/replica/check/check_private.h"
 

@@ -1,17 +1,25 @@
-/* forward_frame.h - forwarded commands and their answers as bytes, for forward.c and forward_in.c.
+/* This header defines the wire format of forwarded commands and their replies (forward.c,
+ * forward_in.c).
  *
- *   LINK_FORWARD  u64 batch | u64 term | u32 n | n x u8 flags | for each that has
- *                 FORWARD_NAMED (protocol 3), u64 its client | a log entry's payload with n records
- *   LINK_FORWARD  u64 stream | u64 number | u32 0: the replies up to it have come (protocol 5)
- *   LINK_REPLY    u64 batch | u32 n | n x (u8 how | u32 bytes | bytes)
- *                 how: 0 answered, in RESP; 1 not taken: nothing was done; 2 answered in chunks;
- *                 3 the next leader knows (of one with a number);
- *                 plus FORWARD_TIMED, if the command had that flag: bytes begin with u64 ns it took
- *   LINK_REPLY    u64 batch | u32 0 | u32 which command | u32 bytes of its answer | u32 offset |
- *                 bytes: such a chunk, on a stream where no small answer waits for it
+ * A batch of commands has a client id for each command with FORWARD_NAMED (protocol 3):
+ *   LINK_FORWARD  u64 batch | u64 term | u32 n | n x u8 flags | u64 client id ... |
+ *                 a log entry's payload with n records
  *
- * Many answers come in several messages: each goes on where the one before ended.
- */
+ * An acknowledgment confirms that the replies up to a sequence number have arrived (protocol 5):
+ *   LINK_FORWARD  u64 session | u64 number | u32 0
+ *
+ * The replies to a batch may span several messages, each of which continues the previous message:
+ *   LINK_REPLY    u64 batch | u32 n | n x (u8 status | u32 bytes | bytes)
+ *
+ * If the command had FORWARD_TIMED, the status has that bit too, and the bytes begin with the
+ * execution time as u64 nanoseconds. The status values are:
+ * - 0: The bytes are the reply in RESP.
+ * - 1: The command was not accepted and had no effect.
+ * - 2: The reply is sent in chunks.
+ * - 3: The numbered command must be sent to the next leader, which can determine its outcome.
+ *
+ * The chunks of a large reply use a separate channel, so that they do not delay small replies:
+ *   LINK_REPLY    u64 batch | u32 0 | u32 command index | u32 reply size | u32 offset | bytes */
 #ifndef PLUGINS_WAL_REPLICA_CODEC_FORWARD_FRAME_H
 #define PLUGINS_WAL_REPLICA_CODEC_FORWARD_FRAME_H
 

@@ -1,4 +1,4 @@
-/* message.c - see message.h. */
+/* This file encodes and decodes Raft messages. */
 #include "plugins/wal/replica/codec/message.h"
 
 #include <string.h>
@@ -8,7 +8,7 @@
 
 #define FIELD(name, bytes) {offsetof(struct message_in, name), bytes}
 
-/* What follows kind and term. */
+/* For each kind of message, these are the fields that follow the kind and the term. */
 static const struct pack_field layouts[][6] = {
     [ADAPTER_APPEND] = {FIELD(message.append.prev_index, 8), FIELD(message.append.prev_term, 8),
                         FIELD(message.append.commit, 8), FIELD(sent_ms, 8),

@@ -1,6 +1,6 @@
-/* message.h - what members of a group say to each other, as the payload of a LINK_RAFT frame.
+/* This header defines the wire format of Raft messages, which are the payloads of LINK_RAFT frames.
  *
- *   u8 kind (enum adapter_kind) | u64 term | then
+ *   u8 kind (enum raft_message_kind) | u64 term | followed by
  *   APPEND         u64 prev_index | u64 prev_term | u64 commit | u64 sent_ms | u32 n |
  *                  n x (u64 term | u8 type | u32 bytes | payload)
  *   APPEND_RESULT  u64 rejected | u64 last_index | u64 echo_term | u64 echo_ms
@@ -9,9 +9,9 @@
  *   TIMEOUT_NOW    u64 last_index | u64 last_term
  *   INSTALL        u64 last_index | u64 last_term | u64 config_index | u32 bytes | configuration
  *
- * sent_ms is the leader's own clock, read before it wrote the message; the follower gives it back
- * as echo_ms, the greatest that it has had from the leader of echo_term.
- */
+ * sent_ms is the leader's clock, read before it wrote the message. A follower returns, as echo_ms,
+ * the highest sent_ms that it has received from the leader of echo_term. The leader computes its
+ * lease from these values. */
 #ifndef PLUGINS_WAL_REPLICA_CODEC_MESSAGE_H
 #define PLUGINS_WAL_REPLICA_CODEC_MESSAGE_H
 
@@ -20,22 +20,24 @@
 #define MESSAGE_HEAD_MAX 64u
 #define MESSAGE_ENTRY_HEAD 13u
 
-/* message_head - everything but the entries' payloads (and the configuration's) into at, with room
- * for MESSAGE_HEAD_MAX; returns how long it is. */
+/* message_head() encodes a message without its entries and its configuration. at must have space
+ * for MESSAGE_HEAD_MAX bytes. The function returns the encoded length. */
 size_t message_head(const struct adapter_message *message, uint64_t sent_ms, uint64_t echo_term,
                     uint64_t echo_ms, char *at);
-/* message_entry_head - what stands before an entry's payload; MESSAGE_ENTRY_HEAD bytes. */
+/* message_entry_head() encodes the MESSAGE_ENTRY_HEAD bytes that precede an entry's payload. */
 void message_entry_head(uint64_t term, uint8_t type, size_t bytes, char *at);
 
-/* One that came.  Payloads point into the frame. */
+/* A message_in is a received message. Its payloads point into the frame. */
 struct message_in {
     struct adapter_message message;
     uint64_t sent_ms, echo_term, echo_ms;
-    struct adapter_entry *entries; /* grows, is kept from message to message */
+    /* Array that grows as needed and is reused for each message. */
+    struct adapter_entry *entries;
     uint32_t room;
 };
 void message_in_free(struct message_in *in);
-/* message_parse - LOOM_E_INVALID: no member says such a thing, with a sentence; LOOM_E_NOMEM. */
+/* message_parse() decodes a message. It fails with LOOM_E_INVALID if the message is malformed, or
+ * with LOOM_E_NOMEM. */
 int message_parse(struct slice payload, struct message_in *ret, struct error *error);
 
 #endif

@@ -1,11 +1,11 @@
-/* protocol.h - the version of the peer protocol that the whole cluster speaks.
+/* This header lists the versions of the peer protocol.
  *
- * Two nodes speak the newest version that both know (hello.c).  But a log entry or a snapshot
- * reaches every member, also one that is down now, so what is new in a version is used only once
- * all members know it.  Then the cluster's version rises, for good: it stands in the file
- * `cluster`, and a node of an older release is turned away with a sentence.  Until then an upgrade
- * can be rolled back.  (As etcd's cluster version.)
- */
+ * Two nodes use the newest version that both support (hello.c). A log entry or a snapshot, however,
+ * reaches every member, including members that are currently down. The features of a version are
+ * therefore used only once all members support it. The cluster-wide version then increases
+ * permanently. It is stored in the file `cluster`, and a node with an older release is refused with
+ * an error message. Until then an upgrade can be rolled back. etcd's cluster version works in the
+ * same way. */
 #ifndef PLUGINS_WAL_REPLICA_CODEC_PROTOCOL_H
 #define PLUGINS_WAL_REPLICA_CODEC_PROTOCOL_H
 
@@ -14,11 +14,12 @@
 
 enum protocol {
     PROTOCOL_1 = 1,
-    PROTOCOL_2 = 2, /* what each adds: README.md, "Upgrades" */
+    PROTOCOL_2 = 2, /* "Upgrades" in README.md lists the features of each version. */
     PROTOCOL_3 = 3,
     PROTOCOL_4 = 4,
     PROTOCOL_5 = 5,
-    PROTOCOL_OLDEST = PROTOCOL_1, /* a release speaks that of the one before as well */
+    /* Oldest supported version. A release also supports the protocol of the previous release. */
+    PROTOCOL_OLDEST = PROTOCOL_1,
     PROTOCOL_NEWEST = PROTOCOL_5
 };
 

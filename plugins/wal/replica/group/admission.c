@@ -1,4 +1,4 @@
-/* admission.c - see admission.h. */
+/* This file estimates and reserves the memory that a proposed write needs. */
 #include "plugins/wal/replica/group/admission.h"
 
 #include "core/command/admit.h"
@@ -10,12 +10,14 @@ struct measuring {
     struct replica *replica;
     const struct request *request;
     struct stage *stage;
-    struct stage_filling values; /* of the request, where they have gone ahead */
+    /* The request's large values, if they were uploaded before the command. */
+    struct stage_filling values;
     struct dry_run dry;
 };
 
-/* admission_in_flight - may a change of one of the call's keys be proposed and not yet applied?
- * mark: from now on one is.  Keys share places in the table, so it errs towards yes. */
+/* admission_in_flight() returns true if a write to one of the call's keys may have been proposed
+ * but not yet applied. If mark is set, it records this call as such a write. Keys share slots in
+ * the table, so false positives are possible. */
 static bool admission_in_flight(const struct measuring *m, const struct call *call, bool mark)
 {
     struct replica *r = m->replica;
@@ -52,7 +54,8 @@ static void admission_add(struct measuring *m, const struct call *call)
                      bytes <= dry_run_large_bytes(call->store) &&
                      logged_has_room(call->store, bytes, items);
 
-        /* A script cannot be tried out; SORT, which only locks like one, can. */
+        /* A script cannot be executed as a dry run. SORT can, because it only locks like a
+         * script. */
         plain |= (call->command->flags & (COMMAND_SCRIPT | COMMAND_EXPANDS)) == COMMAND_SCRIPT;
         if (!plain) execute_dry_run(call, dry);
         if (plain || admission_in_flight(m, call, false)) {
@@ -65,7 +68,8 @@ static void admission_add(struct measuring *m, const struct call *call)
     admission_in_flight(m, call, true);
 }
 
-/* admission_write - as it will be applied: with its values, and out of its LOOM.ONCE. */
+/* admission_write() measures one write in the form in which it will be applied: with its uploaded
+ * values, and unwrapped from LOOM.ONCE. */
 static void admission_write(void *arg, const struct call *write)
 {
     struct measuring *m = arg;
@@ -78,15 +82,19 @@ static void admission_write(void *arg, const struct call *write)
     if (lent) stage_release(m->stage);
 }
 
-/* admission_confine - a script is not refused for want of room, or no queue could ever be emptied.
- * But applying never fails for the limit, so the entry says that there was none. */
+/* admission_restrict_script() handles a script that arrives when memory is full and eviction is
+ * disabled. The script is not refused, because scripts that remove data (draining a queue, for
+ * example) must still run. Applying never checks the limit, so the entry itself must record that
+ * memory was full. The function therefore replaces the command's name with its name_when_full
+ * variant. It returns true if the script needs no further admission. */
 static bool admission_confine(const struct replica *r, const struct request *request,
                               const struct call *call)
 {
     const struct command *row = call->command;
 
     if (!(row->flags & COMMAND_SCRIPT) || store_evicts(call->store)) return false;
-    /* SORT and FUNCTION LOAD only lock like one; a plugin's has no second name. */
+    /* SORT and FUNCTION LOAD only lock like scripts, and a plugin's command has no
+     * name_when_full. */
     if (strcmp(row->group, "scripting") != 0 || row->first_key == 0 || row->door != NULL)
         return false;
     int64_t bytes = logged_growth(call->store, 0, (uint64_t)admit_argument_bytes(call));
@@ -107,7 +115,8 @@ int admission_measure(struct submit_queue *queue, const struct request *request,
     struct store *store = queue->replica->store;
 
     *ret = (struct admission){0};
-    if (request->chunk_bytes != 0) return 0; /* the stage has a bound of its own */
+    /* The stage, which holds uploaded chunks, has its own limit. */
+    if (request->chunk_bytes != 0) return 0;
     if (!request->logged || (store_max_memory(store) == 0 && store_max_items(store) == 0)) return 0;
     if (request->command->flags & COMMAND_WATCHES) return 0;
     if (request->transaction != NULL && transaction_is_doomed(store, request->transaction))
@@ -147,7 +156,8 @@ int admission_reserve(const struct admission *admission, struct group *group, st
     struct leaving leaving = {group, entry, RECORD_EVICT};
 
     if (admission->bytes <= 0 && admission->items <= 0) return 0;
-    /* A victim's database must not be swapped away before its record is applied. */
+    /* No keys are evicted while a SWAPDB is in flight. It could swap a victim's database before the
+     * eviction is applied. */
     if (METRIC_READ(group->replica->swaps_under_way) > 0) return 0;
     if (admission->payer != NULL)
         return logged_reserve(admission->payer, admission->bytes, admission->items, reservation,

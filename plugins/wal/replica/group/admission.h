@@ -1,15 +1,16 @@
-/* admission.h - a request against the memory limit, when it is proposed.
+/* Admission checks a request against the memory limit at the time when it is proposed.
  *
- * Applying never evicts and never refuses, so the leader must know beforehand what a write needs.
- * While there is room its arguments say enough.  Else it is run dry (store/dry_run.h): a command
- * that will change nothing, or fail, needs nothing, and an overwrite needs the difference.
+ * Applying an entry never evicts keys and never refuses a write, so the leader must determine in
+ * advance how much memory a write needs. While enough memory is free, the size of the arguments is
+ * a sufficient estimate. Otherwise the command is executed as a dry run (store/dry_run.h). A
+ * command that will fail or change nothing then needs no memory, and an overwrite needs only the
+ * difference.
  *
- * A dry run sees what has been applied.  Where a change of the same key is still in flight, the
- * command is taken to store its arguments at least; what it stores beyond that is overshoot, for
- * which housekeeping evicts.
+ * A dry run sees only applied data. If a write to the same key is still in flight, the command is
+ * assumed to store at least its arguments. Any memory that it uses beyond that exceeds the limit,
+ * and housekeeping evicts keys to compensate.
  *
- * Thread: with the locks of the request's groups held.
- */
+ * Thread: The caller holds the locks of the request's groups. */
 #ifndef PLUGINS_WAL_REPLICA_GROUP_ADMISSION_H
 #define PLUGINS_WAL_REPLICA_GROUP_ADMISSION_H
 
@@ -17,18 +18,21 @@
 
 struct admission {
     int64_t bytes, items;
-    struct partition *payer; /* NULL: all partitions */
+    /* Partition from which keys are evicted, or NULL for all partitions. */
+    struct partition *payer;
 };
 
-/* admission_measure - of a request for its groups' next entries.  LOOM_E_NOSPACE: it can never
- * fit. */
+/* admission_measure() estimates the memory that a request needs if it goes into the next entries of
+ * its groups. It returns LOOM_E_NOSPACE if the request can never fit. */
 int admission_measure(struct submit_queue *queue, const struct request *request, uint64_t stamp_ms,
                       struct admission *ret);
-/* admission_reserve - that room; victims go into the group's buffer.  LOOM_E_NOSPACE. */
+/* admission_reserve() reserves the measured memory and appends the keys that must be evicted to the
+ * group's buffer. It returns LOOM_E_NOSPACE if it cannot free enough. */
 int admission_reserve(const struct admission *admission, struct group *group, struct entry *entry,
                       struct logged_reservation *reservation);
 
-/* allowance_to_propose - for an entry of these epochs: half of the memory limit. */
+/* quota_to_propose() returns the memory quota for a new entry with these epochs: half of the memory
+ * limit, or 0 if the epochs predate quotas. */
 uint64_t allowance_to_propose(const struct store *store, const struct epochs *epochs);
 
 #endif

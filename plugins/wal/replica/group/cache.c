@@ -1,4 +1,4 @@
-/* cache.c - see cache.h. */
+/* This file implements the cache of a group's Raft log entries. */
 #include "plugins/wal/replica/group/cache.h"
 
 #include <string.h>
@@ -41,7 +41,7 @@ void cache_reset(struct cache *cache, uint64_t last)
     cache->last = last;
 }
 
-/* cache_grow - the ring keeps an entry at its index modulo its size. */
+/* cache_grow() doubles the ring if it is full. An entry's slot is its index modulo the capacity. */
 static int cache_grow(struct cache *cache)
 {
     uint64_t n = cache->last + 1 - cache->first, room = cache->room ? cache->room * 2 : ROOM_MIN;

@@ -1,14 +1,13 @@
-/* cache.h - the entries of one group's log as its members need them: the newest ones in memory, the
- * older ones where they lie on disk.
+/* The entry cache gives access to the Raft log of one group. It holds the payloads of the newest
+ * entries in memory, and the WAL positions of older entries.
  *
  *   index:   first ............ kept_from ............ last
- *            |  place on disk  |  payload in memory   |
+ *            |  WAL position   |  payload in memory   |
  *
- * The engine may ask for any entry from adapter_first_index() on, so each of them has a place here:
- * 40 bytes.  Payloads are kept up to a bound; what is older is read from the log again.
+ * The engine may need any entry from raft_first_index() on, so each of these entries has a slot of
+ * 40 bytes. Payloads stay in memory up to a size limit. Older payloads are read back from the WAL.
  *
- * Thread: [owner], the group's lock.
- */
+ * Thread: The caller holds the group's lock. */
 #ifndef PLUGINS_WAL_REPLICA_GROUP_CACHE_H
 #define PLUGINS_WAL_REPLICA_GROUP_CACHE_H
 
@@ -16,37 +15,39 @@
 
 struct cached {
     uint64_t term;
-    uint64_t position; /* of its frame in the log */
-    char *payload;     /* NULL: none, or on disk only */
+    uint64_t position; /* WAL position of the entry's frame. */
+    char *payload;     /* NULL if the payload is empty or only on disk. */
     uint32_t bytes;
-    uint32_t back; /* its bundle begins so many bytes before it */
+    /* Distance in bytes from the start of the frame's atomic batch to the frame. */
+    uint32_t back;
     uint8_t type;
 };
 
 struct cache {
-    struct cached *ring; /* power of two */
+    struct cached *ring; /* Ring buffer. Its capacity is a power of two. */
     uint64_t room;
-    uint64_t first, last; /* empty: last == first - 1 */
-    uint64_t kept_from;   /* payloads from here on are in memory */
+    uint64_t first, last; /* Range of cached indexes. The cache is empty if last == first - 1. */
+    uint64_t kept_from;   /* Payloads from this index on are in memory. */
     uint64_t bytes, bytes_max;
-    struct log_reading reading; /* what was read back last */
+    struct log_reading reading; /* Buffer with the frame that was last read back from the WAL. */
 };
 
 void cache_init(struct cache *cache, uint64_t bytes_max);
 void cache_free(struct cache *cache);
-/* cache_reset - nothing is known; the next entry has index last + 1. */
+/* cache_reset() empties the cache. The next entry gets index last + 1. */
 void cache_reset(struct cache *cache, uint64_t last);
-/* cache_append - the entry of index last + 1; the payload is copied (at == NULL:
- * it lies on disk only).  Its frame lies at position, and
- * the bundle of that at bundle: only there may a recovery begin.  LOOM_E_NOMEM. */
+/* cache_append() adds the entry with index last + 1 and copies its payload. If payload.at is NULL,
+ * the payload is only on disk. position is the WAL position of the entry's frame. batch_position is
+ * the start of the atomic batch that contains the frame, and recovery can begin only there. The
+ * function returns LOOM_E_NOMEM if memory is exhausted. */
 int cache_append(struct cache *cache, uint64_t term, uint8_t type, struct slice payload,
                  uint64_t position, uint64_t bundle);
-/* cache_truncate - from this index on: voided. */
+/* cache_truncate() removes the entries from index `from` on. */
 void cache_truncate(struct cache *cache, uint64_t from);
-/* cache_release - before this index: not needed any more. */
+/* cache_release() removes the entries before index `before`. */
 void cache_release(struct cache *cache, uint64_t before);
-/* cache_trim - forget payloads of the oldest entries while there are too many, but none from index
- * keep on. */
+/* cache_trim() frees the oldest payloads while the cache exceeds bytes_max. It never frees the
+ * payloads from index `keep` on. */
 void cache_trim(struct cache *cache, uint64_t keep);
 static inline bool cache_has(const struct cache *cache, uint64_t index)
 {
@@ -56,8 +57,9 @@ static inline struct cached *cache_at(const struct cache *cache, uint64_t index)
 {
     return &cache->ring[index & (cache->room - 1)];
 }
-/* cache_payload - from memory or from the log; good until the next call of this cache.  LOOM_E_*
- * with a sentence. */
+/* cache_payload() returns an entry's payload from memory or from the WAL. The payload is valid
+ * until the next call on this cache. On failure the function returns a LOOM_E_* code and sets
+ * error. */
 int cache_payload(struct cache *cache, struct log *log, uint16_t group, uint64_t index,
                   struct slice *ret, struct error *error);
 

@@ -1,4 +1,4 @@
-/* entry.c - an entry between its proposal and its application; see group.h. */
+/* This file manages an entry from its proposal until it is applied. */
 #include <string.h>
 
 #include "core/base/mem.h"
@@ -29,7 +29,8 @@ void group_name_key(void *arg, const struct loom_key *key)
     const struct partition *p = store_partition(group->replica->store, group->first_partition);
     const struct slice name = slice_of(key->at, key->bytes);
 
-    /* An entry that is not applied yet may take the victim's expiry away. */
+    /* An entry that is not yet applied may remove the victim's TTL, so the eviction is
+     * conditional. */
     if (leaving->kind == RECORD_EVICT && METRIC_READ(p->evicts) == EVICTS_EXPIRING)
         record_expiring_victim(&group->buffer, key->db, name);
     else record_key(&group->buffer, leaving->kind, key->db, name);
@@ -85,7 +86,8 @@ struct request *group_put_back(struct group *group, struct entry *entry)
     return requests;
 }
 
-/* keep_for_resend - as other members do; but a client of this node has its reply at once. */
+/* keep_for_resend() records the request in the group's kept replies, as the other members do. A
+ * local client gets its reply immediately, so that reply is not kept. */
 static void keep_for_resend(struct group *group, struct request *request)
 {
     const struct record_number numbered = {.stream = request->stream, .number = request->number};

@@ -1,4 +1,4 @@
-/* follower.c - see follower.h. */
+/* This file implements reads at a follower, including the leader's side of the exchange. */
 #include "plugins/wal/replica/group/follower.h"
 
 #include "core/base/random.h"
@@ -8,17 +8,19 @@
 
 enum { READ_ASK = 1, READ_INDEX = 2, READ_COMMIT = 3 };
 
-#define READS_MAX 4096u /* that wait; more are forwarded */
+#define READS_MAX 4096u /* Maximum number of waiting reads. Further reads are forwarded. */
 #define READ_BYTES_MAX (64u << 10)
-#define ASK_BYTES (32u << 10) /* hits that do not fit are not told */
+/* Maximum size of a read-index request. Keys that do not fit are omitted. */
+#define ASK_BYTES (32u << 10)
 #define PAUSE_MS 1000u
 
 /* ---- which reads ----------------------------------------------------------------------------- */
 
-/* What every member answers alike.  SCAN's cursor and what OBJECT knows are one store's. */
+/* These commands give the same result on every member. SCAN and OBJECT are excluded, because their
+ * results depend on the local store. */
 static const struct local_read {
     const char *name;
-    bool hits; /* it is an access for the policy */
+    bool hits; /* True if the command counts as an access for the eviction policy. */
 } local_reads[] = {
     {"get", true},         {"mget", true},         {"exists", false},     {"ttl", false},
     {"pttl", false},       {"type", false},        {"strlen", true},      {"getrange", true},
@@ -37,7 +39,8 @@ static const struct local_read *local_read_of(const struct request *request)
     return NULL;
 }
 
-/* may_stay - one that is repeated has waited enough, perhaps here. */
+/* may_stay() returns true if this follower may serve the request. A resent request is excluded
+ * because it has already waited, possibly in this queue. */
 static bool may_stay(const struct request *request)
 {
     return !request->logged && !request->once && !request->repeated &&
@@ -66,7 +69,7 @@ static void queue_read(struct follower *f, struct request *request)
     METRIC_SET(f->n, f->n + 1);
 }
 
-/* unqueue_read - the one at this place goes to the end of a list. */
+/* unqueue_read() moves the read at *at to the end of the list `to`. */
 static void unqueue_read(struct follower *f, struct request **at, struct request_list *to)
 {
     struct request *request = *at;
@@ -88,7 +91,8 @@ static struct request *unqueue_first(struct follower *f, uint32_t n)
 
 struct request *follower_take(struct follower *f) { return unqueue_first(f, f->n); }
 
-/* recall_reads - of one client.  Without it: a read sees more than one that was sent behind it. */
+/* recall_reads() moves the waiting reads of one client to the list `to`, for forwarding. Otherwise
+ * a read could see newer data than a later read on the same connection. */
 static void recall_reads(struct follower *f, uint64_t client, struct request_list *to)
 {
     uint32_t n_kept = 0;
@@ -106,7 +110,8 @@ static void recall_reads(struct follower *f, uint64_t client, struct request_lis
     }
 }
 
-/* all_may_stay - the first request, and those of the same client right behind it. */
+/* all_may_stay() returns true if this follower may serve the first request and all consecutive
+ * requests of the same client. */
 static bool all_may_stay(const struct follower *f, const struct request *first)
 {
     uint32_t n = f->n;
@@ -127,7 +132,7 @@ struct request *follower_sort(struct group *group, uint64_t term, struct request
     if (open) f->term = term;
     while (requests != NULL) {
         uint64_t client = requests->client;
-        /* What its client has under way may be with the leader, and must come first. */
+        /* The client's earlier requests may be in flight at the leader, and they must run first. */
         bool behind =
             requests->follows && (group->member->streams.n_batches > 0 || away.first != NULL);
         bool stay = open && !behind && all_may_stay(f, requests);
@@ -142,7 +147,7 @@ struct request *follower_sort(struct group *group, uint64_t term, struct request
     return away.first;
 }
 
-/* ---- asking ---------------------------------------------------------------------------------- */
+/* ---- requesting the read index --------------------------------------------------------------- */
 
 static void pack_hits(struct pack *p, const struct request *request)
 {
@@ -162,7 +167,8 @@ static bool ask_index(struct group *group, struct peer *leader, uint64_t now_ms)
     char at[ASK_BYTES];
     struct pack p = pack_into(at, sizeof at);
 
-    /* Without it: an answer to what this node asked before it restarted is taken for this one. */
+    /* The numbers start at a random value. Otherwise a response to a request from before a restart
+     * could be mistaken for the response to this request. */
     if (f->number == 0) random_entropy(&f->number, sizeof f->number);
     f->n_asked = f->n;
     f->asked_ms = now_ms;
@@ -176,7 +182,8 @@ static bool ask_index(struct group *group, struct peer *leader, uint64_t now_ms)
     return peer_tell(leader, LINK_READ, packed(&p));
 }
 
-/* keep_waiting - false: the reads are better forwarded. */
+/* keep_waiting() sends a read-index request if none is in flight. It returns false if the waiting
+ * reads should be forwarded instead. */
 static bool keep_waiting(struct cluster *c, struct group *group, uint64_t now_ms)
 {
     struct follower *f = &group->member->follower;
@@ -209,8 +216,9 @@ static bool has_index(const struct group *group)
     return f->n_asked > 0 && f->index != 0 && follows_in(group, f->term);
 }
 
-/* The answer says what the leader's next heartbeat would, up to a heartbeat's time
- * later: so the engine gets it as one, once that entry is durable here. */
+/* commit_entry() passes the leader's commit index to the engine as a synthetic heartbeat, once that
+ * entry is durable here. The next real heartbeat would carry the same information, but up to one
+ * heartbeat interval later. */
 static void commit_entry(struct group *group, uint64_t index, uint64_t index_term)
 {
     const struct member *m = group->member;
@@ -340,7 +348,8 @@ static void hits_heard(const struct submit_queue *queue, struct unpack *u)
         if (u->bad) return;
         store_key_make(queue->replica->store, name, db, &key);
         partition_lock(key.partition, queue->now_ms);
-        partition_find(&key, STORE_WRITE); /* an access; the follower counts the hit */
+        /* This records an access for the eviction policy. The follower counts the keyspace hit. */
+        partition_find(&key, STORE_WRITE);
         partition_unlock(key.partition);
     }
 }

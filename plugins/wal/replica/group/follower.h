@@ -1,21 +1,21 @@
-/* follower.h - reads that a follower answers itself (Ongaro's dissertation, 6.4).
+/* A follower can serve linearizable reads itself (Ongaro's dissertation, 6.4).
  *
- *   reads wait -> ASK -> the leader confirms that it leads (reads.c) -> INDEX -> that much is
- *   applied here -> they run, at the leader's time
+ *   reads wait -> ASK -> the leader confirms its leadership (reads.c) -> INDEX
+ *     -> the follower applies up to that index -> the reads run, at the leader's time
  *
  *   LINK_READ  u8 ASK   | u16 group | u64 number | u64 term | hit ...
  *              u8 INDEX | u16 group | u64 number | u64 index | u64 its term | u64 unix ms
  *   hit:       u8 db | u16 bytes | key
  *
- * One question is under way for a group; reads that come meanwhile share the next.  It names their
- * keys, because the leader's eviction policy chooses the victims and must know what is in use.
+ * Each group has at most one read-index request (ASK) in flight. Reads that arrive meanwhile share
+ * the next request. The request lists the keys being read, because the leader's eviction policy
+ * chooses the victims and needs to count these accesses.
  *
- * This is a short cut beside forwarding, which stays the way out of every difficulty: reads are
- * forwarded after all when they have waited for a heartbeat's time, when the leader changes, and
- * when their connection sends something behind them that goes to the leader.
+ * Follower reads are an optimization, and forwarding to the leader is the fallback in every other
+ * case. A waiting read is forwarded after one heartbeat interval, when the leader changes, or when
+ * its connection sends a later command that must go to the leader.
  *
- * Thread: under the group's lock, unless said.  Payloads are borrowed.
- */
+ * Thread: The caller holds the group's lock unless stated otherwise. Payloads are borrowed. */
 #ifndef PLUGINS_WAL_REPLICA_GROUP_FOLLOWER_H
 #define PLUGINS_WAL_REPLICA_GROUP_FOLLOWER_H
 
@@ -27,39 +27,47 @@ struct cluster;
 struct group;
 struct peer;
 
-struct follower { /* zeroed is empty */
+struct follower { /* The reads that wait at a follower. A zeroed struct is empty. */
     struct request *first, *last;
-    uint32_t n;       /* atomic reads */
-    uint32_t n_asked; /* the first so many are those of the question under way */
-    uint16_t n_of_client[FOLLOWER_CLIENTS]; /* several clients share a count */
-    uint64_t term;                          /* whose leader they rely on */
-    uint64_t number, asked_ms;              /* of the question */
-    uint64_t index, index_term, unix_ms;    /* its answer; index 0: none yet */
-    uint64_t pause_until_ms;                /* one took too long: all reads are forwarded */
-    uint64_t told_index, told_term; /* the newest commit that the leader has told, unasked */
+    uint32_t n; /* Number of waiting reads. Other threads read it atomically. */
+    /* Number of reads at the front of the list that the request in flight covers. */
+    uint32_t n_asked;
+    /* Number of waiting reads for each client. Clients with the same hash share a count. */
+    uint16_t n_of_client[FOLLOWER_CLIENTS];
+    uint64_t term;             /* Term of the leader on which the reads rely. */
+    uint64_t number, asked_ms; /* Sequence number and send time of the read-index request. */
+    uint64_t index, index_term, unix_ms; /* The leader's response. index is 0 until it arrives. */
+    /* After a request has timed out, all reads are forwarded until this time. */
+    uint64_t pause_until_ms;
+    /* The newest commit index, and its term, that the leader has announced without a request. */
+    uint64_t told_index, told_term;
 };
 
-/* follower_sort - these requests are about to be forwarded to the leader of a term.  Reads that can
- * be answered here stay; returns what is to be forwarded, in its order. */
+/* follower_keep_reads() filters requests that are about to be forwarded to the leader of term. It
+ * queues the reads that this follower can serve. It returns the remaining requests, in order, for
+ * forwarding. */
 struct request *follower_sort(struct group *group, uint64_t term, struct request *requests);
-/* follower_commit - what the leader has said is committed.  follower_run - the reads for which
- * that is applied. */
+/* follower_commit() advances the commit index to the index that the leader has reported.
+ * follower_run() executes the waiting reads once their read index is applied. */
 void follower_commit(struct group *group);
 void follower_run(struct submit_queue *queue, struct group *group);
-/* follower_take - all of them. */
+/* follower_take() removes and returns all waiting reads. */
 struct request *follower_take(struct follower *f);
 
-/* The cluster's thread, no lock is held.  follower_turn - ask, or give up waiting. */
+/* The next two functions run on the cluster thread with no lock held. follower_poll() sends a
+ * read-index request for the waiting reads, or hands them back for forwarding. */
 void follower_turn(struct cluster *c, struct group *group, uint64_t now_ms);
-int follower_heard(struct cluster *c, struct peer *peer, struct slice payload,
-                   struct error *error); /* LINK_READ */
+/* follower_receive() processes a LINK_READ frame. */
+int follower_heard(struct cluster *c, struct peer *peer, struct slice payload, struct error *error);
 
-/* follower_answer - at the leader: a question has been confirmed. */
+/* follower_answer() sends the read index to a follower. The leader calls it once its leadership is
+ * confirmed. */
 void follower_answer(const struct group *group, struct peer *peer, uint64_t number,
                      uint64_t unix_ms);
 
-/* follower_tell_commit - at the leader, when it has applied all that it has: members would learn of
- * that with the next heartbeat, and their blocked clients wait for it. */
+/* follower_announce_commit() sends the commit index to the other voters once the leader has applied
+ * its whole log. They would otherwise get it only with the next heartbeat, which would delay their
+ * blocked clients. */
 void follower_tell_commit(struct group *group);
 
 #endif

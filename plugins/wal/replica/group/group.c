@@ -1,8 +1,9 @@
-/* group.c - one group's requests become an entry, within the memory limit; the sequencer gives it
- * its place.
+/* This file turns the requests of one group into an entry that respects the memory limit. The
+ * sequencer then assigns the entry's position in the log.
  *
- *   queue:  [applied and gone] head -> ... -> committed -> ... -> durable -> ... -> proposed (tail)
- */
+ *   queue:  head -> ... -> committed -> ... -> durable -> ... -> proposed (tail)
+ *
+ * Applied entries have been removed from the queue. */
 #include "plugins/wal/replica/group/group.h"
 
 #include "core/base/pack.h"
@@ -17,8 +18,9 @@ void group_refuse(struct submit_queue *queue, struct request *request, int rc)
                                       : "OOM no memory to write this change to the log");
 }
 
-/* upload_abort - a chunk without an owner that makes every member drop what it has staged for a
- * request.  NULL: there is nothing, or no memory: then it expires. */
+/* upload_abort() builds a chunk that makes every member drop the values staged for a request. No
+ * client waits for this chunk. The function returns NULL if nothing is staged or memory is
+ * exhausted. In the latter case the staged values expire later. */
 static struct request *upload_abort(struct submit_queue *queue, const struct request *request)
 {
     char head[STAGE_HEADS_BYTES] = {0};
@@ -28,7 +30,7 @@ static struct request *upload_abort(struct submit_queue *queue, const struct req
     if (request->upload == 0) return NULL;
     pack_u64(&p, request->upload);
     pack_u64(&p, 0);
-    pack_u64(&p, UINT64_MAX); /* an offset that leaves a gap ends an upload */
+    pack_u64(&p, UINT64_MAX); /* An offset that leaves a gap aborts the upload. */
     chunk = request_new_chunk(queue, slice_of(head, sizeof head));
     if (chunk == NULL) return NULL;
     request_in_group(chunk, group_of_partition(queue->replica, request->first_partition));
@@ -36,7 +38,8 @@ static struct request *upload_abort(struct submit_queue *queue, const struct req
     return chunk;
 }
 
-/* reserve_all - victims come first in the payload; requests that find no room leave the list. */
+/* reserve_all() reserves memory for each request and adds the request to the entry. The eviction
+ * records come first in the payload. A request that does not fit is refused. */
 static void reserve_all(struct submit_queue *queue, struct group *group, struct entry *entry,
                         struct request *requests, uint64_t now_ms)
 {
@@ -61,7 +64,9 @@ static void reserve_all(struct submit_queue *queue, struct group *group, struct 
 
 /* ---- proposing ------------------------------------------------------------------------------- */
 
-/* may_build - a command with one key has nothing to build from (allowance.h). */
+/* may_build() returns true if a write among the requests needs a memory quota (allowance.h). A
+ * command with a single key does not, because it has no source keys from which to build a large
+ * value. */
 static bool may_build(const struct request *requests)
 {
     while (requests != NULL && (!requests->logged || requests->hashed)) requests = requests->next;
@@ -134,7 +139,8 @@ void group_propose_keys(struct group *group, struct entry *entry)
     if (!group_keep_keys(group, entry) || group->buffer.failed ||
         group->replica->sequencer->append(group, entry) != 0)
         group_put_back(group, entry);
-    else group_stamp(group, stamp_ms); /* only a stamp that is in the log binds this node's clock */
+    /* The group's clock advances only for a timestamp that is in the log. */
+    else group_stamp(group, stamp_ms);
 }
 
 /* ---- applying -------------------------------------------------------------------------------- */

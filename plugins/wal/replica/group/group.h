@@ -1,35 +1,43 @@
-/* group.h - a group's entries, from their proposal until they are applied. */
+/* This header declares how a group's entries are proposed, queued and applied. */
 #ifndef PLUGINS_WAL_REPLICA_GROUP_GROUP_H
 #define PLUGINS_WAL_REPLICA_GROUP_GROUP_H
 
 #include "plugins/wal/replica/state/apply.h"
 
-/* A command over several groups: one entry in each; it runs when it is next in all of them. */
+/* A multi_group is a command that spans several groups. It has one entry in each group, and it runs
+ * when these entries are at the head of all their queues. */
 struct multi_group {
     struct request *request;
     struct group_set groups;
     uint32_t n_groups;
-    uint32_t n_arrived, n_left; /* atomic: groups that wait for it; groups that hold it */
-    uint32_t done;              /* atomic */
+    /* Number of groups that have reached the command, and number of groups that still reference it
+     * (atomic). */
+    uint32_t n_arrived, n_left;
+    uint32_t done; /* Non-zero once the command has run (atomic). */
     uint64_t stamp_ms, allowance_bytes;
     struct logged_reservation reservation;
 };
 
-/* Requests that one log entry carries; or, index 0, reads that come after the entry before. */
+/* An entry holds the requests of one log entry. An entry with index 0 is not logged. It holds reads
+ * that must run after the preceding entry. */
 struct entry {
     struct entry *next;
-    uint64_t index, position; /* of the log, after it */
-    uint64_t before;          /* a position of the log not after its begin */
-    uint64_t term;            /* in a cluster: another leader's entry may take its index */
+    /* Index in the group's log, and the WAL position after the entry. */
+    uint64_t index, position;
+    uint64_t before; /* A WAL position at or before the start of the entry. */
+    /* Raft term. In a cluster, another leader's entry may replace this entry at its index. */
+    uint64_t term;
     uint64_t stamp_ms, allowance_bytes;
     struct request *requests;
     struct multi_group *multi_group;
-    uint32_t n_swaps; /* its part of swaps_under_way */
+    /* Number of SWAPDB requests that this entry contributes to replica.swaps_in_flight. */
+    uint32_t n_swaps;
     struct epochs epochs;
-    bool arrived; /* at its multi_group: counted already */
+    bool arrived; /* True if the entry is already counted in multi_group->n_arrived. */
     struct logged_reservation reservation;
-    uint32_t n_keys;           /* keys that leave: victims, expired */
-    struct record_buffer keys; /* those, as a payload of their own, for applying */
+    uint32_t n_keys; /* Number of keys that the entry evicts or expires. */
+    /* The records of these keys, as a separate payload for applying. */
+    struct record_buffer keys;
 };
 
 /* ---- entry.c --------------------------------------------------------------------------------- */
@@ -37,27 +45,32 @@ struct entry {
 struct entry *entry_new(void);
 void entry_free(struct entry *entry);
 
-/* All with the group's lock held. */
+/* The caller of the following functions holds the group's lock. group_push() appends an entry to
+ * the group's queue. */
 void group_push(struct group *group, struct entry *entry);
-/* group_keep_keys - what the buffer holds so far are keys that leave: the entry needs them again
- * when it is applied.  group_restore_keys - it will not be: victims are given back. */
+/* group_keep_keys() copies the eviction and expiry records from the group's buffer into the entry,
+ * which needs them when it is applied. It returns false if memory is exhausted.
+ * group_restore_keys() returns the victims to the eviction policy when the entry will not be
+ * applied. */
 bool group_keep_keys(struct group *group, struct entry *entry);
 void group_restore_keys(struct group *group, const struct entry *entry);
-/* group_release - the entry is in flight no more: what was set aside for it is free again. */
+/* group_release() releases the reservations of an entry that is no longer in flight. */
 void group_release(struct group *group, struct entry *entry);
-/* group_put_back - an entry that will not be applied as it is: victims are given back, it is freed,
- * its requests are the caller's. */
+/* group_put_back() cancels an entry that will not be applied in this form. It restores the victims,
+ * frees the entry and returns its requests, which the caller then owns. */
 struct request *group_put_back(struct group *group, struct entry *entry);
-/* group_apply - an entry with its requests, done to the store; they go to their submit queues. */
+/* group_apply() applies an entry's requests to the store and delivers them to their submit
+ * queues. */
 void group_apply(struct submit_queue *queue, struct group *group, struct entry *entry);
-/* group_applied - that, or an entry from its bytes, has been done up to this index. */
+/* group_applied() records that the log has been applied up to index. */
 static inline void group_applied(struct group *group, uint64_t index)
 {
     METRIC_SET(group->applied, index);
     METRIC_ADD(group->n_entries, 1);
     __atomic_fetch_add(&group->replica->entries_since_snapshot, 1, __ATOMIC_RELAXED);
 }
-/* group_name_key - append a key that leaves to the group's buffer; arg is one of these. */
+/* A key_removal is the argument of the callback group_record_removal(), which appends the record of
+ * an evicted or expired key to the group's buffer. */
 struct leaving {
     struct group *group;
     struct entry *entry;
@@ -67,18 +80,23 @@ void group_name_key(void *arg, const struct loom_key *key);
 
 /* ---- group.c: with the group's lock held ----------------------------------------------------- */
 
-/* group_propose - one entry of these requests.  Returns those that could not be proposed
- * now, or here; in a cluster. */
+/* group_propose() builds one entry from the requests and appends it to the log. In a cluster, it
+ * returns the requests if this node cannot propose them at the moment. Otherwise it returns
+ * NULL. */
 struct request *group_propose(struct submit_queue *queue, struct group *group,
                               struct request *requests, uint64_t now_ms);
-/* group_refuse - the request is done: it is answered why not.  LOOM_E_NOSPACE, LOOM_E_NOMEM. */
+/* group_refuse() completes a request with the error reply for rc, which is LOOM_E_NOSPACE or
+ * LOOM_E_NOMEM. */
 void group_refuse(struct submit_queue *queue, struct request *request, int rc);
-/* group_propose_keys - an entry of nothing but the keys that leave, which the buffer holds. */
+/* group_propose_keys() proposes an entry that contains only the eviction and expiry records in the
+ * group's buffer. */
 void group_propose_keys(struct group *group, struct entry *entry);
-/* group_advance_and_unlock - what is durable is committed and applied. */
+/* group_advance_and_unlock() commits and applies the durable entries, and then releases the group's
+ * lock. */
 void group_advance_and_unlock(struct submit_queue *queue, struct group *group);
 
-/* group_advance - the same over these groups and those that wait for them; takes their locks. */
+/* group_advance() commits and applies the durable entries of the groups in set, and of any groups
+ * that wait for them. It takes the groups' locks itself. */
 void group_advance(struct submit_queue *queue, struct group_set set);
 
 #endif

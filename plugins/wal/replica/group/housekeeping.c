@@ -1,15 +1,16 @@
-/* housekeeping.c - see housekeeping.h. */
+/* This file proposes the removal of expired keys and of eviction victims. */
 #include "plugins/wal/replica/group/housekeeping.h"
 
 #include "core/base/clock.h"
 #include "plugins/wal/replica/group/group.h"
 
-#define KEYS_PER_US 2u /* that are removed, about */
-/* Clients' writes wait behind what is in flight. */
+#define KEYS_PER_US 2u /* Approximate number of keys that can be removed per microsecond. */
+/* The number of removals in flight is limited, because clients' writes queue after them. */
 #define KEYS_IN_FLIGHT_MAX 65536u
 #define ENTRY_BYTES_MAX (4u << 20)
 
-/* housekeeping_expire - name what has expired in one partition.  true: there is more. */
+/* housekeeping_expire() adds the expired keys of one partition to the entry. It returns true if
+ * more expired keys remain. */
 static bool housekeeping_expire(struct leaving *leaving, uint32_t partition, uint32_t budget_us)
 {
     struct group *group = leaving->group;
@@ -19,7 +20,7 @@ static bool housekeeping_expire(struct leaving *leaving, uint32_t partition, uin
     uint32_t n = 0;
     bool behind;
 
-    /* A new round would name the keys again that are on their way out. */
+    /* Until the previous removals are applied, a new pass would find the same keys again. */
     if (group->head != NULL && group->applied < *rests_for) return false;
     do {
         if (group->buffer.bytes >= ENTRY_BYTES_MAX) return true;
@@ -31,7 +32,8 @@ static bool housekeeping_expire(struct leaving *leaving, uint32_t partition, uin
     return behind;
 }
 
-/* housekeeping_evict - name victims for the node's overshoot.  true: more may be needed. */
+/* housekeeping_evict() adds eviction victims to the entry while the node is over its memory limit.
+ * It returns true if more victims may be needed. */
 static bool housekeeping_evict(struct leaving *leaving, uint32_t budget_us)
 {
     struct group *group = leaving->group;
@@ -45,7 +47,8 @@ static bool housekeeping_evict(struct leaving *leaving, uint32_t budget_us)
     return true;
 }
 
-/* housekeeping_fill - name the keys of one entry.  true: there are more. */
+/* housekeeping_fill() collects the keys that one entry removes. It returns true if more keys
+ * remain. */
 static bool housekeeping_fill(struct group *group, struct entry *entry, uint32_t budget_us)
 {
     struct leaving expired = {group, entry, RECORD_EXPIRE}, victims = {group, entry, RECORD_EVICT};

@@ -1,12 +1,13 @@
-/* housekeeping.h - keys that leave a group though no command asks for it: those that have expired,
- * and victims for what the node holds beyond its limit.  The group's leader proposes them. */
+/* Housekeeping removes keys that no command deletes: expired keys, and keys that must be evicted
+ * because the node is over its memory limit. The group's leader proposes these removals. */
 #ifndef PLUGINS_WAL_REPLICA_GROUP_HOUSEKEEPING_H
 #define PLUGINS_WAL_REPLICA_GROUP_HOUSEKEEPING_H
 
 #include "plugins/wal/replica/state/node.h"
 
-/* housekeeping_step - one entry, of about as many keys as are found and removed in budget_us; 0:
- * no expiry.  Takes the group's lock.  true: more is to be done, and should not wait for a tick. */
+/* housekeeping_step() proposes one entry with about as many keys as can be found and removed in
+ * budget_us. A budget of 0 disables expiry. The function takes the group's lock. It returns true if
+ * more work remains that should not wait for the next tick. */
 bool housekeeping_step(struct submit_queue *queue, struct group *group, uint64_t now_ms,
                        uint32_t budget_us);
 

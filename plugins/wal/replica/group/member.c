@@ -1,12 +1,11 @@
-/* member.c - one group on one node of a cluster: what the engine says is done, what is durable is
- * told to it, what is committed is applied.
+/* This file connects the Raft engine of one group to the node. It passes events to the engine,
+ * carries out the resulting updates and applies committed entries.
  *
- *   submit, receive, tick, persisted -> adapter -> member_handle_ready(): log, queue, messages
- *                                               -> member_advance(): durable, apply, reads
+ *   submit, receive, tick, persisted -> engine -> member_handle_ready(): WAL, queue, messages
+ *                                              -> member_advance(): durable, apply, reads
  *
- * The cache (cache.h) holds the group's log.  The queue holds only entries that clients of this
- * node wait for, with their requests; everything else is applied from its payload.
- */
+ * The cache (cache.h) holds the group's Raft log. The group's queue holds only the entries for
+ * which local requests wait. All other entries are applied from their payloads. */
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -17,8 +16,9 @@
 #include "plugins/wal/replica/check/check.h"
 #include "plugins/wal/replica/group/member.h"
 
-#define CACHE_BYTES (8u << 20) /* of payloads, per group; an only one has more */
-#define VOTERS_MIN 1u          /* operators may shrink a cluster; see loomctl cluster */
+/* Payload bytes cached for each group. A node with a single group caches four times as much. */
+#define CACHE_BYTES (8u << 20)
+#define VOTERS_MIN 1u /* Operators may shrink a group to one voter with loomctl cluster. */
 
 /* ---- opening --------------------------------------------------------------------------------- */
 
@@ -66,7 +66,8 @@ int member_open(struct group *group, const struct member_boot *boot, struct erro
     int rc;
 
     if (m == NULL) return LOOM_E_NOMEM;
-    if (!group->member) __atomic_store_n(&group->member, m, __ATOMIC_RELEASE); /* read unlocked */
+    /* Other threads read this pointer without the lock. */
+    if (!group->member) __atomic_store_n(&group->member, m, __ATOMIC_RELEASE);
     cache_reset(&m->cache, boot->boot.snapshot_index);
     for (uint64_t i = 0; i < boot->boot.n_entries; i++) {
         const struct adapter_entry *e = &boot->boot.entries[i];
@@ -80,7 +81,8 @@ int member_open(struct group *group, const struct member_boot *boot, struct erro
     group->applied_term = boot->applied_term;
     m->election.vote = boot->boot.vote;
     m->lease.started_ms = clock_boot_ms();
-    /* Without it: a snapshot of what is applied gets the configuration of an earlier index. */
+    /* Applied entries count as committed. Otherwise a snapshot of the applied data would get the
+     * configuration of an earlier index. */
     known.commit = boot->applied;
     rc = open_adapter(group, &known, &update, error);
     if (rc != 0) return rc;
@@ -88,7 +90,8 @@ int member_open(struct group *group, const struct member_boot *boot, struct erro
     m->hinted = group->commit;
     member_read_config(group);
     member_handle_ready(group, &update);
-    __atomic_store_n(&group->waiting, 1, __ATOMIC_RELEASE); /* a sole voter's timer never rings */
+    /* A sole voter has no timer, so this flag triggers the first member_advance(). */
+    __atomic_store_n(&group->waiting, 1, __ATOMIC_RELEASE);
     return 0;
 }
 
@@ -137,10 +140,11 @@ void member_close(struct group *group)
     group->member = NULL;
 }
 
-/* ---- what comes ------------------------------------------------------------------------------ */
+/* ---- messages and timers --------------------------------------------------------------------- */
 
-/* renew_lease - how long a majority of voters has promised to elect no other leader: their timers
- * were started after we read our clock, for at least an election timeout. */
+/* renew_lease() computes the time until which a majority of the voters will not elect another
+ * leader. Each voter restarted its election timer after the send time that it echoed, and that
+ * timer runs for at least one election timeout. */
 static void renew_lease(struct group *group)
 {
     struct cluster *c = cluster_of(group);
@@ -171,8 +175,9 @@ static void note_echo(struct echo *echo, uint64_t term, uint64_t ms)
     if (term != echo->term || ms > echo->ms) *echo = (struct echo){term, ms};
 }
 
-/* Without it: this node restarts within a leader's lease, forgets that it has promised to elect
- * no other, and does. */
+/* owes_a_lease() returns true if a vote request must be ignored because this node has only just
+ * started. A lease that it granted before the restart may still be valid, and voting for another
+ * leader would violate that lease. */
 static bool owes_a_lease(const struct group *group, const struct message_in *in, uint64_t now_ms)
 {
     const struct cluster_settings *s = &cluster_of(group)->settings;
@@ -181,8 +186,9 @@ static bool owes_a_lease(const struct group *group, const struct message_in *in,
            now_ms < group->member->lease.started_ms + s->election_ms + s->election_ms / 20;
 }
 
-/* said_ms - when the leader sent this, by our clock.  How far apart the two are, but for 1 ms in a
- * second, shows the fastest message.  Without it: what is heard late counts as news. */
+/* local_send_time_ms() returns the time at which the leader sent a message, by the local clock. The
+ * offset between the two clocks is estimated from the fastest message, allowing for a drift of 1 ms
+ * per second. Using the arrival time instead would make a delayed message look recent. */
 static uint64_t said_ms(struct apart *apart, const struct message_in *in, uint64_t now_ms)
 {
     uint64_t ms = now_ms - in->sent_ms, most_ms = apart->ms + (now_ms - apart->since_ms) / 1000;
@@ -193,8 +199,9 @@ static uint64_t said_ms(struct apart *apart, const struct message_in *in, uint64
     return now_ms;
 }
 
-/* Without it: what a peer has garbled is in our log once it is committed, it cannot be applied, and
- * this node ends, now and whenever it starts again. */
+/* member_check() validates the entries of an AppendEntries message before they enter the log. A
+ * malformed entry that was committed could never be applied, and it would stop this node now and at
+ * every restart. */
 static int member_check(struct group *group, const struct peer *peer,
                         const struct adapter_message *message, struct error *error)
 {
@@ -255,7 +262,8 @@ int member_receive(struct submit_queue *queue, struct group *group, struct peer 
 
     if (rc != 0) return rc;
     in->message.peer = peer->id;
-    if (in->message.kind == ADAPTER_INSTALL) return 0; /* announced with its file: install.c */
+    /* install.c handles InstallSnapshot together with the snapshot file. */
+    if (in->message.kind == ADAPTER_INSTALL) return 0;
     stall_lock(&group->lock);
     if (group->adapter != NULL) {
         rc = member_step(group, peer, in, now_ms, error);
@@ -265,7 +273,8 @@ int member_receive(struct submit_queue *queue, struct group *group, struct peer 
     return rc;
 }
 
-/* is_excused - does a script explain the silence of the leader, or of a leader's members? */
+/* is_silence_expected() returns true if a busy script explains why the leader, or a leader's
+ * followers, are silent. The script may run on this node or on a peer. */
 static bool is_excused(const struct group *group, uint64_t now_ms)
 {
     const struct cluster *c = cluster_of(group);
@@ -321,7 +330,8 @@ int member_transfer(struct submit_queue *queue, struct group *group, uint64_t id
     stall_lock(&group->lock);
     rc = adapter_transfer(group->adapter, id, now_ms, &update, error);
     if (rc == 0) {
-        /* A delayed TimeoutNow may end our lead at any time from here on. */
+        /* From now on a delayed TimeoutNow can end our leadership at any time, so the lease is
+         * void. */
         group->member->lease.forfeited_term = adapter_term(group->adapter);
         METRIC_SET(group->member->lease.until_ms, 0);
         member_handle_ready(group, &update);
@@ -339,16 +349,19 @@ int member_forget(struct submit_queue *queue, struct group *group, struct error 
     int rc;
 
     stall_lock(&group->lock);
-    /* As the log has them (history.c): a member that forgot its vote could give another. */
+    /* The term and vote are kept, as they are in the WAL (history.c). A member that forgot its vote
+     * could vote twice in one term. */
     nothing.boot.current_term = adapter_term(group->adapter);
     nothing.boot.vote = group->member->election.vote;
-    if (member_installing(group->member)) { /* the engine is in the middle of it; soon it is over */
+    /* The engine is installing a snapshot, which will finish soon. */
+    if (member_installing(group->member)) {
         pthread_mutex_unlock(&group->lock);
         return error_set(error, LOOM_E_BUSY, "group %u is being installed here", group->index);
     }
-    reset.term = group->last_index; /* see history.c */
+    /* In a LOG_RESET frame, the term field holds the last index (see history.c). */
+    reset.term = group->last_index;
     member_recall(group);
-    /* Without it: a READONLY client is told that there is nothing. */
+    /* This stops stale reads. Otherwise a READONLY client would find the group empty. */
     METRIC_SET(group->member->voters.belongs, false);
     METRIC_SET(group->member->staleness.fresh_ms, 0);
     cache_reset(&group->member->cache, 0);

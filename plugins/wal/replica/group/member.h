@@ -1,5 +1,7 @@
-/* member.h - one group on one node of a cluster.  Each part of struct member names the file that
- * maintains it.  Thread: under the group's lock, unless said. */
+/* A struct member is the state of one Raft group on one node of a cluster. The comment on each part
+ * names the file that maintains it.
+ *
+ * Thread: The caller holds the group's lock unless stated otherwise. */
 #ifndef PLUGINS_WAL_REPLICA_GROUP_MEMBER_H
 #define PLUGINS_WAL_REPLICA_GROUP_MEMBER_H
 
@@ -9,54 +11,70 @@
 #include "plugins/wal/replica/group/reads.h"
 #include "plugins/wal/replica/group/streams.h"
 
-struct voters { /* member_ready.c: the configuration in force, committed or not */
+struct voters { /* The voters of the latest configuration, committed or not (member_ready.c). */
     uint64_t others[ADAPTER_MEMBERS_MAX];
     uint32_t n_others;
-    bool belongs; /* atomic reads: this node is a member, */
-    bool self;    /* a voter, */
-    bool sole;    /* atomic reads: the only one */
+    bool belongs; /* True if this node is a member. Other threads read it atomically. */
+    bool self;    /* True if this node is a voter. */
+    bool sole;    /* True if this node is the only voter. Other threads read it atomically. */
 };
 
-struct election {            /* member_ready.c */
-    uint64_t term;           /* atomic: the engine's, for read rounds */
-    uint64_t vote;           /* in that term, as the log has it */
-    uint64_t deadline_ms;    /* atomic: adapter_tick() then */
-    struct leader_hint told; /* to leader_heard(), last */
-    bool pre_voting;         /* for an election that has been counted */
+struct election {            /* Election state (member_ready.c). */
+    uint64_t term;           /* Atomic copy of the engine's current term, for ReadIndex rounds. */
+    uint64_t vote;           /* This node's vote in that term, as written to the WAL. */
+    uint64_t deadline_ms;    /* Time of the next raft_tick() (atomic). */
+    struct leader_hint told; /* The leader that was last reported to leader_heard(). */
+    bool pre_voting; /* True during the pre-vote of an election that has already been counted. */
 };
 
-struct outbox {             /* member_post.c */
-    uint64_t meta_position; /* of the newest LOG_META; messages are held until it is durable */
+struct outbox { /* Outgoing Raft messages (member_post.c). */
+    /* WAL position after the newest LOG_META frame. Messages are held until it is durable. */
+    uint64_t meta_position;
     struct held_message *held, **held_last;
     size_t n_held, held_bytes;
-    struct sent { /* by peer: the entries it was sent last, over its connection number `epoch` */
+    /* For each peer, the range of entries last sent over its connection number `epoch`. */
+    struct sent {
         uint64_t epoch, term, first, last, ms;
-        uint32_t pause_ms; /* before they are sent again */
+        uint32_t pause_ms; /* Time to wait before these entries are sent again. */
     } sent[CLUSTER_NODES_MAX];
 };
 
-struct lease {    /* member.c */
-    struct echo { /* a leader's own time, as a follower gives it back */
+struct lease { /* The leader lease (member.c). */
+    /* A send time from the leader's clock, which a follower echoes in its responses. */
+    struct echo {
         uint64_t term, ms;
-    } echo, echoes[CLUSTER_NODES_MAX]; /* this node's; at the leader, each peer's */
-    uint64_t until_ms;                 /* atomic */
-    uint64_t forfeited_term;           /* the leader has been told to hand over in this term */
-    uint64_t started_ms;               /* promises of before are forgotten */
+        /* echo is the value that this node returns. On a leader, echoes has the value from each
+         * peer. */
+    } echo, echoes[CLUSTER_NODES_MAX];
+    uint64_t until_ms; /* Time at which the lease expires (atomic). */
+    /* Term in which this node started a leadership transfer. It takes no more leases in that
+     * term. */
+    uint64_t forfeited_term;
+    /* Start time of this member. It has no record of leases that it granted earlier. */
+    uint64_t started_ms;
 };
 
-struct staleness {             /* member.c: how far a follower is behind */
-    uint64_t commit, heard_ms; /* as the leader said last, and when it said so, by our clock */
-    uint64_t fresh_ms;     /* atomic: when the store last had all that the leader had committed */
-    struct apart {         /* how far our clock is ahead of that of a term's leader, at most */
-        uint64_t term, ms; /* it may be behind: then ms wraps */
+struct staleness { /* How far a follower lags its leader (member.c). */
+    /* The leader's last reported commit index, and its send time by the local clock. */
+    uint64_t commit, heard_ms;
+    /* Last time at which the store held every entry that the leader had committed (atomic). */
+    uint64_t fresh_ms;
+    /* Upper bound of the offset by which the local clock is ahead of the clock of a term's
+     * leader. */
+    struct apart {
+        uint64_t term, ms; /* If the local clock is behind, ms wraps around. */
         uint64_t since_ms;
     } apart;
 };
 
-enum member_data {               /* install_load.c: what the store holds of the group */
-                   DATA_LIVE,    /* what the log says */
-                   DATA_LOADING, /* half of another node's snapshot: no checkpoint meanwhile */
-                   DATA_UNSAVED  /* all of it, but no snapshot of this node has it yet */
+enum member_data {            /* The state of the group's data in the store (install_load.c). */
+                   DATA_LIVE, /* The data matches the Raft log. */
+                   /* Another node's snapshot is partly loaded. No checkpoint may be taken
+                    * meanwhile. */
+                   DATA_LOADING,
+                   /* Another node's snapshot is fully loaded, but no local snapshot contains it
+                    * yet. */
+                   DATA_UNSAVED
 };
 
 struct member {
@@ -69,17 +87,18 @@ struct member {
     struct reads reads;
     struct follower follower;
     struct streams streams;
-    enum member_data data; /* atomic reads */
-    bool metadata;         /* this is the metadata group: no partitions, see metadata.h */
-    /* member_advance.c */
-    struct applier *applier; /* for entries without requests */
-    uint64_t leads;          /* atomic: member_leads() */
-    uint64_t ready_applied;  /* reads may be served once this index is applied */
-    uint64_t hinted;         /* commit index that the log says */
+    enum member_data data; /* Other threads read this atomically. */
+    bool metadata;         /* True for the metadata group, which has no partitions (metadata.h). */
+    /* member_advance.c maintains the following members. */
+    struct applier *applier; /* Applies entries for which no local request waits. */
+    uint64_t leads;          /* Atomic. Read it with member_leads(). */
+    uint64_t ready_applied;  /* A new leader may serve reads once this index is applied. */
+    uint64_t hinted;         /* Commit index last written to the WAL in a LOG_COMMIT frame. */
 };
 
 static inline struct cluster *cluster_of(const struct group *g) { return g->replica->cluster; }
-/* member_leads - it leads, is ready, and takes proposals.  [any-thread], as the next. */
+/* member_leads() returns true if this node is the group's leader, is ready, and accepts proposals.
+ * Any thread may call this function and member_installing(). */
 static inline bool member_leads(const struct group *g) { return METRIC_READ(g->member->leads); }
 static inline bool member_installing(const struct member *m)
 {
@@ -90,52 +109,63 @@ static inline uint32_t member_majority(const struct member *m)
     return (m->voters.n_others + m->voters.self) / 2 + 1;
 }
 
-/* member_open - an adapter and a cache, from what recovery found. */
+/* A member_boot is the recovered state from which member_open() creates the Raft engine and the
+ * entry cache. */
 struct member_boot {
     struct adapter_boot boot;
-    uint64_t applied, applied_term;      /* entries up to here are in the store */
-    const uint64_t *positions, *bundles; /* of boot.entries: where their frames and bundles begin */
+    /* Index and term of the last entry that is applied to the store. */
+    uint64_t applied, applied_term;
+    /* For each of boot.entries, the WAL positions of its frame and of its atomic batch. */
+    const uint64_t *positions, *bundles;
 };
 int member_open(struct group *group, const struct member_boot *boot, struct error *error);
 void member_close(struct group *group);
-/* member_bootstrap - the group's first start on a first member: this configuration is its log.
- */
+/* member_bootstrap() starts a new group on one of its initial members. It writes config as the
+ * first entry of the Raft log and waits until that is durable. */
 int member_bootstrap(struct group *group, const struct adapter_config *config, struct error *error);
-/* member_advance - what is durable is told to the engine, what is committed is applied. */
+/* member_advance() reports durable entries to the engine and applies committed entries. If queue is
+ * NULL, nothing is applied. */
 void member_advance(struct submit_queue *queue, struct group *group);
-/* member_receive - a message of a peer.  Takes the lock. */
+/* member_receive() processes a Raft message from a peer. It takes the group's lock. */
 int member_receive(struct submit_queue *queue, struct group *group, struct peer *peer,
                    struct slice payload, uint64_t now_ms, struct error *error);
-/* member_tick - time has passed.  Takes the lock. */
+/* member_tick() runs the group's timers. It takes the group's lock. */
 void member_tick(struct submit_queue *queue, struct group *group, uint64_t now_ms);
-/* member_change, member_transfer - adapter_change(), adapter_transfer(), and what follows.  Take
- * the lock. */
+/* member_change() and member_transfer() call raft_change() and raft_transfer() and process the
+ * resulting update. They take the group's lock. */
 int member_change(struct submit_queue *queue, struct group *group, enum adapter_change change,
                   const struct adapter_member *member, uint64_t now_ms, struct error *error);
 int member_transfer(struct submit_queue *queue, struct group *group, uint64_t id, uint64_t now_ms,
                     struct error *error);
-/* member_recall - what was proposed here and the reads that wait go back into their streams, to be
- * repeated.  Entries that are committed all the same are applied from their bytes. */
+/* member_recall() returns the requests proposed here, and the waiting reads, to their forwarding
+ * sessions so that they are sent again. If their entries are committed anyway, they are applied
+ * from their payloads. */
 void member_recall(struct group *group);
-/* member_step_down - member_recall(), of a node that leads no more.  false: not yet, for it alone
- * can finish some of them; the next leader's log will soon say whether they are committed. */
+/* member_step_down() calls member_recall() on a node that is no longer the leader. It returns
+ * false, and recalls nothing yet, if only this node can complete some of the requests. The next
+ * leader's log will soon show whether they are committed. */
 bool member_step_down(struct group *group);
-/* member_forget - this node is no member of the group any more: its data and its log are dropped.
- */
+/* member_forget() drops the group's data and Raft log after this node has ceased to be a member. It
+ * takes the group's lock. */
 int member_forget(struct submit_queue *queue, struct group *group, struct error *error);
 
 /* ---- member_ready.c, member_post.c ----------------------------------------------------------- */
 
-/* member_handle_ready - do what an update says: log, send, take note (etcd's "Ready"). */
+/* member_handle_ready() carries out an update from the engine (etcd calls this a "Ready"). It
+ * writes to the WAL, sends messages and records state changes. */
 void member_handle_ready(struct group *group, const struct adapter_update *update);
+/* member_read_config() refreshes member.voters from the engine's latest configuration. */
 void member_read_config(struct group *group);
-/* member_submit - propose a command.  0: it is in the log and (entry may be NULL) in the queue;
- * LOOM_E_BUSY, LOOM_E_STATE: not now. */
+/* member_submit() proposes a command. On success the command is in the log and entry, unless it is
+ * NULL, is in the group's queue. LOOM_E_BUSY and LOOM_E_STATE mean that this node cannot propose at
+ * the moment. */
 int member_submit(struct group *group, struct slice payload, struct entry *entry);
-/* member_submit_barrier - propose an entry that changes no data.  Its index; 0: not now. */
+/* member_submit_barrier() proposes an entry that changes no data. It returns the entry's index, or
+ * 0 if this node cannot propose at the moment. */
 uint64_t member_submit_barrier(struct group *group, struct slice payload);
-/* member_send - one message of an update.  member_release - those that waited for
- * term and vote to be durable, if they are.  member_unhold - forget those. */
+/* member_send() sends one message of an update, or holds it until the term and vote are durable.
+ * member_send_held() sends the held messages if the term and vote have become durable.
+ * member_drop_held() discards the held messages. */
 void member_send(struct group *group, const struct adapter_message *message);
 void member_release(struct group *group);
 void member_unhold(struct member *member);

@@ -1,12 +1,13 @@
-/* member_advance.c - one group on one node goes on: what is durable is told to the engine, what is
- * committed is applied, what others look at is put out. */
+/* This file advances one group on this node. It reports durable entries to the Raft engine, applies
+ * committed entries and publishes the state that other threads read. */
 #include <inttypes.h>
 
 #include "plugins/wal/replica/check/check.h"
 #include "plugins/wal/replica/group/member.h"
 
-#define APPLY_AT_ONCE 512u /* entries, before others get the lock */
-#define HINT_EVERY 1024u   /* entries, between two LOG_COMMIT */
+/* Maximum number of entries applied before the group's lock is released. */
+#define APPLY_AT_ONCE 512u
+#define HINT_EVERY 1024u /* Number of entries between two LOG_COMMIT frames. */
 
 /* ---- durable --------------------------------------------------------------------------------- */
 
@@ -47,7 +48,8 @@ static int apply_payload(struct group *group, uint64_t index, struct error *erro
     return 0;
 }
 
-/* take_entry - the queue's entry, if clients of this node wait for this very one. */
+/* take_entry() removes and returns the head of the group's queue if it is the entry at index, which
+ * means that local requests wait for it. Otherwise it returns NULL. */
 static struct entry *take_entry(struct group *group, uint64_t index, uint64_t term)
 {
     struct entry *e = group->head;
@@ -87,7 +89,8 @@ static int apply_one(struct submit_queue *queue, struct group *group, uint64_t i
     return rc;
 }
 
-/* is_paused - entries wait for a snapshot that is to take the place of the data. */
+/* is_paused() returns true if no entries may be applied, because a snapshot is going to replace the
+ * data. */
 static bool is_paused(const struct group *group)
 {
     return member_installing(group->member) || check_awaits_snapshot(group);
@@ -107,7 +110,7 @@ static void apply_committed(struct submit_queue *queue, struct group *group)
     }
 }
 
-/* ---- what others look at --------------------------------------------------------------------- */
+/* ---- state that other threads read ----------------------------------------------------------- */
 
 static void write_hint(struct group *group)
 {
@@ -149,7 +152,8 @@ void member_advance(struct submit_queue *queue, struct group *group)
 
     tell_durable(group);
     member_release(group);
-    if (check_is_quarantined(group)) member_recall(group); /* its replies may be wrong */
+    /* A quarantined member's replies may be wrong, so its requests go to another member. */
+    if (check_is_quarantined(group)) member_recall(group);
     if (queue != NULL) {
         follower_commit(group);
         apply_committed(queue, group);

@@ -1,5 +1,5 @@
-/* member_post.c - what a group's engine wants its other members to be told: entries out of the
- * cache, and nothing before the term and the vote it speaks of are on disk. */
+/* This file sends the Raft messages of a group. It takes the entries from the cache, and it holds
+ * all messages back until the current term and vote are on disk. */
 #include <inttypes.h>
 
 #include "core/base/clock.h"
@@ -7,11 +7,12 @@
 #include "core/base/mem.h"
 #include "plugins/wal/replica/snapshot/install.h"
 
-/* Of one group, while term and vote cannot be made durable: the disk is full, say. */
+/* These are the limits, for each group, on held messages. They matter when the term and vote cannot
+ * be made durable, for example on a full disk. */
 #define HELD_MAX 1024u
 #define HELD_BYTES_MAX (4u << 20)
 
-/* One that must not be sent before the term and the vote it speaks of are on disk. */
+/* A held_message waits until the term and vote on which it depends are on disk. */
 struct held_message {
     struct held_message *next;
     uint64_t peer;
@@ -47,7 +48,7 @@ static bool outbox_hold(struct member *m, uint64_t peer, const struct slice *par
     for (size_t i = 0; i < n; i++) bytes += parts[i].bytes;
     struct held_message *h = mem_alloc(MEM_BUFFER, sizeof *h + bytes);
 
-    if (h == NULL) return false; /* it counts as lost on its way */
+    if (h == NULL) return false; /* The message is treated as lost in transit. */
     *h = (struct held_message){.peer = peer, .bytes = bytes};
     struct pack p = pack_into(h->at, bytes);
 
@@ -62,7 +63,7 @@ static bool outbox_hold(struct member *m, uint64_t peer, const struct slice *par
     return true;
 }
 
-/* outbox_post - false: it is lost on its way. */
+/* outbox_post() sends or holds a message. It returns false if the message is lost. */
 static bool outbox_post(struct group *group, uint64_t id, const struct slice *parts, size_t n)
 {
     struct member *m = group->member;
@@ -91,7 +92,8 @@ void member_release(struct group *group)
 #define AGAIN_MIN_MS 1000u
 #define AGAIN_MAX_MS 4000u
 
-/* post_piece - n entries after index (of term), all in the cache.  false: they are lost. */
+/* post_chunk() sends one AppendEntries message with the n cached entries that follow the entry
+ * (index, term). It returns false if the message is lost. */
 static bool post_piece(struct group *group, const struct adapter_message *message, uint64_t index,
                        uint64_t term, uint32_t n)
 {
@@ -120,8 +122,8 @@ static bool post_piece(struct group *group, const struct adapter_message *messag
     return outbox_post(group, message->peer, parts, n_parts);
 }
 
-/* piece_of - how many entries from index on go together: of those that lie on disk only one, they
- * share a buffer. */
+/* chunk_length() returns how many of the n entries from index on fit into one message. An entry
+ * that is only on disk is sent alone, because such entries share one read buffer. */
 static uint32_t piece_of(const struct cache *cache, uint64_t index, uint32_t n)
 {
     uint64_t bytes = 0;
@@ -138,12 +140,13 @@ static uint32_t piece_of(const struct cache *cache, uint64_t index, uint32_t n)
     return i;
 }
 
-/* count_already_sent - how many of the message's entries the peer has been sent already.
+/* count_already_sent() returns how many of the message's entries have already been sent to the
+ * peer.
  *
- * Without it: a member whose disk is slow, or full, buries its leader.  The engine sends all that
- * is not acknowledged anew with every heartbeat, as if it had been lost; but a connection loses
- * nothing while it lasts.  What a member has thrown away, for want of memory say, comes again after
- * a pause. */
+ * The engine may send unacknowledged entries again with every heartbeat, as if they had been lost.
+ * A connection loses nothing while it stays open, so these duplicates are suppressed. Otherwise a
+ * member with a slow or full disk would overload its leader. Entries that the member has dropped,
+ * for example for lack of memory, are sent again after a pause. */
 static uint32_t count_already_sent(struct sent *sent, const struct peer *peer,
                                    const struct adapter_message *message, uint64_t now_ms)
 {
@@ -193,11 +196,12 @@ static void post_append(struct group *group, const struct peer *peer,
         index += n_known;
         term = cache_at(cache, index)->term;
     }
-    left -= n_known; /* all of them: what is left is a heartbeat */
+    left -= n_known; /* If all entries were sent already, the message becomes a heartbeat. */
     do {
         uint32_t n = left > 0 ? piece_of(cache, index + 1, left) : 0;
 
-        if (!post_piece(group, message, index, term, n)) { /* the rest would be refused there */
+        /* The peer would reject the remaining entries after a gap. */
+        if (!post_piece(group, message, index, term, n)) {
             sent->epoch = 0;
             return;
         }
@@ -213,7 +217,8 @@ void member_send(struct group *group, const struct adapter_message *message)
     const struct peer *peer = peer_of_id(cluster_of(group), message->peer);
     char head[MESSAGE_HEAD_MAX];
 
-    if (!peer_is_linked(peer)) return; /* lost on its way */
+    /* Without a link, the message is treated as lost in transit. */
+    if (!peer_is_linked(peer)) return;
     if (message->kind == ADAPTER_INSTALL) {
         install_wanted(cluster_of(group), group, message);
     } else if (message->kind == ADAPTER_APPEND) {

@@ -1,13 +1,14 @@
-/* member_ready.c - what a group's engine says is done: entries logged, messages posted. */
+/* This file carries out the updates of a group's Raft engine: it writes entries to the WAL and
+ * sends messages. */
 #include <inttypes.h>
 
 #include "core/base/log.h"
 #include "plugins/wal/replica/group/member.h"
 #include "plugins/wal/transaction_log.h"
 
-#define FRAMES_AT_ONCE 64u /* in one bundle of the log */
+#define FRAMES_AT_ONCE 64u /* Maximum number of frames in one atomic batch of the WAL. */
 #define BUNDLE_BYTES (1u << 20)
-#define IN_FLIGHT_MAX 1024u /* entries proposed and not committed */
+#define IN_FLIGHT_MAX 1024u /* Maximum number of entries that are proposed but not committed. */
 
 void member_read_config(struct group *group)
 {
@@ -53,7 +54,8 @@ static bool log_bundle(struct group *group, const struct adapter_entry *entries,
                                        .index = entries[i].index,
                                        .term = entries[i].term,
                                        .payload = entries[i].payload};
-    if (log_gather(group->replica->log, frames, n) == 0) return false; /* the log says so itself */
+    /* The WAL reports the failure itself. */
+    if (log_gather(group->replica->log, frames, n) == 0) return false;
     for (size_t i = 0; i < n; i++)
         if (cache_append(cache, entries[i].term, (uint8_t)entries[i].type, entries[i].payload,
                          frames[i].position, frames[0].position) != 0) {
@@ -66,8 +68,9 @@ static bool log_bundle(struct group *group, const struct adapter_entry *entries,
     return true;
 }
 
-/* recall_requests - blind: some change has no number, and so will not be repeated: then the
- * reads beside it cannot be, which might see it. */
+/* recall_requests() returns requests to their forwarding sessions. has_unnumbered is true if some
+ * write has no sequence number and so will not be sent again. The accompanying reads must then not
+ * be sent again either, because they might see that write. */
 static void recall_requests(struct group *group, struct request *requests, bool blind)
 {
     for (struct request *t = requests; blind && t != NULL; t = t->next) t->once |= t->stream == 0;
@@ -89,8 +92,9 @@ void member_recall(struct group *group)
     recall_requests(group, reads_take(group), blind);
 }
 
-/* needs_proposer - another leader cannot finish it: without a number it cannot be asked for, and
- * messages are published only by the node that answers. */
+/* needs_proposer() returns true if no other leader can complete the request. A write without a
+ * sequence number cannot be sent again safely, and pub/sub messages are published only by the node
+ * that replies. */
 static bool needs_proposer(const struct request *t)
 {
     uint32_t flags = t->transaction != NULL ? transaction_flags_of(t->transaction)
@@ -114,7 +118,8 @@ static void take_entries(struct group *group, const struct adapter_update *updat
     const struct adapter_entry *entries = update->entries;
     size_t i = 0;
 
-    if (entries[0].index <= group->last_index) { /* another leader's take the place of these */
+    /* A new leader's entries overwrite the end of our log. */
+    if (entries[0].index <= group->last_index) {
         member_recall(group);
         cache_truncate(&group->member->cache, entries[0].index);
     }
@@ -130,11 +135,11 @@ static void take_entries(struct group *group, const struct adapter_update *updat
     group->last_index = group->member->cache.last;
 }
 
-/* count_election - the elections that this node begins, counted once each, won or lost.
+/* count_election() counts each election that this node starts, whether it wins or loses.
  *
- * An election begins with a pre-vote, which is repeated until a majority agrees; the vote for a new
- * term that follows is the same election.  Any other new term that the node stands for is one more.
- */
+ * An election begins with a pre-vote, which is repeated until a majority agrees. The real vote that
+ * follows belongs to the same election. Any other new term in which the node is a candidate counts
+ * as a further election. */
 static void count_election(struct group *group, const struct adapter_update *update)
 {
     struct member *m = group->member;
@@ -181,15 +186,17 @@ void member_handle_ready(struct group *group, const struct adapter_update *updat
     struct member *m = group->member;
     bool config = update->config;
 
-    for (size_t i = 0; i < update->n_entries; i++) /* a new configuration, or one may be voided */
+    /* The configuration can change if an entry adds a new configuration or overwrites an old
+     * entry. */
+    for (size_t i = 0; i < update->n_entries; i++)
         config |= update->entries[i].type == ADAPTER_CONFIG ||
                   update->entries[i].index <= group->last_index;
     if (update->meta) write_meta(group, update);
     if (update->n_entries > 0) take_entries(group, update);
     if (update->commit > group->commit) METRIC_SET(group->commit, update->commit);
     count_election(group, update);
-    /* Before anything is sent: a peer that is told of a vote must not be told of the term
-     * before. */
+    /* The term is published before anything is sent. After a peer has received our vote, a
+     * ReadIndex round must not confirm the previous term. */
     __atomic_store_n(&m->election.term, update->term, __ATOMIC_SEQ_CST);
     for (size_t i = 0; i < update->n_messages; i++) member_send(group, &update->messages[i]);
     if (update->n_messages > 0) cluster_wake(cluster_of(group));

@@ -1,4 +1,4 @@
-/* metadata.c - see metadata.h. */
+/* This file applies, loads and saves the membership table of the metadata group. */
 #include "plugins/wal/replica/group/metadata.h"
 
 #include <inttypes.h>
@@ -19,9 +19,8 @@ bool cluster_is_removed(const struct cluster *c)
     return __atomic_load_n(&c->removed, __ATOMIC_ACQUIRE) && bootstrap_state(c) == BOOTSTRAP_FORMED;
 }
 
-/* metadata_adopt - c->lock is held: the log's state is the newest known, unless a peer told a newer
- * one.
- */
+/* metadata_adopt() makes the applied table the newest known table, unless a peer has sent a newer
+ * table. The caller holds c->lock. */
 static void metadata_adopt(struct cluster *c)
 {
     if (c->applied_members->epoch < c->members->epoch || c->applied_members->epoch == 0) return;

@@ -1,23 +1,27 @@
-/* metadata.h - the state of the metadata group: the registry of members.h.
+/* The state machine of the metadata group is the membership table (members.h).
  *
- * There are two copies in memory: what the log says (cluster->applied_members), where this node is
- * a member of that group; and the newest that this node knows of (cluster->members), from the log
- * or from another member.  The epoch tells which is newer.
- */
+ * Two copies of the table are in memory. cluster->applied_members is the result of applying the
+ * Raft log, if this node is a member of the metadata group. cluster->members is the newest table
+ * that this node has, from the log or from another node. The table with the higher epoch is
+ * newer. */
 #ifndef PLUGINS_WAL_REPLICA_GROUP_METADATA_H
 #define PLUGINS_WAL_REPLICA_GROUP_METADATA_H
 
 #include "plugins/wal/replica/cluster_private.h"
 
-/* metadata_apply - an entry of the metadata group: to c->members.  Its group is locked. */
+/* metadata_apply() applies one entry of the metadata group to the membership table. The caller
+ * holds the group's lock. */
 int metadata_apply(struct cluster *c, uint64_t index, struct slice payload, struct error *error);
-/* metadata_load, metadata_capture - the metadata group's state, as a snapshot holds it: one record.
- * An empty slice: nothing has been applied.  metadata_capture - with the group's lock held. */
+/* metadata_load() loads the membership table from a snapshot, where it is a single record. An empty
+ * slice means that no entry has been applied. metadata_capture() appends that record to a
+ * checkpoint, and its caller holds the group's lock. */
 int metadata_load(struct cluster *c, struct slice records, struct error *error);
 int metadata_capture(struct cluster *c, struct checkpoint_records *records, struct error *error);
-uint64_t metadata_epoch(struct cluster *c); /* of the registry; [any-thread] */
-/* metadata_changed - c->lock is held: c->members is another one now. */
+/* metadata_epoch() returns the epoch of the membership table. Any thread may call it. */
+uint64_t metadata_epoch(struct cluster *c);
+/* metadata_changed() must be called, with c->lock held, after c->members has changed. */
 void metadata_changed(struct cluster *c);
-enum member_state metadata_state(struct cluster *c, uint64_t id); /* [any-thread] */
+/* metadata_state() returns the state of a node in the membership table. Any thread may call it. */
+enum member_state metadata_state(struct cluster *c, uint64_t id);
 
 #endif

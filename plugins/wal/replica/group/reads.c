@@ -1,24 +1,26 @@
-/* reads.c - reads that see every write that was answered before they began (Ongaro's dissertation,
- * 6.4).
+/* This file implements linearizable reads, which see every write that was acknowledged before they
+ * began (Ongaro's dissertation, 6.4).
  *
- * ReadIndex: a read notes what is committed, and waits for two things: that this much is applied,
- * and that a majority of voters says, after the read came, that it still is in our term.  Then
- * no node can have led in a later term before the read came, so nothing newer was committed then.
+ * With ReadIndex, a read records the commit index and waits for two conditions. That index must be
+ * applied, and a majority of the voters must confirm, after the read arrived, that they are still
+ * in our term. No node can then have led in a later term before the read arrived, so no newer entry
+ * was committed at that time.
  *
- *   reads of a turn -> batch, of the next round -> PING: (group, term) ...
- *                                                  PONG: the groups in which it is in that term
+ *   reads of one iteration -> batch for the next round -> PING: (group, term) ...
+ *                                                         PONG: the groups that are in that term
  *
- * As few nodes are asked as make a majority everywhere, the quick ones; the others only if those do
- * not answer soon, or no longer are in our term.
+ * A round first queries only as many peers as are needed for a majority in every group, and it
+ * prefers peers that responded quickly before. It queries the others only if the first peers do not
+ * respond soon or are no longer in our term.
  *
- * One round serves all groups and everything that came before it began; the next one begins when it
- * is over.  No clock is trusted.
+ * One round serves all groups and all reads that arrived before it began. The next round begins
+ * when it ends. ReadIndex does not rely on clocks.
  *
- * Lease (cluster.lease): a majority that has restarted its election timers after we read our clock
- * elects no other leader for an election timeout; within nine tenths of it reads run at once.
- * Clocks are trusted to run alike within a few percent, and nodes not to be stopped between the
- * look at the clock and the reading: see README.md.
- */
+ * With cluster.lease, the leader relies on a majority having restarted its election timers after
+ * the leader read its own clock. That majority elects no other leader for one election timeout, so
+ * reads run immediately during nine tenths of that time. This assumes that clock rates differ by at
+ * most a few percent, and that a node is not suspended between checking the clock and reading. See
+ * README.md. */
 
 #include <string.h>
 
@@ -29,28 +31,35 @@
 #define PING 1u
 #define PONG 2u
 
-#define OTHERS_MS 3u /* without an answer of those that are asked first */
+/* Time to wait for the first peers before the other peers are queried too. */
+#define OTHERS_MS 3u
 
 struct read_batch {
     struct read_batch *next;
     struct request *requests;
-    uint64_t index;    /* to be applied */
-    uint64_t round;    /* to be confirmed; 0: no round is needed */
-    uint64_t now_ms;   /* unix: what has expired is not found */
-    uint64_t last;     /* the leader's last entry when it came */
-    struct peer *peer; /* instead of requests: a follower that has asked, and its number */
+    uint64_t index;  /* Index that must be applied before the reads run. */
+    uint64_t round;  /* Round that must be confirmed, or 0 if no round is needed. */
+    uint64_t now_ms; /* Unix time of the reads, which decides whether a key has expired. */
+    uint64_t last;   /* The leader's last index when the batch arrived. */
+    /* If the batch is a follower's read-index request, the follower and the request's number.
+     * requests is then NULL. */
+    struct peer *peer;
     uint64_t number;
 };
 
 struct rounds {
     pthread_mutex_t lock;
-    uint64_t current; /* under way; 0: none.  Changes under the lock */
-    uint64_t next;    /* number of the one that begins next */
+    uint64_t current; /* Number of the round in progress, or 0. It changes only under the lock. */
+    uint64_t next;    /* Number of the next round. */
     uint64_t began_ms;
-    uint64_t peers, answered, quick; /* a bit each: asked, have answered, had answered last time */
-    struct group_set wanted;         /* under lock: groups that wait for the next one */
-    struct group_set asked; /* of the current one, not confirmed yet; the cluster's thread's */
-    uint64_t terms[REPLICA_GROUPS_MAX]; /* of the groups asked about, when it began */
+    /* Bit sets of the peers that were queried, that have responded, and that responded in the
+     * previous round. */
+    uint64_t peers, answered, quick;
+    struct group_set wanted; /* Groups that wait for the next round. Protected by lock. */
+    /* Groups that the current round has not confirmed yet. Only the cluster thread uses this
+     * set. */
+    struct group_set asked;
+    uint64_t terms[REPLICA_GROUPS_MAX]; /* Term of each queried group when the round began. */
 };
 
 int rounds_open(struct cluster *c, struct error *error)
@@ -83,7 +92,7 @@ static uint64_t want_round(struct cluster *c, uint32_t group)
     round = rounds->next;
     idle = rounds->current == 0;
     pthread_mutex_unlock(&rounds->lock);
-    if (idle) cluster_wake(c); /* else the end of the one under way will do */
+    if (idle) cluster_wake(c); /* If a round is in progress, its end starts the next round. */
     return round;
 }
 
@@ -96,7 +105,8 @@ static bool holds_lease(const struct group *group, uint64_t now_ms)
     return now_ms < METRIC_READ(m->lease.until_ms);
 }
 
-/* add_batch - agreed: a majority is known to be in our term.  NULL: no memory. */
+/* add_batch() queues a new batch of reads. agreed is true if a majority is already known to be in
+ * our term. The function returns NULL if memory is exhausted. */
 static struct read_batch *add_batch(const struct submit_queue *queue, struct group *group,
                                     bool agreed)
 {
@@ -127,8 +137,8 @@ void reads_add(struct submit_queue *queue, struct group *group, struct request *
     if (follows) batch->index = group->last_index;
 }
 
-/* The follower was in our term after its reads came, and so are we.  Of three voters that is a
- * majority already. */
+/* The follower was in our term after its reads arrived, and so is this node. With three voters,
+ * these two are already a majority. */
 void reads_confirm(struct submit_queue *queue, struct group *group, struct peer *peer,
                    uint64_t number)
 {
@@ -138,7 +148,7 @@ void reads_confirm(struct submit_queue *queue, struct group *group, struct peer 
     for (uint32_t i = 0; i < m->voters.n_others; i++) n_agreed += m->voters.others[i] == peer->id;
     struct read_batch *batch = add_batch(queue, group, n_agreed >= member_majority(m));
 
-    if (batch == NULL) return; /* it will forward them */
+    if (batch == NULL) return; /* The follower will time out and forward its reads. */
     batch->peer = peer;
     batch->number = number;
 }
@@ -182,9 +192,9 @@ void reads_run(struct submit_queue *queue, struct group *group)
     }
 }
 
-/* The entry was proposed after those reads came, and is committed: so no node can have led in a
- * later term and committed anything before they came, or the entry would have been lost.  That is
- * what a round would tell. */
+/* The entry was proposed after these reads arrived, and it is committed. No node can therefore have
+ * committed anything in a later term before they arrived, or the entry would have been lost. This
+ * gives the same guarantee as a round. */
 void reads_before(struct submit_queue *queue, struct group *group, const struct entry *entry)
 {
     const struct reads *reads = &group->member->reads;
@@ -209,7 +219,8 @@ struct request *reads_take(struct group *group)
     return requests;
 }
 
-/* What is committed may have been read at a follower already, before it is applied here. */
+/* A lease read also requires all committed entries to be applied. A client may already have read a
+ * committed write at a follower before it is applied here. */
 bool reads_lease(const struct group *group, uint64_t now_ms)
 {
     if (!holds_lease(group, now_ms)) return false;
@@ -220,8 +231,9 @@ bool reads_lease(const struct group *group, uint64_t now_ms)
 
 /* ---- rounds ---------------------------------------------------------------------------------- */
 
-/* round_count - group locked.  If a majority of its voters, ourselves included, is still in our
- * term, the reads run that came before the round began.  true: the round is over for the group. */
+/* round_count() counts the voters, including this node, that have confirmed our term. With a
+ * majority, it runs the reads that arrived before the round began. It returns true if the round is
+ * over for this group. The caller holds the group's lock. */
 static bool round_count(struct cluster *c, struct group *group)
 {
     struct rounds *rounds = c->rounds;
@@ -243,8 +255,9 @@ static bool round_count(struct cluster *c, struct group *group)
     return true;
 }
 
-/* whom_to_ask - as few peers as make a majority of the group with us: those that are asked anyway
- * (asked), those that were quick last time, others.  Group locked. */
+/* choose_peers() adds to the bit set `asked` the fewest peers that form a majority of the group
+ * with this node. It prefers peers that are already in the set, and then peers that responded in
+ * the previous round. The caller holds the group's lock. */
 static uint64_t whom_to_ask(struct cluster *c, const struct group *group, uint64_t asked)
 {
     const struct member *m = group->member;
@@ -263,7 +276,7 @@ static uint64_t whom_to_ask(struct cluster *c, const struct group *group, uint64
     return asked;
 }
 
-/* round_ping - these peers, about every group that is not confirmed yet. */
+/* round_ping() queries the given peers about every group that is not confirmed yet. */
 static void round_ping(struct cluster *c, uint64_t peers)
 {
     const struct rounds *rounds = c->rounds;
@@ -299,7 +312,7 @@ static void begin_round(struct cluster *c, uint64_t now_ms)
 
         stall_lock(&group->lock);
         rounds->terms[i] = adapter_term(group->adapter);
-        /* A sole voter has its majority at once. */
+        /* A sole voter has its majority immediately. */
         if (!round_count(c, group)) peers = whom_to_ask(c, group, peers);
         pthread_mutex_unlock(&group->lock);
     }
@@ -307,8 +320,9 @@ static void begin_round(struct cluster *c, uint64_t now_ms)
     if (peers != 0) round_ping(c, peers);
 }
 
-/* round_widen - with a round that is not confirmed: ask the others as well, or give it up; then it
- * is asked again.  false: there is nothing to do but to wait. */
+/* round_widen() extends an unconfirmed round to the remaining peers when that is due. It returns
+ * true if the round should be abandoned and repeated, and false if the caller should keep
+ * waiting. */
 static bool round_widen(struct cluster *c, uint64_t now_ms)
 {
     struct rounds *rounds = c->rounds;
@@ -383,7 +397,8 @@ int reads_heard(struct cluster *c, struct peer *peer, struct slice payload, uint
         answer_ping(c, peer, round, &u);
         return 0;
     }
-    if (round != c->rounds->current) return 0; /* of a round that is over */
+    /* The response belongs to a round that has ended. */
+    if (round != c->rounds->current) return 0;
     peer->read_round = c->rounds->current;
     c->rounds->answered |= 1ull << peer->index;
     memset(&peer->read_agreed, 0, sizeof peer->read_agreed);

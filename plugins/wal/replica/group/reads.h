@@ -1,4 +1,5 @@
-/* reads.h - linearizable reads at the leader: by a round (ReadIndex), or by its lease. */
+/* The leader serves linearizable reads either after a ReadIndex round, in which a majority confirms
+ * its term, or under its lease. */
 #ifndef PLUGINS_WAL_REPLICA_GROUP_READS_H
 #define PLUGINS_WAL_REPLICA_GROUP_READS_H
 
@@ -7,31 +8,40 @@
 
 struct reads {
     struct read_batch *first, **last;
-    uint64_t confirmed_round; /* the newest that a majority has answered in our term */
+    /* Number of the newest round that a majority has confirmed in our term. */
+    uint64_t confirmed_round;
 };
 
 int rounds_open(struct cluster *c, struct error *error);
 void rounds_close(struct cluster *c);
-/* reads_add - group locked, it leads: requests (reads, in order) run once leadership since now is
- * confirmed.  follows: and what has been proposed is applied. */
+/* reads_add() queues a list of reads on the leader. They run in order once leadership has been
+ * confirmed after this call. If follows is true, they also wait until all entries proposed so far
+ * are applied. The caller holds the group's lock. */
 void reads_add(struct submit_queue *queue, struct group *group, struct request *requests,
                bool follows);
-/* reads_confirm - the same for a follower that says it is in our term: follower_answer() then. */
+/* reads_confirm() queues a follower's read-index request in the same way. The follower has reported
+ * that it is in our term. Once leadership is confirmed, follower_answer() is called. */
 void reads_confirm(struct submit_queue *queue, struct group *group, struct peer *peer,
                    uint64_t number);
-/* reads_run - group locked: those whose time has come. */
+/* reads_run() executes the queued reads that are confirmed and have their read index applied. The
+ * caller holds the group's lock. */
 void reads_run(struct submit_queue *queue, struct group *group);
-/* All with the group locked.  reads_before - those that came before an entry of the queue, which is
- * applied now.  reads_ask_again - it leads, again: waiting reads need a new round.  reads_take -
- * all of them, to be routed again. */
+/* The caller of the next three functions holds the group's lock.
+ * - reads_before() executes the reads that arrived before entry, which is about to be applied.
+ * - reads_ask_again() requests a new round for the waiting reads after this node has become leader
+ *   again.
+ * - reads_take() removes and returns all waiting reads, so that they can be routed again. */
 void reads_before(struct submit_queue *queue, struct group *group, const struct entry *entry);
 void reads_ask_again(struct group *group);
 struct request *reads_take(struct group *group);
-/* reads_turn - begin a round, if one is wanted.  Returns when to come again; UINT64_MAX: never. */
+/* reads_poll() ends a finished round and begins a new round if reads wait for it. It returns the
+ * time at which it must be called again, or UINT64_MAX. */
 uint64_t reads_turn(struct cluster *c, uint64_t now_ms);
+/* reads_receive() processes a LINK_ECHO frame. */
 int reads_heard(struct cluster *c, struct peer *peer, struct slice payload, uint64_t now_ms,
-                struct error *error); /* LINK_ECHO */
-/* reads_lease - may a read run here and now, without a round?  [any-thread] */
+                struct error *error);
+/* reads_lease() returns true if a read may run on this node immediately, without a round. Any
+ * thread may call it. */
 bool reads_lease(const struct group *group, uint64_t now_ms);
 
 #endif

@@ -1,4 +1,4 @@
-/* streams.c - see streams.h. */
+/* This file implements the ordered queues of a group's forwarding sessions. */
 #include "plugins/wal/replica/group/streams.h"
 
 #include "plugins/wal/replica/group/member.h"
@@ -38,7 +38,8 @@ void streams_put_back(struct group *group, struct request *requests, bool was_ou
 
     while (requests != NULL) {
         struct request *request = request_pop(&requests);
-        /* Without it: a node that stood still for days repeats what the others have forgotten. */
+        /* The new deadline is capped. Otherwise a node that was suspended for days could resend
+         * commands after the other members have discarded their replies. */
         uint64_t latest_ms = request->until_ms + STREAM_ANSWER_MS;
 
         if (was_out && !request->repeated)

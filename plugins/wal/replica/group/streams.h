@@ -1,54 +1,67 @@
-/* streams.h - the commands of each node for one group, in the order that this node gave them.
+/* A forwarding session is the ordered sequence of commands that one node submits to one group. Each
+ * group has a session for the local clients and a session for each peer.
  *
- *   at the client's node   waiting --send, or propose--> out --answer--> done
- *                             ^                           |
- *                             '--- the leader is another, or its link is: all of them, repeated
+ *   at the client's node   waiting --send or propose--> in flight --reply--> done
+ *                             ^                             |
+ *                             '--- the leader or the link changes: all are sent again
  *
- * A command that is repeated is done once all the same: its number says whether the log has it
- * (state/replies.h).  What moves them is stream/route.c.
+ * A command that is sent again is still executed only once, because its sequence number shows
+ * whether the log already has it (state/replies.h). forwarding/route.c moves the commands.
  *
- * Thread: under the group's lock, unless said.
- */
+ * Thread: The caller holds the group's lock unless stated otherwise. */
 #ifndef PLUGINS_WAL_REPLICA_GROUP_STREAMS_H
 #define PLUGINS_WAL_REPLICA_GROUP_STREAMS_H
 
 #include "plugins/wal/replica/cluster.h"
 #include "plugins/wal/replica/state/delivery.h"
 
-#define STREAM_OWN 0u /* of this node's clients; a peer's is at its index + 1 */
-/* A leader that is there and does not answer for so long, or cluster.wait, is asked again. */
+/* Index of the local clients' session. A peer's session is at the peer's index plus 1. */
+#define STREAM_OWN 0u
+/* If a connected leader does not reply within this time or cluster.wait, whichever is longer, the
+ * commands are sent again. */
 #define STREAM_ANSWER_MS 10000u
 
 struct stream {
-    struct request *first, *last; /* that wait, by their order */
-    struct request *put_back;     /* the last one that was: the next belongs behind it, as a rule */
-    uint64_t taken, index; /* at the leader: the last number that went into an entry, and which */
+    struct request *first, *last; /* Waiting requests, sorted by request.order. */
+    /* The request that was last put back. The next request to be put back usually belongs after
+     * it. */
+    struct request *put_back;
+    /* On the leader: the last sequence number that was proposed, and the index of its entry. */
+    uint64_t taken, index;
 };
 
-/* Where this node's own commands go: to the leader of a term, over one connection. */
+/* A forward_target is the destination of this node's own commands: the leader of one term, over one
+ * connection. */
 struct way {
-    uint64_t id; /* 0: nowhere */
+    uint64_t id; /* Node id of the leader, or 0 if no leader is reachable. */
     uint64_t term, epoch;
 };
 
-struct streams { /* zeroed is empty */
+struct streams { /* The forwarding sessions of one group. A zeroed struct is empty. */
     struct stream of[1 + CLUSTER_NODES_MAX];
-    uint64_t n_waiting; /* atomic reads */
+    /* Number of waiting requests in all sessions. Other threads read it atomically. */
+    uint64_t n_waiting;
     uint64_t last_order;
-    uint64_t retry_ms; /* the log or the link had no room: not before then */
+    /* Earliest time of the next attempt, after the log or the link was full. */
+    uint64_t retry_ms;
     struct way way;
-    struct way refused; /* that node has said that it does not lead in that term, and never will */
-    /* forward.c: what is out at another node, oldest first */
+    /* A node that has replied that it is not the leader of that term. It never will be. */
+    struct way refused;
+    /* The batches in flight to another node, oldest first (forward.c). */
     struct forward_batch *batches, *last_batch;
-    uint32_t n_batches;         /* atomic reads */
-    uint64_t look_ms, sweep_ms; /* the cluster's thread's: route_turn() */
+    uint32_t n_batches; /* Number of batches in flight. Other threads read it atomically. */
+    /* Times at which route_poll() next checks the batches and sweeps the kept replies. Only the
+     * cluster thread uses them. */
+    uint64_t look_ms, sweep_ms;
 };
 
-/* streams_add - one that has just come gets its order, and waits behind the others. */
+/* forward_sessions_add() assigns a new request its position in the order and appends it to its
+ * session. */
 void streams_add(struct streams *all, struct request *request);
 struct request *streams_pop(struct streams *all, struct stream *stream);
-/* streams_put_back - each waits at its place again.  was_out: they may have run, or may yet; the
- * time to find a leader begins anew, once. */
+/* forward_sessions_put_back() returns requests to their original positions in their sessions.
+ * was_sent is true if they may have run or may still run. Their deadline for finding a leader then
+ * restarts, but only the first time. */
 void streams_put_back(struct group *group, struct request *requests, bool was_out);
 
 #endif

@@ -1,20 +1,25 @@
-/* adapter.h - the one door to the consensus engine: Raft, for one member of one group.
+/* This header is the only interface to the Raft engine. A struct raft is one member of one Raft
+ * group.
  *
- * The engine is a pure function of events: it reads no clock, no disk and no socket.  What happened
- * goes in (an entry is proposed, a message came, something is durable now, time has passed), what
- * is to be done comes out (struct adapter_update).
+ * The engine is a pure function of events. It uses no clock, disk or socket. The caller passes in
+ * an event: a proposal, a received message, newly durable entries, or the passage of time. The
+ * engine returns the actions to take in a struct raft_update.
  *
  * The files that engine.h lists implement this interface.
  *
- * Entry payloads never enter the engine: it stores terms only, apart from configurations.
+ * The engine stores the terms of entries but not their payloads. Configuration entries are the
+ * exception.
  *
- * Thread: [owner], the group's mutex.  Times are milliseconds of a clock that never jumps, read for
- * each call: one read before the leader wrote its message is a promise broken.
- * Errors: LOOM_E_BUSY: not now (leadership is being handed over, too much is in flight, one change
- * at a time); LOOM_E_STATE: this node does not lead, or what was asked has a condition that does
- * not hold; LOOM_E_INVALID: a message or a member that cannot be.  After these nothing has changed.
- * Anything else means the engine is broken: the caller stops the node.
- */
+ * Thread: The caller must hold the group's mutex. Times are milliseconds of a monotonic clock and
+ * must be read for each call. A time that was read before the leader wrote its message would
+ * shorten the election timer on which leases rely.
+ *
+ * Errors: After the following errors nothing has changed. Any other error means that the engine is
+ * broken, and the caller must stop the node.
+ * - LOOM_E_BUSY: Try again later. A leadership transfer or a membership change is in progress, or
+ *   too many entries are in flight.
+ * - LOOM_E_STATE: This node is not the leader, or a precondition of the request does not hold.
+ * - LOOM_E_INVALID: The message or member is invalid. */
 #ifndef PLUGINS_WAL_REPLICA_RAFT_ADAPTER_H
 #define PLUGINS_WAL_REPLICA_RAFT_ADAPTER_H
 
@@ -23,29 +28,30 @@
 
 #define ADAPTER_ADDRESS_BYTES 128
 #define ADAPTER_MEMBERS_MAX 32
-#define ADAPTER_ENTRIES_MAX 4096u /* of one call or message */
+#define ADAPTER_ENTRIES_MAX 4096u /* Maximum number of entries in one call or message. */
 
+/* A standby is a non-voting member: it receives the Raft log but does not count towards a
+ * majority. */
 enum adapter_role { ADAPTER_STANDBY, ADAPTER_VOTER };
 enum adapter_state { ADAPTER_FOLLOWER, ADAPTER_CANDIDATE, ADAPTER_LEADER };
-enum adapter_type {
-    ADAPTER_COMMAND = 1,
-    ADAPTER_BARRIER = 2,
-    ADAPTER_CONFIG = 3
-}; /* as the log keeps them */
+/* These are the types of log entries. The values are stored in the WAL. A barrier is an entry that
+ * changes no data (a no-op). */
+enum adapter_type { ADAPTER_COMMAND = 1, ADAPTER_BARRIER = 2, ADAPTER_CONFIG = 3 };
 
 struct adapter_member {
-    uint64_t id; /* not 0 */
+    uint64_t id; /* Node id. It is never 0. */
     enum adapter_role role;
-    char address[ADAPTER_ADDRESS_BYTES]; /* a stable name, never an IP address */
+    char address[ADAPTER_ADDRESS_BYTES]; /* A stable name, never an IP address. */
 };
 struct adapter_config {
     uint32_t n;
     struct adapter_member members[ADAPTER_MEMBERS_MAX];
 };
-/* adapter_config_encode - the payload of a ADAPTER_CONFIG entry; bytes needed, or 0: more than
- * room. */
+/* raft_config_encode() writes the payload of a RAFT_CONFIG entry to at. It returns the length in
+ * bytes, or 0 if the payload exceeds capacity. */
 size_t adapter_config_encode(const struct adapter_config *config, void *at, size_t room);
-/* adapter_config_decode - with every bound checked.  LOOM_E_CORRUPT with a sentence. */
+/* raft_config_decode() parses a configuration and checks all bounds. It returns LOOM_E_CORRUPT if
+ * the payload is invalid. */
 int adapter_config_decode(struct slice payload, struct adapter_config *ret, struct error *error);
 
 struct adapter_entry {
@@ -56,35 +62,47 @@ struct adapter_entry {
 
 struct adapter_settings {
     uint16_t group;
-    uint64_t self; /* this node's id */
+    uint64_t self; /* Id of this node. */
     char address[ADAPTER_ADDRESS_BYTES];
-    uint32_t election_ms, heartbeat_ms; /* the same on every node */
+    /* Election timeout and heartbeat interval. They must be equal on all nodes. */
+    uint32_t election_ms, heartbeat_ms;
     uint32_t seed;
-    uint32_t voters_min; /* no removal leaves fewer voters than that; 0: 3 */
+    /* A removal that would leave fewer voters than this is refused. 0 selects the default of 3. */
+    uint32_t voters_min;
 };
 
-/* What the log and the snapshot say at boot. */
+/* raft_boot is the persistent state that was recovered from the WAL and the snapshot. */
 struct adapter_boot {
     uint64_t current_term, vote;
-    uint64_t snapshot_index, snapshot_term; /* 0: none */
-    struct slice config;                    /* of the snapshot, as in the log */
+    /* Last entry included in the snapshot, or 0 without a snapshot. */
+    uint64_t snapshot_index, snapshot_term;
+    struct slice config; /* The snapshot's configuration, encoded as in the log. */
     uint64_t config_index;
-    uint64_t n_entries;                  /* after the snapshot, contiguous */
-    const struct adapter_entry *entries; /* payloads needed for ADAPTER_CONFIG only */
-    uint64_t commit; /* known to be committed, and applied by the recovery; 0: nothing is known */
+    uint64_t n_entries; /* Number of entries after the snapshot. They are contiguous. */
+    const struct adapter_entry *entries; /* Only RAFT_CONFIG entries need their payloads. */
+    /* Highest index that is known to be committed and that recovery has applied, or 0 if
+     * unknown. */
+    uint64_t commit;
 };
 
-/* What members say to each other.  Links carry them in order, per peer and group; what an earlier
- * connection of a peer still held is dropped.  peer: whom it goes to, or whom it came from - as
- * authenticated, never as the bytes say.  Flags are 0 or 1. */
+/* These are the kinds of Raft messages. Links deliver them in order for each peer and group.
+ * Messages that were still queued on an earlier connection to the peer are dropped.
+ *
+ * raft_message.peer is the receiver of an outgoing message or the sender of an incoming message.
+ * The sender is the authenticated peer of the link and is never taken from the message bytes. Flags
+ * are 0 or 1. */
 enum adapter_kind {
-    ADAPTER_APPEND = 1, /* leader: entries after (prev_index, prev_term), or a heartbeat */
+    /* AppendEntries: the entries after (prev_index, prev_term), or a heartbeat. */
+    ADAPTER_APPEND = 1,
     ADAPTER_APPEND_RESULT,
     ADAPTER_VOTE,
     ADAPTER_VOTE_RESULT,
-    ADAPTER_INSTALL, /* leader: you need my snapshot.  Comes again and again while that is so: the
-                      * file itself travels outside, once; see adapter_install() */
-    ADAPTER_TIMEOUT_NOW /* leader: take over */
+    /* InstallSnapshot: the follower needs the leader's snapshot. The engine repeats this message
+     * for as long as that is true. The file itself is transferred separately and only once. See
+     * raft_install(). */
+    ADAPTER_INSTALL,
+    /* TimeoutNow: the leader instructs the receiver to start an election immediately. */
+    ADAPTER_TIMEOUT_NOW
 };
 struct adapter_message {
     enum adapter_kind kind;
@@ -93,16 +111,23 @@ struct adapter_message {
         struct adapter_append {
             uint64_t prev_index, prev_term, commit;
             uint32_t n;
-            /* Going out: NULL, to be filled from the log: prev_index + 1 to prev_index + n, of
-             * which the last may be in the same update.  May be cut into several messages, in
-             * order.  Coming in: as sent, payloads good as long as the update. */
+            /* In an outgoing message this is NULL. The caller takes entries prev_index + 1 to
+             * prev_index + n from the log, and the last of them may be in the same update. The
+             * caller may split the message into several and must send them in order. In an incoming
+             * message these are the entries as sent. Their payloads must remain valid as long as
+             * the update. */
             const struct adapter_entry *entries;
         } append;
         struct adapter_append_result {
+            /* rejected is the prev_index of a rejected AppendEntries, or 0 on success. last_index
+             * is the last index that matches the leader's log or, after a rejection, that may match
+             * it. */
             uint64_t rejected, last_index;
         } append_result;
         struct adapter_vote {
             uint64_t last_index, last_term;
+            /* disrupt is set during a leadership transfer. The receiver then votes even if it has a
+             * live leader. */
             uint8_t disrupt, pre_vote;
         } vote;
         struct adapter_vote_result {
@@ -118,22 +143,36 @@ struct adapter_message {
     };
 };
 
-/* What is to be done, in this order; valid until the next call of this adapter. */
+/* raft_update lists the actions that the caller must take, in the order of its members. It is valid
+ * until the next call to the same engine. */
 struct adapter_update {
-    bool meta; /* write LOG_META (term, vote) before a message of this or a later update is sent */
+    /* If true, write term and vote to the WAL (LOG_META) before sending any message of this or a
+     * later update. */
+    bool meta;
     uint64_t term, vote;
-    size_t n_entries; /* append to the log; entries[0].index <= our last one voids from there on */
+    /* Entries to append to the log. If entries[0].index is not beyond the last index, they
+     * overwrite the log from that index on. */
+    size_t n_entries;
     const struct adapter_entry *entries;
-    size_t n_messages; /* send, in order, once the last meta is durable; entries need not be */
+    /* Messages to send in order once the last term and vote are durable. The entries need not be
+     * durable yet. */
+    size_t n_messages;
     const struct adapter_message *messages;
-    /* adapter_install(): accepted.  Forget the whole log and what is on its way to the disk, put
-     * the snapshot in its place, load it, then adapter_installed(). */
+    /* True if raft_install() accepted the snapshot. The caller must discard the whole log,
+     * including entries that are being written, replace it with the snapshot, load the snapshot,
+     * and call raft_installed(). */
     bool install;
-    bool discarded;  /* adapter_install(), adapter_snapshot_taken(): not wanted, delete the file */
-    bool state;      /* adapter_state() changed */
-    bool config;     /* another configuration is committed: adapter_config_committed() */
-    uint64_t commit; /* commit index: never goes back, never moves while a snapshot is installed */
-    uint64_t deadline_ms; /* adapter_tick() then, or at once if it is past; UINT64_MAX: never */
+    /* True if raft_install() or raft_snapshot_taken() does not need the snapshot. The caller
+     * deletes the file. */
+    bool discarded;
+    bool state;  /* True if the result of raft_state() has changed. */
+    bool config; /* True if a new configuration is committed. See raft_config_committed(). */
+    /* The commit index. It never decreases, and it does not change while a snapshot is being
+     * installed. */
+    uint64_t commit;
+    /* Time at which to call raft_tick(), possibly in the past. UINT64_MAX means that no tick is
+     * needed. */
+    uint64_t deadline_ms;
 };
 
 struct raft_adapter;
@@ -141,61 +180,74 @@ int adapter_open(const struct adapter_settings *settings, struct raft_adapter **
                  struct error *error);
 void adapter_close(struct raft_adapter *adapter);
 
-/* adapter_boot_config - the newest configuration of what was recovered; n is 0: there is none.
- * adapter_is_sole_voter - is self the only voter of it? */
+/* raft_boot_config() finds the newest configuration in the recovered state. It sets ret->n to 0 if
+ * there is none. raft_is_sole_voter() returns true if self is the only voter in config. */
 int adapter_boot_config(const struct adapter_boot *boot, struct adapter_config *ret,
                         struct error *error);
 bool adapter_is_sole_voter(const struct adapter_config *config, uint64_t self);
 
-/* adapter_start - hand over what was recovered.  A node that is the only voter becomes leader at
- * once: its term must have been raised by one and made durable before (boot->current_term is that),
- * except when it is bootstrapped: one entry, a configuration of index 1 and term 1.  The update
- * then holds a barrier, the entry of its own term that makes it ready; write it like any other.
- * LOOM_E_CORRUPT: what was recovered cannot be the log of a group. */
+/* raft_start() starts the engine from the recovered state. It returns LOOM_E_CORRUPT if that state
+ * is not a valid Raft log.
+ *
+ * A node that is the only voter becomes leader immediately. The caller must first have incremented
+ * its term and made it durable, and boot->current_term is that new term. The exception is a newly
+ * bootstrapped log, which holds only a configuration at index 1 and term 1. After an increment, the
+ * update contains a barrier, the no-op entry of the new term that makes the leader ready. The
+ * caller writes it like any other entry. */
 int adapter_start(struct raft_adapter *adapter, const struct adapter_boot *boot, uint64_t now_ms,
                   struct adapter_update *ret, struct error *error);
-/* adapter_submit - propose n entries (type, payload; index and term are filled in in
- * ret->entries). */
+/* raft_submit() proposes n entries, of which the caller sets type and payload. ret->entries returns
+ * them with their index and term. */
 int adapter_submit(struct raft_adapter *adapter, const struct adapter_entry *entries, size_t n,
                    uint64_t now_ms, struct adapter_update *ret, struct error *error);
-/* adapter_persisted - every entry up to index is durable and is still the one it was: the caller
- * keeps what is on its way to the disk in a queue, and cuts it where an update voids entries. */
+/* raft_persisted() reports that all entries up to index are durable and have not been overwritten
+ * since. To ensure this, the caller queues the entries that are being written and truncates that
+ * queue when an update overwrites entries. */
 int adapter_persisted(struct raft_adapter *adapter, uint64_t index, uint64_t now_ms,
                       struct adapter_update *ret, struct error *error);
-/* adapter_tick - time has passed. */
+/* raft_tick() runs the election and heartbeat timers. */
 int adapter_tick(struct raft_adapter *adapter, uint64_t now_ms, struct adapter_update *ret,
                  struct error *error);
-/* adapter_postpone - right before a tick with the same time: a follower waits for its leader, and a
- * leader for its majority, for another election timeout.  Safety never rests on these timers
- * running out. */
+/* raft_postpone() restarts the election timer. A follower then waits for its leader, and a leader
+ * for its majority, for another election timeout. Call it directly before raft_tick(), with the
+ * same time. Safety never depends on these timers expiring. */
 void adapter_postpone(struct raft_adapter *adapter, uint64_t now_ms);
-/* adapter_receive - a message came; not ADAPTER_INSTALL.  LOOM_E_INVALID: no member says such a
- * thing, close the link.  Late and repeated messages are welcome. */
+/* raft_receive() processes a message of any kind except RAFT_INSTALL. Late and duplicate messages
+ * are harmless. LOOM_E_INVALID means that no correct member could have sent the message, and the
+ * caller must close the link. */
 int adapter_receive(struct raft_adapter *adapter, const struct adapter_message *message,
                     uint64_t now_ms, struct adapter_update *ret, struct error *error);
-/* adapter_snapshot_taken - a snapshot up to (index, term), applied and durable, is safe on disk;
- * the engine forgets what is more than trailing entries before it, see adapter_first_index().
- * Discarded (0) when it is not newer than the last one or our log does not hold that entry; of
- * the last one said again, the engine still heeds trailing. */
+/* raft_snapshot_taken() reports that a snapshot up to the applied and durable entry (index, term)
+ * is safely on disk. The engine then discards all but the last `trailing` entries up to index (see
+ * raft_first_index()).
+ *
+ * If the snapshot is not newer than the previous snapshot, or the log lacks that entry, the call
+ * returns 0 and sets ret->discarded. If the previous snapshot is reported again, the new value of
+ * trailing still takes effect. */
 int adapter_snapshot_taken(struct raft_adapter *adapter, uint64_t index, uint64_t term,
                            uint64_t trailing, struct slice config, uint64_t config_index,
                            uint64_t now_ms, struct adapter_update *ret, struct error *error);
 
-/* adapter_install - the snapshot that message, a ADAPTER_INSTALL, spoke of is here, whole, verified
- * and durable.  Accepted or discarded, see the update; accepted, nothing commits, votes or
- * campaigns until adapter_installed(): load it quickly. */
+/* raft_install() reports that the snapshot announced by a RAFT_INSTALL message has arrived and is
+ * complete, verified and durable. The update shows whether the engine accepts or discards it. After
+ * accepting it, the engine does not commit, vote or start an election until raft_installed() is
+ * called, so the caller should load the snapshot quickly. */
 int adapter_install(struct raft_adapter *adapter, const struct adapter_message *message,
                     uint64_t now_ms, struct adapter_update *ret, struct error *error);
 int adapter_installed(struct raft_adapter *adapter, uint64_t now_ms, struct adapter_update *ret,
                       struct error *error);
-bool adapter_installing(const struct raft_adapter *adapter); /* between those two */
+/* raft_installing() returns true between an accepted raft_install() and raft_installed(). */
+bool adapter_installing(const struct raft_adapter *adapter);
 
-/* adapter_change - the leader changes who belongs to the group: one member and one step at a time.
- *   ADAPTER_ADD       (id, address) becomes a standby: it gets the log, and has no vote
- *   ADAPTER_CATCH_UP  see how fast a standby follows; adapter_catch_up() tells
- *   ADAPTER_PROMOTE   a standby that has caught up becomes a voter
- *   ADAPTER_REMOVE    not ourselves: adapter_transfer() first.  It is never told; tell it
- * LOOM_E_STATE, LOOM_E_BUSY, LOOM_E_INVALID, LOOM_E_LIMIT, each with a sentence. */
+/* raft_change() performs one step of a membership change for one member. Only the leader may call
+ * it.
+ * - RAFT_ADD adds (id, address) as a standby, which receives the log but has no vote.
+ * - RAFT_CATCH_UP starts to measure how fast a standby catches up. raft_catch_up() returns the
+ *   result.
+ * - RAFT_PROMOTE makes a standby that has caught up a voter.
+ * - RAFT_REMOVE removes another member. A leader must call raft_transfer() before it can be
+ *   removed. The engine does not notify the removed member, so the caller must.
+ * Errors: LOOM_E_STATE, LOOM_E_BUSY, LOOM_E_INVALID or LOOM_E_LIMIT, each with a message. */
 enum adapter_change { ADAPTER_ADD, ADAPTER_CATCH_UP, ADAPTER_PROMOTE, ADAPTER_REMOVE };
 int adapter_change(struct raft_adapter *adapter, enum adapter_change change,
                    const struct adapter_member *member, uint64_t now_ms, struct adapter_update *ret,
@@ -208,9 +260,10 @@ enum adapter_catch_up {
 };
 enum adapter_catch_up adapter_catch_up(const struct raft_adapter *adapter, uint64_t id);
 
-/* adapter_transfer - hand leadership to a voter (0: the most up to date).  Proposals are refused
- * until it leads, or the attempt is given up after an election timeout or two;
- * adapter_transferring() tells.  LOOM_E_STATE: there is no such voter. */
+/* raft_transfer() starts a leadership transfer to the voter id. An id of 0 selects the most
+ * up-to-date voter. Proposals are refused until the target is leader, or until the transfer times
+ * out after one or two election timeouts. raft_transferring() returns true meanwhile. LOOM_E_STATE
+ * means that no such voter exists. */
 int adapter_transfer(struct raft_adapter *adapter, uint64_t id, uint64_t now_ms,
                      struct adapter_update *ret, struct error *error);
 bool adapter_transferring(const struct raft_adapter *adapter);
@@ -219,24 +272,28 @@ enum adapter_state adapter_state(const struct raft_adapter *adapter);
 uint64_t adapter_term(const struct raft_adapter *adapter);
 uint64_t adapter_commit(const struct raft_adapter *adapter);
 uint64_t adapter_last_index(const struct raft_adapter *adapter);
-/* adapter_first_index - the engine may ask for any entry from this one on: keep them. */
+/* raft_first_index() returns the oldest index that the engine may still need to send. The caller
+ * must keep all entries from that index on. */
 uint64_t adapter_first_index(const struct raft_adapter *adapter);
-/* adapter_persisted_index - what has been reported; its distance to the last one shows a slow
- * disk. */
+/* raft_persisted_index() returns the last index reported as durable. A large distance to the last
+ * index of the log indicates a slow disk. */
 uint64_t adapter_persisted_index(const struct raft_adapter *adapter);
-uint64_t
-adapter_leader(const struct raft_adapter *adapter); /* a hint: may be out of date; 0: unknown */
-/* adapter_match - what a member is known to have, on disk; 0: nothing known, or we do not lead. */
+/* raft_leader() returns the leader's node id, or 0 if it is unknown. The result is a hint and may
+ * be out of date. */
+uint64_t adapter_leader(const struct raft_adapter *adapter);
+/* raft_match_index() returns the highest index that a member is known to have on disk. It returns 0
+ * if that is unknown or this node is not the leader. */
 uint64_t adapter_match(const struct raft_adapter *adapter, uint64_t id);
-/* adapter_config_now - the one in force, committed or not. */
+/* raft_config_latest() returns the newest configuration in the log, which is in effect even before
+ * it is committed. */
 void adapter_config_now(const struct raft_adapter *adapter, struct adapter_config *ret);
-/* adapter_config_committed - the newest that was committed at or before index: what a snapshot up
- * to there needs.  Returns its own index, 0: none.  ret is good until the next call of this
- * adapter. */
+/* raft_config_committed() finds the newest committed configuration at or before index, which a
+ * snapshot up to that index must contain. It returns the index of that configuration, or 0 if there
+ * is none. *ret is valid until the next call to the same engine. */
 uint64_t adapter_config_committed(const struct raft_adapter *adapter, uint64_t index,
                                   struct slice *ret);
-/* adapter_ready - it leads, and has committed an entry of its own term: reads, changes may go
- * on. */
+/* raft_ready() returns true if this node is the leader and has committed an entry of its own term.
+ * Only then may it serve reads and change the membership. */
 bool adapter_ready(const struct raft_adapter *adapter);
 
 #endif

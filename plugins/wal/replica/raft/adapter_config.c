@@ -1,10 +1,10 @@
-/* adapter_config.c - who belongs to a group: as bytes in the log.
+/* This file encodes and decodes a Raft configuration, which is the list of a group's members. The
+ * payload of a configuration entry has this layout, with sizes in bytes:
  *
- *   1  format, 1
+ *   1  format version, always 1
  *   8  number of members, little endian
  *   per member: 8 id, little endian; address, ending in NUL; 1 role (0 standby, 1 voter)
- *   zeros up to a multiple of 8
- */
+ *   zero padding to a multiple of 8 */
 #include <string.h>
 
 #include "plugins/wal/replica/raft/adapter.h"
@@ -55,7 +55,8 @@ size_t adapter_config_encode(const struct adapter_config *config, void *at, size
     return bytes;
 }
 
-/* One member from the bytes left; moves *at.  Why not, or NULL. */
+/* get_member() decodes one member and advances *at. It returns NULL on success, or the reason why
+ * the bytes are invalid. */
 static const char *get_member(const char **at, const char *end, struct adapter_member *ret)
 {
     if (end - *at < 8) return "ends inside a member's id";

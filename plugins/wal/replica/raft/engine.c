@@ -1,4 +1,4 @@
-/* engine.c - a server starts from what its disk says; messages and time go to their rules. */
+/* This file starts the Raft engine from its persistent state and dispatches messages and ticks. */
 #include "plugins/wal/replica/raft/engine.h"
 
 #include <inttypes.h>
@@ -43,13 +43,13 @@ static bool load_log(struct engine_log *log, const struct adapter_boot *boot)
     return ok;
 }
 
-/* Term, vote and log are all that a server keeps over a restart (3.8). */
+/* The term, the vote and the log are the only state that a server keeps across a restart (3.8). */
 int adapter_start(struct raft_adapter *raft, const struct adapter_boot *boot, uint64_t now_ms,
                   struct adapter_update *ret, struct error *error)
 {
     const char *why = valid_boot(boot, raft->settings.self);
 
-    LOOM_ASSERT(raft->timeout_ms == 0); /* once */
+    LOOM_ASSERT(raft->timeout_ms == 0); /* The engine may be started only once. */
     if (why != NULL)
         return error_set(error, LOOM_E_CORRUPT, "group %u cannot start: its disk %s",
                          raft->settings.group, why);
@@ -64,7 +64,8 @@ int adapter_start(struct raft_adapter *raft, const struct adapter_boot *boot, ui
                   greater(raft->log.snapshot, lesser(raft->log.last, greater(boot->commit, 1))));
     engine_load_config(raft);
     engine_become(raft, FOLLOWER);
-    if (engine_majority_answered(raft)) { /* it is the only voter: no log can differ from its own */
+    /* This node is the only voter, so no other log can conflict with its log. */
+    if (engine_majority_answered(raft)) {
         engine_commit(raft, raft->log.last);
         engine_lead(raft);
     }

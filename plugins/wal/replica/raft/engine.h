@@ -1,16 +1,17 @@
-/* engine.h - Raft, as in Ongaro's dissertation "Consensus: Bridging Theory and Practice" (2014),
- * whose section numbers the comments give.  From the bottom up:
+/* This header is internal to the Raft engine. The engine follows Ongaro's dissertation "Consensus:
+ * Bridging Theory and Practice" (2014), and section numbers in the comments refer to it. The files
+ * are, from the lowest layer up:
  *
- *   engine_log.c          the terms and configurations of the log
- *   engine_state.c        the states, the update of a call, what can be asked
+ *   engine_log.c          terms and configurations of the log
+ *   engine_state.c        server states, the update that a call returns, queries
  *   engine_replication.c  AppendEntries, commitment, InstallSnapshot     3.5, 3.6, 5.1, 10.2
  *   engine_election.c     Pre-Vote, RequestVote, stepping down           3.4, 4.2.3, 6.2, 9.6
- *   engine_membership.c   one change at a time; leadership transfer      4.1, 4.2.1, 3.10
- *   engine.c              start; messages and time go to the above
+ *   engine_membership.c   single-server changes, leadership transfer     4.1, 4.2.1, 3.10
+ *   engine.c              startup, dispatch of messages and ticks
  *
- * A call of adapter.h is engine_begin(), the rules that apply, engine_finish().  Memory is taken
- * for a new term, for a configuration, and for more entries in one call than ever before.
- */
+ * Each event function of raft.h calls engine_begin(), applies the relevant rules and calls
+ * engine_finish(). The engine allocates memory only for a new term, for a configuration, and when a
+ * call has more entries than any earlier call. */
 #ifndef PLUGINS_WAL_REPLICA_RAFT_ENGINE_H
 #define PLUGINS_WAL_REPLICA_RAFT_ENGINE_H
 
@@ -18,28 +19,36 @@
 #include "plugins/wal/replica/raft/adapter.h"
 #include "plugins/wal/replica/raft/valid.h"
 
-/* Some entries of a log, by rising index; each stands for those up to the next. */
+/* A struct marks is a sparse list of log entries in ascending order of index. Each mark applies to
+ * all entries up to the next mark. */
 struct marks {
     struct adapter_entry *at;
     size_t n, room;
 };
 
-/* The caller holds the entries.  first - 1 <= snapshot <= persisted <= last. */
+/* engine_log describes the Raft log, but the caller stores the entries. The invariant is first - 1
+ * <= snapshot <= persisted <= last. */
 struct engine_log {
     uint64_t first, last;
-    uint64_t snapshot;    /* the last index in it; 0: none */
-    uint64_t persisted;   /* 0 while a snapshot is installed */
-    struct marks terms;   /* where each begins, from first - 1 on */
-    struct marks configs; /* with copies of their payloads, from the snapshot's on */
+    uint64_t snapshot;  /* Last index included in the snapshot, or 0 without a snapshot. */
+    uint64_t persisted; /* Last durable index. It is 0 while a snapshot is being installed. */
+    struct marks terms; /* First entry of each term, from index first - 1 on. */
+    /* Configuration entries with copies of their payloads, starting with the snapshot's
+     * configuration. */
+    struct marks configs;
 };
 
-/* A member of the log's newest configuration, which is in force at once (4.1); this one too. */
+/* A struct progress exists for each member of the log's newest configuration, including this node.
+ * That configuration takes effect as soon as it is appended (4.1). */
 struct progress {
     uint64_t id;
     bool voter;
-    bool answered; /* candidate: it grants its vote.  Leader: it was heard since timer_ms */
-    /* The leader's: */
-    bool probing; /* where the logs agree is not known: it gets no entries */
+    /* On a candidate: true if the member granted its vote. On a leader: true if the member has
+     * responded since timer_ms. */
+    bool answered;
+    /* Only the leader uses the following members. */
+    /* True while the last matching index is unknown. The member receives no entries meanwhile. */
+    bool probing;
     enum adapter_catch_up catch_up;
     uint64_t next_index, match_index;
 };
@@ -50,30 +59,34 @@ struct raft_adapter {
     enum engine_state state;
     uint64_t current_term, voted_for, commit_index;
     struct engine_log log;
-    uint64_t leader;               /* of the current term; 0: not known, or silent */
-    uint64_t now_ms;               /* never goes back */
-    uint64_t timer_ms, timeout_ms; /* the election timer: when it was started, how long it runs */
+    uint64_t leader; /* Leader of the current term, or 0 if it is unknown or has timed out. */
+    uint64_t now_ms; /* Current time. It never decreases. */
+    uint64_t timer_ms, timeout_ms; /* Start time and duration of the election timer. */
 
-    /* The follower's: */
-    uint64_t agreed_index; /* up to here the log is known to be that of this term's leader */
+    /* Only a follower uses the following two members. */
+    /* Highest index up to which the log is known to match the log of this term's leader. */
+    uint64_t agreed_index;
     bool installing;
 
     struct leadership {
-        uint64_t first_index;  /* of its own term */
-        uint64_t heartbeat_ms; /* the next */
+        uint64_t first_index;  /* Index of the leader's first entry in its own term. */
+        uint64_t heartbeat_ms; /* Time of the next heartbeat. */
         uint64_t transfer_to, transfer_until_ms;
         struct round {
-            uint64_t id, number, index, since_ms; /* id 0: no standby is catching up */
+            /* The standby that is catching up (0 if none), and the number, target index and start
+             * time of its current round. */
+            uint64_t id, number, index, since_ms;
         } round;
     } lead;
 
-    struct error broken; /* code 0: it is not */
+    /* The fatal error that stopped the engine. Its code is 0 while the engine works. */
+    struct error broken;
     struct adapter_settings settings;
     struct random random;
     uint32_t n_servers;
     struct progress servers[ADAPTER_MEMBERS_MAX];
 
-    struct adapter_update update; /* of the call under way */
+    struct adapter_update update; /* Result of the call in progress. */
     struct adapter_entry *entries;
     size_t entries_room;
     struct adapter_message messages[ADAPTER_MEMBERS_MAX + 1];
@@ -86,7 +99,7 @@ struct raft_adapter {
 static inline uint64_t lesser(uint64_t a, uint64_t b) { return a < b ? a : b; }
 static inline uint64_t greater(uint64_t a, uint64_t b) { return a > b ? a : b; }
 
-/* engine_log.c.  false: no memory. */
+/* These functions are in engine_log.c. A result of false means that memory is exhausted. */
 const struct adapter_entry *marks_at(const struct marks *marks, uint64_t index);
 uint64_t engine_log_term(const struct engine_log *log, uint64_t index);
 bool engine_log_append(struct engine_log *log, const struct adapter_entry *entry);
@@ -94,7 +107,7 @@ void engine_log_truncate(struct engine_log *log, uint64_t index);
 void engine_log_compact(struct engine_log *log, uint64_t index, uint64_t trailing);
 bool engine_log_restore(struct engine_log *log, const struct adapter_snapshot *snapshot);
 
-/* engine_state.c */
+/* These functions are in engine_state.c. */
 bool engine_begin(struct raft_adapter *raft, uint64_t now_ms);
 int engine_finish(struct raft_adapter *raft, struct adapter_update *ret, struct error *error);
 int engine_refuse(const struct raft_adapter *raft, int code, struct error *error, const char *why);
@@ -107,7 +120,7 @@ void engine_load_config(struct raft_adapter *raft);
 struct progress *engine_server(const struct raft_adapter *raft, uint64_t id);
 bool engine_majority_answered(const struct raft_adapter *raft);
 
-/* engine_replication.c */
+/* These functions are in engine_replication.c. */
 void engine_propose(struct raft_adapter *raft, const struct adapter_entry *entries, size_t n);
 void engine_send_append(struct raft_adapter *raft, struct progress *to);
 void engine_heartbeat(struct raft_adapter *raft);
@@ -115,14 +128,14 @@ void engine_on_append(struct raft_adapter *raft, const struct adapter_message *m
 void engine_on_append_result(struct raft_adapter *raft, const struct adapter_message *message);
 void engine_on_install(struct raft_adapter *raft, const struct adapter_message *message);
 
-/* engine_election.c */
+/* These functions are in engine_election.c. */
 void engine_lead(struct raft_adapter *raft);
 void engine_election_tick(struct raft_adapter *raft);
 void engine_on_vote(struct raft_adapter *raft, const struct adapter_message *message);
 void engine_on_vote_result(struct raft_adapter *raft, const struct adapter_message *message);
 void engine_on_timeout_now(struct raft_adapter *raft, const struct adapter_message *message);
 
-/* engine_membership.c */
+/* These functions are in engine_membership.c. */
 void engine_membership_tick(struct raft_adapter *raft);
 void engine_membership_heard(struct raft_adapter *raft, uint64_t id);
 

@@ -1,13 +1,15 @@
-/* engine_election.c - who leads (3.4).
+/* This file implements leader election (3.4).
  *
- * A voter that hears no leader first asks whether it would be elected (Pre-Vote, 9.6), and raises
- * its term only if so.  A member that has heard a leader within the shortest election timeout helps
- * to elect no other (4.2.3): leases rest on that.  Only the leader itself lifts it (3.10).
- */
+ * A voter that receives nothing from a leader first checks whether it could win an election
+ * (Pre-Vote, 9.6). It increments its term only if it could. A member that has had a message from a
+ * leader within the minimum election timeout does not vote for another candidate (4.2.3). Leases
+ * depend on this rule. Only a leadership transfer started by the leader itself overrides it
+ * (3.10). */
 #include "plugins/wal/replica/raft/engine.h"
 
-/* An entry of its own term comes first.  Once that is committed, so is all before it (6.4), and no
- * change of members by an earlier leader can still take effect. */
+/* engine_become_leader() starts the term with a no-op entry. Once that entry is committed, all
+ * earlier entries are committed too (6.4), and no membership change by an earlier leader can still
+ * take effect. */
 void engine_lead(struct raft_adapter *raft)
 {
     static const struct adapter_entry barrier = {.type = ADAPTER_BARRIER};
@@ -20,7 +22,8 @@ void engine_lead(struct raft_adapter *raft)
     engine_heartbeat(raft);
 }
 
-/* Not with a disk that lags: it would be a leader that cannot write. */
+/* may_campaign() returns true if this node may start an election. A node with entries that are not
+ * yet durable may not, because it could become a leader that cannot write. */
 static bool may_stand(const struct raft_adapter *raft)
 {
     const struct progress *self = engine_server(raft, raft->settings.self);
@@ -46,7 +49,8 @@ static void stand(struct raft_adapter *raft, enum engine_state state, bool disru
         if (!server->voter || server->id == raft->settings.self) continue;
         struct adapter_message *request = engine_send(raft, ADAPTER_VOTE, server->id);
 
-        request->term += vote.pre_vote; /* the one it would stand for */
+        /* A pre-vote carries the term in which the node would be a candidate. */
+        request->term += vote.pre_vote;
         request->vote = vote;
     }
     count_votes(raft);
@@ -59,7 +63,8 @@ static void count_votes(struct raft_adapter *raft)
     else engine_lead(raft);
 }
 
-/* A leader that has not heard a majority for an election timeout steps down (6.2). */
+/* check_quorum() makes the leader step down if no majority has responded for an election timeout
+ * (6.2). */
 static void check_quorum(struct raft_adapter *raft)
 {
     if (engine_majority_answered(raft)) {
@@ -89,7 +94,8 @@ static bool has_leader(const struct raft_adapter *raft)
            (raft->leader != 0 && raft->now_ms < raft->timer_ms + raft->settings.election_ms);
 }
 
-/* The election restriction (3.6.1): a leader has every committed entry. */
+/* is_up_to_date() implements the election restriction (3.6.1), which ensures that a leader has
+ * every committed entry. */
 static bool is_up_to_date(const struct raft_adapter *raft, const struct adapter_vote *vote)
 {
     uint64_t last_term = engine_log_term(&raft->log, raft->log.last);
@@ -98,9 +104,10 @@ static bool is_up_to_date(const struct raft_adapter *raft, const struct adapter_
                                         : vote->last_index >= raft->log.last;
 }
 
-/* A standby votes: it may be a voter in a configuration that has not reached it (4.1).  A server
- * that is no member by its own log does not, unlike in 4.1: it may have dropped the log with which
- * it once was one, and would elect a candidate that lacks what it had acknowledged. */
+/* would_elect() returns true if this node can vote for the sender. A standby votes too, because it
+ * may be a voter in a configuration that it has not received yet (4.1). Unlike in 4.1, a server
+ * that is not a member according to its own log does not vote. It may have dropped the log that it
+ * had as a member, and could then elect a candidate that lacks entries that it had acknowledged. */
 static bool would_elect(const struct raft_adapter *raft, const struct adapter_message *message)
 {
     if (message->term < raft->current_term || raft->installing) return false;
@@ -123,10 +130,12 @@ void engine_on_vote(struct raft_adapter *raft, const struct adapter_message *mes
     if (!granted || pre_vote) return;
     raft->voted_for = message->peer;
     raft->update.meta = true;
-    if (raft->leader == 0) engine_become(raft, FOLLOWER); /* the candidate gets its time */
+    /* Restart the election timer, so that the candidate has time to win. */
+    if (raft->leader == 0) engine_become(raft, FOLLOWER);
 }
 
-/* The answer to a pre-vote names the term that was asked for, unless its sender is beyond it. */
+/* A response to a pre-vote carries the requested term, unless its sender is already in a later
+ * term. */
 void engine_on_vote_result(struct raft_adapter *raft, const struct adapter_message *message)
 {
     const struct adapter_vote_result *result = &message->vote_result;
@@ -142,7 +151,8 @@ void engine_on_vote_result(struct raft_adapter *raft, const struct adapter_messa
     }
 }
 
-/* The leader gives way: this one election needs no pre-vote, and may disturb it (3.10). */
+/* TimeoutNow is the last step of a leadership transfer (3.10). The election that it starts skips
+ * the pre-vote and may depose the current leader. */
 void engine_on_timeout_now(struct raft_adapter *raft, const struct adapter_message *message)
 {
     if (message->term == raft->current_term && message->peer == raft->leader && may_stand(raft) &&

@@ -1,10 +1,11 @@
-/* engine_log.c - what Raft must know of a log: where each term begins, and the configurations. */
+/* This file maintains the engine's view of the Raft log: the index at which each term begins, and
+ * the configurations. */
 #include <string.h>
 
 #include "core/base/mem.h"
 #include "plugins/wal/replica/raft/engine.h"
 
-/* The newest at or before index; NULL: none. */
+/* marks_at() returns the newest mark at or before index, or NULL if there is none. */
 const struct adapter_entry *marks_at(const struct marks *marks, uint64_t index)
 {
     for (size_t i = marks->n; i > 0; i--)
@@ -38,7 +39,8 @@ static void marks_remove(struct marks *marks, size_t i)
     memmove(marks->at + i, marks->at + i + 1, (--marks->n - i) * sizeof *marks->at);
 }
 
-/* 0: there is no such entry, or it is forgotten. */
+/* engine_log_term() returns the term of an entry, or 0 if the entry does not exist or has been
+ * compacted. */
 uint64_t engine_log_term(const struct engine_log *log, uint64_t index)
 {
     const struct adapter_entry *mark = index <= log->last ? marks_at(&log->terms, index) : NULL;
@@ -58,7 +60,8 @@ bool engine_log_append(struct engine_log *log, const struct adapter_entry *entry
             marks_add(&log->configs, entry->index, entry->term, entry->payload));
 }
 
-/* The entries from index on go, and with them their configurations (4.1). */
+/* engine_log_truncate() removes the entries from index on, including any configurations among them
+ * (4.1). */
 void engine_log_truncate(struct engine_log *log, uint64_t index)
 {
     while (log->terms.n > 0 && log->terms.at[log->terms.n - 1].index >= index)
@@ -69,7 +72,8 @@ void engine_log_truncate(struct engine_log *log, uint64_t index)
     log->persisted = lesser(log->persisted, log->last);
 }
 
-/* A snapshot ends at index; so many entries up to there stay, for members that lag (5.1). */
+/* engine_log_compact() discards the log up to a snapshot that ends at index. It keeps the last
+ * `trailing` of these entries for members that lag (5.1). */
 void engine_log_compact(struct engine_log *log, uint64_t index, uint64_t trailing)
 {
     log->snapshot = index;
@@ -78,7 +82,7 @@ void engine_log_compact(struct engine_log *log, uint64_t index, uint64_t trailin
     while (log->configs.n > 1 && log->configs.at[1].index <= index) marks_remove(&log->configs, 0);
 }
 
-/* A snapshot takes the place of everything. */
+/* engine_log_restore() replaces the whole log with a snapshot. */
 bool engine_log_restore(struct engine_log *log, const struct adapter_snapshot *snapshot)
 {
     engine_log_truncate(log, 1);

@@ -1,5 +1,6 @@
-/* engine_membership.c - members join, are promoted and leave, one at a time, so that a majority of
- * the old configuration and one of the new always overlap (4.1).  Leadership is handed over. */
+/* This file implements membership changes and leadership transfer. Members are added, promoted and
+ * removed one at a time, so that a majority of the old configuration always overlaps a majority of
+ * the new configuration (4.1). */
 #include <string.h>
 
 #include "plugins/wal/replica/raft/engine.h"
@@ -7,7 +8,8 @@
 #define VOTERS_MIN 3u
 #define ROUNDS_MAX 10u
 #define ROUND_MAX_MS 60000u
-#define PROMOTE_LAG 256u /* entries that a standby may lack when it becomes a voter */
+/* Maximum number of entries by which a standby may lag when it becomes a voter. */
+#define PROMOTE_LAG 256u
 #define CONFIG_BYTES (16u + ADAPTER_MEMBERS_MAX * (ADAPTER_ADDRESS_BYTES + 9u))
 
 /* ---- catching up (4.2.1) --------------------------------------------------------------------- */
@@ -18,8 +20,9 @@ static void end_rounds(struct raft_adapter *raft, enum adapter_catch_up outcome)
     raft->lead.round = (struct round){0};
 }
 
-/* A round ends when the standby has what the log held at its beginning.  If one takes less than an
- * election timeout, the standby will not keep commits waiting as a voter. */
+/* advance_rounds() tracks a standby that is catching up. A round ends when the standby has all
+ * entries that the log held when the round began. If a round takes less than an election timeout,
+ * the standby is fast enough not to delay commits as a voter. */
 static void advance_rounds(struct raft_adapter *raft, const struct progress *standby)
 {
     struct round *round = &raft->lead.round;
@@ -77,7 +80,8 @@ static int promote_member(const struct raft_adapter *raft, const struct progress
     return 0;
 }
 
-/* A leader hands over before it leaves (4.2.2): so it is always a voter of its configuration. */
+/* drop_member() refuses to remove the leader, which must transfer leadership first (4.2.2). A
+ * leader is therefore always a voter in its own configuration. */
 static int drop_member(const struct raft_adapter *raft, const struct progress *leaving,
                        struct adapter_config *config, struct error *error)
 {
@@ -96,8 +100,9 @@ static int drop_member(const struct raft_adapter *raft, const struct progress *l
     return 0;
 }
 
-/* Only members that know that they are voters stand for election.  So those that have the last
- * change must be a majority of what the next one leads to. */
+/* could_elect() returns true if a majority of the voters in the proposed configuration has the
+ * previous configuration entry. This is required because a member starts an election only if its
+ * own log lists it as a voter. */
 static bool could_elect(const struct raft_adapter *raft, const struct adapter_config *config)
 {
     uint64_t index = marks_at(&raft->log.configs, UINT64_MAX)->index;
@@ -160,7 +165,8 @@ int adapter_change(struct raft_adapter *raft, enum adapter_change change,
 
 /* ---- leadership transfer (3.10) -------------------------------------------------------------- */
 
-/* Proposals stop; the heir is told to stand whenever it says that it has everything. */
+/* During a leadership transfer the leader refuses proposals. It sends TimeoutNow whenever the
+ * target reports that it has the whole log. */
 int adapter_transfer(struct raft_adapter *raft, uint64_t id, uint64_t now_ms,
                      struct adapter_update *ret, struct error *error)
 {
@@ -183,7 +189,8 @@ int adapter_transfer(struct raft_adapter *raft, uint64_t id, uint64_t now_ms,
     return engine_finish(raft, ret, error);
 }
 
-/* This member has answered an append. */
+/* engine_membership_on_response() advances a catch-up round or a leadership transfer after member
+ * id has responded to AppendEntries. */
 void engine_membership_heard(struct raft_adapter *raft, uint64_t id)
 {
     if (id == raft->lead.round.id) advance_rounds(raft, engine_server(raft, id));

@@ -1,16 +1,17 @@
-/* engine_replication.c - the leader's log becomes every member's (3.5), and is committed (3.6).
+/* This file implements log replication (3.5) and commitment (3.6).
  *
- * The leader first probes a member, with empty appends, for where their logs agree.  From there on
- * it sends each entry once, at once, without waiting for answers (10.2.2), and before it is on its
- * own disk (10.2.1).  What is lost shows when the next append or heartbeat is rejected: then it
- * probes again.  A member acknowledges only what is on its disk.
- */
+ * The leader first probes a member with empty AppendEntries messages to find the last index at
+ * which their logs match. From there on it sends each entry once and immediately. It waits neither
+ * for responses (10.2.2) nor for its own disk (10.2.1). If a message is lost, the member rejects
+ * the next AppendEntries or heartbeat, and the leader probes again. A member acknowledges only
+ * entries that are on its disk. */
 #include "core/base/mem.h"
 #include "plugins/wal/replica/raft/engine.h"
 
-#define WINDOW ADAPTER_ENTRIES_MAX /* entries sent to a member and not acknowledged */
+#define WINDOW ADAPTER_ENTRIES_MAX /* Maximum number of unacknowledged entries for each member. */
 
-/* Behind the last entry, and into the update.  A leader's own get its term. */
+/* append_entries() appends entries to the log and adds them to the update. On a leader they get the
+ * current term. */
 static void append_entries(struct raft_adapter *raft, const struct adapter_entry *entries, size_t n)
 {
     LOOM_ASSERT(raft->update.n_entries == 0);
@@ -45,7 +46,8 @@ static uint32_t n_sendable(const struct raft_adapter *raft, const struct progres
     return to->probing || last < to->next_index ? 0 : (uint32_t)(last + 1 - to->next_index);
 }
 
-/* If the entries that it lacks are gone, it is asked whether it has the last of the snapshot. */
+/* engine_send_append() sends one AppendEntries message. If the entries that the member needs have
+ * been compacted, it probes for the last entry of the snapshot instead. */
 void engine_send_append(struct raft_adapter *raft, struct progress *to)
 {
     if (to->next_index < raft->log.first) {
@@ -93,8 +95,9 @@ int adapter_submit(struct raft_adapter *raft, const struct adapter_entry *entrie
     return engine_finish(raft, ret, error);
 }
 
-/* The newest entry that a majority has on disk is committed, if it is of this term: one of an
- * earlier term may still be overwritten, however many have it (3.6.2). */
+/* advance_commit() commits the newest entry that a majority has on disk, provided that it is from
+ * the current term. An entry from an earlier term can still be overwritten even if a majority has
+ * it (3.6.2). */
 static void advance_commit(struct raft_adapter *raft)
 {
     EACH_SERVER (server, raft) {
@@ -120,7 +123,8 @@ static void on_accepted(struct raft_adapter *raft, struct progress *from, uint64
     if (n_sendable(raft, from) > 0) engine_send_append(raft, from);
 }
 
-/* It lacks the entry at rejected, and has nothing of use after last_index. */
+/* on_rejected() handles a failed consistency check. The member lacks the entry at index `rejected`,
+ * and its log cannot match after last_index. */
 static void on_rejected(struct raft_adapter *raft, struct progress *from, uint64_t rejected,
                         uint64_t last_index)
 {
@@ -137,7 +141,8 @@ static void on_rejected(struct raft_adapter *raft, struct progress *from, uint64
     }
     const struct adapter_entry *config = marks_at(&log->configs, log->snapshot);
 
-    /* Again when it rejects the next heartbeat, and so for as long as it needs it (5.1). */
+    /* InstallSnapshot is sent again after each rejected heartbeat, for as long as the member needs
+     * the snapshot (5.1). */
     engine_send(raft, ADAPTER_INSTALL, from->id)->install = (struct adapter_snapshot){
         log->snapshot, engine_log_term(log, log->snapshot), config->index, config->payload};
 }
@@ -170,8 +175,10 @@ static void acknowledge(struct raft_adapter *raft)
         answer(raft, raft->leader, 0, lesser(raft->agreed_index, raft->log.persisted));
 }
 
-/* Is it from the leader?  One of an earlier term is told ours, and no index: it may lead in our
- * term by the time it hears that. */
+/* follow_sender() returns true if the sender is the current leader, and then makes this node its
+ * follower. A sender from an earlier term gets a response with our term but no index. That sender
+ * may have become the leader of our term by the time the response arrives, and would then
+ * misinterpret an index. */
 static bool follow_sender(struct raft_adapter *raft, const struct adapter_message *message)
 {
     if (message->term < raft->current_term) {
@@ -179,15 +186,17 @@ static bool follow_sender(struct raft_adapter *raft, const struct adapter_messag
         return false;
     }
     if (message->term > raft->current_term) engine_enter_term(raft, message->term);
-    if (raft->state == LEADER) return false; /* forged, or two nodes have one id */
+    /* The message is forged, or two nodes have the same id. */
+    if (raft->state == LEADER) return false;
     if (raft->leader == 0) engine_become(raft, FOLLOWER);
     raft->leader = message->peer;
     raft->timer_ms = raft->now_ms;
     return true;
 }
 
-/* Do we have this entry of the leader's?  What a snapshot holds is committed, so every leader has
- * the same.  If we have it, we have all before it, too: Log Matching. */
+/* has_entry() returns true if the log contains the leader's entry (index, term). Entries in the
+ * snapshot are committed, so they match every leader's log. By the Log Matching Property, a
+ * match implies that all earlier entries match too. */
 static bool has_entry(const struct raft_adapter *raft, uint64_t index, uint64_t term)
 {
     return index < raft->log.snapshot || engine_log_term(&raft->log, index) == term;
@@ -198,7 +207,8 @@ static void accept_entries(struct raft_adapter *raft, const struct adapter_appen
     const struct adapter_entry *entries = append->entries;
     uint32_t i = 0;
 
-    /* Only a conflict cuts the log: a late append must not take what a later one brought. */
+    /* Only a conflict truncates the log. A delayed AppendEntries must not remove entries that a
+     * later message added. */
     while (i < append->n && has_entry(raft, entries[i].index, entries[i].term)) i++;
     if (i < append->n && entries[i].index <= raft->commit_index) {
         engine_break(raft, LOOM_E_CORRUPT, "a leader's log lacks committed entries");
@@ -212,9 +222,10 @@ static void accept_entries(struct raft_adapter *raft, const struct adapter_appen
     if (i < append->n) append_entries(raft, entries + i, append->n - i);
     if (raft->broken.code != 0) return;
     raft->agreed_index = greater(raft->agreed_index, append->prev_index + append->n);
-    /* All first members begin with the same first entry: it is committed wherever it is. */
+    /* All initial members start with the same first entry, so index 1 is always committed. */
     engine_commit(raft, lesser(greater(append->commit, 1), append->prev_index + append->n));
-    if (i == append->n) acknowledge(raft); /* else when they are durable */
+    /* New entries are acknowledged later, once they are durable. */
+    if (i == append->n) acknowledge(raft);
 }
 
 void engine_on_append(struct raft_adapter *raft, const struct adapter_message *message)
@@ -278,7 +289,8 @@ int adapter_installed(struct raft_adapter *raft, uint64_t now_ms, struct adapter
     return engine_finish(raft, ret, error);
 }
 
-/* Writing it took long: meanwhile one from the leader may have come. */
+/* Writing a snapshot takes long, so a newer snapshot from the leader may have been installed
+ * meanwhile. */
 int adapter_snapshot_taken(struct raft_adapter *raft, uint64_t index, uint64_t term,
                            uint64_t trailing, struct slice config, uint64_t config_index,
                            uint64_t now_ms, struct adapter_update *ret, struct error *error)

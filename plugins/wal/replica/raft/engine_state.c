@@ -1,14 +1,17 @@
-/* engine_state.c - the states of a server (3.3), the update of a call, and what can be asked. */
+/* This file implements the server states (3.3), builds the update that each call returns, and
+ * provides the query functions. */
 #include <string.h>
 
 #include "core/base/sm.h"
 #include "plugins/wal/replica/raft/engine.h"
 
-/* The election timer begins anew, with another length (3.4), and no server has answered yet. */
+/* engine_become() enters a state. It restarts the election timer with a new random timeout (3.4)
+ * and resets the progress of all members. */
 void engine_become(struct raft_adapter *raft, enum engine_state state)
 {
     static const struct sm_state states[] = {
-        /* A candidate at once: by TimeoutNow.  A leader at once: the only voter, at its start. */
+        /* A follower becomes a candidate directly on TimeoutNow. It becomes leader directly at
+         * startup if it is the only voter. */
         [FOLLOWER] = {"follower",
                       SM_TO(FOLLOWER) | SM_TO(PRE_CANDIDATE) | SM_TO(CANDIDATE) | SM_TO(LEADER)},
         [PRE_CANDIDATE] = {"pre-candidate",
@@ -30,8 +33,9 @@ void engine_become(struct raft_adapter *raft, enum engine_state state)
                                     .next_index = raft->log.last + 1};
 }
 
-/* A newer term makes a follower of every server (3.3).  A follower's timer runs on: candidates that
- * cannot win must not keep it from standing itself. */
+/* engine_enter_term() moves to a newer term, which turns any server into a follower (3.3). A
+ * follower's election timer keeps running, so that candidates that cannot win do not prevent it
+ * from starting its own election. */
 void engine_enter_term(struct raft_adapter *raft, uint64_t term)
 {
     LOOM_ASSERT(term > raft->current_term);
@@ -50,7 +54,7 @@ void engine_commit(struct raft_adapter *raft, uint64_t index)
 
 /* ---- the configuration ----------------------------------------------------------------------- */
 
-/* NULL: it is no member. */
+/* engine_server() returns the progress of member id, or NULL if id is not a member. */
 struct progress *engine_server(const struct raft_adapter *raft, uint64_t id)
 {
     EACH_SERVER (server, raft)
@@ -58,7 +62,8 @@ struct progress *engine_server(const struct raft_adapter *raft, uint64_t id)
     return NULL;
 }
 
-/* The log has another newest configuration.  Members that stay keep what is known of them. */
+/* engine_load_config() rebuilds the list of servers after the newest configuration in the log has
+ * changed. Members that remain keep their progress. */
 void engine_load_config(struct raft_adapter *raft)
 {
     struct progress servers[ADAPTER_MEMBERS_MAX] = {{0}};
@@ -77,7 +82,8 @@ void engine_load_config(struct raft_adapter *raft)
     raft->n_servers = config.n;
 }
 
-/* Of the voters, with this one. */
+/* engine_majority_answered() returns true if a majority of the voters, counting this node, has
+ * responded. */
 bool engine_majority_answered(const struct raft_adapter *raft)
 {
     int margin = 0;
@@ -87,9 +93,10 @@ bool engine_majority_answered(const struct raft_adapter *raft)
     return margin > 0;
 }
 
-/* ---- a call ---------------------------------------------------------------------------------- */
+/* ---- the beginning and end of a call --------------------------------------------------------- */
 
-/* false: the engine is broken, and engine_finish() says so. */
+/* engine_begin() resets the update for a new call. It returns false if the engine has failed, and
+ * engine_finish() then returns the error. */
 bool engine_begin(struct raft_adapter *raft, uint64_t now_ms)
 {
     raft->now_ms = greater(raft->now_ms, now_ms);
@@ -97,7 +104,8 @@ bool engine_begin(struct raft_adapter *raft, uint64_t now_ms)
     return raft->broken.code == 0;
 }
 
-/* In the current term; the caller fills in the rest. */
+/* engine_send() adds a message with the current term to the update. The caller fills in the
+ * remaining members. */
 struct adapter_message *engine_send(struct raft_adapter *raft, enum adapter_kind kind, uint64_t to)
 {
     struct adapter_message *message = &raft->messages[raft->update.n_messages++];
@@ -143,7 +151,7 @@ int engine_finish(struct raft_adapter *raft, struct adapter_update *ret, struct 
     return 0;
 }
 
-/* ---- what can be asked ----------------------------------------------------------------------- */
+/* ---- queries --------------------------------------------------------------------------------- */
 
 uint64_t adapter_term(const struct raft_adapter *raft) { return raft->current_term; }
 uint64_t adapter_commit(const struct raft_adapter *raft) { return raft->commit_index; }
@@ -184,7 +192,7 @@ void adapter_config_now(const struct raft_adapter *raft, struct adapter_config *
     const struct adapter_entry *newest = marks_at(&raft->log.configs, UINT64_MAX);
     int rc = newest != NULL ? adapter_config_decode(newest->payload, ret, NULL) : 0;
 
-    LOOM_ASSERT(rc == 0); /* it was checked on its way in */
+    LOOM_ASSERT(rc == 0); /* The configuration was validated before it entered the log. */
     if (newest == NULL) *ret = (struct adapter_config){0};
 }
 

@@ -1,10 +1,12 @@
-/* valid.c - see valid.h.  The engine asserts what is checked here: terms do not fall along a log,
- * a log begins with a configuration, every configuration can be decoded. */
+/* This file validates the Raft engine's input. The engine asserts the conditions that are checked
+ * here: terms never decrease along a log, a log begins with a configuration, and every
+ * configuration can be decoded. */
 #include "plugins/wal/replica/raft/valid.h"
 
 #define INDEX_MAX (UINT64_MAX / 2)
 #define TERM_MAX (UINT64_C(1) << 56)
-#define TERM_JUMP (UINT64_C(1) << 32) /* at once; more is no election, it is a broken number */
+/* Largest plausible increase of the term in one message. A larger increase indicates corruption. */
+#define TERM_JUMP (UINT64_C(1) << 32)
 
 static bool is_unusable(struct slice payload)
 {
@@ -13,7 +15,8 @@ static bool is_unusable(struct slice payload)
     return adapter_config_decode(payload, &config, NULL) != 0;
 }
 
-/* Entries from index on, with terms from least to most. */
+/* bad_entries() checks that the entries are consecutive from index on, and that their terms lie
+ * between least and most and never decrease. */
 static const char *bad_entries(const struct adapter_entry *entries, uint64_t n, uint64_t index,
                                uint64_t least, uint64_t most)
 {
@@ -63,8 +66,9 @@ static const char *bad_log(const struct adapter_boot *boot)
                        first > snapshot ? boot->snapshot_term : 0, boot->current_term);
 }
 
-/* A sole voter leads without an election.  In the term that it led before a crash, it would write
- * entries with the index and term of others that a standby may hold. */
+/* bad_sole_voter() checks that a sole voter, which leads without an election, has incremented its
+ * term. If it reused the term in which it led before a crash, it could write new entries with the
+ * same index and term as entries that a standby already holds. */
 static const char *bad_sole_voter(const struct adapter_boot *boot, uint64_t self)
 {
     uint64_t n = boot->n_entries, term = n > 0 ? boot->entries[n - 1].term : boot->snapshot_term;
@@ -111,7 +115,8 @@ static const char *bad_append(const struct adapter_append *append, uint64_t term
     if (append->prev_term > term) return "follows an entry of a later term";
     if (append->n > ADAPTER_ENTRIES_MAX) return "has too many entries";
     if (prev > INDEX_MAX) return "follows an index that no log reaches";
-    /* What the snapshot covers is skipped unseen; a leader that is not stale has all of it. */
+    /* The engine skips entries that the snapshot covers without comparing them. A current leader
+     * has all of them, so its next entry cannot have an earlier term than the snapshot. */
     if (term >= to.term && prev < to.snapshot_index && to.snapshot_index - prev < append->n &&
         append->entries[to.snapshot_index - prev].term < to.snapshot_term)
         return "has entries of a term before that of the snapshot which they follow";
@@ -134,7 +139,8 @@ const char *valid_message(const struct adapter_message *message, struct receiver
         return vote->disrupt > 1 || vote->pre_vote > 1 ? no_flag : NULL;
     case ADAPTER_VOTE_RESULT:
         if (result->granted > 1 || result->pre_vote > 1) return no_flag;
-        /* We ask for the term we are in, durably, or, before a vote, for the next. */
+        /* This node requests votes only for its current, durable term, or for the next term in a
+         * pre-vote. */
         return result->granted && message->term > to.term + 1 ? "grants what nobody asked" : NULL;
     case ADAPTER_APPEND_RESULT:
     case ADAPTER_TIMEOUT_NOW: return NULL;

@@ -1,10 +1,12 @@
-/* valid.h - what no sound disk holds and no working member says.  Each function returns why it
- * cannot be, or NULL.  What is merely late, repeated or out of order passes. */
+/* These functions validate the Raft engine's input. They reject state that an undamaged disk cannot
+ * hold and messages that a correct member cannot send. Each returns the reason, or NULL if the
+ * input is valid. Messages that are only late, duplicated or reordered are valid. */
 #ifndef PLUGINS_WAL_REPLICA_RAFT_VALID_H
 #define PLUGINS_WAL_REPLICA_RAFT_VALID_H
 
 #include "plugins/wal/replica/raft/adapter.h"
 
+/* A struct receiver is the state of this node against which a message is validated. */
 struct receiver {
     uint64_t self, term, snapshot_index, snapshot_term;
 };

@@ -1,20 +1,23 @@
-/* multi_group.c - commands over several groups of one node: MSET, RENAME, EXEC, FLUSHALL, ...
+/* This file executes commands that span several groups on a standalone node, such as MSET, RENAME,
+ * EXEC and FLUSHALL.
  *
- *   group 3:  ... | part  | ...      one entry in each group, one bundle in the log: recovered
- *   group 7:  ... | part  | ...      together or not at all; the last group's holds the command
+ *   group 3:  ... | part  | ...
+ *   group 7:  ... | part  | ...
  *   group 9:  ... | whole | ...
  *
- * A group whose next entry is a part waits.  The thread that brings the last group there runs the
- * command: the others cannot go on, so nothing of them comes in between; it holds its own group's
- * lock and takes the partitions' as any command does.
- */
+ * Each group gets one entry, and the last group's entry holds the command. The entries form one
+ * atomic batch in the WAL, so they are recovered together or not at all.
+ *
+ * A group stops applying when it reaches its entry. The thread that brings the last group to that
+ * point runs the command. The other groups are stopped, so none of their writes can interleave. The
+ * thread holds only its own group's lock, and it takes the partitions' locks as for any command. */
 
 #include "core/base/mem.h"
 #include "plugins/wal/replica/group/admission.h"
 #include "plugins/wal/replica/sequencer/standalone.h"
 #include "plugins/wal/transaction_log.h"
 
-/* What one proposal needs for each of its groups. */
+/* A struct parts holds the entry and the WAL frame of each group in one proposal. */
 struct parts {
     uint32_t n;
     struct group *groups[REPLICA_GROUPS_MAX];
@@ -50,7 +53,8 @@ static struct parts *parts_new(struct replica *r, const struct group_set *set,
     return parts;
 }
 
-/* parts_fill - every group's payload: its victims, then its part.  LOOM_E_NOSPACE, LOOM_E_NOMEM. */
+/* parts_fill() builds the payload of each group: its eviction records, followed by its part of the
+ * command. It can fail with LOOM_E_NOSPACE or LOOM_E_NOMEM. */
 static int parts_fill(struct submit_queue *queue, struct parts *parts,
                       struct multi_group *multi_group, uint64_t now_ms)
 {
@@ -92,7 +96,8 @@ static int parts_fill(struct submit_queue *queue, struct parts *parts,
     return 0;
 }
 
-/* parts_append - one bundle.  After a failure here the node stops, as its log has. */
+/* parts_append() appends all entries to the WAL as one atomic batch. A result of false means that
+ * the WAL has failed, and the node stops. */
 static bool parts_append(struct log *log, struct parts *parts)
 {
     uint64_t before = log_position(log), position;
@@ -101,7 +106,7 @@ static bool parts_append(struct log *log, struct parts *parts)
     position = log_gather(log, parts->frames, parts->n);
     for (uint32_t i = 0; position != 0 && i < parts->n; i++) {
         standalone_push(parts->groups[i], parts->entries[i], before, position);
-        parts->entries[i] = NULL; /* the queue's */
+        parts->entries[i] = NULL; /* The group's queue owns the entry now. */
     }
     return position != 0;
 }

@@ -1,5 +1,5 @@
-/* replicated.c - the sequencer of a cluster's node: a command goes to the leader of its group
- * (stream/route.h), and Raft decides the order (group/member.h). */
+/* This file implements the sequencer of a cluster node. A command goes to the leader of its group
+ * (forwarding/route.h), and Raft decides the order (group/member.h). */
 #include <stdio.h>
 
 #include "core/command/transaction.h"
@@ -11,7 +11,8 @@
 #include "plugins/wal/replica/stream/upload.h"
 #include "plugins/wal/transaction_log.h"
 
-#define READS_IN_NO_BATCH 2u /* session->reads_batch; a batch's is odd */
+/* A value of session->reads_batch that matches no batch, because batch ids are odd. */
+#define READS_IN_NO_BATCH 2u
 
 /* ---- entries --------------------------------------------------------------------------------- */
 
@@ -32,7 +33,7 @@ static int replicated_append(struct group *group, struct entry *entry)
     return member_submit(group, slice_of(group->buffer.at, group->buffer.bytes), entry);
 }
 
-/* They are left where every change was refused. */
+/* An entry contains only reads if all of its writes were refused. */
 static void replicated_append_reads(struct submit_queue *queue, struct group *group,
                                     struct entry *entry)
 {
@@ -47,7 +48,7 @@ static void replicated_advance(struct submit_queue *queue, struct group *group,
     member_advance(queue, group);
 }
 
-/* ---- here, there, or not at all -------------------------------------------------------------- */
+/* ---- choosing where a command runs ----------------------------------------------------------- */
 
 static bool redirect_client(struct submit_queue *queue, const struct call *call,
                             struct group *group, char *why, size_t room)
@@ -69,7 +70,8 @@ static bool redirect_client(struct submit_queue *queue, const struct call *call,
     return true;
 }
 
-/* stale_read - a READONLY connection may read what this member has, if that is not too old. */
+/* stale_read() returns true if a READONLY connection may read this member's data, which must not be
+ * older than cluster.max_staleness. */
 static bool stale_read(const struct submit_queue *queue, const struct call *call,
                        const struct group *group, uint64_t now_ms)
 {
@@ -83,19 +85,20 @@ static bool stale_read(const struct submit_queue *queue, const struct call *call
 }
 
 enum route_look {
-    ROUTE_ON,      /* a request, on its way */
-    ROUTE_NOW,     /* read it here, now */
-    ROUTE_SCATTER, /* it is for several groups */
-    ROUTE_REFUSED  /* with what why says */
+    ROUTE_ON,      /* The command becomes a request and is routed to the leader. */
+    ROUTE_NOW,     /* The command is a read that runs locally and immediately. */
+    ROUTE_SCATTER, /* The command spans several groups and must be split. */
+    ROUTE_REFUSED  /* The command is refused with the error in `why`. */
 };
 
-/* route_look - what becomes of a command for this group; NULL: for several.  exec: it is EXEC or
- * WATCH, which belong to their connection and are never redirected. */
+/* choose_route() decides where a command for a group runs. group is NULL if the command spans
+ * several groups. exec is true for EXEC and WATCH, which are bound to their connection and are
+ * never redirected. */
 static enum route_look route_look(struct submit_queue *queue, const struct call *call, bool exec,
                                   struct group *group, char *why, size_t room)
 {
     struct cluster *c = queue->replica->cluster;
-    /* A script needs a request, which confines it to its group. */
+    /* A script always needs a request, which restricts it to its group. */
     bool reads = !exec && (call->command->flags & (COMMAND_READ | COMMAND_SCRIPT)) == COMMAND_READ;
     uint64_t now_ms = clock_boot_ms();
 
@@ -122,7 +125,7 @@ static enum route_look route_look(struct submit_queue *queue, const struct call 
 
 /* ---- commands -------------------------------------------------------------------------------- */
 
-/* propose_request - a command or an EXEC of one group. */
+/* propose_request() creates and submits the request for a command or an EXEC within one group. */
 static enum execute_way propose_request(struct submit_queue *queue, struct call *call,
                                         const struct store_key *key, uint32_t group,
                                         struct request **ret)
@@ -139,7 +142,8 @@ static enum execute_way propose_request(struct submit_queue *queue, struct call 
     return EXECUTE_TAKEN;
 }
 
-/* propose_watch - refusal: why it cannot go into the log, or NULL. */
+/* propose_watch() submits a WATCH. refusal is the error reply if the WATCH cannot be logged, or
+ * NULL. */
 static enum execute_way propose_watch(struct submit_queue *queue, struct call *call, uint32_t group,
                                       const char *refusal, struct request **ret)
 {
@@ -163,8 +167,9 @@ static enum execute_way propose_watch(struct submit_queue *queue, struct call *c
     return EXECUTE_TAKEN;
 }
 
-/* is_in_force - if not, a member may still run a release that could not apply it.  What waits for
- * a cluster to form waits for one of this release, but not for one with the same plugins. */
+/* is_supported_by_all() returns true if every member can apply the command. Otherwise a member may
+ * still run an older release. Before the cluster has formed, only built-in commands qualify. The
+ * future members will run this release, but they may have different plugins. */
 static bool is_in_force(struct cluster *c, const struct command *command)
 {
     if (bootstrap_state(c) != BOOTSTRAP_FORMED) return command->set == EPOCH_OWN_SET;
@@ -184,8 +189,9 @@ static bool is_too_new(struct cluster *c, const struct call *call)
     return false;
 }
 
-/* keeps_places - may blocking commands have tickets?  A node that is no member of the group would
- * not know when it is its clients' turn. */
+/* supports_wait_ids() returns true if blocking commands for this group may have wait ids, which
+ * preserve the order of blocked clients. A node that is not a member of the group could not
+ * determine when its client is next. */
 static bool keeps_places(const struct submit_queue *queue, uint32_t group)
 {
     struct replica *r = queue->replica;
@@ -194,9 +200,10 @@ static bool keeps_places(const struct submit_queue *queue, uint32_t group)
            protocol_in_force(r->cluster, PROTOCOL_3) && replicated_applies(&r->groups[group]);
 }
 
-/* may_follow - a read that is repeated after a failover must not see a change that its client sent
- * behind it.  In one batch with the change it is not repeated, but logged (route.c); if it has gone
- * ahead, or cannot be logged, the change waits for its answer. */
+/* may_follow() returns false if a write must wait for its client's earlier reads. A read that is
+ * sent again after a failover must not see a write that its client sent later. If the read is in
+ * the same batch as the write, it is logged instead of being sent again (route.c). If it was in an
+ * earlier batch or cannot be logged, the write waits for its reply. */
 static bool may_follow(struct submit_queue *queue, const struct call *call, bool scattered)
 {
     struct session *session = call->session;
@@ -210,7 +217,8 @@ static bool may_follow(struct submit_queue *queue, const struct call *call, bool
     if (session->reads_batch == 0) return true;
     if (session->reads_batch != queue->batch) return false;
     queue->mixed = true;
-    if (queue->replica->n_groups == 1) session->reads_batch = 0; /* all of them are before it */
+    /* With one group, all of the client's reads precede this write in the same batch. */
+    if (queue->replica->n_groups == 1) session->reads_batch = 0;
     return true;
 }
 

@@ -1,17 +1,18 @@
-/* standalone.c - the sequencer of a node of its own: an entry gets the next index, and is committed
- * once it is durable, or at once where sync does not wait for the disk.
+/* This file implements the sequencer of a standalone node. An entry gets the next index and is
+ * committed once it is durable. If the sync policy does not wait for the disk, it is committed
+ * immediately.
  *
- * Its log reads as that of a Raft group with one voter, so that the node can found a cluster.
- * Reads that follow a write of their own connection are entries of index 0: they take their place
- * in the queue and nothing else.
- */
+ * The WAL has the format of a Raft group with one voter, so that the node can bootstrap a cluster
+ * later. A read that follows a write on the same connection becomes an entry with index 0. Such an
+ * entry is queued to preserve the order, but it is not logged. */
 #include "plugins/wal/replica/sequencer/standalone.h"
 
 #include "plugins/wal/replica/stream/batch.h"
 
 /* ---- commands -------------------------------------------------------------------------------- */
 
-/* groups_of - every group whose data the command may touch.  false: its keys cannot be made out. */
+/* groups_of() finds every group that the command may touch. It returns false if the command's keys
+ * are missing or invalid. */
 static bool groups_of(struct replica *r, const struct call *call, struct group_set *ret)
 {
     struct key_places keys;
@@ -56,7 +57,8 @@ static enum execute_way standalone_propose(struct submit_queue *queue, struct ca
         submit_queue_add(queue, request, group_set_next(&groups, 0), call->now_ms);
         return EXECUTE_TAKEN;
     }
-    for (uint32_t i = 0; i < r->n_groups; i++) /* what was gathered before comes before */
+    /* Requests that were batched earlier must be ordered before this command. */
+    for (uint32_t i = 0; i < r->n_groups; i++)
         if (group_set_has(&groups, i)) submit_queue_flush(queue, i, call->now_ms);
     multi_group_propose(queue, request, &groups, call->now_ms);
     return EXECUTE_TAKEN;
@@ -112,8 +114,8 @@ static void standalone_advance(struct submit_queue *queue, struct group *group,
 
 /* ---- checkpoints ----------------------------------------------------------------------------- */
 
-/* A command over several groups that has run counts as applied in all of them, also where its entry
- * has not been taken off the queue yet. */
+/* A multi-group command that has run counts as applied in all of its groups, even if its entry is
+ * still in a group's queue. */
 static uint64_t standalone_position(struct group *group, struct snapshot_group *ret)
 {
     const struct replica *r = group->replica;

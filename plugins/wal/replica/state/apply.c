@@ -1,5 +1,5 @@
-/* apply.c - what the log says, done to the store: for requests whose client waits, and for entries
- * that a recovery reads. */
+/* This file applies log entries to the store, either from requests for which a client waits or from
+ * encoded payloads. */
 #include <stdio.h>
 #include <string.h>
 
@@ -11,8 +11,9 @@
 #include "plugins/wal/replica/state/apply.h"
 #include "plugins/wal/transaction_log.h"
 
-#define DISCARD_MAX 4096    /* of a reply that no client will read */
-#define KEEP_MAX (1u << 30) /* of one that is kept: about what a node can tell another */
+#define DISCARD_MAX 4096 /* Size limit of a reply that no client will read. */
+/* Size limit of a kept reply. It is about the largest message that one node can send to another. */
+#define KEEP_MAX (1u << 30)
 
 /* ---- LOOM.ONCE ------------------------------------------------------------------------------- */
 
@@ -25,7 +26,8 @@ static void dedup_reply(struct reply *reply, uint8_t proto, struct slice said)
     else reply_raw(reply, said.at, said.bytes);
 }
 
-/* dedup_keep - what the reply says, in RESP2 so that every member keeps the same. */
+/* dedup_keep() stores the reply under the token. The reply is in RESP2, so that every member stores
+ * the same bytes. */
 static void dedup_keep(struct request_dedup *dedup, struct slice idempotency_key,
                        const struct reply *reply, struct executor *x)
 {
@@ -34,12 +36,13 @@ static void dedup_keep(struct request_dedup *dedup, struct slice idempotency_key
     bool fits = bytes > 0 && bytes <= sizeof said && reply->failed == REPLY_WELL;
 
     if (fits) reply_flatten(reply, 0, said, bytes);
-    if (reply->failed == REPLY_NOMEM) x->n_nomem++; /* other members keep more of it */
+    /* Other members store the full reply, so this node would diverge. */
+    if (reply->failed == REPLY_NOMEM) x->n_nomem++;
     dedup_add(dedup, idempotency_key, fits ? slice_of(said, bytes) : slice_of(NULL, 0));
 }
 
-/* apply_deduplicated - the call is a LOOM.ONCE, checked before it was proposed.  Its token decides
- * whether what it carries is applied. */
+/* apply_deduplicated() applies a LOOM.ONCE call that was validated before it was proposed. It runs
+ * the wrapped command only if the token is new, and otherwise returns the stored reply. */
 static void apply_deduplicated(struct request_dedup *dedup, struct call *call,
                                struct store_key *key)
 {
@@ -72,9 +75,10 @@ static void apply_deduplicated(struct request_dedup *dedup, struct call *call,
         dedup_reply(call->reply, proto, slice_of("$-1\r\n", 5));
 }
 
-/* ---- values that go ahead -------------------------------------------------------------------- */
+/* ---- uploaded values ------------------------------------------------------------------------- */
 
-/* stage_agrees - rc is the stage's.  false: the reply says why not. */
+/* stage_succeeded() returns true if rc, the result of a stage function, is 0. Otherwise it writes
+ * the error reply. */
 static bool stage_agrees(struct call *call, int rc)
 {
     if (rc == LOOM_E_NOMEM) {
@@ -93,7 +97,9 @@ static void apply_chunk(struct stage *stage, struct slice chunk, struct call *ca
     if (stage_agrees(call, stage_put(stage, chunk, call->now_ms))) reply_ok(call->reply);
 }
 
-/* has_values - those of an upload (0: none) are put in their places: then stage_release(). */
+/* has_values() inserts the staged values of an upload into the call or transaction. An upload id of
+ * 0 means that none are needed. On failure it writes the error reply and returns false. The caller
+ * calls stage_release() afterwards. */
 static bool has_values(struct stage *stage, uint64_t upload, struct call *call,
                        struct transaction *t)
 {
@@ -150,7 +156,7 @@ void apply_request(struct submit_queue *queue, struct request *request, struct r
     store_writer = outer;
 }
 
-/* ---- keys that leave ------------------------------------------------------------------------- */
+/* ---- evicted and expired keys ---------------------------------------------------------------- */
 
 static void apply_key(struct store *store, const struct record *record, uint64_t stamp_ms)
 {
@@ -183,13 +189,13 @@ struct applier {
     struct session session;
     struct reply reply;
     struct record_reader reader;
-    struct epochs epochs;    /* of the entry */
-    struct epochs *in_force; /* the node's; NULL until a group is set */
+    struct epochs epochs;    /* Epochs of the entry being applied. */
+    struct epochs *in_force; /* The node's active epochs, or NULL until a group is set. */
     uint32_t first_partition, n_partitions;
     struct request_dedup *dedup;
     struct replies *replies;
-    struct stage *stage, own_stage; /* the latter until one is set */
-    uint64_t upload;                /* whose values the next command gets; 0: none */
+    struct stage *stage, own_stage; /* stage points to own_stage until a group is set. */
+    uint64_t upload; /* Id of the upload that supplies the next command's values, or 0. */
 };
 
 struct applier *applier_open(struct store *store, struct error *error)
@@ -242,14 +248,16 @@ static int unknown_command(const struct record *record, struct error *error)
                      (int)(name.bytes < 64 ? name.bytes : 64), name.at);
 }
 
-/* check_memory - what a client was told has been done must not be left out. */
+/* check_memory() fails if a command ran out of memory. A write that was acknowledged to a client
+ * must never be skipped. */
 static int check_memory(const struct applier *a, struct error *error)
 {
     if (a->executor.n_nomem == 0) return 0;
     return error_set(error, LOOM_E_NOMEM, "the machine has no memory left for what the log says");
 }
 
-/* run_deduplicated - the log's bytes are not a client's: what a LOOM.ONCE carries is unchecked. */
+/* run_deduplicated() applies a LOOM.ONCE record. It validates the wrapped command, because bytes
+ * from the log have not passed the checks on client input. */
 static int run_deduplicated(struct applier *a, const struct record *record, struct call *call,
                             struct error *error)
 {
@@ -278,7 +286,8 @@ static struct call call_of(struct applier *a, const struct record *record)
                          .detached = true};
 }
 
-/* decode_exec - one with a number has its reads, so that its reply can be kept. */
+/* decode_exec() decodes a transaction. A transaction with a sequence number is logged with its
+ * reads, so that its complete reply can be kept. */
 static int decode_exec(struct applier *a, const struct record *record, struct call *call,
                        struct transaction **ret, struct error *error)
 {
@@ -289,7 +298,8 @@ static int decode_exec(struct applier *a, const struct record *record, struct ca
     return rc == LOOM_E_UNSUPPORTED ? LOOM_E_CORRUPT : rc;
 }
 
-/* may_be_logged - a log's bytes are not a client's: the executor has not checked them. */
+/* may_be_logged() returns true if the record is a command that may appear in the log. The executor
+ * has not validated bytes that come from the log. */
 static bool may_be_logged(const struct record *record, const struct command *command)
 {
     return command != NULL && record->db < STORE_DBS &&
@@ -356,7 +366,8 @@ static int check_leaving(const struct record *record, struct error *error)
                      record->key.bytes, record->db);
 }
 
-/* begin_entry - a node that leads later must not go back behind the epochs that it has applied. */
+/* begin_entry() starts to read an entry and raises the node's epochs to the entry's epochs. If this
+ * node becomes leader later, it must not propose with older epochs than it has applied. */
 static int begin_entry(struct applier *a, struct slice payload, struct error *error)
 {
     int rc = record_read_begin(&a->reader, payload, error);
@@ -397,7 +408,8 @@ int applier_run(struct applier *a, struct slice payload, uint64_t *ret_stamp_ms,
         a->upload = 0;
     }
     store_writer.replays = false;
-    reply_begin(&a->reply, 2, 0); /* it may hold a large value */
+    /* This releases the last reply, which may reference a large value. */
+    reply_begin(&a->reply, 2, 0);
     loan_return(lent, payload);
     if (rc != 0) return rc;
     *ret_stamp_ms = a->reader.stamp_ms;
@@ -405,7 +417,7 @@ int applier_run(struct applier *a, struct slice payload, uint64_t *ret_stamp_ms,
     return 0;
 }
 
-/* ---- looking, before it is taken ------------------------------------------------------------- */
+/* ---- validating and describing entries ------------------------------------------------------- */
 
 static int check_record(struct applier *a, const struct record *record, struct error *error)
 {
@@ -420,7 +432,8 @@ static int check_record(struct applier *a, const struct record *record, struct e
     switch (record->kind) {
     case RECORD_EVICT:
     case RECORD_EXPIRE: return check_leaving(record, error);
-    case RECORD_CHUNK: /* one that does not fit is refused alike everywhere */
+    /* Every member refuses an invalid chunk in the same way, so it needs no check here. */
+    case RECORD_CHUNK:
     case RECORD_UPLOAD:
     case RECORD_PART: return 0;
     case RECORD_EXEC:
@@ -449,7 +462,8 @@ int applier_check(struct applier *a, struct slice payload, struct error *error)
     return rc;
 }
 
-/* record_words - its name, and in *ret_key its first argument. */
+/* describe_record() returns a name for the record and stores its key or first argument in
+ * *ret_key. */
 static const char *record_words(const struct record *record, struct slice *ret_key)
 {
     *ret_key = slice_of("", 0);

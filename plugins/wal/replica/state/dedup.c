@@ -1,4 +1,4 @@
-/* dedup.c - see dedup.h. */
+/* This file implements the table of LOOM.ONCE tokens and their replies. */
 #include "plugins/wal/replica/state/dedup.h"
 
 #include <string.h>
@@ -15,10 +15,12 @@
 #define SLOTS_MIN 256u
 #define VERSION 1
 
-/* The holder of the first of a chain has all of it: each chunk holds the one behind it. */
+/* Each chunk holds a reference to the next chunk, so a reference to the first chunk keeps the whole
+ * list alive. */
 struct dedup_chunk {
     struct dedup_chunk *next;
-    uint32_t n_holds; /* atomic: of copies, the table, the chunk before */
+    /* Atomic count of references from copies, from the table and from the previous chunk. */
+    uint32_t n_holds;
     uint32_t used;
     char at[CHUNK_BYTES];
 };
@@ -62,7 +64,7 @@ static void chunk_drop(struct dedup_chunk *chunk)
     }
 }
 
-/* dedup_advance - the chain begins with the next one. */
+/* dedup_advance() moves a reference from a chunk to its successor and returns the successor. */
 static struct dedup_chunk *dedup_advance(struct dedup_chunk *first)
 {
     struct dedup_chunk *next = first->next;
@@ -80,7 +82,7 @@ static size_t slot_of(const struct request_dedup *dedup, struct slice idempotenc
            (dedup->n_slots - 1);
 }
 
-/* slot_find - the slot of the token, or the free one where it would be. */
+/* slot_find() returns the token's slot, or the free slot in which the token would be inserted. */
 static size_t slot_find(const struct request_dedup *dedup, struct slice idempotency_key)
 {
     size_t i = slot_of(dedup, idempotency_key);
@@ -91,7 +93,8 @@ static size_t slot_find(const struct request_dedup *dedup, struct slice idempote
     return i;
 }
 
-/* slot_free - those behind it that may not stay behind a gap move up (Knuth, 6.4, algorithm R). */
+/* slot_free() empties a slot and moves later entries back so that no probe sequence has a gap
+ * (Knuth, 6.4, algorithm R). */
 static void slot_free(struct request_dedup *dedup, size_t gap)
 {
     size_t mask = dedup->n_slots - 1;
@@ -182,7 +185,7 @@ int dedup_reserve(struct request_dedup *dedup)
     return 0;
 }
 
-/* append_entry - the slot and the chunk have room. */
+/* append_entry() stores an entry for which dedup_reserve() has allocated space. */
 static void append_entry(struct request_dedup *dedup, uint64_t stamp_ms,
                          struct slice idempotency_key, struct slice reply)
 {
@@ -231,11 +234,12 @@ bool dedup_copy_next(struct dedup_copy *copy, char head[DEDUP_HEAD_BYTES], struc
     head[0] = VERSION;
     le_put(head + 1, copy->clock_ms, 8);
     *ret_body = slice_of("", 0);
-    if (chunk == NULL) { /* nothing but what time it is */
+    if (chunk == NULL) { /* The table has no entries, so the section holds only the clock. */
         copy->more = false;
         return true;
     }
-    if (chunk != copy->last && copy->from == chunk->used) { /* read by the last call */
+    /* The previous call returned this chunk. */
+    if (chunk != copy->last && copy->from == chunk->used) {
         chunk = copy->first = dedup_advance(chunk);
         copy->from = 0;
     }

@@ -1,23 +1,24 @@
-/* dedup.h - what a group remembers of LOOM.ONCE: which idempotency keys (its tokens) have come, and
- * what was said to each, so that a command that is sent again after a lost answer is not carried
- * out again.
+/* The deduplication table of a group records the idempotency keys (tokens) of LOOM.ONCE and the
+ * reply to each. A command that a client sends again after a lost reply is therefore not executed
+ * twice.
  *
- *   first                                     last
- *   [gone|entry entry ...] -> [ ... ] -> [ ... entry|free]      chunks of entries, oldest first
- *         ^           ^                          ^
- *   slots | |         |                          |              token -> entry
+ *   first                                        last
+ *   [expired|entry entry ...] -> [ ... ] -> [ ... entry|free]   chunks of entries, oldest first
+ *            ^           ^                         ^
+ *   slots    |           |                         |            hash table: token -> entry
  *
- * Everything here depends on the entries of the group's log and their stamps alone, so every member
- * remembers the same, also one that began with a snapshot: how long (by the stamps, which for this
- * do not go back), how many, how many bytes.  Whichever is reached first, the oldest go.
+ * The table depends only on the entries of the group's log and on their timestamps. It is therefore
+ * identical on every member, including a member that started from a snapshot. The age, number and
+ * total size of the entries are limited, and the oldest entries are removed when any limit is
+ * reached. Age is measured by the newest timestamp seen, so it never decreases.
  *
- * Entries are never changed, and a chunk knows how many point to it.  So a copy of the whole for
- * a snapshot is taken in a moment, whatever its size, and read later while the group goes on.
+ * Entries are immutable and chunks are reference-counted. A snapshot can therefore copy the whole
+ * table in constant time and read the copy later while the group continues.
  *
- * Thread: the one that holds the group's lock, or recovers it; a copy is its owner's.
- * Cost: finding and adding O(1).  Memory: an entry's token and reply, 11 bytes, and 16 to 32 of
- * slots; at most DEDUP_BYTES_MAX, a chunk and 2 MiB per group.
- */
+ * Thread: The caller holds the group's lock or is recovering the group. A copy belongs to the
+ * thread that owns it.
+ * Cost: Lookup and insertion are O(1). An entry uses its token, its reply, 11 bytes of header and
+ * 16 to 32 bytes of slots. A group uses at most DEDUP_BYTES_MAX plus one chunk plus 2 MiB. */
 #ifndef PLUGINS_WAL_REPLICA_STATE_DEDUP_H
 #define PLUGINS_WAL_REPLICA_STATE_DEDUP_H
 
@@ -26,59 +27,68 @@
 #include "core/command/command.h"
 
 #define DEDUP_KEY_MAX 64u
-#define DEDUP_REPLY_MAX 1024u /* a longer one is not kept; that it was given is */
+#define DEDUP_REPLY_MAX 1024u /* A longer reply is not stored, but its token is. */
 #define DEDUP_WINDOW_MS 60000u
 #define DEDUP_ENTRIES_MAX 100000u
-#define DEDUP_BYTES_MAX (16u << 20) /* of entries as they lie in chunks */
+#define DEDUP_BYTES_MAX (16u << 20) /* Limit on the total encoded size of the entries. */
 
 struct dedup_chunk;
-struct request_dedup { /* zeroed is empty */
+struct request_dedup { /* A zeroed table is empty. */
     struct dedup_chunk *first, *last;
-    size_t from;        /* where the oldest entry begins in first */
-    uint64_t n, bytes;  /* entries */
-    uint64_t clock_ms;  /* the latest stamp seen, unix */
-    const char **slots; /* NULL: free; else an entry; by hash of the token, linear probing */
-    size_t n_slots;     /* a power of two, at least twice n */
+    size_t from;       /* Offset of the oldest entry in the first chunk. */
+    uint64_t n, bytes; /* Number and total size of the entries. */
+    uint64_t clock_ms; /* Newest timestamp seen, in Unix time. */
+    /* Hash table by token, with linear probing. A slot points to an entry or is NULL. */
+    const char **slots;
+    size_t n_slots; /* Number of slots: a power of two, and at least twice n. */
     uint64_t seed;
 };
-void dedup_clear(struct request_dedup *dedup); /* it is as if nothing had come; frees everything */
+/* dedup_clear() frees all memory and leaves the table empty. */
+void dedup_clear(struct request_dedup *dedup);
 
-/* dedup_find - a token comes with this stamp: what is too old is forgotten.  true: it has come
- * before; *ret_reply is what was said, .at NULL: too long to be kept.  Good until the next call. */
+/* dedup_find() removes the entries that have expired at timestamp_ms and then looks up a token. It
+ * returns true if the token is known. *ret_reply is then the stored reply, which is valid until the
+ * next call. Its .at is NULL if the reply was too long to store. */
 bool dedup_find(struct request_dedup *dedup, struct slice idempotency_key, uint64_t stamp_ms,
                 struct slice *ret_reply);
-/* dedup_reserve - room for one more; LOOM_E_NOMEM.  dedup_add - after it, and dedup_find() ==
- * false: remember.  A reply over DEDUP_REPLY_MAX, or .at NULL: too long. */
+/* dedup_reserve() allocates space for one more entry, or returns LOOM_E_NOMEM. dedup_add() stores a
+ * token and its reply. It requires that dedup_find() returned false and that dedup_reserve()
+ * succeeded. A reply that exceeds DEDUP_REPLY_MAX or has a NULL .at is recorded as too long. */
 int dedup_reserve(struct request_dedup *dedup);
 void dedup_add(struct request_dedup *dedup, struct slice idempotency_key, struct slice reply);
 
-/* ---- for snapshots ----------------------------------------------------------------------------
+/* ---- snapshots ----------------------------------------------------------------------------------
  *
- *   u8 version (1) | u64 clock_ms | entry ...          as many such pieces as there are chunks
- *   entry:  u64 stamp_ms | u8 token_bytes | u16 reply_bytes (65535: too long) | token | reply
+ * Each chunk of the table is saved as one section:
+ *
+ *   section: u8 version (1) | u64 clock_ms | entry ...
+ *   entry:   u64 timestamp_ms | u8 token_bytes | u16 reply_bytes (65535: too long) | token | reply
  */
-struct dedup_copy { /* zeroed holds nothing */
+struct dedup_copy { /* A read-only copy of a table. A zeroed copy is empty. */
     struct dedup_chunk *first, *last;
-    size_t from, until; /* of first, of last */
+    size_t from, until; /* Start offset in the first chunk and end offset in the last chunk. */
     uint64_t clock_ms;
     bool more;
 };
 #define DEDUP_HEAD_BYTES 9u
-void dedup_copy(const struct request_dedup *dedup, struct dedup_copy *ret); /* O(1) */
-/* dedup_copy_next - the next piece: head, then body, which is good until the next call.  false:
- * that was all, and the copy holds nothing more. */
+/* dedup_copy() takes a copy of the table in O(1). */
+void dedup_copy(const struct request_dedup *dedup, struct dedup_copy *ret);
+/* dedup_copy_next() returns the next section as head and body. The body is valid until the next
+ * call. At the end the function returns false and releases the copy. */
 bool dedup_copy_next(struct dedup_copy *copy, char head[DEDUP_HEAD_BYTES], struct slice *ret_body);
 void dedup_copy_drop(struct dedup_copy *copy);
-/* dedup_load - pieces, in their order, into an empty one.  LOOM_E_CORRUPT, LOOM_E_NOMEM: then clear
- * it. */
+/* dedup_load() loads one section. The sections must be loaded in order, starting with an empty
+ * table. After LOOM_E_CORRUPT or LOOM_E_NOMEM the caller must clear the table. */
 int dedup_load(struct request_dedup *dedup, struct slice piece, struct error *error);
 
 /* ---- the command: dedup_command.c ------------------------------------------------------------ */
 
-extern const struct command dedup_rows[]; /* LOOM.ONCE token COMMAND key ... */
+/* The definition of the command LOOM.ONCE token COMMAND key ... */
+extern const struct command dedup_rows[];
 bool dedup_is_command(const struct command *command);
-/* dedup_inner - the command that a LOOM.ONCE carries, as a call of its own.  NULL, or why it may
- * not be carried: an error with its code, in why.  [any-thread] */
+/* dedup_inner() builds in *ret the call of the command that a LOOM.ONCE wraps. It returns NULL on
+ * success. If the command may not be wrapped, it writes an error reply, including the error code,
+ * to why and returns why. Any thread may call it. */
 const char *dedup_inner(const struct call *call, struct call *ret, char *why, size_t room);
 
 #endif

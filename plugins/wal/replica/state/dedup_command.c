@@ -1,13 +1,13 @@
-/* dedup_command.c - LOOM.ONCE token COMMAND key ...: the row, and what it may carry.  What it does
- * is done where the log is applied: apply.c. */
+/* This file defines the command LOOM.ONCE token COMMAND key ... and decides which commands it may
+ * wrap. apply.c executes the command when its log entry is applied. */
 #include <stdio.h>
 
 #include "plugins/wal/replica/state/dedup.h"
 
-#define FIRST 2u /* argument: the carried command's name */
+#define FIRST 2u /* Index of the argument that names the wrapped command. */
 
-/* dedup_command_run - only where there is no log: with one, the command is proposed and comes out
- * of it. */
+/* dedup_command_run() runs only on a node without a log. With a log, the command is proposed and
+ * apply.c executes it. */
 static void dedup_command_run(struct call *call)
 {
     call_error(call, "LOOM.ONCE needs a log that remembers tokens: this node keeps its data in "
@@ -34,7 +34,8 @@ static bool may_carry(const struct command *command)
            command->first_key == 1 && command->key_groups == NULL;
 }
 
-/* one_key - DEL with one key will do. */
+/* one_key() returns true if the call has exactly one key. A multi-key command such as DEL qualifies
+ * if it is called with one key. */
 static bool one_key(const struct call *inner)
 {
     uint32_t few[2];

@@ -1,4 +1,4 @@
-/* delivery.c - see delivery.h. */
+/* This file delivers finished requests to their submit queues. */
 #include "plugins/wal/replica/state/delivery.h"
 
 void submit_queue_count(struct submit_queue *queue, const struct request *request)
@@ -22,7 +22,8 @@ static void list_splice(struct request_list *list, struct request *first, struct
     list->last = &last->next;
 }
 
-/* hand_in - these are done, first to last, all of one submit queue. */
+/* deliver_to_inbox() adds the finished requests from first to last to the inbox of their submit
+ * queue. If that queue is closed, it frees them. */
 static void hand_in(struct submit_queue *queue, struct request *first, struct request *last)
 {
     bool idle, open;

@@ -1,5 +1,6 @@
-/* delivery.h - the inside of a submit queue, and the way back to it: the thread that finishes a
- * request delivers it to the queue that it came from.  `from` is the calling thread's own queue. */
+/* This header defines struct submit_queue and the delivery of finished requests. The thread that
+ * finishes a request delivers it to the submit queue from which it came. The parameter `from` is
+ * always the calling thread's own queue. */
 #ifndef PLUGINS_WAL_REPLICA_STATE_DELIVERY_H
 #define PLUGINS_WAL_REPLICA_STATE_DELIVERY_H
 
@@ -11,30 +12,37 @@ struct submit_queue {
     uint32_t index;
     struct executor *executor;
     struct submit_queue_hooks hooks;
-    struct session session; /* what applied commands see */
+    struct session session; /* Session in which applied commands run. */
     struct reply reply;
-    struct group_set dirty; /* groups with gathered requests */
+    struct group_set dirty; /* Groups that have a non-empty batch. */
     struct request_list batches[REPLICA_GROUPS_MAX], done;
     uint64_t batch_bytes[REPLICA_GROUPS_MAX];
-    uint64_t n_under_way, bytes_under_way; /* requests not yet delivered */
-    uint64_t n_reads_lease;                /* reads without a round, ever */
+    /* Number and size of the requests that have not been delivered yet. */
+    uint64_t n_under_way, bytes_under_way;
+    /* Total number of reads served under the lease, without a ReadIndex round. */
+    uint64_t n_reads_lease;
     pthread_mutex_t inbox_lock;
-    bool open;                 /* under inbox_lock: the I/O thread still runs, and may be woken */
-    struct request_list inbox; /* done by other threads */
+    bool open; /* True while the I/O thread runs and may be woken. Protected by inbox_lock. */
+    struct request_list inbox; /* Requests that other threads have finished. */
     uint32_t next_share;
-    uint32_t batch;  /* odd; another after each batch that has gone: session->reads_batch */
-    bool mixed;      /* in this turn a client has sent a change behind a read */
-    uint64_t now_ms; /* unix, of the turn */
-    bool always;     /* it is woken whenever something is durable, requests or no requests */
+    /* Odd id of the current batch. It changes after each flush and is compared with
+     * session->reads_batch. */
+    uint32_t batch;
+    bool mixed; /* True if a client has sent a write after a read in this event-loop iteration. */
+    uint64_t now_ms; /* Unix time of the current event-loop iteration. */
+    /* True if the queue is woken whenever WAL data becomes durable, even without requests in
+     * flight. */
+    bool always;
 };
 
-/* submit_queue_count - one more of its requests is under way. */
+/* submit_queue_count() counts a request as in flight. */
 void submit_queue_count(struct submit_queue *queue, const struct request *request);
-/* submit_queue_wake - if it has requests under way.  [any-thread] */
+/* submit_queue_wake() wakes the queue's thread if it has requests in flight or `always` is set. Any
+ * thread may call it. */
 void submit_queue_wake(struct submit_queue *queue);
 void request_deliver(struct submit_queue *from, struct request *request);
 void request_deliver_all(struct submit_queue *from, struct request *chain);
-/* request_fail - deliver it with this error as its reply. */
+/* request_fail() delivers a request with the given error as its reply. */
 void request_fail(struct submit_queue *from, struct request *request, const char *error);
 
 #endif

@@ -1,4 +1,4 @@
-/* node.c - see node.h. */
+/* This file implements the basic operations on the replica, its groups and group sets. */
 #include "plugins/wal/replica/state/node.h"
 
 #include <stdio.h>
@@ -92,7 +92,7 @@ void group_clear_partition(struct group *group, uint32_t i)
 {
     struct partition *p = store_partition(group->replica->store, group->first_partition + i);
 
-    partition_apply(p, 0); /* nothing is looked up: no time is needed */
+    partition_apply(p, 0); /* No key is looked up, so the time is irrelevant. */
     partition_clear(p, -1);
     partition_unlock(p);
 }

@@ -1,4 +1,5 @@
-/* node.h - the node's replicated state, group by group: what all rooms above this one work on. */
+/* This header defines the node's replicated state: struct replica and its groups. All higher layers
+ * of replica/ operate on these structs. */
 #ifndef PLUGINS_WAL_REPLICA_STATE_NODE_H
 #define PLUGINS_WAL_REPLICA_STATE_NODE_H
 
@@ -18,7 +19,7 @@
 #include "plugins/wal/replica/state/sequencer.h"
 #include "plugins/wal/replica/state/stage.h"
 
-/* A set of groups. */
+/* A group_set is a bit set of group indexes. */
 struct group_set {
     uint64_t bits[REPLICA_GROUPS_MAX / 64];
 };
@@ -35,7 +36,8 @@ static inline bool group_set_has(const struct group_set *set, uint32_t i)
     return set->bits[i / 64] >> (i % 64) & 1;
 }
 uint32_t group_set_count(const struct group_set *set);
-/* group_set_next - the first member >= i; REPLICA_GROUPS_MAX: none. */
+/* group_set_next() returns the lowest index in the set that is at least i, or REPLICA_GROUPS_MAX if
+ * there is none. */
 uint32_t group_set_next(const struct group_set *set, uint32_t i);
 
 struct group {
@@ -43,21 +45,28 @@ struct group {
     struct replica *replica;
     uint16_t index;
     uint32_t first_partition, n_partitions;
-    struct raft_adapter *adapter; /* in a cluster */
-    struct entry *head, **tail;   /* proposed, not yet applied, in order */
+    struct raft_adapter *adapter; /* The Raft engine. It is NULL on a standalone node. */
+    /* Queue of the entries that are proposed but not yet applied, in log order. */
+    struct entry *head, **tail;
     uint64_t applied, applied_term, last_index;
     uint64_t commit;
     uint64_t stamp_ms;
-    uint64_t n_entries;         /* applied since the last snapshot */
-    struct request_dedup dedup; /* part of the group's state, as the store's data are */
-    struct stage stage;         /* and so is this */
-    struct versions versions;   /* likewise */
+    uint64_t n_entries; /* Number of entries applied since the last snapshot. */
+    /* LOOM.ONCE tokens. Like the keys in the store, they are replicated state. */
+    struct request_dedup dedup;
+    struct stage stage;       /* Uploaded large values (replicated state). */
+    struct versions versions; /* Versions of watched keys (replicated state). */
     struct record_buffer buffer;
-    uint64_t waiting;       /* atomic: 1 while head is not NULL; in a cluster: while anything is not
-                            * durable, not told to the engine, or not applied */
-    struct member *member;  /* in a cluster; NULL on a standalone node */
-    struct catalog catalog; /* part of its state, too; under the locks of its partitions */
-    struct replies replies; /* in its snapshots as well, though members may differ in them */
+    /* Atomic flag that is 1 while the queue is not empty. In a cluster it is 1 while any entry is
+     * not yet durable, reported to the engine, or applied. */
+    uint64_t waiting;
+    struct member *member; /* Cluster state of the group, or NULL on a standalone node. */
+    /* Replicated metadata: scripts, functions and users. The locks of the group's partitions
+     * protect it. */
+    struct catalog catalog;
+    /* Replies kept for resent commands. They are saved in snapshots but may differ between
+     * members. */
+    struct replies replies;
 };
 
 #define REPLICA_CHANGED_PLACES 16384u
@@ -70,37 +79,47 @@ struct replica {
     struct log *log;
     int lock_fd;
     uint8_t uuid[16];
-    uint64_t self; /* the engine's id */
+    uint64_t self; /* This node's Raft id. */
     char config_payload[ADAPTER_ADDRESS_BYTES + 64];
     size_t config_bytes;
     uint32_t n_groups, partitions_per_group_shift;
-    enum log_sync sync; /* relaxed */
+    enum log_sync sync; /* The fsync policy (relaxed atomic). */
     struct group *groups;
     struct submit_queue *queues[REPLICA_QUEUES_MAX];
     uint32_t n_queues;
-    struct epochs epochs;            /* in force; epochs_load(), epochs_raise() */
-    uint32_t swaps_under_way;        /* atomic: SWAPDB requests, proposed and not applied */
-    uint64_t newest_stamp_ms;        /* atomic */
-    uint64_t applied, replayed;      /* atomic */
-    uint64_t entries_since_snapshot; /* atomic */
-    uint64_t snapshot_entries;       /* relaxed */
-    uint64_t sequence;               /* of the newest snapshot; the snapshotter's */
-    struct replica_status status;    /* under status_lock */
-    uint64_t snapshot_began_ms;      /* under status_lock: the one that runs; the engine's clock */
+    /* The active command epochs. Access them with epochs_load() and epochs_raise(). */
+    struct epochs epochs;
+    /* Number of SWAPDB requests that are proposed but not yet applied (atomic). */
+    uint32_t swaps_under_way;
+    uint64_t newest_stamp_ms; /* Newest timestamp among the recovered entries (atomic). */
+    /* Numbers of applied requests and of replayed entries (atomic). */
+    uint64_t applied, replayed;
+    /* Number of entries applied since the last snapshot (atomic). */
+    uint64_t entries_since_snapshot;
+    uint64_t snapshot_entries; /* Number of entries that triggers a snapshot (relaxed atomic). */
+    uint64_t sequence; /* Sequence number of the newest snapshot. The snapshotter owns it. */
+    struct replica_status status; /* Protected by status_lock. */
+    /* Start of the running snapshot, by clock_boot_ms(). Protected by status_lock. */
+    uint64_t snapshot_began_ms;
     pthread_mutex_t status_lock;
-    uint32_t cancelled, stopping, phase; /* atomic */
+    uint32_t cancelled, stopping, phase; /* These flags and the phase are atomic. */
     struct snapshotter *snapshotter, *snapshotter_ended;
-    uint32_t space_news; /* atomic: the disk is full now, or is not any more: snapshotter_due() */
+    /* Atomic flag for snapshotter_due(). It is set when the disk becomes full or has free space
+     * again. */
+    uint32_t space_news;
     const struct sequencer *sequencer;
-    struct cluster *cluster; /* NULL: a standalone node.  Else groups has one more, the metadata
-                              * group, at n_groups */
-    /* admission.c: by group and a key's hash, the last entry that changes it; the group's lock */
+    /* NULL on a standalone node. In a cluster, groups[n_groups] is the metadata group. */
+    struct cluster *cluster;
+    /* Index of the last entry that writes a key, by group and key hash (admission.c). The group's
+     * lock protects its slots. */
     uint64_t changed_at[REPLICA_CHANGED_PLACES];
-    /* housekeeping.c: by partition, the entry that it rests for; the group's lock */
+    /* For each partition, the index that must be applied before expiry resumes (housekeeping.c).
+     * The group's lock protects it. */
     uint64_t expiry_rests_for[STORE_PARTITIONS_MAX];
 };
 
-/* request_in_group - in a cluster: what it does without keys it does to this group's partitions. */
+/* request_in_group() restricts a request to the partitions of one group. In a cluster, a command
+ * without keys affects only these partitions. */
 static inline void request_in_group(struct request *request, const struct group *group)
 {
     request->first_partition = group->first_partition;
@@ -118,32 +137,40 @@ static inline struct group *group_of_slot(struct replica *r, uint16_t slot)
 }
 struct group_set groups_of_partitions(struct replica *r, const struct partition_set *set);
 
-/* With the group's lock held. */
-/* group_stamp - the time stamp of the next entry: now, but never behind the one before. */
+/* The caller of the following group functions holds the group's lock. */
+/* group_timestamp() returns and records the timestamp of the next entry. It is now_ms, or the
+ * previous entry's timestamp if that is later. */
 uint64_t group_stamp(struct group *group, uint64_t now_ms);
-/* group_stamp_peek - the time for a read: not behind the newest entry either. */
+/* group_timestamp_peek() returns the time for a read. It is never earlier than the newest entry's
+ * timestamp. */
 static inline uint64_t group_stamp_peek(const struct group *group, uint64_t now_ms)
 {
     return now_ms > group->stamp_ms ? now_ms : group->stamp_ms;
 }
-/* What a group keeps beside the store's data lies in sections of its snapshot.
- * group_load_section - one of them: LOOM_E_CORRUPT, LOOM_E_NOMEM. */
+/* A group's state outside the store is saved in sections of its snapshot. group_load_section()
+ * loads one section. It fails with LOOM_E_CORRUPT or LOOM_E_NOMEM. */
 int group_load_section(struct group *group, struct slice section, struct error *error);
 void group_clear_sections(struct group *group);
-void group_clear_partition(struct group *group, uint32_t i); /* its i-th */
-void group_clear(struct group *group);                       /* all sections and partitions */
+/* group_clear_partition() removes all keys from the group's i-th partition. */
+void group_clear_partition(struct group *group, uint32_t i);
+/* group_clear() empties all sections and partitions of the group. */
+void group_clear(struct group *group);
 
-/* replica_broken - the node cannot go on: settings.fatal() is called.  [any-thread] */
+/* replica_broken() reports an error after which the node cannot continue. It calls
+ * settings.fatal(). Any thread may call it. */
 void replica_broken(struct replica *r, const struct error *error);
 void replica_set_phase(struct replica *r, enum replica_phase phase);
-/* replica_refusal - why no change can be taken now; NULL: it can. */
+/* replica_refusal() returns the error reply for writes if they are currently refused, and otherwise
+ * NULL. It may format the reply in buffer. */
 const char *replica_refusal(struct replica *r, char *room, size_t bytes);
 
-/* replica_write_durably - one bundle into the log, and wait for the disk: when a group starts. */
+/* replica_write_durably() appends frames to the WAL as one atomic batch and waits until they are
+ * durable. It is used when a group starts. */
 int replica_write_durably(struct replica *r, struct log_frame *frames, size_t n,
                           struct error *error);
 
-/* id_text - 32 hex digits: a disk's uuid, or a cluster's id.  id_parse - false: it is not one. */
+/* id_text() formats a disk's UUID or a cluster id as 32 hex digits. id_parse() parses that form and
+ * returns false if the text is invalid. */
 #define ID_TEXT_BYTES 33
 void id_text(const uint8_t id[16], char ret[ID_TEXT_BYTES]);
 bool id_parse(const char *text, uint8_t ret[16]);

@@ -1,4 +1,4 @@
-/* replies.c - see replies.h. */
+/* This file keeps the replies with which a leader responds to resent commands. */
 #include "plugins/wal/replica/state/replies.h"
 
 #include <stdlib.h>
@@ -8,7 +8,7 @@
 
 #define PIECE_HEAD_BYTES 12u
 
-/* ---- one stream ------------------------------------------------------------------------------ */
+/* ---- one session ----------------------------------------------------------------------------- */
 
 static void kept_free(struct kept_stream *kept)
 {
@@ -18,7 +18,8 @@ static void kept_free(struct kept_stream *kept)
         .id = kept->id, .applied = kept->applied, .forgotten = kept->applied, .used = kept->used};
 }
 
-/* kept_close - what was appended to bytes is the reply of this number, or more of it. */
+/* kept_close() records the bytes just appended to kept->bytes as the reply, or the continuation of
+ * the reply, with this sequence number. */
 static void kept_close(struct kept_stream *kept, uint64_t number)
 {
     if (kept->end > kept->first && kept->all[kept->end - 1].number == number) kept->end--;
@@ -48,7 +49,8 @@ void replies_forget(struct kept_stream *kept, uint64_t number)
         cut_bytes = kept->all[kept->first++].end;
     if (cut_bytes == kept->cut_bytes) return;
     if (kept->first < kept->end) reply_cut(&kept->bytes, cut_bytes - kept->cut_bytes);
-    else reply_begin(&kept->bytes, 2, 0); /* which gives a large buffer back */
+    /* Resetting the buffer releases its memory if it is large. */
+    else reply_begin(&kept->bytes, 2, 0);
     kept->cut_bytes = cut_bytes;
 }
 
@@ -69,7 +71,7 @@ bool replies_find(const struct kept_stream *kept, uint64_t number, struct reply 
     return true;
 }
 
-/* ---- all of them ----------------------------------------------------------------------------- */
+/* ---- all sessions ---------------------------------------------------------------------------- */
 
 void replies_clear(struct replies *replies)
 {
@@ -83,7 +85,8 @@ struct kept_stream *replies_of(struct replies *replies, uint64_t stream)
     return NULL;
 }
 
-/* replies_use - the stream's place, which is made if it has none: the newest are found first. */
+/* replies_use() finds or creates a session and marks it as used. New sessions are appended, and the
+ * search starts at the end. */
 static struct kept_stream *replies_use(struct replies *replies, uint64_t stream)
 {
     struct kept_stream *kept = replies_of(replies, stream), *all = replies->streams;
@@ -106,7 +109,8 @@ void replies_add(struct replies *replies, const struct record_number *numbered,
 {
     struct kept_stream *kept = replies_use(replies, numbered->stream);
 
-    if (numbered->number <= kept->applied) return; /* no leader proposes that */
+    /* A correct leader never proposes a number that is already applied. */
+    if (numbered->number <= kept->applied) return;
     kept->applied = numbered->number;
     replies_forget(kept, reply == NULL ? numbered->number : numbered->acknowledged);
     if (reply == NULL || numbered->number <= kept->forgotten) return;
@@ -159,7 +163,8 @@ int replies_copy(const struct replies *replies, struct replies **ret)
         replies_copy_drop(copy);
         return LOOM_E_NOMEM;
     }
-    /* They are saved from the last to the first, and count as used when they are loaded. */
+    /* Sessions are saved from last to first, and loading marks them as used. Sorting therefore
+     * preserves their LRU order. */
     if (copy != NULL) qsort(copy->streams, copy->n, sizeof *copy->streams, by_recent_use);
     *ret = copy;
     return 0;

@@ -1,72 +1,87 @@
-/* replies.h - what a group has applied of each node's stream of commands, and the replies that
- * this node has not acknowledged yet (client sessions: Ongaro's dissertation, 2014, 6.3).
+/* For each forwarding session (the numbered commands of one node, see group/forward_sessions.h), a
+ * group records the highest applied sequence number. It also keeps the replies that the sending
+ * node has not acknowledged yet. These are the client sessions of Ongaro's dissertation (2014),
+ * section 6.3.
  *
  *      acknowledged            applied
- *   ... 16 17 18 | 19  21  22  25 |  26 ...        20, 23, 24: reads, or refused before the log
- *      forgotten |  kept, whole   |  not applied
+ *   ... 16 17 18 | 19  21  22  25 |  26 ...        20, 23, 24: reads, or refused before logging
+ *      discarded |  replies kept  |  not applied
  *
- * Every member evaluates every entry, so every member has these, and any that comes to lead can
- * answer a command that is sent again.  Only a leader looks here, before it proposes: applying
- * never does.  So members may forget replies at different times, and none of this is compared.
+ * Every member executes every entry, so any member that becomes leader can reply to a resent
+ * command. Only a leader consults this state, before it proposes. Applying never depends on it.
+ * Members may therefore discard replies at different times, and the consistency check does not
+ * compare them.
  *
- * Thread: the one that holds the group's lock, or recovers it; a copy is its owner's.
- * Memory: the replies, of which large values are held and not copied, and 16 bytes for each.
- */
+ * Thread: The caller holds the group's lock or is recovering the group. A copy belongs to the
+ * thread that owns it.
+ * Cost: Each reply uses its own size plus 16 bytes. Large values are referenced, not copied. */
 #ifndef PLUGINS_WAL_REPLICA_STATE_REPLIES_H
 #define PLUGINS_WAL_REPLICA_STATE_REPLIES_H
 
 #include "core/protocol/reply.h"
 #include "plugins/wal/record.h"
 
-/* Twice the nodes that a cluster may have: a node has a new stream after each start.  The one that
- * was used least recently makes room. */
+/* The limit is twice the maximum number of nodes, because a node has a new session after each
+ * restart. When the table is full, the least recently used session is removed. */
 #define REPLIES_STREAMS_MAX 128u
 
 struct kept_stream {
     uint64_t id;
-    uint64_t applied;   /* the highest number */
-    uint64_t forgotten; /* no reply up to this number is here */
-    uint64_t used;      /* by the clock of struct replies */
-    struct reply bytes; /* of all, one behind the other */
+    uint64_t applied;   /* Highest sequence number that has been applied. */
+    uint64_t forgotten; /* The replies up to this sequence number have been discarded. */
+    uint64_t used;      /* Value of replies.clock when the session was last used. */
+    struct reply bytes; /* All kept replies, concatenated. */
     struct kept_reply {
-        uint64_t number, end; /* end: in all bytes that the stream ever had */
+        /* Sequence number, and the reply's end offset among all bytes that the session has ever
+         * kept. */
+        uint64_t number, end;
     } *all;
-    size_t first, end, room; /* of all */
-    uint64_t cut_bytes;      /* where bytes begin */
+    size_t first, end, room; /* Used range and capacity of the array `all`. */
+    uint64_t cut_bytes;      /* Offset, counted like kept_reply.end, at which `bytes` begins. */
 };
-struct replies { /* zeroed is empty */
+struct replies { /* The kept replies of one group. A zeroed struct is empty. */
     struct kept_stream streams[REPLIES_STREAMS_MAX];
     uint32_t n;
-    uint64_t clock, swept; /* counts replies_add(); at the last replies_sweep() */
+    /* clock counts the calls of replies_add(). swept is its value at the last replies_sweep(). */
+    uint64_t clock, swept;
 };
 
 void replies_clear(struct replies *replies);
-/* replies_of - NULL: nothing of this stream has been applied.  O(streams). */
+/* replies_of() returns the state of a session, or NULL if none of its commands has been applied.
+ * The cost is linear in the number of sessions. */
 struct kept_stream *replies_of(struct replies *replies, uint64_t stream);
-/* replies_add - a command has been applied; what its number acknowledges is forgotten.  reply NULL:
- * its node has it already.  Never fails: without memory the stream's replies are forgotten. */
+/* replies_add() records that a command has been applied and keeps its reply. It discards the
+ * replies that the command acknowledges. reply is NULL if the sending node already has the reply.
+ * The function never fails: if memory is exhausted, it discards the session's replies. */
 void replies_add(struct replies *replies, const struct record_number *numbered,
                  const struct reply *reply);
-/* replies_forget - those up to this number; kept may be NULL. */
+/* replies_forget() discards the replies up to a sequence number. kept may be NULL. */
 void replies_forget(struct kept_stream *kept, uint64_t number);
-/* replies_find - append the reply to a command.  false: there is none. */
+/* replies_find() appends the kept reply of a command to `to`. It returns false if that reply is not
+ * kept. */
 bool replies_find(const struct kept_stream *kept, uint64_t number, struct reply *to);
-/* replies_sweep - forget the replies of streams that have been idle since the last call. */
+/* replies_sweep() discards the replies of the sessions that have been idle since the previous
+ * call. */
 void replies_sweep(struct replies *replies);
 
-/* ---- for snapshots ----------------------------------------------------------------------------
+/* ---- snapshots ----------------------------------------------------------------------------------
  *
- *   section:  u8 REPLIES_TAG | u64 stream | u64 applied | u64 forgotten | piece ...
- *   piece:    u64 number | u32 bytes | bytes         a long reply is several, of the same number
- */
+ *   section:  u8 REPLIES_TAG | u64 session | u64 applied | u64 forgotten | chunk ...
+ *   chunk:    u64 number | u32 bytes | bytes
+ *
+ * A long reply is split into several chunks with the same number. */
 #define REPLIES_TAG 'R'
 #define REPLIES_SECTION_BYTES (256u << 10)
-/* replies_copy - NULL in *ret: there is nothing.  LOOM_E_NOMEM. */
+/* replies_copy() copies the replies for a snapshot. It sets *ret to NULL if no session exists, and
+ * it can fail with LOOM_E_NOMEM. */
 int replies_copy(const struct replies *replies, struct replies **ret);
-void replies_copy_drop(struct replies *copy); /* may be NULL */
-/* replies_save - take the next section out of a copy.  Its bytes; 0: that was all. */
+/* replies_copy_drop() frees a copy, which may be NULL. */
+void replies_copy_drop(struct replies *copy);
+/* replies_save() moves the next section out of a copy. It returns the section's size in bytes, or 0
+ * at the end. */
 size_t replies_save(struct replies *copy, char section[REPLIES_SECTION_BYTES]);
-/* replies_load - sections in their order.  LOOM_E_CORRUPT. */
+/* replies_load() loads one section. The sections must be loaded in order. It returns LOOM_E_CORRUPT
+ * for an invalid section. */
 int replies_load(struct replies *replies, struct slice section, struct error *error);
 
 #endif

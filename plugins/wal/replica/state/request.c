@@ -1,4 +1,4 @@
-/* request.c - see request.h. */
+/* This file creates, encodes and frees requests. */
 #include "plugins/wal/replica/state/request.h"
 
 #include <string.h>

@@ -1,11 +1,12 @@
-/* request.h - one command of a client on its way through the log: a copy of it, and then its reply.
+/* A request is one client command on its way through the log. It holds a copy of the command and
+ * later the reply.
  *
- *   made by the submit queue of its connection -> gathered for a group -> in an entry
- *   -> applied, perhaps by another submit queue's thread -> back to its submit queue, done
+ *   created by the connection's submit queue -> batched for a group -> in an entry
+ *     -> applied, possibly by another queue's thread -> delivered to its submit queue
  *
- * Thread: its submit queue's while it is gathered and once it is done; between the two, the one
- * that holds its group's lock.  Its head is all that its owner sees.
- */
+ * Thread: The submit queue's thread owns the request while it is batched and after it is delivered.
+ * In between, the thread that holds the group's lock owns it. The connection sees only the member
+ * `head`. */
 #ifndef PLUGINS_WAL_REPLICA_STATE_REQUEST_H
 #define PLUGINS_WAL_REPLICA_STATE_REQUEST_H
 
@@ -15,12 +16,13 @@ struct record_buffer;
 
 #define REQUEST_OVER_LIMIT "OOM command not allowed when used memory > 'maxmemory'."
 
-/* Where a request comes from, and so what its owner points to. */
+/* The origin of a request determines the type to which its `owner` points. */
 enum request_origin {
     REQUEST_OF_CLIENT,
-    REQUEST_OF_PEER,    /* another node has forwarded it: forward_in.c */
-    REQUEST_OF_SCATTER, /* a part of a command over several groups: scatter.c */
-    REQUEST_OF_UPLOAD   /* a chunk of a large value: upload.c */
+    REQUEST_OF_PEER, /* Another node forwarded the request (forward_in.c). */
+    /* The request is one part of a command that spans several groups (scatter.c). */
+    REQUEST_OF_SCATTER,
+    REQUEST_OF_UPLOAD /* The request is a chunk of a large value (upload.c). */
 };
 
 struct request {
@@ -31,73 +33,95 @@ struct request {
         };
     };
     struct request *next;
-    struct rights *rights;    /* held; NULL: its scripts may do everything */
-    struct loom_blob **blobs; /* NULL: none; else held */
+    /* Reference to the ACL permissions for the request's scripts, or NULL if they are
+     * unrestricted. */
+    struct rights *rights;
+    struct loom_blob **blobs; /* References to the blobs of large arguments, or NULL. */
     struct store_key key;
-    bool hashed;    /* key is made: a command with one key */
-    bool logged;    /* changes something; else a read that keeps its place in the order */
-    bool swaps;     /* exchanges databases, see swaps_under_way */
-    bool concludes; /* its outcome changes its session: request_conclude() */
+    bool hashed; /* True if `key` is set, which is the case for a command with one key. */
+    /* True for a write. False for a read that is queued only to preserve the order. */
+    bool logged;
+    bool swaps;     /* True if the request swaps databases. See replica.swaps_in_flight. */
+    bool concludes; /* True if the result changes the client's session. See request_conclude(). */
     bool no_touch;
-    bool tracks;          /* its session does: the node that runs it is told whose it is */
-    bool follows;         /* in a cluster: its client has others under way, before it */
-    uint8_t origin;       /* enum request_origin */
-    bool once;            /* in a cluster: it must not run twice: a change, or a read before one */
-    bool repeated;        /* in a cluster: it has been sent before, and may have run */
-    bool opens;           /* of a peer: the first of its message that has a number */
-    bool bounced;         /* of a peer, which gets it back: this node does not lead */
-    uint8_t from;         /* in a cluster: its place in struct streams */
-    bool timed;           /* of a peer that wants to be told took_ns */
-    uint32_t chunk_bytes; /* in a cluster: not 0: it is a chunk, and has no command */
-    uint64_t upload;      /* in a cluster: its values have gone ahead under this id; 0: none have */
-    uint64_t until_ms;    /* in a cluster: when to stop looking for a leader, boot time */
-    uint64_t order;       /* in a cluster: of those for its group on this node */
-    uint64_t stream, number; /* as in record.h; stream 0: the cluster does not know them yet */
-    uint64_t term;           /* of a peer: whose leader it is for */
-    uint64_t client;         /* session->id */
-    uint64_t node;           /* of a peer: its id */
-    uint32_t first_partition, n_partitions; /* in a cluster: its group's; see struct call */
+    /* True if the client uses tracking. The executing node then receives the client's id. */
+    bool tracks;
+    bool follows;   /* In a cluster: true if earlier requests of the same client are in flight. */
+    uint8_t origin; /* An enum request_origin. */
+    /* In a cluster: true if the request must not run twice. This applies to a write and to a read
+     * that precedes a write. */
+    bool once;
+    bool repeated; /* In a cluster: true if the request has been sent before and may have run. */
+    /* For a peer's request: true if it is the first numbered request in its message. */
+    bool opens;
+    /* For a peer's request: true if it is returned unexecuted because this node is not the
+     * leader. */
+    bool bounced;
+    uint8_t from; /* In a cluster: index of the request's session in struct forward_sessions. */
+    bool timed;   /* For a peer's request: true if the reply must include took_ns. */
+    /* In a cluster: the size of the chunk if the request is an upload chunk, which has no command.
+     * Otherwise 0. */
+    uint32_t chunk_bytes;
+    /* In a cluster: id of the upload that carried the request's large values, or 0. */
+    uint64_t upload;
+    uint64_t until_ms; /* In a cluster: deadline for finding a leader, by clock_boot_ms(). */
+    uint64_t order;    /* In a cluster: position among this node's requests for the group. */
+    /* Forwarding session id and sequence number (record.h). The id is 0 until peer protocol 5 is
+     * active. */
+    uint64_t stream, number;
+    uint64_t term;   /* For a peer's request: the term of the leader to which it is addressed. */
+    uint64_t client; /* The client's session->id. */
+    uint64_t node;   /* For a peer's request: the peer's node id. */
+    /* In a cluster: the partitions of the request's group. See struct call. */
+    uint32_t first_partition, n_partitions;
     uint8_t proto;
 };
 
-/* request_chunk - of one that is a chunk (upload.h): its bytes lie behind it. */
+/* request_chunk() returns the data of an upload chunk (upload.h), which is stored directly after
+ * the struct. */
 static inline struct slice request_chunk(const struct request *request)
 {
     return slice_of(request + 1, request->chunk_bytes);
 }
 
-/* request_new - a copy of the call: arguments copied, blobs held.  NULL: no memory. */
+/* request_new() creates a request from a call. It copies the arguments and takes references to the
+ * blobs. It returns NULL if memory is exhausted. */
 struct request *request_new(struct submit_queue *queue, const struct call *call,
                             const struct store_key *key);
-/* request_said - a request that is done already: with what reply holds (moved). */
+/* request_new_completed() creates a request that is already done and moves the contents of reply
+ * into it. It returns NULL if memory is exhausted. */
 struct request *request_said(struct submit_queue *queue, struct reply *reply, bool silent);
 #define request_keep_reply(request, reply) promise_keep_reply(&(request)->head, reply)
 #define request_peek_reply(request) promise_peek_reply(&(request)->head)
 #define request_says(request, prefix) promise_says(&(request)->head, prefix)
 #define request_reply(request, to) promise_reply(&(request)->head, to)
-/* request_conclude - its owner, before request_reply(): what the outcome means for the client's
- * session.  WATCH gives it a version; an EXEC that did not run takes back the SELECT that was in
- * it. */
+/* request_conclude() updates the client's session from the request's result. The owner calls it
+ * before request_reply(). WATCH records the returned version. An EXEC that did not run undoes any
+ * SELECT in its transaction. */
 void request_conclude(struct request *request, struct session *session);
-/* request_take_reply - append its reply to another, so that it may keep a new one. */
+/* request_take_reply() appends the request's reply to `to` and clears it, so that the request can
+ * store a new reply. */
 void request_take_reply(struct request *request, struct reply *to);
 void request_free(struct request *request);
 
-/* request_new_chunk - the chunk is copied; with chunk.at NULL there is only room for it. */
+/* request_new_chunk() creates a request with a copy of an upload chunk. If chunk.at is NULL, it
+ * only allocates the space. */
 struct request *request_new_chunk(struct submit_queue *queue, struct slice chunk);
-/* request_set_transaction - it is an EXEC, and owns the transaction from now on. */
+/* request_set_transaction() turns the request into an EXEC and passes ownership of the transaction
+ * to it. */
 void request_set_transaction(struct request *request, struct transaction *transaction);
-/* request_is_numbered - its number stands in the log, and its reply is kept. */
+/* request_is_numbered() returns true if the request's sequence number is written to the log and its
+ * reply is kept (replies.h). */
 static inline bool request_is_numbered(const struct request *request)
 {
     return request->once && request->stream != 0;
 }
-/* request_encode - append its records, for the log or for another node.  acknowledged: as in
- * struct record_number. */
+/* request_encode() appends the request's records to `to`, either for the log or for forwarding.
+ * acknowledged has the same meaning as in struct record_number. */
 void request_encode(const struct request *request, bool for_log, uint64_t acknowledged,
                     struct record_buffer *to);
 
-struct request_list { /* empty: {NULL, &list.first} */
+struct request_list { /* A list of requests. An empty list is {NULL, &list.first}. */
     struct request *first, **last;
 };
 static inline void request_list_add(struct request_list *list, struct request *request)
@@ -106,7 +130,7 @@ static inline void request_list_add(struct request_list *list, struct request *r
     *list->last = request;
     list->last = &request->next;
 }
-/* request_pop - take the first one off a chain that is not empty. */
+/* request_pop() removes and returns the first request of a non-empty list. */
 static inline struct request *request_pop(struct request **chain)
 {
     struct request *request = *chain;

@@ -1,14 +1,13 @@
-/* sequencer.h - what decides the order of a group's entries.
+/* A sequencer decides the order of a group's entries.
  *
- *   gathered -> appended -> durable -> committed -> applied -> answered
+ *   batched -> appended -> durable -> committed -> applied -> replied
  *
- * Submit queues, entries, the log, checkpoints and applying are the same on every node that keeps
- * its data.  What differs is behind this table.  A standalone node numbers its entries itself, and
- * what is durable is committed (sequencer/standalone.c); in a cluster Raft decides, and a command
- * must find the leader first (sequencer/replicated.c).
+ * Submit queues, entries, the WAL, checkpoints and applying work in the same way on every node with
+ * persistence. This function table contains the differences. A standalone node numbers its entries
+ * itself and commits them once they are durable (sequencer/standalone.c). In a cluster Raft decides
+ * the order, and a command must first reach the leader (sequencer/replicated.c).
  *
- * Invariant, for both: applied <= commit <= last_index.
- */
+ * Both sequencers maintain the invariant applied <= commit <= last_index. */
 #ifndef PLUGINS_WAL_REPLICA_STATE_SEQUENCER_H
 #define PLUGINS_WAL_REPLICA_STATE_SEQUENCER_H
 
@@ -20,32 +19,39 @@ struct group;
 struct group_set;
 
 struct sequencer {
-    /* ---- a submit queue's thread; no lock is held ---- */
-    /* What becomes of a command: as submit_queue_propose(). */
+    /* ---- called on a submit queue's thread with no lock held ---- */
+    /* propose() decides how a command is executed. See submit_queue_propose(). */
     enum execute_way (*propose)(struct submit_queue *queue, struct call *call,
                                 const struct store_key *key, struct request **ret);
-    /* The requests that were gathered for a group go on their way, in their order. */
+    /* submit() proposes or forwards the batched requests of a group, in order. */
     void (*submit)(struct submit_queue *queue, struct group *group, struct request *requests,
                    uint64_t now_ms);
 
     /* ---- any thread ---- */
-    bool (*leads)(const struct group *group);   /* entries may be proposed here */
-    bool (*applies)(const struct group *group); /* its changes reach this node's store */
+    /* Returns true if this node may propose entries for the group. */
+    bool (*leads)(const struct group *group);
+    /* Returns true if the group's writes are applied to this node's store. */
+    bool (*applies)(const struct group *group);
 
     /* ---- with the group's lock held ---- */
-    /* The group's buffer becomes its next entry, which joins its queue.  LOOM_E_BUSY, LOOM_E_STATE:
-     * not now, or not here; LOOM_E_IO. */
+    /* append() makes the group's buffer the next log entry and adds entry to the group's queue. It
+     * returns LOOM_E_BUSY or LOOM_E_STATE if this node cannot propose at the moment, and LOOM_E_IO
+     * if the WAL has failed. */
     int (*append)(struct group *group, struct entry *entry);
-    /* An entry of nothing but reads is not logged: they run when those before it are applied. */
+    /* append_reads() queues an entry that contains only reads. It is not logged, and its reads run
+     * once the preceding entries are applied. */
     void (*append_reads)(struct submit_queue *queue, struct group *group, struct entry *entry);
-    /* What is committed by now is applied.  more: other groups that can go on after that. */
+    /* advance() applies the committed entries. It adds to `more` any other groups that can advance
+     * as a result. */
     void (*advance)(struct submit_queue *queue, struct group *group, struct group_set *more);
-    /* For a checkpoint: where the group stands, its configuration borrowed until the lock is given
-     * up.  Returns the position in the log from which a recovery must read; UINT64_MAX: any. */
+    /* position() describes the group's applied state for a checkpoint. The configuration in *ret is
+     * valid until the lock is released. It returns the WAL position from which recovery must read,
+     * or UINT64_MAX if the group imposes no limit. */
     uint64_t (*position)(struct group *group, struct snapshot_group *ret);
-    /* That checkpoint is on disk. */
+    /* checkpointed() is called once that checkpoint is on disk. */
     int (*checkpointed)(struct group *group, const struct snapshot_group *at, struct error *error);
-    /* From this position on other members may ask for the group's entries; UINT64_MAX: none can. */
+    /* wal_needed() returns the oldest WAL position from which other members may still need the
+     * group's entries, or UINT64_MAX if they need none. */
     uint64_t (*log_needed)(const struct group *group);
 };
 

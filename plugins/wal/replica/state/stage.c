@@ -1,4 +1,4 @@
-/* stage.c - see stage.h. */
+/* This file stages the chunks of large values until their command is applied. */
 #include "plugins/wal/replica/state/stage.h"
 
 #include "core/base/blob.h"
@@ -74,7 +74,8 @@ bool stage_takes(const struct command *command, uint32_t argc, uint32_t i)
     int64_t first = command->first_key, last = command->last_key;
 
     if (command->key_groups != NULL && command->key_step == 2)
-        return i > 1 && i % 2 == 1; /* MSETEX */
+        /* In MSETEX, the values are the odd arguments after the key count. */
+        return i > 1 && i % 2 == 1;
     if (first <= 0 || i <= first || command->key_groups != NULL) return false;
     if (last < 0) last += argc;
     return i > last || (i - first) % command->key_step != 0;
@@ -86,9 +87,10 @@ struct queued *stage_next_write(struct queued *q)
     return q;
 }
 
-/* ---- uploads come and go --------------------------------------------------------------------- */
+/* ---- adding and removing uploads ------------------------------------------------------------- */
 
-/* find_staged - where it is, or the end of the list. */
+/* find_staged() returns the link that points to the upload, or the NULL link at the end of the
+ * list. */
 static struct staged **find_staged(struct stage *stage, uint64_t id)
 {
     struct staged **at = &stage->first;
@@ -133,7 +135,8 @@ void stage_expire(struct stage *stage, uint64_t stamp_ms)
     }
 }
 
-/* begin_value - its blob has its whole length at once: pages are touched as chunks come. */
+/* begin_value() allocates the blob of a value at its full length. Its pages are touched only as the
+ * chunks arrive. */
 static int begin_value(struct staged *staged, uint32_t argument, uint32_t bytes)
 {
     struct staged_value value = {.argument = argument};
@@ -183,7 +186,7 @@ int stage_put(struct stage *stage, struct slice chunk, uint64_t stamp_ms)
     return rc;
 }
 
-/* ---- into their places ----------------------------------------------------------------------- */
+/* ---- inserting values into commands ---------------------------------------------------------- */
 
 static void fill_command(struct stage_filling *f, const struct command *command, uint32_t argc,
                          struct slice *argv, struct loom_blob **blobs)
@@ -193,7 +196,8 @@ static void fill_command(struct stage_filling *f, const struct command *command,
         uint64_t i = value->argument - f->first;
 
         if (i >= argc) break;
-        if (!stage_takes(command, argc, (uint32_t)i)) continue; /* no peer changes a key so */
+        /* A peer must not be able to replace a key through an upload. */
+        if (!stage_takes(command, argc, (uint32_t)i)) continue;
         loom_blob_drop(blobs[i]);
         argv[i] = value->bytes;
         blobs[i] = loom_blob_hold(value->blob);
@@ -264,7 +268,8 @@ void stage_release(struct stage *stage)
 
 /* ---- for snapshots --------------------------------------------------------------------------- */
 
-/* What has come of a value does not change, and the store edits no blob that others hold. */
+/* Sharing the blobs is safe. Received bytes never change, and the store does not modify a blob that
+ * has other references. */
 int stage_copy(const struct stage *stage, struct stage *ret)
 {
     struct staged **end = &ret->first;

@@ -1,30 +1,32 @@
-/* stage.h - the values of large commands, as far as they have come through a group's log.
+/* The stage collects large values that arrive in chunks through a group's log, ahead of the command
+ * that uses them.
  *
  *   log:  chunk  SET a  chunk  DEL b  chunk  [upload 7] SET big ""
  *           '-------------'-------------'---> staged ----------^      adopted, not copied
  *
- *   chunk:  u64 upload | u64 bytes of all its values | u64 how many of them came before | piece ...
- *   piece:  u32 argument | u32 bytes of that value | u32 bytes | bytes
+ *   chunk:     u64 upload id | u64 total bytes of its values | u64 offset | fragment ...
+ *   fragment:  u32 argument | u32 bytes of that value | u32 bytes | bytes
  *
- * Arguments are numbered from 0; in a transaction through all commands that write.  Who sends
- * chunks: upload.h.
+ * Arguments are numbered from 0. In a transaction, the numbering continues through all write
+ * commands. upload.h describes the sending side.
  *
- * The stage is part of the group's state, and depends on the entries and their stamps alone: every
- * member takes or refuses the same chunks, and forgets an abandoned upload at the same entry.  So
- * a command finds its values on all members, or is refused on all.
+ * The stage is replicated state and depends only on the entries and their timestamps. Every member
+ * accepts or refuses the same chunks and discards an abandoned upload at the same entry. A command
+ * therefore finds its values on all members or is refused on all members.
  *
- * Chunks and sections are borrowed, and copied.  Thread: the one that holds the group's lock, or
- * recovers it; a copy is its owner's.
- */
+ * Ownership: The functions copy the chunks and sections that they are given.
+ * Thread: The caller holds the group's lock or is recovering the group. A copy belongs to the
+ * thread that owns it. */
 #ifndef PLUGINS_WAL_REPLICA_STATE_STAGE_H
 #define PLUGINS_WAL_REPLICA_STATE_STAGE_H
 
 #include "core/command/command.h"
 
-#define STAGE_BYTES_MAX (UINT64_C(1) << 30) /* announced, of all uploads of a group */
+/* Limit on the total announced size of a group's uploads. */
+#define STAGE_BYTES_MAX (UINT64_C(1) << 30)
 #define STAGE_UPLOADS_MAX 1024u
-#define STAGE_IDLE_MS 60000u  /* an upload without a chunk for so long is abandoned */
-#define STAGE_HEADS_BYTES 36u /* of a chunk of one piece */
+#define STAGE_IDLE_MS 60000u  /* An upload that receives no chunk for this long is discarded. */
+#define STAGE_HEADS_BYTES 36u /* Header size of a chunk with one fragment. */
 
 struct checkpoint_records;
 struct queued;
@@ -35,63 +37,70 @@ struct transaction;
 struct staged_value {
     uint32_t argument;
     struct slice bytes;
-    struct loom_blob *blob; /* held; NULL: the bytes lie in the request that is uploaded */
+    /* Reference to the blob with the bytes, or NULL if they are in the request being uploaded. */
+    struct loom_blob *blob;
 };
-struct staged_cursor { /* zeroed is the beginning */
+/* A position in the values of an upload. A zeroed cursor is the beginning. */
+struct staged_cursor {
     uint32_t value;
-    uint64_t within, offset; /* that value; all of them */
+    uint64_t within, offset; /* Byte offsets within the current value and within all values. */
 };
 struct staged {
     struct staged *next;
     uint64_t id, bytes, stamp_ms;
-    struct staged_cursor end; /* of what is there */
+    struct staged_cursor end; /* End of the data that is present. */
     uint32_t n, room;
     struct staged_value *values;
 };
 
-/* staged_add - one more value; takes a hold of its own.  LOOM_E_NOMEM. */
+/* staged_add() appends a value and takes its own reference to the blob. It can fail with
+ * LOOM_E_NOMEM. */
 int staged_add(struct staged *staged, const struct staged_value *value);
 void staged_clear(struct staged *staged);
-/* staged_chunk - the chunk that begins at the cursor, which moves to its end.  room: more than
- * STAGE_HEADS_BYTES.  Returns its length. */
+/* staged_chunk() encodes the chunk that begins at the cursor and advances the cursor to its end.
+ * capacity must exceed STAGE_HEADS_BYTES. The function returns the chunk's length in bytes. */
 size_t staged_chunk(const struct staged *staged, struct staged_cursor *cursor, char *at,
                     size_t room);
 
-/* stage_takes - may this argument go ahead?  Not a key, nor what stands before the first one: those
- * decide where the command goes and what it locks. */
+/* stage_takes() returns true if argument i may be uploaded ahead of its command. Keys and the
+ * arguments before the first key may not, because they determine how the command is routed and
+ * locked. */
 bool stage_takes(const struct command *command, uint32_t argc, uint32_t i);
-/* stage_next_write - this command of a transaction or the next one that writes; NULL: none. */
+/* stage_next_write() returns the first write command of a transaction at or after q, or NULL. */
 struct queued *stage_next_write(struct queued *q);
 
-/* ---- a group's ------------------------------------------------------------------------------- */
+/* ---- the stage of a group -------------------------------------------------------------------- */
 
-struct stage { /* zeroed is empty */
+struct stage { /* A zeroed stage is empty. */
     struct staged *first;
     uint64_t n, bytes;
-    uint32_t argc; /* of the call that stage_fill() has lent these to */
+    uint32_t argc; /* Temporary arguments of the call that stage_fill() has filled. */
     struct slice *argv;
     struct loom_blob **blobs;
 };
 void stage_clear(struct stage *stage);
-/* stage_expire - before each entry is applied. */
+/* stage_expire() discards abandoned uploads. Call it before applying each entry. */
 void stage_expire(struct stage *stage, uint64_t stamp_ms);
-/* stage_put - a chunk; one that has come before changes nothing.  LOOM_E_LIMIT: the stage is full;
- * LOOM_E_INVALID: it does not fit what is there; LOOM_E_NOMEM. */
+/* stage_put() stores a chunk. A duplicate chunk changes nothing.
+ * Errors: LOOM_E_LIMIT if the stage is full, LOOM_E_INVALID if the chunk does not continue the
+ * staged data, and LOOM_E_NOMEM. */
 int stage_put(struct stage *stage, struct slice chunk, uint64_t stamp_ms);
-/* stage_fill - the values of an upload leave the stage for their places in the transaction, or
- * without one in the call, whose arguments are good until stage_release().  LOOM_E_INVALID: they
- * are not all there; LOOM_E_NOMEM. */
+/* stage_fill() moves the values of an upload from the stage into the arguments of transaction t, or
+ * of call if t is NULL. The call's arguments are then valid until stage_release().
+ * Errors: LOOM_E_INVALID if the upload is missing or incomplete, and LOOM_E_NOMEM. */
 int stage_fill(struct stage *stage, uint64_t id, struct call *call, struct transaction *t);
 void stage_release(struct stage *stage);
 
-/* For a look at a command before it is proposed; its values stay on the stage. */
+/* A stage_filling inserts staged values into calls without removing them from the stage. Admission
+ * uses it to inspect a command before it is proposed. */
 struct stage_filling {
-    const struct staged *staged; /* NULL: they are not all there */
-    uint32_t value;              /* the next one */
-    uint64_t first;              /* the number of the next call's first argument */
+    const struct staged *staged; /* The upload, or NULL if it is missing or incomplete. */
+    uint32_t value;              /* Index of the next value to insert. */
+    uint64_t first;              /* Number of the next call's first argument. */
 };
 struct stage_filling stage_look(struct stage *stage, uint64_t id);
-/* stage_lend - the next call that writes has its values, until stage_release().  LOOM_E_NOMEM. */
+/* stage_borrow() inserts the staged values into the next write call. They stay valid until
+ * stage_release(). The function can fail with LOOM_E_NOMEM. */
 int stage_lend(struct stage *stage, struct stage_filling *f, struct call *call);
 
 /* ---- for snapshots ----------------------------------------------------------------------------
@@ -99,13 +108,15 @@ int stage_lend(struct stage *stage, struct stage_filling *f, struct call *call);
  *   section:  u8 STAGE_TAG | u8 version (1) | u64 stamp_ms | chunk
  */
 #define STAGE_TAG 'S'
-/* stage_copy - into an empty one; blobs are held, not copied.  LOOM_E_NOMEM: clear it. */
+/* stage_copy() copies a stage into an empty stage. It references the blobs instead of copying them.
+ * After LOOM_E_NOMEM the caller must clear *ret. */
 int stage_copy(const struct stage *stage, struct stage *ret);
-/* stage_save - append the next section of a copy, which is used up when first is NULL.
- * LOOM_E_NOMEM. */
+/* stage_save() appends the next section of a copy to records. The copy is exhausted when
+ * copy->first is NULL. The function can fail with LOOM_E_NOMEM. */
 int stage_save(struct stage *copy, struct staged_cursor *cursor,
                struct checkpoint_records *records);
-/* stage_load - sections, in their order.  LOOM_E_CORRUPT, LOOM_E_NOMEM. */
+/* stage_load() loads one section. The sections must be loaded in order. It can fail with
+ * LOOM_E_CORRUPT or LOOM_E_NOMEM. */
 int stage_load(struct stage *stage, struct slice section, struct error *error);
 
 #endif

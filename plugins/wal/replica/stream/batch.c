@@ -1,13 +1,15 @@
-/* batch.c - see batch.h. */
+/* This file creates requests and batches them by group. */
 #include "plugins/wal/replica/stream/batch.h"
 
 #include "core/command/transaction.h"
 #include "plugins/acl/rights.h"
 #include "plugins/wal/transaction_log.h"
 
-/* An entry is begun anew above this: it bounds what is applied under a group's lock at once. */
+/* A batch is flushed when it exceeds this size. This limits the work done in one hold of the
+ * group's lock. */
 #define QUEUE_ENTRY_BYTES (4u << 20)
-/* One command, with room for the victims that make room for it. */
+/* This is the size limit of one command. The rest of the entry is reserved for the eviction records
+ * that the command causes. */
 #define QUEUE_COMMAND_MAX (LOG_PAYLOAD_MAX - (128u << 20))
 
 static const char too_large[] =
@@ -60,14 +62,16 @@ struct request *submit_queue_exec(struct submit_queue *queue, struct call *call,
     struct partition_set partitions;
     uint8_t db = call->session->db;
     bool was_off = call->session->reply_off;
-    struct rights *rights = rights_hold(rights_to_carry(call)); /* before an AUTH in it */
+    /* The permissions are taken first, because an AUTH in the transaction may change them. */
+    struct rights *rights = rights_hold(rights_to_carry(call));
     struct transaction *t = transaction_take(call, &partitions);
 
     if (t == NULL) {
         rights_drop(rights);
         return NULL;
     }
-    /* As it is now, the same as in the executor: CLIENT REPLY may have been one of its commands. */
+    /* As in the executor, the reply mode is evaluated again, because the transaction may have
+     * contained CLIENT REPLY. */
     call->silent = (call->silent && !was_off) || call->session->reply_off;
     struct request *request = request_new(queue, call, NULL);
 
@@ -84,7 +88,8 @@ struct request *submit_queue_exec(struct submit_queue *queue, struct call *call,
     if (group_set_next(ret_groups, 0) == REPLICA_GROUPS_MAX) group_set_add(ret_groups, 0);
     request->follows = call->session->waiting != SESSION_CLEAR;
     request->db = db;
-    /* After a SELECT in it, the database of what follows depends on whether it runs. */
+    /* If the transaction contains a SELECT, the database of later commands depends on whether the
+     * transaction runs. */
     request->concludes = call->session->db != db;
     if (request->concludes) call->session->waiting = SESSION_HELD;
     return request;
@@ -115,5 +120,6 @@ void submit_queue_continue(struct submit_queue *queue, struct request *request, 
 {
     submit_queue_count(queue, request);
     submit_queue_add(queue, request, group, queue->now_ms);
-    submit_queue_wake(queue); /* this turn's requests may have been proposed already */
+    /* The batches of this event-loop iteration may already have been flushed. */
+    submit_queue_wake(queue);
 }

@@ -1,8 +1,8 @@
-/* forward.c - commands for a group that another node leads go there, and their answers come back.
+/* This file forwards commands to the node that leads their group and receives the replies.
  *
- * A batch is one message.  What becomes of it there: forward_in.c.  An answer counts only while its
- * batch is out: once a command has been repeated, an old leader's refusal would no longer be true.
- */
+ * Each batch is one message, and forward_in.c is the receiving side. A reply is accepted only while
+ * its batch is in flight. Once a command has been sent again, a refusal from the old leader may no
+ * longer be true. */
 #include "plugins/wal/replica/stream/forward.h"
 
 #include <string.h>
@@ -10,21 +10,28 @@
 #include "core/base/blob.h"
 #include "core/base/mem.h"
 
-#define BATCHES_MAX 1024u /* that are out */
-#define LATE_MS 10u       /* without an answer: it may wait for the window */
+#define BATCHES_MAX 1024u /* Maximum number of batches in flight for one group. */
+/* After this time without a reply, the leader may be waiting for an acknowledgment of its kept
+ * replies. */
+#define LATE_MS 10u
 
-/* What was sent and waits for its answer. */
+/* A forward_batch is a message of forwarded requests that waits for its replies. */
 struct forward_batch {
     struct forward_batch *next;
-    uint64_t id; /* modulo REPLICA_GROUPS_MAX, its group */
+    uint64_t id; /* Batch id. The id modulo REPLICA_GROUPS_MAX is the group. */
     uint64_t sent_ms;
-    uint64_t acknowledged; /* once all before it are answered */
-    bool blind;            /* it has changes without a number, which cannot be repeated */
+    /* Sequence number that can be acknowledged once all earlier batches have their replies. */
+    uint64_t acknowledged;
+    /* True if the batch has writes without a sequence number, which cannot be sent again. */
+    bool blind;
     uint32_t n, n_left;
-    uint32_t n_answered;     /* many answers come in several messages */
-    struct loom_blob *large; /* the answer that is coming in chunks: whose, how much of it */
+    /* Number of replies received. The replies to one batch may span several messages. */
+    uint32_t n_answered;
+    /* The reply that is arriving in chunks. The next line has the index of its request and the
+     * bytes received. */
+    struct loom_blob *large;
     uint32_t large_request, large_bytes;
-    struct request *requests[]; /* NULL: answered */
+    struct request *requests[]; /* An element is NULL once its request has a reply. */
 };
 
 static struct request *batch_take(struct forward_batch *batch, uint32_t i)
@@ -37,7 +44,7 @@ static struct request *batch_take(struct forward_batch *batch, uint32_t i)
     return request;
 }
 
-/* batch_end - it is out no more.  Returns the requests that are not answered. */
+/* batch_end() removes and frees a batch. It returns the requests that have no reply. */
 static struct request *batch_end(struct streams *all, struct forward_batch *batch)
 {
     struct request_list left = {NULL, &left.first};
@@ -61,9 +68,10 @@ void forward_drop(struct group *group)
     while (all != NULL && all->batches != NULL) request_free_all(batch_end(all, all->batches));
 }
 
-/* ---- the way --------------------------------------------------------------------------------- */
+/* ---- the target ------------------------------------------------------------------------------ */
 
-/* way_peer - NULL: the connection that the batches went over is gone, or there is none. */
+/* target_peer() returns the peer to which commands are forwarded. It returns NULL if no target is
+ * set or if the connection that carried the batches has closed. */
 static struct peer *way_peer(const struct group *group)
 {
     const struct way *way = &group->member->streams.way;
@@ -72,7 +80,8 @@ static struct peer *way_peer(const struct group *group)
     return peer_is_linked(peer) && METRIC_READ(peer->epoch) == way->epoch ? peer : NULL;
 }
 
-/* recall_batches - failed: the peer that has not answered, for its breaker; or NULL. */
+/* recall_batches() returns all requests in flight to their session. If `failed` is not NULL, each
+ * batch counts as a failure in that peer's circuit breaker. */
 static void recall_batches(struct group *group, struct peer *failed, uint64_t now_ms)
 {
     struct streams *all = &group->member->streams;
@@ -94,7 +103,8 @@ bool forward_follow(struct group *group, struct way way, uint64_t now_ms)
     if (memcmp(&way, &all->way, sizeof way) == 0) return true;
     struct peer *old = peer_of_id(c, all->way.id);
 
-    /* While a cluster is upgraded, only the old leader can say what became of them. */
+    /* During a rolling upgrade, writes have no sequence numbers. Only the old leader can report
+     * their outcome, so we wait for it. */
     for (const struct forward_batch *b = all->batches; b != NULL; b = b->next)
         if (b->blind && way_peer(group) != NULL && now_ms <= b->sent_ms + c->settings.wait_ms)
             return false;
@@ -146,12 +156,13 @@ static bool batch_send(struct group *group, struct peer *peer, const struct forw
                                         (uint16_t)(LINK_STREAM_FORWARD + group->index), parts, 2);
 
     mem_free(MEM_BUFFER, head);
-    record_begin(b, 0); /* which gives a large buffer back */
+    record_begin(b, 0); /* Resetting the buffer releases its memory if it is large. */
     return sent;
 }
 
-/* first_kept - whose reply the leader keeps, or else the first.  A read that is repeated may be
- * older than changes that have been answered, and must not hold their replies in the window. */
+/* first_kept() returns the first request for which the leader keeps the reply, or else the first
+ * request. A resent read may be older than writes that already have their replies. It must not
+ * prevent these replies from being acknowledged. */
 static const struct request *first_kept(const struct request *requests)
 {
     for (const struct request *t = requests; t != NULL; t = t->next)
@@ -191,8 +202,10 @@ struct request *forward_send(struct group *group, struct request *requests, uint
     return NULL;
 }
 
-/* Commands acknowledge as they go.  But if the leader lets the oldest batch wait because its window
- * is full, none may follow.  Said at each look, since a leader that is not ready drops it. */
+/* acknowledge() sends an explicit acknowledgment of the replies received. Normally each forwarded
+ * command carries this acknowledgment. But if the leader delays the oldest batch because it keeps
+ * too many replies, no further command may follow. The message is repeated at every check, because
+ * a leader that is not ready drops it. */
 static void acknowledge(struct group *group, struct peer *peer)
 {
     struct streams *all = &group->member->streams;
@@ -219,9 +232,10 @@ void forward_look(struct group *group, uint64_t now_ms)
         acknowledge(group, peer);
 }
 
-/* ---- what came back -------------------------------------------------------------------------- */
+/* ---- replies --------------------------------------------------------------------------------- */
 
-/* read_replies - the next n requests get theirs.  false: the message does not hold so many. */
+/* read_replies() reads the replies to the next n requests of a batch. It returns false if the
+ * message does not contain exactly n replies. */
 static bool read_replies(struct group *group, struct forward_batch *batch, uint32_t n,
                          struct unpack *u)
 {
@@ -235,7 +249,8 @@ static bool read_replies(struct group *group, struct forward_batch *batch, uint3
         uint64_t took_ns = how & FORWARD_TIMED ? unpack_u64(&said) : 0;
 
         if (u->bad || said.bad) break;
-        if (batch->requests[batch->n_answered] == NULL) continue; /* its chunks came first */
+        /* The reply has already arrived in chunks. */
+        if (batch->requests[batch->n_answered] == NULL) continue;
         batch->requests[batch->n_answered]->took_ns = took_ns;
         how &= (uint8_t)~FORWARD_TIMED;
         if (how == FORWARD_IN_CHUNKS) continue;
@@ -255,7 +270,8 @@ static bool read_replies(struct group *group, struct forward_batch *batch, uint3
     return n == 0 && unpack_left(u) == 0;
 }
 
-/* read_chunk - false: it is none.  After a gap, or without memory, the answer counts as lost. */
+/* read_chunk() reads one chunk of a large reply. It returns false if the chunk is malformed. After
+ * a gap, or if memory is exhausted, the reply is treated as lost. */
 static bool read_chunk(struct submit_queue *queue, struct forward_batch *batch, struct unpack *u)
 {
     uint32_t i = unpack_u32(u), bytes = unpack_u32(u), offset = unpack_u32(u);
@@ -299,14 +315,15 @@ int forward_replied(struct cluster *c, struct peer *peer, struct slice in, uint6
     struct streams *all = &group->member->streams;
 
     stall_lock(&group->lock);
-    /* Over a later connection: the batches before this one may never have arrived. */
+    /* A reply that arrives over a newer connection is ignored, because the earlier batches may
+     * never have reached the leader. */
     struct forward_batch *batch = way_peer(group) == peer ? all->batches : NULL;
 
     while (batch != NULL && batch->id != id) batch = batch->next;
     if (batch != NULL) {
         fits = n == 0 ? read_chunk(c->queue, batch, &u)
                       : n <= batch->n - batch->n_answered && read_replies(group, batch, n, &u);
-        batch->sent_ms = now_ms; /* the rest is on its way */
+        batch->sent_ms = now_ms; /* More replies are coming, so the timeout restarts. */
         if (batch->n_left == 0) batch_end(all, batch);
     }
     pthread_mutex_unlock(&group->lock);

@@ -1,9 +1,9 @@
-/* forward_in.c - commands that other nodes have forwarded to this one.
+/* This file receives the commands that other nodes forward to this node.
  *
- * They are requests of the cluster's submit queue like any other's; when the last one of a batch is
- * done the answer goes out.  One hop: they are for the leader of the term that the batch names, and
- * a node that is not, and will not be, says so (route.c).
- */
+ * The commands become ordinary requests of the cluster's submit queue. The replies are sent when
+ * the last request of a batch is done. A command is forwarded at most one hop. It is addressed to
+ * the leader of the term that the batch names, and a node that is not and cannot become that leader
+ * returns it (route.c). */
 #include <stdio.h>
 #include <string.h>
 
@@ -15,29 +15,36 @@
 #include "plugins/wal/transaction_log.h"
 
 #define REQUESTS_MAX 65536u
-#define HEAD_BYTES 12u                       /* of an answer; each request's has another */
-#define SAID_BYTES (5u + FORWARD_TIME_BYTES) /* at most */
-#define ANSWER_BYTES (16u << 20)             /* of a message of several answers */
+/* Header size of a reply message. Each reply in it has its own header too. */
+#define HEAD_BYTES 12u
+#define SAID_BYTES (5u + FORWARD_TIME_BYTES) /* Maximum header size of one reply. */
+#define ANSWER_BYTES (16u << 20)             /* Size limit of a message with several replies. */
 #define CHUNK_IOVECS 64
-#define CHUNK_BACKLOG_BYTES (8u << 20) /* of the link: above it chunks wait */
+/* Chunks wait while the link has more than this many bytes queued. */
+#define CHUNK_BACKLOG_BYTES (8u << 20)
 
-/* What another node has sent.  Each request's owner is its slot. */
+/* A forwarded_batch holds the requests that another node sent in one message. The `owner` of each
+ * request is its slot. */
 struct foreign {
-    struct foreign *next; /* in cluster->answers */
+    struct foreign *next; /* Next batch in cluster->pending_replies. */
     uint32_t peer, group, n;
-    uint32_t n_left; /* atomic: not done; freed by others than the cluster's thread at the end */
-    uint32_t n_said; /* answered */
-    uint32_t chunk_slot, chunk_offset; /* how far large answers have been sent, after all others */
+    /* Number of unfinished requests. It is atomic because other threads free requests during
+     * shutdown. */
+    uint32_t n_left;
+    uint32_t n_said; /* Number of requests for which a reply has been sent. */
+    /* Progress of the large replies, which are sent in chunks after all other replies. */
+    uint32_t chunk_slot, chunk_offset;
     uint64_t epoch, id;
-    uint64_t ticket; /* of the store's fence, which its answers wait for */
+    /* Wait id of the store's fence. The replies are held until the fence has passed it. */
+    uint64_t ticket;
     struct slot {
         struct foreign *foreign;
-        struct request *request; /* NULL: answered, or freed */
+        struct request *request; /* NULL once the reply is sent or the request is freed. */
         bool in_chunks;
     } slots[];
 };
 
-/* free_slot - its request has no other holder. */
+/* free_slot() frees the slot's request, which must have no other owner. */
 static void free_slot(struct slot *slot)
 {
     if (slot->request == NULL) return;
@@ -52,7 +59,8 @@ static void foreign_free(struct foreign *foreign)
     mem_free(MEM_CONN, foreign);
 }
 
-/* foreign_count_down - one request less.  true: there is none left. */
+/* forwarded_count_down() counts one request as finished. It returns true if that was the last
+ * request. */
 static bool foreign_count_down(struct foreign *foreign)
 {
     return __atomic_sub_fetch(&foreign->n_left, 1, __ATOMIC_ACQ_REL) == 0;
@@ -66,7 +74,7 @@ void forward_forget(struct request *request)
     if (foreign_count_down(slot->foreign)) foreign_free(slot->foreign);
 }
 
-/* ---- answers --------------------------------------------------------------------------------- */
+/* ---- replies --------------------------------------------------------------------------------- */
 
 static size_t reply_bytes(const struct request *request)
 {
@@ -90,7 +98,7 @@ static char *put_reply(const struct slot *slot, char *at)
     return at + bytes;
 }
 
-/* replace_oversized_reply - no message has room for it. */
+/* replace_oversized_reply() replaces a reply that does not fit into any message with an error. */
 static void replace_oversized_reply(struct submit_queue *queue, struct request *request)
 {
     size_t bytes = reply_bytes(request);
@@ -104,7 +112,8 @@ static void replace_oversized_reply(struct submit_queue *queue, struct request *
     request_keep_reply(request, &queue->reply);
 }
 
-/* next_answers - how many answers the next message holds, and its length at most. */
+/* next_replies() returns the number of replies in the next message, and stores an upper bound of
+ * its size in *ret_bytes. */
 static uint32_t next_answers(struct submit_queue *queue, struct foreign *foreign, size_t *ret_bytes)
 {
     size_t bytes = HEAD_BYTES;
@@ -127,7 +136,8 @@ static uint32_t next_answers(struct submit_queue *queue, struct foreign *foreign
     return n;
 }
 
-/* send_next_replies - false: there is no room for it now. */
+/* send_next_replies() sends one message of replies. It returns false if memory is exhausted or the
+ * link is full. */
 static bool send_next_replies(struct submit_queue *queue, struct peer *peer,
                               struct foreign *foreign)
 {
@@ -151,7 +161,7 @@ static bool send_next_replies(struct submit_queue *queue, struct peer *peer,
     return true;
 }
 
-/* send_reply_chunk - the next one of a large answer, if there is room for it now. */
+/* send_reply_chunk() sends the next chunk of a large reply, unless the link is congested. */
 static void send_reply_chunk(const struct cluster *c, struct peer *peer, struct foreign *foreign)
 {
     struct slot *slot = &foreign->slots[foreign->chunk_slot];
@@ -181,7 +191,8 @@ static void send_reply_chunk(const struct cluster *c, struct peer *peer, struct 
     foreign->chunk_offset = 0;
 }
 
-/* is_fenced - said before the last look, so that the cluster's thread is woken when it ends. */
+/* is_fenced() returns true if the replies must wait for the store's fence. It sets c->fenced before
+ * the final check, so that the cluster thread is woken when the fence clears. */
 static bool is_fenced(struct cluster *c, const struct foreign *foreign)
 {
     const struct fence *fence = store_fence(c->replica->store);
@@ -191,7 +202,9 @@ static bool is_fenced(struct cluster *c, const struct foreign *foreign)
     return fence_holds(fence, foreign->ticket);
 }
 
-/* send_replies - true: that is over.  A peer that has lost its link has given up waiting. */
+/* send_replies() sends as many replies of a batch as possible. It returns true if the batch is
+ * finished and freed. If the peer's link was lost, the peer no longer waits and the replies are
+ * dropped. */
 static bool send_replies(struct cluster *c, struct foreign *foreign)
 {
     struct peer *peer = &c->peers[foreign->peer];
@@ -203,7 +216,9 @@ static bool send_replies(struct cluster *c, struct foreign *foreign)
             return false;
     for (; waits && foreign->chunk_slot < foreign->n; foreign->chunk_slot++) {
         if (foreign->slots[foreign->chunk_slot].request == NULL) continue;
-        send_reply_chunk(c, peer, foreign); /* one in a turn: this thread has heartbeats to send */
+        /* Only one chunk is sent in each event-loop iteration, because this thread must also send
+         * heartbeats. */
+        send_reply_chunk(c, peer, foreign);
         return false;
     }
     foreign_free(foreign);
@@ -237,7 +252,7 @@ void forward_done(struct cluster *c, struct request *request)
     if (!foreign_count_down(foreign)) return;
     for (uint32_t i = 0; i < foreign->n; i++) {
         if (foreign->slots[i].request != NULL) continue;
-        foreign_free(foreign); /* one was dropped: this node is going */
+        foreign_free(foreign); /* A request was dropped because the node is shutting down. */
         return;
     }
     if (send_replies(c, foreign)) return;
@@ -247,20 +262,21 @@ void forward_done(struct cluster *c, struct request *request)
 
 /* ---- commands -------------------------------------------------------------------------------- */
 
-/* What is needed to make requests of records. */
+/* An intake is the state needed to turn the records of one message into requests. */
 struct intake {
     struct cluster *c;
     struct group *group;
     struct foreign *foreign;
     struct session session;
     struct record_reader reader;
-    struct unpack clients; /* of those that are FORWARD_NAMED */
+    struct unpack clients; /* Client ids of the requests that have FORWARD_NAMED. */
     uint64_t peer_id, term;
-    struct record_number numbered; /* the last */
+    struct record_number numbered; /* The last session id and sequence number read. */
 };
 
-/* new_refusal - a request that is answered already.  A command that this node does not take (a
- * newer release's, say) is its client's trouble, not that of all clients that use the link. */
+/* new_refusal() creates a request that already has an error reply. An unacceptable command, for
+ * example from a newer release, must fail only for its own client. It must not close the link that
+ * all clients share. */
 static struct request *new_refusal(struct intake *t, const char *why)
 {
     struct submit_queue *queue = t->c->queue;

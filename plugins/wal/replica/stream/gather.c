@@ -1,10 +1,11 @@
-/* gather.c - see gather.h. */
+/* This file parses the RESP replies of a split command's parts and combines them. */
 #include "plugins/wal/replica/stream/gather.h"
 
 #include "core/base/bytes.h"
 
-/* head_of - the number behind a mark at the front, as in "*3\r\n": bytes of it all; 0: there is no
- * such thing. */
+/* head_of() parses a RESP header such as "*3\r\n" with the type byte `mark` at the front of a
+ * reply. It stores the number in *ret and returns the header's length, or 0 if no such header is
+ * present. */
 static size_t head_of(const struct reply *r, char mark, int64_t *ret)
 {
     const char *at = r->at + r->start, *end;
@@ -26,7 +27,8 @@ static bool is_null(const struct reply *r)
     return (n >= 3 && memcmp(at, "_\r\n", 3) == 0) || (n >= 5 && memcmp(at, "$-1\r\n", 5) == 0);
 }
 
-/* value_at_front - how many bytes the string or null at the front has; 0: there is none. */
+/* value_at_front() returns the encoded size of the bulk string or null at the front of a reply, or
+ * 0 if the reply begins with neither. */
 static size_t value_at_front(const struct reply *r)
 {
     int64_t n = 0;
@@ -38,7 +40,8 @@ static size_t value_at_front(const struct reply *r)
     return head + (size_t)n + 2 <= reply_waiting(r) ? head + (size_t)n + 2 : 0;
 }
 
-/* array_begun - the front is an array's head, and gone.  Its length; -1: it is none. */
+/* take_array_head() consumes the array header at the front of a reply and returns the array's
+ * length. It returns -1 if the reply does not begin with an array. */
 static int64_t array_begun(struct reply *r)
 {
     int64_t n = -1;
@@ -49,7 +52,7 @@ static int64_t array_begun(struct reply *r)
     return n;
 }
 
-/* ---- kinds: false: a part is not what it should be ------------------------------------------- */
+/* ---- one function for each kind; false means that a part is malformed ------------------------ */
 
 static bool gather_numbers(const struct gather *m, struct reply *to)
 {
@@ -123,7 +126,8 @@ static bool gather_every(const struct gather *m, struct reply *to)
     return true;
 }
 
-/* weight_of - the pair at i.  A value that is there counts, whatever was counted a moment later. */
+/* weight_of() returns the weight of the pair at index i. A non-null value has a weight of at least
+ * 1, even if the key count, which was taken slightly later, is 0. */
 static uint64_t weight_of(const struct gather *m, uint32_t i)
 {
     int64_t n = 0;
@@ -146,7 +150,8 @@ static void gather_any(const struct gather *m, struct reply *to)
     reply_move_rest(to, &m->parts[at], 0);
 }
 
-/* first_failed_part - the first part that has failed or is an error; NULL: none. */
+/* first_failed_part() returns the first part with a failed buffer, else the first error reply, else
+ * NULL. */
 static struct reply *first_failed_part(const struct gather *m)
 {
     for (uint32_t i = 0; i < m->n_parts; i++)

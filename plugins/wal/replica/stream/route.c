@@ -1,28 +1,27 @@
-/* route.c - see route.h, and "Streams" in README.md.
+/* This file decides where the requests of a group go. README.md describes forwarding sessions.
+ * - If this node is the leader, writes are proposed and reads wait for a ReadIndex round (reads.c).
+ * - If another node is the leader, local requests are forwarded in one message. A follower serves
+ *   most reads itself (follower.h).
+ * - If no leader is reachable, requests wait for up to cluster.wait.
  *
- *   this node leads the group     changes are proposed, reads wait for a round (reads.c)
- *   another one does              this node's own are forwarded, in one message; but a follower
- *                                 answers most reads itself (follower.h)
- *   none can be reached           they wait, for cluster.wait
- *
- * Only the first of a stream is ever looked at, so nothing overtakes.
- */
+ * Only the first request of a session is ever examined, so requests are never reordered. */
 #include "plugins/wal/replica/stream/route.h"
 
 #include <stdio.h>
 
 #include "plugins/wal/replica/stream/forward.h"
 
-#define RETRY_MS 5u /* of those that wait */
-#define LOOK_MS 20u /* between two looks at those that are out */
-/* Of those that go on together, as one entry of the log or one message to another node. */
+#define RETRY_MS 5u /* Interval between retries of waiting requests. */
+#define LOOK_MS 20u /* Interval between checks of the batches in flight. */
+/* These are the limits on the requests that form one log entry or one forwarded message. */
 #define TOGETHER_REQUESTS 4096u
 #define TOGETHER_BYTES (4u << 20)
-/* Of the replies that are kept for one node: above it, its next message waits. */
+/* While the replies kept for a node exceed this size, its next message waits. */
 #define WINDOW_BYTES (32u << 20)
 
-/* route_way - the group is locked.  A leader that says it takes nothing for the moment, as a new
- * one does, keeps the way: it lets commands wait, or sends them back. */
+/* route_target() returns the current destination of this node's commands. A leader that temporarily
+ * accepts no commands, as a new leader does, remains the target. It either lets the commands wait
+ * or returns them. The caller holds the group's lock. */
 static struct way route_way(const struct group *group)
 {
     const struct streams *all = &group->member->streams;
@@ -41,14 +40,16 @@ static struct way route_way(const struct group *group)
 
 /* ---- one request ----------------------------------------------------------------------------- */
 
-/* What goes on together. */
+/* A step collects the requests that are proposed or forwarded together. */
 struct step {
     struct submit_queue *queue;
     struct group *group;
     uint64_t boot_ms;
-    bool leads, open;    /* open: this node's own can go somewhere */
-    const char *refusal; /* of changes, by this leader */
-    bool has_kept;       /* a kept reply was given */
+    /* leads is true if this node is the leader. open is true if local requests have a usable
+     * target. */
+    bool leads, open;
+    const char *refusal; /* Error reply if this leader refuses writes, or NULL. */
+    bool has_kept;       /* True once this step has returned a kept reply. */
     struct request_list taken;
     uint32_t n;
     size_t bytes;
@@ -57,13 +58,14 @@ struct step {
 enum verdict {
     VERDICT_GO,
     VERDICT_WAIT,
-    VERDICT_KEPT, /* it has been applied, or never will be */
-    VERDICT_BACK, /* to the node that has sent it */
-    VERDICT_LOST  /* there is no leader in time, or it cannot be repeated */
+    VERDICT_KEPT, /* The request has already been applied, or never will be. */
+    VERDICT_BACK, /* The request is returned to the node that forwarded it. */
+    VERDICT_LOST  /* No leader was found in time, or the request cannot be sent again. */
 };
 
-/* leader_verdict - a leader has applied all entries of earlier terms, so what it has not applied
- * of a stream is in an entry of its own, or nowhere. */
+/* leader_decision() decides how the leader handles a request that may be a duplicate. A leader has
+ * applied all entries of earlier terms. An unapplied command is therefore either in one of the
+ * leader's own entries or not in the log at all. */
 static enum verdict leader_verdict(struct group *group, const struct stream *stream,
                                    const struct request *request)
 {
@@ -73,7 +75,8 @@ static enum verdict leader_verdict(struct group *group, const struct stream *str
     if (kept != NULL && request->number <= kept->applied) return VERDICT_KEPT;
     if (request->repeated && request->number <= stream->taken && group->applied < stream->index)
         return VERDICT_WAIT;
-    /* Between messages only: they are answered, and so acknowledged, as a whole. */
+    /* The limit applies only between messages, because a message is replied to and acknowledged as
+     * a whole. */
     if (request->opens && kept != NULL && reply_waiting(&kept->bytes) > WINDOW_BYTES)
         return VERDICT_WAIT;
     return VERDICT_GO;
@@ -83,8 +86,9 @@ static enum verdict route_verdict(const struct step *step, const struct stream *
                                   const struct request *request)
 {
     if (request->repeated && request->once && request->stream == 0) return VERDICT_LOST;
-    /* It is for the leader of a term.  A term is led by one node, once: when it is over here, this
-     * and all later ones go back; until then all are taken.  So a stream has no gaps. */
+    /* A forwarded request is addressed to the leader of one term, and a term has at most one
+     * leader. This node accepts all such requests until that term ends here. From then on it
+     * returns all of them. A session therefore has no gaps. */
     if (request->from != STREAM_OWN) {
         uint64_t term = adapter_term(step->group->adapter);
 
@@ -125,8 +129,9 @@ static void answer_lost(const struct step *step, struct request *request)
     }
 }
 
-/* invalidate_all - the leader that applied it may have died before it told clients that keep
- * copies; a reply must not overtake that (plugins/tracking/README.md). */
+/* invalidate_all() invalidates all client-side caches before a kept reply is returned. The leader
+ * that applied the command may have died before it sent its invalidation messages, and the reply
+ * must not arrive before them (plugins/tracking/README.md). */
 static void invalidate_all(const struct step *step)
 {
     struct partition *p =
@@ -163,17 +168,18 @@ static void step_take(struct step *step, struct stream *stream, struct request *
         request_fail(step->queue, request, step->refusal);
         return;
     }
-    if (step->refusal != NULL) request->once = false; /* so is the change behind it */
+    /* The write after this read is refused too, so the read does not need to be logged. */
+    if (step->refusal != NULL) request->once = false;
     if (step->leads && request_is_numbered(request)) {
         stream->taken = request->number;
-        stream->index = UINT64_MAX; /* until step_propose() knows */
+        stream->index = UINT64_MAX; /* step_propose() fills in the index of the entry. */
     }
     request_list_add(&step->taken, request);
     step->n++;
     step->bytes += request->bytes;
 }
 
-/* ---- those that go on together --------------------------------------------------------------- */
+/* ---- requests that are proposed or forwarded together ---------------------------------------- */
 
 static bool step_is_full(const struct step *step)
 {
@@ -196,7 +202,8 @@ static void step_through(struct step *step, struct stream *stream)
     }
 }
 
-/* step_propose - returns those for which the log has no room now. */
+/* step_propose() proposes the collected requests, or queues them as reads if none needs logging. It
+ * returns the requests that the log cannot accept now. */
 static struct request *step_propose(struct step *step, uint32_t n_streams, uint64_t now_ms)
 {
     struct group *group = step->group;
@@ -214,7 +221,8 @@ static struct request *step_propose(struct step *step, uint32_t n_streams, uint6
     return left;
 }
 
-/* route_step - the group is locked.  true: there may be more. */
+/* route_step() routes one batch of waiting requests. It returns true if more requests may be
+ * waiting. The caller holds the group's lock. */
 static bool route_step(struct submit_queue *queue, struct group *group, uint64_t now_ms,
                        uint64_t boot_ms)
 {
@@ -229,7 +237,7 @@ static bool route_step(struct submit_queue *queue, struct group *group, uint64_t
 
     step.open = forward_follow(group, way, boot_ms) && way.id != 0 && boot_ms >= all->retry_ms;
     if (step.leads) step.refusal = replica_refusal(queue->replica, why, sizeof why);
-    /* A different one first each time, so that none waits behind another's flood. */
+    /* The first session varies, so that a busy session cannot starve the others. */
     for (uint32_t i = 0; i < n_streams; i++)
         step_through(&step, &all->of[(all->last_order + i) % n_streams]);
     if (step.n == 0) return false;
@@ -253,10 +261,11 @@ static void route_and_unlock(struct submit_queue *queue, struct group *group, ui
     pthread_mutex_unlock(&group->lock);
 }
 
-/* ---- new ones, and old ones ------------------------------------------------------------------ */
+/* ---- new and waiting requests ---------------------------------------------------------------- */
 
-/* pin_reads - a read before a change of its client would see it, if it were repeated: so it runs
- * once, like the change.  Clients share places in the table, so it errs towards that. */
+/* pin_reads() marks each read that precedes a write of the same client to run only once, like the
+ * write. If such a read were sent again, it could see that write. Clients share slots in the table,
+ * so more reads than necessary may be marked. */
 static void pin_reads(struct request *requests)
 {
     const struct request *last_change[256] = {NULL};
@@ -303,7 +312,8 @@ uint64_t route_turn(struct cluster *c, struct group *group, uint64_t boot_ms)
     struct streams *all = &group->member->streams;
     bool looks = METRIC_READ(all->n_batches) > 0 && boot_ms >= all->look_ms;
 
-    if (boot_ms >= all->sweep_ms) { /* no command is repeated later than that after it was sent */
+    /* After this interval, no command can be sent again, so its reply is no longer needed. */
+    if (boot_ms >= all->sweep_ms) {
         all->sweep_ms = boot_ms + STREAM_ANSWER_MS + 2 * (uint64_t)c->settings.wait_ms;
         stall_lock(&group->lock);
         replies_sweep(&group->replies);

@@ -1,15 +1,16 @@
-/* route.h - the commands that wait in a group's streams go to its leader, and there into the log.
- * No lock is held. */
+/* These functions route the commands that wait in a group's forwarding sessions. The commands go to
+ * the group's leader, which appends them to the log. The caller holds no lock. */
 #ifndef PLUGINS_WAL_REPLICA_STREAM_ROUTE_H
 #define PLUGINS_WAL_REPLICA_STREAM_ROUTE_H
 
 #include "plugins/wal/replica/group/member.h"
 
-/* route - requests of one group that have just come, in their order. */
+/* route() queues newly arrived requests of one group in order and routes as many as possible. */
 void route(struct submit_queue *queue, struct group *group, struct request *requests,
            uint64_t now_ms);
-/* route_turn - those that wait get another try, or are told that there is no leader; those that
- * are out are looked after.  The cluster's thread.  Returns when to come again, by boot time. */
+/* route_poll() retries the waiting requests, fails requests that found no leader in time, and
+ * checks the batches in flight. It runs on the cluster thread. It returns the time, by
+ * clock_boot_ms(), at which it must be called again. */
 uint64_t route_turn(struct cluster *c, struct group *group, uint64_t boot_ms);
 
 #endif

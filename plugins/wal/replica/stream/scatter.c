@@ -1,4 +1,4 @@
-/* scatter.c - see scatter.h. */
+/* This file splits commands that span several groups and tracks their parts. */
 #include "plugins/wal/replica/stream/scatter.h"
 
 #include <string.h>
@@ -10,7 +10,7 @@
 #include "plugins/wal/replica/stream/upload.h"
 #include "plugins/wal/transaction_log.h"
 
-/* Of a cluster's SCAN: see plugins/keyspace/scan.c. */
+/* These constants describe the SCAN cursor of a cluster. See plugins/keyspace/scan.c. */
 #define CURSOR_PLACE_SHIFT 40
 #define CURSOR_BITS 53
 #define PLACES 256u
@@ -20,21 +20,23 @@
 struct scatter {
     struct request *parent;
     enum gather_kind gather;
-    uint32_t n_parts, n_left; /* n_left: atomic */
+    uint32_t n_parts, n_left; /* Total and unfinished number of parts. n_left is atomic. */
     uint32_t n_keys;
-    bool scans; /* its one part is followed by others until the page is full */
+    bool scans; /* True for SCAN, which has one part at a time until the page is full. */
     struct group_set scope;
     struct gather_page page;
-    uint16_t *order; /* behind parts: for each key the part that has it */
-    struct part {    /* the owner of its request */
+    uint16_t *order; /* For each key, the index of its part. The array is stored after parts[]. */
+    struct part {    /* A part is the `owner` of its request. */
         struct scatter *scatter;
-        struct request *request; /* NULL: none yet, or freed */
+        struct request *request; /* NULL before the request is created and after it is freed. */
     } parts[];
 };
 
-/* ---- what can be split ----------------------------------------------------------------------- */
+/* ---- commands that can be split -------------------------------------------------------------- */
 
-enum by { BY_KEYS, BY_GROUPS, BY_ALL_GROUPS /* for a strict client, too */, BY_CURSOR };
+/* These are the ways to split a command. BY_ALL_GROUPS covers every group even for a cluster-aware
+ * client. */
+enum by { BY_KEYS, BY_GROUPS, BY_ALL_GROUPS, BY_CURSOR };
 
 struct split {
     const char *name;
@@ -69,16 +71,17 @@ static const struct split *way_of(const struct command *command)
     return NULL;
 }
 
-/* ---- looking --------------------------------------------------------------------------------- */
+/* ---- classifying commands -------------------------------------------------------------------- */
 
-/* What its keys say. */
+/* A spread describes how a command's keys are distributed over the groups. */
 struct spread {
     uint32_t n_keys, step;
     uint16_t first_slot;
-    bool groups; /* several */
+    bool groups; /* True if the keys are in more than one group. */
 };
 
-/* spread_of - false: it has no keys, or they cannot be made out. */
+/* spread_of() examines a command's keys. It returns false if the command has no keys or they are
+ * invalid. */
 static bool spread_of(struct replica *r, const struct call *call, struct spread *ret)
 {
     const struct command *c = call->command;
@@ -88,7 +91,7 @@ static bool spread_of(struct replica *r, const struct call *call, struct spread 
     command_key_places(c, call->argc, call->argv, &keys);
     *ret = (struct spread){.n_keys = keys.n, .step = keys.step};
     if (keys.n == 0) return false;
-    /* A key without its value: MSET will say so. */
+    /* A key lacks its value. MSET itself reports that error. */
     if (c->key_groups == NULL && c->last_key < 0 && (call->argc - first) % ret->step != 0)
         return false;
     for (uint32_t i = 0; i < ret->n_keys; i++) {
@@ -127,10 +130,11 @@ static enum scatter_where look_all(const struct replica *r, const struct call *c
 {
     uint64_t cursor;
 
-    /* What only reads the catalog finds it in any group. */
+    /* A command that only reads scripts or functions can run in any group. */
     if ((call->command->flags & COMMAND_SCRIPT) && (way == NULL || r->n_groups == 1))
         return SCATTER_ONE;
-    if (way == NULL && (call->command->flags & COMMAND_ALL_KEYS)) { /* SWAPDB: there is no other */
+    /* SWAPDB is the only command that reaches this branch. */
+    if (way == NULL && (call->command->flags & COMMAND_ALL_KEYS)) {
         if (r->n_groups == 1) return SCATTER_ONE;
         *ret_error = "ERR SWAPDB needs all keys in one log, and this cluster has several groups";
         return SCATTER_REFUSED;
@@ -151,7 +155,7 @@ enum scatter_where scatter_look(struct replica *r, const struct call *call, bool
     *ret_group = 0;
     if (!(call->command->flags & COMMAND_ROUTED)) return look_exec(r, call, ret_group, ret_error);
     if (call->command->first_key == 0) return look_all(r, call, way_of(call->command), ret_error);
-    /* A script that names no key runs in the first group. */
+    /* A script without keys runs in the first group. */
     if (!spread_of(r, call, &spread))
         return call->command->flags & COMMAND_SCRIPT ? SCATTER_ONE : SCATTER_NOWHERE;
     *ret_group = group_of_slot(r, spread.first_slot)->index;
@@ -168,9 +172,9 @@ enum scatter_where scatter_look(struct replica *r, const struct call *call, bool
 
 struct plan {
     uint32_t n_parts;
-    struct group_set scope; /* without keys: the groups that it is about */
+    struct group_set scope; /* For a command without keys, the groups that it covers. */
     uint16_t groups[2 * REPLICA_GROUPS_MAX];
-    uint32_t n_keys[REPLICA_GROUPS_MAX]; /* of each part */
+    uint32_t n_keys[REPLICA_GROUPS_MAX]; /* Number of keys in each part. */
 };
 
 static struct scatter *scatter_new(const struct split *way, uint32_t n_parts, uint32_t n_keys)
@@ -210,12 +214,13 @@ static void adopt_part(struct scatter *scatter, uint32_t i, struct request *requ
     request_in_group(request, group);
 }
 
-/* scatter_send - the parts are there: on their way. */
+/* scatter_send() creates the parent request and submits all parts. */
 static enum execute_way scatter_send(struct submit_queue *queue, struct call *call,
                                      struct scatter *scatter, const struct plan *plan,
                                      struct request **ret)
 {
-    struct request *parent = request_new(queue, call, NULL); /* the one that the client waits for */
+    /* The client waits for the parent request. */
+    struct request *parent = request_new(queue, call, NULL);
 
     if (parent == NULL) {
         scatter_free(scatter);
@@ -235,7 +240,7 @@ static enum execute_way scatter_send(struct submit_queue *queue, struct call *ca
 
 /* ---- by keys --------------------------------------------------------------------------------- */
 
-/* plan_keys - which key goes into which part, in the order of their first keys. */
+/* plan_keys() assigns each key to a part. The parts are ordered by their first keys. */
 static void plan_keys(struct replica *r, const struct call *call, uint32_t step, uint32_t n_keys,
                       uint16_t *order, struct plan *plan)
 {
@@ -257,11 +262,11 @@ static void plan_keys(struct replica *r, const struct call *call, uint32_t step,
     }
 }
 
-/* The words of all parts, one behind the other: the command, then keys with what belongs to them.
- */
+/* A part_arguments holds the argument vectors of all parts, concatenated. Each vector has the
+ * command name, followed by the part's keys and their values. */
 struct words {
     struct slice *argv;
-    struct loom_blob **blobs; /* NULL: none */
+    struct loom_blob **blobs; /* NULL if the command has no blobs. */
     uint32_t from[REPLICA_GROUPS_MAX], n[REPLICA_GROUPS_MAX];
 };
 
@@ -356,7 +361,8 @@ static enum execute_way same_to_all(struct submit_queue *queue, struct call *cal
     return scatter_send(queue, call, scatter, plan, ret);
 }
 
-/* end_scan - a strict client has been through all that this node leads. */
+/* end_scan() replies with an empty final page, after a cluster-aware client has scanned all groups
+ * that this node leads. */
 static enum execute_way end_scan(struct submit_queue *queue, struct call *call,
                                  struct request **ret)
 {
@@ -369,8 +375,9 @@ static enum execute_way end_scan(struct submit_queue *queue, struct call *call,
     return EXECUTE_TAKEN;
 }
 
-/* group_of_cursor - the one that it is in, or else the next one in scope, which begins
- * anew at a cursor that is not its own.  n_groups: there is none. */
+/* group_of_cursor() returns the group that a cursor is in or, if that group is not in scope, the
+ * next group in scope. A group that receives another group's cursor scans from its beginning. The
+ * function returns n_groups if no group remains. */
 static uint32_t group_of_cursor(struct replica *r, uint64_t cursor, const struct group_set *scope)
 {
     uint32_t place = cursor >> CURSOR_PLACE_SHIFT & (PLACES - 1);
@@ -394,8 +401,9 @@ static enum execute_way by_cursor(struct submit_queue *queue, struct call *call,
     return same_to_all(queue, call, way, &plan, ret);
 }
 
-/* next_scan - a SCAN that found n_found keys, again from a cursor for those that are missing.
- * NULL: none are, or no memory. */
+/* next_scan() creates the SCAN request that continues at cursor after n_found keys were found. Its
+ * COUNT is the number of keys still missing. It returns NULL if no keys are missing or memory is
+ * exhausted. */
 static struct request *next_scan(const struct request *scan, uint64_t n_found, uint64_t cursor)
 {
     struct session session = {.id = scan->client, .db = scan->db, .proto = scan->proto};
@@ -422,8 +430,9 @@ static struct request *next_scan(const struct request *scan, uint64_t n_found, u
     return next;
 }
 
-/* scan_on - its part is done.  true: that has come to the end of its group before the page was
- * full, and another has taken its place; false: the part's reply is that of the whole. */
+/* continue_scan() handles a finished SCAN part. It returns true if the part reached the end of its
+ * group before the page was full and a part for the next group has replaced it. Otherwise it
+ * returns false, and the part holds the final reply. */
 static bool scan_on(struct submit_queue *queue, struct scatter *scatter)
 {
     struct replica *r = queue->replica;
@@ -475,13 +484,14 @@ enum execute_way scatter_propose(struct submit_queue *queue, struct call *call, 
     for (uint32_t i = 0; i < r->n_groups; i++) {
         if (!group_set_has(&plan.scope, i)) continue;
         plan.groups[plan.n_parts++] = (uint16_t)i;
-        /* RANDOMKEY has a second part that counts the keys, for a fair draw. */
+        /* RANDOMKEY has a second part for each group that counts its keys, so that the choice is
+         * uniform. */
         if (way->gather == GATHER_ANY) plan.groups[plan.n_parts++] = (uint16_t)i;
     }
     return same_to_all(queue, call, way, &plan, ret);
 }
 
-/* ---- putting together ------------------------------------------------------------------------ */
+/* ---- combining the replies ------------------------------------------------------------------- */
 
 static void gather_parts(struct submit_queue *queue, struct scatter *scatter)
 {
@@ -495,7 +505,8 @@ static void gather_parts(struct submit_queue *queue, struct scatter *scatter)
         parent->took_ns += scatter->parts[i].request->took_ns;
     if (parent->silent) return;
     gather.parts = mem_zalloc(MEM_BUFFER, scatter->n_parts * sizeof *gather.parts);
-    if (gather.parts == NULL) return; /* request_reply() says so */
+    /* request_reply() reports the missing reply as an out-of-memory error. */
+    if (gather.parts == NULL) return;
     for (uint32_t i = 0; i < scatter->n_parts; i++) {
         reply_begin(&gather.parts[i], parent->proto, 0);
         request_reply(scatter->parts[i].request, &gather.parts[i]);
@@ -508,7 +519,7 @@ static void gather_parts(struct submit_queue *queue, struct scatter *scatter)
     mem_free(MEM_BUFFER, gather.parts);
 }
 
-/* scatter_count_down - one part less.  true: there is none left. */
+/* scatter_count_down() counts one part as finished. It returns true if that was the last part. */
 static bool scatter_count_down(struct scatter *scatter)
 {
     return __atomic_sub_fetch(&scatter->n_left, 1, __ATOMIC_ACQ_REL) == 0;

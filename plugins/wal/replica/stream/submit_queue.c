@@ -1,4 +1,4 @@
-/* submit_queue.c - see submit_queue.h. */
+/* This file implements the submit queue, through which one I/O thread proposes its requests. */
 #include "plugins/wal/replica/stream/submit_queue.h"
 
 #include "core/base/mem.h"
@@ -9,10 +9,10 @@
 #include "plugins/wal/replica/stream/scatter.h"
 #include "plugins/wal/replica/stream/upload.h"
 
-/* What may be under way before clients are asked to wait. */
+/* Above these limits on the requests in flight, the queue reports congestion. */
 #define QUEUE_REQUESTS_MAX 65536u
 #define QUEUE_BYTES_MAX (128ull << 20)
-/* ---- coming and going ------------------------------------------------------------------------ */
+/* ---- opening and closing --------------------------------------------------------------------- */
 
 static void list_clear(struct request_list *list)
 {
@@ -95,9 +95,9 @@ enum execute_way submit_queue_propose(struct submit_queue *queue, struct call *c
 
 /* ---- delivering ------------------------------------------------------------------------------ */
 
-/* deliver_done - what is done is answered once the log has it: with sync = interval or never that
- * means the kernel.  While the disk has no room the answers stay here; a tick, or space, tries
- * again. */
+/* deliver_done() passes finished requests to the done() hook once the WAL has their entries. With
+ * sync = interval or never, this means that they have been written to the kernel. While the disk is
+ * full the requests stay in the queue. The next tick, or newly freed space, triggers a retry. */
 static void deliver_done(struct submit_queue *queue)
 {
     struct replica *r = queue->replica;
@@ -123,9 +123,9 @@ static void deliver_done(struct submit_queue *queue)
     }
 }
 
-/* ---- the turn -------------------------------------------------------------------------------- */
+/* ---- the event-loop iteration ---------------------------------------------------------------- */
 
-/* advance_all - apply what is durable by now. */
+/* advance_all() applies the entries that have become durable in all groups. */
 static void advance_all(struct submit_queue *queue)
 {
     struct replica *r = queue->replica;
@@ -136,8 +136,8 @@ static void advance_all(struct submit_queue *queue)
     group_advance(queue, waiting);
 }
 
-/* sync_on_idle_thread - with one client there is no other to keep waiting, and two switches between
- * threads cost as much as half an fdatasync. */
+/* sync_on_idle_thread() syncs the WAL on this thread if no other client would be delayed. Two
+ * thread switches cost about half as much as an fdatasync. It returns true if it synced. */
 static bool sync_on_idle_thread(struct submit_queue *queue)
 {
     struct replica *r = queue->replica;
@@ -167,7 +167,7 @@ void submit_queue_turn(struct submit_queue *queue, uint64_t now_ms)
         if (group_set_has(&queue->dirty, i)) submit_queue_flush(queue, i, now_ms);
     }
     queue->mixed = false;
-    /* Reads of a cluster put nothing into the log. */
+    /* In a cluster, reads append nothing to the WAL, so a sync may not be needed. */
     if (METRIC_READ(r->sync) == LOG_SYNC_ALWAYS &&
         log_position(r->log) != log_durable_position(r->log) && !sync_on_idle_thread(queue))
         log_write(r->log);

@@ -1,10 +1,11 @@
-/* submit_queue.h - what one I/O thread has under way: its requests of this turn, gathered by group.
+/* A submit queue holds the requests that one I/O thread has in flight.
  *
- * During a turn of its loop a submit queue gathers; submit_queue_turn() makes one log entry per
- * group of what it has.  Requests come back through hooks.done(), in any order between groups;
- * their owner puts the replies in order.  Thread: its loop's, except submit_queue_wake()
- * inside.
- */
+ * During an event-loop iteration the queue batches requests by group. submit_queue_flush_all() then
+ * makes one log entry from each group's batch. Finished requests are returned through hooks.done().
+ * Requests of different groups finish in any order, so the caller must put the replies in order.
+ *
+ * Thread: All functions run on the thread of the queue's event loop. Other threads use only
+ * submit_queue_wake() (state/delivery.h). */
 #ifndef PLUGINS_WAL_REPLICA_STREAM_SUBMIT_QUEUE_H
 #define PLUGINS_WAL_REPLICA_STREAM_SUBMIT_QUEUE_H
 
@@ -12,46 +13,55 @@
 #include "plugins/wal/replica/state/request.h"
 
 struct submit_queue_hooks {
-    /* [any thread] Call submit_queue_run() soon, on the submit queue's own thread. */
+    /* wake() must cause submit_queue_run() to be called soon on the queue's own thread. Any thread
+     * may call it. */
     void (*wake)(void *arg);
-    void (*done)(void *arg, struct request *request); /* the owner's again: to be freed */
-    /* Does no other client wait for this thread?  Then it may sync by itself.  NULL: never. */
+    /* done() receives a finished request and must free it. */
+    void (*done)(void *arg, struct request *request);
+    /* idle_thread() returns true if no other client waits for this thread, so that the thread may
+     * call fsync itself. If the hook is NULL, the thread never does. */
     bool (*idle_thread)(void *arg);
-    uint64_t reply_max; /* bytes of one reply; 0: no limit */
+    uint64_t reply_max; /* Size limit of one reply in bytes. 0 means unlimited. */
     void *arg;
 };
 
 struct submit_queue;
 struct submit_queue *submit_queue_open(struct replica *replica, struct executor *executor,
                                        const struct submit_queue_hooks *hooks, struct error *error);
-/* submit_queue_mute - no thread wakes it any more: call it before what wake() needs goes away.
- * What is still under way is dropped as it is done. */
+/* submit_queue_mute() stops other threads from waking the queue. Call it before releasing anything
+ * that wake() uses. Requests that are still in flight are freed when they finish. */
 void submit_queue_mute(struct submit_queue *queue);
-/* submit_queue_close - its thread does not run it any more; others may go on.  Before the replica's
- * end. */
+/* submit_queue_close() closes a queue that its thread no longer runs. Other queues may continue.
+ * Call it before replica_close(). */
 void submit_queue_close(struct submit_queue *queue);
-/* submit_queue_free - by replica_close(): until then other threads may hold its requests. */
+/* submit_queue_free() is called only by replica_close(), because until then other threads may hold
+ * the queue's requests. */
 void submit_queue_free(struct submit_queue *queue);
 
-/* submit_queue_propose - the executor's hook: what becomes of this command.  EXECUTE_TAKEN: *ret is
- * its request, gathered or (refused) done already; NULL: the reply has been written instead. */
+/* submit_queue_propose() is the executor's hook that decides how a command is executed. If it
+ * returns EXECUTE_TAKEN, *ret is the command's request, which is either batched or already complete
+ * with an error. If *ret is NULL, the reply has been written directly. */
 enum execute_way submit_queue_propose(struct submit_queue *queue, struct call *call,
                                       const struct store_key *key, struct request **ret);
-/* submit_queue_time - what submit_queue_turn() and submit_queue_tick() are told, for a caller that
- * does something in between. */
+/* submit_queue_set_time() sets the queue's Unix time, as submit_queue_flush_all() and
+ * submit_queue_tick() do. It is for callers that use the queue between these calls. */
 void submit_queue_time(struct submit_queue *queue, uint64_t now_ms);
-/* submit_queue_turn - propose everything gathered; with sync = interval or never it is also applied
- * and done.  Cheap when there is nothing. */
+/* submit_queue_flush_all() proposes all batched requests at the end of an event-loop iteration.
+ * With sync = interval or never, it also applies and delivers them. The call is cheap if the queue
+ * is empty. */
 void submit_queue_turn(struct submit_queue *queue, uint64_t now_ms);
-/* submit_queue_run - after wake(): apply what is durable, deliver what is done. */
+/* submit_queue_run() applies durable entries and delivers finished requests. Call it after
+ * wake(). */
 void submit_queue_run(struct submit_queue *queue);
-/* submit_queue_tick - a few times a second: expired keys, debts, the engine's time; a submit queue
- * has its share of the groups.  true: work is left, call again soon. */
+/* submit_queue_tick() does periodic maintenance and should be called a few times per second. It
+ * expires and evicts keys in this queue's share of the groups and starts a snapshot if one is due.
+ * It returns true if work remains and it should be called again soon. */
 bool submit_queue_tick(struct submit_queue *queue, uint64_t now_ms, uint32_t budget_us);
-/* submit_queue_applies - do the changes of this partition reach this node's store? */
+/* submit_queue_applies() returns true if the writes to partition p are applied to this node's
+ * store. */
 bool submit_queue_applies(const struct submit_queue *queue, const struct partition *p);
-/* submit_queue_congested - too much is under way: stop reading from clients; ask again after
- * done(). */
+/* submit_queue_congested() returns true if too much is in flight. The caller should stop reading
+ * from clients and check again after the next done(). */
 bool submit_queue_congested(const struct submit_queue *queue);
 
 #endif

@@ -1,4 +1,4 @@
-/* upload.c - see upload.h. */
+/* This file sends the large values of a command through the log in chunks. */
 #include "plugins/wal/replica/stream/upload.h"
 
 #include "core/base/mem.h"
@@ -8,14 +8,16 @@
 #include "plugins/wal/replica/stream/batch.h"
 
 #define CHUNK_BYTES (512u << 10)
-#define LARGE_CHUNKS 4u        /* less is not worth the round trips */
-#define VALUES_PER_CHUNK 1024u /* at most: smaller ones stay in their command */
+/* Minimum size of an upload, in chunks. Smaller uploads are not worth the round trips. */
+#define LARGE_CHUNKS 4u
+/* Maximum number of values in a chunk. Values too small for this stay in their command. */
+#define VALUES_PER_CHUNK 1024u
 
 struct upload {
     struct request *request;
     uint32_t group;
     struct staged values;
-    struct staged_cursor sent; /* behind the chunk that is under way */
+    struct staged_cursor sent; /* Position after the chunk in flight. */
 };
 
 size_t upload_chunk_bytes(const struct cluster *c)
@@ -30,9 +32,10 @@ bool upload_is_large(const struct cluster *c, uint64_t bytes)
 
 /* ---- the values of a request ----------------------------------------------------------------- */
 
-/* A request is walked twice, so that it stays as it is unless all of its values could be listed. */
+/* A request's arguments are walked twice: first to list the large values, then to remove them. The
+ * request therefore stays unchanged if the listing fails. */
 struct value_walk {
-    struct staged *list; /* NULL: they are listed already, and taken out now */
+    struct staged *list; /* List to fill in the first pass, or NULL in the second pass. */
     size_t above_bytes;
     uint32_t argument;
     bool failed;
@@ -72,7 +75,7 @@ static bool walk_values(const struct cluster *c, struct request *request, struct
 
 /* ---- chunks ---------------------------------------------------------------------------------- */
 
-/* end_upload - its request is the caller's. */
+/* end_upload() frees the upload and returns its request, which the caller then owns. */
 static struct request *end_upload(struct upload *upload)
 {
     struct request *request = upload->request;
@@ -82,7 +85,8 @@ static struct request *end_upload(struct upload *upload)
     return request;
 }
 
-/* refuse_upload - the command is not carried out; what has been staged of it expires. */
+/* refuse_upload() fails the command without executing it. Chunks that are already staged expire
+ * later. */
 static void refuse_upload(struct submit_queue *queue, struct upload *upload, const char *error)
 {
     submit_queue_count(queue, upload->request);
@@ -102,11 +106,12 @@ static void upload_chunk(struct submit_queue *queue, struct upload *upload)
         (uint32_t)staged_chunk(&upload->values, &upload->sent, (char *)(chunk + 1), room);
     chunk->origin = REQUEST_OF_UPLOAD;
     chunk->owner = upload;
-    chunk->client = upload->request->client; /* a change behind its reads */
+    /* The client id orders the chunk, like a write, after that client's earlier reads. */
+    chunk->client = upload->request->client;
     submit_queue_continue(queue, chunk, upload->group);
 }
 
-/* ---- the whole ------------------------------------------------------------------------------- */
+/* ---- starting and continuing an upload ------------------------------------------------------- */
 
 bool upload_begin(struct submit_queue *queue, const struct call *call, struct request *request,
                   uint32_t group)
@@ -131,7 +136,8 @@ bool upload_begin(struct submit_queue *queue, const struct call *call, struct re
     request->upload = values->id;
     call->session->in_steps = true;
     queue->now_ms = call->now_ms;
-    /* Its leader would say the same, after every member had staged all of it. */
+    /* The leader would refuse the command too, but only after every member had staged all of its
+     * values. */
     if (max_bytes != 0 && values->bytes > max_bytes)
         refuse_upload(queue, upload, REQUEST_OVER_LIMIT);
     else upload_chunk(queue, upload);
@@ -150,7 +156,7 @@ void upload_done(struct submit_queue *queue, struct request *chunk)
     request_free(chunk);
     if (lost) {
         refuse_upload(queue, upload, "TRYAGAIN the leader was lost while a large value was sent");
-    } else if (!staged) { /* the chunk's error is the command's */
+    } else if (!staged) { /* The chunk's error becomes the command's reply. */
         request_keep_reply(upload->request, &queue->reply);
         submit_queue_count(queue, upload->request);
         request_deliver(queue, end_upload(upload));

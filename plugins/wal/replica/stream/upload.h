@@ -1,30 +1,32 @@
-/* upload.h - the values of a large command go ahead of it, in chunks.
+/* An upload sends the large values of a command through the log in chunks, ahead of the command.
  *
- * As one entry, a value of 60 MB would be copied, checked, sent and synced in one piece, with
- * heartbeats and all other commands behind it.  So the client's node takes the values out of the
- * request and sends them through the log one chunk at a time.  Each chunk is a request like any
- * other: proposed, forwarded or repeated.  When all are staged (stage.h) the command follows, small
- * now, and takes its place in the order.  Nothing has happened before that, so a chunk whose leader
- * was lost is simply sent again.  Later commands of the connection are held meanwhile.
+ * As a single entry, a value of 60 MB would be copied, checksummed, sent and synced in one step,
+ * which would delay heartbeats and all other commands. The client's node therefore removes the
+ * values from the request and sends them one chunk at a time. Each chunk is an ordinary request
+ * that is proposed, forwarded or sent again. When all chunks are staged (stage.h), the command
+ * follows as a small entry, and that entry determines its position in the order. The chunks have no
+ * visible effect before that, so a chunk is simply sent again if its leader is lost. Later commands
+ * on the same connection wait meanwhile.
  *
- * Thread: the submit queue's.
- */
+ * Thread: The functions run on the submit queue's thread. */
 #ifndef PLUGINS_WAL_REPLICA_STREAM_UPLOAD_H
 #define PLUGINS_WAL_REPLICA_STREAM_UPLOAD_H
 
 #include "plugins/wal/replica/state/node.h"
 
-/* upload_is_large - do values or a reply of this size travel in chunks?  [any-thread] */
+/* upload_is_large() returns true if values or a reply of this size are sent in chunks. Any thread
+ * may call it. */
 bool upload_is_large(const struct cluster *c, uint64_t bytes);
 size_t upload_chunk_bytes(const struct cluster *c);
 
-/* upload_begin - true: the request, not counted yet, is on its way.  false: it is as it was, and
- * goes in one piece. */
+/* upload_begin() starts an upload for a request that is not yet counted as in flight. It returns
+ * true if it has taken over the request. Otherwise the request is unchanged and must be submitted
+ * whole. */
 bool upload_begin(struct submit_queue *queue, const struct call *call, struct request *request,
                   uint32_t group);
-/* upload_done - one of its chunks is done, and not the caller's any more. */
+/* upload_done() takes ownership of a finished chunk and submits the next chunk or the command. */
 void upload_done(struct submit_queue *queue, struct request *chunk);
-/* upload_forget - one is freed without having been done: its submit queue is closed. */
+/* upload_forget() is called when a chunk is freed unfinished because its submit queue is closed. */
 void upload_forget(struct request *chunk);
 
 #endif
