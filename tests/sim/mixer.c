@@ -205,7 +205,7 @@ static void mixer_hears(struct sim_node *node)
     size_t bytes = node->reply.bytes - node->reply.start;
 
     if (bytes > 0) memcpy(said, node->reply.at + node->reply.start, bytes < sizeof said ? bytes : sizeof said - 1);
-    if (strstr(said, "ERR the leader") != NULL) sim_wrong(sim, "%s: %s: %s", node->name, pattern, said);
+    if (strstr(said, "ERR forwarded command refused") != NULL) sim_wrong(sim, "%s: %s: %s", node->name, pattern, said);
     bool dumps = strcmp(pattern, "DUMP @") == 0 || strcmp(pattern, "FUNCTION DUMP") == 0;
 
     if (dumps && said[0] == '$' && said[1] != '-' &&

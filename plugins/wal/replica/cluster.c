@@ -13,7 +13,7 @@
 #include "plugins/wal/replica/stream/route.h"
 
 /* Limit on WAL bytes that are buffered in memory but not yet durable. */
-#define WAITING_MAX (16u << 20)
+#define WAL_BUFFERED_MAX_BYTES (16u << 20)
 
 /* ---- opening and closing --------------------------------------------------------------------- */
 
@@ -23,7 +23,7 @@ int cluster_open(struct replica *replica, const struct cluster_settings *setting
     struct cluster *c = mem_zalloc(MEM_OTHER, sizeof *c);
     int rc = 0;
 
-    if (c == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for the cluster");
+    if (c == NULL) return error_set(error, LOOM_E_NOMEM, "cannot open the cluster: out of memory");
     c->replica = replica;
     c->n_all = replica->n_groups + 1;
     pthread_mutex_init(&c->lock, NULL);
@@ -39,7 +39,7 @@ int cluster_open(struct replica *replica, const struct cluster_settings *setting
     c->settings.host = c->host = mem_strdup(MEM_OTHER, settings->host);
     c->settings.secret = c->secret = has_secret ? mem_strdup(MEM_OTHER, settings->secret) : NULL;
     if (c->host == NULL || (has_secret && c->secret == NULL))
-        rc = error_set(error, LOOM_E_NOMEM, "no memory for the cluster");
+        rc = error_set(error, LOOM_E_NOMEM, "cannot open the cluster: out of memory");
     if (rc == 0) rc = rounds_open(c, error);
     if (rc == 0) rc = reconciler_open(c, error);
     if (rc == 0) rc = checks_open(c, error);
@@ -89,7 +89,7 @@ void cluster_start(struct cluster *c, struct submit_queue *queue, uint64_t now_m
 
 static uint64_t earlier_ms(uint64_t a, uint64_t b) { return a < b ? a : b; }
 
-static uint64_t groups_turn(struct cluster *c, uint64_t now_ms)
+static uint64_t poll_groups(struct cluster *c, uint64_t now_ms)
 {
     uint64_t next_ms = now_ms + c->settings.heartbeat_ms;
 
@@ -136,7 +136,7 @@ uint64_t cluster_turn(struct cluster *c, uint64_t now_ms)
 
     if (!__atomic_load_n(&c->started, __ATOMIC_ACQUIRE)) return now_ms + 100;
     METRIC_SET(c->now_ms, now_ms);
-    next_ms = earlier_ms(groups_turn(c, now_ms), reads_turn(c, now_ms));
+    next_ms = earlier_ms(poll_groups(c, now_ms), reads_turn(c, now_ms));
     /* Under load the loop iterates many times per millisecond. The timers run at most once per
      * millisecond. */
     next_ms = earlier_ms(next_ms, now_ms == c->looked_ms ? now_ms + 1 : run_timers(c, now_ms));
@@ -159,7 +159,7 @@ void cluster_stalled(struct cluster *c, uint64_t now_ms)
         peer_send(&c->peers[i], LINK_STALLED, LINK_STREAM_CONTROL, &(struct slice){"", 0}, 1);
 }
 
-static void stalled_heard(struct cluster *c, struct peer *peer, uint64_t now_ms)
+static void on_peer_busy(struct cluster *c, struct peer *peer, uint64_t now_ms)
 {
     peer->excused_until_ms = now_ms + CLUSTER_EXCUSED_MS;
     pthread_mutex_lock(&c->lock);
@@ -178,15 +178,15 @@ void cluster_done(void *arg, struct request *request)
 /* ---- broadcasts ------------------------------------------------------------------------------ */
 
 void cluster_listen(struct cluster *c, enum broadcast_topic topic,
-                    int (*heard)(void *arg, struct slice payload), void *arg)
+                    int (*receive)(void *arg, struct slice payload), void *arg)
 {
-    c->listeners[topic] = (struct broadcast_listener){heard, arg};
+    c->listeners[topic] = (struct broadcast_listener){receive, arg};
 }
 
 uint32_t cluster_broadcast(struct cluster *c, enum broadcast_topic topic, const struct slice *parts,
                            size_t n_parts)
 {
-    uint16_t stream = (uint16_t)(LINK_STREAM_BROADCAST + topic);
+    uint16_t channel = (uint16_t)(LINK_STREAM_BROADCAST + topic);
     uint32_t n_dropped = 0;
 
     if (!cluster_carries(c, topic)) return 0;
@@ -195,7 +195,7 @@ uint32_t cluster_broadcast(struct cluster *c, enum broadcast_topic topic, const 
 
         if (!peer_is_present(peer)) continue;
         n_dropped +=
-            link_out_full(peer->out) || !peer_send(peer, LINK_BROADCAST, stream, parts, n_parts);
+            link_out_full(peer->out) || !peer_send(peer, LINK_BROADCAST, channel, parts, n_parts);
     }
     cluster_wake(c);
     return n_dropped;
@@ -266,19 +266,19 @@ const char *cluster_broadcast_refusal(struct cluster *c)
     if (!protocol_in_force(c, PROTOCOL_2)) return COMMAND_TOO_NEW;
     for (uint32_t i = 0; i < cluster_n_peers(c); i++)
         if (peer_reachable(&c->peers[i]) && link_out_full(c->peers[i].out))
-            return "TRYAGAIN too much waits to be sent to another node";
+            return "TRYAGAIN cannot broadcast: the output queue to another node is full";
     return NULL;
 }
 
-static int broadcast_frame(struct cluster *c, uint16_t stream, struct slice payload,
+static int broadcast_frame(struct cluster *c, uint16_t channel, struct slice payload,
                            struct error *error)
 {
-    uint32_t topic = (uint32_t)stream - LINK_STREAM_BROADCAST;
+    uint32_t topic = (uint32_t)channel - LINK_STREAM_BROADCAST;
 
-    if (topic >= BROADCAST_TOPICS || c->listeners[topic].heard == NULL) return 0;
-    int rc = c->listeners[topic].heard(c->listeners[topic].arg, payload);
+    if (topic >= BROADCAST_TOPICS || c->listeners[topic].receive == NULL) return 0;
+    int rc = c->listeners[topic].receive(c->listeners[topic].arg, payload);
 
-    return rc != 0 ? error_set(error, rc, "a broadcast of topic %u that is none", topic) : 0;
+    return rc != 0 ? error_set(error, rc, "invalid broadcast message for topic %u", topic) : 0;
 }
 
 /* ---- links and their frames ------------------------------------------------------------------ */
@@ -312,10 +312,11 @@ void cluster_link_down(struct cluster *c, uint32_t i, uint64_t now_ms)
     link_out_shut(peer->out);
     if (!was_linked && peer->dialled && bootstrap_state(c) != BOOTSTRAP_FORMED)
         LOG_INFO("cluster",
-                 "'%s' has not answered our proof; if that repeats, it has another cluster.secret",
+                 "peer authentication failed: '%s' did not respond to this node's proof. If this "
+                 "repeats, check that both nodes have the same cluster.secret",
                  peer->name);
     if (!was_linked) return;
-    LOG_INFO("cluster", "the connection to '%s' (%016" PRIx64 ") is gone", peer->name, peer->id);
+    LOG_INFO("cluster", "peer disconnected: '%s' (id %016" PRIx64 ")", peer->name, peer->id);
     install_peer_lost(c, peer);
     cluster_wake(c);
 }
@@ -324,7 +325,7 @@ void cluster_link_down(struct cluster *c, uint32_t i, uint64_t now_ms)
  * case when the disk is full and the reserved space is used up, or when too much unwritten data is
  * buffered in memory. The caller then drops messages that carry entries, and the leader resends
  * them. Messages without entries are shorter and are always processed. */
-static bool log_is_backed_up(struct cluster *c)
+static bool wal_is_backed_up(struct cluster *c)
 {
     const struct log *log = c->replica->log;
     uint64_t position = log_position(log);
@@ -335,19 +336,21 @@ static bool log_is_backed_up(struct cluster *c)
     }
     if (c->full_at == 0) c->full_at = position;
     return position - c->full_at > c->replica->settings.segment_bytes / 4 ||
-           position - log_durable_position(log) > WAITING_MAX;
+           position - log_durable_position(log) > WAL_BUFFERED_MAX_BYTES;
 }
 
-static int raft_frame(struct cluster *c, struct peer *peer, uint16_t stream, struct slice payload,
-                      uint64_t now_ms, struct error *error)
+static int on_raft_frame(struct cluster *c, struct peer *peer, uint16_t channel,
+                         struct slice payload, uint64_t now_ms, struct error *error)
 {
-    uint32_t group = (uint32_t)stream - LINK_STREAM_GROUP;
+    uint32_t group = (uint32_t)channel - LINK_STREAM_GROUP;
 
-    if (stream < LINK_STREAM_GROUP || group >= c->n_all)
-        return error_set(error, LOOM_E_INVALID, "a message for group %u, there are %u", group,
-                         c->n_all);
+    if (channel < LINK_STREAM_GROUP || group >= c->n_all)
+        return error_set(
+            error, LOOM_E_INVALID,
+            "invalid Raft message: group %u does not exist (the number of groups is %u)", group,
+            c->n_all);
     if (cluster_group_at(c, group)->member == NULL) return 0; /* The group has not started yet. */
-    if (log_is_backed_up(c) && payload.bytes > MESSAGE_HEAD_MAX) return 0;
+    if (wal_is_backed_up(c) && payload.bytes > MESSAGE_HEAD_MAX) return 0;
     return member_receive(c->queue, cluster_group_at(c, group), peer, payload, now_ms, error);
 }
 
@@ -357,7 +360,7 @@ static int raft_frame(struct cluster *c, struct peer *peer, uint16_t stream, str
  * Such frames are also ignored if either side has been removed from the cluster. Two nodes that
  * were removed while they were down could otherwise form a majority of a group's old configuration.
  * Commands that a removed node forwards are still executed until it learns of its removal. */
-static bool has_a_say(const struct cluster *c, const struct peer *peer, uint8_t kind)
+static bool accepts_group_frame(const struct cluster *c, const struct peer *peer, uint8_t kind)
 {
     if (!cluster_belongs(c) || (peer->bootstrap != BOOTSTRAP_NONE && !peer_is_ours(c, peer)))
         return false;
@@ -378,7 +381,7 @@ static int bootstrap_frame(struct cluster *c, struct peer *peer, struct unpack u
     }
 }
 
-int cluster_frame(struct cluster *c, uint32_t index, uint8_t kind, uint16_t stream,
+int cluster_frame(struct cluster *c, uint32_t index, uint8_t kind, uint16_t channel,
                   struct slice payload, uint64_t now_ms, struct error *error)
 {
     struct peer *peer = &c->peers[index];
@@ -387,8 +390,10 @@ int cluster_frame(struct cluster *c, uint32_t index, uint8_t kind, uint16_t stre
 
     LOOM_ASSERT(index < c->n_peers);
     if (!(proof ? peer_admits(peer, kind) : peer_is_linked(peer)))
-        return error_set(error, LOOM_E_INVALID, "'%s' has not proven that it knows cluster.secret",
-                         peer->name);
+        return error_set(
+            error, LOOM_E_INVALID,
+            "peer not authenticated: '%s' sent a frame before proving that it has cluster.secret",
+            peer->name);
     if (proof) return hello_proof_heard(c, peer, payload, now_ms, error);
     if (!__atomic_load_n(&c->started, __ATOMIC_ACQUIRE)) return 0;
     switch (kind) {
@@ -398,18 +403,18 @@ int cluster_frame(struct cluster *c, uint32_t index, uint8_t kind, uint16_t stre
     case LINK_MEMBERS: return reconciler_members_heard(c, peer, payload, error);
     default: break;
     }
-    if (!has_a_say(c, peer, kind)) return 0;
+    if (!accepts_group_frame(c, peer, kind)) return 0;
     switch (kind) {
-    case LINK_RAFT: return raft_frame(c, peer, stream, payload, now_ms, error);
+    case LINK_RAFT: return on_raft_frame(c, peer, channel, payload, now_ms, error);
     case LINK_ECHO: return reads_heard(c, peer, payload, now_ms, error);
     case LINK_READ: return follower_heard(c, peer, payload, error);
-    case LINK_FORWARD: return forward_take(c, peer, stream, payload, error);
+    case LINK_FORWARD: return forward_take(c, peer, channel, payload, error);
     case LINK_REPLY: return forward_replied(c, peer, payload, now_ms, error);
     case LINK_TIME: return cluster_time_heard(c, payload, now_ms, error);
-    case LINK_BROADCAST: return broadcast_frame(c, stream, payload, error);
-    case LINK_STALLED: stalled_heard(c, peer, now_ms); return 0;
+    case LINK_BROADCAST: return broadcast_frame(c, channel, payload, error);
+    case LINK_STALLED: on_peer_busy(c, peer, now_ms); return 0;
     case LINK_RECONCILE: reconciler_heard(c, peer, &u, now_ms); return 0;
     case LINK_SNAPSHOT: return install_heard(c, peer, payload, now_ms, error);
-    default: return error_set(error, LOOM_E_INVALID, "a frame of unknown kind %u", kind);
+    default: return error_set(error, LOOM_E_INVALID, "invalid peer frame: unknown kind %u", kind);
     }
 }

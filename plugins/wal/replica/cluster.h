@@ -60,7 +60,7 @@ struct cluster_settings {
     void *arg;
     /* members_changed() receives a human-readable description of the members after each membership
      * change. It runs on the cluster thread with the cluster's lock held. It may be NULL. */
-    void (*members_changed)(void *owner, const char *sentence);
+    void (*members_changed)(void *owner, const char *description);
     void *owner;
 };
 
@@ -91,7 +91,7 @@ enum cluster_meeting {
 };
 /* cluster_hello() writes this node's LINK_HELLO payload to at and returns its length in bytes.
  * nonce is the challenge with which the peer must prove that it has the cluster secret. */
-size_t cluster_hello(struct cluster *cluster, const uint8_t nonce[16], char *at, size_t room);
+size_t cluster_hello(struct cluster *cluster, const uint8_t nonce[16], char *at, size_t capacity);
 /* cluster_hello_name() extracts the node name from a hello and reports whether it is this node's
  * own name. It neither validates nor records the peer. It returns LOOM_E_INVALID if the hello is
  * malformed. */
@@ -121,7 +121,7 @@ void cluster_link_down(struct cluster *cluster, uint32_t peer, uint64_t now_ms);
 struct link_out *cluster_out(struct cluster *cluster, uint32_t peer);
 /* cluster_frame() processes one complete message from a peer. If it returns LOOM_E_INVALID, the
  * caller must close the link. */
-int cluster_frame(struct cluster *cluster, uint32_t peer, uint8_t kind, uint16_t stream,
+int cluster_frame(struct cluster *cluster, uint32_t peer, uint8_t kind, uint16_t channel,
                   struct slice payload, uint64_t now_ms, struct error *error);
 
 /* A cluster_target is a node to which the cluster bus should be connected. */
@@ -139,7 +139,7 @@ struct cluster_target {
  * has already validated them. */
 void cluster_discovered(struct cluster *cluster, const struct cluster_target *all, size_t n);
 /* cluster_targets() stores up to capacity nodes to connect to in ret and returns their number. */
-size_t cluster_targets(struct cluster *cluster, struct cluster_target *ret, size_t room);
+size_t cluster_targets(struct cluster *cluster, struct cluster_target *ret, size_t capacity);
 
 /* ---- the cluster's thread ------------------------------------------------------------------ */
 
@@ -161,7 +161,7 @@ void cluster_done(void *cluster, struct request *request);
  * identifies the topic, and the module defines the payload. Each function is documented at the
  * corresponding member of struct broadcast_ops. */
 void cluster_listen(struct cluster *cluster, enum broadcast_topic topic,
-                    int (*heard)(void *arg, struct slice payload), void *arg);
+                    int (*receive)(void *arg, struct slice payload), void *arg);
 uint32_t cluster_broadcast(struct cluster *cluster, enum broadcast_topic topic,
                            const struct slice *parts, size_t n_parts);
 bool cluster_send(struct cluster *cluster, uint64_t id, enum broadcast_topic topic,
@@ -216,7 +216,7 @@ struct cluster_view {
     uint64_t reads_index, reads_lease, uncertain, replies_repeated;
 };
 void cluster_view(struct cluster *cluster, struct cluster_view *ret);
-size_t cluster_nodes(struct cluster *cluster, struct cluster_node *ret, size_t room);
+size_t cluster_nodes(struct cluster *cluster, struct cluster_node *ret, size_t capacity);
 /* cluster_leader() returns the node id of a group's leader, or 0 if it is unknown. It does not take
  * the group's lock. */
 uint64_t cluster_leader(struct cluster *cluster, uint32_t group);
@@ -271,7 +271,7 @@ struct cluster_install {
     const char *doing; /* Name of the current phase, in a word or two. */
     uint64_t done_bytes, all_bytes;
 };
-size_t cluster_installs(struct cluster *cluster, struct cluster_install *ret, size_t room);
+size_t cluster_installs(struct cluster *cluster, struct cluster_install *ret, size_t capacity);
 /* cluster_recover_unsafe() recovers from the permanent loss of a majority. This node continues
  * alone with its own data as a new cluster, and writes that only the other nodes had are lost. If
  * the metadata group still has a leader, the cluster is kept, and only the groups that can no

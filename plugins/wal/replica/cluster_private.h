@@ -60,7 +60,7 @@ struct cluster {
     struct cluster_time time;
     struct broadcast_listener {
         /* NULL if the topic's module is not loaded. */
-        int (*heard)(void *arg, struct slice payload);
+        int (*receive)(void *arg, struct slice payload);
         void *arg;
     } listeners[BROADCAST_TOPICS];
     uint64_t now_ms; /* Time of the current event-loop iteration (relaxed atomic). */
@@ -94,7 +94,7 @@ struct cluster {
     /* Id of this node's forwarding sessions. It is random for each start and never 0. */
     uint64_t stream;
     /* Batches from other nodes with replies that are not sent yet (forward_in.c). */
-    struct foreign *answers;
+    struct forwarded_batch *answers;
     bool fenced;        /* True if some of these replies wait for the store's fence (atomic). */
     uint64_t looked_ms; /* Time at which cluster_run_once() last ran the timers. */
     /* Statistics counters (atomic). */
@@ -142,6 +142,7 @@ static inline void cluster_wake(const struct cluster *c)
     if (__atomic_load_n(&c->started, __ATOMIC_ACQUIRE)) c->settings.wake(c->settings.arg);
 }
 
-#define CLUSTER_REMOVED "this node was removed from the cluster; empty its folder to join anew"
+#define CLUSTER_REMOVED                                                                            \
+    "this node was removed from the cluster; empty its data directory to join again"
 
 #endif

@@ -19,7 +19,8 @@ static int open_groups(struct replica *r, struct error *error)
     /* The extra group is a cluster's metadata group, which has no partitions. */
     r->groups = mem_zalloc(MEM_OTHER, (r->n_groups + 1) * sizeof *r->groups);
     if (r->groups == NULL)
-        return error_set(error, LOOM_E_NOMEM, "no memory for %u groups", r->n_groups);
+        return error_set(error, LOOM_E_NOMEM, "cannot allocate %u Raft groups: out of memory",
+                         r->n_groups);
     r->partitions_per_group_shift = (uint32_t)__builtin_ctz(each);
     for (uint32_t i = 0; i <= r->n_groups; i++) {
         struct group *group = &r->groups[i];
@@ -38,25 +39,26 @@ static int open_groups(struct replica *r, struct error *error)
     return 0;
 }
 
-static int lock_folder(struct replica *r, struct error *error)
+static int lock_data_dir(struct replica *r, struct error *error)
 {
     int pid = 0, rc = r->disk->ops->make_dir(r->disk, r->dir);
 
     if (rc != 0)
-        return error_set(error, LOOM_E_IO,
-                         "persistence.dir %s cannot be made: %s; make it, or name another", r->dir,
-                         strerror(-rc));
+        return error_set(
+            error, LOOM_E_IO,
+            "cannot create persistence.dir %s: %s. Create the directory or configure another path",
+            r->dir, strerror(-rc));
     rc = disk_lock(r->dir, &pid);
     if (rc == -EWOULDBLOCK)
         return error_set(error, LOOM_E_BUSY,
-                         "persistence.dir %s is in use by process %d: one node, one folder; stop "
-                         "the other one, or give this one a folder of its own",
+                         "cannot lock persistence.dir %s: it is in use by process %d. Stop that "
+                         "process or give this node its own directory",
                          r->dir, pid);
     if (rc < 0)
-        return error_set(error, LOOM_E_IO,
-                         "persistence.dir %s cannot be locked: %s; this process must be able to "
-                         "write there",
-                         r->dir, strerror(-rc));
+        return error_set(
+            error, LOOM_E_IO,
+            "cannot lock persistence.dir %s: %s. This process needs write access to the directory",
+            r->dir, strerror(-rc));
     r->lock_fd = rc;
     return 0;
 }
@@ -68,7 +70,7 @@ int replica_open(const struct replica_settings *settings, struct store *store, s
     uint32_t n_partitions = store_n_partitions(store);
     int rc;
 
-    if (r == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for the log");
+    if (r == NULL) return error_set(error, LOOM_E_NOMEM, "cannot open the WAL: out of memory");
     r->settings = *settings;
     r->lock_fd = -1;
     r->store = store;
@@ -82,8 +84,10 @@ int replica_open(const struct replica_settings *settings, struct store *store, s
     r->sync = settings->sync;
     r->snapshot_entries = settings->snapshot_entries;
     pthread_mutex_init(&r->status_lock, NULL);
-    rc = r->dir != NULL && r->node_id != NULL ? 0 : error_set(error, LOOM_E_NOMEM, "no memory");
-    if (rc == 0) rc = lock_folder(r, error);
+    rc = r->dir != NULL && r->node_id != NULL
+             ? 0
+             : error_set(error, LOOM_E_NOMEM, "cannot open the WAL: out of memory");
+    if (rc == 0) rc = lock_data_dir(r, error);
     if (rc == 0) rc = identity_open(r, error);
     if (rc == 0) rc = open_groups(r, error);
     if (rc != 0) {
@@ -167,7 +171,7 @@ int replica_flush(struct replica *r, uint64_t timeout_ms, struct error *error)
     if (!replica_ready(r)) return 0;
     rc = log_flush(r->log, timeout_ms);
     if (rc == 0) return 0;
-    return error_set(error, rc, "the log in %s could not be flushed: %s", r->dir, error_name(rc));
+    return error_set(error, rc, "cannot flush the WAL in %s: %s", r->dir, error_name(rc));
 }
 
 void replica_stop(struct replica *r)

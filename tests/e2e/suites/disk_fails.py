@@ -92,7 +92,7 @@ def test_no_descriptor_for_the_log(scene):
             if isinstance(said, Refused):
                 break
         del kept[f"k{i}"]
-        assert said.startswith("MISCONF the log cannot grow ("), said
+        assert said.startswith("MISCONF cannot append to the WAL ("), said
         until(lambda: "no file descriptor" in str(wire.ask("SET", "refused", "1")), "the reason")
         assert i > 8 and wire.ask("GET", "k0") == kept["k0"]
         trigger.unlink()

@@ -117,7 +117,7 @@ def test_removed_while_down(scene):
     node = cluster.start(3)
     until(lambda: "this node was removed" in node.log(), "it to know", 30)
     status, said = node.http("/health")
-    assert status == 503 and "empty its folder to join anew" in said, (status, said)
+    assert status == 503 and "empty its data directory to join again" in said, (status, said)
     with node.wire() as wire:
         said = wire.ask("GET", "key")
     assert said.startswith("CLUSTERDOWN this node was removed"), said

@@ -75,7 +75,7 @@ def test_a_follower_and_then_a_leader_are_healed_under_load(scene):
     clients.check()
     said = "\n".join(line for node in cluster.nodes for line in node.log().splitlines() if " check: " in line)
     assert said.count("quarantined:") == 2, said
-    n_disputes = said.count("no majority of equal members:")  # while the third vote is late, on a slow machine
+    n_disputes = said.count("disputed (no majority of members")  # while the third vote is late, on a slow machine
     assert sum(counted(node, "divergences") for node in cluster.nodes) == 2 + n_disputes, said
     assert all(counted(node, "entries") > 0 for node in cluster.nodes)
     cluster.stop_all()
@@ -103,13 +103,13 @@ def test_the_command_is_named_and_the_copy_serves_nobody(scene):
 def test_without_a_majority_nothing_is_overwritten_until_an_operator_chooses(scene):
     cluster = start(scene, 0)
     good, first, second = cluster.nodes
-    assert "not known to differ" in ctl(first, "cluster", "reinstall", 0, "node-1", code=1)[1]
+    assert "neither quarantined nor disputed" in ctl(first, "cluster", "reinstall", 0, "node-1", code=1)[1]
     flip(first, 0)
     flip(second, 1)
     ctl(good, "cluster", "scrub")
     for node in cluster.nodes:
         until(lambda node=node: node.metrics()[DIVERGENT % "disputed"] == 1, "the dispute", 60)
-        assert "no majority of equal members" in ctl(node, "cluster", "check", code=1)[0]
+        assert "no majority of members has the same data" in ctl(node, "cluster", "check", code=1)[0]
     assert "no majority agrees" in ctl(good, "cluster", "doctor", code=1)[0]
     before = copies(cluster)
     assert len(set(before)) == 3

@@ -43,7 +43,8 @@ int checks_open(struct cluster *c, struct error *error)
     uint32_t n = c->replica->n_groups;
     struct checks *all = mem_zalloc(MEM_OTHER, sizeof *all + n * sizeof all->groups[0]);
 
-    if (all == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for the cluster");
+    if (all == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot open the cluster: out of memory");
     c->checks = all;
     all->c = c;
     all->ring_entries = RING_ENTRIES / n > RING_ENTRIES_MIN ? RING_ENTRIES / n : RING_ENTRIES_MIN;
@@ -63,7 +64,7 @@ int checks_open(struct cluster *c, struct error *error)
         check->scrub.began_ms = clock_boot_ms();
         good = check_sums_open(all, &check->sums);
     }
-    if (!good) return error_set(error, LOOM_E_NOMEM, "no memory for the cluster");
+    if (!good) return error_set(error, LOOM_E_NOMEM, "cannot open the cluster: out of memory");
     return evidence_load(all, error);
 }
 
@@ -89,17 +90,17 @@ static void check_group(struct check *check, uint64_t now_ms)
 {
     struct group *group = check->group;
     struct error error;
-    uint64_t heir = 0;
+    uint64_t transfer_target = 0;
 
     stall_lock(&group->lock);
     if (group->member != NULL && group->adapter != NULL) {
         ballots_count(check, now_ms);
-        heir = quarantine_turn(check, now_ms);
+        transfer_target = quarantine_turn(check, now_ms);
         scrub_propose_if_due(check, now_ms);
     }
     pthread_mutex_unlock(&group->lock);
-    if (heir == 0) return;
-    int rc = member_transfer(check->all->c->queue, group, heir, now_ms, &error);
+    if (transfer_target == 0) return;
+    int rc = member_transfer(check->all->c->queue, group, transfer_target, now_ms, &error);
 
     if (rc != 0 && rc != LOOM_E_BUSY && rc != LOOM_E_STATE) replica_broken(group->replica, &error);
 }
@@ -162,8 +163,9 @@ void check_replaced(struct group *group)
     if (check->state == CHECK_SOUND) return;
     if (group->applied > 0) __atomic_fetch_add(&check->all->n_reinstalls, 1, __ATOMIC_RELAXED);
     quarantine_set_state(check, CHECK_SOUND, 0,
-                         group->applied > 0 ? "it was reinstalled from another member's snapshot"
-                                            : "it has moved to other nodes");
+                         group->applied > 0
+                             ? "the data was reinstalled from another member's snapshot"
+                             : "the group has moved to other nodes");
     /* A scrub confirms the new copy and ends any dispute among the other members. */
     check->scrub.asked = true;
 }

@@ -8,75 +8,72 @@
 
 /* Time to wait for a silent voter before concluding that no majority exists. */
 #define VOTES_WAIT_MS 5000u
-#define WHAT_BYTES 240u
+#define DESCRIPTION_BYTES 240u
 
-enum verdict { VERDICT_OPEN, VERDICT_AGREED, VERDICT_OUTVOTED, VERDICT_SPLIT };
+enum vote_result { VOTE_OPEN, VOTE_AGREED, VOTE_OUTVOTED, VOTE_SPLIT };
 
-static void ballot_cast(struct ballot *ballot, uint64_t id, uint64_t value)
+static void vote_cast(struct ballot *vote, uint64_t id, uint64_t value)
 {
-    for (uint32_t i = 0; i < ballot->n; i++)
-        if (ballot->votes[i].id == id) return;
-    if (ballot->n < ADAPTER_MEMBERS_MAX)
-        ballot->votes[ballot->n++] = (struct ballot_vote){id, value};
+    for (uint32_t i = 0; i < vote->n; i++)
+        if (vote->votes[i].id == id) return;
+    if (vote->n < ADAPTER_MEMBERS_MAX) vote->votes[vote->n++] = (struct ballot_vote){id, value};
 }
 
-static uint32_t ballot_votes_for(const struct ballot *ballot, uint64_t value)
+static uint32_t votes_for(const struct ballot *vote, uint64_t value)
 {
     uint32_t n = 0;
 
-    for (uint32_t i = 0; i < ballot->n; i++) n += ballot->votes[i].value == value;
+    for (uint32_t i = 0; i < vote->n; i++) n += vote->votes[i].value == value;
     return n;
 }
 
 /* vote_rival() returns a vote for the most frequent value that differs from ours, or NULL if all
  * votes agree. */
-static const struct ballot_vote *ballot_rival(const struct ballot *ballot)
+static const struct ballot_vote *vote_rival(const struct ballot *vote)
 {
     const struct ballot_vote *rival = NULL;
 
-    for (const struct ballot_vote *v = ballot->votes; v < ballot->votes + ballot->n; v++)
-        if (v->value != ballot->votes[0].value &&
-            (rival == NULL ||
-             ballot_votes_for(ballot, v->value) > ballot_votes_for(ballot, rival->value)))
+    for (const struct ballot_vote *v = vote->votes; v < vote->votes + vote->n; v++)
+        if (v->value != vote->votes[0].value &&
+            (rival == NULL || votes_for(vote, v->value) > votes_for(vote, rival->value)))
             rival = v;
     return rival;
 }
 
-static enum verdict ballot_verdict(const struct check *check, struct ballot *ballot,
-                                   uint64_t now_ms)
+static enum vote_result tally_votes(const struct check *check, struct ballot *vote, uint64_t now_ms)
 {
-    const struct ballot_vote *rival = ballot_rival(ballot);
+    const struct ballot_vote *rival = vote_rival(vote);
     uint32_t majority = check_majority(check);
 
-    if (ballot_votes_for(ballot, ballot->votes[0].value) >= majority) return VERDICT_AGREED;
-    if (rival == NULL) return VERDICT_OPEN;
-    if (ballot_votes_for(ballot, rival->value) >= majority) return VERDICT_OUTVOTED;
+    if (votes_for(vote, vote->votes[0].value) >= majority) return VOTE_AGREED;
+    if (rival == NULL) return VOTE_OPEN;
+    if (votes_for(vote, rival->value) >= majority) return VOTE_OUTVOTED;
     /* The dispute has already been reported. */
-    if (check->state == CHECK_DISPUTED) return VERDICT_OPEN;
-    if (ballot->since_ms == 0) ballot->since_ms = now_ms;
-    bool all = ballot->n > check->group->member->voters.n_others;
+    if (check->state == CHECK_DISPUTED) return VOTE_OPEN;
+    if (vote->since_ms == 0) vote->since_ms = now_ms;
+    bool all = vote->n > check->group->member->voters.n_others;
 
-    return all || now_ms > ballot->since_ms + VOTES_WAIT_MS ? VERDICT_SPLIT : VERDICT_OPEN;
+    return all || now_ms > vote->since_ms + VOTES_WAIT_MS ? VOTE_SPLIT : VOTE_OPEN;
 }
 
 /* vote_lost() quarantines the group or marks it as disputed. The evidence consists of the
  * description and the value from each voter. */
-static void ballot_lost(struct check *check, const struct ballot *ballot, enum verdict verdict,
-                        const char *what)
+static void vote_lost(struct check *check, const struct ballot *vote, enum vote_result result,
+                      const char *description)
 {
     char why[CHECK_EVIDENCE_BYTES];
-    size_t n =
-        (size_t)snprintf(why, sizeof why, "%s: %" PRIx64 " here", what, ballot->votes[0].value);
+    size_t n = (size_t)snprintf(why, sizeof why, "%s: %" PRIx64 " on this node", description,
+                                vote->votes[0].value);
 
-    for (uint32_t i = 1; i < ballot->n && n < sizeof why; i++) {
-        const struct peer *peer = peer_of_id(check->all->c, ballot->votes[i].id);
+    for (uint32_t i = 1; i < vote->n && n < sizeof why; i++) {
+        const struct peer *peer = peer_of_id(check->all->c, vote->votes[i].id);
 
         n += (size_t)snprintf(why + n, sizeof why - n, ", %" PRIx64 " on %.40s",
-                              ballot->votes[i].value, peer != NULL ? peer->name : "?");
+                              vote->votes[i].value, peer != NULL ? peer->name : "?");
     }
     __atomic_fetch_add(&check->all->n_divergences, 1, __ATOMIC_RELAXED);
-    quarantine_set_state(check, verdict == VERDICT_OUTVOTED ? CHECK_QUARANTINED : CHECK_DISPUTED,
-                         ballot->index, why);
+    quarantine_set_state(check, result == VOTE_OUTVOTED ? CHECK_QUARANTINED : CHECK_DISPUTED,
+                         vote->index, why);
 }
 
 /* ---- entries --------------------------------------------------------------------------------- */
@@ -85,20 +82,20 @@ static void ballot_lost(struct check *check, const struct ballot *ballot, enum v
  * before. It returns the first index at which they differ, or 0. */
 static uint64_t first_difference(struct check *check, struct check_voter *voter)
 {
-    const struct check_sums *ours = &check->sums, *theirs = &voter->sums;
-    uint64_t end = ours->end < theirs->end ? ours->end : theirs->end;
-    uint64_t from = ours->first > theirs->first ? ours->first : theirs->first, i;
+    const struct check_sums *local = &check->sums, *remote = &voter->sums;
+    uint64_t end = local->end < remote->end ? local->end : remote->end;
+    uint64_t from = local->first > remote->first ? local->first : remote->first, i;
 
     if (from < voter->compared_end) from = voter->compared_end;
     if (from >= end) return 0;
     for (i = from; i < end; i++)
-        if (check_sum_at(check->all, ours, i) != check_sum_at(check->all, theirs, i)) break;
+        if (check_sum_at(check->all, local, i) != check_sum_at(check->all, remote, i)) break;
     __atomic_fetch_add(&check->all->n_compared, i - from, __ATOMIC_RELAXED);
     voter->compared_end = i;
     return i < end ? i : 0;
 }
 
-static void ballot_open_entry(struct check *check, struct check_voter **voters, uint32_t n)
+static void vote_open_entry(struct check *check, struct check_voter **voters, uint32_t n)
 {
     uint64_t first = 0;
 
@@ -109,21 +106,22 @@ static void ballot_open_entry(struct check *check, struct check_voter **voters, 
     }
     if (first == 0) return;
     check->entry_ballot = (struct ballot){.index = first};
-    ballot_cast(&check->entry_ballot, check->group->replica->self,
-                check_sum_at(check->all, &check->sums, first));
+    vote_cast(&check->entry_ballot, check->group->replica->self,
+              check_sum_at(check->all, &check->sums, first));
 }
 
-static void describe_entry(struct group *group, uint64_t index, char ret[WHAT_BYTES])
+static void describe_entry(struct group *group, uint64_t index, char ret[DESCRIPTION_BYTES])
 {
     struct member *m = group->member;
-    char commands[WHAT_BYTES - 60] = "no longer in the log";
+    char commands[DESCRIPTION_BYTES - 60] = "no longer in the log";
     struct slice payload;
     struct error error;
 
     if (cache_has(&m->cache, index) &&
         cache_payload(&m->cache, group->replica->log, group->index, index, &payload, &error) == 0)
         applier_describe(m->applier, payload, commands, sizeof commands);
-    snprintf(ret, WHAT_BYTES, "the checksum of entry %" PRIu64 " (%s) differs", index, commands);
+    snprintf(ret, DESCRIPTION_BYTES, "the checksum of entry %" PRIu64 " (%s) differs", index,
+             commands);
 }
 
 /* count_entry() opens and counts a vote on the first entry with differing checksums. It returns
@@ -131,28 +129,28 @@ static void describe_entry(struct group *group, uint64_t index, char ret[WHAT_BY
 static bool count_entry(struct check *check, struct check_voter **voters, uint32_t n,
                         uint64_t now_ms)
 {
-    struct ballot *ballot = &check->entry_ballot;
-    char what[WHAT_BYTES];
+    struct ballot *vote = &check->entry_ballot;
+    char description[DESCRIPTION_BYTES];
 
-    if (ballot->index == 0 && check->state == CHECK_SOUND) ballot_open_entry(check, voters, n);
-    if (ballot->index == 0) return false;
+    if (vote->index == 0 && check->state == CHECK_SOUND) vote_open_entry(check, voters, n);
+    if (vote->index == 0) return false;
     for (uint32_t i = 0; i < n; i++)
-        if (ballot->index >= voters[i]->sums.first && ballot->index < voters[i]->sums.end)
-            ballot_cast(ballot, voters[i]->id,
-                        check_sum_at(check->all, &voters[i]->sums, ballot->index));
-    enum verdict verdict = ballot_verdict(check, ballot, now_ms);
+        if (vote->index >= voters[i]->sums.first && vote->index < voters[i]->sums.end)
+            vote_cast(vote, voters[i]->id, check_sum_at(check->all, &voters[i]->sums, vote->index));
+    enum vote_result result = tally_votes(check, vote, now_ms);
 
-    if (verdict == VERDICT_OPEN) return false;
-    if (verdict != VERDICT_AGREED) {
-        describe_entry(check->group, ballot->index, what);
-        ballot_lost(check, ballot, verdict, what);
+    if (result == VOTE_OPEN) return false;
+    if (result != VOTE_AGREED) {
+        describe_entry(check->group, vote->index, description);
+        vote_lost(check, vote, result, description);
         return false;
     }
     for (uint32_t i = 0; i < n; i++)
-        if (voters[i]->compared_end == ballot->index) voters[i]->compared_end++;
-    if (check->state == CHECK_DISPUTED && check->differs_index == ballot->index)
-        quarantine_set_state(check, CHECK_SOUND, 0, "a majority has the same checksum after all");
-    ballot->index = 0;
+        if (voters[i]->compared_end == vote->index) voters[i]->compared_end++;
+    if (check->state == CHECK_DISPUTED && check->differs_index == vote->index)
+        quarantine_set_state(check, CHECK_SOUND, 0,
+                             "a majority now has the same checksum as this node");
+    vote->index = 0;
     return true;
 }
 
@@ -168,35 +166,36 @@ static uint64_t whole_digest(const struct check *check, const struct check_sums 
 
 void ballot_open_scrub(struct check *check)
 {
-    struct ballot *ballot = &check->scrub_ballot;
+    struct ballot *vote = &check->scrub_ballot;
     /* The waiting time carries over, because a new scrub may finish before the wait for votes has
      * expired. */
-    uint64_t since_ms = ballot->index != 0 ? ballot->since_ms : 0;
+    uint64_t since_ms = vote->index != 0 ? vote->since_ms : 0;
 
-    *ballot = (struct ballot){.index = check->sums.scrub_index, .since_ms = since_ms};
-    ballot_cast(ballot, check->group->replica->self, whole_digest(check, &check->sums));
+    *vote = (struct ballot){.index = check->sums.scrub_index, .since_ms = since_ms};
+    vote_cast(vote, check->group->replica->self, whole_digest(check, &check->sums));
 }
 
 /* describe_ranges() describes the slot ranges in which the digests differ. It also starts the
  * search for the differing key in the first of these ranges. */
-static void describe_ranges(struct check *check, char ret[WHAT_BYTES])
+static void describe_ranges(struct check *check, char ret[DESCRIPTION_BYTES])
 {
-    const struct ballot *ballot = &check->scrub_ballot;
-    const struct check_voter *rival = check_voter_of(check, ballot_rival(ballot)->id);
-    int bytes = snprintf(ret, WHAT_BYTES, "the digest at entry %" PRIu64 " differs", ballot->index);
+    const struct ballot *vote = &check->scrub_ballot;
+    const struct check_voter *rival = check_voter_of(check, vote_rival(vote)->id);
+    int bytes =
+        snprintf(ret, DESCRIPTION_BYTES, "the digest at entry %" PRIu64 " differs", vote->index);
     uint32_t n = 0, slot = 0;
 
-    if (rival == NULL || rival->sums.scrub_index != ballot->index) return;
+    if (rival == NULL || rival->sums.scrub_index != vote->index) return;
     for (uint32_t i = 0; i < check->all->n_ranges; i++) {
-        const struct digest_range *ours = &check->sums.ranges[i], *theirs = &rival->sums.ranges[i];
+        const struct digest_range *local = &check->sums.ranges[i], *remote = &rival->sums.ranges[i];
 
-        if (ours->sum == theirs->sum || n++ > 0) continue;
+        if (local->sum == remote->sum || n++ > 0) continue;
         slot = (check->group->index * check->all->n_ranges + i) * DIGEST_RANGE_SLOTS;
         check->searched = store_partition_of_slot(check->group->replica->store, (uint16_t)slot);
         check->search = (struct digest_search){
-            .difference = {ours->sum - theirs->sum, ours->weighted - theirs->weighted}};
+            .difference = {local->sum - remote->sum, local->weighted - remote->weighted}};
     }
-    snprintf(ret + bytes, WHAT_BYTES - (size_t)bytes,
+    snprintf(ret + bytes, DESCRIPTION_BYTES - (size_t)bytes,
              " in %u of %u ranges, first in slots %u to %u", n, check->all->n_ranges, slot,
              slot + DIGEST_RANGE_SLOTS - 1);
 }
@@ -213,31 +212,31 @@ static void scrub_confirms(struct check *check, struct check_voter **voters, uin
     if (check->state != CHECK_DISPUTED || index < check->differs_index) return;
     check->entry_ballot.index = 0;
     for (uint32_t i = 0; i < n; i++) voters[i]->compared_end = index;
-    quarantine_set_state(check, CHECK_SOUND, 0, "a majority has the same digest");
+    quarantine_set_state(check, CHECK_SOUND, 0, "a majority has the same digest as this node");
 }
 
 static void count_scrub(struct check *check, struct check_voter **voters, uint32_t n,
                         uint64_t now_ms)
 {
-    struct ballot *ballot = &check->scrub_ballot;
-    char what[WHAT_BYTES];
+    struct ballot *vote = &check->scrub_ballot;
+    char description[DESCRIPTION_BYTES];
 
-    if (ballot->index == 0) return;
+    if (vote->index == 0) return;
     for (uint32_t i = 0; i < n; i++) {
-        if (voters[i]->sums.scrub_index == ballot->index)
-            ballot_cast(ballot, voters[i]->id, whole_digest(check, &voters[i]->sums));
-        else if (ballot_rival(ballot) != NULL && voters[i]->scrubbing &&
+        if (voters[i]->sums.scrub_index == vote->index)
+            vote_cast(vote, voters[i]->id, whole_digest(check, &voters[i]->sums));
+        else if (vote_rival(vote) != NULL && voters[i]->scrubbing &&
                  peer_reachable(peer_of_id(check->all->c, voters[i]->id)))
             /* A voter that is still scrubbing is slow, not silent, so the wait restarts. */
-            ballot->since_ms = 0;
+            vote->since_ms = 0;
     }
-    enum verdict verdict = ballot_verdict(check, ballot, now_ms);
+    enum vote_result result = tally_votes(check, vote, now_ms);
 
-    if (verdict == VERDICT_AGREED) {
+    if (result == VOTE_AGREED) {
         scrub_confirms(check, voters, n);
-    } else if (verdict != VERDICT_OPEN) {
-        describe_ranges(check, what);
-        ballot_lost(check, ballot, verdict, what);
+    } else if (result != VOTE_OPEN) {
+        describe_ranges(check, description);
+        vote_lost(check, vote, result, description);
     }
 }
 

@@ -56,13 +56,13 @@ void evidence_add(struct check *check, const char *format, ...)
 bool check_evidence(struct cluster *c, uint32_t i, char ret[CHECK_EVIDENCE_BYTES])
 {
     struct checks *all = c->checks;
-    bool there;
+    bool exists;
 
     pthread_mutex_lock(&all->lock);
-    there = i < all->n_evidence;
-    if (there) memcpy(ret, all->evidence[i], CHECK_EVIDENCE_BYTES);
+    exists = i < all->n_evidence;
+    if (exists) memcpy(ret, all->evidence[i], CHECK_EVIDENCE_BYTES);
     pthread_mutex_unlock(&all->lock);
-    return there;
+    return exists;
 }
 
 /* ---- the file -------------------------------------------------------------------------------- */
@@ -100,7 +100,7 @@ void evidence_save(struct checks *all, uint64_t now_ms)
         rc = disk_replace(r->disk, r->dir, FILE_NAME, text, evidence_print(all, text), NULL);
     mem_free(MEM_OTHER, text);
     if (rc == 0) return;
-    LOG_WARN("check", "%s/" FILE_NAME ": cannot be written: %s", r->dir, strerror(-rc));
+    LOG_WARN("check", "cannot write %s/" FILE_NAME ": %s", r->dir, strerror(-rc));
     METRIC_SET(all->unsaved, true);
     all->save_ms = now_ms + SAVE_AGAIN_MS;
 }
@@ -122,7 +122,10 @@ static bool evidence_parse_line(struct checks *all, const char *line)
     else if (strcmp(word, "quarantined") == 0) all->groups[group].state = CHECK_QUARANTINED;
     else return false;
     all->groups[group].differs_index = index;
-    LOG_WARN("check", "group %u is still %s: loomctl cluster check", group, word);
+    LOG_WARN("check",
+             "consistency check failed before the restart: group %u is still %s. Run 'loomctl "
+             "cluster check' for details",
+             group, word);
     return true;
 }
 
@@ -135,8 +138,8 @@ static int evidence_parse(struct checks *all, const char *path, char *text, stru
                         : *line == '\0' || evidence_parse_line(all, line))
             continue;
         return error_set(error, LOOM_E_CORRUPT,
-                         "%s: line %u is not understood; remove the file, start the node and run "
-                         "loomctl cluster scrub",
+                         "cannot parse %s: line %u is invalid. Remove the file, start the node and "
+                         "run 'loomctl cluster scrub'",
                          path, number);
     }
     return 0;
@@ -152,7 +155,7 @@ int evidence_load(struct checks *all, struct error *error)
     snprintf(path, sizeof path, "%.4000s/" FILE_NAME, all->c->replica->dir);
     if (bytes >= 0) rc = evidence_parse(all, path, text, error);
     else if (bytes != -ENOENT)
-        rc = error_set(error, LOOM_E_IO, "%s: cannot be read: %s", path, strerror((int)-bytes));
+        rc = error_set(error, LOOM_E_IO, "cannot read %s: %s", path, strerror((int)-bytes));
     mem_free(MEM_OTHER, text);
     return rc;
 }

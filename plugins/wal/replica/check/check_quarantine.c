@@ -19,8 +19,9 @@ void quarantine_forget_sums(struct check *check)
 void quarantine_set_state(struct check *check, enum check_state state, uint64_t index,
                           const char *why)
 {
-    static const char *const words[] = {[CHECK_SOUND] = "sound again",
-                                        [CHECK_DISPUTED] = "no majority of equal members",
+    static const char *const words[] = {[CHECK_SOUND] = "consistent again",
+                                        [CHECK_DISPUTED] =
+                                            "disputed (no majority of members has the same data)",
                                         [CHECK_QUARANTINED] = "quarantined"};
     struct cluster *c = check->all->c;
 
@@ -69,12 +70,12 @@ uint64_t quarantine_turn(struct check *check, uint64_t now_ms)
 {
     struct check_voter *voters[ADAPTER_MEMBERS_MAX];
     const struct group *group = check->group;
-    uint64_t heir = 0;
+    uint64_t target = 0;
 
     if (check->searched != NULL) search_key(check, now_ms);
     if (check->state == CHECK_SOUND) return 0;
     if (group->member->voters.sole && !member_installing(group->member))
-        quarantine_set_state(check, CHECK_SOUND, 0, "no other copy is left");
+        quarantine_set_state(check, CHECK_SOUND, 0, "no other copy of the group remains");
     if (check->state != CHECK_QUARANTINED) return 0;
     uint32_t n = check_voters(check, true, voters);
 
@@ -83,10 +84,10 @@ uint64_t quarantine_turn(struct check *check, uint64_t now_ms)
         return 0;
     }
     for (uint32_t i = 0; i < n; i++)
-        if (heir == 0 ||
-            adapter_match(group->adapter, voters[i]->id) > adapter_match(group->adapter, heir))
-            heir = voters[i]->id;
-    return heir;
+        if (target == 0 ||
+            adapter_match(group->adapter, voters[i]->id) > adapter_match(group->adapter, target))
+            target = voters[i]->id;
+    return target;
 }
 
 /* ---- an operator decides --------------------------------------------------------------------- */
@@ -97,20 +98,27 @@ static int reinstall_from(struct check *check, uint64_t source, struct error *er
     const struct check_voter *voter = check_voter_of(check, source);
 
     if (group->adapter == NULL || check->state == CHECK_SOUND)
-        return error_set(error, LOOM_E_STATE, "group %u is not known to differ on this node",
-                         group->index);
+        return error_set(
+            error, LOOM_E_STATE,
+            "cannot reinstall group %u: it is neither quarantined nor disputed on this node",
+            group->index);
     if (member_installing(group->member))
-        return error_set(error, LOOM_E_STATE, "group %u is being installed here", group->index);
+        return error_set(
+            error, LOOM_E_STATE,
+            "cannot reinstall group %u: a snapshot is already being installed on this node",
+            group->index);
     if (source == group->replica->self) {
         quarantine_forget_sums(check);
-        quarantine_set_state(check, CHECK_SOUND, 0, "an operator has chosen this copy");
+        quarantine_set_state(check, CHECK_SOUND, 0, "an operator chose this node's copy");
         return 0;
     }
     if (voter == NULL || voter->state == CHECK_QUARANTINED)
-        return error_set(error, LOOM_E_STATE, "that member %s group %u: choose another",
-                         voter == NULL ? "does not vote in" : "has quarantined", group->index);
+        return error_set(
+            error, LOOM_E_STATE,
+            "invalid source for the reinstall: the node %s group %u. Choose another member",
+            voter == NULL ? "is not a voter of" : "has a quarantined copy of", group->index);
     quarantine_set_state(check, CHECK_QUARANTINED, check->differs_index,
-                         "an operator has chosen another member's copy");
+                         "an operator chose another member's copy");
     check->source = source;
     check->forced = true;
     return 0;
@@ -121,7 +129,7 @@ int check_ask_reinstall(struct cluster *c, uint32_t group, uint64_t source, stru
     int rc;
 
     if (group >= c->replica->n_groups)
-        return error_set(error, LOOM_E_INVALID, "there is no group %u", group);
+        return error_set(error, LOOM_E_INVALID, "cannot reinstall group %u: no such group", group);
     stall_lock(&cluster_group_at(c, group)->lock);
     rc = reinstall_from(&c->checks->groups[group], source, error);
     pthread_mutex_unlock(&cluster_group_at(c, group)->lock);

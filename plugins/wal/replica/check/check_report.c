@@ -161,7 +161,7 @@ int check_report_heard(struct cluster *c, const struct peer *peer, struct unpack
         struct group_report report;
 
         if (!unpack_group_report(c->checks, u, &report))
-            return error_set(error, LOOM_E_INVALID, "the checksums that '%s' sends are damaged",
+            return error_set(error, LOOM_E_INVALID, "invalid checksum report from peer '%s'",
                              peer->name);
         struct check *check = &c->checks->groups[report.group];
 

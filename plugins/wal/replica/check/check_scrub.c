@@ -101,7 +101,7 @@ void scrub_begin(struct check *check, uint64_t index)
         return;
     struct unpack u = unpack_of(payload);
     uint8_t version = unpack_u8(&u);
-    uint64_t stamp_ms = unpack_u64(&u), within_ms = unpack_u32(&u);
+    uint64_t timestamp_ms = unpack_u64(&u), within_ms = unpack_u32(&u);
 
     if (u.bad || version != SCRUB_VERSION) return;
     scrub->began_ms = scrub->end_ms = clock_boot_ms();
@@ -114,7 +114,7 @@ void scrub_begin(struct check *check, uint64_t index)
     scrub->work_left = 0;
     scrub->asked = scrub->obsolete = false;
     for (uint32_t i = 0; i < group->n_partitions; i++) {
-        digest_begin(scrub_partition(check, i), stamp_ms);
+        digest_begin(scrub_partition(check, i), timestamp_ms);
         scrub->work_left += digest_work(scrub_partition(check, i));
     }
     __atomic_store_n(&scrub->step_ms, scrub->began_ms + 1, __ATOMIC_RELEASE);

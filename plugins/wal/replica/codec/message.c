@@ -49,11 +49,13 @@ static int unpack_entries(struct unpack *u, struct message_in *in, struct error 
     struct adapter_append *append = &in->message.append;
 
     if (append->n > ADAPTER_ENTRIES_MAX)
-        return error_set(error, LOOM_E_INVALID, "a message with %u entries", append->n);
+        return error_set(error, LOOM_E_INVALID, "invalid Raft message: too many entries (%u)",
+                         append->n);
     if (append->n > in->room) {
         void *at = mem_realloc(MEM_OTHER, in->entries, append->n * sizeof *in->entries);
 
-        if (at == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for a message");
+        if (at == NULL)
+            return error_set(error, LOOM_E_NOMEM, "cannot parse a Raft message: out of memory");
         in->entries = at;
         in->room = append->n;
     }
@@ -82,7 +84,7 @@ int message_parse(struct slice payload, struct message_in *in, struct error *err
     int kind = unpack_u8(&u), rc = 0;
 
     if (kind < ADAPTER_APPEND || kind > ADAPTER_TIMEOUT_NOW)
-        return error_set(error, LOOM_E_INVALID, "a message of unknown kind %d", kind);
+        return error_set(error, LOOM_E_INVALID, "invalid Raft message: unknown kind %d", kind);
     memset(m, 0, sizeof *m);
     in->sent_ms = in->echo_term = in->echo_ms = 0;
     m->kind = (enum adapter_kind)kind;
@@ -92,9 +94,10 @@ int message_parse(struct slice payload, struct message_in *in, struct error *err
     if (kind == ADAPTER_APPEND) rc = unpack_entries(&u, in, error);
     if (rc != 0) return rc;
     if (u.bad)
-        return error_set(error, LOOM_E_INVALID, "a message of kind %d ends too soon, at %zu bytes",
-                         kind, payload.bytes);
+        return error_set(error, LOOM_E_INVALID,
+                         "invalid Raft message: kind %d is truncated at %zu bytes", kind,
+                         payload.bytes);
     if (unpack_left(&u) == 0) return 0;
-    return error_set(error, LOOM_E_INVALID, "a message of kind %d has %zu bytes too many", kind,
-                     unpack_left(&u));
+    return error_set(error, LOOM_E_INVALID, "invalid Raft message: kind %d has %zu trailing bytes",
+                     kind, unpack_left(&u));
 }

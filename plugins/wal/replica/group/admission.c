@@ -22,7 +22,7 @@ static bool admission_in_flight(const struct measuring *m, const struct call *ca
 {
     struct replica *r = m->replica;
     struct key_places keys;
-    uint32_t n_places = REPLICA_CHANGED_PLACES / r->n_groups;
+    uint32_t n_slots = REPLICA_CHANGED_PLACES / r->n_groups;
     bool any = false;
 
     command_key_places(call->command, call->argc, call->argv, &keys);
@@ -30,8 +30,8 @@ static bool admission_in_flight(const struct measuring *m, const struct call *ca
         struct slice name = call->argv[key_places_at(&keys, i)];
         uint16_t slot = m->request->hashed ? m->request->key.slot : hash_slot(name.at, name.bytes);
         const struct group *group = group_of_slot(r, slot);
-        uint64_t *index = &r->changed_at[group->index * n_places +
-                                         (uint32_t)hash_key(name.at, name.bytes, 0, 0) % n_places];
+        uint64_t *index = &r->changed_at[group->index * n_slots +
+                                         (uint32_t)hash_key(name.at, name.bytes, 0, 0) % n_slots];
 
         any |= *index > group->applied;
         if (mark) *index = group->last_index + 1;
@@ -74,12 +74,12 @@ static void admission_write(void *arg, const struct call *write)
 {
     struct measuring *m = arg;
     struct call call = *write, inner;
-    bool lent = m->values.staged != NULL && stage_lend(m->stage, &m->values, &call) == 0;
+    bool borrowed = m->values.staged != NULL && stage_lend(m->stage, &m->values, &call) == 0;
     char why[200];
 
     if (!dedup_is_command(call.command)) admission_add(m, &call);
     else if (dedup_inner(&call, &inner, why, sizeof why) == NULL) admission_add(m, &inner);
-    if (lent) stage_release(m->stage);
+    if (borrowed) stage_release(m->stage);
 }
 
 /* admission_restrict_script() handles a script that arrives when memory is full and eviction is
@@ -87,15 +87,15 @@ static void admission_write(void *arg, const struct call *write)
  * example) must still run. Applying never checks the limit, so the entry itself must record that
  * memory was full. The function therefore replaces the command's name with its name_when_full
  * variant. It returns true if the script needs no further admission. */
-static bool admission_confine(const struct replica *r, const struct request *request,
-                              const struct call *call)
+static bool admission_restrict_script(const struct replica *r, const struct request *request,
+                                      const struct call *call)
 {
-    const struct command *row = call->command;
+    const struct command *def = call->command;
 
-    if (!(row->flags & COMMAND_SCRIPT) || store_evicts(call->store)) return false;
+    if (!(def->flags & COMMAND_SCRIPT) || store_evicts(call->store)) return false;
     /* SORT and FUNCTION LOAD only lock like scripts, and a plugin's command has no
      * name_when_full. */
-    if (strcmp(row->group, "scripting") != 0 || row->first_key == 0 || row->door != NULL)
+    if (strcmp(def->group, "scripting") != 0 || def->first_key == 0 || def->door != NULL)
         return false;
     int64_t bytes = logged_growth(call->store, 0, (uint64_t)admit_argument_bytes(call));
 
@@ -109,8 +109,8 @@ static bool admission_confine(const struct replica *r, const struct request *req
     return true;
 }
 
-int admission_measure(struct submit_queue *queue, const struct request *request, uint64_t stamp_ms,
-                      struct admission *ret)
+int admission_measure(struct submit_queue *queue, const struct request *request,
+                      uint64_t timestamp_ms, struct admission *ret)
 {
     struct store *store = queue->replica->store;
 
@@ -128,10 +128,10 @@ int admission_measure(struct submit_queue *queue, const struct request *request,
                               .argc = request->argc,
                               .argv = request->argv,
                               .blobs = request->blobs,
-                              .now_ms = stamp_ms};
+                              .now_ms = timestamp_ms};
     struct measuring m;
 
-    if (admission_confine(queue->replica, request, &call)) return 0;
+    if (admission_restrict_script(queue->replica, request, &call)) return 0;
     m.replica = queue->replica;
     m.request = request;
     m.stage = &group_of_partition(m.replica, request->first_partition)->stage;
@@ -145,7 +145,7 @@ int admission_measure(struct submit_queue *queue, const struct request *request,
     ret->bytes = m.dry.bytes;
     ret->items = m.dry.items;
     if (m.dry.whole_bytes > dry_run_large_bytes(store))
-        return dry_run_admit(store, &m.dry, stamp_ms);
+        return dry_run_admit(store, &m.dry, timestamp_ms);
     if (request->hashed) ret->payer = request->key.partition;
     return 0;
 }
@@ -153,7 +153,7 @@ int admission_measure(struct submit_queue *queue, const struct request *request,
 int admission_reserve(const struct admission *admission, struct group *group, struct entry *entry,
                       struct logged_reservation *reservation)
 {
-    struct leaving leaving = {group, entry, RECORD_EVICT};
+    struct leaving removal = {group, entry, RECORD_EVICT};
 
     if (admission->bytes <= 0 && admission->items <= 0) return 0;
     /* No keys are evicted while a SWAPDB is in flight. It could swap a victim's database before the
@@ -161,15 +161,15 @@ int admission_reserve(const struct admission *admission, struct group *group, st
     if (METRIC_READ(group->replica->swaps_under_way) > 0) return 0;
     if (admission->payer != NULL)
         return logged_reserve(admission->payer, admission->bytes, admission->items, reservation,
-                              group_name_key, &leaving, entry->stamp_ms);
+                              group_name_key, &removal, entry->stamp_ms);
     return logged_reserve_spread(group->replica->store, group->first_partition, group->n_partitions,
                                  admission->bytes, admission->items, reservation, group_name_key,
-                                 &leaving, entry->stamp_ms);
+                                 &removal, entry->stamp_ms);
 }
 
-#define ALLOWANCE_EPOCH 3u
+#define QUOTA_EPOCH 3u
 
 uint64_t allowance_to_propose(const struct store *store, const struct epochs *epochs)
 {
-    return epochs->of[EPOCH_OWN_SET] >= ALLOWANCE_EPOCH ? store_max_memory(store) / 2 : 0;
+    return epochs->of[EPOCH_OWN_SET] >= QUOTA_EPOCH ? store_max_memory(store) / 2 : 0;
 }

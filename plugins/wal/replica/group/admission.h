@@ -24,8 +24,8 @@ struct admission {
 
 /* admission_measure() estimates the memory that a request needs if it goes into the next entries of
  * its groups. It returns LOOM_E_NOSPACE if the request can never fit. */
-int admission_measure(struct submit_queue *queue, const struct request *request, uint64_t stamp_ms,
-                      struct admission *ret);
+int admission_measure(struct submit_queue *queue, const struct request *request,
+                      uint64_t timestamp_ms, struct admission *ret);
 /* admission_reserve() reserves the measured memory and appends the keys that must be evicted to the
  * group's buffer. It returns LOOM_E_NOSPACE if it cannot free enough. */
 int admission_reserve(const struct admission *admission, struct group *group, struct entry *entry,

@@ -5,7 +5,7 @@
 
 #include "core/base/mem.h"
 
-#define ROOM_MIN 64u
+#define CAPACITY_MIN 64u
 
 void cache_init(struct cache *cache, uint64_t bytes_max)
 {
@@ -44,22 +44,23 @@ void cache_reset(struct cache *cache, uint64_t last)
 /* cache_grow() doubles the ring if it is full. An entry's slot is its index modulo the capacity. */
 static int cache_grow(struct cache *cache)
 {
-    uint64_t n = cache->last + 1 - cache->first, room = cache->room ? cache->room * 2 : ROOM_MIN;
+    uint64_t n = cache->last + 1 - cache->first,
+             capacity = cache->room ? cache->room * 2 : CAPACITY_MIN;
     struct cached *ring;
 
     if (n < cache->room) return 0;
-    ring = mem_alloc(MEM_BUFFER, room * sizeof *ring);
+    ring = mem_alloc(MEM_BUFFER, capacity * sizeof *ring);
     if (ring == NULL) return LOOM_E_NOMEM;
     for (uint64_t i = cache->first; i <= cache->last; i++)
-        ring[i & (room - 1)] = *cache_at(cache, i);
+        ring[i & (capacity - 1)] = *cache_at(cache, i);
     mem_free(MEM_BUFFER, cache->ring);
     cache->ring = ring;
-    cache->room = room;
+    cache->room = capacity;
     return 0;
 }
 
 int cache_append(struct cache *cache, uint64_t term, uint8_t type, struct slice payload,
-                 uint64_t position, uint64_t bundle)
+                 uint64_t position, uint64_t batch_position)
 {
     char *copy = NULL;
 
@@ -74,7 +75,7 @@ int cache_append(struct cache *cache, uint64_t term, uint8_t type, struct slice 
                                                     .position = position,
                                                     .payload = copy,
                                                     .bytes = (uint32_t)payload.bytes,
-                                                    .back = (uint32_t)(position - bundle),
+                                                    .back = (uint32_t)(position - batch_position),
                                                     .type = type};
     if (copy != NULL) cache->bytes += payload.bytes;
     return 0;
@@ -118,12 +119,15 @@ int cache_payload(struct cache *cache, struct log *log, uint16_t group, uint64_t
         return 0;
     }
     rc = log_read(log, at->position, &cache->reading, error);
-    if (rc != 0) return error_wrap(error, "group %u, entry %llu", group, (unsigned long long)index);
+    if (rc != 0)
+        return error_wrap(error, "cannot read entry from the WAL: group %u, entry %llu", group,
+                          (unsigned long long)index);
     if (frame->kind != LOG_ENTRY || frame->group != group || frame->index != index ||
         frame->term != at->term || frame->payload.bytes != at->bytes)
-        return error_set(error, LOOM_E_CORRUPT,
-                         "group %u, entry %llu: another frame lies where it was written", group,
-                         (unsigned long long)index);
+        return error_set(
+            error, LOOM_E_CORRUPT,
+            "WAL is corrupt: group %u, entry %llu: a different frame is stored at its position",
+            group, (unsigned long long)index);
     *ret = frame->payload;
     return 0;
 }

@@ -41,7 +41,7 @@ void cache_reset(struct cache *cache, uint64_t last);
  * the start of the atomic batch that contains the frame, and recovery can begin only there. The
  * function returns LOOM_E_NOMEM if memory is exhausted. */
 int cache_append(struct cache *cache, uint64_t term, uint8_t type, struct slice payload,
-                 uint64_t position, uint64_t bundle);
+                 uint64_t position, uint64_t batch_position);
 /* cache_truncate() removes the entries from index `from` on. */
 void cache_truncate(struct cache *cache, uint64_t from);
 /* cache_release() removes the entries before index `before`. */

@@ -24,17 +24,17 @@ void group_push(struct group *group, struct entry *entry)
 
 void group_name_key(void *arg, const struct loom_key *key)
 {
-    struct leaving *leaving = arg;
-    struct group *group = leaving->group;
+    struct leaving *removal = arg;
+    struct group *group = removal->group;
     const struct partition *p = store_partition(group->replica->store, group->first_partition);
     const struct slice name = slice_of(key->at, key->bytes);
 
     /* An entry that is not yet applied may remove the victim's TTL, so the eviction is
      * conditional. */
-    if (leaving->kind == RECORD_EVICT && METRIC_READ(p->evicts) == EVICTS_EXPIRING)
+    if (removal->kind == RECORD_EVICT && METRIC_READ(p->evicts) == EVICTS_EXPIRING)
         record_expiring_victim(&group->buffer, key->db, name);
-    else record_key(&group->buffer, leaving->kind, key->db, name);
-    leaving->entry->n_keys++;
+    else record_key(&group->buffer, removal->kind, key->db, name);
+    removal->entry->n_keys++;
 }
 
 bool group_keep_keys(struct group *group, struct entry *entry)

@@ -125,7 +125,7 @@ struct request *follower_sort(struct group *group, uint64_t term, struct request
 {
     struct cluster *c = group->replica->cluster;
     struct follower *f = &group->member->follower;
-    struct request_list away = {NULL, &away.first};
+    struct request_list forwarded = {NULL, &forwarded.first};
     bool open = protocol_in_force(c, PROTOCOL_2) && follows_in(group, term) &&
                 (f->n == 0 || f->term == term) && METRIC_READ(c->now_ms) >= f->pause_until_ms;
 
@@ -133,18 +133,18 @@ struct request *follower_sort(struct group *group, uint64_t term, struct request
     while (requests != NULL) {
         uint64_t client = requests->client;
         /* The client's earlier requests may be in flight at the leader, and they must run first. */
-        bool behind =
-            requests->follows && (group->member->streams.n_batches > 0 || away.first != NULL);
-        bool stay = open && !behind && all_may_stay(f, requests);
+        bool must_follow =
+            requests->follows && (group->member->streams.n_batches > 0 || forwarded.first != NULL);
+        bool stay = open && !must_follow && all_may_stay(f, requests);
 
-        if (!stay && requests->follows) recall_reads(f, client, &away);
+        if (!stay && requests->follows) recall_reads(f, client, &forwarded);
         while (requests != NULL && requests->client == client) {
             if (stay) queue_read(f, request_pop(&requests));
-            else request_list_add(&away, request_pop(&requests));
+            else request_list_add(&forwarded, request_pop(&requests));
         }
     }
     if (f->n > 0 && f->n_asked == 0) cluster_wake(c);
-    return away.first;
+    return forwarded.first;
 }
 
 /* ---- requesting the read index --------------------------------------------------------------- */
@@ -263,8 +263,8 @@ void follower_run(struct submit_queue *queue, struct group *group)
     if (f->n > 0) cluster_wake(c);
 }
 
-static void index_heard(struct submit_queue *queue, struct group *group, uint64_t number,
-                        struct unpack *u)
+static void on_read_index(struct submit_queue *queue, struct group *group, uint64_t number,
+                          struct unpack *u)
 {
     struct follower *f = &group->member->follower;
     uint64_t index = unpack_u64(u), term = unpack_u64(u), unix_ms = unpack_u64(u);
@@ -276,8 +276,8 @@ static void index_heard(struct submit_queue *queue, struct group *group, uint64_
     member_advance(queue, group);
 }
 
-static void commit_heard(struct submit_queue *queue, struct group *group, uint64_t index,
-                         struct unpack *u)
+static void on_commit_index(struct submit_queue *queue, struct group *group, uint64_t index,
+                            struct unpack *u)
 {
     struct follower *f = &group->member->follower;
     uint64_t term = unpack_u64(u);
@@ -327,8 +327,8 @@ void follower_tell_commit(struct group *group)
     cluster_wake(c);
 }
 
-static void ask_heard(struct submit_queue *queue, struct group *group, struct peer *peer,
-                      uint64_t number, struct unpack *u)
+static void on_read_index_request(struct submit_queue *queue, struct group *group,
+                                  struct peer *peer, uint64_t number, struct unpack *u)
 {
     uint64_t term = unpack_u64(u);
 
@@ -337,7 +337,7 @@ static void ask_heard(struct submit_queue *queue, struct group *group, struct pe
     reads_run(queue, group);
 }
 
-static void hits_heard(const struct submit_queue *queue, struct unpack *u)
+static void record_hits(const struct submit_queue *queue, struct unpack *u)
 {
     while (!u->bad && unpack_left(u) > 0) {
         uint8_t db = unpack_u8(u);
@@ -357,22 +357,22 @@ static void hits_heard(const struct submit_queue *queue, struct unpack *u)
 int follower_heard(struct cluster *c, struct peer *peer, struct slice payload, struct error *error)
 {
     struct unpack u = unpack_of(payload);
-    uint8_t what = unpack_u8(&u);
+    uint8_t kind = unpack_u8(&u);
     uint16_t i = unpack_u16(&u);
     uint64_t number = unpack_u64(&u);
 
-    if (i >= c->replica->n_groups || what < READ_ASK || what > READ_COMMIT) u.bad = true;
+    if (i >= c->replica->n_groups || kind < READ_ASK || kind > READ_COMMIT) u.bad = true;
     if (!u.bad) {
         struct group *group = cluster_group_at(c, i);
 
         stall_lock(&group->lock);
-        if (what == READ_ASK) ask_heard(c->queue, group, peer, number, &u);
-        else if (what == READ_INDEX) index_heard(c->queue, group, number, &u);
-        else commit_heard(c->queue, group, number, &u);
+        if (kind == READ_ASK) on_read_index_request(c->queue, group, peer, number, &u);
+        else if (kind == READ_INDEX) on_read_index(c->queue, group, number, &u);
+        else on_commit_index(c->queue, group, number, &u);
         pthread_mutex_unlock(&group->lock);
     }
-    if (what == READ_ASK) hits_heard(c->queue, &u);
+    if (kind == READ_ASK) record_hits(c->queue, &u);
     if (!u.bad) return 0;
-    return error_set(error, LOOM_E_INVALID, "'%s' speaks of a read index in words that cannot be",
+    return error_set(error, LOOM_E_INVALID, "invalid read-index message from peer '%s'",
                      peer->name);
 }

@@ -15,7 +15,7 @@ void group_refuse(struct submit_queue *queue, struct request *request, int rc)
 {
     request_fail(queue, request,
                  rc == LOOM_E_NOSPACE ? REQUEST_OVER_LIMIT
-                                      : "OOM no memory to write this change to the log");
+                                      : "OOM cannot append this write to the WAL: out of memory");
 }
 
 /* upload_abort() builds a chunk that makes every member drop the values staged for a request. No
@@ -134,13 +134,13 @@ struct request *group_propose(struct submit_queue *queue, struct group *group,
 
 void group_propose_keys(struct group *group, struct entry *entry)
 {
-    uint64_t stamp_ms = entry->stamp_ms;
+    uint64_t timestamp_ms = entry->stamp_ms;
 
     if (!group_keep_keys(group, entry) || group->buffer.failed ||
         group->replica->sequencer->append(group, entry) != 0)
         group_put_back(group, entry);
     /* The group's clock advances only for a timestamp that is in the log. */
-    else group_stamp(group, stamp_ms);
+    else group_stamp(group, timestamp_ms);
 }
 
 /* ---- applying -------------------------------------------------------------------------------- */

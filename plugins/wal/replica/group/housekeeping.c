@@ -11,37 +11,37 @@
 
 /* housekeeping_expire() adds the expired keys of one partition to the entry. It returns true if
  * more expired keys remain. */
-static bool housekeeping_expire(struct leaving *leaving, uint32_t partition, uint32_t budget_us)
+static bool housekeeping_expire(struct leaving *removal, uint32_t partition, uint32_t budget_us)
 {
-    struct group *group = leaving->group;
+    struct group *group = removal->group;
     struct store *store = group->replica->store;
-    uint64_t *rests_for = &group->replica->expiry_rests_for[partition];
+    uint64_t *paused_until = &group->replica->expiry_rests_for[partition];
     uint64_t until_ns = clock_monotonic_ns() + budget_us * UINT64_C(1000);
     uint32_t n = 0;
-    bool behind;
+    bool has_more;
 
     /* Until the previous removals are applied, a new pass would find the same keys again. */
-    if (group->head != NULL && group->applied < *rests_for) return false;
+    if (group->head != NULL && group->applied < *paused_until) return false;
     do {
         if (group->buffer.bytes >= ENTRY_BYTES_MAX) return true;
-        n += logged_expired(store, partition, leaving->entry->stamp_ms, budget_us, group_name_key,
-                            leaving);
-        behind = METRIC_READ(store_partition(store, partition)->expire_behind);
-    } while (behind && n < budget_us * KEYS_PER_US && clock_monotonic_ns() < until_ns);
-    *rests_for = !behind && n > 0 ? group->last_index + 1 : 0;
-    return behind;
+        n += logged_expired(store, partition, removal->entry->stamp_ms, budget_us, group_name_key,
+                            removal);
+        has_more = METRIC_READ(store_partition(store, partition)->expire_behind);
+    } while (has_more && n < budget_us * KEYS_PER_US && clock_monotonic_ns() < until_ns);
+    *paused_until = !has_more && n > 0 ? group->last_index + 1 : 0;
+    return has_more;
 }
 
 /* housekeeping_evict() adds eviction victims to the entry while the node is over its memory limit.
  * It returns true if more victims may be needed. */
-static bool housekeeping_evict(struct leaving *leaving, uint32_t budget_us)
+static bool housekeeping_evict(struct leaving *removal, uint32_t budget_us)
 {
-    struct group *group = leaving->group;
-    struct entry *entry = leaving->entry;
+    struct group *group = removal->group;
+    struct entry *entry = removal->entry;
 
     do {
         if (logged_rebalance(group->replica->store, group->first_partition, group->n_partitions,
-                             &entry->reservation, group_name_key, leaving, entry->stamp_ms) == NULL)
+                             &entry->reservation, group_name_key, removal, entry->stamp_ms) == NULL)
             return false;
     } while (entry->n_keys < budget_us * KEYS_PER_US && group->buffer.bytes < ENTRY_BYTES_MAX);
     return true;
@@ -54,20 +54,20 @@ static bool housekeeping_fill(struct group *group, struct entry *entry, uint32_t
     struct leaving expired = {group, entry, RECORD_EXPIRE}, victims = {group, entry, RECORD_EVICT};
     uint32_t each_us = (budget_us + group->n_partitions - 1) / group->n_partitions;
     uint64_t n_in_flight = 0;
-    bool behind = false;
+    bool has_more = false;
 
     for (const struct entry *e = group->head; e != NULL; e = e->next) n_in_flight += e->n_keys;
     if (n_in_flight >= KEYS_IN_FLIGHT_MAX) return true;
     for (uint32_t i = 0; i < group->n_partitions; i++)
-        behind |= housekeeping_expire(&expired, group->first_partition + i, each_us);
-    return housekeeping_evict(&victims, budget_us) || behind;
+        has_more |= housekeeping_expire(&expired, group->first_partition + i, each_us);
+    return housekeeping_evict(&victims, budget_us) || has_more;
 }
 
 bool housekeeping_step(struct submit_queue *queue, struct group *group, uint64_t now_ms,
                        uint32_t budget_us)
 {
     struct entry *entry = entry_new();
-    bool behind = false;
+    bool has_more = false;
 
     if (entry == NULL) return false;
     stall_lock(&group->lock);
@@ -75,9 +75,9 @@ bool housekeeping_step(struct submit_queue *queue, struct group *group, uint64_t
     record_begin(&group->buffer, entry->stamp_ms);
     if (group->replica->sequencer->leads(group) &&
         METRIC_READ(group->replica->swaps_under_way) == 0)
-        behind = housekeeping_fill(group, entry, budget_us);
+        has_more = housekeeping_fill(group, entry, budget_us);
     if (entry->n_keys > 0) group_propose_keys(group, entry);
     else entry_free(entry);
     group_advance_and_unlock(queue, group);
-    return behind;
+    return has_more;
 }

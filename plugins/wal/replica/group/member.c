@@ -22,8 +22,8 @@
 
 /* ---- opening --------------------------------------------------------------------------------- */
 
-static int open_adapter(struct group *group, const struct adapter_boot *boot,
-                        struct adapter_update *update, struct error *error)
+static int open_raft(struct group *group, const struct adapter_boot *boot,
+                     struct adapter_update *update, struct error *error)
 {
     struct replica *r = group->replica;
     const struct cluster_settings *s = &r->cluster->settings;
@@ -48,7 +48,7 @@ static struct member *member_new(struct group *group, struct error *error)
     if (m != NULL) m->applier = applier_open(group->replica->store, error);
     if (m == NULL || m->applier == NULL) {
         mem_free(MEM_OTHER, m);
-        error_set(error, LOOM_E_NOMEM, "no memory for group %u", group->index);
+        error_set(error, LOOM_E_NOMEM, "cannot open Raft group %u: out of memory", group->index);
         return NULL;
     }
     cache_init(&m->cache, CACHE_BYTES * (group->replica->n_groups == 1 ? 4 : 1));
@@ -74,7 +74,8 @@ int member_open(struct group *group, const struct member_boot *boot, struct erro
 
         rc = cache_append(&m->cache, e->term, (uint8_t)e->type, e->payload, boot->positions[i],
                           boot->bundles[i]);
-        if (rc != 0) return error_set(error, rc, "no memory for the log of a group");
+        if (rc != 0)
+            return error_set(error, rc, "cannot load the Raft log of a group: out of memory");
     }
     group->last_index = m->cache.last;
     group->applied = boot->applied;
@@ -84,7 +85,7 @@ int member_open(struct group *group, const struct member_boot *boot, struct erro
     /* Applied entries count as committed. Otherwise a snapshot of the applied data would get the
      * configuration of an earlier index. */
     known.commit = boot->applied;
-    rc = open_adapter(group, &known, &update, error);
+    rc = open_raft(group, &known, &update, error);
     if (rc != 0) return rc;
     group->commit = update.commit;
     m->hinted = group->commit;
@@ -112,7 +113,8 @@ int member_bootstrap(struct group *group, const struct adapter_config *config, s
     int rc;
 
     if (bytes == 0)
-        return error_set(error, LOOM_E_LIMIT, "group %u: a configuration of too many members",
+        return error_set(error, LOOM_E_LIMIT,
+                         "cannot bootstrap Raft group %u: the configuration has too many members",
                          group->index);
     if (replica_write_durably(r, frames, 2, error) != 0) return LOOM_E_IO;
     boot.positions = &frames[1].position;
@@ -189,13 +191,14 @@ static bool owes_a_lease(const struct group *group, const struct message_in *in,
 /* local_send_time_ms() returns the time at which the leader sent a message, by the local clock. The
  * offset between the two clocks is estimated from the fastest message, allowing for a drift of 1 ms
  * per second. Using the arrival time instead would make a delayed message look recent. */
-static uint64_t said_ms(struct apart *apart, const struct message_in *in, uint64_t now_ms)
+static uint64_t local_send_time_ms(struct apart *offset, const struct message_in *in,
+                                   uint64_t now_ms)
 {
-    uint64_t ms = now_ms - in->sent_ms, most_ms = apart->ms + (now_ms - apart->since_ms) / 1000;
+    uint64_t ms = now_ms - in->sent_ms, most_ms = offset->ms + (now_ms - offset->since_ms) / 1000;
 
-    if (apart->term == in->message.term && (int64_t)(ms - most_ms) > 0)
+    if (offset->term == in->message.term && (int64_t)(ms - most_ms) > 0)
         return in->sent_ms + most_ms;
-    *apart = (struct apart){.term = in->message.term, .ms = ms, .since_ms = now_ms};
+    *offset = (struct apart){.term = in->message.term, .ms = ms, .since_ms = now_ms};
     return now_ms;
 }
 
@@ -219,7 +222,8 @@ static int member_check(struct group *group, const struct peer *peer,
         if (rc == LOOM_E_NOMEM) return error_set(error, rc, "%s", why.text);
         if (rc != 0)
             return error_set(error, LOOM_E_INVALID,
-                             "group %u: '%s' sends entry %" PRIu64 ", which no node can apply: %s",
+                             "invalid Raft entry in group %u: peer '%s' sent entry %" PRIu64
+                             ", which no node can apply: %s",
                              group->index, peer->name, entry->index, why.text);
     }
     return 0;
@@ -247,7 +251,7 @@ static int member_step(struct group *group, struct peer *peer, const struct mess
     }
     if (in->message.kind == ADAPTER_APPEND && in->message.term == adapter_term(group->adapter)) {
         m->staleness.commit = in->message.append.commit;
-        m->staleness.heard_ms = said_ms(&m->staleness.apart, in, now_ms);
+        m->staleness.heard_ms = local_send_time_ms(&m->staleness.apart, in, now_ms);
     }
     member_handle_ready(group, &update);
     if (in->message.kind == ADAPTER_APPEND_RESULT) renew_lease(group);
@@ -275,7 +279,7 @@ int member_receive(struct submit_queue *queue, struct group *group, struct peer 
 
 /* is_silence_expected() returns true if a busy script explains why the leader, or a leader's
  * followers, are silent. The script may run on this node or on a peer. */
-static bool is_excused(const struct group *group, uint64_t now_ms)
+static bool is_silence_expected(const struct group *group, uint64_t now_ms)
 {
     const struct cluster *c = cluster_of(group);
     bool leads = adapter_state(group->adapter) == ADAPTER_LEADER;
@@ -294,7 +298,7 @@ void member_tick(struct submit_queue *queue, struct group *group, uint64_t now_m
 
     stall_lock(&group->lock);
     if (group->adapter != NULL && now_ms >= group->member->election.deadline_ms) {
-        if (is_excused(group, now_ms)) adapter_postpone(group->adapter, now_ms);
+        if (is_silence_expected(group, now_ms)) adapter_postpone(group->adapter, now_ms);
         if (adapter_tick(group->adapter, now_ms, &update, &error) != 0)
             replica_broken(group->replica, &error);
         else member_handle_ready(group, &update);
@@ -356,7 +360,9 @@ int member_forget(struct submit_queue *queue, struct group *group, struct error 
     /* The engine is installing a snapshot, which will finish soon. */
     if (member_installing(group->member)) {
         pthread_mutex_unlock(&group->lock);
-        return error_set(error, LOOM_E_BUSY, "group %u is being installed here", group->index);
+        return error_set(error, LOOM_E_BUSY,
+                         "cannot drop group %u: a snapshot is being installed on this node",
+                         group->index);
     }
     /* In a LOG_RESET frame, the term field holds the last index (see history.c). */
     reset.term = group->last_index;

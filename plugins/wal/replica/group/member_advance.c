@@ -6,16 +6,16 @@
 #include "plugins/wal/replica/group/member.h"
 
 /* Maximum number of entries applied before the group's lock is released. */
-#define APPLY_AT_ONCE 512u
+#define APPLY_BATCH_MAX 512u
 #define HINT_EVERY 1024u /* Number of entries between two LOG_COMMIT frames. */
 
 /* ---- durable --------------------------------------------------------------------------------- */
 
-static void tell_durable(struct group *group)
+static void report_durable(struct group *group)
 {
     const struct cache *cache = &group->member->cache;
     uint64_t durable = log_durable_position(group->replica->log);
-    uint64_t told = adapter_persisted_index(group->adapter), index = told;
+    uint64_t reported = adapter_persisted_index(group->adapter), index = reported;
     struct adapter_update update;
     struct error error;
 
@@ -23,7 +23,7 @@ static void tell_durable(struct group *group)
     while (index < group->last_index &&
            (!cache_has(cache, index + 1) || cache_at(cache, index + 1)->position < durable))
         index++;
-    if (adapter_installing(group->adapter) || index <= told) return;
+    if (adapter_installing(group->adapter) || index <= reported) return;
     if (adapter_persisted(group->adapter, index, clock_boot_ms(), &update, &error) != 0)
         replica_broken(group->replica, &error);
     else member_handle_ready(group, &update);
@@ -35,15 +35,17 @@ static int apply_payload(struct group *group, uint64_t index, struct error *erro
 {
     struct member *m = group->member;
     struct slice payload;
-    uint64_t stamp_ms = 0, n = 0;
+    uint64_t timestamp_ms = 0, n = 0;
     int rc = cache_payload(&m->cache, group->replica->log, group->index, index, &payload, error);
 
     if (rc != 0) return rc;
     if (m->metadata) return metadata_apply(cluster_of(group), index, payload, error);
     applier_set_group(m->applier, group, true);
-    rc = applier_run(m->applier, payload, &stamp_ms, &n, error);
-    if (rc != 0) return error_wrap(error, "group %u, entry %" PRIu64, group->index, index);
-    group_stamp(group, stamp_ms);
+    rc = applier_run(m->applier, payload, &timestamp_ms, &n, error);
+    if (rc != 0)
+        return error_wrap(error, "cannot apply Raft log entry: group %u, entry %" PRIu64,
+                          group->index, index);
+    group_stamp(group, timestamp_ms);
     __atomic_fetch_add(&group->replica->applied, n, __ATOMIC_RELAXED);
     return 0;
 }
@@ -79,10 +81,11 @@ static int apply_one(struct submit_queue *queue, struct group *group, uint64_t i
         entry_free(e);
     }
     if (rc == 0 && queue->executor->n_nomem != nomem)
-        rc = error_set(error, LOOM_E_NOMEM,
-                       "group %u, entry %" PRIu64 ": the machine has no memory "
-                       "left for what the log says, and this node would differ from the others",
-                       group->index, index);
+        rc = error_set(
+            error, LOOM_E_NOMEM,
+            "cannot apply Raft log entry: group %u, entry %" PRIu64
+            ": out of memory. Continuing would make this node differ from the other members",
+            group->index, index);
     if (rc == 0) check_applied(group, index);
     group->applied_term = at.term;
     group_applied(group, index);
@@ -102,7 +105,7 @@ static void apply_committed(struct submit_queue *queue, struct group *group)
     struct error error = {0};
 
     if (is_paused(group)) return;
-    for (uint32_t n = 0; n < APPLY_AT_ONCE && group->applied < group->commit; n++) {
+    for (uint32_t n = 0; n < APPLY_BATCH_MAX && group->applied < group->commit; n++) {
         if (!cache_has(&m->cache, group->applied + 1)) return;
         if (apply_one(queue, group, group->applied + 1, &error) == 0) continue;
         replica_broken(group->replica, &error);
@@ -150,7 +153,7 @@ void member_advance(struct submit_queue *queue, struct group *group)
 {
     struct member *m = group->member;
 
-    tell_durable(group);
+    report_durable(group);
     member_release(group);
     /* A quarantined member's replies may be wrong, so its requests go to another member. */
     if (check_is_quarantined(group)) member_recall(group);

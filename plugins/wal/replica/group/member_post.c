@@ -87,27 +87,27 @@ void member_release(struct group *group)
     cluster_wake(cluster_of(group));
 }
 
-#define PIECE_ENTRIES 128u
-#define PIECE_BYTES (256u << 10)
-#define AGAIN_MIN_MS 1000u
-#define AGAIN_MAX_MS 4000u
+#define CHUNK_ENTRIES 128u
+#define CHUNK_BYTES (256u << 10)
+#define RESEND_MIN_MS 1000u
+#define RESEND_MAX_MS 4000u
 
 /* post_chunk() sends one AppendEntries message with the n cached entries that follow the entry
  * (index, term). It returns false if the message is lost. */
-static bool post_piece(struct group *group, const struct adapter_message *message, uint64_t index,
+static bool post_chunk(struct group *group, const struct adapter_message *message, uint64_t index,
                        uint64_t term, uint32_t n)
 {
     struct cache *cache = &group->member->cache;
-    struct adapter_message piece = *message;
-    char head[MESSAGE_HEAD_MAX], heads[PIECE_ENTRIES][MESSAGE_ENTRY_HEAD];
-    struct slice parts[1 + 2 * PIECE_ENTRIES];
+    struct adapter_message chunk = *message;
+    char head[MESSAGE_HEAD_MAX], heads[CHUNK_ENTRIES][MESSAGE_ENTRY_HEAD];
+    struct slice parts[1 + 2 * CHUNK_ENTRIES];
     struct error error;
     size_t n_parts = 1;
 
-    piece.append.prev_index = index;
-    piece.append.prev_term = term;
-    piece.append.n = n;
-    parts[0] = slice_of(head, message_head(&piece, clock_boot_ms(), 0, 0, head));
+    chunk.append.prev_index = index;
+    chunk.append.prev_term = term;
+    chunk.append.n = n;
+    parts[0] = slice_of(head, message_head(&chunk, clock_boot_ms(), 0, 0, head));
     for (uint32_t i = 0; i < n; i++) {
         const struct cached *at = cache_at(cache, index + 1 + i);
 
@@ -116,7 +116,7 @@ static bool post_piece(struct group *group, const struct adapter_message *messag
         if (cache_payload(cache, group->replica->log, group->index, index + 1 + i,
                           &parts[n_parts++], &error) == 0)
             continue;
-        LOG_WARN("replica", "cannot send: %s", error.text);
+        LOG_WARN("replica", "cannot send Raft entries to a peer: %s", error.text);
         return false;
     }
     return outbox_post(group, message->peer, parts, n_parts);
@@ -124,17 +124,17 @@ static bool post_piece(struct group *group, const struct adapter_message *messag
 
 /* chunk_length() returns how many of the n entries from index on fit into one message. An entry
  * that is only on disk is sent alone, because such entries share one read buffer. */
-static uint32_t piece_of(const struct cache *cache, uint64_t index, uint32_t n)
+static uint32_t chunk_length(const struct cache *cache, uint64_t index, uint32_t n)
 {
     uint64_t bytes = 0;
     uint32_t i = 0;
 
-    for (; i < n && i < PIECE_ENTRIES; i++) {
+    for (; i < n && i < CHUNK_ENTRIES; i++) {
         const struct cached *at = cache_at(cache, index + i);
         bool on_disk = at->payload == NULL && at->bytes > 0;
 
         bytes += at->bytes;
-        if (i > 0 && (on_disk || bytes > PIECE_BYTES)) break;
+        if (i > 0 && (on_disk || bytes > CHUNK_BYTES)) break;
         if (on_disk) return 1;
     }
     return i;
@@ -164,14 +164,14 @@ static uint32_t count_already_sent(struct sent *sent, const struct peer *peer,
         sent->last = last;
         return 0;
     }
-    uint32_t pause_ms = again && first == sent->first ? 2 * sent->pause_ms : AGAIN_MIN_MS;
+    uint32_t pause_ms = again && first == sent->first ? 2 * sent->pause_ms : RESEND_MIN_MS;
 
     *sent = (struct sent){.epoch = epoch,
                           .term = message->term,
                           .first = first,
                           .last = last,
                           .ms = now_ms,
-                          .pause_ms = pause_ms < AGAIN_MAX_MS ? pause_ms : AGAIN_MAX_MS};
+                          .pause_ms = pause_ms < RESEND_MAX_MS ? pause_ms : RESEND_MAX_MS};
     return 0;
 }
 
@@ -184,8 +184,8 @@ static void post_append(struct group *group, const struct peer *peer,
 
     if (left > 0 && (!cache_has(cache, index + 1) || !cache_has(cache, index + left))) {
         LOG_WARN("replica",
-                 "group %u: entries %" PRIu64 " to %" PRIu64 " are wanted, there are %" PRIu64
-                 " to %" PRIu64,
+                 "cannot send Raft entries of group %u: entries %" PRIu64 " to %" PRIu64
+                 " are needed, but only %" PRIu64 " to %" PRIu64 " are available",
                  group->index, index + 1, index + left, cache->first, cache->last);
         return;
     }
@@ -198,10 +198,10 @@ static void post_append(struct group *group, const struct peer *peer,
     }
     left -= n_known; /* If all entries were sent already, the message becomes a heartbeat. */
     do {
-        uint32_t n = left > 0 ? piece_of(cache, index + 1, left) : 0;
+        uint32_t n = left > 0 ? chunk_length(cache, index + 1, left) : 0;
 
         /* The peer would reject the remaining entries after a gap. */
-        if (!post_piece(group, message, index, term, n)) {
+        if (!post_chunk(group, message, index, term, n)) {
             sent->epoch = 0;
             return;
         }

@@ -6,8 +6,8 @@
 #include "plugins/wal/replica/group/member.h"
 #include "plugins/wal/transaction_log.h"
 
-#define FRAMES_AT_ONCE 64u /* Maximum number of frames in one atomic batch of the WAL. */
-#define BUNDLE_BYTES (1u << 20)
+#define BATCH_FRAMES_MAX 64u /* Maximum number of frames in one atomic batch of the WAL. */
+#define BATCH_BYTES_MAX (1u << 20)
 #define IN_FLIGHT_MAX 1024u /* Maximum number of entries that are proposed but not committed. */
 
 void member_read_config(struct group *group)
@@ -42,9 +42,9 @@ static void write_meta(struct group *group, const struct adapter_update *update)
     log_sync_soon(r->log);
 }
 
-static bool log_bundle(struct group *group, const struct adapter_entry *entries, size_t n)
+static bool write_entry_batch(struct group *group, const struct adapter_entry *entries, size_t n)
 {
-    struct log_frame frames[FRAMES_AT_ONCE];
+    struct log_frame frames[BATCH_FRAMES_MAX];
     struct cache *cache = &group->member->cache;
 
     for (size_t i = 0; i < n; i++)
@@ -61,7 +61,8 @@ static bool log_bundle(struct group *group, const struct adapter_entry *entries,
                          frames[i].position, frames[0].position) != 0) {
             struct error error;
 
-            error_set(&error, LOOM_E_NOMEM, "group %u: no memory for its log", group->index);
+            error_set(&error, LOOM_E_NOMEM, "cannot cache the Raft log of group %u: out of memory",
+                      group->index);
             replica_broken(group->replica, &error);
             return false;
         }
@@ -71,25 +72,26 @@ static bool log_bundle(struct group *group, const struct adapter_entry *entries,
 /* recall_requests() returns requests to their forwarding sessions. has_unnumbered is true if some
  * write has no sequence number and so will not be sent again. The accompanying reads must then not
  * be sent again either, because they might see that write. */
-static void recall_requests(struct group *group, struct request *requests, bool blind)
+static void recall_requests(struct group *group, struct request *requests, bool has_unnumbered)
 {
-    for (struct request *t = requests; blind && t != NULL; t = t->next) t->once |= t->stream == 0;
+    for (struct request *t = requests; has_unnumbered && t != NULL; t = t->next)
+        t->once |= t->stream == 0;
     streams_put_back(group, requests, true);
 }
 
 void member_recall(struct group *group)
 {
-    bool blind = false;
+    bool has_unnumbered = false;
 
     for (const struct entry *e = group->head; e != NULL; e = e->next)
         for (const struct request *t = e->requests; t != NULL; t = t->next)
-            blind |= t->once && t->stream == 0;
+            has_unnumbered |= t->once && t->stream == 0;
     for (struct entry *e; (e = group->head) != NULL;) {
         group->head = e->next;
-        recall_requests(group, group_put_back(group, e), blind);
+        recall_requests(group, group_put_back(group, e), has_unnumbered);
     }
     group->tail = &group->head;
-    recall_requests(group, reads_take(group), blind);
+    recall_requests(group, reads_take(group), has_unnumbered);
 }
 
 /* needs_proposer() returns true if no other leader can complete the request. A write without a
@@ -126,10 +128,10 @@ static void take_entries(struct group *group, const struct adapter_update *updat
     while (i < update->n_entries) {
         size_t n = 0, bytes = 0;
 
-        while (i + n < update->n_entries && n < FRAMES_AT_ONCE &&
-               (n == 0 || bytes + entries[i + n].payload.bytes <= BUNDLE_BYTES))
+        while (i + n < update->n_entries && n < BATCH_FRAMES_MAX &&
+               (n == 0 || bytes + entries[i + n].payload.bytes <= BATCH_BYTES_MAX))
             bytes += entries[i + n++].payload.bytes;
-        if (!log_bundle(group, entries + i, n)) return;
+        if (!write_entry_batch(group, entries + i, n)) return;
         i += n;
     }
     group->last_index = group->member->cache.last;
@@ -144,13 +146,13 @@ static void count_election(struct group *group, const struct adapter_update *upd
 {
     struct member *m = group->member;
     enum adapter_state state = adapter_state(group->adapter);
-    bool stands = state != ADAPTER_FOLLOWER && update->term > m->election.term;
-    bool asks = state == ADAPTER_CANDIDATE && update->state;
+    bool campaigns = state != ADAPTER_FOLLOWER && update->term > m->election.term;
+    bool starts_pre_vote = state == ADAPTER_CANDIDATE && update->state;
 
-    if ((stands || asks) && !m->election.pre_voting)
+    if ((campaigns || starts_pre_vote) && !m->election.pre_voting)
         __atomic_fetch_add(&group->replica->cluster->n_elections, 1, __ATOMIC_RELAXED);
     m->election.pre_voting =
-        state == ADAPTER_CANDIDATE && !stands && (asks || m->election.pre_voting);
+        state == ADAPTER_CANDIDATE && !campaigns && (starts_pre_vote || m->election.pre_voting);
 }
 
 static void on_state(struct group *group)
@@ -162,7 +164,7 @@ static void on_state(struct group *group)
     if (state == ADAPTER_LEADER) {
         group->member->ready_applied = 0;
         for (uint32_t i = 0; i <= CLUSTER_NODES_MAX; i++) group->member->streams.of[i].index = 0;
-        LOG_INFO("replica", "group %u: this node leads, term %" PRIu64, group->index, term);
+        LOG_INFO("replica", "elected leader of group %u in term %" PRIu64, group->index, term);
     } else {
         METRIC_SET(group->member->lease.until_ms, 0);
     }
@@ -170,7 +172,7 @@ static void on_state(struct group *group)
     cluster_wake(c);
 }
 
-static void tell_leader(struct group *group)
+static void report_leader(struct group *group)
 {
     struct member *m = group->member;
     uint64_t id = adapter_leader(group->adapter), term = adapter_term(group->adapter);
@@ -203,7 +205,7 @@ void member_handle_ready(struct group *group, const struct adapter_update *updat
     if (config) member_read_config(group);
     METRIC_SET(m->election.deadline_ms, update->deadline_ms);
     if (update->state) on_state(group);
-    tell_leader(group);
+    report_leader(group);
 }
 
 int member_submit(struct group *group, struct slice payload, struct entry *entry)

@@ -32,15 +32,15 @@ static void metadata_log_change(const struct members_command *command)
 {
     switch (command->kind) {
     case MEMBERS_ADD:
-        LOG_INFO("cluster", "'%s' (%016" PRIx64 ") joins", command->name, command->id);
+        LOG_INFO("cluster", "node joining: '%s' (id %016" PRIx64 ")", command->name, command->id);
         break;
     case MEMBERS_REPLACE:
-        LOG_INFO("cluster", "%016" PRIx64 " takes the place of %016" PRIx64, command->id,
+        LOG_INFO("cluster", "node replaced: id %016" PRIx64 " replaces id %016" PRIx64, command->id,
                  command->old);
         break;
-    case MEMBERS_ACTIVATE: LOG_INFO("cluster", "%016" PRIx64 " is active", command->id); break;
-    case MEMBERS_LEAVE: LOG_INFO("cluster", "%016" PRIx64 " leaves", command->id); break;
-    case MEMBERS_REMOVE: LOG_INFO("cluster", "%016" PRIx64 " is removed", command->id); break;
+    case MEMBERS_ACTIVATE: LOG_INFO("cluster", "node active: id %016" PRIx64, command->id); break;
+    case MEMBERS_LEAVE: LOG_INFO("cluster", "node leaving: id %016" PRIx64, command->id); break;
+    case MEMBERS_REMOVE: LOG_INFO("cluster", "node removed: id %016" PRIx64, command->id); break;
     default: break;
     }
 }
@@ -50,20 +50,23 @@ int metadata_apply(struct cluster *c, uint64_t index, struct slice payload, stru
     struct members_command command;
     struct error why;
     uint64_t epoch;
-    bool news;
+    bool changed;
     int rc;
 
     pthread_mutex_lock(&c->lock);
     epoch = c->applied_members->epoch;
     rc = members_apply(c->applied_members, payload, &why);
-    news = epoch != c->applied_members->epoch;
+    changed = epoch != c->applied_members->epoch;
     if (rc == 0) metadata_adopt(c);
     pthread_mutex_unlock(&c->lock);
     if (rc == LOOM_E_CORRUPT || rc == LOOM_E_NOMEM)
-        return error_set(error, rc, "the metadata group, entry %" PRIu64 ": %s", index, why.text);
-    if (rc != 0) LOG_INFO("cluster", "not done: %s", why.text);
+        return error_set(error, rc,
+                         "cannot apply Raft log entry: metadata group, entry %" PRIu64 ": %s",
+                         index, why.text);
+    if (rc != 0) LOG_INFO("cluster", "membership change refused: %s", why.text);
     if (!__atomic_load_n(&c->started, __ATOMIC_ACQUIRE)) return 0;
-    if (news && members_command_decode(payload, &command, &why) == 0) metadata_log_change(&command);
+    if (changed && members_command_decode(payload, &command, &why) == 0)
+        metadata_log_change(&command);
     cluster_wake(c);
     return 0;
 }
@@ -71,7 +74,9 @@ int metadata_apply(struct cluster *c, uint64_t index, struct slice payload, stru
 int metadata_load(struct cluster *c, struct slice records, struct error *error)
 {
     struct members *m = mem_zalloc(MEM_OTHER, sizeof *m);
-    int rc = m != NULL ? 0 : error_set(error, LOOM_E_NOMEM, "no memory for the cluster's members");
+    int rc = m != NULL ? 0
+                       : error_set(error, LOOM_E_NOMEM,
+                                   "cannot load the membership table: out of memory");
 
     if (rc == 0 && records.bytes > 0) rc = members_decode(records, m, error);
     if (rc == 0) {
@@ -89,7 +94,7 @@ int metadata_capture(struct cluster *c, struct checkpoint_records *records, stru
     size_t bytes;
 
     if (checkpoint_records_reserve(records, MEMBERS_BYTES_MAX) != 0)
-        return error_set(error, LOOM_E_NOMEM, "no memory for the cluster's members");
+        return error_set(error, LOOM_E_NOMEM, "cannot save the membership table: out of memory");
     pthread_mutex_lock(&c->lock);
     bytes = members_encode(c->applied_members, records->at + records->bytes, MEMBERS_BYTES_MAX);
     pthread_mutex_unlock(&c->lock);

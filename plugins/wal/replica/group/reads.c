@@ -65,7 +65,8 @@ struct rounds {
 int rounds_open(struct cluster *c, struct error *error)
 {
     c->rounds = mem_zalloc(MEM_OTHER, sizeof *c->rounds);
-    if (c->rounds == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for the cluster");
+    if (c->rounds == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot open the cluster: out of memory");
     pthread_mutex_init(&c->rounds->lock, NULL);
     c->rounds->next = 1;
     return 0;
@@ -258,7 +259,7 @@ static bool round_count(struct cluster *c, struct group *group)
 /* choose_peers() adds to the bit set `asked` the fewest peers that form a majority of the group
  * with this node. It prefers peers that are already in the set, and then peers that responded in
  * the previous round. The caller holds the group's lock. */
-static uint64_t whom_to_ask(struct cluster *c, const struct group *group, uint64_t asked)
+static uint64_t choose_peers(struct cluster *c, const struct group *group, uint64_t asked)
 {
     const struct member *m = group->member;
     const uint64_t preferred[] = {asked, c->rounds->quick, UINT64_MAX};
@@ -313,7 +314,7 @@ static void begin_round(struct cluster *c, uint64_t now_ms)
         stall_lock(&group->lock);
         rounds->terms[i] = adapter_term(group->adapter);
         /* A sole voter has its majority immediately. */
-        if (!round_count(c, group)) peers = whom_to_ask(c, group, peers);
+        if (!round_count(c, group)) peers = choose_peers(c, group, peers);
         pthread_mutex_unlock(&group->lock);
     }
     rounds->peers = peers;
@@ -326,10 +327,10 @@ static void begin_round(struct cluster *c, uint64_t now_ms)
 static bool round_widen(struct cluster *c, uint64_t now_ms)
 {
     struct rounds *rounds = c->rounds;
-    bool said = (rounds->peers & ~rounds->answered) == 0;
+    bool all_responded = (rounds->peers & ~rounds->answered) == 0;
     uint64_t others = 0;
 
-    if (!said && now_ms < rounds->began_ms + OTHERS_MS) return false;
+    if (!all_responded && now_ms < rounds->began_ms + OTHERS_MS) return false;
     for (uint32_t i = 0; i < cluster_n_peers(c); i++)
         if (peer_is_linked(&c->peers[i])) others |= (1ull << i) & ~rounds->peers;
     if (others != 0) {
@@ -337,7 +338,7 @@ static bool round_widen(struct cluster *c, uint64_t now_ms)
         round_ping(c, others);
         return false;
     }
-    return said || now_ms > rounds->began_ms + c->settings.heartbeat_ms;
+    return all_responded || now_ms > rounds->began_ms + c->settings.heartbeat_ms;
 }
 
 static void end_round(struct rounds *rounds)
@@ -388,12 +389,13 @@ int reads_heard(struct cluster *c, struct peer *peer, struct slice payload, uint
                 struct error *error)
 {
     struct unpack u = unpack_of(payload);
-    uint8_t what = unpack_u8(&u);
+    uint8_t kind = unpack_u8(&u);
     uint64_t round = unpack_u64(&u);
 
-    if (u.bad || (what != PING && what != PONG))
-        return error_set(error, LOOM_E_INVALID, "a read round of %zu bytes", payload.bytes);
-    if (what == PING) {
+    if (u.bad || (kind != PING && kind != PONG))
+        return error_set(error, LOOM_E_INVALID, "invalid ReadIndex round message of %zu bytes",
+                         payload.bytes);
+    if (kind == PING) {
         answer_ping(c, peer, round, &u);
         return 0;
     }

@@ -3,9 +3,9 @@
 
 #include "plugins/wal/replica/group/member.h"
 
-static void stream_insert(struct streams *all, struct request *request)
+static void insert_in_order(struct streams *all, struct request *request)
 {
-    struct stream *s = &all->of[request->from];
+    struct forward_session *s = &all->of[request->from];
     struct request **at = &s->first;
 
     if (s->first != NULL && s->last->order < request->order) at = &s->last->next;
@@ -20,17 +20,17 @@ static void stream_insert(struct streams *all, struct request *request)
 void streams_add(struct streams *all, struct request *request)
 {
     request->order = ++all->last_order;
-    stream_insert(all, request);
+    insert_in_order(all, request);
 }
 
-struct request *streams_pop(struct streams *all, struct stream *stream)
+struct request *streams_pop(struct streams *all, struct forward_session *session)
 {
-    stream->put_back = NULL;
+    session->put_back = NULL;
     METRIC_SET(all->n_waiting, all->n_waiting - 1);
-    return request_pop(&stream->first);
+    return request_pop(&session->first);
 }
 
-void streams_put_back(struct group *group, struct request *requests, bool was_out)
+void streams_put_back(struct group *group, struct request *requests, bool was_sent)
 {
     if (requests == NULL) return;
     struct streams *all = &group->member->streams;
@@ -42,10 +42,10 @@ void streams_put_back(struct group *group, struct request *requests, bool was_ou
          * commands after the other members have discarded their replies. */
         uint64_t latest_ms = request->until_ms + STREAM_ANSWER_MS;
 
-        if (was_out && !request->repeated)
+        if (was_sent && !request->repeated)
             request->until_ms = until_ms < latest_ms ? until_ms : latest_ms;
-        request->repeated |= was_out;
-        stream_insert(all, request);
+        request->repeated |= was_sent;
+        insert_in_order(all, request);
         all->of[request->from].put_back = request;
     }
     cluster_wake(cluster_of(group));

@@ -21,7 +21,7 @@
  * commands are sent again. */
 #define STREAM_ANSWER_MS 10000u
 
-struct stream {
+struct forward_session {
     struct request *first, *last; /* Waiting requests, sorted by request.order. */
     /* The request that was last put back. The next request to be put back usually belongs after
      * it. */
@@ -38,7 +38,7 @@ struct way {
 };
 
 struct streams { /* The forwarding sessions of one group. A zeroed struct is empty. */
-    struct stream of[1 + CLUSTER_NODES_MAX];
+    struct forward_session of[1 + CLUSTER_NODES_MAX];
     /* Number of waiting requests in all sessions. Other threads read it atomically. */
     uint64_t n_waiting;
     uint64_t last_order;
@@ -58,10 +58,10 @@ struct streams { /* The forwarding sessions of one group. A zeroed struct is emp
 /* forward_sessions_add() assigns a new request its position in the order and appends it to its
  * session. */
 void streams_add(struct streams *all, struct request *request);
-struct request *streams_pop(struct streams *all, struct stream *stream);
+struct request *streams_pop(struct streams *all, struct forward_session *session);
 /* forward_sessions_put_back() returns requests to their original positions in their sessions.
  * was_sent is true if they may have run or may still run. Their deadline for finding a leader then
  * restarts, but only the first time. */
-void streams_put_back(struct group *group, struct request *requests, bool was_out);
+void streams_put_back(struct group *group, struct request *requests, bool was_sent);
 
 #endif

@@ -49,7 +49,7 @@ struct adapter_config {
 };
 /* raft_config_encode() writes the payload of a RAFT_CONFIG entry to at. It returns the length in
  * bytes, or 0 if the payload exceeds capacity. */
-size_t adapter_config_encode(const struct adapter_config *config, void *at, size_t room);
+size_t adapter_config_encode(const struct adapter_config *config, void *at, size_t capacity);
 /* raft_config_decode() parses a configuration and checks all bounds. It returns LOOM_E_CORRUPT if
  * the payload is invalid. */
 int adapter_config_decode(struct slice payload, struct adapter_config *ret, struct error *error);
@@ -178,7 +178,7 @@ struct adapter_update {
 struct raft_adapter;
 int adapter_open(const struct adapter_settings *settings, struct raft_adapter **ret,
                  struct error *error);
-void adapter_close(struct raft_adapter *adapter);
+void adapter_close(struct raft_adapter *raft);
 
 /* raft_boot_config() finds the newest configuration in the recovered state. It sets ret->n to 0 if
  * there is none. raft_is_sole_voter() returns true if self is the only voter in config. */
@@ -194,28 +194,28 @@ bool adapter_is_sole_voter(const struct adapter_config *config, uint64_t self);
  * bootstrapped log, which holds only a configuration at index 1 and term 1. After an increment, the
  * update contains a barrier, the no-op entry of the new term that makes the leader ready. The
  * caller writes it like any other entry. */
-int adapter_start(struct raft_adapter *adapter, const struct adapter_boot *boot, uint64_t now_ms,
+int adapter_start(struct raft_adapter *raft, const struct adapter_boot *boot, uint64_t now_ms,
                   struct adapter_update *ret, struct error *error);
 /* raft_submit() proposes n entries, of which the caller sets type and payload. ret->entries returns
  * them with their index and term. */
-int adapter_submit(struct raft_adapter *adapter, const struct adapter_entry *entries, size_t n,
+int adapter_submit(struct raft_adapter *raft, const struct adapter_entry *entries, size_t n,
                    uint64_t now_ms, struct adapter_update *ret, struct error *error);
 /* raft_persisted() reports that all entries up to index are durable and have not been overwritten
  * since. To ensure this, the caller queues the entries that are being written and truncates that
  * queue when an update overwrites entries. */
-int adapter_persisted(struct raft_adapter *adapter, uint64_t index, uint64_t now_ms,
+int adapter_persisted(struct raft_adapter *raft, uint64_t index, uint64_t now_ms,
                       struct adapter_update *ret, struct error *error);
 /* raft_tick() runs the election and heartbeat timers. */
-int adapter_tick(struct raft_adapter *adapter, uint64_t now_ms, struct adapter_update *ret,
+int adapter_tick(struct raft_adapter *raft, uint64_t now_ms, struct adapter_update *ret,
                  struct error *error);
 /* raft_postpone() restarts the election timer. A follower then waits for its leader, and a leader
  * for its majority, for another election timeout. Call it directly before raft_tick(), with the
  * same time. Safety never depends on these timers expiring. */
-void adapter_postpone(struct raft_adapter *adapter, uint64_t now_ms);
+void adapter_postpone(struct raft_adapter *raft, uint64_t now_ms);
 /* raft_receive() processes a message of any kind except RAFT_INSTALL. Late and duplicate messages
  * are harmless. LOOM_E_INVALID means that no correct member could have sent the message, and the
  * caller must close the link. */
-int adapter_receive(struct raft_adapter *adapter, const struct adapter_message *message,
+int adapter_receive(struct raft_adapter *raft, const struct adapter_message *message,
                     uint64_t now_ms, struct adapter_update *ret, struct error *error);
 /* raft_snapshot_taken() reports that a snapshot up to the applied and durable entry (index, term)
  * is safely on disk. The engine then discards all but the last `trailing` entries up to index (see
@@ -224,7 +224,7 @@ int adapter_receive(struct raft_adapter *adapter, const struct adapter_message *
  * If the snapshot is not newer than the previous snapshot, or the log lacks that entry, the call
  * returns 0 and sets ret->discarded. If the previous snapshot is reported again, the new value of
  * trailing still takes effect. */
-int adapter_snapshot_taken(struct raft_adapter *adapter, uint64_t index, uint64_t term,
+int adapter_snapshot_taken(struct raft_adapter *raft, uint64_t index, uint64_t term,
                            uint64_t trailing, struct slice config, uint64_t config_index,
                            uint64_t now_ms, struct adapter_update *ret, struct error *error);
 
@@ -232,12 +232,12 @@ int adapter_snapshot_taken(struct raft_adapter *adapter, uint64_t index, uint64_
  * complete, verified and durable. The update shows whether the engine accepts or discards it. After
  * accepting it, the engine does not commit, vote or start an election until raft_installed() is
  * called, so the caller should load the snapshot quickly. */
-int adapter_install(struct raft_adapter *adapter, const struct adapter_message *message,
+int adapter_install(struct raft_adapter *raft, const struct adapter_message *message,
                     uint64_t now_ms, struct adapter_update *ret, struct error *error);
-int adapter_installed(struct raft_adapter *adapter, uint64_t now_ms, struct adapter_update *ret,
+int adapter_installed(struct raft_adapter *raft, uint64_t now_ms, struct adapter_update *ret,
                       struct error *error);
 /* raft_installing() returns true between an accepted raft_install() and raft_installed(). */
-bool adapter_installing(const struct raft_adapter *adapter);
+bool adapter_installing(const struct raft_adapter *raft);
 
 /* raft_change() performs one step of a membership change for one member. Only the leader may call
  * it.
@@ -249,7 +249,7 @@ bool adapter_installing(const struct raft_adapter *adapter);
  *   removed. The engine does not notify the removed member, so the caller must.
  * Errors: LOOM_E_STATE, LOOM_E_BUSY, LOOM_E_INVALID or LOOM_E_LIMIT, each with a message. */
 enum adapter_change { ADAPTER_ADD, ADAPTER_CATCH_UP, ADAPTER_PROMOTE, ADAPTER_REMOVE };
-int adapter_change(struct raft_adapter *adapter, enum adapter_change change,
+int adapter_change(struct raft_adapter *raft, enum adapter_change change,
                    const struct adapter_member *member, uint64_t now_ms, struct adapter_update *ret,
                    struct error *error);
 enum adapter_catch_up {
@@ -258,42 +258,42 @@ enum adapter_catch_up {
     ADAPTER_CATCH_ABORTED,
     ADAPTER_CATCH_FINISHED
 };
-enum adapter_catch_up adapter_catch_up(const struct raft_adapter *adapter, uint64_t id);
+enum adapter_catch_up adapter_catch_up(const struct raft_adapter *raft, uint64_t id);
 
 /* raft_transfer() starts a leadership transfer to the voter id. An id of 0 selects the most
  * up-to-date voter. Proposals are refused until the target is leader, or until the transfer times
  * out after one or two election timeouts. raft_transferring() returns true meanwhile. LOOM_E_STATE
  * means that no such voter exists. */
-int adapter_transfer(struct raft_adapter *adapter, uint64_t id, uint64_t now_ms,
+int adapter_transfer(struct raft_adapter *raft, uint64_t id, uint64_t now_ms,
                      struct adapter_update *ret, struct error *error);
-bool adapter_transferring(const struct raft_adapter *adapter);
+bool adapter_transferring(const struct raft_adapter *raft);
 
-enum adapter_state adapter_state(const struct raft_adapter *adapter);
-uint64_t adapter_term(const struct raft_adapter *adapter);
-uint64_t adapter_commit(const struct raft_adapter *adapter);
-uint64_t adapter_last_index(const struct raft_adapter *adapter);
+enum adapter_state adapter_state(const struct raft_adapter *raft);
+uint64_t adapter_term(const struct raft_adapter *raft);
+uint64_t adapter_commit(const struct raft_adapter *raft);
+uint64_t adapter_last_index(const struct raft_adapter *raft);
 /* raft_first_index() returns the oldest index that the engine may still need to send. The caller
  * must keep all entries from that index on. */
-uint64_t adapter_first_index(const struct raft_adapter *adapter);
+uint64_t adapter_first_index(const struct raft_adapter *raft);
 /* raft_persisted_index() returns the last index reported as durable. A large distance to the last
  * index of the log indicates a slow disk. */
-uint64_t adapter_persisted_index(const struct raft_adapter *adapter);
+uint64_t adapter_persisted_index(const struct raft_adapter *raft);
 /* raft_leader() returns the leader's node id, or 0 if it is unknown. The result is a hint and may
  * be out of date. */
-uint64_t adapter_leader(const struct raft_adapter *adapter);
+uint64_t adapter_leader(const struct raft_adapter *raft);
 /* raft_match_index() returns the highest index that a member is known to have on disk. It returns 0
  * if that is unknown or this node is not the leader. */
-uint64_t adapter_match(const struct raft_adapter *adapter, uint64_t id);
+uint64_t adapter_match(const struct raft_adapter *raft, uint64_t id);
 /* raft_config_latest() returns the newest configuration in the log, which is in effect even before
  * it is committed. */
-void adapter_config_now(const struct raft_adapter *adapter, struct adapter_config *ret);
+void adapter_config_now(const struct raft_adapter *raft, struct adapter_config *ret);
 /* raft_config_committed() finds the newest committed configuration at or before index, which a
  * snapshot up to that index must contain. It returns the index of that configuration, or 0 if there
  * is none. *ret is valid until the next call to the same engine. */
-uint64_t adapter_config_committed(const struct raft_adapter *adapter, uint64_t index,
+uint64_t adapter_config_committed(const struct raft_adapter *raft, uint64_t index,
                                   struct slice *ret);
 /* raft_ready() returns true if this node is the leader and has committed an entry of its own term.
  * Only then may it serve reads and change the membership. */
-bool adapter_ready(const struct raft_adapter *adapter);
+bool adapter_ready(const struct raft_adapter *raft);
 
 #endif

@@ -28,7 +28,7 @@ static uint64_t get_u64(const char *at)
 
 static size_t padded_bytes(size_t bytes) { return (bytes + 7) & ~(size_t)7; }
 
-size_t adapter_config_encode(const struct adapter_config *config, void *at, size_t room)
+size_t adapter_config_encode(const struct adapter_config *config, void *at, size_t capacity)
 {
     size_t bytes = HEAD_BYTES;
 
@@ -36,7 +36,7 @@ size_t adapter_config_encode(const struct adapter_config *config, void *at, size
     for (uint32_t i = 0; i < config->n; i++)
         bytes += 8 + strlen(config->members[i].address) + 1 + 1;
     bytes = padded_bytes(bytes);
-    if (bytes > room) return 0;
+    if (bytes > capacity) return 0;
 
     char *to = at;
 
@@ -68,7 +68,7 @@ static const char *get_member(const char **at, const char *end, struct adapter_m
     size_t length = strnlen(*at, left);
 
     if (length == left) return "ends inside a member's address";
-    if (length == 0 || length >= sizeof ret->address) return "has an address of wrong length";
+    if (length == 0 || length >= sizeof ret->address) return "has an address of invalid length";
     memcpy(ret->address, *at, length + 1);
     *at += length + 1;
     if (*at == end) return "ends before a member's role";
@@ -91,15 +91,15 @@ static const char *get_members(struct slice payload, struct adapter_config *ret)
 
         if (why != NULL) return why;
         for (uint32_t j = 0; j < i; j++) {
-            if (ret->members[j].id == member->id) return "has an id twice";
-            if (!strcmp(ret->members[j].address, member->address)) return "has an address twice";
+            if (ret->members[j].id == member->id) return "lists an id twice";
+            if (!strcmp(ret->members[j].address, member->address)) return "lists an address twice";
         }
         voter |= member->role == ADAPTER_VOTER;
     }
     if (!voter) return "has no voter";
-    if (padded_bytes((size_t)(at - payload.at)) != payload.bytes) return "has a wrong length";
+    if (padded_bytes((size_t)(at - payload.at)) != payload.bytes) return "has the wrong length";
     for (; at < end; at++)
-        if (*at != 0) return "has bytes after its end";
+        if (*at != 0) return "has non-zero bytes after its end";
     return NULL;
 }
 
@@ -113,15 +113,16 @@ int adapter_config_decode(struct slice payload, struct adapter_config *ret, stru
     else {
         uint64_t n = get_u64(payload.at + 1);
 
-        if (n < 1 || n > ADAPTER_MEMBERS_MAX) why = "has no members, or too many";
+        if (n < 1 || n > ADAPTER_MEMBERS_MAX) why = "has an invalid number of members";
         else {
             config.n = (uint32_t)n;
             why = get_members(payload, &config);
         }
     }
     if (why != NULL)
-        return error_set(error, LOOM_E_CORRUPT, "a group's configuration of %zu bytes %s",
-                         payload.bytes, why);
+        return error_set(error, LOOM_E_CORRUPT,
+                         "invalid Raft configuration: the payload of %zu bytes %s", payload.bytes,
+                         why);
     *ret = config;
     return 0;
 }

@@ -13,7 +13,8 @@ int adapter_open(const struct adapter_settings *settings, struct raft_adapter **
     LOOM_ASSERT(settings->self != 0 && settings->address[0] != 0);
     LOOM_ASSERT(settings->heartbeat_ms > 0 && settings->election_ms > settings->heartbeat_ms);
     if (raft == NULL)
-        return error_set(error, LOOM_E_NOMEM, "no memory for group %u", settings->group);
+        return error_set(error, LOOM_E_NOMEM, "cannot open Raft group %u: out of memory",
+                         settings->group);
     *raft = (struct raft_adapter){.state = FOLLOWER, .log.first = 1, .settings = *settings};
     random_seed(&raft->random,
                 ((uint64_t)settings->seed << 32 | settings->group << 8) ^ settings->self);
@@ -51,11 +52,11 @@ int adapter_start(struct raft_adapter *raft, const struct adapter_boot *boot, ui
 
     LOOM_ASSERT(raft->timeout_ms == 0); /* The engine may be started only once. */
     if (why != NULL)
-        return error_set(error, LOOM_E_CORRUPT, "group %u cannot start: its disk %s",
+        return error_set(error, LOOM_E_CORRUPT, "cannot start Raft group %u: the state on disk %s",
                          raft->settings.group, why);
     engine_begin(raft, now_ms);
     if (!load_log(&raft->log, boot)) {
-        engine_break(raft, LOOM_E_NOMEM, "no memory for its log");
+        engine_break(raft, LOOM_E_NOMEM, "out of memory while loading the Raft log");
         return engine_finish(raft, ret, error);
     }
     raft->current_term = boot->current_term;
@@ -83,17 +84,18 @@ int adapter_tick(struct raft_adapter *raft, uint64_t now_ms, struct adapter_upda
 }
 
 static int receive(struct raft_adapter *raft, const struct adapter_message *message,
-                   __typeof__(valid_message) *why_not, uint64_t now_ms, struct adapter_update *ret,
+                   __typeof__(valid_message) *validate, uint64_t now_ms, struct adapter_update *ret,
                    struct error *error)
 {
     const struct engine_log *log = &raft->log;
     const char *why =
-        why_not(message, (struct receiver){raft->settings.self, raft->current_term, log->snapshot,
-                                           engine_log_term(log, log->snapshot)});
+        validate(message, (struct receiver){raft->settings.self, raft->current_term, log->snapshot,
+                                            engine_log_term(log, log->snapshot)});
 
     if (!engine_begin(raft, now_ms)) return engine_finish(raft, ret, error);
     if (why != NULL)
-        return error_set(error, LOOM_E_INVALID, "group %u: a message from node %" PRIu64 " %s",
+        return error_set(error, LOOM_E_INVALID,
+                         "invalid Raft message in group %u: the message from node %" PRIu64 " %s",
                          raft->settings.group, message->peer, why);
     switch (message->kind) {
     case ADAPTER_APPEND: engine_on_append(raft, message); break;

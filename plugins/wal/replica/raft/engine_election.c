@@ -24,7 +24,7 @@ void engine_lead(struct raft_adapter *raft)
 
 /* may_campaign() returns true if this node may start an election. A node with entries that are not
  * yet durable may not, because it could become a leader that cannot write. */
-static bool may_stand(const struct raft_adapter *raft)
+static bool may_campaign(const struct raft_adapter *raft)
 {
     const struct progress *self = engine_server(raft, raft->settings.self);
 
@@ -33,7 +33,7 @@ static bool may_stand(const struct raft_adapter *raft)
 
 static void count_votes(struct raft_adapter *raft);
 
-static void stand(struct raft_adapter *raft, enum engine_state state, bool disrupt)
+static void campaign(struct raft_adapter *raft, enum engine_state state, bool disrupt)
 {
     const struct adapter_vote vote = {raft->log.last, engine_log_term(&raft->log, raft->log.last),
                                       disrupt, .pre_vote = state == PRE_CANDIDATE};
@@ -59,7 +59,7 @@ static void stand(struct raft_adapter *raft, enum engine_state state, bool disru
 static void count_votes(struct raft_adapter *raft)
 {
     if (!engine_majority_answered(raft)) return;
-    if (raft->state == PRE_CANDIDATE) stand(raft, CANDIDATE, false);
+    if (raft->state == PRE_CANDIDATE) campaign(raft, CANDIDATE, false);
     else engine_lead(raft);
 }
 
@@ -79,7 +79,7 @@ void engine_election_tick(struct raft_adapter *raft)
 {
     if (raft->state == LEADER) check_quorum(raft);
     else if (raft->now_ms < raft->timer_ms + raft->timeout_ms) return;
-    else if (may_stand(raft)) stand(raft, PRE_CANDIDATE, false);
+    else if (may_campaign(raft)) campaign(raft, PRE_CANDIDATE, false);
     else engine_become(raft, FOLLOWER);
 }
 
@@ -118,11 +118,11 @@ static bool would_elect(const struct raft_adapter *raft, const struct adapter_me
 
 void engine_on_vote(struct raft_adapter *raft, const struct adapter_message *message)
 {
-    bool pre_vote = message->vote.pre_vote, is_free = message->vote.disrupt || !has_leader(raft);
+    bool pre_vote = message->vote.pre_vote, may_vote = message->vote.disrupt || !has_leader(raft);
 
-    if (is_free && !pre_vote && message->term > raft->current_term)
+    if (may_vote && !pre_vote && message->term > raft->current_term)
         engine_enter_term(raft, message->term);
-    bool granted = is_free && raft->state != LEADER && would_elect(raft, message);
+    bool granted = may_vote && raft->state != LEADER && would_elect(raft, message);
     struct adapter_message *result = engine_send(raft, ADAPTER_VOTE_RESULT, message->peer);
 
     result->vote_result = (struct adapter_vote_result){granted, pre_vote};
@@ -155,7 +155,7 @@ void engine_on_vote_result(struct raft_adapter *raft, const struct adapter_messa
  * the pre-vote and may depose the current leader. */
 void engine_on_timeout_now(struct raft_adapter *raft, const struct adapter_message *message)
 {
-    if (message->term == raft->current_term && message->peer == raft->leader && may_stand(raft) &&
-        message->timeout_now.last_index == raft->log.last)
-        stand(raft, CANDIDATE, true);
+    if (message->term == raft->current_term && message->peer == raft->leader &&
+        may_campaign(raft) && message->timeout_now.last_index == raft->log.last)
+        campaign(raft, CANDIDATE, true);
 }

@@ -42,12 +42,12 @@ static const char *why_busy(const struct raft_adapter *raft, enum adapter_change
 {
     uint64_t catching = raft->lead.round.id;
 
-    if (!adapter_ready(raft)) return "its leader has only just been elected";
-    if (adapter_transferring(raft)) return "it is being handed over";
+    if (!adapter_ready(raft)) return "the leader has only just been elected";
+    if (adapter_transferring(raft)) return "a leadership transfer is in progress";
     if (marks_at(&raft->log.configs, UINT64_MAX)->index > raft->commit_index)
-        return "the last change of its members is not committed";
+        return "the previous membership change is not committed yet";
     if (catching != 0 && (change != ADAPTER_REMOVE || id != catching))
-        return "a member is catching up";
+        return "a standby is still catching up";
     return NULL;
 }
 
@@ -57,13 +57,15 @@ static int add_member(const struct raft_adapter *raft, const struct adapter_memb
     size_t length = strnlen(member->address, sizeof member->address);
 
     if (member->id == 0 || length == 0 || length == sizeof member->address)
-        return engine_refuse(raft, LOOM_E_INVALID, error, "a member needs an id and an address");
+        return engine_refuse(raft, LOOM_E_INVALID, error,
+                             "a new member needs an id and an address");
     if (config->n == ADAPTER_MEMBERS_MAX)
-        return engine_refuse(raft, LOOM_E_LIMIT, error, "it has as many members as there can be");
+        return engine_refuse(raft, LOOM_E_LIMIT, error,
+                             "the group already has the maximum number of members");
     for (const struct adapter_member *at = config->members; at < config->members + config->n; at++)
         if (at->id == member->id || !strcmp(at->address, member->address))
             return engine_refuse(raft, LOOM_E_INVALID, error,
-                                 "it has a member of this id or address");
+                                 "a member with this id or address already exists");
     config->members[config->n] = *member;
     config->members[config->n++].role = ADAPTER_STANDBY;
     return 0;
@@ -89,12 +91,12 @@ static int drop_member(const struct raft_adapter *raft, const struct progress *l
 
     if (leaving->id == raft->settings.self)
         return engine_refuse(raft, LOOM_E_STATE, error,
-                             "its leader cannot leave, hand leadership over first");
+                             "the leader cannot be removed; transfer leadership first");
     EACH_SERVER (server, raft) n_voters += server->voter;
     if (leaving->voter &&
         n_voters <= (raft->settings.voters_min ? raft->settings.voters_min : VOTERS_MIN))
         return engine_refuse(raft, LOOM_E_STATE, error,
-                             "too few voters would be left, add one first");
+                             "too few voters would remain; add a voter first");
     memmove(config->members + i, config->members + i + 1,
             (--config->n - i) * sizeof *config->members);
     return 0;
@@ -129,7 +131,7 @@ static int reconfigure(struct raft_adapter *raft, enum adapter_change change,
     if (rc != 0) return rc;
     if (!could_elect(raft, &config))
         return engine_refuse(raft, LOOM_E_BUSY, error,
-                             "too few voters have the last change of its members");
+                             "too few voters have replicated the previous membership change");
     if (server != NULL) engine_server(raft, member->id)->catch_up = ADAPTER_CATCH_NONE;
     raft->lead.round = (struct round){0};
     entry.payload = slice_of(bytes, adapter_config_encode(&config, bytes, sizeof bytes));
@@ -149,7 +151,8 @@ int adapter_change(struct raft_adapter *raft, enum adapter_change change,
 
     if (!engine_begin(raft, now_ms)) return engine_finish(raft, ret, error);
     if (raft->state != LEADER)
-        return engine_refuse(raft, LOOM_E_STATE, error, "only its leader can change its members");
+        return engine_refuse(raft, LOOM_E_STATE, error,
+                             "only the leader can change the membership");
     if (why != NULL) return engine_refuse(raft, LOOM_E_BUSY, error, why);
     if (change != ADAPTER_ADD && server == NULL)
         return engine_refuse(raft, LOOM_E_INVALID, error, "no member has this id");
@@ -170,22 +173,24 @@ int adapter_change(struct raft_adapter *raft, enum adapter_change change,
 int adapter_transfer(struct raft_adapter *raft, uint64_t id, uint64_t now_ms,
                      struct adapter_update *ret, struct error *error)
 {
-    const struct progress *heir = NULL;
+    const struct progress *target = NULL;
 
     if (!engine_begin(raft, now_ms)) return engine_finish(raft, ret, error);
     if (raft->state != LEADER)
-        return engine_refuse(raft, LOOM_E_STATE, error, "only its leader can hand it over");
+        return engine_refuse(raft, LOOM_E_STATE, error, "only the leader can transfer leadership");
     if (adapter_transferring(raft))
-        return engine_refuse(raft, LOOM_E_BUSY, error, "it is being handed over already");
+        return engine_refuse(raft, LOOM_E_BUSY, error,
+                             "a leadership transfer is already in progress");
     EACH_SERVER (server, raft)
         if (server->voter && server->id != raft->settings.self && (id == 0 || id == server->id) &&
-            (heir == NULL || server->match_index > heir->match_index))
-            heir = server;
-    if (heir == NULL)
-        return engine_refuse(raft, LOOM_E_STATE, error, "there is no voter to hand it over to");
-    raft->lead.transfer_to = heir->id;
+            (target == NULL || server->match_index > target->match_index))
+            target = server;
+    if (target == NULL)
+        return engine_refuse(raft, LOOM_E_STATE, error,
+                             "no voter is available as the target of the leadership transfer");
+    raft->lead.transfer_to = target->id;
     raft->lead.transfer_until_ms = raft->now_ms + raft->settings.election_ms;
-    engine_membership_heard(raft, heir->id);
+    engine_membership_heard(raft, target->id);
     return engine_finish(raft, ret, error);
 }
 

@@ -34,7 +34,8 @@ static void append_entries(struct raft_adapter *raft, const struct adapter_entry
         raft->update.n_entries++;
     }
     raft->update.entries = raft->entries;
-    if (raft->update.n_entries < n) engine_break(raft, LOOM_E_NOMEM, "no memory for an entry");
+    if (raft->update.n_entries < n)
+        engine_break(raft, LOOM_E_NOMEM, "out of memory while appending an entry");
 }
 
 /* ---- the leader ------------------------------------------------------------------------------ */
@@ -86,11 +87,11 @@ int adapter_submit(struct raft_adapter *raft, const struct adapter_entry *entrie
         LOOM_ASSERT(entries[i].type == ADAPTER_COMMAND || entries[i].type == ADAPTER_BARRIER);
     if (!engine_begin(raft, now_ms)) return engine_finish(raft, ret, error);
     if (raft->state != LEADER)
-        return engine_refuse(raft, LOOM_E_STATE, error, "this node does not lead it");
+        return engine_refuse(raft, LOOM_E_STATE, error, "this node is not the leader");
     if (adapter_transferring(raft))
-        return engine_refuse(raft, LOOM_E_BUSY, error, "it is being handed over");
+        return engine_refuse(raft, LOOM_E_BUSY, error, "a leadership transfer is in progress");
     if (raft->n_servers > 1 && raft->log.last - raft->commit_index + n > WINDOW)
-        return engine_refuse(raft, LOOM_E_BUSY, error, "it has too much in flight");
+        return engine_refuse(raft, LOOM_E_BUSY, error, "too many entries are uncommitted");
     engine_propose(raft, entries, n);
     return engine_finish(raft, ret, error);
 }
@@ -163,7 +164,8 @@ void engine_on_append_result(struct raft_adapter *raft, const struct adapter_mes
 
 /* ---- the follower ---------------------------------------------------------------------------- */
 
-static void answer(struct raft_adapter *raft, uint64_t to, uint64_t rejected, uint64_t last_index)
+static void send_append_result(struct raft_adapter *raft, uint64_t to, uint64_t rejected,
+                               uint64_t last_index)
 {
     engine_send(raft, ADAPTER_APPEND_RESULT, to)->append_result =
         (struct adapter_append_result){rejected, last_index};
@@ -172,7 +174,7 @@ static void answer(struct raft_adapter *raft, uint64_t to, uint64_t rejected, ui
 static void acknowledge(struct raft_adapter *raft)
 {
     if (raft->leader != 0)
-        answer(raft, raft->leader, 0, lesser(raft->agreed_index, raft->log.persisted));
+        send_append_result(raft, raft->leader, 0, lesser(raft->agreed_index, raft->log.persisted));
 }
 
 /* follow_sender() returns true if the sender is the current leader, and then makes this node its
@@ -182,7 +184,7 @@ static void acknowledge(struct raft_adapter *raft)
 static bool follow_sender(struct raft_adapter *raft, const struct adapter_message *message)
 {
     if (message->term < raft->current_term) {
-        answer(raft, message->peer, 0, 0);
+        send_append_result(raft, message->peer, 0, 0);
         return false;
     }
     if (message->term > raft->current_term) engine_enter_term(raft, message->term);
@@ -211,7 +213,7 @@ static void accept_entries(struct raft_adapter *raft, const struct adapter_appen
      * later message added. */
     while (i < append->n && has_entry(raft, entries[i].index, entries[i].term)) i++;
     if (i < append->n && entries[i].index <= raft->commit_index) {
-        engine_break(raft, LOOM_E_CORRUPT, "a leader's log lacks committed entries");
+        engine_break(raft, LOOM_E_CORRUPT, "the leader's log lacks committed entries");
         return;
     }
     if (i < append->n && entries[i].index <= raft->log.last) {
@@ -237,8 +239,10 @@ void engine_on_append(struct raft_adapter *raft, const struct adapter_message *m
     else if (has_entry(raft, prev, message->append.prev_term))
         accept_entries(raft, &message->append);
     else if (prev > raft->commit_index)
-        answer(raft, message->peer, prev, lesser(prev - 1, raft->log.last));
-    else engine_break(raft, LOOM_E_CORRUPT, "a committed entry differs from the leader's");
+        send_append_result(raft, message->peer, prev, lesser(prev - 1, raft->log.last));
+    else
+        engine_break(raft, LOOM_E_CORRUPT,
+                     "a committed entry differs from the leader's entry at the same index");
 }
 
 int adapter_persisted(struct raft_adapter *raft, uint64_t index, uint64_t now_ms,
@@ -270,7 +274,7 @@ void engine_on_install(struct raft_adapter *raft, const struct adapter_message *
         return;
     }
     if (!engine_log_restore(&raft->log, snapshot))
-        engine_break(raft, LOOM_E_NOMEM, "no memory for a snapshot");
+        engine_break(raft, LOOM_E_NOMEM, "out of memory while installing a snapshot");
     engine_load_config(raft);
     raft->agreed_index = 0;
     raft->installing = raft->update.install = true;
@@ -296,14 +300,16 @@ int adapter_snapshot_taken(struct raft_adapter *raft, uint64_t index, uint64_t t
                            uint64_t now_ms, struct adapter_update *ret, struct error *error)
 {
     struct engine_log *log = &raft->log;
-    const struct adapter_entry *right = marks_at(&log->configs, index);
+    const struct adapter_entry *expected = marks_at(&log->configs, index);
 
     if (index == log->snapshot) engine_log_compact(log, index, trailing);
     if (!engine_begin(raft, now_ms) || index <= log->snapshot ||
         index > lesser(log->persisted, raft->commit_index) || engine_log_term(log, index) != term)
         raft->update.discarded = true;
-    else if (right->index == config_index && slice_equal(right->payload, config))
+    else if (expected->index == config_index && slice_equal(expected->payload, config))
         engine_log_compact(log, index, trailing);
-    else return engine_refuse(raft, LOOM_E_INVALID, error, "a snapshot has a wrong configuration");
+    else
+        return engine_refuse(raft, LOOM_E_INVALID, error,
+                             "the snapshot's configuration does not match the log");
     return engine_finish(raft, ret, error);
 }

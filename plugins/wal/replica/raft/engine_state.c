@@ -117,12 +117,14 @@ struct adapter_message *engine_send(struct raft_adapter *raft, enum adapter_kind
 
 int engine_refuse(const struct raft_adapter *raft, int code, struct error *error, const char *why)
 {
-    return error_set(error, code, "group %u: %s", raft->settings.group, why);
+    return error_set(error, code, "Raft request refused in group %u: %s", raft->settings.group,
+                     why);
 }
 
 void engine_break(struct raft_adapter *raft, int code, const char *why)
 {
-    error_set(&raft->broken, code, "group %u: %s; the node must stop and start again from disk",
+    error_set(&raft->broken, code,
+              "Raft failed in group %u: %s. The node must stop and restart from its disk",
               raft->settings.group, why);
 }
 

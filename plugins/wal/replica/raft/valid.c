@@ -23,15 +23,15 @@ static const char *bad_entries(const struct adapter_entry *entries, uint64_t n, 
     for (uint64_t i = 0; i < n; least = entries[i++].term) {
         const struct adapter_entry *entry = &entries[i];
 
-        if (entry->index != index + i) return "has a gap: an entry of another index";
+        if (entry->index != index + i) return "has a gap in its entry indexes";
         if (entry->term == 0 || entry->term < least || entry->term > most)
             return "has entries with terms out of order";
         if (entry->type < ADAPTER_COMMAND || entry->type > ADAPTER_CONFIG)
-            return "has an entry of no type";
+            return "has an entry of an unknown type";
         if (entry->index == 1 && entry->type != ADAPTER_CONFIG)
-            return "has a first entry without a configuration";
+            return "has a first entry that is not a configuration";
         if (entry->type == ADAPTER_CONFIG && is_unusable(entry->payload))
-            return "has a configuration that is unusable";
+            return "has an invalid configuration entry";
     }
     return NULL;
 }
@@ -40,10 +40,10 @@ static const char *bad_snapshot(struct adapter_snapshot snapshot, uint64_t term)
 {
     if (snapshot.last_index == 0 || snapshot.last_index > INDEX_MAX || snapshot.last_term == 0 ||
         snapshot.last_term > term)
-        return "has a last entry that cannot be, by index or term of the snapshot";
+        return "has a snapshot with an invalid last index or last term";
     if (snapshot.config_index == 0 || snapshot.config_index > snapshot.last_index)
-        return "has a configuration that is not in the snapshot, at no index in it";
-    return is_unusable(snapshot.config) ? "has a snapshot's configuration that is unusable" : NULL;
+        return "has a configuration index outside the snapshot";
+    return is_unusable(snapshot.config) ? "has a snapshot with an invalid configuration" : NULL;
 }
 
 /* ---- from the disk --------------------------------------------------------------------------- */
@@ -60,7 +60,7 @@ static const char *bad_log(const struct adapter_boot *boot)
         if (e->index == snapshot && e->term != boot->snapshot_term)
             return "has a log and a snapshot that disagree about a term";
         if (e->type == ADAPTER_CONFIG && e->index > boot->config_index)
-            return "has a snapshot that lacks a configuration of the log";
+            return "has a snapshot that lacks a configuration entry of the log";
     }
     return bad_entries(boot->entries, boot->n_entries, first,
                        first > snapshot ? boot->snapshot_term : 0, boot->current_term);
@@ -78,7 +78,8 @@ static const char *bad_sole_voter(const struct adapter_boot *boot, uint64_t self
     if (bootstrapped || term < boot->current_term ||
         adapter_boot_config(boot, &config, NULL) != 0 || !adapter_is_sole_voter(&config, self))
         return NULL;
-    return "names it the only voter, which must raise its term, durably, before it starts again";
+    return "lists this node as the only voter, which must durably raise its term before it "
+           "restarts";
 }
 
 const char *valid_boot(const struct adapter_boot *boot, uint64_t self)
@@ -101,7 +102,7 @@ static const char *bad_head(const struct adapter_message *message, struct receiv
     if (message->peer == to.self) return "comes from this node's own id";
     if (message->term == 0) return "has term 0";
     if (message->term > TERM_MAX || message->term > to.term + TERM_JUMP)
-        return "has a term that no election reaches";
+        return "has an implausibly high term";
     return NULL;
 }
 
@@ -111,15 +112,15 @@ static const char *bad_append(const struct adapter_append *append, uint64_t term
     uint64_t prev = append->prev_index;
 
     if ((prev == 0) != (append->prev_term == 0))
-        return "follows an index without a term, or a term without an index";
-    if (append->prev_term > term) return "follows an entry of a later term";
+        return "has a previous index without a term, or a previous term without an index";
+    if (append->prev_term > term) return "has a previous entry from a later term than its own";
     if (append->n > ADAPTER_ENTRIES_MAX) return "has too many entries";
-    if (prev > INDEX_MAX) return "follows an index that no log reaches";
+    if (prev > INDEX_MAX) return "has an implausibly high previous index";
     /* The engine skips entries that the snapshot covers without comparing them. A current leader
      * has all of them, so its next entry cannot have an earlier term than the snapshot. */
     if (term >= to.term && prev < to.snapshot_index && to.snapshot_index - prev < append->n &&
         append->entries[to.snapshot_index - prev].term < to.snapshot_term)
-        return "has entries of a term before that of the snapshot which they follow";
+        return "has entries with an earlier term than the snapshot that they follow";
     return bad_entries(append->entries, append->n, prev + 1, append->prev_term, term);
 }
 
@@ -135,22 +136,25 @@ const char *valid_message(const struct adapter_message *message, struct receiver
     case ADAPTER_APPEND: return bad_append(&message->append, message->term, to);
     case ADAPTER_VOTE:
         if ((vote->last_index == 0) != (vote->last_term == 0) || vote->last_term > message->term)
-            return "has a last entry that cannot be";
+            return "has an invalid last log index or term";
         return vote->disrupt > 1 || vote->pre_vote > 1 ? no_flag : NULL;
     case ADAPTER_VOTE_RESULT:
         if (result->granted > 1 || result->pre_vote > 1) return no_flag;
         /* This node requests votes only for its current, durable term, or for the next term in a
          * pre-vote. */
-        return result->granted && message->term > to.term + 1 ? "grants what nobody asked" : NULL;
+        return result->granted && message->term > to.term + 1
+                   ? "grants a vote that was not requested"
+                   : NULL;
     case ADAPTER_APPEND_RESULT:
     case ADAPTER_TIMEOUT_NOW: return NULL;
-    default: return "is of a kind that is not received here";
+    default: return "has an unexpected kind";
     }
 }
 
 const char *valid_snapshot(const struct adapter_message *message, struct receiver to)
 {
-    const char *why = message->kind == ADAPTER_INSTALL ? bad_head(message, to) : "is no snapshot";
+    const char *why = message->kind == ADAPTER_INSTALL ? bad_head(message, to)
+                                                       : "is not an InstallSnapshot message";
 
     return why != NULL ? why : bad_snapshot(message->install, message->term);
 }

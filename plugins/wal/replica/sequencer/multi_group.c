@@ -62,9 +62,9 @@ static int parts_fill(struct submit_queue *queue, struct parts *parts,
     uint16_t whole = parts->groups[parts->n - 1]->index;
 
     for (uint32_t i = 0; i < parts->n; i++) {
-        uint64_t stamp_ms = group_stamp(parts->groups[i], now_ms);
+        uint64_t timestamp_ms = group_stamp(parts->groups[i], now_ms);
 
-        if (stamp_ms > multi_group->stamp_ms) multi_group->stamp_ms = stamp_ms;
+        if (timestamp_ms > multi_group->stamp_ms) multi_group->stamp_ms = timestamp_ms;
     }
     if (admission_measure(queue, multi_group->request, multi_group->stamp_ms, &left) != 0)
         return LOOM_E_NOSPACE;

@@ -51,7 +51,7 @@ static void replicated_advance(struct submit_queue *queue, struct group *group,
 /* ---- choosing where a command runs ----------------------------------------------------------- */
 
 static bool redirect_client(struct submit_queue *queue, const struct call *call,
-                            struct group *group, char *why, size_t room)
+                            struct group *group, char *why, size_t capacity)
 {
     struct cluster *c = queue->replica->cluster;
     bool wants = c->settings.redirect || call->session->cluster_client;
@@ -64,7 +64,7 @@ static bool redirect_client(struct submit_queue *queue, const struct call *call,
     struct slice key = call->argv[few[0]];
 
     pthread_mutex_lock(&c->lock);
-    snprintf(why, room, "MOVED %u %s:%u", hash_slot(key.at, key.bytes), peer->host,
+    snprintf(why, capacity, "MOVED %u %s:%u", hash_slot(key.at, key.bytes), peer->host,
              peer->client_port);
     pthread_mutex_unlock(&c->lock);
     return true;
@@ -94,8 +94,8 @@ enum route_look {
 /* choose_route() decides where a command for a group runs. group is NULL if the command spans
  * several groups. exec is true for EXEC and WATCH, which are bound to their connection and are
  * never redirected. */
-static enum route_look route_look(struct submit_queue *queue, const struct call *call, bool exec,
-                                  struct group *group, char *why, size_t room)
+static enum route_look choose_route(struct submit_queue *queue, const struct call *call, bool exec,
+                                    struct group *group, char *why, size_t capacity)
 {
     struct cluster *c = queue->replica->cluster;
     /* A script always needs a request, which restricts it to its group. */
@@ -103,14 +103,14 @@ static enum route_look route_look(struct submit_queue *queue, const struct call 
     uint64_t now_ms = clock_boot_ms();
 
     if (bootstrap_state(c) != BOOTSTRAP_FORMED) {
-        snprintf(why, room,
-                 "CLUSTERDOWN the cluster has not formed yet: this node waits for %u "
-                 "members that see each other",
+        snprintf(why, capacity,
+                 "CLUSTERDOWN the cluster has not formed yet: this node is waiting for %u nodes to "
+                 "connect to each other",
                  c->settings.expect);
         return ROUTE_REFUSED;
     }
     if (cluster_is_removed(c)) {
-        snprintf(why, room, "CLUSTERDOWN %s", CLUSTER_REMOVED);
+        snprintf(why, capacity, "CLUSTERDOWN %s", CLUSTER_REMOVED);
         return ROUTE_REFUSED;
     }
     if (group == NULL) return ROUTE_SCATTER;
@@ -119,7 +119,7 @@ static enum route_look route_look(struct submit_queue *queue, const struct call 
         if (call->session->readonly == 0) METRIC_ADD(queue->n_reads_lease, 1);
         return ROUTE_NOW;
     }
-    if (!exec && redirect_client(queue, call, group, why, room)) return ROUTE_REFUSED;
+    if (!exec && redirect_client(queue, call, group, why, capacity)) return ROUTE_REFUSED;
     return ROUTE_ON;
 }
 
@@ -155,8 +155,8 @@ static enum execute_way propose_watch(struct submit_queue *queue, struct call *c
         return EXECUTE_NOW;
     if (refusal == NULL && METRIC_READ(call->executor->loading))
         refusal = "LOADING LoomCache is loading the dataset in memory";
-    if (refusal == NULL &&
-        route_look(queue, call, true, cluster_group_at(c, group), why, sizeof why) == ROUTE_REFUSED)
+    if (refusal == NULL && choose_route(queue, call, true, cluster_group_at(c, group), why,
+                                        sizeof why) == ROUTE_REFUSED)
         refusal = why;
     if (transaction_watch_ask(call)) {
         if (refusal != NULL) submit_queue_refuse(queue, call, refusal, ret);
@@ -170,7 +170,7 @@ static enum execute_way propose_watch(struct submit_queue *queue, struct call *c
 /* is_supported_by_all() returns true if every member can apply the command. Otherwise a member may
  * still run an older release. Before the cluster has formed, only built-in commands qualify. The
  * future members will run this release, but they may have different plugins. */
-static bool is_in_force(struct cluster *c, const struct command *command)
+static bool is_supported_by_all(struct cluster *c, const struct command *command)
 {
     if (bootstrap_state(c) != BOOTSTRAP_FORMED) return command->set == EPOCH_OWN_SET;
     return command_in_force(command, &c->replica->epochs) &&
@@ -182,17 +182,18 @@ static bool is_too_new(struct cluster *c, const struct call *call)
     if (rights_to_carry(call) != NULL && bootstrap_state(c) == BOOTSTRAP_FORMED &&
         !protocol_in_force(c, PROTOCOL_4))
         return true;
-    if (dedup_is_command(call->command)) return !is_in_force(c, command_find(call->argv[2]));
-    if (!call_is_exec(call)) return !is_in_force(c, call->command);
+    if (dedup_is_command(call->command))
+        return !is_supported_by_all(c, command_find(call->argv[2]));
+    if (!call_is_exec(call)) return !is_supported_by_all(c, call->command);
     for (const struct queued *q = call->session->transaction->first; q != NULL; q = q->next)
-        if (!is_in_force(c, q->command)) return true;
+        if (!is_supported_by_all(c, q->command)) return true;
     return false;
 }
 
 /* supports_wait_ids() returns true if blocking commands for this group may have wait ids, which
  * preserve the order of blocked clients. A node that is not a member of the group could not
  * determine when its client is next. */
-static bool keeps_places(const struct submit_queue *queue, uint32_t group)
+static bool supports_wait_ids(const struct submit_queue *queue, uint32_t group)
 {
     struct replica *r = queue->replica;
 
@@ -239,16 +240,16 @@ static enum execute_way replicated_propose(struct submit_queue *queue, struct ca
         return propose_watch(queue, call, group, error, ret);
     if (where == SCATTER_REFUSED) return submit_queue_refuse(queue, call, error, ret);
     if (is_too_new(r->cluster, call)) return submit_queue_refuse(queue, call, COMMAND_TOO_NEW, ret);
-    if (call->ticket != 0 && (where != SCATTER_ONE || !keeps_places(queue, group)))
+    if (call->ticket != 0 && (where != SCATTER_ONE || !supports_wait_ids(queue, group)))
         call->ticket = 0;
-    enum route_look look =
-        route_look(queue, call, call_is_exec(call), where == SCATTER_ONE ? &r->groups[group] : NULL,
-                   why, sizeof why);
+    enum route_look choice =
+        choose_route(queue, call, call_is_exec(call),
+                     where == SCATTER_ONE ? &r->groups[group] : NULL, why, sizeof why);
 
-    if (look == ROUTE_NOW) return EXECUTE_NOW;
-    if (look == ROUTE_REFUSED) return submit_queue_refuse(queue, call, why, ret);
-    if (!may_follow(queue, call, look == ROUTE_SCATTER)) return EXECUTE_HOLD;
-    if (look == ROUTE_SCATTER) return scatter_propose(queue, call, strict, ret);
+    if (choice == ROUTE_NOW) return EXECUTE_NOW;
+    if (choice == ROUTE_REFUSED) return submit_queue_refuse(queue, call, why, ret);
+    if (!may_follow(queue, call, choice == ROUTE_SCATTER)) return EXECUTE_HOLD;
+    if (choice == ROUTE_SCATTER) return scatter_propose(queue, call, strict, ret);
     return propose_request(queue, call, key, group, ret);
 }
 

@@ -143,7 +143,7 @@ static int standalone_checkpointed(struct group *group, const struct snapshot_gr
     return 0;
 }
 
-static uint64_t standalone_log_needed(const struct group *group)
+static uint64_t standalone_wal_needed(const struct group *group)
 {
     (void)group;
     return UINT64_MAX;
@@ -164,4 +164,4 @@ const struct sequencer sequencer_standalone = {.propose = standalone_propose,
                                                .advance = standalone_advance,
                                                .position = standalone_position,
                                                .checkpointed = standalone_checkpointed,
-                                               .log_needed = standalone_log_needed};
+                                               .log_needed = standalone_wal_needed};

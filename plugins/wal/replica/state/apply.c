@@ -17,13 +17,14 @@
 
 /* ---- LOOM.ONCE ------------------------------------------------------------------------------- */
 
-static void dedup_reply(struct reply *reply, uint8_t proto, struct slice said)
+static void dedup_reply(struct reply *reply, uint8_t proto, struct slice stored)
 {
     reply_begin(reply, proto, reply->limit);
-    if (said.at == NULL)
-        reply_error(reply, "DUPLICATE applied before, its reply was too long to keep");
-    else if (slice_equal(said, slice_of("$-1\r\n", 5))) reply_null(reply);
-    else reply_raw(reply, said.at, said.bytes);
+    if (stored.at == NULL)
+        reply_error(reply, "DUPLICATE the command was already executed with this token, but its "
+                           "reply was too long to keep");
+    else if (slice_equal(stored, slice_of("$-1\r\n", 5))) reply_null(reply);
+    else reply_raw(reply, stored.at, stored.bytes);
 }
 
 /* dedup_keep() stores the reply under the token. The reply is in RESP2, so that every member stores
@@ -31,14 +32,14 @@ static void dedup_reply(struct reply *reply, uint8_t proto, struct slice said)
 static void dedup_keep(struct request_dedup *dedup, struct slice idempotency_key,
                        const struct reply *reply, struct executor *x)
 {
-    char said[DEDUP_REPLY_MAX];
+    char stored[DEDUP_REPLY_MAX];
     size_t bytes = reply_waiting(reply);
-    bool fits = bytes > 0 && bytes <= sizeof said && reply->failed == REPLY_WELL;
+    bool fits = bytes > 0 && bytes <= sizeof stored && reply->failed == REPLY_WELL;
 
-    if (fits) reply_flatten(reply, 0, said, bytes);
+    if (fits) reply_flatten(reply, 0, stored, bytes);
     /* Other members store the full reply, so this node would diverge. */
     if (reply->failed == REPLY_NOMEM) x->n_nomem++;
-    dedup_add(dedup, idempotency_key, fits ? slice_of(said, bytes) : slice_of(NULL, 0));
+    dedup_add(dedup, idempotency_key, fits ? slice_of(stored, bytes) : slice_of(NULL, 0));
 }
 
 /* apply_deduplicated() applies a LOOM.ONCE call that was validated before it was proposed. It runs
@@ -46,7 +47,7 @@ static void dedup_keep(struct request_dedup *dedup, struct slice idempotency_key
 static void apply_deduplicated(struct request_dedup *dedup, struct call *call,
                                struct store_key *key)
 {
-    struct slice idempotency_key = call->argv[1], said;
+    struct slice idempotency_key = call->argv[1], stored;
     uint8_t proto = call->session->proto;
     size_t limit = call->reply->limit;
     struct call inner;
@@ -56,8 +57,8 @@ static void apply_deduplicated(struct request_dedup *dedup, struct call *call,
         reply_error(call->reply, "%s", why);
         return;
     }
-    if (dedup_find(dedup, idempotency_key, call->now_ms, &said)) {
-        dedup_reply(call->reply, proto, said);
+    if (dedup_find(dedup, idempotency_key, call->now_ms, &stored)) {
+        dedup_reply(call->reply, proto, stored);
         return;
     }
     if (dedup_reserve(dedup) != 0) {
@@ -79,22 +80,22 @@ static void apply_deduplicated(struct request_dedup *dedup, struct call *call,
 
 /* stage_succeeded() returns true if rc, the result of a stage function, is 0. Otherwise it writes
  * the error reply. */
-static bool stage_agrees(struct call *call, int rc)
+static bool stage_succeeded(struct call *call, int rc)
 {
     if (rc == LOOM_E_NOMEM) {
         call->executor->n_nomem++;
         call_failed(call, rc);
     } else if (rc != 0) {
         reply_error(call->reply, "TRYAGAIN %s",
-                    rc == LOOM_E_LIMIT ? "too many large values are being written at once"
-                                       : "a large value took too long on its way");
+                    rc == LOOM_E_LIMIT ? "too many large values are being written at the same time"
+                                       : "the upload of a large value timed out");
     }
     return rc == 0;
 }
 
 static void apply_chunk(struct stage *stage, struct slice chunk, struct call *call)
 {
-    if (stage_agrees(call, stage_put(stage, chunk, call->now_ms))) reply_ok(call->reply);
+    if (stage_succeeded(call, stage_put(stage, chunk, call->now_ms))) reply_ok(call->reply);
 }
 
 /* has_values() inserts the staged values of an upload into the call or transaction. An upload id of
@@ -103,7 +104,7 @@ static void apply_chunk(struct stage *stage, struct slice chunk, struct call *ca
 static bool has_values(struct stage *stage, uint64_t upload, struct call *call,
                        struct transaction *t)
 {
-    return upload == 0 || stage_agrees(call, stage_fill(stage, upload, call, t));
+    return upload == 0 || stage_succeeded(call, stage_fill(stage, upload, call, t));
 }
 
 /* ---- a client's command ---------------------------------------------------------------------- */
@@ -121,7 +122,7 @@ static void apply_command(struct request *request, struct request_dedup *dedup, 
 }
 
 void apply_request(struct submit_queue *queue, struct request *request, struct request_dedup *dedup,
-                   uint64_t stamp_ms)
+                   uint64_t timestamp_ms)
 {
     struct session *session = &queue->session;
     struct stage *stage = &group_of_partition(queue->replica, request->first_partition)->stage;
@@ -133,7 +134,7 @@ void apply_request(struct submit_queue *queue, struct request *request, struct r
                         .argc = request->argc,
                         .argv = request->argv,
                         .blobs = request->blobs,
-                        .now_ms = stamp_ms,
+                        .now_ms = timestamp_ms,
                         .first_partition = request->first_partition,
                         .n_partitions = request->n_partitions,
                         .ticket = request->line_ticket,
@@ -158,26 +159,26 @@ void apply_request(struct submit_queue *queue, struct request *request, struct r
 
 /* ---- evicted and expired keys ---------------------------------------------------------------- */
 
-static void apply_key(struct store *store, const struct record *record, uint64_t stamp_ms)
+static void apply_key(struct store *store, const struct record *record, uint64_t timestamp_ms)
 {
     struct store_key key;
 
     store_key_make(store, record->key, record->db, &key);
-    partition_apply(key.partition, stamp_ms);
+    partition_apply(key.partition, timestamp_ms);
     if (record->if_expiring) logged_evict_expiring(&key);
     else if (record->kind == RECORD_EVICT) logged_evict(&key);
     else logged_expire(&key);
     partition_unlock(key.partition);
 }
 
-void apply_keys(struct replica *r, const struct record_buffer *keys, uint64_t stamp_ms)
+void apply_keys(struct replica *r, const struct record_buffer *keys, uint64_t timestamp_ms)
 {
     struct record_reader reader = {0};
     struct record record;
     int rc = record_read_begin(&reader, slice_of(keys->at, keys->bytes), NULL);
 
     while (rc == 0 && record_read(&reader, &record, NULL) == 1)
-        apply_key(r->store, &record, stamp_ms);
+        apply_key(r->store, &record, timestamp_ms);
     record_reader_free(&reader);
 }
 
@@ -203,7 +204,7 @@ struct applier *applier_open(struct store *store, struct error *error)
     struct applier *a = mem_zalloc(MEM_OTHER, sizeof *a);
 
     if (a == NULL) {
-        error_set(error, LOOM_E_NOMEM, "no memory to read the log");
+        error_set(error, LOOM_E_NOMEM, "cannot prepare to apply log entries: out of memory");
         return NULL;
     }
     a->store = store;
@@ -228,10 +229,10 @@ void applier_close(struct applier *a)
     mem_free(MEM_OTHER, a);
 }
 
-void applier_set_group(struct applier *a, struct group *group, bool confined)
+void applier_set_group(struct applier *a, struct group *group, bool group_only)
 {
-    a->first_partition = confined ? group->first_partition : 0;
-    a->n_partitions = confined ? group->n_partitions : 0;
+    a->first_partition = group_only ? group->first_partition : 0;
+    a->n_partitions = group_only ? group->n_partitions : 0;
     a->dedup = &group->dedup;
     a->replies = &group->replies;
     a->in_force = &group->replica->epochs;
@@ -243,8 +244,8 @@ static int unknown_command(const struct record *record, struct error *error)
     struct slice name = record->argv[0];
 
     return error_set(error, LOOM_E_CORRUPT,
-                     "log entry: unknown or impossible command '%.*s': was the folder written by "
-                     "a newer LoomCache?",
+                     "invalid log entry: unknown or invalid command '%.*s'. It may have been "
+                     "written by a newer LoomCache release",
                      (int)(name.bytes < 64 ? name.bytes : 64), name.at);
 }
 
@@ -253,7 +254,7 @@ static int unknown_command(const struct record *record, struct error *error)
 static int check_memory(const struct applier *a, struct error *error)
 {
     if (a->executor.n_nomem == 0) return 0;
-    return error_set(error, LOOM_E_NOMEM, "the machine has no memory left for what the log says");
+    return error_set(error, LOOM_E_NOMEM, "out of memory while applying a log entry");
 }
 
 /* run_deduplicated() applies a LOOM.ONCE record. It validates the wrapped command, because bytes
@@ -339,17 +340,20 @@ static int run_record(struct applier *a, const struct record *record, struct err
     return call.applying ? check_memory(a, error) : 0;
 }
 
-static int parse_rights(const struct record *record, struct rights **ret, struct error *error)
+static int parse_permissions(const struct record *record, struct rights **ret, struct error *error)
 {
     int rc = record->rights.bytes != 0 ? rights_parse(record->rights, ret) : 0;
 
-    if (rc == LOOM_E_NOMEM) return error_set(error, rc, "no memory for the rights of a script");
-    return rc == 0 ? 0 : error_set(error, LOOM_E_CORRUPT, "log entry: impossible rights");
+    if (rc == LOOM_E_NOMEM)
+        return error_set(error, rc, "cannot load the ACL permissions of a script: out of memory");
+    return rc == 0
+               ? 0
+               : error_set(error, LOOM_E_CORRUPT, "invalid log entry: malformed ACL permissions");
 }
 
-static int run_within_rights(struct applier *a, const struct record *record, struct error *error)
+static int run_with_permissions(struct applier *a, const struct record *record, struct error *error)
 {
-    int rc = parse_rights(record, &a->session.rights, error);
+    int rc = parse_permissions(record, &a->session.rights, error);
 
     if (rc == 0) rc = run_record(a, record, error);
     rights_drop(a->session.rights);
@@ -359,11 +363,13 @@ static int run_within_rights(struct applier *a, const struct record *record, str
     return rc;
 }
 
-static int check_leaving(const struct record *record, struct error *error)
+static int check_removal(const struct record *record, struct error *error)
 {
     if (record->db < STORE_DBS && record->key.bytes <= STORE_KEY_MAX) return 0;
-    return error_set(error, LOOM_E_CORRUPT, "log entry: an impossible key: %zu bytes, database %u",
-                     record->key.bytes, record->db);
+    return error_set(
+        error, LOOM_E_CORRUPT,
+        "invalid log entry: key length or database out of range (%zu bytes, database %u)",
+        record->key.bytes, record->db);
 }
 
 /* begin_entry() starts to read an entry and raises the node's epochs to the entry's epochs. If this
@@ -380,13 +386,13 @@ static int begin_entry(struct applier *a, struct slice payload, struct error *er
     return 0;
 }
 
-int applier_run(struct applier *a, struct slice payload, uint64_t *ret_stamp_ms, uint64_t *ret_n,
-                struct error *error)
+int applier_run(struct applier *a, struct slice payload, uint64_t *ret_timestamp_ms,
+                uint64_t *ret_n, struct error *error)
 {
     struct record record;
-    struct slice lent = loan_begin(payload);
+    struct slice borrowed = loan_begin(payload);
     uint64_t n = 0;
-    int rc = begin_entry(a, lent, error);
+    int rc = begin_entry(a, borrowed, error);
 
     a->upload = 0;
     a->executor.allowance.spent_bytes = 0;
@@ -399,10 +405,10 @@ int applier_run(struct applier *a, struct slice payload, uint64_t *ret_stamp_ms,
         }
         n++;
         if (record.kind == RECORD_EVICT || record.kind == RECORD_EXPIRE) {
-            rc = check_leaving(&record, error);
+            rc = check_removal(&record, error);
             if (rc == 0) apply_key(a->store, &record, a->reader.stamp_ms);
         } else if (record.kind != RECORD_PART) {
-            rc = run_within_rights(a, &record, error);
+            rc = run_with_permissions(a, &record, error);
         }
         if (a->upload != 0) stage_release(a->stage);
         a->upload = 0;
@@ -410,9 +416,9 @@ int applier_run(struct applier *a, struct slice payload, uint64_t *ret_stamp_ms,
     store_writer.replays = false;
     /* This releases the last reply, which may reference a large value. */
     reply_begin(&a->reply, 2, 0);
-    loan_return(lent, payload);
+    loan_return(borrowed, payload);
     if (rc != 0) return rc;
-    *ret_stamp_ms = a->reader.stamp_ms;
+    *ret_timestamp_ms = a->reader.stamp_ms;
     *ret_n += n;
     return 0;
 }
@@ -423,15 +429,15 @@ static int check_record(struct applier *a, const struct record *record, struct e
 {
     struct call call = call_of(a, record), inner;
     struct transaction *t;
-    struct rights *rights = NULL;
+    struct rights *permissions = NULL;
     char why[200];
-    int rc = parse_rights(record, &rights, error);
+    int rc = parse_permissions(record, &permissions, error);
 
-    rights_drop(rights);
+    rights_drop(permissions);
     if (rc != 0) return rc;
     switch (record->kind) {
     case RECORD_EVICT:
-    case RECORD_EXPIRE: return check_leaving(record, error);
+    case RECORD_EXPIRE: return check_removal(record, error);
     /* Every member refuses an invalid chunk in the same way, so it needs no check here. */
     case RECORD_CHUNK:
     case RECORD_UPLOAD:
@@ -464,7 +470,7 @@ int applier_check(struct applier *a, struct slice payload, struct error *error)
 
 /* describe_record() returns a name for the record and stores its key or first argument in
  * *ret_key. */
-static const char *record_words(const struct record *record, struct slice *ret_key)
+static const char *describe_record(const struct record *record, struct slice *ret_key)
 {
     *ret_key = slice_of("", 0);
     if (record->kind == RECORD_EVICT || record->kind == RECORD_EXPIRE) {
@@ -477,7 +483,7 @@ static const char *record_words(const struct record *record, struct slice *ret_k
     return command_find(record->argv[0])->name;
 }
 
-void applier_describe(struct applier *a, struct slice payload, char *ret, size_t room)
+void applier_describe(struct applier *a, struct slice payload, char *ret, size_t capacity)
 {
     const char *names[8];
     size_t n_names = 0, n_more = 0, bytes = 0;
@@ -486,19 +492,20 @@ void applier_describe(struct applier *a, struct slice payload, char *ret, size_t
 
     ret[0] = '\0';
     if (record_read_begin(&a->reader, payload, &error) != 0) return;
-    while (bytes < room && record_read(&a->reader, &record, &error) == 1 &&
+    while (bytes < capacity && record_read(&a->reader, &record, &error) == 1 &&
            check_record(a, &record, &error) == 0) {
         struct slice key;
-        const char *name = record_words(&record, &key);
+        const char *name = describe_record(&record, &key);
         bool skip = n_names == sizeof names / sizeof names[0];
 
         for (size_t i = 0; i < n_names; i++) skip |= names[i] == name;
         n_more += skip;
         if (skip) continue;
         names[n_names++] = name;
-        bytes += (size_t)snprintf(ret + bytes, room - bytes, "%s%s%s%.*s", bytes > 0 ? ", " : "",
-                                  name, key.bytes > 0 ? " " : "",
+        bytes += (size_t)snprintf(ret + bytes, capacity - bytes, "%s%s%s%.*s",
+                                  bytes > 0 ? ", " : "", name, key.bytes > 0 ? " " : "",
                                   (int)(key.bytes < 48 ? key.bytes : 48), key.at);
     }
-    if (n_more > 0 && bytes < room) snprintf(ret + bytes, room - bytes, " and %zu more", n_more);
+    if (n_more > 0 && bytes < capacity)
+        snprintf(ret + bytes, capacity - bytes, " and %zu more", n_more);
 }

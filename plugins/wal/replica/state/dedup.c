@@ -27,7 +27,7 @@ struct dedup_chunk {
 
 /* ---- entries --------------------------------------------------------------------------------- */
 
-static uint64_t stamp_of(const char *entry) { return le_get(entry, 8); }
+static uint64_t timestamp_of(const char *entry) { return le_get(entry, 8); }
 
 static struct slice idempotency_key_of(const char *entry)
 {
@@ -152,13 +152,13 @@ static void forget_oldest(struct request_dedup *dedup)
     dedup->from += entry_bytes(entry);
 }
 
-bool dedup_find(struct request_dedup *dedup, struct slice idempotency_key, uint64_t stamp_ms,
+bool dedup_find(struct request_dedup *dedup, struct slice idempotency_key, uint64_t timestamp_ms,
                 struct slice *ret_reply)
 {
     const char *entry;
 
-    if (stamp_ms > dedup->clock_ms) dedup->clock_ms = stamp_ms;
-    while (dedup->n > 0 && stamp_of(oldest_entry(dedup)) + DEDUP_WINDOW_MS <= dedup->clock_ms)
+    if (timestamp_ms > dedup->clock_ms) dedup->clock_ms = timestamp_ms;
+    while (dedup->n > 0 && timestamp_of(oldest_entry(dedup)) + DEDUP_WINDOW_MS <= dedup->clock_ms)
         forget_oldest(dedup);
     if (dedup->n == 0) return false;
     entry = dedup->slots[slot_find(dedup, idempotency_key)];
@@ -186,13 +186,13 @@ int dedup_reserve(struct request_dedup *dedup)
 }
 
 /* append_entry() stores an entry for which dedup_reserve() has allocated space. */
-static void append_entry(struct request_dedup *dedup, uint64_t stamp_ms,
+static void append_entry(struct request_dedup *dedup, uint64_t timestamp_ms,
                          struct slice idempotency_key, struct slice reply)
 {
     char *entry = dedup->last->at + dedup->last->used;
     bool too_long = reply.at == NULL || reply.bytes > DEDUP_REPLY_MAX;
 
-    le_put(entry, stamp_ms, 8);
+    le_put(entry, timestamp_ms, 8);
     le_put(entry + 8, idempotency_key.bytes, 1);
     le_put(entry + 9, too_long ? TOO_LONG : reply.bytes, 2);
     memcpy(entry + ENTRY_HEAD, idempotency_key.at, idempotency_key.bytes);
@@ -259,39 +259,40 @@ void dedup_copy_drop(struct dedup_copy *copy)
 
 static int dedup_corrupt(struct error *error, const char *why)
 {
-    return error_set(error, LOOM_E_CORRUPT, "what is remembered of LOOM.ONCE: %s", why);
+    return error_set(error, LOOM_E_CORRUPT, "invalid LOOM.ONCE table in snapshot: %s", why);
 }
 
 static int load_entry(struct request_dedup *dedup, const char *entry, size_t bytes,
                       size_t *ret_bytes, struct error *error)
 {
-    if (bytes < ENTRY_HEAD) return dedup_corrupt(error, "it is cut off");
+    if (bytes < ENTRY_HEAD) return dedup_corrupt(error, "the section is truncated");
     struct slice idempotency_key = idempotency_key_of(entry), reply = reply_of(entry);
 
     if (idempotency_key.bytes == 0 || idempotency_key.bytes > DEDUP_KEY_MAX ||
         reply.bytes > DEDUP_REPLY_MAX)
-        return dedup_corrupt(error, "an impossible length");
-    if (bytes < entry_bytes(entry)) return dedup_corrupt(error, "it is cut off");
-    if (stamp_of(entry) > dedup->clock_ms || dedup->n == DEDUP_ENTRIES_MAX)
-        return dedup_corrupt(error, "later than the latest, or one too many");
+        return dedup_corrupt(error, "a token or reply has an invalid length");
+    if (bytes < entry_bytes(entry)) return dedup_corrupt(error, "the section is truncated");
+    if (timestamp_of(entry) > dedup->clock_ms || dedup->n == DEDUP_ENTRIES_MAX)
+        return dedup_corrupt(error,
+                             "an entry is newer than the table's clock or exceeds the entry limit");
     if (dedup_reserve(dedup) != 0)
-        return error_set(error, LOOM_E_NOMEM, "no memory for what is remembered of LOOM.ONCE");
+        return error_set(error, LOOM_E_NOMEM, "cannot load the LOOM.ONCE table: out of memory");
     if (dedup->slots[slot_find(dedup, idempotency_key)] != NULL)
-        return dedup_corrupt(error, "a token comes twice");
-    append_entry(dedup, stamp_of(entry), idempotency_key, reply);
+        return dedup_corrupt(error, "a token occurs twice");
+    append_entry(dedup, timestamp_of(entry), idempotency_key, reply);
     *ret_bytes = entry_bytes(entry);
     return 0;
 }
 
-int dedup_load(struct request_dedup *dedup, struct slice piece, struct error *error)
+int dedup_load(struct request_dedup *dedup, struct slice section, struct error *error)
 {
     int rc = 0;
 
-    if (piece.bytes < DEDUP_HEAD_BYTES) return dedup_corrupt(error, "it is cut off");
-    if (piece.at[0] != VERSION)
-        return dedup_corrupt(error, "its version is not known to this release");
-    dedup->clock_ms = le_get(piece.at + 1, 8);
-    for (size_t at = DEDUP_HEAD_BYTES, bytes = 0; rc == 0 && at < piece.bytes; at += bytes)
-        rc = load_entry(dedup, piece.at + at, piece.bytes - at, &bytes, error);
+    if (section.bytes < DEDUP_HEAD_BYTES) return dedup_corrupt(error, "the section is truncated");
+    if (section.at[0] != VERSION)
+        return dedup_corrupt(error, "this release does not support its format version");
+    dedup->clock_ms = le_get(section.at + 1, 8);
+    for (size_t at = DEDUP_HEAD_BYTES, bytes = 0; rc == 0 && at < section.bytes; at += bytes)
+        rc = load_entry(dedup, section.at + at, section.bytes - at, &bytes, error);
     return rc;
 }

@@ -49,7 +49,7 @@ void dedup_clear(struct request_dedup *dedup);
 /* dedup_find() removes the entries that have expired at timestamp_ms and then looks up a token. It
  * returns true if the token is known. *ret_reply is then the stored reply, which is valid until the
  * next call. Its .at is NULL if the reply was too long to store. */
-bool dedup_find(struct request_dedup *dedup, struct slice idempotency_key, uint64_t stamp_ms,
+bool dedup_find(struct request_dedup *dedup, struct slice idempotency_key, uint64_t timestamp_ms,
                 struct slice *ret_reply);
 /* dedup_reserve() allocates space for one more entry, or returns LOOM_E_NOMEM. dedup_add() stores a
  * token and its reply. It requires that dedup_find() returned false and that dedup_reserve()
@@ -79,7 +79,7 @@ bool dedup_copy_next(struct dedup_copy *copy, char head[DEDUP_HEAD_BYTES], struc
 void dedup_copy_drop(struct dedup_copy *copy);
 /* dedup_load() loads one section. The sections must be loaded in order, starting with an empty
  * table. After LOOM_E_CORRUPT or LOOM_E_NOMEM the caller must clear the table. */
-int dedup_load(struct request_dedup *dedup, struct slice piece, struct error *error);
+int dedup_load(struct request_dedup *dedup, struct slice section, struct error *error);
 
 /* ---- the command: dedup_command.c ------------------------------------------------------------ */
 
@@ -89,6 +89,6 @@ bool dedup_is_command(const struct command *command);
 /* dedup_inner() builds in *ret the call of the command that a LOOM.ONCE wraps. It returns NULL on
  * success. If the command may not be wrapped, it writes an error reply, including the error code,
  * to why and returns why. Any thread may call it. */
-const char *dedup_inner(const struct call *call, struct call *ret, char *why, size_t room);
+const char *dedup_inner(const struct call *call, struct call *ret, char *why, size_t capacity);
 
 #endif

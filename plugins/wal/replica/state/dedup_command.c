@@ -10,27 +10,28 @@
  * apply.c executes it. */
 static void dedup_command_run(struct call *call)
 {
-    call_error(call, "LOOM.ONCE needs a log that remembers tokens: this node keeps its data in "
-                     "memory only (persistence.enabled = no), and is no member of a cluster");
+    call_error(call, "LOOM.ONCE requires persistence or a cluster: this node runs in memory only "
+                     "(persistence.enabled = no) and cannot store tokens");
 }
 
 const struct command dedup_rows[] = {
     {"loom.once", dedup_command_run, -4,
      COMMAND_WRITE | COMMAND_GROWS | COMMAND_NO_MULTI | COMMAND_NORMALIZED, 3, 3, 1, "cluster",
      "1.0.0", "token command key [argument ...]",
-     "Carries out a change of one key unless the token has come before; then says what was said.",
+     "Executes a single-key write at most once per token. A repeated token returns the original "
+     "reply.",
      .shape = SHAPE_WRAPPER},
     {0},
 };
 
 bool dedup_is_command(const struct command *command) { return command->run == dedup_command_run; }
 
-static bool may_carry(const struct command *command)
+static bool may_wrap(const struct command *command)
 {
-    const uint32_t not_these = COMMAND_SUBCOMMANDS | COMMAND_ALL_KEYS | COMMAND_OWN_LOCKS |
-                               COMMAND_NO_MULTI | COMMAND_IN_MULTI | COMMAND_BLOCKS;
+    const uint32_t excluded = COMMAND_SUBCOMMANDS | COMMAND_ALL_KEYS | COMMAND_OWN_LOCKS |
+                              COMMAND_NO_MULTI | COMMAND_IN_MULTI | COMMAND_BLOCKS;
 
-    return (command->flags & COMMAND_WRITE) && !(command->flags & not_these) &&
+    return (command->flags & COMMAND_WRITE) && !(command->flags & excluded) &&
            command->first_key == 1 && command->key_groups == NULL;
 }
 
@@ -43,7 +44,7 @@ static bool one_key(const struct call *inner)
     return command_keys(inner->command, inner->argc, inner->argv, few, 2) == 1;
 }
 
-const char *dedup_inner(const struct call *call, struct call *ret, char *why, size_t room)
+const char *dedup_inner(const struct call *call, struct call *ret, char *why, size_t capacity)
 {
     struct slice idempotency_key = call->argv[1], name = call->argv[FIRST];
     const struct command *command = command_find(name);
@@ -55,16 +56,16 @@ const char *dedup_inner(const struct call *call, struct call *ret, char *why, si
     ret->argv = call->argv + FIRST;
     ret->blobs = call->blobs != NULL ? call->blobs + FIRST : NULL;
     if (idempotency_key.bytes == 0 || idempotency_key.bytes > DEDUP_KEY_MAX)
-        snprintf(why, room, "ERR a token of LOOM.ONCE has 1 to %u bytes, not %zu", DEDUP_KEY_MAX,
-                 idempotency_key.bytes);
+        snprintf(why, capacity, "ERR invalid LOOM.ONCE token: it must have 1 to %u bytes, not %zu",
+                 DEDUP_KEY_MAX, idempotency_key.bytes);
     else if (command == NULL)
-        snprintf(why, room, "ERR LOOM.ONCE carries an unknown command '%.*s'", shown, name.at);
-    else if (may_carry(command) && !command_takes(command, ret->argc))
-        snprintf(why, room, "ERR wrong number of arguments for '%s' command", command->name);
-    else if (!may_carry(command) || !one_key(ret))
-        snprintf(why, room,
-                 "ERR LOOM.ONCE carries commands that change one key, their first argument: not "
-                 "this '%s'",
+        snprintf(why, capacity, "ERR LOOM.ONCE cannot run unknown command '%.*s'", shown, name.at);
+    else if (may_wrap(command) && !command_takes(command, ret->argc))
+        snprintf(why, capacity, "ERR wrong number of arguments for '%s' command", command->name);
+    else if (!may_wrap(command) || !one_key(ret))
+        snprintf(why, capacity,
+                 "ERR LOOM.ONCE cannot run '%s': it accepts only writes to a single key that is "
+                 "the first argument",
                  command->name);
     else return NULL;
     return why;

@@ -24,7 +24,8 @@ static void list_splice(struct request_list *list, struct request *first, struct
 
 /* deliver_to_inbox() adds the finished requests from first to last to the inbox of their submit
  * queue. If that queue is closed, it frees them. */
-static void hand_in(struct submit_queue *queue, struct request *first, struct request *last)
+static void deliver_to_inbox(struct submit_queue *queue, struct request *first,
+                             struct request *last)
 {
     bool idle, open;
 
@@ -47,7 +48,7 @@ void request_deliver_all(struct submit_queue *from, struct request *requests)
         while (last->next != NULL && last->next->queue == first->queue) last = last->next;
         requests = last->next;
         if (first->queue == from) list_splice(&from->done, first, last);
-        else hand_in(first->queue, first, last);
+        else deliver_to_inbox(first->queue, first, last);
     }
 }
 

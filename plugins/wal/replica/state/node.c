@@ -23,17 +23,18 @@ bool replica_ready(const struct replica *r)
     return __atomic_load_n(&r->phase, __ATOMIC_ACQUIRE) == REPLICA_READY;
 }
 
-const char *replica_refusal(struct replica *r, char *room, size_t bytes)
+const char *replica_refusal(struct replica *r, char *buffer, size_t bytes)
 {
     if (__builtin_expect(log_accepts(r->log) && !METRIC_READ(r->stopping), 1)) return NULL;
-    if (METRIC_READ(r->stopping)) return "MISCONF this node is shutting down: no more changes";
+    if (METRIC_READ(r->stopping)) return "MISCONF writes are refused: this node is shutting down";
     struct error why;
 
     log_refusal(r->log, &why);
-    snprintf(room, bytes,
-             "MISCONF the log cannot grow (%.*s): changes are refused until it can, reads go on",
+    snprintf(buffer, bytes,
+             "MISCONF cannot append to the WAL (%.*s). Writes are refused until this is resolved; "
+             "reads are still served",
              (int)sizeof r->status.refusal - 1, why.text);
-    return room;
+    return buffer;
 }
 
 int replica_write_durably(struct replica *r, struct log_frame *frames, size_t n,
@@ -41,7 +42,7 @@ int replica_write_durably(struct replica *r, struct log_frame *frames, size_t n,
 {
     int rc = log_append(r->log, frames, n) == 0 ? LOOM_E_IO : log_flush(r->log, 60000);
 
-    return rc == 0 ? 0 : error_set(error, rc, "%s: the first write to the log failed", r->dir);
+    return rc == 0 ? 0 : error_set(error, rc, "cannot write the first WAL record in %s", r->dir);
 }
 
 void id_text(const uint8_t id[16], char ret[ID_TEXT_BYTES])

@@ -162,7 +162,7 @@ void replica_broken(struct replica *r, const struct error *error);
 void replica_set_phase(struct replica *r, enum replica_phase phase);
 /* replica_refusal() returns the error reply for writes if they are currently refused, and otherwise
  * NULL. It may format the reply in buffer. */
-const char *replica_refusal(struct replica *r, char *room, size_t bytes);
+const char *replica_refusal(struct replica *r, char *buffer, size_t bytes);
 
 /* replica_write_durably() appends frames to the WAL as one atomic batch and waits until they are
  * durable. It is used when a group starts. */

@@ -6,7 +6,7 @@
 #include "core/base/mem.h"
 #include "core/base/pack.h"
 
-#define PIECE_HEAD_BYTES 12u
+#define CHUNK_HEAD_BYTES 12u
 
 /* ---- one session ----------------------------------------------------------------------------- */
 
@@ -28,10 +28,10 @@ static void kept_close(struct kept_stream *kept, uint64_t number)
         memmove(kept->all, kept->all + kept->first, kept->end * sizeof *kept->all);
         kept->first = 0;
     } else if (kept->end == kept->room) {
-        size_t room = 2 * kept->room + 16;
-        struct kept_reply *all = mem_realloc(MEM_BUFFER, kept->all, room * sizeof *all);
+        size_t capacity = 2 * kept->room + 16;
+        struct kept_reply *all = mem_realloc(MEM_BUFFER, kept->all, capacity * sizeof *all);
 
-        if (all != NULL) kept->all = all, kept->room = room;
+        if (all != NULL) kept->all = all, kept->room = capacity;
     }
     if (kept->end == kept->room || kept->bytes.failed) kept_free(kept);
     else
@@ -78,18 +78,18 @@ void replies_clear(struct replies *replies)
     while (replies->n > 0) kept_free(&replies->streams[--replies->n]);
 }
 
-struct kept_stream *replies_of(struct replies *replies, uint64_t stream)
+struct kept_stream *replies_of(struct replies *replies, uint64_t session_id)
 {
     for (uint32_t i = replies->n; i > 0; i--)
-        if (replies->streams[i - 1].id == stream) return &replies->streams[i - 1];
+        if (replies->streams[i - 1].id == session_id) return &replies->streams[i - 1];
     return NULL;
 }
 
 /* replies_use() finds or creates a session and marks it as used. New sessions are appended, and the
  * search starts at the end. */
-static struct kept_stream *replies_use(struct replies *replies, uint64_t stream)
+static struct kept_stream *replies_use(struct replies *replies, uint64_t session_id)
 {
-    struct kept_stream *kept = replies_of(replies, stream), *all = replies->streams;
+    struct kept_stream *kept = replies_of(replies, session_id), *all = replies->streams;
 
     if (kept == NULL && replies->n == REPLIES_STREAMS_MAX) {
         uint32_t oldest = 0;
@@ -99,7 +99,7 @@ static struct kept_stream *replies_use(struct replies *replies, uint64_t stream)
         kept_free(&all[oldest]);
         memmove(all + oldest, all + oldest + 1, (--replies->n - oldest) * sizeof *all);
     }
-    if (kept == NULL) *(kept = &all[replies->n++]) = (struct kept_stream){.id = stream};
+    if (kept == NULL) *(kept = &all[replies->n++]) = (struct kept_stream){.id = session_id};
     kept->used = ++replies->clock;
     return kept;
 }
@@ -115,7 +115,9 @@ void replies_add(struct replies *replies, const struct record_number *numbered,
     replies_forget(kept, reply == NULL ? numbered->number : numbered->acknowledged);
     if (reply == NULL || numbered->number <= kept->forgotten) return;
     if (reply->failed || reply_waiting(reply) == 0)
-        reply_error(&kept->bytes, "ERR done, but there was no room for its answer");
+        reply_error(
+            &kept->bytes,
+            "ERR the command was executed but its reply could not be stored; do not retry it");
     else reply_copy(&kept->bytes, reply, 0, SIZE_MAX);
     kept_close(kept, numbered->number);
 }
@@ -178,11 +180,12 @@ size_t replies_save(struct replies *copy, char section[REPLIES_SECTION_BYTES])
     const char *end = section + REPLIES_SECTION_BYTES;
 
     at = le_put(le_put(at, kept->applied, 8), kept->forgotten, 8);
-    while (kept->first < kept->end && (size_t)(end - at) > PIECE_HEAD_BYTES) {
+    while (kept->first < kept->end && (size_t)(end - at) > CHUNK_HEAD_BYTES) {
         const struct kept_reply *next = &kept->all[kept->first];
-        size_t bytes = next->end - kept->cut_bytes, room = (size_t)(end - at) - PIECE_HEAD_BYTES;
+        size_t bytes = next->end - kept->cut_bytes,
+               available = (size_t)(end - at) - CHUNK_HEAD_BYTES;
 
-        if (bytes > room) bytes = room;
+        if (bytes > available) bytes = available;
         else kept->first++;
         at = le_put(le_put(at, next->number, 8), bytes, 4);
         reply_flatten(&kept->bytes, 0, at, bytes);
@@ -203,13 +206,15 @@ int replies_load(struct replies *replies, struct slice section, struct error *er
     replies_forget(kept, unpack_u64(&u));
     while (!u.bad && unpack_left(&u) > 0) {
         uint64_t number = unpack_u64(&u);
-        struct slice piece = unpack_slice(&u, unpack_u32(&u));
+        struct slice chunk = unpack_slice(&u, unpack_u32(&u));
 
-        u.bad |= piece.bytes == 0 || number > kept->applied ||
+        u.bad |= chunk.bytes == 0 || number > kept->applied ||
                  (kept->first < kept->end && number < kept->all[kept->end - 1].number);
         if (u.bad || number <= kept->forgotten) continue;
-        reply_raw(&kept->bytes, piece.at, piece.bytes);
+        reply_raw(&kept->bytes, chunk.at, chunk.bytes);
         kept_close(kept, number);
     }
-    return u.bad ? error_set(error, LOOM_E_CORRUPT, "the replies in a snapshot are damaged") : 0;
+    return u.bad ? error_set(error, LOOM_E_CORRUPT,
+                             "invalid snapshot: the section with the kept replies is corrupt")
+                 : 0;
 }

@@ -49,7 +49,7 @@ struct replies { /* The kept replies of one group. A zeroed struct is empty. */
 void replies_clear(struct replies *replies);
 /* replies_of() returns the state of a session, or NULL if none of its commands has been applied.
  * The cost is linear in the number of sessions. */
-struct kept_stream *replies_of(struct replies *replies, uint64_t stream);
+struct kept_stream *replies_of(struct replies *replies, uint64_t session_id);
 /* replies_add() records that a command has been applied and keeps its reply. It discards the
  * replies that the command acknowledges. reply is NULL if the sending node already has the reply.
  * The function never fails: if memory is exhausted, it discards the session's replies. */

@@ -136,15 +136,15 @@ void request_free(struct request *request)
     promise_free(&request->head);
 }
 
-void request_free_all(struct request *chain)
+void request_free_all(struct request *list)
 {
-    while (chain != NULL) request_free(request_pop(&chain));
+    while (list != NULL) request_free(request_pop(&list));
 }
 
-uint32_t request_count(const struct request *chain)
+uint32_t request_count(const struct request *list)
 {
     uint32_t n = 0;
 
-    for (; chain != NULL; chain = chain->next) n++;
+    for (; list != NULL; list = list->next) n++;
     return n;
 }

@@ -131,15 +131,15 @@ static inline void request_list_add(struct request_list *list, struct request *r
     list->last = &request->next;
 }
 /* request_pop() removes and returns the first request of a non-empty list. */
-static inline struct request *request_pop(struct request **chain)
+static inline struct request *request_pop(struct request **list)
 {
-    struct request *request = *chain;
+    struct request *request = *list;
 
-    *chain = request->next;
+    *list = request->next;
     request->next = NULL;
     return request;
 }
-uint32_t request_count(const struct request *chain);
-void request_free_all(struct request *chain);
+uint32_t request_count(const struct request *list);
+void request_free_all(struct request *list);
 
 #endif

@@ -8,7 +8,7 @@
 #include "core/command/transaction.h"
 #include "core/store/checkpoint.h"
 
-#define PIECE_HEAD_BYTES 12u
+#define FRAGMENT_HEAD_BYTES 12u
 #define SECTION_VERSION 1
 #define SECTION_HEAD_BYTES 10u
 #define SECTION_BYTES (256u << 10)
@@ -18,12 +18,13 @@
 int staged_add(struct staged *staged, const struct staged_value *value)
 {
     if (staged->n == staged->room) {
-        uint32_t room = staged->room * 2 + 1;
-        struct staged_value *values = mem_realloc(MEM_OTHER, staged->values, room * sizeof *values);
+        uint32_t capacity = staged->room * 2 + 1;
+        struct staged_value *values =
+            mem_realloc(MEM_OTHER, staged->values, capacity * sizeof *values);
 
         if (values == NULL) return LOOM_E_NOMEM;
         staged->values = values;
-        staged->room = room;
+        staged->room = capacity;
     }
     if (value->blob != NULL) loom_blob_hold(value->blob);
     staged->values[staged->n++] = *value;
@@ -47,19 +48,20 @@ static void move_cursor(const struct staged *staged, struct staged_cursor *curso
 }
 
 size_t staged_chunk(const struct staged *staged, struct staged_cursor *cursor, char *at,
-                    size_t room)
+                    size_t capacity)
 {
-    struct pack p = pack_into(at, room);
+    struct pack p = pack_into(at, capacity);
 
     pack_u64(&p, staged->id);
     pack_u64(&p, staged->bytes);
     pack_u64(&p, cursor->offset);
-    while (cursor->offset < staged->end.offset && (size_t)(p.end - p.at) > PIECE_HEAD_BYTES) {
+    while (cursor->offset < staged->end.offset && (size_t)(p.end - p.at) > FRAGMENT_HEAD_BYTES) {
         const struct staged_value *value = &staged->values[cursor->value];
-        size_t there = cursor->value == staged->end.value ? staged->end.within : value->bytes.bytes;
-        size_t bytes = (size_t)(p.end - p.at) - PIECE_HEAD_BYTES;
+        size_t present =
+            cursor->value == staged->end.value ? staged->end.within : value->bytes.bytes;
+        size_t bytes = (size_t)(p.end - p.at) - FRAGMENT_HEAD_BYTES;
 
-        if (bytes > there - cursor->within) bytes = there - cursor->within;
+        if (bytes > present - cursor->within) bytes = present - cursor->within;
         pack_u32(&p, value->argument);
         pack_u32(&p, (uint32_t)value->bytes.bytes);
         pack_u32(&p, (uint32_t)bytes);
@@ -127,10 +129,10 @@ void stage_clear(struct stage *stage)
     while (stage->first != NULL) drop_staged(stage, &stage->first);
 }
 
-void stage_expire(struct stage *stage, uint64_t stamp_ms)
+void stage_expire(struct stage *stage, uint64_t timestamp_ms)
 {
     for (struct staged **at = &stage->first; *at != NULL;) {
-        if (stamp_ms >= (*at)->stamp_ms + STAGE_IDLE_MS) drop_staged(stage, at);
+        if (timestamp_ms >= (*at)->stamp_ms + STAGE_IDLE_MS) drop_staged(stage, at);
         else at = &(*at)->next;
     }
 }
@@ -153,7 +155,7 @@ static int begin_value(struct staged *staged, uint32_t argument, uint32_t bytes)
     return rc;
 }
 
-static int stage_piece(struct staged *staged, struct unpack *u)
+static int stage_fragment(struct staged *staged, struct unpack *u)
 {
     uint32_t argument = unpack_u32(u), value_bytes = unpack_u32(u), bytes = unpack_u32(u);
     int rc = u->bad || bytes == 0 || bytes > unpack_left(u) ? LOOM_E_INVALID : 0;
@@ -169,7 +171,7 @@ static int stage_piece(struct staged *staged, struct unpack *u)
     return 0;
 }
 
-int stage_put(struct stage *stage, struct slice chunk, uint64_t stamp_ms)
+int stage_put(struct stage *stage, struct slice chunk, uint64_t timestamp_ms)
 {
     struct unpack u = unpack_of(chunk);
     uint64_t id = unpack_u64(&u), bytes = unpack_u64(&u), offset = unpack_u64(&u);
@@ -178,10 +180,10 @@ int stage_put(struct stage *stage, struct slice chunk, uint64_t stamp_ms)
 
     if (rc == 0 && *at == NULL) rc = begin_staged(stage, at, id, bytes);
     if (rc != 0) return rc;
-    (*at)->stamp_ms = stamp_ms;
+    (*at)->stamp_ms = timestamp_ms;
     if (offset < (*at)->end.offset) return 0;
     if (offset > (*at)->end.offset) rc = LOOM_E_INVALID;
-    while (rc == 0 && unpack_left(&u) > 0) rc = stage_piece(*at, &u);
+    while (rc == 0 && unpack_left(&u) > 0) rc = stage_fragment(*at, &u);
     if (rc != 0) drop_staged(stage, at);
     return rc;
 }
@@ -310,14 +312,17 @@ int stage_load(struct stage *stage, struct slice section, struct error *error)
 {
     struct unpack u = unpack_of(section);
     uint8_t tag = unpack_u8(&u), version = unpack_u8(&u);
-    uint64_t stamp_ms = unpack_u64(&u);
+    uint64_t timestamp_ms = unpack_u64(&u);
     int rc;
 
     if (tag != STAGE_TAG || version != SECTION_VERSION)
-        return error_set(error, LOOM_E_CORRUPT,
-                         "a staged value: its version is not known to this release");
-    rc = stage_put(stage, unpack_rest(&u), stamp_ms);
+        return error_set(
+            error, LOOM_E_CORRUPT,
+            "invalid staged value in snapshot: this release does not support its format version");
+    rc = stage_put(stage, unpack_rest(&u), timestamp_ms);
     if (rc == 0) return 0;
-    if (rc == LOOM_E_NOMEM) return error_set(error, rc, "no memory for a staged value");
-    return error_set(error, LOOM_E_CORRUPT, "a staged value: its chunks do not fit together");
+    if (rc == LOOM_E_NOMEM)
+        return error_set(error, rc, "cannot load a staged value from the snapshot: out of memory");
+    return error_set(error, LOOM_E_CORRUPT,
+                     "invalid staged value in snapshot: its chunks are inconsistent");
 }

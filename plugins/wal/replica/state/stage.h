@@ -60,7 +60,7 @@ void staged_clear(struct staged *staged);
 /* staged_chunk() encodes the chunk that begins at the cursor and advances the cursor to its end.
  * capacity must exceed STAGE_HEADS_BYTES. The function returns the chunk's length in bytes. */
 size_t staged_chunk(const struct staged *staged, struct staged_cursor *cursor, char *at,
-                    size_t room);
+                    size_t capacity);
 
 /* stage_takes() returns true if argument i may be uploaded ahead of its command. Keys and the
  * arguments before the first key may not, because they determine how the command is routed and
@@ -80,11 +80,11 @@ struct stage { /* A zeroed stage is empty. */
 };
 void stage_clear(struct stage *stage);
 /* stage_expire() discards abandoned uploads. Call it before applying each entry. */
-void stage_expire(struct stage *stage, uint64_t stamp_ms);
+void stage_expire(struct stage *stage, uint64_t timestamp_ms);
 /* stage_put() stores a chunk. A duplicate chunk changes nothing.
  * Errors: LOOM_E_LIMIT if the stage is full, LOOM_E_INVALID if the chunk does not continue the
  * staged data, and LOOM_E_NOMEM. */
-int stage_put(struct stage *stage, struct slice chunk, uint64_t stamp_ms);
+int stage_put(struct stage *stage, struct slice chunk, uint64_t timestamp_ms);
 /* stage_fill() moves the values of an upload from the stage into the arguments of transaction t, or
  * of call if t is NULL. The call's arguments are then valid until stage_release().
  * Errors: LOOM_E_INVALID if the upload is missing or incomplete, and LOOM_E_NOMEM. */

@@ -12,8 +12,7 @@
  * that the command causes. */
 #define QUEUE_COMMAND_MAX (LOG_PAYLOAD_MAX - (128u << 20))
 
-static const char too_large[] =
-    "ERR the command is larger than an entry of the log may be (896 MiB)";
+static const char too_large[] = "ERR the command exceeds the maximum size of a WAL entry (896 MiB)";
 
 enum execute_way submit_queue_refuse(struct submit_queue *queue, struct call *call,
                                      const char *error, struct request **ret)
@@ -63,11 +62,11 @@ struct request *submit_queue_exec(struct submit_queue *queue, struct call *call,
     uint8_t db = call->session->db;
     bool was_off = call->session->reply_off;
     /* The permissions are taken first, because an AUTH in the transaction may change them. */
-    struct rights *rights = rights_hold(rights_to_carry(call));
+    struct rights *permissions = rights_hold(rights_to_carry(call));
     struct transaction *t = transaction_take(call, &partitions);
 
     if (t == NULL) {
-        rights_drop(rights);
+        rights_drop(permissions);
         return NULL;
     }
     /* As in the executor, the reply mode is evaluated again, because the transaction may have
@@ -76,14 +75,14 @@ struct request *submit_queue_exec(struct submit_queue *queue, struct call *call,
     struct request *request = request_new(queue, call, NULL);
 
     if (request == NULL) {
-        rights_drop(rights);
+        rights_drop(permissions);
         transaction_forget(t);
         call_failed(call, LOOM_E_NOMEM);
         return NULL;
     }
     request_set_transaction(request, t);
-    request->rights = rights;
-    if (rights != NULL) request->bytes += rights->text.bytes;
+    request->rights = permissions;
+    if (permissions != NULL) request->bytes += permissions->text.bytes;
     *ret_groups = groups_of_partitions(queue->replica, &partitions);
     if (group_set_next(ret_groups, 0) == REPLICA_GROUPS_MAX) group_set_add(ret_groups, 0);
     request->follows = call->session->waiting != SESSION_CLEAR;

@@ -13,7 +13,7 @@
 #define BATCHES_MAX 1024u /* Maximum number of batches in flight for one group. */
 /* After this time without a reply, the leader may be waiting for an acknowledgment of its kept
  * replies. */
-#define LATE_MS 10u
+#define ACKNOWLEDGE_AFTER_MS 10u
 
 /* A forward_batch is a message of forwarded requests that waits for its replies. */
 struct forward_batch {
@@ -72,12 +72,12 @@ void forward_drop(struct group *group)
 
 /* target_peer() returns the peer to which commands are forwarded. It returns NULL if no target is
  * set or if the connection that carried the batches has closed. */
-static struct peer *way_peer(const struct group *group)
+static struct peer *target_peer(const struct group *group)
 {
-    const struct way *way = &group->member->streams.way;
-    struct peer *peer = peer_of_id(cluster_of(group), way->id);
+    const struct way *target = &group->member->streams.way;
+    struct peer *peer = peer_of_id(cluster_of(group), target->id);
 
-    return peer_is_linked(peer) && METRIC_READ(peer->epoch) == way->epoch ? peer : NULL;
+    return peer_is_linked(peer) && METRIC_READ(peer->epoch) == target->epoch ? peer : NULL;
 }
 
 /* recall_batches() returns all requests in flight to their session. If `failed` is not NULL, each
@@ -95,23 +95,23 @@ static void recall_batches(struct group *group, struct peer *failed, uint64_t no
     }
 }
 
-bool forward_follow(struct group *group, struct way way, uint64_t now_ms)
+bool forward_follow(struct group *group, struct way target, uint64_t now_ms)
 {
     struct cluster *c = cluster_of(group);
     struct streams *all = &group->member->streams;
 
-    if (memcmp(&way, &all->way, sizeof way) == 0) return true;
+    if (memcmp(&target, &all->way, sizeof target) == 0) return true;
     struct peer *old = peer_of_id(c, all->way.id);
 
     /* During a rolling upgrade, writes have no sequence numbers. Only the old leader can report
      * their outcome, so we wait for it. */
     for (const struct forward_batch *b = all->batches; b != NULL; b = b->next)
-        if (b->blind && way_peer(group) != NULL && now_ms <= b->sent_ms + c->settings.wait_ms)
+        if (b->blind && target_peer(group) != NULL && now_ms <= b->sent_ms + c->settings.wait_ms)
             return false;
-    if (way.id != 0 && way.id != c->replica->self && !member_step_down(group)) return false;
+    if (target.id != 0 && target.id != c->replica->self && !member_step_down(group)) return false;
     recall_batches(group, peer_is_linked(old) ? NULL : old, now_ms);
     streams_put_back(group, follower_take(&group->member->follower), true);
-    all->way = way;
+    all->way = target;
     return true;
 }
 
@@ -174,7 +174,7 @@ struct request *forward_send(struct group *group, struct request *requests, uint
 {
     struct cluster *c = cluster_of(group);
     struct streams *all = &group->member->streams;
-    struct peer *peer = way_peer(group);
+    struct peer *peer = target_peer(group);
     uint32_t n = request_count(requests);
 
     if (n == 0 || peer == NULL || all->n_batches == BATCHES_MAX || !may_send(peer, now_ms))
@@ -222,12 +222,12 @@ void forward_look(struct group *group, uint64_t now_ms)
 {
     struct streams *all = &group->member->streams;
     uint64_t wait_ms = cluster_of(group)->settings.wait_ms;
-    struct peer *peer = way_peer(group);
+    struct peer *peer = target_peer(group);
 
     if (all->batches == NULL || peer == NULL) return;
     if (now_ms > all->batches->sent_ms + (wait_ms > STREAM_ANSWER_MS ? wait_ms : STREAM_ANSWER_MS))
         recall_batches(group, peer, now_ms);
-    else if (now_ms >= all->batches->sent_ms + LATE_MS &&
+    else if (now_ms >= all->batches->sent_ms + ACKNOWLEDGE_AFTER_MS &&
              memcmp(&all->way, &all->refused, sizeof all->way) != 0)
         acknowledge(group, peer);
 }
@@ -244,25 +244,25 @@ static bool read_replies(struct group *group, struct forward_batch *batch, uint3
     struct request_list answered = {NULL, &answered.first};
 
     for (; n > 0; n--, batch->n_answered++) {
-        uint8_t how = unpack_u8(u);
-        struct unpack said = unpack_of(unpack_slice(u, unpack_u32(u)));
-        uint64_t took_ns = how & FORWARD_TIMED ? unpack_u64(&said) : 0;
+        uint8_t status = unpack_u8(u);
+        struct unpack body = unpack_of(unpack_slice(u, unpack_u32(u)));
+        uint64_t took_ns = status & FORWARD_TIMED ? unpack_u64(&body) : 0;
 
-        if (u->bad || said.bad) break;
+        if (u->bad || body.bad) break;
         /* The reply has already arrived in chunks. */
         if (batch->requests[batch->n_answered] == NULL) continue;
         batch->requests[batch->n_answered]->took_ns = took_ns;
-        how &= (uint8_t)~FORWARD_TIMED;
-        if (how == FORWARD_IN_CHUNKS) continue;
+        status &= (uint8_t)~FORWARD_TIMED;
+        if (status == FORWARD_IN_CHUNKS) continue;
         struct request *request = batch_take(batch, batch->n_answered);
 
-        if (how != FORWARD_ANSWERED) {
+        if (status != FORWARD_ANSWERED) {
             all->refused = all->way;
-            streams_put_back(group, request, how != FORWARD_NOT_TAKEN);
+            streams_put_back(group, request, status != FORWARD_NOT_TAKEN);
             continue;
         }
         reply_begin(&queue->reply, request->proto, 0);
-        reply_raw(&queue->reply, said.at, unpack_left(&said));
+        reply_raw(&queue->reply, body.at, unpack_left(&body));
         request_keep_reply(request, &queue->reply);
         request_list_add(&answered, request);
     }
@@ -310,14 +310,17 @@ int forward_replied(struct cluster *c, struct peer *peer, struct slice in, uint6
     uint32_t n = unpack_u32(&u);
     bool fits = true;
 
-    if (u.bad) return error_set(error, LOOM_E_INVALID, "a reply of %zu bytes", in.bytes);
+    if (u.bad)
+        return error_set(error, LOOM_E_INVALID,
+                         "invalid reply to forwarded commands: the message has only %zu bytes",
+                         in.bytes);
     struct group *group = cluster_group_at(c, id % c->replica->n_groups);
     struct streams *all = &group->member->streams;
 
     stall_lock(&group->lock);
     /* A reply that arrives over a newer connection is ignored, because the earlier batches may
      * never have reached the leader. */
-    struct forward_batch *batch = way_peer(group) == peer ? all->batches : NULL;
+    struct forward_batch *batch = target_peer(group) == peer ? all->batches : NULL;
 
     while (batch != NULL && batch->id != id) batch = batch->next;
     if (batch != NULL) {
@@ -330,5 +333,8 @@ int forward_replied(struct cluster *c, struct peer *peer, struct slice in, uint6
     pthread_mutex_lock(&peer->forward_lock);
     breaker_success(&peer->breaker, now_ms);
     pthread_mutex_unlock(&peer->forward_lock);
-    return fits ? 0 : error_set(error, LOOM_E_INVALID, "a reply that does not fit what was asked");
+    return fits ? 0
+                : error_set(error, LOOM_E_INVALID,
+                            "invalid reply to forwarded commands: it does not match the batch that "
+                            "was sent");
 }

@@ -11,7 +11,7 @@
 /* forward_set_target() directs this node's commands to a new target. Commands in flight to the
  * previous target return to their session and are sent again. The function returns false if the
  * switch must wait. */
-bool forward_follow(struct group *group, struct way way, uint64_t now_ms);
+bool forward_follow(struct group *group, struct way target, uint64_t now_ms);
 /* forward_send() sends requests to the current target in one message. It returns the requests if
  * they cannot be sent now, and otherwise NULL. */
 struct request *forward_send(struct group *group, struct request *requests, uint64_t now_ms);
@@ -28,7 +28,7 @@ void forward_drop(struct group *group);
 
 /* forward_receive() processes a LINK_FORWARD frame. Its commands become requests of the cluster's
  * submit queue. */
-int forward_take(struct cluster *c, struct peer *peer, uint16_t stream, struct slice in,
+int forward_take(struct cluster *c, struct peer *peer, uint16_t channel, struct slice in,
                  struct error *error);
 /* forward_done() handles a finished request that forward_receive() created. */
 void forward_done(struct cluster *c, struct request *request);

@@ -17,16 +17,16 @@
 #define REQUESTS_MAX 65536u
 /* Header size of a reply message. Each reply in it has its own header too. */
 #define HEAD_BYTES 12u
-#define SAID_BYTES (5u + FORWARD_TIME_BYTES) /* Maximum header size of one reply. */
-#define ANSWER_BYTES (16u << 20)             /* Size limit of a message with several replies. */
+#define REPLY_HEAD_MAX_BYTES (5u + FORWARD_TIME_BYTES) /* Maximum header size of one reply. */
+#define MESSAGE_BYTES_MAX (16u << 20) /* Size limit of a message with several replies. */
 #define CHUNK_IOVECS 64
 /* Chunks wait while the link has more than this many bytes queued. */
 #define CHUNK_BACKLOG_BYTES (8u << 20)
 
 /* A forwarded_batch holds the requests that another node sent in one message. The `owner` of each
  * request is its slot. */
-struct foreign {
-    struct foreign *next; /* Next batch in cluster->pending_replies. */
+struct forwarded_batch {
+    struct forwarded_batch *next; /* Next batch in cluster->pending_replies. */
     uint32_t peer, group, n;
     /* Number of unfinished requests. It is atomic because other threads free requests during
      * shutdown. */
@@ -38,7 +38,7 @@ struct foreign {
     /* Wait id of the store's fence. The replies are held until the fence has passed it. */
     uint64_t ticket;
     struct slot {
-        struct foreign *foreign;
+        struct forwarded_batch *batch;
         struct request *request; /* NULL once the reply is sent or the request is freed. */
         bool in_chunks;
     } slots[];
@@ -53,17 +53,17 @@ static void free_slot(struct slot *slot)
     slot->request = NULL;
 }
 
-static void foreign_free(struct foreign *foreign)
+static void forwarded_free(struct forwarded_batch *batch)
 {
-    for (uint32_t i = 0; i < foreign->n; i++) free_slot(&foreign->slots[i]);
-    mem_free(MEM_CONN, foreign);
+    for (uint32_t i = 0; i < batch->n; i++) free_slot(&batch->slots[i]);
+    mem_free(MEM_CONN, batch);
 }
 
 /* forwarded_count_down() counts one request as finished. It returns true if that was the last
  * request. */
-static bool foreign_count_down(struct foreign *foreign)
+static bool forwarded_count_down(struct forwarded_batch *batch)
 {
-    return __atomic_sub_fetch(&foreign->n_left, 1, __ATOMIC_ACQ_REL) == 0;
+    return __atomic_sub_fetch(&batch->n_left, 1, __ATOMIC_ACQ_REL) == 0;
 }
 
 void forward_forget(struct request *request)
@@ -71,7 +71,7 @@ void forward_forget(struct request *request)
     struct slot *slot = request->owner;
 
     slot->request = NULL;
-    if (foreign_count_down(slot->foreign)) foreign_free(slot->foreign);
+    if (forwarded_count_down(slot->batch)) forwarded_free(slot->batch);
 }
 
 /* ---- replies --------------------------------------------------------------------------------- */
@@ -88,11 +88,12 @@ static char *put_reply(const struct slot *slot, char *at)
     const struct reply reply = request_peek_reply(request);
     size_t bytes = slot->in_chunks ? 0 : reply_bytes(request);
     size_t time_bytes = request->timed ? FORWARD_TIME_BYTES : 0;
-    uint8_t how = slot->in_chunks ? FORWARD_IN_CHUNKS : FORWARD_ANSWERED;
+    uint8_t status = slot->in_chunks ? FORWARD_IN_CHUNKS : FORWARD_ANSWERED;
 
     if (request->bounced)
-        how = request->repeated && request->once ? FORWARD_ASK_AGAIN : FORWARD_NOT_TAKEN;
-    at = le_put(le_put(at, how | (request->timed ? FORWARD_TIMED : 0), 1), time_bytes + bytes, 4);
+        status = request->repeated && request->once ? FORWARD_ASK_AGAIN : FORWARD_NOT_TAKEN;
+    at =
+        le_put(le_put(at, status | (request->timed ? FORWARD_TIMED : 0), 1), time_bytes + bytes, 4);
     at = le_put(at, request->took_ns, time_bytes);
     reply_flatten(&reply, 0, at, bytes);
     return at + bytes;
@@ -106,30 +107,31 @@ static void replace_oversized_reply(struct submit_queue *queue, struct request *
     promise_drop_reply(&request->head);
     reply_begin(&queue->reply, request->proto, 0);
     reply_error(&queue->reply,
-                "ERR done, but its answer of %zu bytes is more than a node can tell another: ask "
-                "for less at once",
+                "ERR the command was executed but its reply of %zu bytes is too large to send "
+                "between nodes; request less data at a time",
                 bytes);
     request_keep_reply(request, &queue->reply);
 }
 
 /* next_replies() returns the number of replies in the next message, and stores an upper bound of
  * its size in *ret_bytes. */
-static uint32_t next_answers(struct submit_queue *queue, struct foreign *foreign, size_t *ret_bytes)
+static uint32_t next_replies(struct submit_queue *queue, struct forwarded_batch *batch,
+                             size_t *ret_bytes)
 {
     size_t bytes = HEAD_BYTES;
     uint32_t n = 0;
 
-    for (; foreign->n_said + n < foreign->n; n++) {
-        struct slot *slot = &foreign->slots[foreign->n_said + n];
+    for (; batch->n_said + n < batch->n; n++) {
+        struct slot *slot = &batch->slots[batch->n_said + n];
         struct request *request = slot->request;
 
-        if (reply_bytes(request) > LINK_MESSAGE_MAX - HEAD_BYTES - SAID_BYTES)
+        if (reply_bytes(request) > LINK_MESSAGE_MAX - HEAD_BYTES - REPLY_HEAD_MAX_BYTES)
             replace_oversized_reply(queue, request);
         slot->in_chunks = request->long_reply != NULL &&
                           upload_is_large(queue->replica->cluster, reply_bytes(request));
-        size_t more = SAID_BYTES + (slot->in_chunks ? 0 : reply_bytes(request));
+        size_t more = REPLY_HEAD_MAX_BYTES + (slot->in_chunks ? 0 : reply_bytes(request));
 
-        if (n > 0 && bytes + more > ANSWER_BYTES) break;
+        if (n > 0 && bytes + more > MESSAGE_BYTES_MAX) break;
         bytes += more;
     }
     *ret_bytes = bytes;
@@ -139,125 +141,125 @@ static uint32_t next_answers(struct submit_queue *queue, struct foreign *foreign
 /* send_next_replies() sends one message of replies. It returns false if memory is exhausted or the
  * link is full. */
 static bool send_next_replies(struct submit_queue *queue, struct peer *peer,
-                              struct foreign *foreign)
+                              struct forwarded_batch *batch)
 {
-    struct slot *slots = &foreign->slots[foreign->n_said];
+    struct slot *slots = &batch->slots[batch->n_said];
     size_t bytes;
-    uint32_t n = next_answers(queue, foreign, &bytes);
+    uint32_t n = next_replies(queue, batch, &bytes);
     char *all = mem_alloc(MEM_BUFFER, bytes), *at = all;
 
     if (all == NULL) return false;
-    at = le_put(le_put(at, foreign->id, 8), n, 4);
+    at = le_put(le_put(at, batch->id, 8), n, 4);
     for (uint32_t i = 0; i < n; i++) at = put_reply(&slots[i], at);
     const struct slice whole = slice_of(all, (size_t)(at - all));
     bool sent =
-        peer_send(peer, LINK_REPLY, (uint16_t)(LINK_STREAM_REPLY + foreign->group), &whole, 1);
+        peer_send(peer, LINK_REPLY, (uint16_t)(LINK_STREAM_REPLY + batch->group), &whole, 1);
 
     mem_free(MEM_BUFFER, all);
     if (!sent) return false;
     for (uint32_t i = 0; i < n; i++)
         if (!slots[i].in_chunks) free_slot(&slots[i]);
-    foreign->n_said += n;
+    batch->n_said += n;
     return true;
 }
 
 /* send_reply_chunk() sends the next chunk of a large reply, unless the link is congested. */
-static void send_reply_chunk(const struct cluster *c, struct peer *peer, struct foreign *foreign)
+static void send_reply_chunk(const struct cluster *c, struct peer *peer,
+                             struct forwarded_batch *batch)
 {
-    struct slot *slot = &foreign->slots[foreign->chunk_slot];
+    struct slot *slot = &batch->slots[batch->chunk_slot];
     struct reply *reply = slot->request->long_reply;
-    struct iovec pieces[CHUNK_IOVECS];
-    char head[HEAD_BYTES + 12], *at = le_put(le_put(head, foreign->id, 8), 0, 4);
+    struct iovec iovecs[CHUNK_IOVECS];
+    char head[HEAD_BYTES + 12], *at = le_put(le_put(head, batch->id, 8), 0, 4);
     struct slice parts[1 + CHUNK_IOVECS] = {slice_of(head, sizeof head)};
-    size_t n = reply_iovecs(reply, 0, pieces, CHUNK_IOVECS), bytes = 0;
+    size_t n = reply_iovecs(reply, 0, iovecs, CHUNK_IOVECS), bytes = 0;
 
-    at =
-        le_put(le_put(at, foreign->chunk_slot, 4), foreign->chunk_offset + reply_waiting(reply), 4);
-    le_put(at, foreign->chunk_offset, 4);
+    at = le_put(le_put(at, batch->chunk_slot, 4), batch->chunk_offset + reply_waiting(reply), 4);
+    le_put(at, batch->chunk_offset, 4);
     for (size_t i = 0; i < n; i++) {
-        size_t room = upload_chunk_bytes(c) - bytes;
+        size_t available = upload_chunk_bytes(c) - bytes;
 
-        parts[1 + i] = slice_of(pieces[i].iov_base, pieces[i].iov_len);
-        if (parts[1 + i].bytes > room) parts[1 + i].bytes = room;
+        parts[1 + i] = slice_of(iovecs[i].iov_base, iovecs[i].iov_len);
+        if (parts[1 + i].bytes > available) parts[1 + i].bytes = available;
         bytes += parts[1 + i].bytes;
     }
     if (link_out_bytes(peer->out) > CHUNK_BACKLOG_BYTES ||
         !peer_send(peer, LINK_REPLY, LINK_STREAM_CHUNKS, parts, 1 + n))
         return;
     reply_cut(reply, bytes);
-    foreign->chunk_offset += (uint32_t)bytes;
+    batch->chunk_offset += (uint32_t)bytes;
     if (reply_waiting(reply) > 0) return;
     free_slot(slot);
-    foreign->chunk_offset = 0;
+    batch->chunk_offset = 0;
 }
 
 /* is_fenced() returns true if the replies must wait for the store's fence. It sets c->fenced before
  * the final check, so that the cluster thread is woken when the fence clears. */
-static bool is_fenced(struct cluster *c, const struct foreign *foreign)
+static bool is_fenced(struct cluster *c, const struct forwarded_batch *batch)
 {
     const struct fence *fence = store_fence(c->replica->store);
 
-    if (!fence_holds(fence, foreign->ticket)) return false;
+    if (!fence_holds(fence, batch->ticket)) return false;
     __atomic_store_n(&c->fenced, true, __ATOMIC_SEQ_CST);
-    return fence_holds(fence, foreign->ticket);
+    return fence_holds(fence, batch->ticket);
 }
 
 /* send_replies() sends as many replies of a batch as possible. It returns true if the batch is
  * finished and freed. If the peer's link was lost, the peer no longer waits and the replies are
  * dropped. */
-static bool send_replies(struct cluster *c, struct foreign *foreign)
+static bool send_replies(struct cluster *c, struct forwarded_batch *batch)
 {
-    struct peer *peer = &c->peers[foreign->peer];
-    bool waits = peer->epoch == foreign->epoch && peer_is_linked(peer);
+    struct peer *peer = &c->peers[batch->peer];
+    bool waits = peer->epoch == batch->epoch && peer_is_linked(peer);
 
-    if (waits && is_fenced(c, foreign)) return false;
-    while (waits && foreign->n_said < foreign->n)
-        if (!link_accepts(peer->out, LINK_REPLY) || !send_next_replies(c->queue, peer, foreign))
+    if (waits && is_fenced(c, batch)) return false;
+    while (waits && batch->n_said < batch->n)
+        if (!link_accepts(peer->out, LINK_REPLY) || !send_next_replies(c->queue, peer, batch))
             return false;
-    for (; waits && foreign->chunk_slot < foreign->n; foreign->chunk_slot++) {
-        if (foreign->slots[foreign->chunk_slot].request == NULL) continue;
+    for (; waits && batch->chunk_slot < batch->n; batch->chunk_slot++) {
+        if (batch->slots[batch->chunk_slot].request == NULL) continue;
         /* Only one chunk is sent in each event-loop iteration, because this thread must also send
          * heartbeats. */
-        send_reply_chunk(c, peer, foreign);
+        send_reply_chunk(c, peer, batch);
         return false;
     }
-    foreign_free(foreign);
+    forwarded_free(batch);
     return true;
 }
 
 void forward_answer(struct cluster *c)
 {
-    for (struct foreign **at = &c->answers, *foreign; (foreign = *at) != NULL;) {
-        struct foreign *next = foreign->next;
+    for (struct forwarded_batch **at = &c->answers, *batch; (batch = *at) != NULL;) {
+        struct forwarded_batch *next = batch->next;
 
-        if (send_replies(c, foreign)) *at = next;
-        else at = &foreign->next;
+        if (send_replies(c, batch)) *at = next;
+        else at = &batch->next;
     }
 }
 
 void forward_close(struct cluster *c)
 {
-    for (struct foreign *foreign = c->answers, *next; foreign != NULL; foreign = next) {
-        next = foreign->next;
-        foreign_free(foreign);
+    for (struct forwarded_batch *batch = c->answers, *next; batch != NULL; batch = next) {
+        next = batch->next;
+        forwarded_free(batch);
     }
     c->answers = NULL;
 }
 
 void forward_done(struct cluster *c, struct request *request)
 {
-    struct foreign *foreign = ((struct slot *)request->owner)->foreign, **last = &c->answers;
+    struct forwarded_batch *batch = ((struct slot *)request->owner)->batch, **last = &c->answers;
 
-    if (request->logged) foreign->ticket = fence_ticket(store_fence(c->replica->store));
-    if (!foreign_count_down(foreign)) return;
-    for (uint32_t i = 0; i < foreign->n; i++) {
-        if (foreign->slots[i].request != NULL) continue;
-        foreign_free(foreign); /* A request was dropped because the node is shutting down. */
+    if (request->logged) batch->ticket = fence_ticket(store_fence(c->replica->store));
+    if (!forwarded_count_down(batch)) return;
+    for (uint32_t i = 0; i < batch->n; i++) {
+        if (batch->slots[i].request != NULL) continue;
+        forwarded_free(batch); /* A request was dropped because the node is shutting down. */
         return;
     }
-    if (send_replies(c, foreign)) return;
+    if (send_replies(c, batch)) return;
     while (*last != NULL) last = &(*last)->next;
-    *last = foreign;
+    *last = batch;
 }
 
 /* ---- commands -------------------------------------------------------------------------------- */
@@ -266,7 +268,7 @@ void forward_done(struct cluster *c, struct request *request)
 struct intake {
     struct cluster *c;
     struct group *group;
-    struct foreign *foreign;
+    struct forwarded_batch *batch;
     struct session session;
     struct record_reader reader;
     struct unpack clients; /* Client ids of the requests that have FORWARD_NAMED. */
@@ -282,7 +284,7 @@ static struct request *new_refusal(struct intake *t, const char *why)
     struct submit_queue *queue = t->c->queue;
 
     reply_begin(&queue->reply, t->session.proto, 0);
-    reply_error(&queue->reply, "ERR the leader '%s' refuses what was forwarded to it: %s",
+    reply_error(&queue->reply, "ERR forwarded command refused by leader '%s': %s",
                 t->c->replica->node_id, why);
     return request_said(queue, &queue->reply, false);
 }
@@ -299,9 +301,9 @@ static struct request *new_request(struct intake *t, const struct record *record
     call.command = command;
     call.ticket = record->ticket;
     if (command == NULL || !(command->flags & COMMAND_ROUTED)) {
-        snprintf(why, sizeof why, "unknown command '%.*s'; is that node of an older release?",
-                 (int)(record->argv[0].bytes < 64 ? record->argv[0].bytes : 64),
-                 record->argv[0].at);
+        snprintf(
+            why, sizeof why, "unknown command '%.*s'. The leader may be running an older release",
+            (int)(record->argv[0].bytes < 64 ? record->argv[0].bytes : 64), record->argv[0].at);
         return new_refusal(t, why);
     }
     if (dedup_is_command(command) && dedup_inner(&call, &inner, why, sizeof why) != NULL)
@@ -310,11 +312,11 @@ static struct request *new_request(struct intake *t, const struct record *record
         !(command->flags & COMMAND_ALL_KEYS)) {
         struct slice name = record->argv[command->first_key];
 
-        if (name.bytes > STORE_KEY_MAX) return new_refusal(t, "its key is too long");
+        if (name.bytes > STORE_KEY_MAX) return new_refusal(t, "the key is too long");
         store_key_make(t->c->replica->store, name, record->db, &key);
         of = &key;
         if (group_of_partition(t->c->replica, key.partition->index) != t->group)
-            return new_refusal(t, "its key is of another group");
+            return new_refusal(t, "the key belongs to another group");
     }
     struct request *request = request_new(queue, &call, of);
 
@@ -360,7 +362,9 @@ static int take_one(struct intake *t, uint8_t flags, struct slot *slot, struct e
         upload = record.upload;
         rc = record_read(&t->reader, &record, error);
     }
-    if (rc == 0) return error_set(error, LOOM_E_INVALID, "forwarded commands are missing");
+    if (rc == 0)
+        return error_set(error, LOOM_E_INVALID,
+                         "invalid forwarded batch: it has fewer commands than its header states");
     if (rc < 0) return rc;
     t->session.db = record.db;
     t->session.proto = flags & FORWARD_PROTO3 ? 3 : 2;
@@ -369,14 +373,17 @@ static int take_one(struct intake *t, uint8_t flags, struct slot *slot, struct e
     if (record.kind == RECORD_COMMAND && record.db < STORE_DBS) request = new_request(t, &record);
     else if (record.kind == RECORD_EXEC) request = new_exec(t, &record, error);
     else if (record.kind == RECORD_CHUNK) request = request_new_chunk(t->c->queue, record.chunk);
-    else error_set(error, LOOM_E_INVALID, "a forwarded record of kind %d", (int)record.kind);
+    else
+        error_set(error, LOOM_E_INVALID, "invalid forwarded batch: unexpected record of kind %d",
+                  (int)record.kind);
     if (request == NULL)
-        return error->code != 0
-                   ? error->code
-                   : error_set(error, LOOM_E_NOMEM, "no memory for a forwarded command");
+        return error->code != 0 ? error->code
+                                : error_set(error, LOOM_E_NOMEM,
+                                            "cannot accept a forwarded command: out of memory");
     if (record.rights.bytes != 0 && (rc = rights_parse(record.rights, &request->rights)) != 0) {
         request_free(request);
-        return error_set(error, rc, "the rights of a forwarded script: %s", error_name(rc));
+        return error_set(error, rc, "cannot load the ACL permissions of a forwarded script: %s",
+                         error_name(rc));
     }
     if (request->logged && request->chunk_bytes == 0) request->upload = upload;
     request->origin = REQUEST_OF_PEER;
@@ -385,7 +392,7 @@ static int take_one(struct intake *t, uint8_t flags, struct slot *slot, struct e
     if (flags & FORWARD_NAMED) request->client = unpack_u64(&t->clients);
     request->follows = flags & FORWARD_FOLLOWS;
     request->timed = flags & FORWARD_TIMED;
-    request->from = (uint8_t)(1 + t->foreign->peer);
+    request->from = (uint8_t)(1 + t->batch->peer);
     request->term = t->term;
     if (record.numbered.stream != 0 && !request->done) {
         request->once = request->logged || apply_takes_read(request->command);
@@ -395,35 +402,37 @@ static int take_one(struct intake *t, uint8_t flags, struct slot *slot, struct e
         request->number = record.numbered.number;
         t->numbered = record.numbered;
     }
-    *slot = (struct slot){.foreign = t->foreign, .request = request};
+    *slot = (struct slot){.batch = t->batch, .request = request};
     return 0;
 }
 
-static void foreign_submit(struct submit_queue *queue, const struct foreign *foreign)
+static void forwarded_submit(struct submit_queue *queue, const struct forwarded_batch *batch)
 {
-    for (uint32_t i = 0; i < foreign->n; i++) {
-        struct request *request = foreign->slots[i].request;
+    for (uint32_t i = 0; i < batch->n; i++) {
+        struct request *request = batch->slots[i].request;
 
         submit_queue_count(queue, request);
         if (request->done) request_deliver(queue, request);
-        else submit_queue_add(queue, request, foreign->group, queue->now_ms);
+        else submit_queue_add(queue, request, batch->group, queue->now_ms);
     }
 }
 
-static void acknowledged(struct group *group, uint64_t stream, uint64_t number)
+static void acknowledged(struct group *group, uint64_t session_id, uint64_t number)
 {
     stall_lock(&group->lock);
-    replies_forget(replies_of(&group->replies, stream), number);
+    replies_forget(replies_of(&group->replies, session_id), number);
     pthread_mutex_unlock(&group->lock);
 }
 
-int forward_take(struct cluster *c, struct peer *peer, uint16_t stream, struct slice in,
+int forward_take(struct cluster *c, struct peer *peer, uint16_t channel, struct slice in,
                  struct error *error)
 {
-    uint32_t group = (uint32_t)stream - LINK_STREAM_FORWARD;
+    uint32_t group = (uint32_t)channel - LINK_STREAM_FORWARD;
 
     if (group >= c->replica->n_groups)
-        return error_set(error, LOOM_E_INVALID, "a command is forwarded on stream %u", stream);
+        return error_set(error, LOOM_E_INVALID,
+                         "invalid forwarded batch: channel %u does not belong to a data group",
+                         channel);
     uint32_t n = in.bytes >= FORWARD_HEAD_BYTES ? (uint32_t)le_get(in.at + 16, 4) : 0;
     struct intake t = {.c = c, .group = cluster_group_at(c, group), .peer_id = peer->id};
     size_t head_bytes = FORWARD_HEAD_BYTES + (size_t)n;
@@ -436,15 +445,18 @@ int forward_take(struct cluster *c, struct peer *peer, uint16_t stream, struct s
     for (uint32_t i = 0; i < n && head_bytes <= in.bytes; i++)
         if (in.at[FORWARD_HEAD_BYTES + i] & FORWARD_NAMED) head_bytes += 8;
     if (n == 0 || n > REQUESTS_MAX || in.bytes < head_bytes)
-        return error_set(error, LOOM_E_INVALID, "forwarded commands that do not fit their message");
-    t.foreign = mem_zalloc(MEM_CONN, sizeof *t.foreign + n * sizeof(struct slot));
-    if (t.foreign == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for what is forwarded");
-    *t.foreign = (struct foreign){.peer = peer->index,
-                                  .group = group,
-                                  .n = n,
-                                  .n_left = n,
-                                  .epoch = peer->epoch,
-                                  .id = le_get(in.at, 8)};
+        return error_set(
+            error, LOOM_E_INVALID,
+            "invalid forwarded batch: the number of commands does not match the message");
+    t.batch = mem_zalloc(MEM_CONN, sizeof *t.batch + n * sizeof(struct slot));
+    if (t.batch == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot accept a forwarded batch: out of memory");
+    *t.batch = (struct forwarded_batch){.peer = peer->index,
+                                        .group = group,
+                                        .n = n,
+                                        .n_left = n,
+                                        .epoch = peer->epoch,
+                                        .id = le_get(in.at, 8)};
     t.term = le_get(in.at + 8, 8);
     session_init(&t.session, 0);
     t.session.authenticated = true;
@@ -452,13 +464,13 @@ int forward_take(struct cluster *c, struct peer *peer, uint16_t stream, struct s
         unpack_of(slice_of(in.at + FORWARD_HEAD_BYTES + n, in.bytes - FORWARD_HEAD_BYTES - n));
     rc = record_read_begin(&t.reader, slice_of(in.at + head_bytes, in.bytes - head_bytes), error);
     for (uint32_t i = 0; rc == 0 && i < n; i++)
-        rc = take_one(&t, (uint8_t)in.at[FORWARD_HEAD_BYTES + i], &t.foreign->slots[i], error);
+        rc = take_one(&t, (uint8_t)in.at[FORWARD_HEAD_BYTES + i], &t.batch->slots[i], error);
     record_reader_free(&t.reader);
     if (rc != 0) {
-        foreign_free(t.foreign);
+        forwarded_free(t.batch);
         return rc == LOOM_E_NOMEM ? rc : LOOM_E_INVALID;
     }
     if (t.numbered.stream != 0) acknowledged(t.group, t.numbered.stream, t.numbered.acknowledged);
-    foreign_submit(c->queue, t.foreign);
+    forwarded_submit(c->queue, t.batch);
     return 0;
 }

@@ -42,7 +42,7 @@ static size_t value_at_front(const struct reply *r)
 
 /* take_array_head() consumes the array header at the front of a reply and returns the array's
  * length. It returns -1 if the reply does not begin with an array. */
-static int64_t array_begun(struct reply *r)
+static int64_t take_array_head(struct reply *r)
 {
     int64_t n = -1;
     size_t head = head_of(r, '*', &n);
@@ -71,7 +71,7 @@ static bool gather_values(const struct gather *m, struct reply *to)
     int64_t sum = 0;
 
     for (uint32_t i = 0; i < m->n_parts; i++) {
-        int64_t n = array_begun(&m->parts[i]);
+        int64_t n = take_array_head(&m->parts[i]);
 
         if (n < 0 || n > m->n_order) return false;
         sum += n;
@@ -93,7 +93,7 @@ static bool gather_lists(const struct gather *m, struct reply *to)
     uint64_t sum = 0;
 
     for (uint32_t i = 0; i < m->n_parts; i++) {
-        int64_t n = array_begun(&m->parts[i]);
+        int64_t n = take_array_head(&m->parts[i]);
 
         if (n < 0) return false;
         sum += (uint64_t)n;
@@ -105,11 +105,11 @@ static bool gather_lists(const struct gather *m, struct reply *to)
 
 static bool gather_every(const struct gather *m, struct reply *to)
 {
-    int64_t n = array_begun(&m->parts[0]);
+    int64_t n = take_array_head(&m->parts[0]);
 
     if (n < 0) return false;
     for (uint32_t i = 1; i < m->n_parts; i++)
-        if (array_begun(&m->parts[i]) != n) return false;
+        if (take_array_head(&m->parts[i]) != n) return false;
     reply_array(to, (uint64_t)n);
     while (n-- > 0) {
         int64_t every = 1, one = 0;
@@ -189,7 +189,7 @@ void gather_replies(const struct gather *m, struct reply *to)
         reply_move_rest(to, bad, 0);
     } else if (!by_kind(m, to)) {
         reply_rewind(to, before);
-        reply_error(to, "ERR a part of this command was answered with what is no answer to it");
+        reply_error(to, "ERR invalid reply from one of the groups that this command spans");
     }
 }
 
@@ -199,7 +199,7 @@ bool gather_page_add(struct gather_page *page, struct reply *part)
 {
     int64_t n = 0;
 
-    if (part->failed != REPLY_WELL || reply_waiting(part) == 0 || array_begun(part) != 2)
+    if (part->failed != REPLY_WELL || reply_waiting(part) == 0 || take_array_head(part) != 2)
         return false;
     size_t head = head_of(part, '$', &n), bytes = value_at_front(part);
 
@@ -207,7 +207,7 @@ bool gather_page_add(struct gather_page *page, struct reply *part)
         !bytes_to_u64(slice_of(part->at + part->start + head, (size_t)n), &page->cursor))
         return false;
     reply_cut(part, bytes);
-    n = array_begun(part);
+    n = take_array_head(part);
     if (n < 0) return false;
     page->n += (uint64_t)n;
     reply_move_rest(&page->keys, part, 0);

@@ -11,18 +11,18 @@
 
 #include "plugins/wal/replica/stream/forward.h"
 
-#define RETRY_MS 5u /* Interval between retries of waiting requests. */
-#define LOOK_MS 20u /* Interval between checks of the batches in flight. */
+#define RETRY_MS 5u           /* Interval between retries of waiting requests. */
+#define CHECK_INTERVAL_MS 20u /* Interval between checks of the batches in flight. */
 /* These are the limits on the requests that form one log entry or one forwarded message. */
-#define TOGETHER_REQUESTS 4096u
-#define TOGETHER_BYTES (4u << 20)
+#define STEP_REQUESTS_MAX 4096u
+#define STEP_BYTES_MAX (4u << 20)
 /* While the replies kept for a node exceed this size, its next message waits. */
 #define WINDOW_BYTES (32u << 20)
 
 /* route_target() returns the current destination of this node's commands. A leader that temporarily
  * accepts no commands, as a new leader does, remains the target. It either lets the commands wait
  * or returns them. The caller holds the group's lock. */
-static struct way route_way(const struct group *group)
+static struct way route_target(const struct group *group)
 {
     const struct streams *all = &group->member->streams;
 
@@ -55,37 +55,39 @@ struct step {
     size_t bytes;
 };
 
-enum verdict {
-    VERDICT_GO,
-    VERDICT_WAIT,
-    VERDICT_KEPT, /* The request has already been applied, or never will be. */
-    VERDICT_BACK, /* The request is returned to the node that forwarded it. */
-    VERDICT_LOST  /* No leader was found in time, or the request cannot be sent again. */
+enum route_decision {
+    DECISION_PROCEED,
+    DECISION_WAIT,
+    DECISION_KEPT_REPLY, /* The request has already been applied, or never will be. */
+    DECISION_RETURN,     /* The request is returned to the node that forwarded it. */
+    DECISION_FAIL        /* No leader was found in time, or the request cannot be sent again. */
 };
 
 /* leader_decision() decides how the leader handles a request that may be a duplicate. A leader has
  * applied all entries of earlier terms. An unapplied command is therefore either in one of the
  * leader's own entries or not in the log at all. */
-static enum verdict leader_verdict(struct group *group, const struct stream *stream,
-                                   const struct request *request)
+static enum route_decision leader_decision(struct group *group,
+                                           const struct forward_session *session,
+                                           const struct request *request)
 {
-    if (!request_is_numbered(request)) return VERDICT_GO;
+    if (!request_is_numbered(request)) return DECISION_PROCEED;
     const struct kept_stream *kept = replies_of(&group->replies, request->stream);
 
-    if (kept != NULL && request->number <= kept->applied) return VERDICT_KEPT;
-    if (request->repeated && request->number <= stream->taken && group->applied < stream->index)
-        return VERDICT_WAIT;
+    if (kept != NULL && request->number <= kept->applied) return DECISION_KEPT_REPLY;
+    if (request->repeated && request->number <= session->taken && group->applied < session->index)
+        return DECISION_WAIT;
     /* The limit applies only between messages, because a message is replied to and acknowledged as
      * a whole. */
     if (request->opens && kept != NULL && reply_waiting(&kept->bytes) > WINDOW_BYTES)
-        return VERDICT_WAIT;
-    return VERDICT_GO;
+        return DECISION_WAIT;
+    return DECISION_PROCEED;
 }
 
-static enum verdict route_verdict(const struct step *step, const struct stream *stream,
-                                  const struct request *request)
+static enum route_decision route_decision(const struct step *step,
+                                          const struct forward_session *session,
+                                          const struct request *request)
 {
-    if (request->repeated && request->once && request->stream == 0) return VERDICT_LOST;
+    if (request->repeated && request->once && request->stream == 0) return DECISION_FAIL;
     /* A forwarded request is addressed to the leader of one term, and a term has at most one
      * leader. This node accepts all such requests until that term ends here. From then on it
      * returns all of them. A session therefore has no gaps. */
@@ -94,14 +96,14 @@ static enum verdict route_verdict(const struct step *step, const struct stream *
 
         if (request->term < term ||
             (request->term == term && adapter_state(step->group->adapter) == ADAPTER_FOLLOWER))
-            return VERDICT_BACK;
+            return DECISION_RETURN;
     }
-    if (step->boot_ms > request->until_ms) return VERDICT_LOST;
-    if (request->from == STREAM_OWN && !step->open) return VERDICT_WAIT;
-    if (request->from == STREAM_OWN && !step->leads) return VERDICT_GO;
-    if (step->boot_ms < step->group->member->streams.retry_ms) return VERDICT_WAIT;
-    if (!step->leads || request->term > adapter_term(step->group->adapter)) return VERDICT_WAIT;
-    return leader_verdict(step->group, stream, request);
+    if (step->boot_ms > request->until_ms) return DECISION_FAIL;
+    if (request->from == STREAM_OWN && !step->open) return DECISION_WAIT;
+    if (request->from == STREAM_OWN && !step->leads) return DECISION_PROCEED;
+    if (step->boot_ms < step->group->member->streams.retry_ms) return DECISION_WAIT;
+    if (!step->leads || request->term > adapter_term(step->group->adapter)) return DECISION_WAIT;
+    return leader_decision(step->group, session, request);
 }
 
 static void answer_lost(const struct step *step, struct request *request)
@@ -110,22 +112,23 @@ static void answer_lost(const struct step *step, struct request *request)
 
     if (!request->repeated || !request->once) {
         snprintf(why, sizeof why,
-                 "CLUSTERDOWN no leader of group %u can be reached: fewer than a majority of its "
-                 "members are there, or an election takes long",
+                 "CLUSTERDOWN no leader of group %u is reachable: a majority of its members is "
+                 "down or an election is still in progress",
                  step->group->index);
         request_fail(step->queue, request, why);
     } else if (!request->logged) {
         request_fail(step->queue, request,
-                     "TRYAGAIN the leader was lost before it answered this read, and changes that "
-                     "this connection sent behind it may have been carried out");
+                     "TRYAGAIN the leader was lost before it replied to this read; later writes "
+                     "from this connection may have been executed");
     } else if (request->command != NULL && (request->command->flags & COMMAND_WATCHES)) {
         request_fail(step->queue, request,
-                     "TRYAGAIN the leader was lost before it answered WATCH: EXEC will refuse");
+                     "TRYAGAIN the leader was lost before it replied to WATCH; the next EXEC will "
+                     "be aborted");
     } else {
         __atomic_fetch_add(&cluster_of(step->group)->n_uncertain, 1, __ATOMIC_RELAXED);
         request_fail(step->queue, request,
-                     "UNCERTAIN the leader was lost before it answered: this command may have been "
-                     "carried out, or not");
+                     "UNCERTAIN the leader was lost before it replied: this command may or may not "
+                     "have been executed");
     }
 }
 
@@ -158,11 +161,12 @@ static void answer_kept(struct step *step, struct request *request)
         answer_lost(step, request);
     } else {
         request_fail(step->queue, request,
-                     "TRYAGAIN the leader refused this command, and was lost before it said why");
+                     "TRYAGAIN the command was not executed: the previous leader refused it and "
+                     "was lost before it sent the reason");
     }
 }
 
-static void step_take(struct step *step, struct stream *stream, struct request *request)
+static void step_take(struct step *step, struct forward_session *session, struct request *request)
 {
     if (step->refusal != NULL && request->logged) {
         request_fail(step->queue, request, step->refusal);
@@ -171,8 +175,8 @@ static void step_take(struct step *step, struct stream *stream, struct request *
     /* The write after this read is refused too, so the read does not need to be logged. */
     if (step->refusal != NULL) request->once = false;
     if (step->leads && request_is_numbered(request)) {
-        stream->taken = request->number;
-        stream->index = UINT64_MAX; /* step_propose() fills in the index of the entry. */
+        session->taken = request->number;
+        session->index = UINT64_MAX; /* step_propose() fills in the index of the entry. */
     }
     request_list_add(&step->taken, request);
     step->n++;
@@ -183,40 +187,40 @@ static void step_take(struct step *step, struct stream *stream, struct request *
 
 static bool step_is_full(const struct step *step)
 {
-    return step->n == TOGETHER_REQUESTS || step->bytes > TOGETHER_BYTES;
+    return step->n == STEP_REQUESTS_MAX || step->bytes > STEP_BYTES_MAX;
 }
 
-static void step_through(struct step *step, struct stream *stream)
+static void step_through(struct step *step, struct forward_session *session)
 {
-    while (stream->first != NULL && !step_is_full(step)) {
-        enum verdict verdict = route_verdict(step, stream, stream->first);
+    while (session->first != NULL && !step_is_full(step)) {
+        enum route_decision decision = route_decision(step, session, session->first);
 
-        if (verdict == VERDICT_WAIT) return;
-        struct request *request = streams_pop(&step->group->member->streams, stream);
+        if (decision == DECISION_WAIT) return;
+        struct request *request = streams_pop(&step->group->member->streams, session);
 
-        request->bounced = verdict == VERDICT_BACK;
-        if (verdict == VERDICT_GO) step_take(step, stream, request);
-        else if (verdict == VERDICT_KEPT) answer_kept(step, request);
-        else if (verdict == VERDICT_LOST) answer_lost(step, request);
+        request->bounced = decision == DECISION_RETURN;
+        if (decision == DECISION_PROCEED) step_take(step, session, request);
+        else if (decision == DECISION_KEPT_REPLY) answer_kept(step, request);
+        else if (decision == DECISION_FAIL) answer_lost(step, request);
         else request_deliver(step->queue, request);
     }
 }
 
 /* step_propose() proposes the collected requests, or queues them as reads if none needs logging. It
  * returns the requests that the log cannot accept now. */
-static struct request *step_propose(struct step *step, uint32_t n_streams, uint64_t now_ms)
+static struct request *step_propose(struct step *step, uint32_t n_sessions, uint64_t now_ms)
 {
     struct group *group = step->group;
     struct request *left = NULL;
-    bool changes = false, follows = false;
+    bool has_writes = false, follows = false;
 
     for (const struct request *t = step->taken.first; t != NULL; t = t->next) {
-        changes |= t->logged || request_is_numbered(t);
+        has_writes |= t->logged || request_is_numbered(t);
         follows |= t->follows;
     }
-    if (changes) left = group_propose(step->queue, group, step->taken.first, now_ms);
+    if (has_writes) left = group_propose(step->queue, group, step->taken.first, now_ms);
     else reads_add(step->queue, group, step->taken.first, follows);
-    for (struct stream *s = group->member->streams.of; n_streams-- > 0; s++)
+    for (struct forward_session *s = group->member->streams.of; n_sessions-- > 0; s++)
         if (s->index == UINT64_MAX) s->index = group->last_index;
     return left;
 }
@@ -228,22 +232,24 @@ static bool route_step(struct submit_queue *queue, struct group *group, uint64_t
 {
     struct streams *all = &group->member->streams;
     struct step step = {.queue = queue, .group = group, .boot_ms = boot_ms};
-    uint32_t n_streams = 1 + cluster_n_peers(cluster_of(group));
+    uint32_t n_sessions = 1 + cluster_n_peers(cluster_of(group));
     char why[400];
 
     step.taken.last = &step.taken.first;
     step.leads = member_leads(group);
-    const struct way way = route_way(group);
+    const struct way target = route_target(group);
 
-    step.open = forward_follow(group, way, boot_ms) && way.id != 0 && boot_ms >= all->retry_ms;
+    step.open =
+        forward_follow(group, target, boot_ms) && target.id != 0 && boot_ms >= all->retry_ms;
     if (step.leads) step.refusal = replica_refusal(queue->replica, why, sizeof why);
     /* The first session varies, so that a busy session cannot starve the others. */
-    for (uint32_t i = 0; i < n_streams; i++)
-        step_through(&step, &all->of[(all->last_order + i) % n_streams]);
+    for (uint32_t i = 0; i < n_sessions; i++)
+        step_through(&step, &all->of[(all->last_order + i) % n_sessions]);
     if (step.n == 0) return false;
     struct request *left =
-        step.leads ? step_propose(&step, n_streams, now_ms)
-                   : forward_send(group, follower_sort(group, way.term, step.taken.first), boot_ms);
+        step.leads
+            ? step_propose(&step, n_sessions, now_ms)
+            : forward_send(group, follower_sort(group, target.term, step.taken.first), boot_ms);
 
     streams_put_back(group, left, false);
     if (left != NULL) all->retry_ms = boot_ms + RETRY_MS;
@@ -268,16 +274,16 @@ static void route_and_unlock(struct submit_queue *queue, struct group *group, ui
  * so more reads than necessary may be marked. */
 static void pin_reads(struct request *requests)
 {
-    const struct request *last_change[256] = {NULL};
+    const struct request *last_write[256] = {NULL};
 
     for (const struct request *t = requests; t != NULL; t = t->next)
-        if (t->logged && t->from == STREAM_OWN) last_change[t->client % 256] = t;
+        if (t->logged && t->from == STREAM_OWN) last_write[t->client % 256] = t;
     for (struct request *t = requests; t != NULL; t = t->next) {
-        const struct request **change = &last_change[t->client % 256];
+        const struct request **pending_write = &last_write[t->client % 256];
 
-        if (*change == t) *change = NULL;
-        t->once |=
-            *change != NULL && t->from == STREAM_OWN && !t->logged && apply_takes_read(t->command);
+        if (*pending_write == t) *pending_write = NULL;
+        t->once |= *pending_write != NULL && t->from == STREAM_OWN && !t->logged &&
+                   apply_takes_read(t->command);
     }
 }
 
@@ -286,7 +292,7 @@ void route(struct submit_queue *queue, struct group *group, struct request *requ
 {
     struct cluster *c = cluster_of(group);
     struct streams *all = &group->member->streams;
-    uint64_t stream = protocol_in_force(c, PROTOCOL_5) ? c->stream : 0;
+    uint64_t session_id = protocol_in_force(c, PROTOCOL_5) ? c->stream : 0;
 
     if (queue->mixed) pin_reads(requests);
     stall_lock(&group->lock);
@@ -300,7 +306,7 @@ void route(struct submit_queue *queue, struct group *group, struct request *requ
         request->until_ms = boot_ms + c->settings.wait_ms;
         streams_add(all, request);
         if (request->from != STREAM_OWN) continue;
-        request->stream = stream;
+        request->stream = session_id;
         request->number = request->order;
     }
     route_and_unlock(queue, group, now_ms, boot_ms);
@@ -310,7 +316,7 @@ void route(struct submit_queue *queue, struct group *group, struct request *requ
 uint64_t route_turn(struct cluster *c, struct group *group, uint64_t boot_ms)
 {
     struct streams *all = &group->member->streams;
-    bool looks = METRIC_READ(all->n_batches) > 0 && boot_ms >= all->look_ms;
+    bool check_due = METRIC_READ(all->n_batches) > 0 && boot_ms >= all->look_ms;
 
     /* After this interval, no command can be sent again, so its reply is no longer needed. */
     if (boot_ms >= all->sweep_ms) {
@@ -319,10 +325,10 @@ uint64_t route_turn(struct cluster *c, struct group *group, uint64_t boot_ms)
         replies_sweep(&group->replies);
         pthread_mutex_unlock(&group->lock);
     }
-    if (looks || METRIC_READ(all->n_waiting) > 0) {
+    if (check_due || METRIC_READ(all->n_waiting) > 0) {
         stall_lock(&group->lock);
-        if (looks) {
-            all->look_ms = boot_ms + LOOK_MS;
+        if (check_due) {
+            all->look_ms = boot_ms + CHECK_INTERVAL_MS;
             forward_look(group, boot_ms);
         }
         route_and_unlock(c->queue, group, c->queue->now_ms, clock_boot_ms());

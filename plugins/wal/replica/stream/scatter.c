@@ -11,10 +11,10 @@
 #include "plugins/wal/transaction_log.h"
 
 /* These constants describe the SCAN cursor of a cluster. See plugins/keyspace/scan.c. */
-#define CURSOR_PLACE_SHIFT 40
+#define CURSOR_RANGE_SHIFT 40
 #define CURSOR_BITS 53
-#define PLACES 256u
-#define COUNT_PRESET 10
+#define CURSOR_RANGES 256u
+#define COUNT_DEFAULT 10
 #define PAGE_BYTES (1u << 20)
 
 struct scatter {
@@ -44,30 +44,30 @@ struct split {
     enum gather_kind gather;
 };
 
-static const struct split *way_of(const struct command *command)
+static const struct split *split_of(const struct command *command)
 {
-    static const struct split ways[] = {{"mget", BY_KEYS, GATHER_VALUES},
-                                        {"mset", BY_KEYS, GATHER_OK},
-                                        {"del", BY_KEYS, GATHER_NUMBERS},
-                                        {"unlink", BY_KEYS, GATHER_NUMBERS},
-                                        {"exists", BY_KEYS, GATHER_NUMBERS},
-                                        {"touch", BY_KEYS, GATHER_NUMBERS},
-                                        {"dbsize", BY_GROUPS, GATHER_NUMBERS},
-                                        {"keys", BY_GROUPS, GATHER_LISTS},
-                                        {"flushall", BY_GROUPS, GATHER_OK},
-                                        {"flushdb", BY_GROUPS, GATHER_OK},
-                                        {"randomkey", BY_GROUPS, GATHER_ANY},
-                                        {"scan", BY_CURSOR, GATHER_SAME},
-                                        {"script|load", BY_ALL_GROUPS, GATHER_SAME},
-                                        {"script|flush", BY_ALL_GROUPS, GATHER_OK},
-                                        {"script|exists", BY_ALL_GROUPS, GATHER_EVERY},
-                                        {"function|load", BY_GROUPS, GATHER_SAME},
-                                        {"function|delete", BY_GROUPS, GATHER_OK},
-                                        {"function|flush", BY_GROUPS, GATHER_OK},
-                                        {"function|restore", BY_GROUPS, GATHER_OK}};
+    static const struct split splits[] = {{"mget", BY_KEYS, GATHER_VALUES},
+                                          {"mset", BY_KEYS, GATHER_OK},
+                                          {"del", BY_KEYS, GATHER_NUMBERS},
+                                          {"unlink", BY_KEYS, GATHER_NUMBERS},
+                                          {"exists", BY_KEYS, GATHER_NUMBERS},
+                                          {"touch", BY_KEYS, GATHER_NUMBERS},
+                                          {"dbsize", BY_GROUPS, GATHER_NUMBERS},
+                                          {"keys", BY_GROUPS, GATHER_LISTS},
+                                          {"flushall", BY_GROUPS, GATHER_OK},
+                                          {"flushdb", BY_GROUPS, GATHER_OK},
+                                          {"randomkey", BY_GROUPS, GATHER_ANY},
+                                          {"scan", BY_CURSOR, GATHER_SAME},
+                                          {"script|load", BY_ALL_GROUPS, GATHER_SAME},
+                                          {"script|flush", BY_ALL_GROUPS, GATHER_OK},
+                                          {"script|exists", BY_ALL_GROUPS, GATHER_EVERY},
+                                          {"function|load", BY_GROUPS, GATHER_SAME},
+                                          {"function|delete", BY_GROUPS, GATHER_OK},
+                                          {"function|flush", BY_GROUPS, GATHER_OK},
+                                          {"function|restore", BY_GROUPS, GATHER_OK}};
 
-    for (size_t i = 0; i < sizeof ways / sizeof ways[0]; i++)
-        if (strcmp(ways[i].name, command->name) == 0) return &ways[i];
+    for (size_t i = 0; i < sizeof splits / sizeof splits[0]; i++)
+        if (strcmp(splits[i].name, command->name) == 0) return &splits[i];
     return NULL;
 }
 
@@ -108,8 +108,8 @@ static bool spread_of(struct replica *r, const struct call *call, struct spread 
 
 static const char crossslot[] = "CROSSSLOT Keys in request don't hash to the same slot";
 
-static enum scatter_where look_exec(struct replica *r, const struct call *call, uint32_t *ret_group,
-                                    const char **ret_error)
+static enum scatter_where classify_exec(struct replica *r, const struct call *call,
+                                        uint32_t *ret_group, const char **ret_error)
 {
     struct partition_set partitions = {{0}};
     struct group_set groups;
@@ -125,22 +125,22 @@ static enum scatter_where look_exec(struct replica *r, const struct call *call, 
     return SCATTER_ONE;
 }
 
-static enum scatter_where look_all(const struct replica *r, const struct call *call,
-                                   const struct split *way, const char **ret_error)
+static enum scatter_where classify_keyless(const struct replica *r, const struct call *call,
+                                           const struct split *split, const char **ret_error)
 {
     uint64_t cursor;
 
     /* A command that only reads scripts or functions can run in any group. */
-    if ((call->command->flags & COMMAND_SCRIPT) && (way == NULL || r->n_groups == 1))
+    if ((call->command->flags & COMMAND_SCRIPT) && (split == NULL || r->n_groups == 1))
         return SCATTER_ONE;
     /* SWAPDB is the only command that reaches this branch. */
-    if (way == NULL && (call->command->flags & COMMAND_ALL_KEYS)) {
+    if (split == NULL && (call->command->flags & COMMAND_ALL_KEYS)) {
         if (r->n_groups == 1) return SCATTER_ONE;
-        *ret_error = "ERR SWAPDB needs all keys in one log, and this cluster has several groups";
+        *ret_error = "ERR SWAPDB is not supported in a cluster with more than one Raft group";
         return SCATTER_REFUSED;
     }
-    if (way == NULL || way->by == BY_KEYS) return SCATTER_NOWHERE;
-    if (way->by == BY_CURSOR &&
+    if (split == NULL || split->by == BY_KEYS) return SCATTER_NOWHERE;
+    if (split->by == BY_CURSOR &&
         (!bytes_to_u64(call->argv[1], &cursor) || cursor >> CURSOR_BITS != 0))
         return SCATTER_NOWHERE;
     return SCATTER_SEVERAL;
@@ -149,19 +149,21 @@ static enum scatter_where look_all(const struct replica *r, const struct call *c
 enum scatter_where scatter_look(struct replica *r, const struct call *call, bool strict,
                                 uint32_t *ret_group, const char **ret_error)
 {
-    const struct split *way;
+    const struct split *split;
     struct spread spread;
 
     *ret_group = 0;
-    if (!(call->command->flags & COMMAND_ROUTED)) return look_exec(r, call, ret_group, ret_error);
-    if (call->command->first_key == 0) return look_all(r, call, way_of(call->command), ret_error);
+    if (!(call->command->flags & COMMAND_ROUTED))
+        return classify_exec(r, call, ret_group, ret_error);
+    if (call->command->first_key == 0)
+        return classify_keyless(r, call, split_of(call->command), ret_error);
     /* A script without keys runs in the first group. */
     if (!spread_of(r, call, &spread))
         return call->command->flags & COMMAND_SCRIPT ? SCATTER_ONE : SCATTER_NOWHERE;
     *ret_group = group_of_slot(r, spread.first_slot)->index;
     if (!spread.groups) return SCATTER_ONE;
-    way = way_of(call->command);
-    if (way == NULL || strict) {
+    split = split_of(call->command);
+    if (split == NULL || strict) {
         *ret_error = crossslot;
         return SCATTER_REFUSED;
     }
@@ -177,15 +179,15 @@ struct plan {
     uint32_t n_keys[REPLICA_GROUPS_MAX]; /* Number of keys in each part. */
 };
 
-static struct scatter *scatter_new(const struct split *way, uint32_t n_parts, uint32_t n_keys)
+static struct scatter *scatter_new(const struct split *split, uint32_t n_parts, uint32_t n_keys)
 {
     struct scatter *scatter =
         mem_zalloc(MEM_CONN, sizeof *scatter + n_parts * sizeof scatter->parts[0] +
                                  n_keys * sizeof scatter->order[0]);
 
     if (scatter == NULL) return NULL;
-    scatter->gather = way->gather;
-    scatter->scans = way->by == BY_CURSOR;
+    scatter->gather = split->gather;
+    scatter->scans = split->by == BY_CURSOR;
     scatter->n_parts = scatter->n_left = n_parts;
     scatter->n_keys = n_keys;
     scatter->order = (uint16_t *)(void *)(scatter->parts + n_parts);
@@ -264,14 +266,14 @@ static void plan_keys(struct replica *r, const struct call *call, uint32_t step,
 
 /* A part_arguments holds the argument vectors of all parts, concatenated. Each vector has the
  * command name, followed by the part's keys and their values. */
-struct words {
+struct part_arguments {
     struct slice *argv;
     struct loom_blob **blobs; /* NULL if the command has no blobs. */
     uint32_t from[REPLICA_GROUPS_MAX], n[REPLICA_GROUPS_MAX];
 };
 
-static bool words_of(const struct call *call, uint32_t step, const struct scatter *scatter,
-                     const struct plan *plan, struct words *w)
+static bool build_arguments(const struct call *call, uint32_t step, const struct scatter *scatter,
+                            const struct plan *plan, struct part_arguments *w)
 {
     size_t n = (size_t)plan->n_parts + scatter->n_keys * step;
     uint32_t at = 0;
@@ -297,10 +299,10 @@ static bool words_of(const struct call *call, uint32_t step, const struct scatte
 }
 
 static enum execute_way by_keys(struct submit_queue *queue, struct call *call,
-                                const struct split *way, struct request **ret)
+                                const struct split *split, struct request **ret)
 {
     struct replica *r = queue->replica;
-    struct words words = {0};
+    struct part_arguments arguments = {0};
     struct scatter *scatter = NULL;
     struct spread spread;
     struct plan plan;
@@ -311,24 +313,24 @@ static enum execute_way by_keys(struct submit_queue *queue, struct call *call,
     order = mem_alloc(MEM_BUFFER, spread.n_keys * sizeof *order);
     if (order != NULL) {
         plan_keys(r, call, spread.step, spread.n_keys, order, &plan);
-        scatter = scatter_new(way, plan.n_parts, spread.n_keys);
+        scatter = scatter_new(split, plan.n_parts, spread.n_keys);
     }
     if (scatter != NULL) memcpy(scatter->order, order, spread.n_keys * sizeof *order);
     mem_free(MEM_BUFFER, order);
-    if (scatter == NULL || !words_of(call, spread.step, scatter, &plan, &words))
+    if (scatter == NULL || !build_arguments(call, spread.step, scatter, &plan, &arguments))
         submit_queue_refuse(queue, call, REQUEST_NO_MEMORY, ret);
     else made = true;
     for (uint32_t p = 0; made && p < scatter->n_parts; p++) {
         struct call part = *call;
 
-        part.argc = words.n[p];
-        part.argv = words.argv + words.from[p];
-        part.blobs = words.blobs != NULL ? words.blobs + words.from[p] : NULL;
+        part.argc = arguments.n[p];
+        part.argv = arguments.argv + arguments.from[p];
+        part.blobs = arguments.blobs != NULL ? arguments.blobs + arguments.from[p] : NULL;
         scatter->parts[p].request = submit_queue_request(queue, &part, NULL, ret);
         made = scatter->parts[p].request != NULL;
     }
-    mem_free(MEM_BUFFER, words.argv);
-    mem_free(MEM_BUFFER, words.blobs);
+    mem_free(MEM_BUFFER, arguments.argv);
+    mem_free(MEM_BUFFER, arguments.blobs);
     if (made) return scatter_send(queue, call, scatter, &plan, ret);
     if (scatter != NULL) scatter_free(scatter);
     return EXECUTE_TAKEN;
@@ -337,10 +339,10 @@ static enum execute_way by_keys(struct submit_queue *queue, struct call *call,
 /* ---- without keys ---------------------------------------------------------------------------- */
 
 static enum execute_way same_to_all(struct submit_queue *queue, struct call *call,
-                                    const struct split *way, const struct plan *plan,
+                                    const struct split *split, const struct plan *plan,
                                     struct request **ret)
 {
-    struct scatter *scatter = scatter_new(way, plan->n_parts, 0);
+    struct scatter *scatter = scatter_new(split, plan->n_parts, 0);
     static const struct slice dbsize = {"dbsize", 6};
 
     if (scatter == NULL) return submit_queue_refuse(queue, call, REQUEST_NO_MEMORY, ret);
@@ -348,7 +350,7 @@ static enum execute_way same_to_all(struct submit_queue *queue, struct call *cal
     for (uint32_t i = 0; i < plan->n_parts; i++) {
         struct call part = *call;
 
-        if (way->gather == GATHER_ANY && i % 2 == 1) {
+        if (split->gather == GATHER_ANY && i % 2 == 1) {
             part.command = command_find(dbsize);
             part.argv = &dbsize;
         }
@@ -380,15 +382,15 @@ static enum execute_way end_scan(struct submit_queue *queue, struct call *call,
  * function returns n_groups if no group remains. */
 static uint32_t group_of_cursor(struct replica *r, uint64_t cursor, const struct group_set *scope)
 {
-    uint32_t place = cursor >> CURSOR_PLACE_SHIFT & (PLACES - 1);
-    uint32_t group = group_of_slot(r, (uint16_t)(place * (HASH_SLOTS / PLACES)))->index;
+    uint32_t range = cursor >> CURSOR_RANGE_SHIFT & (CURSOR_RANGES - 1);
+    uint32_t group = group_of_slot(r, (uint16_t)(range * (HASH_SLOTS / CURSOR_RANGES)))->index;
 
     while (group < r->n_groups && !group_set_has(scope, group)) group++;
     return group;
 }
 
 static enum execute_way by_cursor(struct submit_queue *queue, struct call *call,
-                                  const struct split *way, struct group_set scope,
+                                  const struct split *split, struct group_set scope,
                                   struct request **ret)
 {
     struct plan plan = {.n_parts = 1, .scope = scope};
@@ -398,7 +400,7 @@ static enum execute_way by_cursor(struct submit_queue *queue, struct call *call,
     plan.groups[0] = (uint16_t)group_of_cursor(queue->replica, cursor, &plan.scope);
     if (plan.groups[0] == queue->replica->n_groups) return end_scan(queue, call, ret);
     call->session->in_steps = queue->replica->n_groups > 1;
-    return same_to_all(queue, call, way, &plan, ret);
+    return same_to_all(queue, call, split, &plan, ret);
 }
 
 /* next_scan() creates the SCAN request that continues at cursor after n_found keys were found. Its
@@ -410,7 +412,7 @@ static struct request *next_scan(const struct request *scan, uint64_t n_found, u
     struct slice *argv = mem_alloc(MEM_BUFFER, (scan->argc + 2) * sizeof *argv);
     struct call call = {.command = scan->command, .session = &session, .argc = 4, .argv = argv};
     struct request *next = NULL;
-    uint64_t count = COUNT_PRESET;
+    uint64_t count = COUNT_DEFAULT;
     char digits[2][20];
 
     if (argv == NULL) return NULL;
@@ -433,7 +435,7 @@ static struct request *next_scan(const struct request *scan, uint64_t n_found, u
 /* continue_scan() handles a finished SCAN part. It returns true if the part reached the end of its
  * group before the page was full and a part for the next group has replaced it. Otherwise it
  * returns false, and the part holds the final reply. */
-static bool scan_on(struct submit_queue *queue, struct scatter *scatter)
+static bool continue_scan(struct submit_queue *queue, struct scatter *scatter)
 {
     struct replica *r = queue->replica;
     struct request *part = scatter->parts[0].request, *next = NULL;
@@ -468,27 +470,27 @@ enum execute_way scatter_propose(struct submit_queue *queue, struct call *call, 
                                  struct request **ret)
 {
     const struct replica *r = queue->replica;
-    const struct split *way = way_of(call->command);
+    const struct split *split = split_of(call->command);
 
     *ret = NULL;
-    LOOM_ASSERT(way != NULL);
-    if (way->by == BY_KEYS) return by_keys(queue, call, way, ret);
+    LOOM_ASSERT(split != NULL);
+    if (split->by == BY_KEYS) return by_keys(queue, call, split, ret);
     struct plan plan = {0};
 
-    for (uint32_t i = 0; strict && way->by != BY_ALL_GROUPS && i < r->n_groups; i++)
+    for (uint32_t i = 0; strict && split->by != BY_ALL_GROUPS && i < r->n_groups; i++)
         if (r->groups[i].member != NULL && member_leads(&r->groups[i]))
             group_set_add(&plan.scope, i);
     if (group_set_count(&plan.scope) == 0)
         for (uint32_t i = 0; i < r->n_groups; i++) group_set_add(&plan.scope, i);
-    if (way->by == BY_CURSOR) return by_cursor(queue, call, way, plan.scope, ret);
+    if (split->by == BY_CURSOR) return by_cursor(queue, call, split, plan.scope, ret);
     for (uint32_t i = 0; i < r->n_groups; i++) {
         if (!group_set_has(&plan.scope, i)) continue;
         plan.groups[plan.n_parts++] = (uint16_t)i;
         /* RANDOMKEY has a second part for each group that counts its keys, so that the choice is
          * uniform. */
-        if (way->gather == GATHER_ANY) plan.groups[plan.n_parts++] = (uint16_t)i;
+        if (split->gather == GATHER_ANY) plan.groups[plan.n_parts++] = (uint16_t)i;
     }
-    return same_to_all(queue, call, way, &plan, ret);
+    return same_to_all(queue, call, split, &plan, ret);
 }
 
 /* ---- combining the replies ------------------------------------------------------------------- */
@@ -537,7 +539,7 @@ struct request *scatter_done(struct submit_queue *queue, struct request *request
     struct scatter *scatter = ((struct part *)request->owner)->scatter;
     struct request *parent = scatter->parent;
 
-    if (scatter->scans && scan_on(queue, scatter)) return NULL;
+    if (scatter->scans && continue_scan(queue, scatter)) return NULL;
     if (!scatter_count_down(scatter)) return NULL;
     if (has_all_parts(scatter)) {
         gather_parts(queue, scatter);

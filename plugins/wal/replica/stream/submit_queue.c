@@ -27,7 +27,8 @@ struct submit_queue *submit_queue_open(struct replica *replica, struct executor 
 
     LOOM_ASSERT(replica->n_queues < REPLICA_QUEUES_MAX);
     if (queue == NULL) {
-        error_set(error, LOOM_E_NOMEM, "no memory for an I/O thread's submit queue");
+        error_set(error, LOOM_E_NOMEM,
+                  "cannot open the submit queue of an I/O thread: out of memory");
         return NULL;
     }
     queue->replica = replica;
@@ -192,7 +193,7 @@ bool submit_queue_tick(struct submit_queue *queue, uint64_t now_ms, uint32_t bud
 {
     struct replica *r = queue->replica;
     uint32_t n = METRIC_READ(r->n_queues), n_mine = (r->n_groups + n - 1) / n;
-    bool behind = false;
+    bool has_more = false;
 
     if (!replica_ready(r)) return false;
     queue->now_ms = now_ms;
@@ -200,12 +201,12 @@ bool submit_queue_tick(struct submit_queue *queue, uint64_t now_ms, uint32_t bud
         struct group *group = &r->groups[i];
 
         if (r->sequencer->leads(group) && log_accepts(r->log))
-            behind |= housekeeping_step(queue, group, now_ms, (budget_us + n_mine - 1) / n_mine);
+            has_more |= housekeeping_step(queue, group, now_ms, (budget_us + n_mine - 1) / n_mine);
     }
     if (METRIC_READ(r->sync) == LOG_SYNC_ALWAYS) log_write(r->log);
     deliver_done(queue);
     if (queue->index == 0) snapshotter_due(r);
-    return behind;
+    return has_more;
 }
 
 bool submit_queue_applies(const struct submit_queue *queue, const struct partition *p)

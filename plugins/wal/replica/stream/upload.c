@@ -95,15 +95,15 @@ static void refuse_upload(struct submit_queue *queue, struct upload *upload, con
 
 static void upload_chunk(struct submit_queue *queue, struct upload *upload)
 {
-    size_t room = STAGE_HEADS_BYTES + upload_chunk_bytes(queue->replica->cluster);
-    struct request *chunk = request_new_chunk(queue, slice_of(NULL, room));
+    size_t capacity = STAGE_HEADS_BYTES + upload_chunk_bytes(queue->replica->cluster);
+    struct request *chunk = request_new_chunk(queue, slice_of(NULL, capacity));
 
     if (chunk == NULL) {
         refuse_upload(queue, upload, REQUEST_NO_MEMORY);
         return;
     }
     chunk->chunk_bytes =
-        (uint32_t)staged_chunk(&upload->values, &upload->sent, (char *)(chunk + 1), room);
+        (uint32_t)staged_chunk(&upload->values, &upload->sent, (char *)(chunk + 1), capacity);
     chunk->origin = REQUEST_OF_UPLOAD;
     chunk->owner = upload;
     /* The client id orders the chunk, like a write, after that client's earlier reads. */
@@ -155,7 +155,9 @@ void upload_done(struct submit_queue *queue, struct request *chunk)
     chunk->origin = REQUEST_OF_CLIENT;
     request_free(chunk);
     if (lost) {
-        refuse_upload(queue, upload, "TRYAGAIN the leader was lost while a large value was sent");
+        refuse_upload(queue, upload,
+                      "TRYAGAIN the leader was lost while a large value was being sent; "
+                      "the command was not executed");
     } else if (!staged) { /* The chunk's error becomes the command's reply. */
         request_keep_reply(upload->request, &queue->reply);
         submit_queue_count(queue, upload->request);

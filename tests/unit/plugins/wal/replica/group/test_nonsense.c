@@ -83,7 +83,7 @@ Test(nonsense, an_entry_that_nobody_can_apply_does_not_get_into_the_log)
     group = led_elsewhere(&kit);
     entry_is_refused(&kit, group, nothing, sizeof nothing - 1, "'NOPE'");
     entry_is_refused(&kit, group, half, sizeof half - 1, "over the end");
-    entry_is_refused(&kit, group, key, sizeof key - 1, "impossible key");
+    entry_is_refused(&kit, group, key, sizeof key - 1, "key length or database out of range");
     entry_is_refused(&kit, 4, "\1\77", 2, "command of the cluster");
     cr_assert(kit_set(&kit, "key", "value"));
     kit_close(&kit);

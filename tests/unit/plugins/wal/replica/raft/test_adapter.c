@@ -228,13 +228,13 @@ Test(adapter, a_log_that_cannot_be_is_refused)
     other.snapshot_index = 2, other.snapshot_term = 2;
     refused(&other, "disagree");
     other.snapshot_term = 0;
-    refused(&other, "term of the snapshot");
+    refused(&other, "invalid last index or last term");
     other.snapshot_term = 1, other.config_index = 3;
-    refused(&other, "index in it");
+    refused(&other, "index outside the snapshot");
     other.config_index = 1, log[1] = (struct adapter_entry){2, 1, ADAPTER_CONFIG, config};
     refused(&other, "lacks");
     other.config = bad;
-    refused(&other, "snapshot's configuration");
+    refused(&other, "snapshot with an invalid configuration");
 }
 
 Test(adapter, an_empty_node_waits_to_be_asked)

@@ -256,7 +256,7 @@ Test(adapter_members, g16_a_leader_does_not_leave_and_a_group_does_not_shrink_be
 
     leader_of_three(&one);
     cr_assert_eq(one_change(&one, ADAPTER_REMOVE, 1), LOOM_E_STATE);
-    cr_assert_not_null(strstr(one.error.text, "hand leadership over"));
+    cr_assert_not_null(strstr(one.error.text, "transfer leadership first"));
     cr_assert_eq(one_change(&one, ADAPTER_REMOVE, 3), LOOM_E_STATE);
     cr_assert_not_null(strstr(one.error.text, "too few voters"));
     cr_assert_eq(one_change(&one, ADAPTER_REMOVE, 9), LOOM_E_INVALID);

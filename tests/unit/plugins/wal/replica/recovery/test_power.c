@@ -96,9 +96,9 @@ static size_t run(size_t from, bool record)
             if (said == NULL) return i;
             /* After a crash in between others than in order; never an error. */
             cr_assert(said[0] != '-' || strstr(said, "ERR no such key") || strstr(said, "-MISCONF") ||
-                          strstr(said, "no memory"),
+                          strstr(said, "no memory") || strstr(said, "out of memory"),
                       "%s: %s", lines[i], said);
-            if (strstr(said, "-MISCONF") || strstr(said, "no memory")) return i;
+            if (strstr(said, "-MISCONF") || strstr(said, "no memory") || strstr(said, "out of memory")) return i;
         }
         if (record) state[i + 1] = replica_kit_digest(&kit, UINT32_MAX);
     }

@@ -179,7 +179,7 @@ Test(recover, one_node_one_folder)
     open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS});
     store = store_kit_open("fifo", &settings, &error);
     cr_assert_eq(replica_open(&kit.settings, store, &other, &error), LOOM_E_BUSY);
-    snprintf(pid, sizeof pid, "process %d:", (int)getpid());
+    snprintf(pid, sizeof pid, "process %d.", (int)getpid());
     cr_assert(strstr(error.text, pid) != NULL && strstr(error.text, kit.dir) != NULL, "%s", error.text);
     cr_assert_null(other);
     store_close(store);

@@ -359,10 +359,12 @@ Test(dedup, a_long_reply_is_not_kept)
     snprintf(line, sizeof line, "APPEND k %0300d", 7);
     for (int i = 0; i < 5; i++) node_say(&node, line);
     cr_expect_eq(strlen(node_say(&node, "LOOM.ONCE t GETDEL k")), 1500 + 9);
-    says(&node, "LOOM.ONCE t GETDEL k", "-DUPLICATE applied before, its reply was too long to keep\r\n");
+    says(&node, "LOOM.ONCE t GETDEL k",
+         "-DUPLICATE the command was already executed with this token, but its reply was too long to keep\r\n");
     node_stop(&node);
     starts(&node, sim);
-    says(&node, "LOOM.ONCE t GETDEL k", "-DUPLICATE applied before, its reply was too long to keep\r\n");
+    says(&node, "LOOM.ONCE t GETDEL k",
+         "-DUPLICATE the command was already executed with this token, but its reply was too long to keep\r\n");
     node_stop(&node);
     disk_sim_free(sim);
     scratch_close();
@@ -378,18 +380,18 @@ Test(dedup, what_it_does_not_carry_is_refused)
     starts(&node, sim);
     says(&node, "LOOM.ONCE t INCR", "-ERR wrong number of arguments for 'loom.once' command\r\n");
     says(&node, "LOOM.ONCE t SET k", "-ERR wrong number of arguments for 'set' command\r\n");
-    says(&node, "LOOM.ONCE t NONSENSE k", "-ERR LOOM.ONCE carries an unknown command 'NONSENSE'\r\n");
+    says(&node, "LOOM.ONCE t NONSENSE k", "-ERR LOOM.ONCE cannot run unknown command 'NONSENSE'\r\n");
     static const char *const others[] = {"get k",  "mset a 1 b 2",   "del a b",      "rename a b", "loom.once u incr k",
                                          "scan 0", "flushall async", "bitop not a b"};
 
     for (size_t i = 0; i < sizeof others / sizeof *others; i++) {
         snprintf(line, sizeof line, "LOOM.ONCE t %s", others[i]);
-        cr_expect(strstr(node_say(&node, line), "-ERR LOOM.ONCE carries commands that change one "
-                                                "key") == node.text,
+        cr_expect(strstr(node_say(&node, line), "-ERR LOOM.ONCE cannot run '") == node.text &&
+                      strstr(node.text, "only writes to a single key") != NULL,
                   "%s: %s", line, node.text);
     }
     snprintf(line, sizeof line, "LOOM.ONCE %065d INCR k", 1);
-    says(&node, line, "-ERR a token of LOOM.ONCE has 1 to 64 bytes, not 65\r\n");
+    says(&node, line, "-ERR invalid LOOM.ONCE token: it must have 1 to 64 bytes, not 65\r\n");
     says(&node, "EXISTS k", ":0\r\n");
     says(&node, "MULTI", "+OK\r\n");
     says(&node, "LOOM.ONCE t INCR k", "-ERR Command not allowed inside a transaction\r\n");

@@ -242,7 +242,7 @@ Test(route, an_answer_too_large_for_any_message_is_an_error)
     forward_reads(from);
     ask(from, &asked, line);
     until_answered(&kit, &asked, 1);
-    cr_assert_eq(strncmp(asked.said, "-ERR done, but its answer of 1258", 33), 0, "%s", asked.said);
+    cr_assert_eq(strncmp(asked.said, "-ERR the command was executed but its reply of 1258", 51), 0, "%s", asked.said);
     free(value);
     kit_close(&kit);
 }

@@ -202,7 +202,7 @@ Test(scatter, what_wants_one_group)
 
     start(true);
     for (size_t i = 0; i < sizeof wide / sizeof wide[0]; i++) says(wide[i], CROSSSLOT);
-    says("SWAPDB 0 1", "-ERR SWAPDB needs all keys in one log, and this cluster has several groups\r\n");
+    says("SWAPDB 0 1", "-ERR SWAPDB is not supported in a cluster with more than one Raft group\r\n");
     says("BITOP AND {x}a {x}b {x}c", ":0\r\n");
     stop();
 }

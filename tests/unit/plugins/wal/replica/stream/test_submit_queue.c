@@ -388,8 +388,8 @@ static void fill_disk(int *n)
         *n += 1;
         cr_assert_not_null(said, "%s", kit.fatal.text);
     } while (!strcmp(said, "+OK\r\n") && *n < 5000);
-    cr_assert_eq(strncmp(said, "-MISCONF the log cannot grow (", 30), 0, "%s", said);
-    cr_assert(strstr(said, "reads go on") != NULL, "%s", said);
+    cr_assert_eq(strncmp(said, "-MISCONF cannot append to the WAL (", 35), 0, "%s", said);
+    cr_assert(strstr(said, "reads are still served") != NULL, "%s", said);
 }
 
 Test(queue, a_full_disk_refuses_changes_until_there_is_room)
@@ -509,7 +509,7 @@ Test(queue, refuses_when_it_stops)
     open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS});
     says(0, "SET a 1", "+OK\r\n");
     replica_stop(kit.replica);
-    says(0, "SET a 2", "-MISCONF this node is shutting down: no more changes\r\n");
+    says(0, "SET a 2", "-MISCONF writes are refused: this node is shutting down\r\n");
     says(0, "GET a", "$1\r\n1\r\n");
     replica_kit_free(&kit);
 }
