@@ -27,7 +27,8 @@ struct cluster;
 struct group;
 struct peer;
 
-struct follower { /* The reads that wait at a follower. A zeroed struct is empty. */
+/* The reads that wait at a follower. A zeroed struct is empty. */
+struct follower {
     struct request *first, *last;
     uint32_t n; /* Number of waiting reads. Other threads read it atomically. */
     /* Number of reads at the front of the list that the request in flight covers. */

@@ -11,7 +11,8 @@
 #include "plugins/wal/replica/group/reads.h"
 #include "plugins/wal/replica/group/streams.h"
 
-struct voters { /* The voters of the latest configuration, committed or not (member_ready.c). */
+/* The voters of the latest configuration, committed or not (member_ready.c). */
+struct voters {
     uint64_t others[ADAPTER_MEMBERS_MAX];
     uint32_t n_others;
     bool belongs; /* True if this node is a member. Other threads read it atomically. */
@@ -19,7 +20,8 @@ struct voters { /* The voters of the latest configuration, committed or not (mem
     bool sole;    /* True if this node is the only voter. Other threads read it atomically. */
 };
 
-struct election {            /* Election state (member_ready.c). */
+/* Election state (member_ready.c). */
+struct election {
     uint64_t term;           /* Atomic copy of the engine's current term, for ReadIndex rounds. */
     uint64_t vote;           /* This node's vote in that term, as written to the WAL. */
     uint64_t deadline_ms;    /* Time of the next raft_tick() (atomic). */
@@ -27,7 +29,8 @@ struct election {            /* Election state (member_ready.c). */
     bool pre_voting; /* True during the pre-vote of an election that has already been counted. */
 };
 
-struct outbox { /* Outgoing Raft messages (member_post.c). */
+/* Outgoing Raft messages (member_post.c). */
+struct outbox {
     /* WAL position after the newest LOG_META frame. Messages are held until it is durable. */
     uint64_t meta_position;
     struct held_message *held, **held_last;
@@ -39,12 +42,12 @@ struct outbox { /* Outgoing Raft messages (member_post.c). */
     } sent[CLUSTER_NODES_MAX];
 };
 
-struct lease { /* The leader lease (member.c). */
-    /* A send time from the leader's clock, which a follower echoes in its responses. */
+/* The leader lease (member.c). */
+struct lease {
+    /* A send time from the leader's clock, which a follower echoes in its responses. echo is
+     * the value that this node returns. On a leader, echoes has the value from each peer. */
     struct echo {
         uint64_t term, ms;
-        /* echo is the value that this node returns. On a leader, echoes has the value from each
-         * peer. */
     } echo, echoes[CLUSTER_NODES_MAX];
     uint64_t until_ms; /* Time at which the lease expires (atomic). */
     /* Term in which this node started a leadership transfer. It takes no more leases in that
@@ -54,7 +57,8 @@ struct lease { /* The leader lease (member.c). */
     uint64_t started_ms;
 };
 
-struct staleness { /* How far a follower lags its leader (member.c). */
+/* How far a follower lags its leader (member.c). */
+struct staleness {
     /* The leader's last reported commit index, and its send time by the local clock. */
     uint64_t commit, heard_ms;
     /* Last time at which the store held every entry that the leader had committed (atomic). */
@@ -67,14 +71,13 @@ struct staleness { /* How far a follower lags its leader (member.c). */
     } apart;
 };
 
-enum member_data {            /* The state of the group's data in the store (install_load.c). */
-                   DATA_LIVE, /* The data matches the Raft log. */
-                   /* Another node's snapshot is partly loaded. No checkpoint may be taken
-                    * meanwhile. */
-                   DATA_LOADING,
-                   /* Another node's snapshot is fully loaded, but no local snapshot contains it
-                    * yet. */
-                   DATA_UNSAVED
+/* The state of the group's data in the store (install_load.c). */
+enum member_data {
+    DATA_LIVE, /* The data matches the Raft log. */
+    /* Another node's snapshot is partly loaded. No checkpoint may be taken meanwhile. */
+    DATA_LOADING,
+    /* Another node's snapshot is fully loaded, but no local snapshot contains it yet. */
+    DATA_UNSAVED
 };
 
 struct member {

@@ -37,7 +37,8 @@ struct way {
     uint64_t term, epoch;
 };
 
-struct streams { /* The forwarding sessions of one group. A zeroed struct is empty. */
+/* The forwarding sessions of one group. A zeroed struct is empty. */
+struct streams {
     struct forward_session of[1 + CLUSTER_NODES_MAX];
     /* Number of waiting requests in all sessions. Other threads read it atomically. */
     uint64_t n_waiting;

@@ -33,7 +33,8 @@
 #define DEDUP_BYTES_MAX (16u << 20) /* Limit on the total encoded size of the entries. */
 
 struct dedup_chunk;
-struct request_dedup { /* A zeroed table is empty. */
+/* A zeroed table is empty. */
+struct request_dedup {
     struct dedup_chunk *first, *last;
     size_t from;       /* Offset of the oldest entry in the first chunk. */
     uint64_t n, bytes; /* Number and total size of the entries. */

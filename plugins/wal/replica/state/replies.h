@@ -39,7 +39,8 @@ struct kept_stream {
     size_t first, end, room; /* Used range and capacity of the array `all`. */
     uint64_t cut_bytes;      /* Offset, counted like kept_reply.end, at which `bytes` begins. */
 };
-struct replies { /* The kept replies of one group. A zeroed struct is empty. */
+/* The kept replies of one group. A zeroed struct is empty. */
+struct replies {
     struct kept_stream streams[REPLIES_STREAMS_MAX];
     uint32_t n;
     /* clock counts the calls of replies_add(). swept is its value at the last replies_sweep(). */

@@ -121,7 +121,8 @@ static inline bool request_is_numbered(const struct request *request)
 void request_encode(const struct request *request, bool for_log, uint64_t acknowledged,
                     struct record_buffer *to);
 
-struct request_list { /* A list of requests. An empty list is {NULL, &list.first}. */
+/* A list of requests. An empty list is {NULL, &list.first}. */
+struct request_list {
     struct request *first, **last;
 };
 static inline void request_list_add(struct request_list *list, struct request *request)

@@ -71,7 +71,8 @@ struct queued *stage_next_write(struct queued *q);
 
 /* ---- the stage of a group -------------------------------------------------------------------- */
 
-struct stage { /* A zeroed stage is empty. */
+/* A zeroed stage is empty. */
+struct stage {
     struct staged *first;
     uint64_t n, bytes;
     uint32_t argc; /* Temporary arguments of the call that stage_fill() has filled. */
