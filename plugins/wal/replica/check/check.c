@@ -1,13 +1,15 @@
-/* check.c - the self-check as a whole, and the checksums of entries; see check.h. */
+/* This file opens, closes and drives the consistency check, and records the checksums of applied
+ * entries. */
 #include "plugins/wal/replica/check/check_private.h"
 
 #include "core/base/mem.h"
 
-/* How far members may be apart and still compare every entry: of all groups, and of each. */
+/* The size of the checksum rings limits how far members may lag and still compare every entry. The
+ * first value is the total for all groups, and the second is the minimum for each group. */
 #define RING_ENTRIES 32768u
 #define RING_ENTRIES_MIN 512u
 
-/* check_of - NULL for the metadata group. */
+/* check_of() returns the check state of a group, or NULL for the metadata group. */
 static struct check *check_of(const struct group *group)
 {
     const struct replica *r = group->replica;
@@ -34,14 +36,15 @@ void check_applied(struct group *group, uint64_t index)
     if (entry->type == ADAPTER_BARRIER && entry->bytes > 0) scrub_begin(check, index);
 }
 
-/* ---- coming and going ------------------------------------------------------------------------ */
+/* ---- opening and closing --------------------------------------------------------------------- */
 
 int checks_open(struct cluster *c, struct error *error)
 {
     uint32_t n = c->replica->n_groups;
     struct checks *all = mem_zalloc(MEM_OTHER, sizeof *all + n * sizeof all->groups[0]);
 
-    if (all == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for the cluster");
+    if (all == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot open the cluster: out of memory");
     c->checks = all;
     all->c = c;
     all->ring_entries = RING_ENTRIES / n > RING_ENTRIES_MIN ? RING_ENTRIES / n : RING_ENTRIES_MIN;
@@ -61,7 +64,7 @@ int checks_open(struct cluster *c, struct error *error)
         check->scrub.began_ms = clock_boot_ms();
         good = check_sums_open(all, &check->sums);
     }
-    if (!good) return error_set(error, LOOM_E_NOMEM, "no memory for the cluster");
+    if (!good) return error_set(error, LOOM_E_NOMEM, "cannot open the cluster: out of memory");
     return evidence_load(all, error);
 }
 
@@ -81,23 +84,23 @@ void checks_close(struct cluster *c)
     c->checks = NULL;
 }
 
-/* ---- the turn -------------------------------------------------------------------------------- */
+/* ---- periodic work --------------------------------------------------------------------------- */
 
 static void check_group(struct check *check, uint64_t now_ms)
 {
     struct group *group = check->group;
     struct error error;
-    uint64_t heir = 0;
+    uint64_t transfer_target = 0;
 
     stall_lock(&group->lock);
     if (group->member != NULL && group->adapter != NULL) {
         ballots_count(check, now_ms);
-        heir = quarantine_turn(check, now_ms);
+        transfer_target = quarantine_turn(check, now_ms);
         scrub_propose_if_due(check, now_ms);
     }
     pthread_mutex_unlock(&group->lock);
-    if (heir == 0) return;
-    int rc = member_transfer(check->all->c->queue, group, heir, now_ms, &error);
+    if (transfer_target == 0) return;
+    int rc = member_transfer(check->all->c->queue, group, transfer_target, now_ms, &error);
 
     if (rc != 0 && rc != LOOM_E_BUSY && rc != LOOM_E_STATE) replica_broken(group->replica, &error);
 }
@@ -113,11 +116,12 @@ uint64_t checks_turn(struct cluster *c, uint64_t now_ms)
     evidence_save(all, now_ms);
     uint64_t step_ms = scrubs_step(all, now_ms);
 
-    /* The cluster has a turn every heartbeat anyway. */
+    /* The cluster thread runs at least once per heartbeat interval, so the next regular check needs
+     * no timer. */
     return all->look_ms <= now_ms ? now_ms + 1 : step_ms;
 }
 
-/* ---- what the rest of the node asks ---------------------------------------------------------- */
+/* ---- queries and notifications --------------------------------------------------------------- */
 
 bool check_is_quarantined(const struct group *group)
 {
@@ -159,9 +163,11 @@ void check_replaced(struct group *group)
     if (check->state == CHECK_SOUND) return;
     if (group->applied > 0) __atomic_fetch_add(&check->all->n_reinstalls, 1, __ATOMIC_RELAXED);
     quarantine_set_state(check, CHECK_SOUND, 0,
-                         group->applied > 0 ? "it was reinstalled from another member's snapshot"
-                                            : "it has moved to other nodes");
-    check->scrub.asked = true; /* to confirm the new copy, and to end the others' dispute */
+                         group->applied > 0
+                             ? "the data was reinstalled from another member's snapshot"
+                             : "the group has moved to other nodes");
+    /* A scrub confirms the new copy and ends any dispute among the other members. */
+    check->scrub.asked = true;
 }
 
 void check_view(struct cluster *c, struct check_view *ret)

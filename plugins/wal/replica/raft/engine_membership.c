@@ -1,5 +1,6 @@
-/* engine_membership.c - members join, are promoted and leave, one at a time, so that a majority of
- * the old configuration and one of the new always overlap (4.1).  Leadership is handed over. */
+/* This file implements membership changes and leadership transfer. Members are added, promoted and
+ * removed one at a time, so that a majority of the old configuration always overlaps a majority of
+ * the new configuration (4.1). */
 #include <string.h>
 
 #include "plugins/wal/replica/raft/engine.h"
@@ -7,7 +8,8 @@
 #define VOTERS_MIN 3u
 #define ROUNDS_MAX 10u
 #define ROUND_MAX_MS 60000u
-#define PROMOTE_LAG 256u /* entries that a standby may lack when it becomes a voter */
+/* Maximum number of entries by which a standby may lag when it becomes a voter. */
+#define PROMOTE_LAG 256u
 #define CONFIG_BYTES (16u + ADAPTER_MEMBERS_MAX * (ADAPTER_ADDRESS_BYTES + 9u))
 
 /* ---- catching up (4.2.1) --------------------------------------------------------------------- */
@@ -18,8 +20,9 @@ static void end_rounds(struct raft_adapter *raft, enum adapter_catch_up outcome)
     raft->lead.round = (struct round){0};
 }
 
-/* A round ends when the standby has what the log held at its beginning.  If one takes less than an
- * election timeout, the standby will not keep commits waiting as a voter. */
+/* advance_rounds() tracks a standby that is catching up. A round ends when the standby has all
+ * entries that the log held when the round began. If a round takes less than an election timeout,
+ * the standby is fast enough not to delay commits as a voter. */
 static void advance_rounds(struct raft_adapter *raft, const struct progress *standby)
 {
     struct round *round = &raft->lead.round;
@@ -39,12 +42,12 @@ static const char *why_busy(const struct raft_adapter *raft, enum adapter_change
 {
     uint64_t catching = raft->lead.round.id;
 
-    if (!adapter_ready(raft)) return "its leader has only just been elected";
-    if (adapter_transferring(raft)) return "it is being handed over";
+    if (!adapter_ready(raft)) return "the leader has only just been elected";
+    if (adapter_transferring(raft)) return "a leadership transfer is in progress";
     if (marks_at(&raft->log.configs, UINT64_MAX)->index > raft->commit_index)
-        return "the last change of its members is not committed";
+        return "the previous membership change is not committed yet";
     if (catching != 0 && (change != ADAPTER_REMOVE || id != catching))
-        return "a member is catching up";
+        return "a standby is still catching up";
     return NULL;
 }
 
@@ -54,13 +57,15 @@ static int add_member(const struct raft_adapter *raft, const struct adapter_memb
     size_t length = strnlen(member->address, sizeof member->address);
 
     if (member->id == 0 || length == 0 || length == sizeof member->address)
-        return engine_refuse(raft, LOOM_E_INVALID, error, "a member needs an id and an address");
+        return engine_refuse(raft, LOOM_E_INVALID, error,
+                             "a new member needs an id and an address");
     if (config->n == ADAPTER_MEMBERS_MAX)
-        return engine_refuse(raft, LOOM_E_LIMIT, error, "it has as many members as there can be");
+        return engine_refuse(raft, LOOM_E_LIMIT, error,
+                             "the group already has the maximum number of members");
     for (const struct adapter_member *at = config->members; at < config->members + config->n; at++)
         if (at->id == member->id || !strcmp(at->address, member->address))
             return engine_refuse(raft, LOOM_E_INVALID, error,
-                                 "it has a member of this id or address");
+                                 "a member with this id or address already exists");
     config->members[config->n] = *member;
     config->members[config->n++].role = ADAPTER_STANDBY;
     return 0;
@@ -77,7 +82,8 @@ static int promote_member(const struct raft_adapter *raft, const struct progress
     return 0;
 }
 
-/* A leader hands over before it leaves (4.2.2): so it is always a voter of its configuration. */
+/* drop_member() refuses to remove the leader, which must transfer leadership first (4.2.2). A
+ * leader is therefore always a voter in its own configuration. */
 static int drop_member(const struct raft_adapter *raft, const struct progress *leaving,
                        struct adapter_config *config, struct error *error)
 {
@@ -85,19 +91,20 @@ static int drop_member(const struct raft_adapter *raft, const struct progress *l
 
     if (leaving->id == raft->settings.self)
         return engine_refuse(raft, LOOM_E_STATE, error,
-                             "its leader cannot leave, hand leadership over first");
+                             "the leader cannot be removed; transfer leadership first");
     EACH_SERVER (server, raft) n_voters += server->voter;
     if (leaving->voter &&
         n_voters <= (raft->settings.voters_min ? raft->settings.voters_min : VOTERS_MIN))
         return engine_refuse(raft, LOOM_E_STATE, error,
-                             "too few voters would be left, add one first");
+                             "too few voters would remain; add a voter first");
     memmove(config->members + i, config->members + i + 1,
             (--config->n - i) * sizeof *config->members);
     return 0;
 }
 
-/* Only members that know that they are voters stand for election.  So those that have the last
- * change must be a majority of what the next one leads to. */
+/* could_elect() returns true if a majority of the voters in the proposed configuration has the
+ * previous configuration entry. This is required because a member starts an election only if its
+ * own log lists it as a voter. */
 static bool could_elect(const struct raft_adapter *raft, const struct adapter_config *config)
 {
     uint64_t index = marks_at(&raft->log.configs, UINT64_MAX)->index;
@@ -124,7 +131,7 @@ static int reconfigure(struct raft_adapter *raft, enum adapter_change change,
     if (rc != 0) return rc;
     if (!could_elect(raft, &config))
         return engine_refuse(raft, LOOM_E_BUSY, error,
-                             "too few voters have the last change of its members");
+                             "too few voters have replicated the previous membership change");
     if (server != NULL) engine_server(raft, member->id)->catch_up = ADAPTER_CATCH_NONE;
     raft->lead.round = (struct round){0};
     entry.payload = slice_of(bytes, adapter_config_encode(&config, bytes, sizeof bytes));
@@ -144,7 +151,8 @@ int adapter_change(struct raft_adapter *raft, enum adapter_change change,
 
     if (!engine_begin(raft, now_ms)) return engine_finish(raft, ret, error);
     if (raft->state != LEADER)
-        return engine_refuse(raft, LOOM_E_STATE, error, "only its leader can change its members");
+        return engine_refuse(raft, LOOM_E_STATE, error,
+                             "only the leader can change the membership");
     if (why != NULL) return engine_refuse(raft, LOOM_E_BUSY, error, why);
     if (change != ADAPTER_ADD && server == NULL)
         return engine_refuse(raft, LOOM_E_INVALID, error, "no member has this id");
@@ -160,30 +168,34 @@ int adapter_change(struct raft_adapter *raft, enum adapter_change change,
 
 /* ---- leadership transfer (3.10) -------------------------------------------------------------- */
 
-/* Proposals stop; the heir is told to stand whenever it says that it has everything. */
+/* During a leadership transfer the leader refuses proposals. It sends TimeoutNow whenever the
+ * target reports that it has the whole log. */
 int adapter_transfer(struct raft_adapter *raft, uint64_t id, uint64_t now_ms,
                      struct adapter_update *ret, struct error *error)
 {
-    const struct progress *heir = NULL;
+    const struct progress *target = NULL;
 
     if (!engine_begin(raft, now_ms)) return engine_finish(raft, ret, error);
     if (raft->state != LEADER)
-        return engine_refuse(raft, LOOM_E_STATE, error, "only its leader can hand it over");
+        return engine_refuse(raft, LOOM_E_STATE, error, "only the leader can transfer leadership");
     if (adapter_transferring(raft))
-        return engine_refuse(raft, LOOM_E_BUSY, error, "it is being handed over already");
+        return engine_refuse(raft, LOOM_E_BUSY, error,
+                             "a leadership transfer is already in progress");
     EACH_SERVER (server, raft)
         if (server->voter && server->id != raft->settings.self && (id == 0 || id == server->id) &&
-            (heir == NULL || server->match_index > heir->match_index))
-            heir = server;
-    if (heir == NULL)
-        return engine_refuse(raft, LOOM_E_STATE, error, "there is no voter to hand it over to");
-    raft->lead.transfer_to = heir->id;
+            (target == NULL || server->match_index > target->match_index))
+            target = server;
+    if (target == NULL)
+        return engine_refuse(raft, LOOM_E_STATE, error,
+                             "no voter is available as the target of the leadership transfer");
+    raft->lead.transfer_to = target->id;
     raft->lead.transfer_until_ms = raft->now_ms + raft->settings.election_ms;
-    engine_membership_heard(raft, heir->id);
+    engine_membership_heard(raft, target->id);
     return engine_finish(raft, ret, error);
 }
 
-/* This member has answered an append. */
+/* engine_membership_on_response() advances a catch-up round or a leadership transfer after member
+ * id has responded to AppendEntries. */
 void engine_membership_heard(struct raft_adapter *raft, uint64_t id)
 {
     if (id == raft->lead.round.id) advance_rounds(raft, engine_server(raft, id));

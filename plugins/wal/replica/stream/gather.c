@@ -1,10 +1,11 @@
-/* gather.c - see gather.h. */
+/* This file parses the RESP replies of a split command's parts and combines them. */
 #include "plugins/wal/replica/stream/gather.h"
 
 #include "core/base/bytes.h"
 
-/* head_of - the number behind a mark at the front, as in "*3\r\n": bytes of it all; 0: there is no
- * such thing. */
+/* head_of() parses a RESP header such as "*3\r\n" with the type byte `mark` at the front of a
+ * reply. It stores the number in *ret and returns the header's length, or 0 if no such header is
+ * present. */
 static size_t head_of(const struct reply *r, char mark, int64_t *ret)
 {
     const char *at = r->at + r->start, *end;
@@ -26,7 +27,8 @@ static bool is_null(const struct reply *r)
     return (n >= 3 && memcmp(at, "_\r\n", 3) == 0) || (n >= 5 && memcmp(at, "$-1\r\n", 5) == 0);
 }
 
-/* value_at_front - how many bytes the string or null at the front has; 0: there is none. */
+/* value_at_front() returns the encoded size of the bulk string or null at the front of a reply, or
+ * 0 if the reply begins with neither. */
 static size_t value_at_front(const struct reply *r)
 {
     int64_t n = 0;
@@ -38,8 +40,9 @@ static size_t value_at_front(const struct reply *r)
     return head + (size_t)n + 2 <= reply_waiting(r) ? head + (size_t)n + 2 : 0;
 }
 
-/* array_begun - the front is an array's head, and gone.  Its length; -1: it is none. */
-static int64_t array_begun(struct reply *r)
+/* take_array_head() consumes the array header at the front of a reply and returns the array's
+ * length. It returns -1 if the reply does not begin with an array. */
+static int64_t take_array_head(struct reply *r)
 {
     int64_t n = -1;
     size_t head = head_of(r, '*', &n);
@@ -49,7 +52,7 @@ static int64_t array_begun(struct reply *r)
     return n;
 }
 
-/* ---- kinds: false: a part is not what it should be ------------------------------------------- */
+/* ---- one function for each kind; false means that a part is malformed ------------------------ */
 
 static bool gather_numbers(const struct gather *m, struct reply *to)
 {
@@ -68,7 +71,7 @@ static bool gather_values(const struct gather *m, struct reply *to)
     int64_t sum = 0;
 
     for (uint32_t i = 0; i < m->n_parts; i++) {
-        int64_t n = array_begun(&m->parts[i]);
+        int64_t n = take_array_head(&m->parts[i]);
 
         if (n < 0 || n > m->n_order) return false;
         sum += n;
@@ -90,7 +93,7 @@ static bool gather_lists(const struct gather *m, struct reply *to)
     uint64_t sum = 0;
 
     for (uint32_t i = 0; i < m->n_parts; i++) {
-        int64_t n = array_begun(&m->parts[i]);
+        int64_t n = take_array_head(&m->parts[i]);
 
         if (n < 0) return false;
         sum += (uint64_t)n;
@@ -102,11 +105,11 @@ static bool gather_lists(const struct gather *m, struct reply *to)
 
 static bool gather_every(const struct gather *m, struct reply *to)
 {
-    int64_t n = array_begun(&m->parts[0]);
+    int64_t n = take_array_head(&m->parts[0]);
 
     if (n < 0) return false;
     for (uint32_t i = 1; i < m->n_parts; i++)
-        if (array_begun(&m->parts[i]) != n) return false;
+        if (take_array_head(&m->parts[i]) != n) return false;
     reply_array(to, (uint64_t)n);
     while (n-- > 0) {
         int64_t every = 1, one = 0;
@@ -123,7 +126,8 @@ static bool gather_every(const struct gather *m, struct reply *to)
     return true;
 }
 
-/* weight_of - the pair at i.  A value that is there counts, whatever was counted a moment later. */
+/* weight_of() returns the weight of the pair at index i. A non-null value has a weight of at least
+ * 1, even if the key count, which was taken slightly later, is 0. */
 static uint64_t weight_of(const struct gather *m, uint32_t i)
 {
     int64_t n = 0;
@@ -146,7 +150,8 @@ static void gather_any(const struct gather *m, struct reply *to)
     reply_move_rest(to, &m->parts[at], 0);
 }
 
-/* first_failed_part - the first part that has failed or is an error; NULL: none. */
+/* first_failed_part() returns the first part with a failed buffer, else the first error reply, else
+ * NULL. */
 static struct reply *first_failed_part(const struct gather *m)
 {
     for (uint32_t i = 0; i < m->n_parts; i++)
@@ -184,7 +189,7 @@ void gather_replies(const struct gather *m, struct reply *to)
         reply_move_rest(to, bad, 0);
     } else if (!by_kind(m, to)) {
         reply_rewind(to, before);
-        reply_error(to, "ERR a part of this command was answered with what is no answer to it");
+        reply_error(to, "ERR invalid reply from one of the groups that this command spans");
     }
 }
 
@@ -194,7 +199,7 @@ bool gather_page_add(struct gather_page *page, struct reply *part)
 {
     int64_t n = 0;
 
-    if (part->failed != REPLY_WELL || reply_waiting(part) == 0 || array_begun(part) != 2)
+    if (part->failed != REPLY_WELL || reply_waiting(part) == 0 || take_array_head(part) != 2)
         return false;
     size_t head = head_of(part, '$', &n), bytes = value_at_front(part);
 
@@ -202,7 +207,7 @@ bool gather_page_add(struct gather_page *page, struct reply *part)
         !bytes_to_u64(slice_of(part->at + part->start + head, (size_t)n), &page->cursor))
         return false;
     reply_cut(part, bytes);
-    n = array_begun(part);
+    n = take_array_head(part);
     if (n < 0) return false;
     page->n += (uint64_t)n;
     reply_move_rest(&page->keys, part, 0);

@@ -1,29 +1,28 @@
-/* route.c - see route.h, and "Streams" in README.md.
+/* This file decides where the requests of a group go. README.md describes forwarding sessions.
+ * - If this node is the leader, writes are proposed and reads wait for a ReadIndex round (reads.c).
+ * - If another node is the leader, local requests are forwarded in one message. A follower serves
+ *   most reads itself (follower.h).
+ * - If no leader is reachable, requests wait for up to cluster.wait.
  *
- *   this node leads the group     changes are proposed, reads wait for a round (reads.c)
- *   another one does              this node's own are forwarded, in one message; but a follower
- *                                 answers most reads itself (follower.h)
- *   none can be reached           they wait, for cluster.wait
- *
- * Only the first of a stream is ever looked at, so nothing overtakes.
- */
+ * Only the first request of a session is ever examined, so requests are never reordered. */
 #include "plugins/wal/replica/stream/route.h"
 
 #include <stdio.h>
 
 #include "plugins/wal/replica/stream/forward.h"
 
-#define RETRY_MS 5u /* of those that wait */
-#define LOOK_MS 20u /* between two looks at those that are out */
-/* Of those that go on together, as one entry of the log or one message to another node. */
-#define TOGETHER_REQUESTS 4096u
-#define TOGETHER_BYTES (4u << 20)
-/* Of the replies that are kept for one node: above it, its next message waits. */
+#define RETRY_MS 5u           /* Interval between retries of waiting requests. */
+#define CHECK_INTERVAL_MS 20u /* Interval between checks of the batches in flight. */
+/* These are the limits on the requests that form one log entry or one forwarded message. */
+#define STEP_REQUESTS_MAX 4096u
+#define STEP_BYTES_MAX (4u << 20)
+/* While the replies kept for a node exceed this size, its next message waits. */
 #define WINDOW_BYTES (32u << 20)
 
-/* route_way - the group is locked.  A leader that says it takes nothing for the moment, as a new
- * one does, keeps the way: it lets commands wait, or sends them back. */
-static struct way route_way(const struct group *group)
+/* route_target() returns the current destination of this node's commands. A leader that temporarily
+ * accepts no commands, as a new leader does, remains the target. It either lets the commands wait
+ * or returns them. The caller holds the group's lock. */
+static struct way route_target(const struct group *group)
 {
     const struct streams *all = &group->member->streams;
 
@@ -41,63 +40,70 @@ static struct way route_way(const struct group *group)
 
 /* ---- one request ----------------------------------------------------------------------------- */
 
-/* What goes on together. */
+/* A step collects the requests that are proposed or forwarded together. */
 struct step {
     struct submit_queue *queue;
     struct group *group;
     uint64_t boot_ms;
-    bool leads, open;    /* open: this node's own can go somewhere */
-    const char *refusal; /* of changes, by this leader */
-    bool has_kept;       /* a kept reply was given */
+    /* leads is true if this node is the leader. open is true if local requests have a usable
+     * target. */
+    bool leads, open;
+    const char *refusal; /* Error reply if this leader refuses writes, or NULL. */
+    bool has_kept;       /* True once this step has returned a kept reply. */
     struct request_list taken;
     uint32_t n;
     size_t bytes;
 };
 
-enum verdict {
-    VERDICT_GO,
-    VERDICT_WAIT,
-    VERDICT_KEPT, /* it has been applied, or never will be */
-    VERDICT_BACK, /* to the node that has sent it */
-    VERDICT_LOST  /* there is no leader in time, or it cannot be repeated */
+enum route_decision {
+    DECISION_PROCEED,
+    DECISION_WAIT,
+    DECISION_KEPT_REPLY, /* The request has already been applied, or never will be. */
+    DECISION_RETURN,     /* The request is returned to the node that forwarded it. */
+    DECISION_FAIL        /* No leader was found in time, or the request cannot be sent again. */
 };
 
-/* leader_verdict - a leader has applied all entries of earlier terms, so what it has not applied
- * of a stream is in an entry of its own, or nowhere. */
-static enum verdict leader_verdict(struct group *group, const struct stream *stream,
-                                   const struct request *request)
+/* leader_decision() decides how the leader handles a request that may be a duplicate. A leader has
+ * applied all entries of earlier terms. An unapplied command is therefore either in one of the
+ * leader's own entries or not in the log at all. */
+static enum route_decision leader_decision(struct group *group,
+                                           const struct forward_session *session,
+                                           const struct request *request)
 {
-    if (!request_is_numbered(request)) return VERDICT_GO;
+    if (!request_is_numbered(request)) return DECISION_PROCEED;
     const struct kept_stream *kept = replies_of(&group->replies, request->stream);
 
-    if (kept != NULL && request->number <= kept->applied) return VERDICT_KEPT;
-    if (request->repeated && request->number <= stream->taken && group->applied < stream->index)
-        return VERDICT_WAIT;
-    /* Between messages only: they are answered, and so acknowledged, as a whole. */
+    if (kept != NULL && request->number <= kept->applied) return DECISION_KEPT_REPLY;
+    if (request->repeated && request->number <= session->taken && group->applied < session->index)
+        return DECISION_WAIT;
+    /* The limit applies only between messages, because a message is replied to and acknowledged as
+     * a whole. */
     if (request->opens && kept != NULL && reply_waiting(&kept->bytes) > WINDOW_BYTES)
-        return VERDICT_WAIT;
-    return VERDICT_GO;
+        return DECISION_WAIT;
+    return DECISION_PROCEED;
 }
 
-static enum verdict route_verdict(const struct step *step, const struct stream *stream,
-                                  const struct request *request)
+static enum route_decision route_decision(const struct step *step,
+                                          const struct forward_session *session,
+                                          const struct request *request)
 {
-    if (request->repeated && request->once && request->stream == 0) return VERDICT_LOST;
-    /* It is for the leader of a term.  A term is led by one node, once: when it is over here, this
-     * and all later ones go back; until then all are taken.  So a stream has no gaps. */
+    if (request->repeated && request->once && request->stream == 0) return DECISION_FAIL;
+    /* A forwarded request is addressed to the leader of one term, and a term has at most one
+     * leader. This node accepts all such requests until that term ends here. From then on it
+     * returns all of them. A session therefore has no gaps. */
     if (request->from != STREAM_OWN) {
         uint64_t term = adapter_term(step->group->adapter);
 
         if (request->term < term ||
             (request->term == term && adapter_state(step->group->adapter) == ADAPTER_FOLLOWER))
-            return VERDICT_BACK;
+            return DECISION_RETURN;
     }
-    if (step->boot_ms > request->until_ms) return VERDICT_LOST;
-    if (request->from == STREAM_OWN && !step->open) return VERDICT_WAIT;
-    if (request->from == STREAM_OWN && !step->leads) return VERDICT_GO;
-    if (step->boot_ms < step->group->member->streams.retry_ms) return VERDICT_WAIT;
-    if (!step->leads || request->term > adapter_term(step->group->adapter)) return VERDICT_WAIT;
-    return leader_verdict(step->group, stream, request);
+    if (step->boot_ms > request->until_ms) return DECISION_FAIL;
+    if (request->from == STREAM_OWN && !step->open) return DECISION_WAIT;
+    if (request->from == STREAM_OWN && !step->leads) return DECISION_PROCEED;
+    if (step->boot_ms < step->group->member->streams.retry_ms) return DECISION_WAIT;
+    if (!step->leads || request->term > adapter_term(step->group->adapter)) return DECISION_WAIT;
+    return leader_decision(step->group, session, request);
 }
 
 static void answer_lost(const struct step *step, struct request *request)
@@ -106,27 +112,29 @@ static void answer_lost(const struct step *step, struct request *request)
 
     if (!request->repeated || !request->once) {
         snprintf(why, sizeof why,
-                 "CLUSTERDOWN no leader of group %u can be reached: fewer than a majority of its "
-                 "members are there, or an election takes long",
+                 "CLUSTERDOWN no leader of group %u is reachable: a majority of its members is "
+                 "down or an election is still in progress",
                  step->group->index);
         request_fail(step->queue, request, why);
     } else if (!request->logged) {
         request_fail(step->queue, request,
-                     "TRYAGAIN the leader was lost before it answered this read, and changes that "
-                     "this connection sent behind it may have been carried out");
+                     "TRYAGAIN the leader was lost before it replied to this read; later writes "
+                     "from this connection may have been executed");
     } else if (request->command != NULL && (request->command->flags & COMMAND_WATCHES)) {
         request_fail(step->queue, request,
-                     "TRYAGAIN the leader was lost before it answered WATCH: EXEC will refuse");
+                     "TRYAGAIN the leader was lost before it replied to WATCH; the next EXEC will "
+                     "be aborted");
     } else {
         __atomic_fetch_add(&cluster_of(step->group)->n_uncertain, 1, __ATOMIC_RELAXED);
         request_fail(step->queue, request,
-                     "UNCERTAIN the leader was lost before it answered: this command may have been "
-                     "carried out, or not");
+                     "UNCERTAIN the leader was lost before it replied: this command may or may not "
+                     "have been executed");
     }
 }
 
-/* invalidate_all - the leader that applied it may have died before it told clients that keep
- * copies; a reply must not overtake that (plugins/tracking/README.md). */
+/* invalidate_all() invalidates all client-side caches before a kept reply is returned. The leader
+ * that applied the command may have died before it sent its invalidation messages, and the reply
+ * must not arrive before them (plugins/tracking/README.md). */
 static void invalidate_all(const struct step *step)
 {
     struct partition *p =
@@ -153,89 +161,95 @@ static void answer_kept(struct step *step, struct request *request)
         answer_lost(step, request);
     } else {
         request_fail(step->queue, request,
-                     "TRYAGAIN the leader refused this command, and was lost before it said why");
+                     "TRYAGAIN the command was not executed: the previous leader refused it and "
+                     "was lost before it sent the reason");
     }
 }
 
-static void step_take(struct step *step, struct stream *stream, struct request *request)
+static void step_take(struct step *step, struct forward_session *session, struct request *request)
 {
     if (step->refusal != NULL && request->logged) {
         request_fail(step->queue, request, step->refusal);
         return;
     }
-    if (step->refusal != NULL) request->once = false; /* so is the change behind it */
+    /* The write after this read is refused too, so the read does not need to be logged. */
+    if (step->refusal != NULL) request->once = false;
     if (step->leads && request_is_numbered(request)) {
-        stream->taken = request->number;
-        stream->index = UINT64_MAX; /* until step_propose() knows */
+        session->taken = request->number;
+        session->index = UINT64_MAX; /* step_propose() fills in the index of the entry. */
     }
     request_list_add(&step->taken, request);
     step->n++;
     step->bytes += request->bytes;
 }
 
-/* ---- those that go on together --------------------------------------------------------------- */
+/* ---- requests that are proposed or forwarded together ---------------------------------------- */
 
 static bool step_is_full(const struct step *step)
 {
-    return step->n == TOGETHER_REQUESTS || step->bytes > TOGETHER_BYTES;
+    return step->n == STEP_REQUESTS_MAX || step->bytes > STEP_BYTES_MAX;
 }
 
-static void step_through(struct step *step, struct stream *stream)
+static void step_through(struct step *step, struct forward_session *session)
 {
-    while (stream->first != NULL && !step_is_full(step)) {
-        enum verdict verdict = route_verdict(step, stream, stream->first);
+    while (session->first != NULL && !step_is_full(step)) {
+        enum route_decision decision = route_decision(step, session, session->first);
 
-        if (verdict == VERDICT_WAIT) return;
-        struct request *request = streams_pop(&step->group->member->streams, stream);
+        if (decision == DECISION_WAIT) return;
+        struct request *request = streams_pop(&step->group->member->streams, session);
 
-        request->bounced = verdict == VERDICT_BACK;
-        if (verdict == VERDICT_GO) step_take(step, stream, request);
-        else if (verdict == VERDICT_KEPT) answer_kept(step, request);
-        else if (verdict == VERDICT_LOST) answer_lost(step, request);
+        request->bounced = decision == DECISION_RETURN;
+        if (decision == DECISION_PROCEED) step_take(step, session, request);
+        else if (decision == DECISION_KEPT_REPLY) answer_kept(step, request);
+        else if (decision == DECISION_FAIL) answer_lost(step, request);
         else request_deliver(step->queue, request);
     }
 }
 
-/* step_propose - returns those for which the log has no room now. */
-static struct request *step_propose(struct step *step, uint32_t n_streams, uint64_t now_ms)
+/* step_propose() proposes the collected requests, or queues them as reads if none needs logging. It
+ * returns the requests that the log cannot accept now. */
+static struct request *step_propose(struct step *step, uint32_t n_sessions, uint64_t now_ms)
 {
     struct group *group = step->group;
     struct request *left = NULL;
-    bool changes = false, follows = false;
+    bool has_writes = false, follows = false;
 
     for (const struct request *t = step->taken.first; t != NULL; t = t->next) {
-        changes |= t->logged || request_is_numbered(t);
+        has_writes |= t->logged || request_is_numbered(t);
         follows |= t->follows;
     }
-    if (changes) left = group_propose(step->queue, group, step->taken.first, now_ms);
+    if (has_writes) left = group_propose(step->queue, group, step->taken.first, now_ms);
     else reads_add(step->queue, group, step->taken.first, follows);
-    for (struct stream *s = group->member->streams.of; n_streams-- > 0; s++)
+    for (struct forward_session *s = group->member->streams.of; n_sessions-- > 0; s++)
         if (s->index == UINT64_MAX) s->index = group->last_index;
     return left;
 }
 
-/* route_step - the group is locked.  true: there may be more. */
+/* route_step() routes one batch of waiting requests. It returns true if more requests may be
+ * waiting. The caller holds the group's lock. */
 static bool route_step(struct submit_queue *queue, struct group *group, uint64_t now_ms,
                        uint64_t boot_ms)
 {
     struct streams *all = &group->member->streams;
     struct step step = {.queue = queue, .group = group, .boot_ms = boot_ms};
-    uint32_t n_streams = 1 + cluster_n_peers(cluster_of(group));
+    uint32_t n_sessions = 1 + cluster_n_peers(cluster_of(group));
     char why[400];
 
     step.taken.last = &step.taken.first;
     step.leads = member_leads(group);
-    const struct way way = route_way(group);
+    const struct way target = route_target(group);
 
-    step.open = forward_follow(group, way, boot_ms) && way.id != 0 && boot_ms >= all->retry_ms;
+    step.open =
+        forward_follow(group, target, boot_ms) && target.id != 0 && boot_ms >= all->retry_ms;
     if (step.leads) step.refusal = replica_refusal(queue->replica, why, sizeof why);
-    /* A different one first each time, so that none waits behind another's flood. */
-    for (uint32_t i = 0; i < n_streams; i++)
-        step_through(&step, &all->of[(all->last_order + i) % n_streams]);
+    /* The first session varies, so that a busy session cannot starve the others. */
+    for (uint32_t i = 0; i < n_sessions; i++)
+        step_through(&step, &all->of[(all->last_order + i) % n_sessions]);
     if (step.n == 0) return false;
     struct request *left =
-        step.leads ? step_propose(&step, n_streams, now_ms)
-                   : forward_send(group, follower_sort(group, way.term, step.taken.first), boot_ms);
+        step.leads
+            ? step_propose(&step, n_sessions, now_ms)
+            : forward_send(group, follower_sort(group, target.term, step.taken.first), boot_ms);
 
     streams_put_back(group, left, false);
     if (left != NULL) all->retry_ms = boot_ms + RETRY_MS;
@@ -253,22 +267,23 @@ static void route_and_unlock(struct submit_queue *queue, struct group *group, ui
     pthread_mutex_unlock(&group->lock);
 }
 
-/* ---- new ones, and old ones ------------------------------------------------------------------ */
+/* ---- new and waiting requests ---------------------------------------------------------------- */
 
-/* pin_reads - a read before a change of its client would see it, if it were repeated: so it runs
- * once, like the change.  Clients share places in the table, so it errs towards that. */
+/* pin_reads() marks each read that precedes a write of the same client to run only once, like the
+ * write. If such a read were sent again, it could see that write. Clients share slots in the table,
+ * so more reads than necessary may be marked. */
 static void pin_reads(struct request *requests)
 {
-    const struct request *last_change[256] = {NULL};
+    const struct request *last_write[256] = {NULL};
 
     for (const struct request *t = requests; t != NULL; t = t->next)
-        if (t->logged && t->from == STREAM_OWN) last_change[t->client % 256] = t;
+        if (t->logged && t->from == STREAM_OWN) last_write[t->client % 256] = t;
     for (struct request *t = requests; t != NULL; t = t->next) {
-        const struct request **change = &last_change[t->client % 256];
+        const struct request **pending_write = &last_write[t->client % 256];
 
-        if (*change == t) *change = NULL;
-        t->once |=
-            *change != NULL && t->from == STREAM_OWN && !t->logged && apply_takes_read(t->command);
+        if (*pending_write == t) *pending_write = NULL;
+        t->once |= *pending_write != NULL && t->from == STREAM_OWN && !t->logged &&
+                   apply_takes_read(t->command);
     }
 }
 
@@ -277,7 +292,7 @@ void route(struct submit_queue *queue, struct group *group, struct request *requ
 {
     struct cluster *c = cluster_of(group);
     struct streams *all = &group->member->streams;
-    uint64_t stream = protocol_in_force(c, PROTOCOL_5) ? c->stream : 0;
+    uint64_t session_id = protocol_in_force(c, PROTOCOL_5) ? c->stream : 0;
 
     if (queue->mixed) pin_reads(requests);
     stall_lock(&group->lock);
@@ -291,7 +306,7 @@ void route(struct submit_queue *queue, struct group *group, struct request *requ
         request->until_ms = boot_ms + c->settings.wait_ms;
         streams_add(all, request);
         if (request->from != STREAM_OWN) continue;
-        request->stream = stream;
+        request->stream = session_id;
         request->number = request->order;
     }
     route_and_unlock(queue, group, now_ms, boot_ms);
@@ -301,18 +316,19 @@ void route(struct submit_queue *queue, struct group *group, struct request *requ
 uint64_t route_turn(struct cluster *c, struct group *group, uint64_t boot_ms)
 {
     struct streams *all = &group->member->streams;
-    bool looks = METRIC_READ(all->n_batches) > 0 && boot_ms >= all->look_ms;
+    bool check_due = METRIC_READ(all->n_batches) > 0 && boot_ms >= all->look_ms;
 
-    if (boot_ms >= all->sweep_ms) { /* no command is repeated later than that after it was sent */
+    /* After this interval, no command can be sent again, so its reply is no longer needed. */
+    if (boot_ms >= all->sweep_ms) {
         all->sweep_ms = boot_ms + STREAM_ANSWER_MS + 2 * (uint64_t)c->settings.wait_ms;
         stall_lock(&group->lock);
         replies_sweep(&group->replies);
         pthread_mutex_unlock(&group->lock);
     }
-    if (looks || METRIC_READ(all->n_waiting) > 0) {
+    if (check_due || METRIC_READ(all->n_waiting) > 0) {
         stall_lock(&group->lock);
-        if (looks) {
-            all->look_ms = boot_ms + LOOK_MS;
+        if (check_due) {
+            all->look_ms = boot_ms + CHECK_INTERVAL_MS;
             forward_look(group, boot_ms);
         }
         route_and_unlock(c->queue, group, c->queue->now_ms, clock_boot_ms());

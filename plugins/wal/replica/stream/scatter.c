@@ -1,4 +1,4 @@
-/* scatter.c - see scatter.h. */
+/* This file splits commands that span several groups and tracks their parts. */
 #include "plugins/wal/replica/stream/scatter.h"
 
 #include <string.h>
@@ -10,31 +10,33 @@
 #include "plugins/wal/replica/stream/upload.h"
 #include "plugins/wal/transaction_log.h"
 
-/* Of a cluster's SCAN: see plugins/keyspace/scan.c. */
-#define CURSOR_PLACE_SHIFT 40
+/* These constants describe the SCAN cursor of a cluster. See plugins/keyspace/scan.c. */
+#define CURSOR_RANGE_SHIFT 40
 #define CURSOR_BITS 53
-#define PLACES 256u
-#define COUNT_PRESET 10
+#define CURSOR_RANGES 256u
+#define COUNT_DEFAULT 10
 #define PAGE_BYTES (1u << 20)
 
 struct scatter {
     struct request *parent;
     enum gather_kind gather;
-    uint32_t n_parts, n_left; /* n_left: atomic */
+    uint32_t n_parts, n_left; /* Total and unfinished number of parts. n_left is atomic. */
     uint32_t n_keys;
-    bool scans; /* its one part is followed by others until the page is full */
+    bool scans; /* True for SCAN, which has one part at a time until the page is full. */
     struct group_set scope;
     struct gather_page page;
-    uint16_t *order; /* behind parts: for each key the part that has it */
-    struct part {    /* the owner of its request */
+    uint16_t *order; /* For each key, the index of its part. The array is stored after parts[]. */
+    struct part {    /* A part is the `owner` of its request. */
         struct scatter *scatter;
-        struct request *request; /* NULL: none yet, or freed */
+        struct request *request; /* NULL before the request is created and after it is freed. */
     } parts[];
 };
 
-/* ---- what can be split ----------------------------------------------------------------------- */
+/* ---- commands that can be split -------------------------------------------------------------- */
 
-enum by { BY_KEYS, BY_GROUPS, BY_ALL_GROUPS /* for a strict client, too */, BY_CURSOR };
+/* These are the ways to split a command. BY_ALL_GROUPS covers every group even for a cluster-aware
+ * client. */
+enum by { BY_KEYS, BY_GROUPS, BY_ALL_GROUPS, BY_CURSOR };
 
 struct split {
     const char *name;
@@ -42,43 +44,44 @@ struct split {
     enum gather_kind gather;
 };
 
-static const struct split *way_of(const struct command *command)
+static const struct split *split_of(const struct command *command)
 {
-    static const struct split ways[] = {{"mget", BY_KEYS, GATHER_VALUES},
-                                        {"mset", BY_KEYS, GATHER_OK},
-                                        {"del", BY_KEYS, GATHER_NUMBERS},
-                                        {"unlink", BY_KEYS, GATHER_NUMBERS},
-                                        {"exists", BY_KEYS, GATHER_NUMBERS},
-                                        {"touch", BY_KEYS, GATHER_NUMBERS},
-                                        {"dbsize", BY_GROUPS, GATHER_NUMBERS},
-                                        {"keys", BY_GROUPS, GATHER_LISTS},
-                                        {"flushall", BY_GROUPS, GATHER_OK},
-                                        {"flushdb", BY_GROUPS, GATHER_OK},
-                                        {"randomkey", BY_GROUPS, GATHER_ANY},
-                                        {"scan", BY_CURSOR, GATHER_SAME},
-                                        {"script|load", BY_ALL_GROUPS, GATHER_SAME},
-                                        {"script|flush", BY_ALL_GROUPS, GATHER_OK},
-                                        {"script|exists", BY_ALL_GROUPS, GATHER_EVERY},
-                                        {"function|load", BY_GROUPS, GATHER_SAME},
-                                        {"function|delete", BY_GROUPS, GATHER_OK},
-                                        {"function|flush", BY_GROUPS, GATHER_OK},
-                                        {"function|restore", BY_GROUPS, GATHER_OK}};
+    static const struct split splits[] = {{"mget", BY_KEYS, GATHER_VALUES},
+                                          {"mset", BY_KEYS, GATHER_OK},
+                                          {"del", BY_KEYS, GATHER_NUMBERS},
+                                          {"unlink", BY_KEYS, GATHER_NUMBERS},
+                                          {"exists", BY_KEYS, GATHER_NUMBERS},
+                                          {"touch", BY_KEYS, GATHER_NUMBERS},
+                                          {"dbsize", BY_GROUPS, GATHER_NUMBERS},
+                                          {"keys", BY_GROUPS, GATHER_LISTS},
+                                          {"flushall", BY_GROUPS, GATHER_OK},
+                                          {"flushdb", BY_GROUPS, GATHER_OK},
+                                          {"randomkey", BY_GROUPS, GATHER_ANY},
+                                          {"scan", BY_CURSOR, GATHER_SAME},
+                                          {"script|load", BY_ALL_GROUPS, GATHER_SAME},
+                                          {"script|flush", BY_ALL_GROUPS, GATHER_OK},
+                                          {"script|exists", BY_ALL_GROUPS, GATHER_EVERY},
+                                          {"function|load", BY_GROUPS, GATHER_SAME},
+                                          {"function|delete", BY_GROUPS, GATHER_OK},
+                                          {"function|flush", BY_GROUPS, GATHER_OK},
+                                          {"function|restore", BY_GROUPS, GATHER_OK}};
 
-    for (size_t i = 0; i < sizeof ways / sizeof ways[0]; i++)
-        if (strcmp(ways[i].name, command->name) == 0) return &ways[i];
+    for (size_t i = 0; i < sizeof splits / sizeof splits[0]; i++)
+        if (strcmp(splits[i].name, command->name) == 0) return &splits[i];
     return NULL;
 }
 
-/* ---- looking --------------------------------------------------------------------------------- */
+/* ---- classifying commands -------------------------------------------------------------------- */
 
-/* What its keys say. */
+/* A spread describes how a command's keys are distributed over the groups. */
 struct spread {
     uint32_t n_keys, step;
     uint16_t first_slot;
-    bool groups; /* several */
+    bool groups; /* True if the keys are in more than one group. */
 };
 
-/* spread_of - false: it has no keys, or they cannot be made out. */
+/* spread_of() examines a command's keys. It returns false if the command has no keys or they are
+ * invalid. */
 static bool spread_of(struct replica *r, const struct call *call, struct spread *ret)
 {
     const struct command *c = call->command;
@@ -88,7 +91,7 @@ static bool spread_of(struct replica *r, const struct call *call, struct spread 
     command_key_places(c, call->argc, call->argv, &keys);
     *ret = (struct spread){.n_keys = keys.n, .step = keys.step};
     if (keys.n == 0) return false;
-    /* A key without its value: MSET will say so. */
+    /* A key lacks its value. MSET itself reports that error. */
     if (c->key_groups == NULL && c->last_key < 0 && (call->argc - first) % ret->step != 0)
         return false;
     for (uint32_t i = 0; i < ret->n_keys; i++) {
@@ -105,8 +108,8 @@ static bool spread_of(struct replica *r, const struct call *call, struct spread 
 
 static const char crossslot[] = "CROSSSLOT Keys in request don't hash to the same slot";
 
-static enum scatter_where look_exec(struct replica *r, const struct call *call, uint32_t *ret_group,
-                                    const char **ret_error)
+static enum scatter_where classify_exec(struct replica *r, const struct call *call,
+                                        uint32_t *ret_group, const char **ret_error)
 {
     struct partition_set partitions = {{0}};
     struct group_set groups;
@@ -122,21 +125,22 @@ static enum scatter_where look_exec(struct replica *r, const struct call *call, 
     return SCATTER_ONE;
 }
 
-static enum scatter_where look_all(const struct replica *r, const struct call *call,
-                                   const struct split *way, const char **ret_error)
+static enum scatter_where classify_keyless(const struct replica *r, const struct call *call,
+                                           const struct split *split, const char **ret_error)
 {
     uint64_t cursor;
 
-    /* What only reads the catalog finds it in any group. */
-    if ((call->command->flags & COMMAND_SCRIPT) && (way == NULL || r->n_groups == 1))
+    /* A command that only reads scripts or functions can run in any group. */
+    if ((call->command->flags & COMMAND_SCRIPT) && (split == NULL || r->n_groups == 1))
         return SCATTER_ONE;
-    if (way == NULL && (call->command->flags & COMMAND_ALL_KEYS)) { /* SWAPDB: there is no other */
+    /* SWAPDB is the only command that reaches this branch. */
+    if (split == NULL && (call->command->flags & COMMAND_ALL_KEYS)) {
         if (r->n_groups == 1) return SCATTER_ONE;
-        *ret_error = "ERR SWAPDB needs all keys in one log, and this cluster has several groups";
+        *ret_error = "ERR SWAPDB is not supported in a cluster with more than one Raft group";
         return SCATTER_REFUSED;
     }
-    if (way == NULL || way->by == BY_KEYS) return SCATTER_NOWHERE;
-    if (way->by == BY_CURSOR &&
+    if (split == NULL || split->by == BY_KEYS) return SCATTER_NOWHERE;
+    if (split->by == BY_CURSOR &&
         (!bytes_to_u64(call->argv[1], &cursor) || cursor >> CURSOR_BITS != 0))
         return SCATTER_NOWHERE;
     return SCATTER_SEVERAL;
@@ -145,19 +149,21 @@ static enum scatter_where look_all(const struct replica *r, const struct call *c
 enum scatter_where scatter_look(struct replica *r, const struct call *call, bool strict,
                                 uint32_t *ret_group, const char **ret_error)
 {
-    const struct split *way;
+    const struct split *split;
     struct spread spread;
 
     *ret_group = 0;
-    if (!(call->command->flags & COMMAND_ROUTED)) return look_exec(r, call, ret_group, ret_error);
-    if (call->command->first_key == 0) return look_all(r, call, way_of(call->command), ret_error);
-    /* A script that names no key runs in the first group. */
+    if (!(call->command->flags & COMMAND_ROUTED))
+        return classify_exec(r, call, ret_group, ret_error);
+    if (call->command->first_key == 0)
+        return classify_keyless(r, call, split_of(call->command), ret_error);
+    /* A script without keys runs in the first group. */
     if (!spread_of(r, call, &spread))
         return call->command->flags & COMMAND_SCRIPT ? SCATTER_ONE : SCATTER_NOWHERE;
     *ret_group = group_of_slot(r, spread.first_slot)->index;
     if (!spread.groups) return SCATTER_ONE;
-    way = way_of(call->command);
-    if (way == NULL || strict) {
+    split = split_of(call->command);
+    if (split == NULL || strict) {
         *ret_error = crossslot;
         return SCATTER_REFUSED;
     }
@@ -168,20 +174,20 @@ enum scatter_where scatter_look(struct replica *r, const struct call *call, bool
 
 struct plan {
     uint32_t n_parts;
-    struct group_set scope; /* without keys: the groups that it is about */
+    struct group_set scope; /* For a command without keys, the groups that it covers. */
     uint16_t groups[2 * REPLICA_GROUPS_MAX];
-    uint32_t n_keys[REPLICA_GROUPS_MAX]; /* of each part */
+    uint32_t n_keys[REPLICA_GROUPS_MAX]; /* Number of keys in each part. */
 };
 
-static struct scatter *scatter_new(const struct split *way, uint32_t n_parts, uint32_t n_keys)
+static struct scatter *scatter_new(const struct split *split, uint32_t n_parts, uint32_t n_keys)
 {
     struct scatter *scatter =
         mem_zalloc(MEM_CONN, sizeof *scatter + n_parts * sizeof scatter->parts[0] +
                                  n_keys * sizeof scatter->order[0]);
 
     if (scatter == NULL) return NULL;
-    scatter->gather = way->gather;
-    scatter->scans = way->by == BY_CURSOR;
+    scatter->gather = split->gather;
+    scatter->scans = split->by == BY_CURSOR;
     scatter->n_parts = scatter->n_left = n_parts;
     scatter->n_keys = n_keys;
     scatter->order = (uint16_t *)(void *)(scatter->parts + n_parts);
@@ -210,12 +216,13 @@ static void adopt_part(struct scatter *scatter, uint32_t i, struct request *requ
     request_in_group(request, group);
 }
 
-/* scatter_send - the parts are there: on their way. */
+/* scatter_send() creates the parent request and submits all parts. */
 static enum execute_way scatter_send(struct submit_queue *queue, struct call *call,
                                      struct scatter *scatter, const struct plan *plan,
                                      struct request **ret)
 {
-    struct request *parent = request_new(queue, call, NULL); /* the one that the client waits for */
+    /* The client waits for the parent request. */
+    struct request *parent = request_new(queue, call, NULL);
 
     if (parent == NULL) {
         scatter_free(scatter);
@@ -235,7 +242,7 @@ static enum execute_way scatter_send(struct submit_queue *queue, struct call *ca
 
 /* ---- by keys --------------------------------------------------------------------------------- */
 
-/* plan_keys - which key goes into which part, in the order of their first keys. */
+/* plan_keys() assigns each key to a part. The parts are ordered by their first keys. */
 static void plan_keys(struct replica *r, const struct call *call, uint32_t step, uint32_t n_keys,
                       uint16_t *order, struct plan *plan)
 {
@@ -257,16 +264,16 @@ static void plan_keys(struct replica *r, const struct call *call, uint32_t step,
     }
 }
 
-/* The words of all parts, one behind the other: the command, then keys with what belongs to them.
- */
-struct words {
+/* A part_arguments holds the argument vectors of all parts, concatenated. Each vector has the
+ * command name, followed by the part's keys and their values. */
+struct part_arguments {
     struct slice *argv;
-    struct loom_blob **blobs; /* NULL: none */
+    struct loom_blob **blobs; /* NULL if the command has no blobs. */
     uint32_t from[REPLICA_GROUPS_MAX], n[REPLICA_GROUPS_MAX];
 };
 
-static bool words_of(const struct call *call, uint32_t step, const struct scatter *scatter,
-                     const struct plan *plan, struct words *w)
+static bool build_arguments(const struct call *call, uint32_t step, const struct scatter *scatter,
+                            const struct plan *plan, struct part_arguments *w)
 {
     size_t n = (size_t)plan->n_parts + scatter->n_keys * step;
     uint32_t at = 0;
@@ -292,10 +299,10 @@ static bool words_of(const struct call *call, uint32_t step, const struct scatte
 }
 
 static enum execute_way by_keys(struct submit_queue *queue, struct call *call,
-                                const struct split *way, struct request **ret)
+                                const struct split *split, struct request **ret)
 {
     struct replica *r = queue->replica;
-    struct words words = {0};
+    struct part_arguments arguments = {0};
     struct scatter *scatter = NULL;
     struct spread spread;
     struct plan plan;
@@ -306,24 +313,24 @@ static enum execute_way by_keys(struct submit_queue *queue, struct call *call,
     order = mem_alloc(MEM_BUFFER, spread.n_keys * sizeof *order);
     if (order != NULL) {
         plan_keys(r, call, spread.step, spread.n_keys, order, &plan);
-        scatter = scatter_new(way, plan.n_parts, spread.n_keys);
+        scatter = scatter_new(split, plan.n_parts, spread.n_keys);
     }
     if (scatter != NULL) memcpy(scatter->order, order, spread.n_keys * sizeof *order);
     mem_free(MEM_BUFFER, order);
-    if (scatter == NULL || !words_of(call, spread.step, scatter, &plan, &words))
+    if (scatter == NULL || !build_arguments(call, spread.step, scatter, &plan, &arguments))
         submit_queue_refuse(queue, call, REQUEST_NO_MEMORY, ret);
     else made = true;
     for (uint32_t p = 0; made && p < scatter->n_parts; p++) {
         struct call part = *call;
 
-        part.argc = words.n[p];
-        part.argv = words.argv + words.from[p];
-        part.blobs = words.blobs != NULL ? words.blobs + words.from[p] : NULL;
+        part.argc = arguments.n[p];
+        part.argv = arguments.argv + arguments.from[p];
+        part.blobs = arguments.blobs != NULL ? arguments.blobs + arguments.from[p] : NULL;
         scatter->parts[p].request = submit_queue_request(queue, &part, NULL, ret);
         made = scatter->parts[p].request != NULL;
     }
-    mem_free(MEM_BUFFER, words.argv);
-    mem_free(MEM_BUFFER, words.blobs);
+    mem_free(MEM_BUFFER, arguments.argv);
+    mem_free(MEM_BUFFER, arguments.blobs);
     if (made) return scatter_send(queue, call, scatter, &plan, ret);
     if (scatter != NULL) scatter_free(scatter);
     return EXECUTE_TAKEN;
@@ -332,10 +339,10 @@ static enum execute_way by_keys(struct submit_queue *queue, struct call *call,
 /* ---- without keys ---------------------------------------------------------------------------- */
 
 static enum execute_way same_to_all(struct submit_queue *queue, struct call *call,
-                                    const struct split *way, const struct plan *plan,
+                                    const struct split *split, const struct plan *plan,
                                     struct request **ret)
 {
-    struct scatter *scatter = scatter_new(way, plan->n_parts, 0);
+    struct scatter *scatter = scatter_new(split, plan->n_parts, 0);
     static const struct slice dbsize = {"dbsize", 6};
 
     if (scatter == NULL) return submit_queue_refuse(queue, call, REQUEST_NO_MEMORY, ret);
@@ -343,7 +350,7 @@ static enum execute_way same_to_all(struct submit_queue *queue, struct call *cal
     for (uint32_t i = 0; i < plan->n_parts; i++) {
         struct call part = *call;
 
-        if (way->gather == GATHER_ANY && i % 2 == 1) {
+        if (split->gather == GATHER_ANY && i % 2 == 1) {
             part.command = command_find(dbsize);
             part.argv = &dbsize;
         }
@@ -356,7 +363,8 @@ static enum execute_way same_to_all(struct submit_queue *queue, struct call *cal
     return scatter_send(queue, call, scatter, plan, ret);
 }
 
-/* end_scan - a strict client has been through all that this node leads. */
+/* end_scan() replies with an empty final page, after a cluster-aware client has scanned all groups
+ * that this node leads. */
 static enum execute_way end_scan(struct submit_queue *queue, struct call *call,
                                  struct request **ret)
 {
@@ -369,19 +377,20 @@ static enum execute_way end_scan(struct submit_queue *queue, struct call *call,
     return EXECUTE_TAKEN;
 }
 
-/* group_of_cursor - the one that it is in, or else the next one in scope, which begins
- * anew at a cursor that is not its own.  n_groups: there is none. */
+/* group_of_cursor() returns the group that a cursor is in or, if that group is not in scope, the
+ * next group in scope. A group that receives another group's cursor scans from its beginning. The
+ * function returns n_groups if no group remains. */
 static uint32_t group_of_cursor(struct replica *r, uint64_t cursor, const struct group_set *scope)
 {
-    uint32_t place = cursor >> CURSOR_PLACE_SHIFT & (PLACES - 1);
-    uint32_t group = group_of_slot(r, (uint16_t)(place * (HASH_SLOTS / PLACES)))->index;
+    uint32_t range = cursor >> CURSOR_RANGE_SHIFT & (CURSOR_RANGES - 1);
+    uint32_t group = group_of_slot(r, (uint16_t)(range * (HASH_SLOTS / CURSOR_RANGES)))->index;
 
     while (group < r->n_groups && !group_set_has(scope, group)) group++;
     return group;
 }
 
 static enum execute_way by_cursor(struct submit_queue *queue, struct call *call,
-                                  const struct split *way, struct group_set scope,
+                                  const struct split *split, struct group_set scope,
                                   struct request **ret)
 {
     struct plan plan = {.n_parts = 1, .scope = scope};
@@ -391,18 +400,19 @@ static enum execute_way by_cursor(struct submit_queue *queue, struct call *call,
     plan.groups[0] = (uint16_t)group_of_cursor(queue->replica, cursor, &plan.scope);
     if (plan.groups[0] == queue->replica->n_groups) return end_scan(queue, call, ret);
     call->session->in_steps = queue->replica->n_groups > 1;
-    return same_to_all(queue, call, way, &plan, ret);
+    return same_to_all(queue, call, split, &plan, ret);
 }
 
-/* next_scan - a SCAN that found n_found keys, again from a cursor for those that are missing.
- * NULL: none are, or no memory. */
+/* next_scan() creates the SCAN request that continues at cursor after n_found keys were found. Its
+ * COUNT is the number of keys still missing. It returns NULL if no keys are missing or memory is
+ * exhausted. */
 static struct request *next_scan(const struct request *scan, uint64_t n_found, uint64_t cursor)
 {
     struct session session = {.id = scan->client, .db = scan->db, .proto = scan->proto};
     struct slice *argv = mem_alloc(MEM_BUFFER, (scan->argc + 2) * sizeof *argv);
     struct call call = {.command = scan->command, .session = &session, .argc = 4, .argv = argv};
     struct request *next = NULL;
-    uint64_t count = COUNT_PRESET;
+    uint64_t count = COUNT_DEFAULT;
     char digits[2][20];
 
     if (argv == NULL) return NULL;
@@ -422,9 +432,10 @@ static struct request *next_scan(const struct request *scan, uint64_t n_found, u
     return next;
 }
 
-/* scan_on - its part is done.  true: that has come to the end of its group before the page was
- * full, and another has taken its place; false: the part's reply is that of the whole. */
-static bool scan_on(struct submit_queue *queue, struct scatter *scatter)
+/* continue_scan() handles a finished SCAN part. It returns true if the part reached the end of its
+ * group before the page was full and a part for the next group has replaced it. Otherwise it
+ * returns false, and the part holds the final reply. */
+static bool continue_scan(struct submit_queue *queue, struct scatter *scatter)
 {
     struct replica *r = queue->replica;
     struct request *part = scatter->parts[0].request, *next = NULL;
@@ -459,29 +470,30 @@ enum execute_way scatter_propose(struct submit_queue *queue, struct call *call, 
                                  struct request **ret)
 {
     const struct replica *r = queue->replica;
-    const struct split *way = way_of(call->command);
+    const struct split *split = split_of(call->command);
 
     *ret = NULL;
-    LOOM_ASSERT(way != NULL);
-    if (way->by == BY_KEYS) return by_keys(queue, call, way, ret);
+    LOOM_ASSERT(split != NULL);
+    if (split->by == BY_KEYS) return by_keys(queue, call, split, ret);
     struct plan plan = {0};
 
-    for (uint32_t i = 0; strict && way->by != BY_ALL_GROUPS && i < r->n_groups; i++)
+    for (uint32_t i = 0; strict && split->by != BY_ALL_GROUPS && i < r->n_groups; i++)
         if (r->groups[i].member != NULL && member_leads(&r->groups[i]))
             group_set_add(&plan.scope, i);
     if (group_set_count(&plan.scope) == 0)
         for (uint32_t i = 0; i < r->n_groups; i++) group_set_add(&plan.scope, i);
-    if (way->by == BY_CURSOR) return by_cursor(queue, call, way, plan.scope, ret);
+    if (split->by == BY_CURSOR) return by_cursor(queue, call, split, plan.scope, ret);
     for (uint32_t i = 0; i < r->n_groups; i++) {
         if (!group_set_has(&plan.scope, i)) continue;
         plan.groups[plan.n_parts++] = (uint16_t)i;
-        /* RANDOMKEY has a second part that counts the keys, for a fair draw. */
-        if (way->gather == GATHER_ANY) plan.groups[plan.n_parts++] = (uint16_t)i;
+        /* RANDOMKEY has a second part for each group that counts its keys, so that the choice is
+         * uniform. */
+        if (split->gather == GATHER_ANY) plan.groups[plan.n_parts++] = (uint16_t)i;
     }
-    return same_to_all(queue, call, way, &plan, ret);
+    return same_to_all(queue, call, split, &plan, ret);
 }
 
-/* ---- putting together ------------------------------------------------------------------------ */
+/* ---- combining the replies ------------------------------------------------------------------- */
 
 static void gather_parts(struct submit_queue *queue, struct scatter *scatter)
 {
@@ -495,7 +507,8 @@ static void gather_parts(struct submit_queue *queue, struct scatter *scatter)
         parent->took_ns += scatter->parts[i].request->took_ns;
     if (parent->silent) return;
     gather.parts = mem_zalloc(MEM_BUFFER, scatter->n_parts * sizeof *gather.parts);
-    if (gather.parts == NULL) return; /* request_reply() says so */
+    /* request_reply() reports the missing reply as an out-of-memory error. */
+    if (gather.parts == NULL) return;
     for (uint32_t i = 0; i < scatter->n_parts; i++) {
         reply_begin(&gather.parts[i], parent->proto, 0);
         request_reply(scatter->parts[i].request, &gather.parts[i]);
@@ -508,7 +521,7 @@ static void gather_parts(struct submit_queue *queue, struct scatter *scatter)
     mem_free(MEM_BUFFER, gather.parts);
 }
 
-/* scatter_count_down - one part less.  true: there is none left. */
+/* scatter_count_down() counts one part as finished. It returns true if that was the last part. */
 static bool scatter_count_down(struct scatter *scatter)
 {
     return __atomic_sub_fetch(&scatter->n_left, 1, __ATOMIC_ACQ_REL) == 0;
@@ -526,7 +539,7 @@ struct request *scatter_done(struct submit_queue *queue, struct request *request
     struct scatter *scatter = ((struct part *)request->owner)->scatter;
     struct request *parent = scatter->parent;
 
-    if (scatter->scans && scan_on(queue, scatter)) return NULL;
+    if (scatter->scans && continue_scan(queue, scatter)) return NULL;
     if (!scatter_count_down(scatter)) return NULL;
     if (has_all_parts(scatter)) {
         gather_parts(queue, scatter);
