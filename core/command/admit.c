@@ -1,4 +1,4 @@
-/* admit.c - see admit.h. */
+/* This file implements the memory check for large writes that admit.h declares. */
 #include "core/command/admit.h"
 
 #include "core/command/transaction.h"
@@ -16,7 +16,8 @@ int admit_call(const struct call *call)
     struct dry_run dry;
 
     if (large_bytes == INT64_MAX) return 0;
-    /* A little more in a large collection is a large write, once entries must leave for it. */
+    /* Even a small addition to a large collection can be a large write if keys must be evicted for
+     * it. Commands of data types therefore skip the dry run only while enough memory is free. */
     if (!(call->command->flags & COMMAND_EXPANDS) && admit_argument_bytes(call) <= large_bytes &&
         (!command_is_of_type(call->command) || logged_has_room(call->store, large_bytes, 0)))
         return 0;
@@ -53,7 +54,7 @@ int admit_transaction(const struct call *exec, const struct transaction *t)
     struct dry_run dry;
 
     if (!(t->flags & COMMAND_GROWS) || store_max_memory(exec->store) == 0 ||
-        watched_changed_now(&t->watched, exec->store, exec->now_ms)) /* then it will not run */
+        watched_changed_now(&t->watched, exec->store, exec->now_ms)) /* EXEC will abort anyway. */
         return 0;
     dry_run_init(&dry);
     admit_each_write(exec, t, admit_queued, &dry);

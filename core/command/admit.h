@@ -1,16 +1,18 @@
-/* admit.h - a write against the memory limit, before it runs (store/dry_run.h).
+/* These functions check a write against the memory limit before it runs, by measuring it in a dry
+ * run (store/dry_run.h).
  *
- * On a volatile node a small write makes its room as it goes; only a large one is admitted here.
- * With a log every write is admitted when it is proposed: replica/group/admission.h.  No lock is
- * held.
- */
+ * On an in-memory node, a small write evicts keys while it runs, so only large writes are checked
+ * here. On a node with a WAL, every write is checked when it is proposed
+ * (replica/group/admission.h).
+ * Thread: any. The caller must not hold a partition lock. */
 #ifndef CORE_COMMAND_ADMIT_H
 #define CORE_COMMAND_ADMIT_H
 
 #include "core/command/execute.h"
 #include "core/store/dry_run.h"
 
-/* admit_argument_bytes - of all its arguments: the most that a command stores unless it EXPANDS. */
+/* admit_argument_bytes() returns the total size of the arguments after the command's name. A
+ * command without COMMAND_EXPANDS stores at most this many bytes. */
 static inline int64_t admit_argument_bytes(const struct call *call)
 {
     size_t bytes = 0;
@@ -19,11 +21,13 @@ static inline int64_t admit_argument_bytes(const struct call *call)
     return (int64_t)bytes;
 }
 
-/* admit_call, admit_transaction - make room if it is large.  LOOM_E_NOSPACE: refuse it. */
+/* admit_call() and admit_transaction() evict keys in advance if the command or transaction is a
+ * large write. They return 0, or LOOM_E_NOSPACE if the write must be refused. */
 int admit_call(const struct call *call);
 int admit_transaction(const struct call *exec, const struct transaction *t);
 
-/* admit_each_write - the commands of a transaction that change data, as calls for a dry run. */
+/* admit_each_write() calls each() for every queued write command of the transaction t. It passes a
+ * temporary call that is suitable for a dry run. `exec` is the call of EXEC. */
 void admit_each_write(const struct call *exec, const struct transaction *t,
                       void (*each)(void *arg, const struct call *call), void *arg);
 

@@ -1,9 +1,10 @@
-/* allowance.c - see allowance.h. */
+/* This file implements the memory quota of a log entry. */
 #include "core/command/allowance.h"
 
 #include "core/command/execute.h"
 #include "core/store/object.h"
 
+/* This writer counts the bytes that a type's encode() produces, and discards them. */
 struct scale {
     struct loom_writer writer;
     uint64_t bytes;
@@ -30,7 +31,7 @@ uint64_t allowance_weigh(const struct store_key *key, uint64_t most_bytes)
     return scale.bytes;
 }
 
-/* allowance_of - NULL: none binds this call. */
+/* quota_of() returns the quota that applies to the call, or NULL if none does. */
 static struct allowance *allowance_of(const struct call *call)
 {
     if (!call->applying || call->ordinal != 0 || call->executor == NULL) return NULL;

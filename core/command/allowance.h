@@ -1,36 +1,41 @@
-/* allowance.h - how much the commands of one log entry may make out of other keys.
+/* The memory quota limits how much data the commands of one log entry may build from other keys.
  *
- * Applying never fails for a node's memory limit, so the leader makes room before it proposes.  But
- * it cannot know what SUNIONSTORE makes of a key that an earlier command of the same entry fills: a
- * transaction of a thousand such unions would end every replica, and again at each start.  So the
- * entry itself names an allowance (record.h).  What is built counts against it by its bytes in a
- * snapshot, which are the same on every replica; once it is spent, further commands that build are
- * answered -OOM and change nothing.  What a script calls has the script's budget instead.
+ * Applying a log entry must never fail because of a node's memory limit, so the leader frees memory
+ * before it proposes the entry. However, the leader cannot predict the result of a SUNIONSTORE if
+ * an earlier command of the same entry fills its source key. A transaction of a thousand such
+ * unions would exhaust the memory of every replica, and would do so again at each restart.
  *
- * Thread: the executor's, with the command's partitions locked.
- */
+ * Each log entry therefore contains a quota (record.h). A value that is built counts against the
+ * quota with its size in a snapshot, which is the same on every replica. Once the quota is used up,
+ * further commands that build values fail with -OOM and change nothing. Commands that a script
+ * calls count against the script's budget instead.
+ *
+ * Thread: the executor's thread, with the command's partitions locked. */
 #ifndef CORE_COMMAND_ALLOWANCE_H
 #define CORE_COMMAND_ALLOWANCE_H
 
 #include "core/command/command.h"
 
 struct allowance {
-    uint64_t max_bytes; /* 0: there is no bound */
+    uint64_t max_bytes; /* The quota in bytes; 0 means unlimited. */
     uint64_t spent_bytes;
 };
 
 #define ALLOWANCE_SPENT                                                                            \
     "OOM the commands before this one have stored half of the memory limit at once: send it "      \
     "again, outside of their transaction"
+/* build_quota_is_spent() returns true if a quota applies to the call and is used up. */
 bool allowance_is_spent(const struct call *call);
-/* allowance_admits - before a command builds.  false: its reply says that it is spent. */
+/* build_quota_check() is called before a command builds a value. If the quota is used up, it writes
+ * the -OOM reply and returns false. */
 bool allowance_admits(struct call *call);
-/* allowance_spend, allowance_spend_on - after it has: so many bytes, or the value under a key. */
+/* build_quota_spend() counts `bytes` against the quota after a command has built a value.
+ * build_quota_spend_key() counts the size of the key's value. */
 void allowance_spend(const struct call *call, uint64_t bytes);
 void allowance_spend_on(const struct call *call, const struct store_key *key);
 
-/* allowance_weigh - a key's value as a snapshot has it; 0: none.  O(its size), but it stops
- * counting once it is beyond most_bytes. */
+/* build_quota_value_bytes() returns the size of the key's value in a snapshot, or 0 if the key does
+ * not exist. It takes time proportional to that size, but stops counting after max_bytes. */
 uint64_t allowance_weigh(const struct store_key *key, uint64_t most_bytes);
 
 #endif

@@ -1,4 +1,4 @@
-/* arguments.c - see arguments.h. */
+/* This file copies the arguments of a call, as described in arguments.h. */
 #include "core/command/arguments.h"
 
 #include <string.h>

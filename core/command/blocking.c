@@ -1,4 +1,4 @@
-/* blocking.c - see blocking.h. */
+/* This file writes and parses the would-block marker (blocking.h), and implements LOOM.UNWAIT. */
 #include "core/command/blocking.h"
 
 #include <string.h>
@@ -8,7 +8,7 @@
 #include "core/store/waiter.h"
 
 #define HEAD_BYTES 21
-#define ELEMENT_MIN_BYTES 6 /* $0 CRLF CRLF */
+#define ELEMENT_MIN_BYTES 6 /* The size of an empty bulk string: "$0", CRLF, CRLF. */
 
 static void keep_places(const struct call *call, const struct loom_wait *wait)
 {
@@ -70,7 +70,7 @@ void blocking_begin(struct call *call, const struct loom_wait *wait)
     }
 }
 
-/* notice_count - a mark, a number, CRLF. */
+/* parse_count() consumes a RESP header from *rest: the type byte `mark`, a number and CRLF. */
 static bool notice_count(struct slice *rest, char mark, uint64_t *ret)
 {
     const char *end = rest->bytes > 0 ? memchr(rest->at, '\n', rest->bytes) : NULL;

@@ -1,18 +1,21 @@
-/* blocking.h - the reply by which a command says "not yet" to the node that has its client.
+/* A blocking command, such as BLPOP, replies with a "would-block marker" when it has no data to
+ * return. This header defines that internal reply.
  *
- * A blocking command is an ordinary one: logged, forwarded and applied as any other.  If it finds
- * nothing it changes nothing, and answers with a notice.  The client's node does not pass that on;
- * it waits for a change of the keys and sends the command again (server/conn_blocked.h).  So
- * replicas and snapshots know nothing of waiting, and a new leader has nothing to take over.
+ * A blocking command is logged, forwarded and applied like any other command. If it finds no data,
+ * it changes nothing and replies with the marker. The client's node does not send the marker to the
+ * client. It waits until one of the keys is written, and then submits the command again
+ * (server/conn_blocked.h). Replicas and snapshots therefore contain no state about blocked clients,
+ * and a new leader has none to take over.
  *
- *   an array of bulk strings, marked as a push, which no command answers otherwise:
- *   >n | u64 timeout_ms, u64 line, u32 n_keys, u8 on_removal | the arguments to run ...
- *   with, as the last element, the command's reply for when the time is over
+ * The marker is an array of bulk strings with the RESP3 push type, which no other command reply
+ * has. Its last element is the reply that the client receives on timeout:
  *
- * In a cluster each attempt has its client's ticket with it in the log, by which every member keeps
- * that client's place in the lines (store/waiter.h).  LOOM.UNWAIT gives up the places of one that
- * has not been served.  Neither has an effect on data or replies.
- */
+ *   >n | u64 timeout_ms, u64 line, u32 n_keys, u8 on_removal | arguments for the retry... | reply
+ *
+ * In a cluster, each attempt is logged with the wait id of its client. Every member uses that id to
+ * keep the client's position in the wait queues of the keys (store/waiter.h). LOOM.UNWAIT removes a
+ * client that was not served from these queues. Neither the id nor LOOM.UNWAIT affects data or
+ * replies. */
 #ifndef CORE_COMMAND_BLOCKING_H
 #define CORE_COMMAND_BLOCKING_H
 
@@ -21,21 +24,29 @@
 #include "core/command/command.h"
 
 #define BLOCKING_MARK ">"
-#define BLOCKING_AGAIN UINT64_C(1) /* in a call's ticket: it is not the first attempt */
+/* This bit in call.wait_id is set if the call is not the first attempt. */
+#define BLOCKING_AGAIN UINT64_C(1)
 #define BLOCKING_UNWAIT "loom.unwait"
 
-/* blocking_begin - write all of the notice but its last element. */
+/* blocking_begin() writes the would-block marker to the call's reply, except for its last element.
+ * The command must write its timeout reply next. */
 void blocking_begin(struct call *call, const struct loom_wait *wait);
-/* blocking_served - a call with a ticket has had another reply. */
+/* blocking_served() removes the client from the wait queues after a call with a wait id has
+ * produced a normal reply. */
 void blocking_served(const struct call *call);
 
+/* This struct holds a parsed would-block marker. */
 struct blocking_notice {
-    struct loom_wait wait; /* with the arguments to run */
+    /* wait.argc is the length of argv below, which holds the arguments for the retry. */
+    struct loom_wait wait;
     struct slice timeout_reply;
     struct slice argv[];
 };
-/* blocking_parse - of the notice that is all of a reply from this offset on (in bytes as sent).
- * One allocation of MEM_CONN, with copies.  NULL: no memory, or it is malformed. */
+/* blocking_parse() parses the would-block marker that extends from `offset` to the end of the
+ * reply. The offset counts bytes as they would be sent.
+ * Ownership: the result is a single MEM_CONN allocation with copies of all data. The caller frees
+ * it.
+ * Returns: NULL if memory is exhausted or the marker is malformed. */
 struct blocking_notice *blocking_parse(const struct reply *reply, size_t offset);
 
 #endif

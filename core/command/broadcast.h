@@ -1,9 +1,11 @@
-/* broadcast.h - what modules tell the other nodes, past the logs: all that they know of a cluster.
+/* This header is the interface through which modules send messages to other nodes outside the Raft
+ * logs. It is the only view of the cluster that these modules have.
  *
- * At most once, and in order within a topic and a link.  A node without a link hears nothing.  The
- * table is server->broadcast, for a node whose server->cluster is not NULL.
- * Thread: [any-thread], but for what is marked.
- */
+ * A message is delivered at most once. Messages of one topic on one link arrive in order. A node
+ * that has no link to the sender does not receive the message. The function table is
+ * server->broadcast, and may be used only if server->cluster is not NULL.
+ *
+ * Thread: any, unless a function is marked otherwise. */
 #ifndef CORE_COMMAND_BROADCAST_H
 #define CORE_COMMAND_BROADCAST_H
 
@@ -17,53 +19,66 @@ struct partition;
 enum broadcast_topic {
     BROADCAST_MESSAGE,
     BROADCAST_SCRIPT,
-    BROADCAST_EVENTS, /* this and the next ones: from protocol 3 on */
+    BROADCAST_EVENTS, /* This topic and the following topics need peer protocol 3. */
     BROADCAST_TRACKING,
     BROADCAST_WAIT,
     BROADCAST_CENSUS,
-    BROADCAST_USERS, /* from protocol 4 on */
+    BROADCAST_USERS, /* This topic needs peer protocol 4. */
     BROADCAST_TOPICS
 };
 
+/* This struct describes another node of the cluster. */
 struct broadcast_node {
     uint64_t id;
+    /* `linked` is true if the cluster bus has a connection to the node. */
     bool linked, leaving;
 };
 
+/* This struct describes one Raft group. */
 struct broadcast_group {
-    uint64_t term, leader; /* its id; 0: unknown */
+    uint64_t term, leader; /* The Raft term, and the leader's node id (0 if unknown). */
     uint64_t voters[8];
     uint32_t n_voters;
-    bool is_last; /* of those that hold keys */
+    bool is_last; /* True for the last of the groups that hold keys. */
 };
 
 struct broadcast_ops {
-    /* listen - heard() runs on the cluster's thread with a borrowed payload; an error closes the
-     * link.  [init] */
+    /* listen() registers on_message() for a topic. The callback runs on the cluster's thread, and
+     * the payload is valid only during the call. If it returns an error, the link is closed. Call
+     * listen() only during startup. */
     void (*listen)(struct cluster *cluster, enum broadcast_topic topic,
                    int (*heard)(void *arg, struct slice payload), void *arg);
-    /* to_all - one message of several parts.  Returns for how many nodes it was dropped: a link
-     * over its watermark keeps the rest of its room for Raft.  to_one - false: dropped. */
+    /* to_all() sends one message, which is the concatenation of `parts`, to all other nodes. It
+     * returns the number of nodes for which the message was dropped. A link drops messages when its
+     * send buffer is above the watermark, because the remaining space is reserved for Raft. */
     uint32_t (*to_all)(struct cluster *cluster, enum broadcast_topic topic,
                        const struct slice *parts, size_t n_parts);
+    /* to_one() sends such a message to the node `id`. It returns false if the message was
+     * dropped. */
     bool (*to_one)(struct cluster *cluster, uint64_t id, enum broadcast_topic topic,
                    const struct slice *parts, size_t n_parts);
-    /* relay - where the partition's group is led: the same to the nodes that are none of its
-     * members.  Only while an entry of that group is applied. */
+    /* relay() sends such a message to the nodes that are not members of the partition's Raft group.
+     * It has an effect only on the leader of that group, and may be called only while an entry of
+     * the group is being applied. */
     void (*relay)(struct cluster *cluster, const struct partition *p, enum broadcast_topic topic,
                   const struct slice *parts, size_t n_parts);
-    /* carries - do all members know the topic?  Until then nothing of it is sent. */
+    /* carries() returns true if all members support the topic. Until they do, no message of that
+     * topic is sent. */
     bool (*carries)(const struct cluster *cluster, enum broadcast_topic topic);
-    /* refusal - the error for a client whose message would not reach a node that is believed alive;
-     * NULL: there is none such. */
+    /* refusal() returns the error reply for a client if a message would not reach some node that is
+     * considered alive. It returns NULL if all such nodes are reachable. */
     const char *(*refusal)(struct cluster *cluster);
-    /* fence_cleared - answers to other nodes may wait for the store's fence. */
+    /* fence_cleared() notifies the cluster that the store's fence has been cleared, so that replies
+     * to other nodes that were waiting for the fence can be sent. */
     void (*fence_cleared)(struct cluster *cluster);
-    /* self - this node's id.  others - how many are in ret.  leads - is this node the last leader
-     * that it knows of for the partition's group?  group - takes its lock; false: there is none. */
+    /* self() returns the id of this node. */
     uint64_t (*self)(const struct cluster *cluster);
+    /* others() stores the other nodes in ret[] and returns their number. */
     size_t (*others)(struct cluster *cluster, struct broadcast_node ret[CLUSTER_NODES_MAX]);
+    /* leads() returns true if this node is the last known leader of the partition's Raft group. */
     bool (*leads)(struct cluster *cluster, const struct partition *p);
+    /* group() describes the Raft group `index` in *ret, and takes that group's lock to do so. It
+     * returns false if no such group exists. */
     bool (*group)(struct cluster *cluster, uint32_t index, struct broadcast_group *ret);
 };
 

@@ -1,7 +1,8 @@
-/* call.c - what run functions have in common: arguments read, errors written.
+/* This file implements the helpers that command functions use to parse arguments and write error
+ * replies.
  *
- * The words of an error are part of the protocol: clients and their test suites match them, so
- * they are Redis', to the letter. */
+ * Clients and their test suites match on error texts, so these texts are exactly the same as in
+ * Redis. */
 #include "core/command/call.h"
 
 #include <stdarg.h>

@@ -1,4 +1,5 @@
-/* call.h - more helpers for run functions, for those that read and write strings. */
+/* This header declares additional helpers for command functions, mainly for commands that read and
+ * write strings. The basic helpers are in command.h. */
 #ifndef CORE_COMMAND_CALL_H
 #define CORE_COMMAND_CALL_H
 
@@ -12,18 +13,22 @@ static inline bool call_is_string(const loom_entry *e)
     return loom_entry_type(e) <= LOOM_TYPE_STRING_LZ4;
 }
 
-/* call_unknown - it has no row; or call->command is a container that has none for argument 1. */
+/* call_unknown() writes the error for an unknown command if call->command is NULL. Otherwise, it
+ * writes the error for an unknown subcommand in argument 1. It always returns false. */
 bool call_unknown(struct call *call);
-/* call_bad_subcommand - its arguments are none that it takes.  command: in upper case. */
+/* call_bad_subcommand() writes the error for a subcommand with invalid arguments. `command` is the
+ * name of the parent command in uppercase. */
 void call_bad_subcommand(struct call *call, const char *command);
-/* call_blob - the blob that an argument was received in; NULL: it has none. */
+/* call_blob() returns the blob (reference-counted buffer) in which the argument was received, or
+ * NULL if it has none. */
 static inline struct loom_blob *call_blob(const struct call *call, uint32_t arg)
 {
     return call->blobs != NULL ? call->blobs[arg] : NULL;
 }
-/* call_spare_blob - the blob of a large argument, if its bytes may be destroyed: they are in the
- * log already, and it has no other reference.  Else NULL.  Building a value in it is several times
- * faster than in new pages, and a whole group waits meanwhile. */
+/* call_spare_blob() returns the blob of a large argument if the command may overwrite it, and NULL
+ * otherwise. Overwriting is safe when the bytes are already in the WAL and the blob has no other
+ * reference. Building a value in that blob is several times faster than in newly mapped pages,
+ * which matters because the whole Raft group waits for the command. */
 struct loom_blob *call_spare_blob(const struct call *call, uint32_t arg);
 
 #endif

@@ -1,16 +1,18 @@
-/* command.h - a command is a row in a table: a name, its shape, and a function of a call.
+/* This header defines commands and calls. A command definition consists of a name, the layout of
+ * the arguments, and a function that executes a call. This component does no network I/O.
  *
- * No sockets here.  A room registers the rows of what it owns (transactions in this room,
- * DEL, INFO and CLIENT in plugins); COMMAND, the documentation and the executor read the same rows.
+ * Each component registers the definitions of its own commands. Transactions are defined here,
+ * while DEL, INFO and CLIENT are defined in plugins. The COMMAND command, the generated
+ * documentation and the executor all read the same definitions.
  *
- * A run function sees its keys already hashed and their partitions locked (row.first_key and so
- * on), writes exactly one reply, and must not block.  Its result depends on the store, the
- * arguments and call->now_ms alone, so that a log of commands can be applied again elsewhere.
+ * When a command's run() function is called, its keys (see first_key) are already hashed and their
+ * partitions are locked. It must write exactly one reply and must not block. Its result must depend
+ * only on the store, the arguments and call->now_ms, so that a log of commands can be replayed on
+ * another node.
  *
- * Loans (base/loan.h).  A call's arguments and keys are good until its run function returns, a
- * decoded record as long as its payload.  A transaction owns all that it names (arguments.h
- * copies).
- */
+ * Ownership (see base/loan.h): the arguments and keys of a call are valid until run() returns. A
+ * decoded log record is valid as long as its payload. A transaction owns copies of all its
+ * arguments (arguments.h). */
 #ifndef CORE_COMMAND_COMMAND_H
 #define CORE_COMMAND_COMMAND_H
 
@@ -25,39 +27,63 @@
 enum command_flag {
     COMMAND_READ = 1 << 0,
     COMMAND_WRITE = 1 << 1,
-    COMMAND_FAST = 1 << 2,  /* O(1) or nearly: timed by the batch, not one by one */
-    COMMAND_GROWS = 1 << 3, /* may need memory: refused with -OOM when there is none */
+    /* The command is O(1) or close to it. It is timed with its batch instead of individually. */
+    COMMAND_FAST = 1 << 2,
+    /* The command may need more memory, and is refused with -OOM if none is available. */
+    COMMAND_GROWS = 1 << 3,
     COMMAND_ADMIN = 1 << 4,
-    COMMAND_NO_AUTH = 1 << 5,   /* allowed before AUTH */
-    COMMAND_NO_MULTI = 1 << 6,  /* refused inside MULTI */
-    COMMAND_IN_MULTI = 1 << 7,  /* runs at once inside MULTI: EXEC DISCARD MULTI WATCH QUIT RESET */
-    COMMAND_ALL_KEYS = 1 << 8,  /* touches every partition: all are locked (FLUSHALL, SWAPDB) */
-    COMMAND_OWN_LOCKS = 1 << 9, /* locks by itself, one partition at a time (SCAN, KEYS), by
-                                 * call_lock() only: inside EXEC every lock is held already.  What
-                                 * locks inside the store (store_set_limits) must be NO_MULTI. */
-    COMMAND_LOADING = 1 << 10,  /* allowed while data is being loaded */
-    COMMAND_SUBCOMMANDS = 1 << 11, /* argv[1] chooses: children rows */
-    COMMAND_WATCHES = 1 << 12,     /* WATCH: changes no data, but in a cluster it is logged */
-    COMMAND_NO_SLOWLOG = 1 << 13,  /* carries secrets (AUTH), or its parts are logged (EXEC) */
-    COMMAND_EXPANDS = 1 << 20,     /* GROWS, perhaps by far more than its arguments hold */
-    COMMAND_NORMALIZED = 1 << 21,  /* an argument may be rewritten on arrival: normalize.h */
-    COMMAND_UNLOCKED = 1 << 25,    /* must not run under EXEC's locks: it runs before the others */
-    COMMAND_BLOCKS = 1 << 14,      /* its reply may be a notice: blocking.h */
-    COMMAND_SUBSCRIBED = 1 << 27,  /* allowed to a client of RESP2 that has subscriptions */
-    COMMAND_PUBLISHES = 1 << 28,   /* in a transaction it runs at apply, where that is answered */
-    COMMAND_SCRIPT = 1 << 29,      /* with ALL_KEYS: in a cluster, all of the group of its keys */
-    COMMAND_NO_SCRIPT = 1 << 15,   /* refused in a script */
-    COMMAND_BLIND = 1 << 18,       /* it does not look at its keys' values: fetch.h */
-    COMMAND_PROTOCOL_2 = 1 << 16,  /* a cluster refuses it while a member may not know it */
-    COMMAND_PROTOCOL_3 = 1 << 17   /* the same; it is of epoch 2 */
+    COMMAND_NO_AUTH = 1 << 5,  /* The command is allowed before AUTH. */
+    COMMAND_NO_MULTI = 1 << 6, /* The command is refused inside MULTI. */
+    /* Inside MULTI, the command runs immediately instead of being queued: EXEC, DISCARD, MULTI,
+     * WATCH, QUIT and RESET. */
+    COMMAND_IN_MULTI = 1 << 7,
+    /* The command runs with all partitions locked (FLUSHALL, SWAPDB). */
+    COMMAND_ALL_KEYS = 1 << 8,
+    /* The command locks partitions itself, one at a time (SCAN, KEYS). It must use call_lock(),
+     * because all locks are already held inside EXEC. A command that locks through a store function
+     * such as store_set_limits() must have COMMAND_NO_MULTI. */
+    COMMAND_OWN_LOCKS = 1 << 9,
+    COMMAND_LOADING = 1 << 10,     /* The command is allowed while data are being loaded. */
+    COMMAND_SUBCOMMANDS = 1 << 11, /* argv[1] selects one of the definitions in `children`. */
+    /* The command is WATCH. It changes no data, but a cluster logs it. */
+    COMMAND_WATCHES = 1 << 12,
+    /* The command is omitted from the slow log, because it contains secrets (AUTH) or because its
+     * parts are logged individually (EXEC). */
+    COMMAND_NO_SLOWLOG = 1 << 13,
+    /* The command has COMMAND_GROWS, and may store far more bytes than its arguments contain. */
+    COMMAND_EXPANDS = 1 << 20,
+    COMMAND_NORMALIZED = 1 << 21, /* An argument may be rewritten on arrival (normalize.h). */
+    /* The command must not run while EXEC holds its locks, so it runs before the rest of the
+     * transaction. */
+    COMMAND_UNLOCKED = 1 << 25,
+    COMMAND_BLOCKS = 1 << 14, /* The command may reply with a would-block marker (blocking.h). */
+    /* The command is allowed for a RESP2 client that has subscriptions. */
+    COMMAND_SUBSCRIBED = 1 << 27,
+    /* The command publishes a message. In a transaction, it runs when the log entry is applied, on
+     * the node that produces the reply. */
+    COMMAND_PUBLISHES = 1 << 28,
+    /* The command runs a script. With COMMAND_ALL_KEYS in a cluster, it locks only the partitions
+     * of the Raft group of its keys. */
+    COMMAND_SCRIPT = 1 << 29,
+    COMMAND_NO_SCRIPT = 1 << 15, /* A script cannot call the command. */
+    /* The command does not read the values of its keys, so they are not prefetched from storage
+     * (fetch.h). */
+    COMMAND_BLIND = 1 << 18,
+    /* A cluster refuses the command until all members support peer protocol 2. */
+    COMMAND_PROTOCOL_2 = 1 << 16,
+    /* The command likewise needs peer protocol 3. It belongs to epoch 2 (epoch.h). */
+    COMMAND_PROTOCOL_3 = 1 << 17
 };
+/* loomctl recognizes this error by the words "to be upgraded", so they must not change. */
 #define COMMAND_TOO_NEW "TRYAGAIN this command needs all nodes of the cluster to be upgraded"
-/* What a log entry may hold; and what runs where its data are, so that nodes forward it and take it
- * from each other.  Everything else runs at the client's own node. */
+/* A log entry may contain only commands with one of the COMMAND_LOGGED flags. Commands with one of
+ * the COMMAND_ROUTED flags run on a node that has their data, so nodes forward them to each other.
+ * All other commands run on the client's own node. */
 #define COMMAND_LOGGED (COMMAND_WRITE | COMMAND_WATCHES)
 #define COMMAND_ROUTED (COMMAND_READ | COMMAND_LOGGED)
 
-/* Arguments that need a permission and that the key positions of a command do not describe. */
+/* This enum describes arguments that need an ACL permission but are not covered by the key
+ * positions of the command. */
 enum command_shape {
     SHAPE_PLAIN,
     SHAPE_KEY_PATTERNS,     /* A key is read; the options BY and GET name patterns, STORE a key. */
@@ -74,39 +100,53 @@ enum command_shape {
 };
 
 struct call;
-struct normalized; /* normalize.h */
+struct normalized; /* Defined in normalize.h. */
+/* This struct is the definition of one command or subcommand. */
 struct command {
-    const char *name; /* lower case; a subcommand's is "config|get" */
+    const char *name; /* The name in lowercase. A subcommand is named like "config|get". */
     void (*run)(struct call *call);
-    int16_t arity; /* name included; -n: at least n */
+    int16_t arity; /* The number of arguments, including the name. -n means at least n. */
     uint32_t flags;
-    int8_t first_key, last_key, key_step; /* as in Redis: 0 0 0 none; last -1: to the end */
-    const char *group;   /* "string", "generic", "connection", "server", "bitmap", "transactions" */
-    const char *since;   /* the Redis version it follows */
-    const char *syntax;  /* after the name: "key value [NX | XX] [EX seconds]" */
-    const char *summary; /* one sentence */
-    const struct command *children; /* COMMAND_SUBCOMMANDS: ends with name == NULL */
-    /* Not NULL: where its keys are depends on the arguments, and it may have none.  LOOM_KEY_GROUPS
-     * of them; first_key, last_key and key_step are 1, -1, 1 then. */
+    /* The key positions, as in Redis. All three are 0 if the command has no keys. A last_key of -1
+     * means the last argument. */
+    int8_t first_key, last_key, key_step;
+    /* The group in COMMAND DOCS, such as "string", "generic", "connection" or "server". */
+    const char *group;
+    const char *since;   /* The Redis version that introduced the command. */
+    const char *syntax;  /* The arguments after the name: "key value [NX | XX] [EX seconds]". */
+    const char *summary; /* A one-sentence description. */
+    /* For COMMAND_SUBCOMMANDS: the subcommands, followed by an element with a NULL name. */
+    const struct command *children;
+    /* If not NULL, the key positions depend on the arguments, and a call may have no keys. The
+     * array has LOOM_KEY_GROUPS elements. first_key, last_key and key_step are then 1, -1 and 1. */
     const struct loom_keys *key_groups;
-    struct loom_acl acl;          /* ACL categories and key usage, as in loomcache/command.h */
+    struct loom_acl acl;          /* The ACL categories and key usage, as in loomcache/command.h. */
     const char *authorized_as;    /* If not NULL, the permissions of this command apply instead. */
     uint32_t excluded_categories; /* These are removed from the derived ACL categories. */
     enum command_shape shape;
-    const struct loom_command *door; /* not NULL: the row that it was made of (door.h) ... */
-    const struct loom_type *type;    /* ... and the type that came with that */
-    /* COMMAND_NORMALIZED: rewrites its arguments; NULL: those of normalize.c.  LOOM_E_NOMEM.
-     * If the first argument is always a key, another command may wrap this one and is then the
-     * call's command.  The function must therefore count from call->command->first_key. */
+    /* For a command that uses the plugin API (command_api.h): the definition that this struct was
+     * translated from. It is NULL for other commands. */
+    const struct loom_command *door;
+    /* The data type of the plugin that defines the command, or NULL. */
+    const struct loom_type *type;
+    /* For COMMAND_NORMALIZED: the function that rewrites the arguments, or NULL for the standard
+     * rules in normalize.c. It returns 0 or LOOM_E_NOMEM.
+     *
+     * If the first argument is always a key, another command may wrap this command, and
+     * call->command is then the wrapper. The function must therefore locate its arguments relative
+     * to call->command->first_key. */
     int (*normalize)(struct call *call, struct normalized *n);
-    uint8_t set, epoch;  /* it exists since this epoch of this set (epoch.h); 0: always */
+    /* The command's set, and the first epoch of that set that has the command (epoch.h). Epoch 0
+     * means that the command has always existed. */
+    uint8_t set, epoch;
     bool always_touches; /* It counts as an access to its keys even in a no-touch session. */
     bool swaps_dbs;      /* It changes which physical database a database number refers to. */
     /* If not NULL, the log records the command under this name while memory is full.  The command
      * of that name may read and delete, but not add data. */
     const char *name_when_full;
 };
-/* After the syntax the summary, then other members by name, such as CMD_KEYS(). */
+/* CMD_DEF() initializes a struct command. The argument after syntax_ is the summary. Designated
+ * initializers for other members, such as CMD_KEYS(), may follow it. */
 #define CMD_ROW(name_, run_, arity_, flags_, group_, since_, syntax_, ...)                         \
     {.name = name_,                                                                                \
      .run = run_,                                                                                  \
@@ -118,7 +158,8 @@ struct command {
      .summary = __VA_ARGS__}
 #define CMD_KEYS(first, last, step) .first_key = first, .last_key = last, .key_step = step
 
-/* command_in_force - does it exist in these epochs?  They may be shared. */
+/* command_is_active() returns true if the command exists in the given epochs. Other threads may
+ * update *epochs concurrently. */
 static inline bool command_in_force(const struct command *command, const struct epochs *epochs)
 {
     uint8_t epoch = __atomic_load_n(&epochs->of[command->set], __ATOMIC_RELAXED);
@@ -126,20 +167,25 @@ static inline bool command_in_force(const struct command *command, const struct 
     return epoch >= (command->flags & COMMAND_PROTOCOL_3 ? 2 : command->epoch);
 }
 
-/* command_is_of_type - is it a data type's?  Those get room by an estimate, and may supply or wait
- * for a key.  The door's rows of LOOM_CMD_STRINGS do neither, like the core's own. */
+/* command_is_of_type() returns true if the command belongs to a data type other than strings.
+ * Memory for such a command is reserved from an estimate, and the command may block on a key or
+ * wake blocked clients. Neither applies to commands with LOOM_CMD_STRINGS or to internal
+ * commands. */
 static inline bool command_is_of_type(const struct command *command)
 {
     return command->door != NULL && !(command->door->flags & LOOM_CMD_STRINGS);
 }
 
-/* Which arguments of one call are keys. */
+/* This struct lists the arguments of one call that are keys. n is the total number of keys. Each
+ * run is a range of keys that starts at the argument `first`, with a distance of `step` between
+ * keys. */
 struct key_places {
     uint32_t n, step;
     struct {
         uint32_t first, n;
     } runs[LOOM_KEY_GROUPS];
 };
+/* key_positions_at() returns the argument index of key i, which must be less than positions->n. */
 static inline uint32_t key_places_at(const struct key_places *places, uint32_t i)
 {
     size_t run = 0;
@@ -148,91 +194,122 @@ static inline uint32_t key_places_at(const struct key_places *places, uint32_t i
     return places->runs[run].first + i * places->step;
 }
 
-struct session;  /* core/command/session.h */
-struct executor; /* core/command/execute.h */
+struct session;  /* Defined in core/command/session.h. */
+struct executor; /* Defined in core/command/execute.h. */
 
+/* A call is one execution of a command. */
 struct call {
     const struct command *command;
-    struct executor *executor; /* whose thread this is */
+    /* The executor of the current thread. It may be NULL in a dry run. */
+    struct executor *executor;
     struct store *store;
     struct session *session;
     struct reply *reply;
     uint32_t argc;
     const struct slice *argv;
-    struct loom_blob *const *blobs; /* NULL, or per argument the blob it was received in, or NULL */
+    /* For each argument, the blob in which it was received, or NULL. The array itself may be
+     * NULL. */
+    struct loom_blob *const *blobs;
     uint64_t now_ms;
     uint32_t n_keys;
-    const struct store_key *keys; /* in argument order; partitions are locked */
-    /* In a cluster: the partitions of one group, which a command without keys is about.  n 0: all.
-     */
+    const struct store_key *keys; /* The keys in argument order. Their partitions are locked. */
+    /* In a cluster, a command without keys applies to this range of partitions, which is one Raft
+     * group. If n_partitions is 0, it applies to all partitions. */
     uint32_t first_partition, n_partitions;
-    uint32_t ordinal; /* in a script: which of its commands, so that each draws other numbers */
-    uint64_t ticket;  /* of a blocking command in a cluster's log: blocking.h; 0: it has none */
-    bool may_yield, yielded; /* turn.h */
-    bool locked; /* by EXEC, for every command of its transaction: call_lock() has nothing to do */
-    bool applying;    /* from the log: now_ms is the entry's stamp, locks are taken to apply */
-    bool silent;      /* the client has switched this reply off */
-    bool detached;    /* its session is not a connection's: run for the log */
-    bool admitted;    /* by hooks.admit of execute.h */
-    bool unannounced; /* a step of another command, which tells the keyspace event itself */
+    /* The sequence number of this command within its script. It gives each command a different
+     * random seed. */
+    uint32_t ordinal;
+    /* The id of the blocked client, for a blocking command in a cluster's Raft log (blocking.h). It
+     * is 0 for other calls. */
+    uint64_t ticket;
+    /* may_yield is true if the command can still be postponed so that blocked clients are served
+     * first. `yielded` is true if it was postponed (blocked_priority.h). */
+    bool may_yield, yielded;
+    /* True if EXEC already holds the partition locks, so call_lock() does nothing. */
+    bool locked;
+    /* True if the call is applied from the log. now_ms is then the timestamp of the log entry, and
+     * partitions are locked with partition_apply(). */
+    bool applying;
+    bool silent; /* True if the client has suppressed this reply with CLIENT REPLY. */
+    /* True if the session belongs to no connection, because the call runs for the log or for
+     * another node. */
+    bool detached;
+    bool admitted; /* True if the call has been passed to hooks.audit_check (execute.h). */
+    /* True if the call is one step of another command, which publishes the keyspace event
+     * itself. */
+    bool unannounced;
 };
 
-/* ---- the table -------------------------------------------------------------------------- */
+/* ---- the command table ---------------------------------------------------------------------- */
 
 #define COMMANDS_MAX 384u
 
-/* command_register - add copies of rows (ends with name == NULL; what they point to is static).
- * A row called "client|tracking" joins the subcommands of one that is there already.
- * [init]  LOOM_E_LIMIT: too many, or an empty name; LOOM_E_INVALID: there is one already. */
+/* command_register() adds copies of the definitions in `defs`, which ends with a NULL name. All
+ * data that they point to must be static. A definition named like "client|tracking" is added to the
+ * subcommands of an already registered command. Call the function only during startup.
+ * Errors: LOOM_E_LIMIT if the table is full or a name is empty. LOOM_E_INVALID if a name is already
+ * registered or a parent command is missing. */
 int command_register(const struct command *rows);
-/* command_find - by name, any case; NULL: unknown.  A few nanoseconds.  [any-thread] */
+/* command_find() looks up a command by name, ignoring case, and returns NULL if it is unknown. It
+ * takes a few nanoseconds and may be called on any thread. */
 const struct command *command_find(struct slice name);
-/* command_find_in - for what is applied: a command that is not in force is unknown, as it is to a
- * replica that lacks it. */
+/* command_find_in() is command_find() for applying log entries. It returns NULL for a command that
+ * does not exist in the given epochs, so that this node behaves like a replica that lacks the
+ * command. */
 static inline const struct command *command_find_in(struct slice name, const struct epochs *epochs)
 {
     const struct command *command = command_find(name);
 
     return command != NULL && command_in_force(command, epochs) ? command : NULL;
 }
+/* command_child() returns the subcommand of `parent` with the given name, ignoring case, or
+ * NULL. */
 const struct command *command_child(const struct command *parent, struct slice name);
-/* command_resolve - the row that these arguments run, a subcommand's where there are such.  NULL:
- * there is none, or their number does not fit it. */
+/* command_resolve() returns the definition of the command or subcommand that these arguments
+ * select. It returns NULL if there is none, or if argc does not match its arity. */
 const struct command *command_resolve(uint32_t argc, const struct slice *argv);
 size_t command_count(void);
-const struct command *command_at(size_t i); /* in order of registration; i is also its stats id */
-size_t command_index(const struct command *command); /* a subcommand's is its parent's */
-/* command_key_places - false: the arguments do not fit the row, and there are no keys. */
+/* command_at() returns command i in order of registration. The same index selects the command's
+ * statistics. */
+const struct command *command_at(size_t i);
+/* command_index() is the inverse of command_at(). For a subcommand, it returns the index of the
+ * parent. */
+size_t command_index(const struct command *command);
+/* command_key_positions() computes which arguments are keys. It returns false, with no keys in
+ * *ret, if the arguments do not match the key positions of the definition. */
 bool command_key_places(const struct command *command, uint32_t argc, const struct slice *argv,
                         struct key_places *ret);
-/* command_keys - the same as a list of at most room indexes; how many keys there are, or -1. */
+/* command_keys() stores the argument indexes of up to `capacity` keys in ret[]. It returns the
+ * total number of keys, or -1 if the arguments do not match the definition. */
 int command_keys(const struct command *command, uint32_t argc, const struct slice *argv,
                  uint32_t *ret, uint32_t room);
 
-/* command_takes - do so many arguments, its name included, fit the row? */
+/* command_takes() returns true if argc, which includes the command's name, matches the arity. */
 static inline bool command_takes(const struct command *command, uint32_t argc)
 {
     return command->arity > 0 ? argc == (uint32_t)command->arity
                               : argc >= (uint32_t)-command->arity;
 }
-/* command_logged - is it one that a log entry may hold?  What reads a log asks: its bytes are not
- * a client's, and the executor has not checked them. */
+/* command_logged() returns true if a log entry may contain this command with argc arguments. Code
+ * that reads a log must check this, because the executor has not validated the bytes of the log. */
 static inline bool command_logged(const struct command *command, uint32_t argc)
 {
     return (command->flags & COMMAND_LOGGED) && !(command->flags & COMMAND_SUBCOMMANDS) &&
            command_takes(command, argc);
 }
 
-/* The tables of this room. */
+/* These are the command tables of this directory. */
 extern const struct command command_rows_transaction[];
 extern const struct command command_rows_blocking[];
 
-/* cmd_help - HELP of any container, from its rows. */
+/* cmd_help() implements the HELP subcommand of any command. It generates the text from the
+ * definitions of the subcommands. */
 void cmd_help(struct call *call);
 
 /* ---- helpers for run functions ------------------------------------------------------------- */
 
-/* call_lock, call_unlock - one partition, for COMMAND_OWN_LOCKS. */
+/* call_lock() and call_unlock() lock and unlock one partition for a command with COMMAND_OWN_LOCKS.
+ * They do nothing inside EXEC, which already holds the locks. */
 static inline void call_lock(const struct call *call, struct partition *p)
 {
     if (!call->locked) partition_lock(p, call->now_ms);
@@ -242,7 +319,8 @@ static inline void call_unlock(const struct call *call, struct partition *p)
     if (!call->locked) partition_unlock(p);
 }
 
-/* call_first, call_end - the partitions that a command without keys is about: [first, end). */
+/* call_first() and call_end() return the half-open range of partitions that a command without keys
+ * applies to. */
 static inline uint32_t call_first(const struct call *call) { return call->first_partition; }
 static inline uint32_t call_end(const struct call *call)
 {
@@ -250,25 +328,31 @@ static inline uint32_t call_end(const struct call *call)
                                    : store_n_partitions(call->store);
 }
 
-/* call_notify - a keyspace event: this has been done to key i. */
+/* call_notify() publishes the keyspace event `name` for key i of the call. */
 static inline void call_notify(const struct call *call, uint32_t i, enum loom_event event_class,
                                const char *name)
 {
     observer_event(&call->keys[i], event_class, name);
 }
 
-/* call_error - "-ERR " and the text; reply_error() is for errors with another code.  It returns
- * false, as the next two do: what a function returns that has had to write an error. */
+/* call_error() writes the reply "-ERR " followed by the formatted text. Use reply_error() for other
+ * error codes. This function and the next two always return false, so that a caller can report an
+ * error and return in one statement. */
 bool call_error(struct call *call, const char *format, ...) LOOM_PRINTF(2, 3);
 bool call_syntax_error(struct call *call);
-/* call_failed - reply for a negative LOOM_E_*: -OOM ... for NOSPACE and NOMEM. */
+/* call_failed() writes the error reply for a negative LOOM_E_* code. LOOM_E_NOSPACE and
+ * LOOM_E_NOMEM become -OOM. */
 bool call_failed(struct call *call, int code);
-void call_wrong_args(struct call *call); /* ERR wrong number of arguments for 'x' command */
-/* For "%.*s" in an error: at most so many bytes of what a client has sent. */
+/* call_wrong_args() writes the reply "ERR wrong number of arguments for 'x' command". */
+void call_wrong_args(struct call *call);
+/* CMD_SHOWN() expands to the two arguments of "%.*s". It limits text from a client to `max` bytes
+ * in an error message. */
 #define CMD_SHOWN(slice, max) (int)((slice).bytes < (max) ? (slice).bytes : (max)), (slice).at
-/* call_i64 - parse an argument; on failure the reply has been written and false is returned. */
+/* call_i64() parses the argument `arg` as an integer. On failure, it writes an error reply and
+ * returns false. */
 bool call_i64(struct call *call, uint32_t arg, int64_t *ret);
-/* call_timeout - milliseconds, not negative. */
+/* call_timeout() is like call_i64() for a timeout in milliseconds. It rejects a negative value, and
+ * a value that overflows when it is added to call->now_ms. */
 bool call_timeout(struct call *call, uint32_t arg, int64_t *ret);
 
 #endif

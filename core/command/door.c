@@ -1,4 +1,5 @@
-/* door.c - see door.h. */
+/* This file translates the commands of the plugin API to internal definitions and runs them. It
+ * also calls data types for DUMP, RESTORE and OBJECT ENCODING. */
 #include "core/command/door.h"
 
 #include <string.h>
@@ -9,18 +10,22 @@
 #include "core/command/turn.h"
 #include "core/store/types.h"
 
-#define CHILDREN_MAX 256u /* subcommands of all commands together, with each list's end */
-#define ELEMENT_BYTES 8   /* what an argument is thought to cost beyond its bytes */
+/* This is the limit for the subcommands of all commands together, including the terminator of each
+ * list. */
+#define CHILDREN_MAX 256u
+#define ELEMENT_BYTES 8 /* The estimated memory overhead of each argument, in bytes. */
 
 const struct script_host *script_host;
 
 /* ---- running --------------------------------------------------------------------------------- */
 
-/* make_room_for - false: the command is not to run; it is refused, or this was its dry run. */
+/* reserve_memory() evicts keys for the estimated growth of the command. It returns false if the
+ * command must not run, either because it was refused or because this is a dry run. */
 static bool make_room_for(struct call *call, const struct store_key *key)
 {
     uint64_t bytes = (uint64_t)admit_argument_bytes(call);
-    /* One element may be all of the arguments, and has to fit a record of a snapshot. */
+    /* A single element may be as large as all arguments together, and it must fit into one snapshot
+     * record. */
     int rc = bytes > STORE_VALUE_MAX ? LOOM_E_LIMIT
                                      : partition_reserve(key, bytes + call->argc * ELEMENT_BYTES);
 
@@ -28,13 +33,15 @@ static bool make_room_for(struct call *call, const struct store_key *key)
     return rc == 0 && key->partition->dry_run == NULL;
 }
 
-/* is_built_dry - with a log: this is the dry run of a command that builds. */
+/* builds_in_dry_run() returns true if this is a dry run on a node with a WAL. In that case, a
+ * command that builds a new value is really executed, to measure the value. */
 static bool is_built_dry(const struct call *call)
 {
     return call->keys[0].partition->dry_run != NULL && call->keys[0].partition->logged;
 }
 
-/* written_key - the one that grows: the first that is not just read; of a move the second. */
+/* written_key() returns the key that grows. That is the last key if the command reads its first key
+ * group or updates its second (as LMOVE does), and the first key otherwise. */
 static const struct store_key *written_key(const struct call *call)
 {
     const struct loom_keys *groups = call->command->door->keys;
@@ -44,7 +51,8 @@ static const struct store_key *written_key(const struct call *call)
     return &call->keys[last ? call->n_keys - 1 : 0];
 }
 
-/* spend_on_targets - of a command that has built: its first key, or all but the first. */
+/* spend_on_targets() counts the values that a command has built against the quota of the log entry.
+ * The destination is either the first key or all keys except the first. */
 static void spend_on_targets(const struct call *call)
 {
     bool first = written_key(call) == call->keys;
@@ -58,7 +66,7 @@ static void door_run(struct call *call)
     struct door_call door;
 
     if (call->may_yield && !call->locked && turn_yields_locked(call)) return;
-    /* With one key it has nothing to build from, or stores nothing. */
+    /* With only one key, the command either has no source key or stores nothing. */
     bool builds = (call->command->flags & COMMAND_EXPANDS) && call->n_keys > 1;
 
     if (builds && !allowance_admits(call)) return;
@@ -73,7 +81,8 @@ static void door_run(struct call *call)
     if (call->ticket != 0 && !door.blocked) blocking_served(call);
 }
 
-/* door_run_own_strings - no canary, which every GET would pay for: the frame has no buffer. */
+/* run_bundled_string_command() is compiled without a stack protector, which would slow down every
+ * GET. This is safe because its frame contains no buffer. */
 __attribute__((no_stack_protector)) static void door_run_own_strings(struct call *call)
 {
     struct door_call door;
@@ -94,9 +103,10 @@ static void door_run_strings(struct call *call)
     door_call_end(&door);
 }
 
-/* ---- rows ------------------------------------------------------------------------------------ */
+/* ---- command definitions -------------------------------------------------------------------- */
 
-/* describe_keys - groups that follow each other without a gap are one plain range. */
+/* describe_keys() derives the key positions and the read or write flag of `def` from the key
+ * groups. Adjacent groups are merged into one plain range. */
 static void describe_keys(const struct loom_keys *groups, struct command *row)
 {
     for (size_t i = 0; i < LOOM_KEY_GROUPS && groups[i].access != 0; i++) {
@@ -125,7 +135,8 @@ static bool builds_a_value(const struct loom_keys *groups)
     return accesses == (1u << LOOM_KEY_READ | 1u << LOOM_KEY_OVERWRITE);
 }
 
-/* make_script - the row locks, is routed and is admitted as EVAL's is. */
+/* make_script() adjusts a definition so that the command is locked, routed and checked for memory
+ * like EVAL. */
 static void make_script(struct command *row)
 {
     row->run = script_host->run_command;
@@ -137,7 +148,8 @@ static void make_script(struct command *row)
     row->last_key = -1;
 }
 
-/* make_strings - the project's own are older than the door: no protocol had to bring them. */
+/* make_strings() adjusts the definition of a command with LOOM_CMD_STRINGS. The bundled string
+ * commands are older than the plugin API, so every peer protocol version supports them. */
 static void make_strings(struct command *row)
 {
     if (row->door->run == NULL) return;
@@ -223,7 +235,7 @@ int door_register(const struct loom_command_ops *ops, uint8_t set)
     return rc;
 }
 
-/* ---- what the core's commands ask of a type -------------------------------------------------- */
+/* ---- calls from built-in commands to a data type -------------------------------------------- */
 
 const char *door_encoding(struct call *call, const struct loom_type *type)
 {
@@ -248,7 +260,7 @@ int door_dump(struct call *call, const struct loom_type *type, struct loom_write
         return LOOM_E_UNSUPPORTED;
     }
     door_call_begin(&door, call, door_set_of_type(type));
-    door.only_peeks = true; /* DUMP has looked */
+    door.only_peeks = true; /* DUMP has already counted the access. */
     int rc = type->dump(&door.public, to);
 
     door_call_end(&door);

@@ -1,21 +1,22 @@
-/* door.h - commands that are written against loomcache/command.h, made rows like any other.
+/* This header implements the plugin API for commands (loomcache/command.h). It translates the
+ * commands of a plugin to internal command definitions.
  *
- *   door.c       their rows are translated and registered; types answer DUMP, RESTORE and OBJECT
- *   door_call.c  what a running command may ask
- *   door_string.c  the same, of strings
- *   door_plugin.c  those of shared objects are checked, as tables and while they run
- *   script_host.h  those that call other commands
+ *   command_api.c         translates and registers commands; calls types for DUMP, RESTORE, OBJECT
+ *   command_api_call.c    implements the host functions that a running command calls
+ *   command_api_string.c  implements the host functions for strings
+ *   command_api_plugin.c  validates third-party plugins, at load time and on every host call
+ *   script_host.h         is the interface for commands that call other commands
  *
- * A change in place cannot be run dry: its growth is estimated from its arguments, and room is made
- * before it runs.  Its writes then borrow: nothing is evicted from under its pointers.
- *
- * A row of LOOM_CMD_STRINGS needs no estimate: the store can pretend its writes, so it is run dry
- * itself, and each write makes its own room.
- *
- * A command that builds (it only reads and overwrites keys: SUNIONSTORE, RESTORE) may need far
- * more.  It is stopped at the memory limit.  Applying must not fail for that, so with a log it is
- * built twice: first in the dry run of the node that proposes it.
- */
+ * The memory limit is enforced in one of three ways:
+ * - A command that modifies a value in place cannot be measured in a dry run. Its growth is
+ *   estimated from its arguments, and keys are evicted before it runs. Its writes may then exceed
+ *   the limit, so that no eviction invalidates its pointers.
+ * - A command with LOOM_CMD_STRINGS needs no estimate. The store can simulate its writes, so the
+ *   command itself is executed as a dry run, and each real write evicts keys as needed.
+ * - A command that builds a new value only reads and overwrites keys (SUNIONSTORE, RESTORE), and
+ *   may need far more memory than any estimate. It is stopped when it reaches the memory limit.
+ *   Applying a log entry must not fail for that reason, so a node with a WAL builds the value
+ *   twice, first in a dry run on the node that proposes the command. */
 #ifndef CORE_COMMAND_DOOR_H
 #define CORE_COMMAND_DOOR_H
 
@@ -25,60 +26,78 @@
 #include "core/protocol/scratch.h"
 #include "core/store/object.h"
 
-/* door_register - the commands, the type and the language; *ops is static.  A subcommand without a
- * function is HELP.  Errors as command_register(), types_register() and register_language() of
- * script_host.h; LOOM_E_UNSUPPORTED if it needs a script host and none is installed.  [init] */
+/* command_api_register() registers the commands, the data type and the language of *ops in the
+ * command set `set` (epoch.h). *ops must be static. A subcommand without a function becomes a
+ * generated HELP. Call the function only during startup.
+ * Errors: the errors of command_register(), types_register() and script_host.register_language().
+ * LOOM_E_UNSUPPORTED if the plugin needs the script host and none is installed. */
 int door_register(const struct loom_command_ops *ops, uint8_t set);
-/* door_register_bundled - the same for every bundled command plugin that is loaded, in set 0. */
+/* command_api_register_bundled() calls command_api_register() for every loaded bundled command
+ * plugin, with set 0. */
 int door_register_bundled(void);
-/* door_register_plugin - the same for a plugin, as a set of its own (epoch.h); the instance
- * outlives all commands and values.  LOOM_E_CONFIG with a sentence.  [init] */
+/* command_api_register_plugin() validates a third-party plugin and registers it as a command set of
+ * its own (epoch.h). The instance must outlive all commands and values. Call the function only
+ * during startup. On failure, it returns LOOM_E_CONFIG and sets *error. */
 int door_register_plugin(struct plugin_instance *instance, struct error *error);
 
-/* Of key 0 of a call, which holds a value of this type.  NULL, or not 0: the reply says why. */
+/* command_api_encoding() and command_api_dump() call the type's encoding() or dump() for key 0 of
+ * the call, which must hold a value of that type. On failure, they write an error reply and return
+ * NULL or a negative code. */
 const char *door_encoding(struct call *call, const struct loom_type *type);
 int door_dump(struct call *call, const struct loom_type *type, struct loom_writer *to,
               uint16_t *ret_rdb_version);
-/* door_restore - into key 0, by the type whose bytes these are.  Not 0: the reply says why. */
+/* command_api_restore() stores the RDB-encoded value in key 0. It tries the restore() function of
+ * each type until one recognizes the data. On failure, it writes an error reply and returns a
+ * negative code. */
 int door_restore(struct call *call, struct slice rdb);
 
-/* ---- between those files --------------------------------------------------------------------- */
+/* ---- internal to the files listed above ----------------------------------------------------- */
 
 #define DOOR_NO_KEY UINT32_MAX
 
-/* Every GET fills one in: what begins alike stands together. */
+/* This struct is the host's state for one call through the plugin API. Every GET initializes one,
+ * so fields with the same initial value are adjacent, which lets the compiler merge the stores. */
 struct door_call {
-    struct loom_call public; /* first */
-    struct object *in_hand;  /* created or being changed, each with a hold */
+    struct loom_call public; /* This member must be first: command_api_of() casts its address. */
+    /* The list of objects that the call has created or is modifying. The call holds a reference to
+     * each. */
+    struct object *in_hand;
     struct scratch scratch;
-    bool only_peeks; /* loom_look() is no access */
-    bool evicts;     /* LOOM_CMD_STRINGS: its writes make their own room */
-    bool failed;     /* its reply is an error */
-    bool blocked;    /* its reply is a notice */
+    bool only_peeks; /* If true, loom_look() does not count as an access. */
+    bool evicts;     /* True for LOOM_CMD_STRINGS: each write evicts keys as needed. */
+    bool failed;     /* True if the reply is an error. */
+    bool blocked;    /* True if the reply is a would-block marker (blocking.h). */
     bool has_written, has_view, seeded;
-    bool is_untidy;       /* door_call_end() has something to do */
-    uint32_t found_key;   /* the last that was looked up, or DOOR_NO_KEY */
-    uint32_t removed_key; /* whose "del" is still to be told, likewise */
-    /* Of one that builds: what each new object may weigh, and what is left for scratch. */
+    /* True if command_api_call_end() has resources to release or an event to publish. */
+    bool is_untidy;
+    uint32_t found_key;   /* The key that `found` belongs to, or COMMAND_API_NO_KEY. */
+    uint32_t removed_key; /* The key that still needs a "del" event, or COMMAND_API_NO_KEY. */
+    /* These limits apply to a command that builds a new value: the maximum size of each new object,
+     * and the scratch memory that the command may still allocate. */
     uint64_t build_max_bytes, scratch_left_bytes;
     struct call *call;
     size_t reply_start;
     loom_entry *found;
-    struct value_view view; /* of loom_read() */
+    struct value_view view; /* The value that the last loom_read() returned. */
     struct random random;
 };
 
+/* COMMAND_API_FLAGS is the mask of all known LOOM_CMD_* flags. The next three constants are the
+ * sizes of the public structs in the first ABI version that had them. */
 #define DOOR_FLAGS (2u * LOOM_CMD_BLIND - 1)
 #define DOOR_ROW_BYTES_1_0 104u
 #define DOOR_TYPE_BYTES_1_0 96u
 #define DOOR_LANGUAGE_BYTES_1_1 48u
 
+/* command_api_next_def() returns the next definition in a plugin's table. The element size depends
+ * on the ABI version that the plugin was built with. */
 static inline const struct loom_command *door_next_row(const struct loom_command_ops *ops,
                                                        const struct loom_command *row)
 {
     return (const struct loom_command *)(const void *)((const char *)row + ops->row_size);
 }
-/* door_row_acl - the entries of a plugin built before ABI 1.3 end before this field. */
+/* command_api_def_acl() returns the ACL field of a definition. It returns the defaults for a plugin
+ * that was built before ABI 1.3, because its definitions end before that field. */
 static inline struct loom_acl door_row_acl(const struct loom_command_ops *ops,
                                            const struct loom_command *row)
 {
@@ -86,22 +105,31 @@ static inline struct loom_acl door_row_acl(const struct loom_command_ops *ops,
 
     return has_acl ? row->acl : (struct loom_acl){0};
 }
-/* door_epochs - a dry run has no executor. */
+/* command_api_epochs() returns the epochs that apply to the call. A dry run has no executor, and
+ * uses the newest epochs. */
 static inline const struct epochs *door_epochs(const struct call *call)
 {
     return call->executor != NULL ? call->executor->epochs : epochs_newest();
 }
+/* command_api_plugin_self() returns the instance (`self`) of the third-party plugin that owns the
+ * command set. */
 void *door_plugin_self(uint8_t set);
+/* command_api_set_of_type() returns the command set of the third-party plugin that defines the
+ * type, or EPOCH_OWN_SET for a bundled type. */
 uint8_t door_set_of_type(const struct loom_type *type);
+/* command_api_plugin_run() runs a third-party command under command_api_plugin_guard(). It replies
+ * -TRYAGAIN if the command does not exist in the active epoch. */
 void door_plugin_run(struct door_call *door);
-/* door_plugin_guard - enter() is code of that plugin: what it asks is checked, and a fault is its
- * reply. */
+/* command_api_plugin_guard() calls enter(), which runs code of the third-party plugin that owns
+ * `set`. It validates every host call that the plugin makes, and replaces the reply with an error
+ * if the plugin breaks a rule. needs_reply is true if enter() must write exactly one reply. */
 void door_plugin_guard(struct door_call *door, uint8_t set, bool owes_reply,
                        void (*enter)(struct loom_call *call, void *arg), void *arg);
 bool door_holds_object(struct door_call *door, uint32_t key);
 
 extern const struct loom_call_host door_host;
 
+/* command_api_call_begin() initializes *api for a call of a plugin in the command set `set`. */
 static inline void door_call_begin(struct door_call *door, struct call *call, uint8_t set)
 {
     struct loom_call *c = &door->public;
@@ -127,10 +155,12 @@ static inline void door_call_begin(struct door_call *door, struct call *call, ui
     door->build_max_bytes = door->scratch_left_bytes = UINT64_MAX;
     door->call = call;
 }
-/* door_call_bound - after door_call_begin(), for a command that builds. */
+/* command_api_call_set_limits() limits the memory of a command that builds a new value. Call it
+ * after command_api_call_begin(). */
 void door_call_bound(struct door_call *door);
 void door_call_tidy(struct door_call *door);
-/* door_call_end - charges what has changed, and lets go of the rest. */
+/* command_api_call_end() updates the memory accounting of modified objects, and releases the
+ * temporary resources of the call. */
 static inline void door_call_end(struct door_call *door)
 {
     if (door->is_untidy) door_call_tidy(door);
@@ -149,19 +179,22 @@ static inline const struct store_key *door_key(const struct door_call *door, uin
     LOOM_ASSERT(key < door->call->n_keys);
     return &door->call->keys[key];
 }
-/* door_find - most commands look at a key and then change it: it is looked up once. */
+/* command_api_find() looks up the entry of a key, and returns NULL if there is none. It caches the
+ * last result, because most commands read a key and then write it. */
 static inline loom_entry *door_find(struct door_call *door, uint32_t key, enum store_look look)
 {
     if (look == STORE_PEEK && door->found_key == key) return door->found;
     door->found_key = key;
     return door->found = partition_find(door_key(door, key), look);
 }
-/* door_failed - the error for rc takes the place of what was answered.  Returns rc. */
+/* command_api_failed() replaces the reply with the error for the code rc, and returns rc. */
 int door_failed(struct door_call *door, int rc);
-/* door_put - put: its value, blob and kind.  Not 0: the reply says why. */
+/* command_api_put() stores a value in the key. The caller sets the fields value, blob and kind of
+ * *put. On failure, the function writes an error reply and returns a negative code. */
 int door_put(struct door_call *door, uint32_t key, struct store_put *put, uint64_t expires_ms);
 
-/* door_string.c: those of struct loom_call_host with the same names. */
+/* These functions in command_api_string.c implement the corresponding members of struct
+ * loom_call_host. */
 enum loom_holds door_string_find(struct loom_call *c, uint32_t key, enum loom_as as,
                                  struct loom_found *ret);
 int door_string_read(struct loom_call *c, uint32_t key, enum loom_as as, struct loom_span *ret);
@@ -175,7 +208,8 @@ int door_string_allow(struct loom_call *c, uint64_t bytes);
 int door_string_edit(struct loom_call *c, uint32_t key, uint64_t bytes, char **ret_at);
 int door_string_edit_argument(struct loom_call *c, uint32_t key, uint64_t offset, uint32_t arg);
 
-/* door_enter - calls the function of the command, with checks if it is a third party's. */
+/* command_api_enter() calls the command's run() function. A third-party command runs with
+ * validation of its host calls. */
 static inline void door_enter(struct door_call *door)
 {
     const struct command *row = door->call->command;

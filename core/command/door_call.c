@@ -1,4 +1,5 @@
-/* door_call.c - struct loom_call_host; see door.h and loomcache/command.h. */
+/* This file implements struct loom_call_host, the functions that a running plugin command calls.
+ * loomcache/command.h documents them. */
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
@@ -16,7 +17,8 @@ LOOM_STATIC_ASSERT(sizeof(struct loom_span) == sizeof(struct slice) &&
                        offsetof(struct loom_span, bytes) == offsetof(struct slice, bytes),
                    "arguments cross the door as they are");
 
-#define VERBATIM_BYTES 4u /* "txt:" */
+/* The length of the format prefix of a verbatim string, such as "txt:". */
+#define VERBATIM_BYTES 4u
 
 /* ---- replies --------------------------------------------------------------------------------- */
 
@@ -43,7 +45,7 @@ __attribute__((noinline)) static void reply_of_kind(struct reply *reply, enum lo
     }
 }
 
-/* What every SET answers needs no frame. */
+/* host_reply_bytes() handles +OK, the reply of every SET, without setting up a stack frame. */
 static void host_reply_bytes(struct loom_call *c, enum loom_reply kind, const void *at,
                              size_t bytes)
 {
@@ -79,13 +81,14 @@ static void host_reply_end(struct loom_call *c, size_t place, enum loom_reply ki
 {
     struct reply *reply = reply_of(c);
 
-    if (door_of(c)->failed) return; /* the place is gone */
+    /* The error reply has replaced the aggregate that begins at this position. */
+    if (door_of(c)->failed) return;
     if (kind == LOOM_MAP) reply_map_at(reply, place, n);
     else reply_array_at(reply, place, n);
     if (kind == LOOM_SET && reply->proto == 3 && !reply->failed) reply->at[place] = '~';
 }
 
-/* begin_error - it takes the place of what was answered. */
+/* begin_error() discards the reply so far, so that the caller can write an error in its place. */
 static struct call *begin_error(struct door_call *door)
 {
     reply_rewind(door->call->reply, door->reply_start);
@@ -111,7 +114,8 @@ static int LOOM_PRINTF(2, 3) host_reply_error(struct loom_call *c, const char *f
     return LOOM_E_INVALID;
 }
 
-/* A reply that goes back through the log's queues has no limit of its own. */
+/* A reply that is returned through the queues of the WAL has no size limit of its own, so
+ * host_reply_full() enforces the maximum size of a value on it. */
 static bool host_reply_full(struct loom_call *c)
 {
     const struct reply *reply = reply_of(c);
@@ -150,7 +154,8 @@ static void *host_scratch(struct loom_call *c, size_t bytes)
     return at != NULL ? at + (uintptr_t)at % 16 : NULL;
 }
 
-/* take_in_hand - with the caller's hold. */
+/* hold_object() adds the object to the call's list of held objects, and takes over the caller's
+ * reference. */
 static struct loom_object take_in_hand(struct door_call *door, struct object *object)
 {
     object->next = door->in_hand;
@@ -231,9 +236,10 @@ int door_put(struct door_call *door, uint32_t key, struct store_put *put, uint64
         door->has_written = true;
         return 0;
     }
-    door->found_key = DOOR_NO_KEY; /* it may have been evicted on the way */
+    door->found_key = DOOR_NO_KEY; /* The failed write may have evicted the entry. */
     if (rc != LOOM_E_NOSPACE || !door->has_written || put->borrow) return door_failed(door, rc);
-    /* Some are stored already, so the rest must be: the limit is overdrawn by this command. */
+    /* The command has already stored other keys and must not stop halfway, so this write may exceed
+     * the memory limit. */
     put->borrow = true;
     return door_put(door, key, put, expires_ms);
 }
@@ -268,12 +274,13 @@ static int host_change(struct loom_call *c, uint32_t key, struct loom_object *re
     const struct store_key *k = door_key(door, key);
     loom_entry *e = door_find(door, key, STORE_PEEK);
 
-    if (door_is_dry(door))
-        return door_failed(door, LOOM_E_CANCELLED); /* what it adopted is not there */
+    if (door_is_dry(door)) /* A dry run has not really stored an adopted object. */
+        return door_failed(door, LOOM_E_CANCELLED);
     LOOM_ASSERT(e != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT);
     struct object *object = object_of(e);
 
-    if (object->partition != NULL) { /* in hand already: a key may be named twice */
+    /* The call already holds the object, because a command may name the same key twice. */
+    if (object->partition != NULL) {
         *ret = (struct loom_object){object->data, &object->heap};
         return 0;
     }
@@ -308,7 +315,8 @@ __attribute__((noinline)) static void tell_event(struct door_call *door, uint32_
     if (key == door->removed_key) tell_removal(door);
 }
 
-/* As a rule no event is asked for: that needs no frame. */
+/* Usually no client subscribes to keyspace events. host_notify() handles that case without setting
+ * up a stack frame. */
 static void host_notify(struct loom_call *c, uint32_t key, enum loom_event event_class,
                         const char *name)
 {
@@ -327,7 +335,8 @@ static bool host_remove(struct loom_call *c, uint32_t key)
     tell_removal(door);
     partition_remove(door_key(door, key), e);
     door->found = NULL;
-    /* After its error, a command on strings only takes back what it has stored. */
+    /* If a string command removes a key after an error, it is only undoing its own write, so no
+     * "del" event is published. */
     door->removed_key = door->failed && door->evicts ? DOOR_NO_KEY : key;
     door->is_untidy = true;
     return true;
@@ -345,9 +354,10 @@ static int host_expire(struct loom_call *c, uint32_t key, uint64_t expires_ms)
     return rc == 0 ? 0 : door_failed(door, rc);
 }
 
-/* ---- chance and waiting ---------------------------------------------------------------------- */
+/* ---- randomness and blocking ---------------------------------------------------------------- */
 
-/* seed_of_log - the commands of one entry share its time, so the value has a say too. */
+/* deterministic_seed() returns a random seed that is the same on every replica. All commands of one
+ * log entry have the same timestamp, so the seed also includes the first key and its value. */
 static uint64_t seed_of_log(struct door_call *door)
 {
     const struct call *call = door->call;
@@ -458,7 +468,8 @@ void door_call_tidy(struct door_call *door)
     if (door->has_view) value_release(&door->view);
     while (door->in_hand != NULL) {
         struct object *object = door->in_hand;
-        /* Nothing takes a hold of what has been changed under this lock: the other is its key's. */
+        /* Nothing else can take a reference to an object that was modified under this lock. A
+         * second reference therefore means that the object is stored in a key. */
         bool resident = METRIC_READ(object->blob.refs) > 1;
 
         door->in_hand = object->next;

@@ -1,6 +1,8 @@
-/* door_string.c - what a running command may ask of strings; see door.h and loomcache/command.h.
+/* This file implements the string functions of struct loom_call_host. loomcache/command.h documents
+ * them.
  *
- * A large value is a blob, and is not copied: a reply holds it, an argument's is adopted. */
+ * A large value is stored in a reference-counted blob and is not copied. A reply takes a reference
+ * to the blob, and the blob of a large argument becomes the stored value. */
 #include "core/base/blob.h"
 #include "core/command/allowance.h"
 #include "core/command/call.h"
@@ -10,14 +12,17 @@ LOOM_STATIC_ASSERT((int)LOOM_AS_READ == STORE_READ && (int)LOOM_AS_WRITE == STOR
                        (int)LOOM_AS_PEEK == STORE_PEEK && LOOM_STRING_MAX_BYTES == STORE_VALUE_MAX,
                    "these cross the door as they are");
 
-#define COPY_MAX_BYTES 4096 /* cheaper to copy than to hold, lend and let go */
-/* What waits for a slow reader is counted by its length, while a hold keeps the whole blob: so only
- * a good part of it is lent, and what waits keeps at most this many times as much. */
+/* Up to this size, copying a value into the reply is cheaper than referencing its blob. */
+#define COPY_MAX_BYTES 4096
+/* The output limit counts a queued reply by its length, but a reference keeps the whole blob in
+ * memory. A reply therefore references a blob only if it sends at least 1/SHARE_FACTOR of it. The
+ * memory that a slow client retains is then at most this factor times its counted output. */
 #define LEND_PART 4
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
-/* find_string - *ret NULL: absent. */
+/* find_string() sets *ret to the key's entry, or to NULL if the key does not exist. For a key of
+ * another type, it replies -WRONGTYPE and returns an error. */
 static int find_string(struct loom_call *c, uint32_t key, enum loom_as as, loom_entry **ret)
 {
     *ret = door_find(door_of(c), key, (enum store_look)as);
@@ -54,8 +59,8 @@ int door_string_read(struct loom_call *c, uint32_t key, enum loom_as as, struct 
     return 0;
 }
 
-/* reply_found - of what door_find() has just found.  noinline: else every GET pays for this frame's
- * stack protector. */
+/* reply_found() replies with a byte range of the string that command_api_find() has just found. It
+ * is not inlined, because every GET would then pay for the stack protector of this frame. */
 __attribute__((noinline)) static bool reply_found(struct door_call *door, uint64_t from,
                                                   uint64_t bytes)
 {
@@ -103,7 +108,9 @@ bool door_string_reply_part(struct loom_call *c, uint32_t key, uint64_t from, ui
 
 /* ---- replacing ------------------------------------------------------------------------------- */
 
-/* may_all_be_kept - the values of a command of pairs: later writes are not refused. */
+/* all_values_fit() returns true if every value of a key-value command such as MSET is smaller than
+ * the memory limit. This is checked before the first write, because later writes are not
+ * refused. */
 __attribute__((noinline)) static bool may_all_be_kept(const struct call *call)
 {
     uint64_t max_bytes = store_max_memory(call->store);
@@ -137,7 +144,7 @@ int door_string_allow(struct loom_call *c, uint64_t bytes)
     return 0;
 }
 
-/* It is made beside the store: storing it may move or evict what it is made from. */
+/* The value is built in a separate blob, because storing it may move or evict its source values. */
 int door_string_build(struct loom_call *c, uint32_t key, uint64_t bytes, uint64_t expires_ms,
                       int (*fill)(struct loom_call *, char *, uint64_t, void *), void *arg)
 {
@@ -145,7 +152,8 @@ int door_string_build(struct loom_call *c, uint32_t key, uint64_t bytes, uint64_
     struct store_put put = {.value = {NULL, bytes}};
 
     if (bytes > STORE_VALUE_MAX) return door_failed(door, LOOM_E_LIMIT);
-    if (door_is_dry(door)) return door_put(door, key, &put, expires_ms); /* its length is enough */
+    /* A dry run needs only the length. */
+    if (door_is_dry(door)) return door_put(door, key, &put, expires_ms);
     if ((put.blob = blob_new(bytes)) == NULL) return door_failed(door, LOOM_E_NOMEM);
     put.value.at = loom_blob_at(put.blob);
     int rc = fill(c, loom_blob_at(put.blob), bytes, arg);
@@ -159,7 +167,7 @@ int door_string_build(struct loom_call *c, uint32_t key, uint64_t bytes, uint64_
 
 static int edit_done(struct door_call *door, int rc)
 {
-    door->found_key = DOOR_NO_KEY; /* the entry may have moved */
+    door->found_key = DOOR_NO_KEY; /* The edit may have moved the entry. */
     door->has_written |= rc == 0;
     return rc == 0 ? 0 : door_failed(door, rc);
 }

@@ -1,4 +1,4 @@
-/* epoch.c - see epoch.h. */
+/* This file keeps the table of command sets and their epochs (see epoch.h). */
 #include "core/command/epoch.h"
 
 #include <string.h>
@@ -32,7 +32,7 @@ struct epochs epochs_load(const struct epochs *shared)
 {
     struct epochs copy = {{__atomic_load_n(&shared->of[EPOCH_OWN_SET], __ATOMIC_RELAXED)}};
 
-    /* Entries of older versions have no place for plugins. */
+    /* Before epoch 2, the format of log entries has no field for the epochs of plugins. */
     for (uint32_t i = EPOCH_OWN_SET + 1; i < n_sets && copy.of[EPOCH_OWN_SET] >= 2; i++)
         copy.of[i] = __atomic_load_n(&shared->of[i], __ATOMIC_RELAXED);
     return copy;

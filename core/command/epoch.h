@@ -1,44 +1,55 @@
-/* epoch.h - which commands exist, and how they behave, as a number for each set of them.
+/* An epoch is a version number for a set of commands. It determines which commands exist and how
+ * they behave.
  *
- * A set is the project's own commands, or those of one plugin.  A build that adds a command to
- * it, or changes what one does, raises its epoch.  Nodes of a cluster may know different ones; in
- * force is the newest that all members know (plugins/wal/replica/membership/agreement.c), and each
- * log entry names those that were in force when it was proposed (record.h).  So every replica, and
- * every later recovery, runs an entry's commands alike, whatever else it has learnt since.
+ * A set is either LoomCache's own commands or the commands of one third-party plugin. A build
+ * increases the epoch of a set when it adds a command or changes a command's behavior. The nodes of
+ * a cluster may support different epochs. The active epoch is the newest that all members support
+ * (plugins/wal/replica/membership/agreement.c). Each log entry records the epochs that were active
+ * when it was proposed (record.h). Every replica, and every later recovery, therefore executes the
+ * entry in the same way, even after an upgrade.
  *
- * Thread: sets are added before threads start; the rest is [any-thread].
- */
+ * Thread: sets are added before threads start. The other functions may be called on any thread. */
 #ifndef CORE_COMMAND_EPOCH_H
 #define CORE_COMMAND_EPOCH_H
 
 #include "core/base/bytes.h"
 
 #define EPOCH_SETS_MAX 16u
-#define EPOCH_SPAN_MAX 8u /* epochs that one build of a plugin may know */
+#define EPOCH_SPAN_MAX 8u /* The maximum number of epochs that one plugin build supports. */
 #define EPOCH_NAME_BYTES 48u
 #define EPOCH_OWN_SET 0u
-#define EPOCH_OWN 4u /* of the project's commands: the peer protocol's version, less one */
+/* This is the epoch of LoomCache's own commands. It equals the peer protocol version minus one. */
+#define EPOCH_OWN 4u
 
-/* By set.  0: none of its commands may be used. */
+/* This struct holds one epoch for each set. Epoch 0 means that no command of the set may be
+ * used. */
 struct epochs {
     uint8_t of[EPOCH_SETS_MAX];
 };
 
+/* This struct describes one set of commands, and the range of epochs that this build supports for
+ * it. */
 struct epoch_set {
     const char *name;
     uint8_t least, newest;
-    uint32_t digests[EPOCH_SPAN_MAX]; /* of its rows and types, from least on */
-    uint32_t options_digest;          /* of the values that must be alike on all nodes */
+    /* A checksum of the command definitions and types for each epoch, starting with `oldest`. */
+    uint32_t digests[EPOCH_SPAN_MAX];
+    uint32_t options_digest; /* A checksum of the options that must be equal on all nodes. */
 };
 
-/* epoch_set_add - a copy; its number, or LOOM_E_LIMIT.  The name is static.  [init] */
+/* epoch_set_add() registers a copy of *set and returns its index, or LOOM_E_LIMIT if there are too
+ * many sets. set->name must be static. */
 int epoch_set_add(const struct epoch_set *set);
-const struct epoch_set *epoch_set_at(uint32_t i); /* NULL: there are no more */
-int epoch_set_find(struct slice name);            /* of a plugin; -1: not loaded */
+/* epoch_set_at() returns set i, or NULL if i is beyond the last set. */
+const struct epoch_set *epoch_set_at(uint32_t i);
+/* epoch_set_find() returns the index of the named plugin's set, or -1 if that plugin is not
+ * loaded. */
+int epoch_set_find(struct slice name);
 
-/* epochs_newest - all that this process knows. */
+/* epochs_newest() returns the newest epoch that this process supports for each set. */
 const struct epochs *epochs_newest(void);
-/* epochs_load, epochs_raise - for epochs that threads share; they never fall. */
+/* epochs_load() reads epochs that are shared between threads, and epochs_raise() updates one of
+ * them atomically. An epoch never decreases. */
 struct epochs epochs_load(const struct epochs *shared);
 void epochs_raise(struct epochs *shared, uint32_t set, uint8_t epoch);
 

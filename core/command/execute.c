@@ -1,4 +1,4 @@
-/* execute.c - see execute.h. */
+/* This file implements the executor, which validates, locks and runs commands (see execute.h). */
 #include "core/command/execute.h"
 
 #include <string.h>
@@ -13,18 +13,21 @@
 #include "core/store/logged.h"
 #include "core/store/waiter.h"
 
-/* One command of the batch, looked up and, when it has one key, hashed. */
+/* This struct holds one command of a batch after its lookup. If the command has exactly one key,
+ * the key is already hashed. */
 struct prepared {
-    const struct command *command; /* NULL: unknown, or an unknown subcommand */
+    const struct command *command; /* NULL if the command is unknown. */
     bool hashed;
-    bool not_run; /* rejected, or queued by MULTI: no call is counted */
+    /* True if the command was rejected, queued or postponed, so it is not counted as a call. */
+    bool not_run;
     struct store_key key;
-    uint64_t ns; /* when timed by itself */
+    uint64_t ns; /* The run time if the command was timed individually, or else 0. */
 };
 
 /* ---- statistics ------------------------------------------------------------------------------ */
 
-/* Short commands are timed together: what is left of the batch, shared equally. */
+/* count_batch() updates the statistics for a batch. Commands that were not timed individually get
+ * equal shares of the batch's remaining time. */
 static void count_batch(struct executor *x, const struct prepared *all, size_t n, uint64_t batch_ns)
 {
     uint64_t shared = 0;
@@ -61,7 +64,8 @@ static bool key_fits(struct call *call, struct slice name)
                       STORE_KEY_MAX);
 }
 
-/* keys_make - hash every key of the call into the executor's scratch; false: replied why not. */
+/* keys_make() hashes all keys of the call into x->keys. On failure, it writes an error reply and
+ * returns false. */
 static bool keys_make(struct executor *x, struct call *call)
 {
     struct key_places places;
@@ -87,14 +91,16 @@ __attribute__((cold, noinline)) static void key_remake(const struct call *call,
     store_key_make(call->store, slice_of(key->key.at, key->key.bytes), call->session->db, key);
 }
 
-/* key_refresh - with its lock held: SWAPDB may have come between hashing and locking.  A key's slot
- * and partition do not depend on the database, so the lock is the right one. */
+/* key_refresh() hashes the key again if a SWAPDB ran between hashing and locking. The caller holds
+ * the partition's lock. That lock is still the right one, because the slot and the partition of a
+ * key do not depend on the database. */
 static inline void key_refresh(const struct call *call, struct store_key *key)
 {
     if (key->key.db != store_db(call->store, call->session->db)) key_remake(call, key);
 }
 
-/* After CLIENT NO-TOUCH a command is no access, unless access is its purpose, as with TOUCH. */
+/* run_without_touch() runs a command after CLIENT NO-TOUCH. The command does not count as an access
+ * for eviction, unless that is its purpose, as with TOUCH. */
 __attribute__((noinline)) static void run_quietly(struct call *call)
 {
     bool quiet = !call->command->always_touches;
@@ -104,7 +110,7 @@ __attribute__((noinline)) static void run_quietly(struct call *call)
     for (uint32_t i = 0; i < call->n_keys; i++) partition_quiet(call->keys[i].partition, false);
 }
 
-/* run_locked - the keys' partitions are locked: run it. */
+/* run_locked() runs a command. The caller has locked the partitions of its keys. */
 static inline void run_locked(struct call *call)
 {
     if (__builtin_expect(call->session->no_touch, 0)) run_quietly(call);
@@ -117,7 +123,8 @@ static void lock_set(const struct call *call, const struct partition_set *set)
     else partition_set_lock(set, call->store, call->now_ms);
 }
 
-/* flatten: as for prepare(); here it is the lock. */
+/* The attribute flatten makes the compiler inline the locking, for the same reason as in
+ * prepare(). */
 __attribute__((flatten, noinline)) static void run_one_key(struct call *call, struct store_key *key)
 {
     call->keys = key;
@@ -170,7 +177,8 @@ void execute_call(struct executor *x, struct call *call)
 
 void execute_dry_run(const struct call *call, struct dry_run *dry)
 {
-    bool wide = call->command->flags & COMMAND_SCRIPT; /* SORT reads keys that it does not name */
+    /* SORT has this flag, because it reads keys that are not among its arguments. */
+    bool wide = call->command->flags & COMMAND_SCRIPT;
     struct executor *x = call->executor;
     uint64_t n_nomem = x->n_nomem;
     struct reply unheard = {0};
@@ -178,10 +186,11 @@ void execute_dry_run(const struct call *call, struct dry_run *dry)
     struct call copy = *call;
 
     if (wide && !((call->command->flags & COMMAND_EXPANDS) && store_logged(call->store))) return;
-    reply_begin(&unheard, 2, 1); /* over its limit at once: nothing is copied into it */
+    /* With a limit of one byte, the reply overflows immediately, so no data are copied into it. */
+    reply_begin(&unheard, 2, 1);
     copy.reply = &unheard;
     copy.may_yield = false;
-    if (!wide) copy.executor = NULL; /* a failure is not counted */
+    if (!wide) copy.executor = NULL; /* A failure in a dry run is not counted. */
     if (keys_make(x, &copy) && copy.n_keys > (wide ? 1 : 0)) {
         uint32_t n = wide ? store_n_partitions(copy.store) : copy.n_keys;
 
@@ -199,7 +208,8 @@ void execute_dry_run(const struct call *call, struct dry_run *dry)
 
 /* ---- checks ---------------------------------------------------------------------------------- */
 
-/* row - of the table; the call may have gone on to a subcommand.  NULL: unknown. */
+/* reject() records that a command was refused, and aborts an open transaction. `def` is the
+ * definition that the rejection is counted for, or NULL for an unknown command. */
 static void reject(struct executor *x, struct call *call, const struct command *row,
                    struct prepared *prepared)
 {
@@ -209,7 +219,8 @@ static void reject(struct executor *x, struct call *call, const struct command *
     if (row != NULL) METRIC_ADD(x->stats[command_index(row)].rejected, 1);
 }
 
-/* checked - may this call run (or be queued)?  If not the reply has been written. */
+/* validate_call() resolves a subcommand, and returns true if the call may run or be queued.
+ * Otherwise, it writes an error reply and returns false. */
 static bool checked(struct call *call)
 {
     const struct command *command = call->command;
@@ -244,9 +255,10 @@ static bool checked(struct call *call)
     return true;
 }
 
-/* joins - may this command go with the requests its session has under way, and not after them?
- * Everything that would be answered at once must not: replies keep their order.  That goes for what
- * checked() and run_checked() would refuse, too. */
+/* can_join_pending() returns true if the command may be submitted while earlier requests of its
+ * session are still pending. A command that would be answered immediately must wait instead, so
+ * that replies stay in order. That includes commands that validate_call() or run_checked() would
+ * refuse. */
 static bool joins(const struct call *call)
 {
     const struct command *command = call->command;
@@ -261,13 +273,14 @@ static bool joins(const struct call *call)
 
 static void hold_call(struct executor *x, struct call *call)
 {
-    /* CLIENT REPLY SKIP still is for this one, when it comes again. */
+    /* A preceding CLIENT REPLY SKIP must still apply to this command when it is retried. */
     call->session->reply_skip_next = call->silent && !call->session->reply_off;
     call->session->admitted |= call->admitted;
     x->hooks.hold(x->hooks.arg, call);
 }
 
-/* deferred - has the command been taken, or held, instead of being run now? */
+/* deferred() offers the command to hooks.propose. It returns true if the command was taken over or
+ * held, and false if it must run now. */
 static bool deferred(struct executor *x, struct call *call, struct prepared *prepared)
 {
     if (x->hooks.propose == NULL) return false;
@@ -286,7 +299,8 @@ static bool deferred(struct executor *x, struct call *call, struct prepared *pre
     return true;
 }
 
-/* run_blocking - a notice is not for the client.  The call counts when the wait has ended. */
+/* run_blocking() runs a blocking command. If the reply is a would-block marker, it suspends the
+ * client and removes the marker from the output. The call is then counted when the wait ends. */
 static void run_blocking(struct executor *x, struct call *call, struct prepared *prepared)
 {
     struct reply *reply = call->reply;
@@ -301,11 +315,13 @@ static void run_blocking(struct executor *x, struct call *call, struct prepared 
     else call_failed(call, LOOM_E_NOMEM);
 }
 
-/* A script locks every partition.  Two threads that took turns script by script would wake each
- * other for each; behind this lock, which comes before all others, they do so batch by batch. */
+/* A script locks every partition. Two threads that alternated after each script would wake each
+ * other every time. This lock is held until the end of a batch, so that they alternate once per
+ * batch instead. It must be taken before any other lock. */
 static pthread_mutex_t script_lock = PTHREAD_MUTEX_INITIALIZER;
 
-/* No canary, which every command would pay for: no client's bytes are copied into this frame. */
+/* run_checked() is compiled without a stack protector, which would slow down every command. This is
+ * safe because no client data are copied into its frame. */
 __attribute__((no_stack_protector)) static void run_checked(struct executor *x, struct call *call,
                                                             struct prepared *prepared)
 {
@@ -356,7 +372,8 @@ static void run_normalized(struct executor *x, struct call *call, struct prepare
     normalize_end(call, &normalized);
 }
 
-/* run_in_turn - on a node where clients have blocked. */
+/* run_after_blocked_clients() runs a command on a node that has had blocked clients. It holds the
+ * command if such clients have priority on one of its keys. */
 __attribute__((noinline)) static void run_in_turn(struct executor *x, struct call *call,
                                                   struct prepared *prepared)
 {
@@ -395,7 +412,8 @@ void execute_locked(struct executor *x, struct call *call)
     stats_count_if_error(x, call->command, call->reply, before);
 }
 
-/* is_held_back - the room above has looked at it, and it is to wait, or is refused. */
+/* is_intercepted() passes the command to hooks.intercept. It returns true if the command was
+ * refused or must wait. */
 static __attribute__((cold, noinline)) bool is_held_back(struct executor *x, struct call *call,
                                                          struct prepared *prepared)
 {
@@ -407,7 +425,8 @@ static __attribute__((cold, noinline)) bool is_held_back(struct executor *x, str
     return true;
 }
 
-/* is_plain_read - of one key, and neither queued nor deferred: run_checked() has nothing to add. */
+/* is_plain_read() returns true for a single-key read that is neither queued nor deferred. Such a
+ * command can skip run_checked(). */
 static inline bool is_plain_read(const struct executor *x, const struct call *call,
                                  const struct prepared *prepared)
 {
@@ -425,7 +444,9 @@ run_admitted(struct executor *x, struct call *call, struct prepared *prepared)
     else run_checked(x, call, prepared);
 }
 
-/* run_administrative - or what is about all keys, but for scripts, which name their own. */
+/* run_administrative() runs a command that has COMMAND_ADMIN or COMMAND_ALL_KEYS, and passes it to
+ * the audit hooks. Scripts also have COMMAND_ALL_KEYS, but they declare their keys and skip these
+ * hooks. */
 static __attribute__((noinline)) void run_administrative(struct executor *x, struct call *call,
                                                          struct prepared *prepared)
 {
@@ -446,7 +467,8 @@ static __attribute__((noinline)) void run_administrative(struct executor *x, str
                         slice_of(reply->at + before + 1, reply->bytes - before - 1));
 }
 
-/* is_stopped - its user may not run it, or that cannot be said yet. */
+/* is_unauthorized() returns true if the user may not run the command, or if the decision must
+ * wait. */
 static __attribute__((noinline)) bool is_stopped(struct executor *x, struct call *call,
                                                  struct prepared *prepared)
 {
@@ -492,21 +514,24 @@ static void run_item(struct executor *x, struct call *call, struct prepared *pre
             x->hooks.slow(x->hooks.arg, call, prepared->ns);
     }
     stats_count_if_error(x, prepared->not_run ? NULL : row, reply, before);
-    /* As it is now: CLIENT REPLY ON is answered. */
+    /* reply_off is read again after the command has run, so that CLIENT REPLY ON receives its
+     * reply. */
     if (__builtin_expect(skip || session->reply_off, 0) && (call->silent || session->reply_off))
         reply_rewind(reply, before);
 }
 
 /* ---- the batch ------------------------------------------------------------------------------- */
 
-/* here - will it touch its key now?  What goes through the log is fetched when it is applied. */
+/* runs_now() returns true if the command accesses its key now. Logged writes run later, so their
+ * keys are prefetched when they are applied. */
 static bool here(const struct executor *x, const struct prepared *p)
 {
     return x->hooks.propose == NULL || !(p->command->flags & COMMAND_WRITE);
 }
 
-/* flatten: else it depends on the size of the whole program whether the look-up and the hashes are
- * inlined here, which is a twentieth of a GET. */
+/* prepare() looks up the commands of a batch, and hashes and prefetches their keys. The attribute
+ * flatten forces the lookup and the hash functions to be inlined, which saves about 5% of a GET.
+ * Without it, inlining would depend on the size of the whole program. */
 __attribute__((flatten)) static void prepare(struct executor *x, const struct session *session,
                                              const struct execute_item *items, size_t n,
                                              struct prepared *all)
@@ -549,7 +574,8 @@ static size_t run_chunk(struct executor *x, struct session *session, struct repl
                             .blobs = items[i].blobs,
                             .now_ms = now_ms};
 
-        if (session->db != db) all[i].hashed = false; /* SELECT came before */
+        /* An earlier SELECT changed the database. */
+        if (session->db != db) all[i].hashed = false;
         run_item(x, &call, &all[i], start_ns);
     }
     if (__builtin_expect(x->has_script_lock, 0)) {

@@ -1,8 +1,10 @@
-/* execute.h - from parsed arguments to a reply: look up, check, lock, run, let go.
+/* The executor turns parsed arguments into a reply. It looks up the command, validates the call,
+ * locks the partitions, runs the command and unlocks them.
  *
- * A thread parses the commands of one read, then executes them as a batch: all keys are hashed and
- * prefetched first, then each command runs in order.  Thread: any; an executor belongs to one.
- */
+ * A thread parses all commands from one read and then executes them as a batch. All keys are hashed
+ * and prefetched first, and then the commands run in order.
+ *
+ * Thread: any, but each executor belongs to one thread. */
 #ifndef CORE_COMMAND_EXECUTE_H
 #define CORE_COMMAND_EXECUTE_H
 
@@ -11,16 +13,20 @@
 #include "core/command/session.h"
 
 #define EXECUTE_BATCH 64
-/* Who wants to see commands that took less than this wants each timed, short ones too. */
+/* If the slow-log threshold is below this value, every command is timed individually, including
+ * commands with COMMAND_FAST. */
 #define EXECUTE_TIME_ALL_NS 1000000u
 
-/* What a command costs and how often it ran; one block per thread, summed for INFO and metrics. */
+/* This struct holds the call counts and the total run time of one command. Each thread has its own
+ * copy, and INFO and the metrics add them up. */
 struct command_stats {
     uint64_t calls, rejected, failed, ns;
-    struct histogram *latency; /* ns; NULL until the first call */
+    struct histogram *latency; /* Run times in nanoseconds; NULL until the first call. */
 };
 
-/* Error replies by their code: ERR, OOM, ...  A code stays as it is once n, atomic, counts it. */
+/* struct error_stats counts error replies by their code, such as ERR or OOM. n is the number of
+ * codes and is updated atomically. A code never changes once n includes it, so other threads may
+ * read it. */
 #define ERROR_STATS_MAX 64u
 struct error_stats {
     uint32_t n;
@@ -30,47 +36,58 @@ struct error_stats {
     } all[ERROR_STATS_MAX];
 };
 
-/* What becomes of a command on a node whose changes go through a log. */
+/* This enum is the result of a hook that determines how a command proceeds. */
 enum execute_way {
-    EXECUTE_NOW,   /* run it here */
-    EXECUTE_TAKEN, /* copied, its reply comes later */
-    EXECUTE_HOLD   /* it must wait for what this session has under way */
+    EXECUTE_NOW,   /* The executor runs the command now. */
+    EXECUTE_TAKEN, /* The hook has taken over the command and its reply. */
+    EXECUTE_HOLD   /* The command must wait until the session's pending requests have finished. */
 };
 
-struct refusal;        /* defined by the ACL plugin */
-struct script_buffers; /* script_host.h */
+struct refusal;        /* Defined by the ACL plugin. */
+struct script_buffers; /* Defined by the scripting plugin; see script_host.h. */
 
-struct execute_hooks { /* what the room above wants to know; any may be NULL */
-    /* A command took this long (only for those at or over slow_ns). */
+/* The server and its modules extend the executor through these callbacks. A hook may be NULL if its
+ * feature is not in use. */
+struct execute_hooks {
+    /* slow() reports a command that ran for ns nanoseconds, which is at least executor.slow_ns. */
     void (*slow)(void *arg, const struct call *call, uint64_t ns);
-    /* A command that has been checked and changes something, or reads while the session has
-     * requests under way.  key: of a command with one key, else NULL.  EXEC with a change comes
-     * here too. */
+    /* propose() receives a validated command that may have to go through the log. That is a write,
+     * an EXEC that contains a write, or a read while the session has pending requests or
+     * executor.propose_reads is set. `key` is the key of a single-key command, and NULL
+     * otherwise. */
     enum execute_way (*propose)(void *arg, struct call *call, const struct store_key *key);
-    /* Keep this command, unchecked; execute it when the session's requests are done. */
+    /* hold() saves the command, which may not be validated yet, and executes it after the session's
+     * pending requests have finished. */
     void (*hold)(void *arg, struct call *call);
-    /* A command that ran here has left a notice at this offset of its reply (blocking.h): let its
-     * client wait.  false: no memory. */
+    /* block() suspends the client after a command on this node has written a would-block marker
+     * (blocking.h) at `offset` in its reply. It returns false if memory is exhausted. */
     bool (*block)(void *arg, struct call *call, size_t offset);
-    /* A command that has been checked, after its session's unjudged_until_ns: may its user run it?
-     * EXECUTE_TAKEN: no, and the reply says so; EXECUTE_HOLD: hold() has been given it. */
+    /* authorize() checks the ACL permissions for a validated command. It is called once the time
+     * session.authorize_from_ns has been reached. EXECUTE_TAKEN means that the command was denied
+     * and the error reply is written. EXECUTE_HOLD means that the command was passed to hold(). */
     enum execute_way (*judge)(void *arg, struct call *call);
-    /* While executor.attention is not 0: a command that has been checked, before it is queued, run
-     * or proposed.  false: it is held, or has been answered with an error.  nested: one that EXEC
-     * or a script runs, before it does. */
+    /* intercept() is called while executor.intercept_mask is not 0. It receives each validated
+     * command before the command is queued, run or proposed. If it returns false, the command is
+     * rejected if the hook wrote an error reply, and is held otherwise. */
     bool (*attend)(void *arg, struct call *call);
+    /* nested() is called under the same condition, before each command that EXEC or a script
+     * runs. */
     void (*nested)(void *arg, const struct call *call);
-    /* A key of this command has a turn (turn.h), and its partition is locked.  true: hold() is to
-     * keep the command until that goes on. */
+    /* yield() is called when blocked clients have priority on a key of this command
+     * (blocked_priority.h). The key's partition is locked. If it returns true, the command is
+     * passed to hold() and waits until the priority ends. */
     bool (*yield)(void *arg, struct call *call, struct partition *p, struct watch *watch);
-    /* A command that may be administrative, before it is queued, run or proposed.  false: refused,
-     * with a reply.  again: it has been admitted before, and was held.  failed: it was answered at
-     * once, with this error. */
+    /* audit_check() receives a command that may be administrative, before the command is queued,
+     * run or proposed. It returns false after writing an error reply to refuse the command. `again`
+     * is true if the command passed this check earlier and was then held. */
     bool (*admit)(void *arg, struct call *call, bool again);
+    /* failed() reports that such a command, or any command of an unauthenticated client, was
+     * immediately answered with the given error. */
     void (*failed)(void *arg, const struct call *call, struct slice error);
-    /* A command of this script was beyond its user's rights. */
+    /* refused() reports that a script called a command that its user is not permitted to run. */
     void (*refused)(const struct call *script, const struct refusal *refusal);
-    /* How far call->now_ms is ahead of the system's clock at this moment, in whole seconds. */
+    /* clock_skew_s() returns how far call->now_ms is currently ahead of the system clock, in whole
+     * seconds. */
     int64_t (*clock_skew_s)(const struct executor *x);
     void *arg;
 };
@@ -78,34 +95,51 @@ struct execute_hooks { /* what the room above wants to know; any may be NULL */
 struct executor {
     struct store *store;
     struct execute_hooks hooks;
-    const struct epochs *epochs; /* of the log entry that it applies; else those in force */
-    struct command_stats *stats; /* by command_index(); command_count() of them */
-    uint64_t slow_ns;            /* METRIC_SET() by any thread; UINT64_MAX: never call slow() */
-    uint64_t n_errors;           /* error replies */
-    uint64_t apply_ns;           /* what a short command out of the log takes, as of lately */
-    uint64_t n_nomem;     /* calls that failed for want of memory: a replay must not go on then */
-    bool has_script_lock; /* until the end of its batch: see execute.c */
-    bool propose_reads;   /* reads go to hooks.propose, too: in a cluster */
-    uint32_t
-        loading; /* METRIC_SET() by any thread: data are being loaded, refuse what needs them */
-    uint32_t attention;     /* atomic: bits of the room above; see hooks.attend */
-    struct store_key *keys; /* executor_keys() */
+    /* The epochs of the log entry that is being applied, or else the active epochs. */
+    const struct epochs *epochs;
+    /* An array of command_count() elements, indexed by command_index(). */
+    struct command_stats *stats;
+    /* The slow-log threshold. UINT64_MAX disables hooks.slow. Any thread may change it with
+     * METRIC_SET(). */
+    uint64_t slow_ns;
+    uint64_t n_errors; /* The number of error replies sent. */
+    /* A recent measurement of the time to apply one short command from the log. */
+    uint64_t apply_ns;
+    /* The number of calls that failed because memory was exhausted. Log replay must stop if it
+     * increases. */
+    uint64_t n_nomem;
+    /* True if this executor holds script_lock (execute.c), which it releases at the end of the
+     * batch. */
+    bool has_script_lock;
+    bool propose_reads; /* True in a cluster, where reads also go to hooks.propose. */
+    /* Not 0 while data are being loaded. Commands without COMMAND_LOADING are then refused. Any
+     * thread may change it with METRIC_SET(). */
+    uint32_t loading;
+    /* An atomic bit mask that modules set. While it is not 0, every command goes through
+     * hooks.intercept. */
+    uint32_t attention;
+    struct store_key *keys; /* A reusable array that executor_keys() grows. */
     uint32_t keys_room;
-    uint32_t n_untimed;         /* since apply_ns was measured */
-    struct allowance allowance; /* of the log entry that it applies */
+    uint32_t n_untimed;         /* The number of commands applied since apply_ns was measured. */
+    struct allowance allowance; /* The memory quota of the log entry that is being applied. */
     struct script_buffers *script;
     bool error_is_counted; /* The next error reply repeats that of a nested command. */
     struct error_stats errors;
-    /* The commands with COMMAND_SUBSCRIBED, as the error for other commands lists them.  A plugin
-     * sets this static text before it gives a session of this executor its subscriber. */
+    /* This text lists the commands with COMMAND_SUBSCRIBED, for the error that a subscribed client
+     * receives for other commands. It must be static. A plugin sets it before it creates a
+     * subscriber for a session of this executor. */
     const char *subscriber_commands;
-    void *owner; /* of the room above, for the commands that it has registered */
+    /* A context pointer of the executor's creator, for use by the commands that it registers. */
+    void *owner;
 };
 
+/* executor_open() initializes a zeroed executor. All commands must already be registered. It
+ * returns 0 or LOOM_E_NOMEM. */
 int executor_open(struct executor *x, struct store *store, struct error *error);
 void executor_close(struct executor *x);
-/* executor_keys - room for n in x->keys, until the next call: for a command with several, or for
- * one that a script calls, which has none made itself.  false: no memory. */
+/* executor_keys() makes x->keys hold at least n keys. The contents are valid until the next call.
+ * The array is used by a command with several keys, and by a command that a script calls (the
+ * script itself does not use it). The function returns false if memory is exhausted. */
 bool executor_keys(struct executor *x, uint32_t n);
 
 static inline int64_t executor_clock_skew_s(const struct executor *x)
@@ -113,26 +147,30 @@ static inline int64_t executor_clock_skew_s(const struct executor *x)
     return x != NULL && x->hooks.clock_skew_s != NULL ? x->hooks.clock_skew_s(x) : 0;
 }
 
+/* This struct holds the arguments of one parsed command. The members are as in struct call. */
 struct execute_item {
     uint32_t argc;
     const struct slice *argv;
     struct loom_blob *const *blobs;
 };
-/* execute_batch - run n commands of one session in order; exactly one reply each (unless the client
- * switched replies off).  Stops early when session->close_after_reply is set; returns how many ran.
- */
+/* execute_batch() runs n commands of one session in order. Each writes exactly one reply, unless
+ * the client has turned replies off. The function stops early if session->close_after_reply is set,
+ * and returns the number of commands that it processed. */
 size_t execute_batch(struct executor *x, struct session *session, struct reply *reply,
                      const struct execute_item *items, size_t n, uint64_t now_ms);
-/* execute_call - lock and run one call that has been checked. */
+/* execute_call() locks the partitions of one validated call, runs it, and unlocks them. */
 void execute_call(struct executor *x, struct call *call);
-/* execute_apply - run one call that comes out of the log; it is not counted (stats.h).
- *   key       of a command with one key, made already; NULL: keys are made here */
+/* execute_apply() runs one call from the log, without counting it in the statistics (stats.h).
+ * `key` is the already hashed key of a single-key command. If it is NULL, the function hashes the
+ * keys itself. */
 void execute_apply(struct executor *x, struct call *call, struct store_key *key);
-/* execute_dry_run - add what a call that GROWS would store now to *dry.  Takes its keys' locks;
- * changes, counts and replies nothing.  A script is not run. */
+/* execute_dry_run() adds the memory that a call with COMMAND_GROWS would need now to *dry. It locks
+ * the partitions of the keys, but changes no data, updates no statistics and writes no reply. It
+ * does not run scripts. */
 void execute_dry_run(const struct call *call, struct dry_run *dry);
-/* execute_locked - run one call whose keys are made and whose locks are held; it is timed and
- * counted like any other, unless it is detached.  EXEC runs its queue so. */
+/* execute_locked() runs one call that already has its keys hashed and its partitions locked. The
+ * call is timed and counted in the statistics unless it is detached. EXEC runs its queued commands
+ * with this function. */
 void execute_locked(struct executor *x, struct call *call);
 
 #endif

@@ -1,4 +1,4 @@
-/* executor.c - an executor's beginning and end; see execute.h. */
+/* This file creates and destroys executors (see execute.h). */
 #include "core/base/mem.h"
 #include "core/command/execute.h"
 #include "core/command/script_host.h"

@@ -1,4 +1,4 @@
-/* fetch.c - see fetch.h. */
+/* This file prefetches the values of a command from tiered storage (see fetch.h). */
 #include "core/command/fetch.h"
 
 #include "core/command/transaction.h"
@@ -10,8 +10,8 @@ struct fetching {
     struct fetched fetched;
 };
 
-/* takes_string_options - true if the command has one key, then a value, then options in the syntax
- * of SET.  Two of those options read the old value. */
+/* takes_string_options() returns true if the command has one key, then a value, and then options in
+ * the syntax of SET. The options GET and IFEQ read the old value. */
 static bool takes_string_options(const struct command *command)
 {
     const uint32_t shape = LOOM_CMD_PAIRS | LOOM_CMD_AT_OPTION;

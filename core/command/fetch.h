@@ -1,23 +1,26 @@
-/* fetch.h - the values that a command will read are asked of the tier (store/tier.h) before it
- * runs.  Which they are follows from its row; what it reads beyond them, as a script may, it waits
- * for with its locks held.
+/* These functions prefetch the values that a command will read from tiered storage (store/tier.h),
+ * before the command runs. The key positions in the command's definition determine the values. If a
+ * command reads other values, as a script may, it waits for the disk while it holds its locks.
  *
- * Thread: [any-thread], without a partition's lock.
- */
+ * Thread: any. The caller must not hold a partition lock. */
 #ifndef CORE_COMMAND_FETCH_H
 #define CORE_COMMAND_FETCH_H
 
 #include "core/command/command.h"
 #include "core/store/tier.h"
 
+/* This struct summarizes a prefetch. n_missing is the number of values that are not in memory
+ * yet. */
 struct fetched {
-    enum tier_value worst; /* the highest answer */
+    enum tier_value worst; /* The highest result of tier_fetch() among the keys. */
     uint32_t n_missing;
 };
-/* fetch_call - of a call that has been checked, or of the transaction that it runs. */
+/* fetch_call() starts fetching the values of a validated call. For EXEC, it fetches the values of
+ * all queued commands. */
 struct fetched fetch_call(const struct call *call);
-/* fetch_ahead - for a command that runs soon, and is not kept waiting; its arguments fit its row.
- * Nothing without a tier. */
+/* fetch_ahead() starts fetching the values of a command that will run soon and that does not wait
+ * for the result. The arguments must match the command's arity. The function does nothing without
+ * tiered storage. */
 void fetch_ahead(struct store *store, const struct command *command, uint32_t argc,
                  const struct slice *argv, uint8_t db, uint64_t now_ms);
 

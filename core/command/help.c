@@ -1,5 +1,6 @@
-/* help.c - for a client that does not know a command: CONFIG HELP and its like, written from the
- * table's rows, and the errors for what has no row, in Valkey's words. */
+/* This file generates the replies of HELP subcommands, such as CONFIG HELP, from the command
+ * definitions. It also writes the errors for unknown commands and subcommands, with the same texts
+ * as Valkey. */
 #include <stdio.h>
 #include <string.h>
 
@@ -8,7 +9,7 @@
 #define LINE_BYTES 320
 #define WORD_BYTES 32
 
-/* upper_word - a name up to its bar. */
+/* upper_word() copies a command name up to its '|' to ret[] in uppercase, and returns ret. */
 static const char *upper_word(const char *name, char ret[WORD_BYTES])
 {
     size_t n = 0;

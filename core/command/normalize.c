@@ -1,4 +1,4 @@
-/* normalize.c - see normalize.h. */
+/* This file rewrites the arguments of a command on arrival (see normalize.h). */
 #include "core/command/normalize.h"
 
 #include <loomcache/command.h>
@@ -36,12 +36,13 @@ int normalize_time(struct call *call, struct normalized *n, uint32_t arg, int64_
 
     if (skew == 0 || !bytes_to_i64(call->argv[arg], &at) || at <= 0 || at > latest) return 0;
     if (__builtin_add_overflow(at, skew, &at) || at > latest) at = latest;
-    if (at < 1) at = 1; /* still a time, and long past */
+    if (at < 1) at = 1; /* The result must remain a valid time, which is long past. */
     return normalize_replace(call, n, arg, slice_of(n->digits, bytes_from_i64(n->digits, at)),
                              NULL);
 }
 
-/* normalize_options - of SET and its kin.  A time given twice counts as given last. */
+/* normalize_options() converts the time after EXAT or PXAT in the options of SET and similar
+ * commands. If a time is given twice, the last one applies. */
 static int normalize_options(struct call *call, struct normalized *n, uint32_t first)
 {
     uint32_t arg = 0;
@@ -55,7 +56,8 @@ static int normalize_options(struct call *call, struct normalized *n, uint32_t f
     return normalize_time(call, n, arg, slice_is(call->argv[arg - 1], "exat") ? 1000 : 1);
 }
 
-/* normalize_pairs - its options follow the last value.  name: the argument that is its name. */
+/* normalize_pairs() converts the time option of a command with key-value pairs. The options follow
+ * the last value. `name` is the index of the argument that holds the command's name. */
 static int normalize_pairs(struct call *call, struct normalized *n, const struct command *row,
                            uint32_t name)
 {
@@ -66,7 +68,8 @@ static int normalize_pairs(struct call *call, struct normalized *n, const struct
     return normalize_options(call, n, name + key_places_at(&keys, keys.n - 1) + 2);
 }
 
-/* normalize_door - of a command of the door, whose row says where its time is. */
+/* normalize_api_command() converts the time argument of a command that uses the plugin API. The
+ * LOOM_CMD_AT_* flags specify its position. */
 static int normalize_door(struct call *call, struct normalized *n, const struct command *row,
                           uint32_t key)
 {
@@ -74,14 +77,16 @@ static int normalize_door(struct call *call, struct normalized *n, const struct 
 
     if (flags & LOOM_CMD_AT_S) return normalize_time(call, n, key + 1, 1000);
     if (flags & LOOM_CMD_AT_MS) return normalize_time(call, n, key + 1, 1);
-    if (!(flags & LOOM_CMD_AT_OPTION) || call->argc == key + 2) return 0; /* SET k v */
+    /* A plain SET has no options. */
+    if (!(flags & LOOM_CMD_AT_OPTION) || call->argc == key + 2) return 0;
     if (flags & LOOM_CMD_PAIRS) return normalize_pairs(call, n, row, key - 1);
     return normalize_options(call, n, key + 1);
 }
 
 int normalize_begin(struct call *call, struct normalized *n)
 {
-    /* The name stands before the key, also where another command carries this one. */
+    /* The command's name is the argument before the key, even if another command wraps this
+     * command. */
     uint32_t key = (uint32_t)call->command->first_key;
 
     n->argv = NULL;

@@ -1,36 +1,41 @@
-/* normalize.h - arguments that are rewritten where a command arrives, before it is queued, logged
- * or forwarded, so that it means the same wherever and whenever it is applied:
+/* Normalization rewrites the arguments of a command on the node that receives it, before the
+ * command is queued, logged or forwarded. The command then has the same meaning wherever and
+ * whenever it is applied.
  *
- *   - a unix time (EXAT, PXAT, EXPIREAT, ABSTTL) is by the system's clock of this moment, and
- *     becomes one by the steady clock, which stamps entries and ends keys;
- *   - a row may have a function of its own: EVALSHA gets its script from what this node knows, and
- *     a payload of RESTORE gets a version that every release of ours accepts.
+ * - A Unix time (EXAT, PXAT, EXPIREAT, ABSTTL) refers to the current system clock. It is converted
+ *   to the steady clock, which timestamps log entries and expires keys.
+ * - A command definition may have a function of its own. For example, EVALSHA receives its script
+ *   from this node's script cache, and the payload of RESTORE receives an RDB version that every
+ *   LoomCache release accepts.
  *
- * What is malformed stays so: the command itself says what is wrong.
- */
+ * A malformed argument is left unchanged, so that the command itself reports the error. */
 #ifndef CORE_COMMAND_NORMALIZE_H
 #define CORE_COMMAND_NORMALIZE_H
 
 #include "core/command/command.h"
 
+/* This struct holds the rewritten arguments of one call, and the client's original arguments. */
 struct normalized {
     const struct slice *client_argv;
     struct loom_blob *const *client_blobs;
-    struct slice *argv; /* NULL: nothing was rewritten */
+    struct slice *argv; /* The rewritten arguments, or NULL if nothing was rewritten. */
     struct loom_blob **blobs;
-    struct loom_blob *payload; /* NULL, or held until normalize_end() */
+    struct loom_blob *payload; /* NULL, or a blob that normalize_end() releases. */
     char digits[24];
 };
 
-/* normalize_begin - of a checked call with COMMAND_NORMALIZED; its arguments may lie in *n until
- * normalize_end(), which follows also after LOOM_E_NOMEM. */
+/* normalize_begin() rewrites the arguments of a validated call with COMMAND_NORMALIZED. The call
+ * may point into *n until normalize_end() restores its arguments. The function returns 0 or
+ * LOOM_E_NOMEM, and normalize_end() must be called in both cases. */
 int normalize_begin(struct call *call, struct normalized *n);
 void normalize_end(struct call *call, struct normalized *n);
-/* normalize_replace - for a row's function.  blob: NULL, or the one that with lies in. */
+/* normalize_replace() replaces the argument `arg` with `with`, without copying the bytes. It is
+ * meant for a command's own normalize function. `blob` is the blob that contains `with`, or NULL.
+ * It returns 0 or LOOM_E_NOMEM. */
 int normalize_replace(struct call *call, struct normalized *n, uint32_t arg, struct slice with,
                       struct loom_blob *blob);
-/* normalize_time - converts one argument, a unix time in units of unit_ms, to the steady clock.
- * Call it at most once for a command.  LOOM_E_NOMEM. */
+/* normalize_time() converts one argument, a Unix time in units of unit_ms milliseconds, to the
+ * steady clock. Call it at most once per command. It returns 0 or LOOM_E_NOMEM. */
 int normalize_time(struct call *call, struct normalized *n, uint32_t arg, int64_t unit_ms);
 
 #endif

@@ -1,4 +1,4 @@
-/* promise.c - see promise.h. */
+/* This file stores and delivers pending replies (see pending_reply.h). */
 #include "core/command/promise.h"
 
 #include <string.h>
@@ -27,7 +27,8 @@ void promise_keep_reply(struct promise *promise, struct reply *reply)
         return;
     }
     promise->long_reply = mem_zalloc(MEM_BUFFER, sizeof *promise->long_reply);
-    if (promise->long_reply == NULL) return; /* promise_reply() says so */
+    /* If this allocation fails, pending_reply_append_to() later sends an -OOM error. */
+    if (promise->long_reply == NULL) return;
     reply_move_rest(promise->long_reply, reply, 0);
 }
 

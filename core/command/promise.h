@@ -1,49 +1,58 @@
-/* promise.h - a reply that has its place in a connection's order, and may not be known yet.
+/* A pending reply reserves a position in the order of a connection's replies. Its contents may not
+ * be available yet.
  *
- * It stands by itself (a reply that is kept back, or that a module gives later), or is the head of
- * a request that goes through a log: all that the server sees of one.  Thread: its owner's, once it
- * is done; after, owner, then and ticket always.
- */
+ * A pending reply is either standalone or the first part of a request that goes through the WAL. A
+ * standalone one is a reply that is being held back, or that a module provides later. For a
+ * request, the server sees only this first part.
+ *
+ * Thread: the owner's thread may always access the members after, owner, then and ticket. It may
+ * access the other members only after `done` is set. */
 #ifndef CORE_COMMAND_PROMISE_H
 #define CORE_COMMAND_PROMISE_H
 
 #include "core/command/execute.h"
 
-#define REQUEST_SAID_BYTES 120 /* a reply up to this size is kept inside */
+#define REQUEST_SAID_BYTES 120 /* A reply up to this size is stored inside the struct. */
 #define REQUEST_NO_MEMORY "OOM the machine has no memory left for this command"
 
-/* A request begins with the same members, and has them by their own names. */
+/* These members are a macro so that a request can begin with the same members and access them
+ * directly. */
 #define PROMISE_FIELDS                                                                             \
-    struct promise *after;                                                                         \
+    struct promise *after; /* The next reply of the connection. */                                 \
     void *owner;                                                                                   \
-    void (*then)(void *owner, struct promise *promise); /* not NULL: its owner is no client */     \
-    struct submit_queue *queue;                         /* NULL: it stands by itself */            \
+    void (*then)(void *owner, struct promise *promise); /* Set if the owner is not a client. */    \
+    struct submit_queue *queue;                         /* NULL for a standalone reply. */         \
     const struct command *command;                                                                 \
-    struct transaction *transaction; /* of an EXEC */                                              \
-    struct slice *argv;              /* copies, behind the request */                              \
-    size_t bytes;                    /* of memory that it takes */                                 \
-    uint64_t took_ns;                /* to run, wherever that was */                               \
-    uint64_t line_ticket;            /* in a cluster: call.ticket */                               \
-    uint64_t ticket;                 /* the reply waits for this (fence_holds()) */                \
+    struct transaction *transaction; /* Set for EXEC. */                                           \
+    struct slice *argv;              /* Copies, stored after the request. */                       \
+    size_t bytes;                    /* The memory that it uses. */                                \
+    uint64_t took_ns;                /* The run time, on any node. */                              \
+    uint64_t line_ticket;            /* In a cluster: call.wait_id. */                             \
+    uint64_t ticket;                 /* The fence to wait for (fence_holds()). */                  \
     uint32_t argc;                                                                                 \
     bool done, silent;                                                                             \
     uint8_t db, said_bytes;                                                                        \
-    struct reply *long_reply; /* instead of said */                                                \
+    struct reply *long_reply; /* Holds a reply that is too large to be inline. */                  \
     char said[REQUEST_SAID_BYTES];
 
 struct promise {
     PROMISE_FIELDS
 };
 
-/* promise_said - one that is done already: with what reply holds (moved).  NULL: no memory. */
+/* pending_reply_new_done() creates a pending reply that is already complete, and moves the contents
+ * of *reply into it. If `silent` is true, the reply is not sent to the client. The function returns
+ * NULL if memory is exhausted. */
 struct promise *promise_said(struct reply *reply, bool silent);
-/* promise_keep_reply - move what was said into it. */
+/* pending_reply_store() moves the contents of *reply into the pending reply. */
 void promise_keep_reply(struct promise *promise, struct reply *reply);
-/* promise_peek_reply - what was said, even if it is silent; borrowed, to be read. */
+/* pending_reply_peek() returns the stored reply, even if it is silent. The result is borrowed and
+ * read-only. */
 struct reply promise_peek_reply(struct promise *promise);
-bool promise_says(struct promise *promise, const char *prefix); /* does its reply begin so? */
-/* promise_reply - append its reply to another.  promise_drop_reply - it may keep a new one. */
+/* pending_reply_starts_with() returns true if the stored reply begins with `prefix`. */
+bool promise_says(struct promise *promise, const char *prefix);
+/* pending_reply_append_to() appends the stored reply to `to`, unless it is silent. */
 void promise_reply(struct promise *promise, struct reply *to);
+/* pending_reply_clear() discards the stored reply, so that a new one can be stored. */
 void promise_drop_reply(struct promise *promise);
 void promise_free(struct promise *promise);
 

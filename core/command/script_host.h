@@ -1,11 +1,10 @@
-/* script_host.h - the functions through which the core reaches the host of scripts.
+/* This header declares the function table through which the core calls the script host.
  *
- * The plugin "scripting" implements loomcache/script.h and installs this table before any command
- * is registered.  Without the table, a language or a command with LOOM_CMD_CALLS is not registered,
- * so no script can run and the core never calls these functions.
+ * The plugin "scripting" implements loomcache/script.h, and installs this table before any command
+ * is registered. Without the table, no language and no command with LOOM_CMD_CALLS can be
+ * registered. No script can run then, so the core never calls these functions.
  *
- * Thread: the table is installed before threads start and never changes afterwards.
- */
+ * Thread: the table is installed before threads start, and never changes afterward. */
 #ifndef CORE_COMMAND_SCRIPT_HOST_H
 #define CORE_COMMAND_SCRIPT_HOST_H
 
@@ -14,16 +13,21 @@
 #include "core/command/execute.h"
 
 struct script_host {
-    /* Errors: LOOM_E_INVALID for an invalid or duplicate language, LOOM_E_LIMIT for too many. */
+    /* register_language() adds a scripting language. It returns LOOM_E_INVALID for an invalid or
+     * duplicate language, and LOOM_E_LIMIT if there are too many. */
     int (*register_language)(const struct loom_language *ops, uint8_t set);
-    void (*run_command)(struct call *call); /* Runs a command that has LOOM_CMD_CALLS. */
-    uint64_t (*random_seed)(struct loom_script *script);  /* The same on every replica. */
-    void (*free_buffers)(struct script_buffers *buffers); /* Frees executor.script. */
+    /* run_command() runs a command that has LOOM_CMD_CALLS. */
+    void (*run_command)(struct call *call);
+    /* random_seed() returns a seed for loom_random() that is the same on every replica. */
+    uint64_t (*random_seed)(struct loom_script *script);
+    /* free_buffers() frees executor.script. */
+    void (*free_buffers)(struct script_buffers *buffers);
 };
 
-extern const struct script_host *script_host; /* NULL if the plugin is not loaded. */
+/* This pointer is NULL if the plugin "scripting" is not loaded. */
+extern const struct script_host *script_host;
 
-/* The text for LOOM_E_UNSUPPORTED from door_register(). */
+/* This is the error message for LOOM_E_UNSUPPORTED from command_api_register(). */
 #define SCRIPT_HOST_MISSING                                                                        \
     "a script language or a command with LOOM_CMD_CALLS needs the plugin scripting, which is not " \
     "loaded: enable scripting, or disable the plugin that needs it"

@@ -1,4 +1,5 @@
-/* session.c - a client's state comes and goes; see session.h.  Its transaction is transaction.c. */
+/* This file initializes, resets and closes sessions. transaction.c manages a session's
+ * transaction. */
 #include "core/command/session.h"
 
 #include "core/base/mem.h"

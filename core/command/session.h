@@ -1,13 +1,16 @@
-/* session.h - one client as commands see it: database, protocol, transaction.  Owned by its
- * connection (core/server), which embeds it; small, since idle clients are many. */
+/* A session is the state of one client that commands can see, such as its database, protocol
+ * version and transaction. The connection (core/server) embeds and owns it. The struct is kept
+ * small because a node may have many idle clients. */
 #ifndef CORE_COMMAND_SESSION_H
 #define CORE_COMMAND_SESSION_H
 
 #include "core/command/command.h"
 
-struct transaction; /* MULTI's queue and WATCH's list; allocated when first needed */
-struct rights;      /* defined by the ACL plugin */
-struct subscriber;  /* its subscriptions, and the messages that wait for it: a module's */
+/* A transaction holds the queue of MULTI and the keys of WATCH. It is allocated on first use. */
+struct transaction;
+struct rights; /* Defined by the ACL plugin. */
+/* A subscriber holds a client's subscriptions and undelivered messages. A module defines it. */
+struct subscriber;
 
 enum session_subscription {
     SESSION_CHANNELS,
@@ -16,47 +19,66 @@ enum session_subscription {
     SESSION_SUBSCRIPTIONS
 };
 
-/* Commands of this session that are still on their way through the log. */
+/* This enum specifies whether the session has pending requests, which are commands that are still
+ * going through the log. */
 enum session_waiting {
-    SESSION_CLEAR = 0, /* none */
-    SESSION_REQUESTS,  /* some: what follows may join them, or is held */
-    SESSION_HELD       /* some, and a command that must come after them: all that follows is held */
+    SESSION_CLEAR = 0, /* No request is pending. */
+    SESSION_REQUESTS,  /* Requests are pending. A later command either joins them or is held. */
+    /* Requests are pending, and a command is held until they finish. All later commands are held
+     * too. */
+    SESSION_HELD
 };
 
-/* CLIENT LIST looks from other threads: id, transaction, db, proto, last_command, tracks, redirect,
- * monitors and n_subscriptions are written with METRIC_SET() once the session is in use, the names
- * under the loop's lock. */
+/* CLIENT LIST reads sessions from other threads. Once a session is in use, the members id,
+ * transaction, db, proto, last_command, tracks, redirect, monitors and n_subscriptions must be
+ * written with METRIC_SET(). The three names must be written under the event loop's lock. */
 struct session {
     uint64_t id;
-    struct transaction *transaction;     /* NULL outside MULTI and WATCH */
-    char *name, *lib_name, *lib_version; /* CLIENT SETNAME, SETINFO, from MEM_CONN; NULL: unset */
-    struct subscriber *subscriber;       /* NULL: it has had no subscription */
-    struct rights *rights;               /* borrowed; NULL: it may do everything */
-    /* By clock_monotonic_ns(): from then on its commands are shown to hooks.judge. */
+    struct transaction *transaction; /* NULL unless MULTI or WATCH is active. */
+    /* The values from CLIENT SETNAME and CLIENT SETINFO, allocated as MEM_CONN. NULL means
+     * unset. */
+    char *name, *lib_name, *lib_version;
+    struct subscriber *subscriber; /* NULL if the client has never subscribed. */
+    /* The user's ACL permissions (borrowed). NULL means that everything is permitted. */
+    struct rights *rights;
+    /* From this time of clock_monotonic_ns() onward, the session's commands are passed to
+     * hooks.authorize. */
     uint64_t unjudged_until_ns;
-    uint64_t redirect; /* while it tracks: the client that gets its invalidations; 0: itself */
+    /* With CLIENT TRACKING: the id of the client that receives the invalidation messages, or 0 for
+     * this client. */
+    uint64_t redirect;
     uint32_t n_subscriptions[SESSION_SUBSCRIPTIONS];
-    struct {               /* while its next command waits for values (fetch.h); else zeros */
-        uint32_t since_ms; /* the last progress, truncated */
+    /* This is the state of a command that waits for values from tiered storage (fetch.h). It is
+     * zero at other times. */
+    struct {
+        uint32_t since_ms; /* The time of the last progress, truncated to 32 bits. */
         uint32_t n_missing : 24, n_setbacks : 8;
     } fetching;
-    uint32_t reads_batch; /* of its oldest read that is under way, in a cluster; 0: there is none */
+    /* In a cluster: the batch that contains the session's oldest pending read, or 0 if no read is
+     * pending. */
+    uint32_t reads_batch;
     uint8_t db;
-    uint8_t proto; /* 2 or 3 */
+    uint8_t proto; /* The RESP version, 2 or 3. */
     bool authenticated;
-    bool close_after_reply;          /* QUIT, protocol errors */
-    bool reply_off, reply_skip_next; /* CLIENT REPLY OFF and SKIP */
+    bool close_after_reply;          /* Set by QUIT and by protocol errors. */
+    bool reply_off, reply_skip_next; /* Set by CLIENT REPLY OFF and SKIP. */
     bool no_evict, no_touch;
-    bool tracks;   /* CLIENT TRACKING: what it reads must not be older than its invalidations */
-    bool monitors; /* MONITOR */
-    bool attended; /* its next command has been shown to hooks.attend before */
-    bool admitted; /* likewise, to hooks.admit */
-    bool cluster_client;   /* it has sent CLUSTER or READONLY: it knows what MOVED means */
-    bool readonly;         /* READONLY: it takes what a follower has */
-    bool in_steps;         /* its last request takes several steps, which nothing may overtake */
-    bool one_db;           /* it applies a cluster's entry of version 1: see record.h */
-    uint8_t waiting;       /* enum session_waiting */
-    uint16_t last_command; /* command_index(); UINT16_MAX: none yet */
+    /* True with CLIENT TRACKING. A read must then not return data older than an invalidation that
+     * the client has received. */
+    bool tracks;
+    bool monitors; /* True after MONITOR. */
+    bool attended; /* True if the next command was already passed to hooks.intercept. */
+    bool admitted; /* True if the next command was already passed to hooks.audit_check. */
+    /* True if the client has sent CLUSTER or READONLY, so it can handle -MOVED. */
+    bool cluster_client;
+    bool readonly; /* True after READONLY: the client accepts stale reads from a follower. */
+    /* True if the last request takes several steps, so later commands must wait for it. */
+    bool in_steps;
+    /* True while the session applies a cluster log entry of version 1 (see record.h). */
+    bool one_db;
+    uint8_t waiting; /* A value of enum session_waiting. */
+    /* The command_index() of the last command, or UINT16_MAX if there was none. */
+    uint16_t last_command;
 };
 
 static inline bool session_is_subscribed(const struct session *session)
@@ -65,23 +87,29 @@ static inline bool session_is_subscribed(const struct session *session)
             METRIC_READ(session->n_subscriptions[SESSION_PATTERNS]) |
             METRIC_READ(session->n_subscriptions[SESSION_SHARD_CHANNELS])) != 0;
 }
-/* session_only_listens - in RESP2 a subscriber could not tell most replies from messages. */
+/* session_is_resp2_subscriber() returns true if the client is subscribed and uses RESP2. Such a
+ * client may send only a few commands, because it could not distinguish most replies from published
+ * messages. */
 static inline bool session_only_listens(const struct session *session)
 {
     return session->subscriber != NULL && session->proto == 2 && session_is_subscribed(session);
 }
 
 void session_init(struct session *session, uint64_t id);
-void session_close(struct session *session); /* unwatches, frees */
-/* session_reset - RESET: as new, but for the id. */
+/* session_close() unwatches all keys and frees the memory that the session owns. */
+void session_close(struct session *session);
+/* session_reset() implements RESET. It restores the initial state of the session, but keeps its
+ * id. */
 void session_reset(struct session *session);
 
 /* ---- transaction.c, called by the executor -------------------------------------------------- */
 bool session_in_multi(const struct session *session);
-uint32_t session_watched(const struct session *session); /* keys */
-/* transaction_queue - copy a command into MULTI's queue; writes +QUEUED or an error. */
+/* session_watched() returns the number of watched keys. */
+uint32_t session_watched(const struct session *session);
+/* transaction_queue() copies a command into the queue of MULTI, and replies +QUEUED or an error. */
 void transaction_queue(struct call *call);
-/* transaction_spoil - an error while queueing: EXEC will answer EXECABORT. */
+/* transaction_mark_aborted() records an error during queuing, so that EXEC replies -EXECABORT. It
+ * does nothing outside MULTI. */
 void transaction_spoil(struct session *session);
 
 #endif

@@ -1,10 +1,12 @@
-/* stats.c - see stats.h. */
+/* This file updates the command statistics (see stats.h). */
 #include "core/command/stats.h"
 
 #include "core/base/mem.h"
 #include "core/command/transaction.h"
 
-#define SLOW_SHARES 1000u /* of a transaction's time, for each that a COMMAND_FAST gets */
+/* When the run time of a transaction is divided among its commands, a command with COMMAND_FAST
+ * gets one share, and any other command gets this many. */
+#define SLOW_SHARES 1000u
 
 void stats_count_calls(struct executor *x, const struct command *row, uint64_t ns, uint64_t n)
 {
@@ -79,13 +81,14 @@ void stats_count_run(const struct call *call, struct slice said, uint64_t ns)
         x->hooks.slow(x->hooks.arg, call, ns);
 }
 
-/* ---- replies that come back ------------------------------------------------------------------ */
+/* ---- replies that arrive later -------------------------------------------------------------- */
 
-/* A place in a reply.  Another node may have written it: nothing in it is trusted. */
+/* This struct is a read position in a reply. The reply may come from another node, so its contents
+ * are not trusted. */
 struct reply_place {
     const struct reply *reply;
     size_t at;
-    uint32_t blob; /* the next one */
+    uint32_t blob; /* The index of the next blob of the reply. */
 };
 
 static struct reply_place place_first(const struct reply *reply)
@@ -99,7 +102,8 @@ static struct slice place_rest(const struct reply_place *place)
     return slice_of(place->reply->at + place->at, place->reply->bytes - place->at);
 }
 
-/* place_step - over a value, or the head of an aggregate: then returns how many values that has. */
+/* cursor_step() advances past one value or past the header of an aggregate. It returns the number
+ * of values in the aggregate, or 0 for any other value. */
 static uint64_t place_step(struct reply_place *place)
 {
     const struct reply *reply = place->reply;
@@ -126,7 +130,8 @@ static uint64_t shares_of(const struct queued *q)
     return q->command->flags & COMMAND_FAST ? 1 : SLOW_SHARES;
 }
 
-/* count_queued - but for those that touch no data: they have run here, and were counted then. */
+/* count_queued() counts the queued commands of a transaction. It skips commands that access no
+ * data, because they ran on this node and were counted then. */
 static void count_queued(const struct call *exec, const struct transaction *t,
                          struct reply_place *place, uint64_t ns)
 {

@@ -1,37 +1,44 @@
-/* stats.h - what the clients of a thread have done: calls, their times, errors by code.
+/* These functions update the per-thread command statistics: calls, run times, and errors by code.
  *
- * A command counts once, where its client is.  One that runs for the log or for another node
- * (call->detached) does not count where it runs: its reply comes back with the time that it took
- * there, for stats_count_reply().  Waiting for disks and peers is not part of that time.
+ * Each command is counted once, on the node and thread of its client. A command that runs for the
+ * log or for another node (call->detached) is not counted where it runs. Its reply returns together
+ * with its run time, and stats_count_reply() counts it then. The run time excludes waiting for
+ * disks and peers.
  *
- * Thread: the executor's; others read with METRIC_READ().
- */
+ * Thread: the executor's thread. Other threads read the counters with METRIC_READ(). */
 #ifndef CORE_COMMAND_STATS_H
 #define CORE_COMMAND_STATS_H
 
 #include "core/command/execute.h"
 
+/* stats_count_calls() counts n calls of a command that each took ns nanoseconds. */
 void stats_count_calls(struct executor *x, const struct command *row, uint64_t ns, uint64_t n);
-/* stats_count_error - text: an error without its '-'.  row: the command that failed; NULL: none
- * was run. */
+/* stats_count_error() counts an error reply. `text` is the error without its leading '-'. `def` is
+ * the command that failed, or NULL if no command ran. */
 void stats_count_error(struct executor *x, const struct command *row, struct slice text);
-/* stats_count_nested - a command that a script has called; its time is the script's.  row NULL:
- * unknown.  error.at NULL: it had none. */
+/* stats_count_nested() counts a command that a script has called. Its time is attributed to the
+ * script. `def` is NULL for an unknown command, and error.at is NULL if the command succeeded. If
+ * has_run is false, the command counts as rejected. */
 void stats_count_nested(struct executor *x, const struct command *row, struct slice error,
                         bool has_run);
-/* stats_count_run - a call, its error if said (its reply's beginning) is one, and hooks.slow(). */
+/* stats_count_run() counts one call that took ns nanoseconds, and calls hooks.slow if it was slow.
+ * It also counts an error if reply_start, the beginning of the reply, is one. */
 void stats_count_run(const struct call *call, struct slice said, uint64_t ns);
-/* stats_count_reply - of a call that was taken (EXECUTE_TAKEN).  t: of an EXEC, which has been
- * counted itself: now its commands are, with their shares of the time. */
+/* stats_count_reply() counts a call that hooks.propose took over (EXECUTE_TAKEN), when its reply
+ * arrives. For EXEC, t is the transaction. EXEC itself has already been counted, so the function
+ * counts the queued commands and divides the time among them. t is NULL for other commands. */
 void stats_count_reply(const struct call *call, const struct transaction *t,
                        const struct reply *reply, uint64_t ns);
-/* stats_count_refusal - of a call that was taken, and answered without being run anywhere. */
+/* stats_count_refusal() counts a call that hooks.propose took over and that was answered without
+ * being run on any node. */
 void stats_count_refusal(const struct call *call, const struct reply *reply);
 
-/* error_stats_add - n more of a code; beyond ERROR_STATS_MAX codes new ones are not counted. */
+/* error_stats_add() adds n to the count of an error code. It ignores a new code if ERROR_STATS_MAX
+ * codes are already present. */
 void error_stats_add(struct error_stats *stats, struct slice code, uint64_t n);
 
-/* stats_count_if_error - the reply that was written since it had so many bytes. */
+/* stats_count_if_error() counts an error if the reply that starts at the byte offset `before` is
+ * one. */
 static inline void stats_count_if_error(struct executor *x, const struct command *row,
                                         const struct reply *reply, size_t before)
 {

@@ -1,39 +1,44 @@
-/* table.c - which commands there are, found by name in a few nanoseconds.
+/* This file implements the command table, which finds a command by name in a few nanoseconds.
  *
- * Rows are copied, in order of registration, into one array: a row's place in it is its index, and
- * command_index() is a subtraction.  Beside it stands an open-addressed hash table of names:
+ * Definitions are copied into one array in order of registration. The position in that array is the
+ * command's index, so command_index() is a pointer subtraction. A separate hash table with open
+ * addressing maps names to definitions:
  *
- *   name "Get" -> | t e g |, length 3  lowered, up to 16 bytes in two words -> hash -> slot -> row
+ *   name "Get" -> lowercase, packed into two words and a length -> hash -> slot -> definition
  *
- * The two words and the length say all of the name, so one comparison of integers decides; no
- * string is walked.  Not here: what a command does, nor whether it may run.
- */
+ * The two words and the length contain the whole name if it has at most 16 bytes. A lookup
+ * therefore compares only integers, and never loops over a string. */
 #include "core/command/command.h"
 
 #include <string.h>
 
 #include "core/base/error.h"
 
-#define SLOTS 1024u        /* about a quarter full: nearly every name is found at its first slot */
-#define NAME_MAX_BYTES 16u /* the few longer ones have no slot, and are searched for */
-#define EXTENDED_MAX 2u    /* commands that get subcommands from other tables */
+/* The hash table is about a quarter full, so almost every name is found in its first slot. */
+#define SLOTS 1024u
+/* The few longer names have no slot, and are found by a linear search. */
+#define NAME_MAX_BYTES 16u
+/* The maximum number of commands that receive subcommands from other tables. */
+#define EXTENDED_MAX 2u
 #define EXTENDED_CHILDREN_MAX 32u
 
 struct name {
-    uint64_t head, tail; /* the first and the last (at most) 8 bytes, lowered */
+    /* The first and the last bytes of the name (up to 8 each), in lowercase. */
+    uint64_t head, tail;
     uint32_t bytes;
 };
 
 struct slot {
     struct name name;
-    uint32_t row_plus_1; /* 0: free */
+    uint32_t row_plus_1; /* The command's index plus 1; 0 marks a free slot. */
 };
 
 static struct command rows[COMMANDS_MAX];
 static size_t n_rows;
 static struct slot slots[SLOTS];
 
-/* A to Z become a to z in eight bytes at once; other bytes, those above 127 included, stay. */
+/* lower8() converts A-Z to a-z in all eight bytes of a word in parallel. Other bytes, including
+ * bytes above 127, are unchanged. */
 static inline uint64_t lower8(uint64_t word)
 {
     const uint64_t ones = 0x0101010101010101ull;
@@ -45,7 +50,8 @@ static inline uint64_t lower8(uint64_t word)
     return word | upper >> 2;
 }
 
-/* Short names are loaded as overlapping pieces: never a byte beyond the name, never a loop. */
+/* name_load() packs a name into *ret, and returns false if the name is empty or too long. It uses
+ * overlapping loads, so it needs no loop and never reads past the end of the name. */
 static inline bool name_load(struct slice text, struct name *ret)
 {
     const char *at = text.at;
@@ -72,11 +78,12 @@ static inline uint32_t name_slot(const struct name *name)
 {
     uint64_t mixed = (name->head ^ name->tail << 7 ^ name->bytes) * 0x9e3779b97f4a7c15ull;
 
-    return (uint32_t)(mixed >> 54); /* 10 bits: SLOTS */
+    return (uint32_t)(mixed >> 54); /* The top 10 bits select one of the SLOTS slots. */
 }
 LOOM_STATIC_ASSERT(SLOTS == 1u << 10, "name_slot() takes ten bits");
 
-/* The slot that holds the name, or the free one where it would be put. */
+/* slot_of() returns the slot that holds the name, or the free slot in which it would be
+ * inserted. */
 static inline struct slot *slot_of(const struct name *name)
 {
     uint32_t i = name_slot(name);
@@ -97,7 +104,8 @@ static __attribute__((cold, noinline)) const struct command *find_long_name(stru
     return NULL;
 }
 
-/* register_child - its parent gets a longer list, in the order of the names. */
+/* register_child() adds a subcommand to a registered command. The parent receives a longer copy of
+ * its list of subcommands, sorted by name. */
 static int register_child(const struct command *child, struct slice parent_name)
 {
     static struct command lists[EXTENDED_MAX][EXTENDED_CHILDREN_MAX + 1];
@@ -190,7 +198,8 @@ size_t command_index(const struct command *command)
     return (size_t)(parent - rows);
 }
 
-/* find_key_group - *ret_first and how many; none where the arguments do not say. */
+/* find_key_group() returns the number of keys in one key group, and stores the index of the first
+ * in *ret_first. It returns 0 if the arguments do not specify a valid group. */
 static uint32_t find_key_group(const struct loom_keys *group, uint32_t step, uint32_t argc,
                                const struct slice *argv, uint32_t *ret_first)
 {

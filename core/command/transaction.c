@@ -1,10 +1,10 @@
-/* transaction.c - MULTI, EXEC, DISCARD: commands that run together or not at all.
+/* This file implements MULTI, EXEC and DISCARD.
  *
- * While queueing, the partitions of every command are gathered (a key's partition does not depend
- * on the database, so SELECT may stand among them).  EXEC locks them all, in ascending order as
- * every command does, looks whether the watched keys are as they were, and runs the queue: no other
- * client can come in between, and there is no deadlock.
- */
+ * While commands are queued, the transaction collects the partitions of their keys. The partition
+ * of a key does not depend on the database, so the queue may contain SELECT. EXEC locks all these
+ * partitions, checks that no watched key has changed, and runs the queue. No other client can run a
+ * command on them in between. The locks are taken in ascending order, as for every command, so no
+ * deadlock is possible. */
 #include "core/command/transaction.h"
 
 #include <stdio.h>
@@ -17,7 +17,7 @@
 #include "core/command/execute.h"
 #include "core/store/logged.h"
 
-/* ---- coming and going ----------------------------------------------------------------------- */
+/* ---- creation and destruction --------------------------------------------------------------- */
 
 struct transaction *transaction_get(struct session *session)
 {
@@ -44,7 +44,7 @@ void transaction_trim(struct session *session)
     struct transaction *t = session->transaction;
 
     if (t == NULL || t->in_multi || t->watched.n > 0) return;
-    watched_clear(&t->watched, 0, true); /* the places of none */
+    watched_clear(&t->watched, 0, true); /* This frees the empty hash table. */
     mem_free(MEM_CONN, t);
     METRIC_SET(session->transaction, NULL);
 }
@@ -88,7 +88,9 @@ void transaction_spoil(struct session *session)
 
 /* ---- queueing ------------------------------------------------------------------------------- */
 
-/* Which partitions the command will need.  LOOM_E_INVALID: a key is too long. */
+/* gather_partitions() adds the partitions that the command needs to the transaction, and grows
+ * t->keys. It returns LOOM_E_INVALID if a key is too long, and LOOM_E_NOMEM if memory is
+ * exhausted. */
 static int gather_partitions(struct transaction *t, const struct call *call)
 {
     const struct command *command = call->command;
@@ -99,7 +101,7 @@ static int gather_partitions(struct transaction *t, const struct call *call)
         if ((command->flags & COMMAND_ROUTED) && !(command->flags & COMMAND_SCRIPT))
             t->wide_data = true;
     }
-    /* Ill-formed: it has no keys, and will answer so when it is run. */
+    /* A malformed command has no keys here. It replies with a syntax error when it runs. */
     command_key_places(command, call->argc, call->argv, &places);
     if (places.n > t->keys_room) {
         void *keys = mem_realloc(MEM_CONN, t->keys, places.n * sizeof *t->keys);
@@ -118,7 +120,8 @@ static int gather_partitions(struct transaction *t, const struct call *call)
     return 0;
 }
 
-/* over_limit - is it more than one client may make the node remember? */
+/* over_limit() returns true if queuing this command would exceed a limit on the size of a
+ * transaction. */
 static bool over_limit(const struct transaction *t, const struct call *call)
 {
     struct arguments_size size = arguments_size(call);
@@ -157,7 +160,7 @@ void transaction_queue(struct call *call)
     struct transaction *t = call->session->transaction;
     int rc = 0;
 
-    /* Spoiled: nothing of it will run, so nothing more is kept. */
+    /* An aborted transaction never runs, so no further commands are stored for it. */
     if ((call->command->flags & COMMAND_GROWS) && !store_can_write(call->store))
         rc = LOOM_E_NOSPACE;
     else if (!t->spoiled) rc = over_limit(t, call) ? LOOM_E_LIMIT : transaction_add(t, call);
@@ -173,7 +176,7 @@ void transaction_queue(struct call *call)
 
 /* ---- running -------------------------------------------------------------------------------- */
 
-/* queued_call - without keys yet. */
+/* queued_call() builds the call for a queued command. The caller sets its keys. */
 static struct call queued_call(const struct call *exec, const struct queued *q)
 {
     return (struct call){.command = q->command,
@@ -252,13 +255,15 @@ int transaction_answer(struct transaction *t, struct queued *q, const char *erro
     arguments_drop(q->argc, q->blobs);
     q->blobs = NULL;
     q->argc = 1;
-    q->command = command_find(slice_of("multi", 5)); /* any row that touches nothing */
+    /* Any command that accesses no data works as a placeholder. */
+    q->command = command_find(slice_of("multi", 5));
     q->said = true;
     q->argv[0] = slice_of(said, (size_t)sprintf(said, "-%s\r\n", error));
     return 0;
 }
 
-/* run_unlocked - CONFIG, unless a watched key has changed by now. */
+/* run_unlocked() runs the queued commands that have COMMAND_UNLOCKED, such as CONFIG. If a watched
+ * key has already changed, it returns LOOM_E_CANCELLED instead. */
 static int run_unlocked(struct call *exec, struct transaction *t)
 {
     int rc = 0;
@@ -313,10 +318,13 @@ static void run_exec(struct call *call)
 
         if (((t->flags & COMMAND_WRITE) || call->executor->propose_reads) &&
             hooks->propose != NULL && hooks->propose(hooks->arg, call, NULL) != EXECUTE_NOW) {
-            transaction_free(session); /* refused; one that was taken is the session's no longer */
+            /* This frees a refused transaction. An accepted one no longer belongs to the
+             * session. */
+            transaction_free(session);
             return;
         }
-        METRIC_SET(session->transaction, NULL); /* its commands see a session outside MULTI */
+        /* The queued commands must see a session that is outside MULTI. */
+        METRIC_SET(session->transaction, NULL);
         run_all(call, t);
         METRIC_SET(session->transaction, t);
     }
@@ -347,7 +355,7 @@ static void run_discard(struct call *call)
     reply_ok(call->reply);
 }
 
-/* ---- the table ------------------------------------------------------------------------------ */
+/* ---- command definitions -------------------------------------------------------------------- */
 
 const struct command command_rows_transaction[] = {
     CMD_ROW("multi", run_multi, 1, COMMAND_FAST | COMMAND_LOADING | COMMAND_IN_MULTI,

@@ -1,131 +1,156 @@
-/* transaction.h - what MULTI has gathered and WATCH remembers.
+/* A transaction holds the commands that MULTI has queued and the keys that WATCH monitors.
  *
- *   session -> transaction -> queue   commands in order, arguments copied (large ones held)
- *                          -> watched key versions, as they were at WATCH
+ *   session -> transaction -> queue    commands in order; arguments are copied, blobs are shared
+ *                          -> watched  the version of each key at the time of WATCH
  *
- * It exists from the first MULTI or WATCH until neither is left.  Thread: its session's.
- */
+ * The struct exists from the first MULTI or WATCH until neither is active.
+ * Thread: the session's thread. */
 #ifndef CORE_COMMAND_TRANSACTION_H
 #define CORE_COMMAND_TRANSACTION_H
 
 #include "core/command/session.h"
 #include "core/protocol/scratch.h"
 
-/* What one client may make the node remember. */
+/* These limits bound the memory that the transaction of one client can use. */
 #define TRANSACTION_COMMANDS_MAX 1000000u
-#define TRANSACTION_BYTES_MAX (64u << 20)          /* copied arguments and what goes with them */
-#define TRANSACTION_BLOB_BYTES_MAX STORE_VALUE_MAX /* large arguments, held as received */
+#define TRANSACTION_BYTES_MAX (64u << 20)          /* Copied arguments and their metadata. */
+#define TRANSACTION_BLOB_BYTES_MAX STORE_VALUE_MAX /* Large arguments, kept in their blobs. */
 #define TRANSACTION_WATCHED_MAX 65536u
-#define TRANSACTION_WATCHED_BYTES_MAX (16u << 20) /* of their names */
+#define TRANSACTION_WATCHED_BYTES_MAX (16u << 20) /* The total length of the watched keys. */
 
-/* One queued command: this head, argc slices, argc blobs if it has any, the copied bytes. */
+/* This struct is the header of one queued command. It is followed by the copy of the arguments that
+ * arguments.h describes. */
 struct queued {
     struct queued *next;
     const struct command *command;
-    struct loom_blob **blobs; /* NULL: none */
+    struct loom_blob **blobs; /* NULL if no argument has a blob. */
     uint32_t argc;
-    uint8_t db; /* that it runs in, once the transaction is off its session */
-    bool said;  /* it has been run already: argv[0] is its reply */
+    /* The command's database, for use after the transaction is detached from its session. */
+    uint8_t db;
+    bool said; /* True if the command has already run. argv[0] then holds its reply. */
     struct slice argv[];
 };
 
-/* Whose version a watched key has.  LOCAL stays so; ASKED becomes LOGGED when the WATCH ends. */
+/* This enum specifies where the version of a watched key comes from. WATCHED_LOCAL never changes.
+ * WATCHED_PENDING becomes WATCHED_LOGGED when the WATCH completes. */
 enum watched_kind {
-    WATCHED_LOCAL, /* of this node's watch */
-    WATCHED_ASKED, /* none yet: the WATCH is on its way through a cluster's log */
-    WATCHED_LOGGED /* of that log (store/versions.h) */
+    WATCHED_LOCAL, /* The version is that of this node's struct watch. */
+    /* There is no version yet, because the WATCH is still going through the Raft log. */
+    WATCHED_ASKED,
+    WATCHED_LOGGED /* The version comes from the Raft log (store/versions.h). */
 };
 
 struct watched {
-    struct watch *watch; /* NULL: a free place */
+    struct watch *watch; /* NULL marks a free slot. */
     struct partition *partition;
     uint64_t version;
-    uint64_t expires_ms; /* as it was; a change of it would be a new version */
-    uint8_t kind;        /* enum watched_kind */
-    uint8_t db;          /* logical; not of WATCHED_LOCAL */
+    /* The key's expiry at the time of WATCH. Changing the expiry would also change the version. */
+    uint64_t expires_ms;
+    uint8_t kind; /* A value of enum watched_kind. */
+    uint8_t db;   /* The logical database number. It is not used for WATCHED_LOCAL. */
 };
 
-/* Open addressing by the key's hash: a key that is watched twice is found again. */
+/* This hash table holds the watched keys, with open addressing by the key's hash. A key that is
+ * watched twice has only one slot. */
 struct watched_set {
     struct watched *places;
-    uint32_t n, room; /* room is 0 or a power of two, at most half used */
+    /* The number of keys and of slots. The capacity is 0 or a power of two, and at most half of it
+     * is used. */
+    uint32_t n, room;
     uint64_t name_bytes;
 };
 
-/* A watched key as the log carries it: what it was, in 64 bits. */
+/* This struct is a watched key as it is stored in a log entry. A 64-bit fingerprint represents the
+ * key's state at the time of WATCH. */
 struct watched_print {
     struct slice key;
     uint64_t print;
-    uint8_t db;      /* logical */
-    bool by_version; /* print is a version of the log */
+    uint8_t db;      /* The logical database number. */
+    bool by_version; /* True if the fingerprint is a version from the Raft log. */
 };
 
 struct transaction {
     bool in_multi;
-    bool spoiled;     /* an error while queueing: EXEC refuses */
-    bool wide;        /* some command wants every partition */
-    bool wide_data;   /* and is one that reads or writes them: FLUSHALL, not UNWATCH */
-    uint8_t selected; /* for the judge: the database that a queued SELECT has chosen, and one */
-    uint32_t flags;   /* of all its commands together */
+    bool spoiled; /* True after an error during queuing. EXEC then replies -EXECABORT. */
+    bool wide;    /* True if some command needs the locks of all partitions. */
+    /* True if such a command also accesses data, like FLUSHALL and unlike UNWATCH. */
+    bool wide_data;
+    /* For ACL checks: the database of the last queued SELECT plus 1, or 0 if there was none. */
+    uint8_t selected;
+    uint32_t flags; /* The union of the flags of all queued commands. */
     uint32_t n_commands;
     struct queued *first, *last;
-    struct scratch scratch; /* where they lie */
+    struct scratch scratch; /* The memory of the queued commands. */
     uint64_t blob_bytes;
-    struct partition_set partitions; /* of all keys of all commands */
-    /* Room for the keys of the widest command, so that EXEC allocates nothing. */
+    struct partition_set partitions; /* The partitions of all keys of all queued commands. */
+    /* This array has space for the keys of the command with the most keys, so that EXEC allocates
+     * no memory. */
     struct store_key *keys;
     uint32_t keys_room;
     struct watched_set watched;
-    /* Once it is on its way through the log: in place of watched. */
+    /* These fingerprints replace `watched` once the transaction has been submitted to the log. */
     struct watched_print *prints;
     uint32_t n_prints;
 };
 
 /* ---- transaction.c -------------------------------------------------------------------------- */
 
-/* transaction_get - the session's, made when there is none; NULL: no memory. */
+/* transaction_get() returns the session's transaction, and creates it if necessary. It returns NULL
+ * if memory is exhausted. */
 struct transaction *transaction_get(struct session *session);
-/* transaction_flags - of all commands that the session has queued, together. */
+/* transaction_flags() returns the union of the flags of all commands that the session has
+ * queued. */
 uint32_t transaction_flags(const struct session *session);
-/* transaction_refuse - this command may not stand in MULTI: EXEC will answer EXECABORT. */
+/* transaction_refuse() replies that the command is not allowed inside MULTI, and makes EXEC reply
+ * -EXECABORT. */
 void transaction_refuse(struct call *call);
-/* transaction_trim - let it go when it holds nothing. */
+/* transaction_trim() frees the session's transaction if neither MULTI nor WATCH is active. */
 void transaction_trim(struct session *session);
-/* transaction_add - copy a command into the queue.  LOOM_E_NOMEM, LOOM_E_INVALID.  The limits of a
- * client are looked at before: what the log holds was within them once. */
+/* transaction_add() copies a command into the queue. It does not check the per-client limits. The
+ * caller does that for a client, and a transaction from the log has already passed them.
+ * Errors: LOOM_E_NOMEM, or LOOM_E_INVALID if a key is too long. */
 int transaction_add(struct transaction *t, const struct call *call);
-/* transaction_run - the queue, one after the other; every lock it needs is held.  A reply each. */
+/* transaction_run() runs the queued commands in order, and writes an array with one reply for each.
+ * The caller holds all locks that they need. */
 void transaction_run(struct call *exec, struct transaction *t);
-/* transaction_run_side - one of them now, with no lock held; its reply is kept for its place.
- * LOOM_E_NOMEM. */
+/* transaction_run_early() runs the queued command q now, before the others and with no lock held.
+ * It saves the reply, which transaction_run() later writes at the command's position. It returns 0
+ * or LOOM_E_NOMEM. */
 int transaction_run_side(struct call *exec, struct transaction *t, struct queued *q);
-/* transaction_answer - one of them is not run: this error, with its code, is its reply.
- * LOOM_E_NOMEM. */
+/* transaction_set_error() makes `error` the reply of the queued command q, which then does not run.
+ * The text must begin with the error code. The function returns 0 or LOOM_E_NOMEM. */
 int transaction_answer(struct transaction *t, struct queued *q, const char *error);
-/* transaction_forget - queue, prints and memory; the watches have been let go. */
+/* transaction_destroy() frees a transaction, including its queue and its fingerprints. Its watches
+ * must already be released. */
 void transaction_forget(struct transaction *t);
-/* transaction_free - forget queue and watches.  No partition may be locked by this thread. */
+/* transaction_free() discards the session's queue and unwatches its keys. The calling thread must
+ * not hold a partition lock. */
 void transaction_free(struct session *session);
 
 /* ---- transaction_watch.c -------------------------------------------------------------------- */
 
-/* watched_changed - has any changed, gone, come or expired, as far as this node can tell before
- * the log does?  Their partitions are locked. */
+/* watched_changed() returns true if a watched key was modified, deleted, created or has expired. It
+ * detects only changes that this node can see without consulting the log. The caller holds the
+ * locks of the keys' partitions. */
 bool watched_changed(const struct watched_set *set, uint64_t now_ms);
+/* watched_partitions() adds the partitions of the watched keys to *ret. */
 void watched_partitions(const struct watched_set *set, struct partition_set *ret);
-/* watched_changed_now - the same as watched_changed(), but it locks their partitions itself. */
+/* watched_changed_now() is like watched_changed(), but locks the partitions itself. */
 bool watched_changed_now(const struct watched_set *set, struct store *store, uint64_t now_ms);
-/* watched_clear - forget all; locked: the partitions are, else they are locked one by one. */
+/* watched_clear() unwatches all keys and frees the table. `locked` is true if the caller holds the
+ * locks of their partitions. Otherwise, the function locks each partition in turn. */
 void watched_clear(struct watched_set *set, uint64_t now_ms, bool locked);
 
-/* transaction_watch_ask - a WATCH is about to go into a cluster's log: its session watches the keys
- * from now on.  false: the reply says why not.  Locks partitions for moments.
- * transaction_watch_answer - it has ended, with their version; VERSIONS_NEVER: it has failed, and
- * the next EXEC refuses, since a client that pipelines has sent that already. */
+/* transaction_watch_begin() is called before a WATCH is submitted to a cluster's Raft log. The
+ * session watches the keys from then on. The function briefly locks partitions. On failure, it
+ * writes an error reply and returns false. */
 bool transaction_watch_ask(struct call *call);
+/* transaction_watch_complete() records the version of the keys when that WATCH completes.
+ * VERSIONS_NEVER means that it failed. The next EXEC is then aborted, because a pipelining client
+ * may already have sent it. */
 void transaction_watch_answer(struct session *session, uint64_t version);
 
-/* transaction_run_watch, transaction_run_unwatch - WATCH, UNWATCH. */
+/* These functions implement WATCH and UNWATCH. */
 void transaction_run_watch(struct call *call);
 void transaction_run_unwatch(struct call *call);
 

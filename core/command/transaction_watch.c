@@ -1,4 +1,4 @@
-/* transaction_watch.c - WATCH and UNWATCH: keys that must not change before EXEC. */
+/* This file implements WATCH and UNWATCH, and the set of keys that must not change before EXEC. */
 #include "core/base/mem.h"
 #include "core/command/transaction.h"
 #include "core/store/versions.h"
@@ -7,7 +7,8 @@
 
 /* ---- the set -------------------------------------------------------------------------------- */
 
-/* The place of this watch, or the free one where it would be put. */
+/* watched_slot() returns the slot that holds this watch, or the free slot in which it would be
+ * inserted. */
 static struct watched *place_of(const struct watched_set *set, const struct watch *watch)
 {
     uint32_t i = (uint32_t)watch_hash(watch) & (set->room - 1);
@@ -32,8 +33,8 @@ static bool make_room(struct watched_set *set)
     return true;
 }
 
-/* watched_add - a key whose partition is locked; as: its kind, db and expiry.  LOOM_E_NOMEM,
- * LOOM_E_LIMIT. */
+/* watched_add() adds a key to the set. The caller holds the lock of its partition. `as` supplies
+ * the kind, the database and the expiry. The function returns 0, LOOM_E_NOMEM or LOOM_E_LIMIT. */
 static int watched_add(struct watched_set *set, const struct store_key *key, struct watched as)
 {
     struct watched *place;
@@ -43,9 +44,10 @@ static int watched_add(struct watched_set *set, const struct store_key *key, str
     watch = partition_watch(key);
     if (watch == NULL) return LOOM_E_NOMEM;
     place = place_of(set, watch);
-    if (place->watch != NULL) { /* as it was at the first WATCH counts */
+    /* The key is already watched, and its state at the first WATCH applies. */
+    if (place->watch != NULL) {
         if (place->kind == WATCHED_LOGGED && place->db != as.db)
-            place->version = VERSIONS_NEVER; /* a SWAPDB came between the two */
+            place->version = VERSIONS_NEVER; /* A SWAPDB ran between the two WATCH commands. */
         partition_unwatch(key->partition, watch);
         return 0;
     }
@@ -111,8 +113,9 @@ void watched_clear(struct watched_set *set, uint64_t now_ms, bool locked)
 
 /* ---- the commands --------------------------------------------------------------------------- */
 
-/* watch_keys - add the call's keys to its session's.  false: the reply says why not; keys before
- * the one that failed stay watched, and EXEC at worst refuses. */
+/* watch_keys() adds the call's keys to the watched keys of its session. On failure, it writes an
+ * error reply and returns false. Keys before the failed one stay watched, which at worst aborts the
+ * next EXEC. */
 static bool watch_keys(struct call *call, enum watched_kind kind)
 {
     struct transaction *t = transaction_get(call->session);
@@ -120,7 +123,7 @@ static bool watch_keys(struct call *call, enum watched_kind kind)
     int rc = t != NULL ? 0 : LOOM_E_NOMEM;
 
     for (uint32_t i = 1; rc == 0 && i < call->argc; i++) {
-        if (kind == WATCHED_LOCAL) { /* the executor has made and locked the keys */
+        if (kind == WATCHED_LOCAL) { /* The executor has already hashed and locked the keys. */
             const loom_entry *e = partition_find(&call->keys[i - 1], STORE_PEEK);
 
             as.expires_ms = e != NULL ? loom_entry_expires_ms(e) : 0;
@@ -157,8 +160,8 @@ void transaction_watch_answer(struct session *session, uint64_t version)
     }
 }
 
-/* watch_apply - a WATCH out of a cluster's log, whose keys are of one group.  The reply is their
- * version, for the client's node. */
+/* watch_apply() applies a WATCH from a cluster's Raft log. All its keys belong to one Raft group.
+ * It replies with their version, which the client's node uses internally. */
 static void watch_apply(struct call *call)
 {
     struct versions *versions = call->keys[0].partition->versions;
@@ -178,7 +181,8 @@ void transaction_run_watch(struct call *call)
     else if (watch_keys(call, WATCHED_LOCAL)) reply_ok(call->reply);
 }
 
-/* Inside EXEC there is nothing left to forget: the watches have been looked at and let go. */
+/* Inside EXEC, UNWATCH has nothing to do, because EXEC has already checked and released the
+ * watches. */
 void transaction_run_unwatch(struct call *call)
 {
     struct transaction *t = call->session->transaction;

@@ -1,4 +1,4 @@
-/* turn.c - see turn.h. */
+/* This file determines whether a command must yield to blocked clients (see blocked_priority.h). */
 #include "core/command/turn.h"
 
 #include <string.h>
@@ -6,10 +6,13 @@
 #include "core/command/transaction.h"
 #include "core/store/waiter.h"
 
-/* A walk through the keys of a call, or of the transaction that it runs. */
+/* This struct describes an iteration over the keys of a call. For EXEC, it covers the keys of all
+ * queued commands. */
 struct key_walk {
     const struct call *call;
-    bool in_turn; /* only keys of partitions that have a turn; else of those with waiters */
+    /* If true, the iteration visits only partitions in which blocked clients currently have
+     * priority. Otherwise, it visits all partitions that have blocked clients. */
+    bool in_turn;
     void (*each)(void *arg, const struct store_key *key);
     void *arg;
 };

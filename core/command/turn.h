@@ -1,24 +1,28 @@
-/* turn.h - commands yield to the blocked clients of their keys (store/waiter.h), as in Redis, where
- * a push serves those before anything else runs.
+/* These functions give blocked clients (store/waiter.h) priority over other commands on the same
+ * key. This matches Redis, where a push serves the blocked clients before any other command runs.
  *
- * This is decided at the client's node, before a command is run or proposed: applying never waits.
- * With a log, what may supply a key (a push, a transaction, a script) is announced on its way.  It
- * does not yield to announcements, and a push not at all, so that they still share their entries.
- * Thread: the session's.
- */
+ * The client's node decides whether a command must yield, before the command is run or proposed.
+ * Applying a log entry never waits. On a node with a WAL, a command that may supply data to a
+ * blocked client (a push, a transaction or a script) is announced on its keys while it goes through
+ * the log. Such a command does not yield to other announcements, and a push never yields, so that
+ * these commands can still be batched into one log entry.
+ *
+ * Thread: the session's thread. */
 #ifndef CORE_COMMAND_TURN_H
 #define CORE_COMMAND_TURN_H
 
 #include "core/command/execute.h"
 
-/* turn_yields - of a checked call; key: made already, or NULL.  true: hooks.yield has taken it.  No
- * lock is held.
- * turn_yields_locked - again, with its keys' locks held: another thread may have pushed since. */
+/* priority_yields() returns true if a validated call must wait for blocked clients, and hooks.yield
+ * has accepted it. `key` is the already hashed key of a single-key command, or NULL. The caller
+ * must not hold a partition lock. */
 bool turn_yields(struct call *call, const struct store_key *key);
+/* priority_yields_locked() repeats that check with the locks of the keys held, because another
+ * thread may have pushed to a key in the meantime. */
 bool turn_yields_locked(struct call *call);
 
-/* turn_each_supplied - the keys that this call may supply, with their partition's lock held; those
- * of partitions without waiters are left out. */
+/* priority_each_supplied_key() calls each() for every key to which this call may add data, with the
+ * key's partition locked. It skips partitions that have no blocked clients. */
 void turn_each_supplied(const struct call *call, const struct store_key *key,
                         void (*each)(void *arg, const struct store_key *key), void *arg);
 

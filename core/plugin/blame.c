@@ -1,4 +1,4 @@
-/* blame.c - see blame.h. */
+/* This file attributes a crash or a slow call to a plugin (see attribution.h). */
 #include "core/plugin/blame.h"
 
 #include <execinfo.h>
@@ -12,17 +12,22 @@
 #include "core/plugin/offer.h"
 
 #define FRAMES_MAX 64
-#define LAST_WORDS_S 3 /* the crash may have come with a lock held that the log wants */
+/* The crash handler is killed after this many seconds, because the crashed thread may hold a lock
+ * that logging needs. */
+#define LAST_WORDS_S 3
 
+/* This struct holds the load address and the address range of one plugin's shared object. */
 struct code {
-    const struct plugin *plugin; /* atomic; NULL: a free place */
+    const struct plugin *plugin; /* An atomic pointer; NULL marks a free slot. */
     uintptr_t base, begin, end;
     struct blame_record record;
 };
 static struct code codes[REGISTRY_PLUGINS_MAX];
-static pthread_mutex_t codes_lock = PTHREAD_MUTEX_INITIALIZER; /* of those who write */
+/* Only writers of codes[] take this lock. */
+static pthread_mutex_t codes_lock = PTHREAD_MUTEX_INITIALIZER;
 
-/* find_object - code->base is the address to look for, and becomes that of its file. */
+/* find_object() is a callback for dl_iterate_phdr(). On entry, code->base is the address to look
+ * for. If this shared object contains it, the function fills *code with the object's addresses. */
 static int find_object(struct dl_phdr_info *info, size_t size, void *arg)
 {
     struct code *code = arg, found = {.base = info->dlpi_addr, .begin = UINTPTR_MAX};
@@ -88,7 +93,8 @@ void blame_each(const struct registry *registry, void (*each)(void *arg, const s
     }
 }
 
-/* code_of - of a file's several offers, the one whose function is nearest.  NULL: no plugin's. */
+/* code_of() returns the plugin that contains the address `frame`, or NULL if none does. If one file
+ * has several offers, it picks the offer with the nearest function. */
 static const struct code *code_of(const void *frame, uint32_t kinds, const char **ret_function)
 {
     uintptr_t address = (uintptr_t)frame, nearest = 0, begin;
@@ -143,7 +149,8 @@ const struct plugin *blame_stack(char ret[BLAME_TEXT_BYTES])
 }
 
 static const int fatal[] = {SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGABRT};
-static struct sigaction before[sizeof fatal / sizeof *fatal]; /* a sanitizer's, or the default */
+/* The previous handlers, which are the defaults or a sanitizer's. */
+static struct sigaction before[sizeof fatal / sizeof *fatal];
 
 static void on_fatal(int number, siginfo_t *info, void *context)
 {
@@ -155,7 +162,9 @@ static void on_fatal(int number, siginfo_t *info, void *context)
     if (blame_stack(text) != NULL)
         LOG_ERROR("plugin", "killed by SIG%s; on the stack: %s", sigabbrev_np(number), text);
     alarm(0);
-    if (info->si_code <= 0) raise(number); /* a fault comes again by itself */
+    /* A signal that was sent must be raised again. A hardware fault repeats when the handler
+     * returns. */
+    if (info->si_code <= 0) raise(number);
 }
 
 void blame_crashes(void)
@@ -163,7 +172,8 @@ void blame_crashes(void)
     struct sigaction action = {.sa_sigaction = on_fatal, .sa_flags = SA_SIGINFO | SA_ONSTACK};
     void *frame;
 
-    backtrace(&frame, 1); /* its first call loads a library, which a handler must not */
+    /* The first call of backtrace() loads a library, which is not safe inside a signal handler. */
+    backtrace(&frame, 1);
     for (size_t i = 0; i < sizeof fatal / sizeof *fatal; i++)
         sigaction(fatal[i], &action, &before[i]);
 }

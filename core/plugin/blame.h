@@ -1,8 +1,9 @@
-/* blame.h - which plugin a thread is in, read off its stack when something has gone wrong.
+/* Crash attribution finds the plugin that a thread is executing when the thread crashes, hangs or
+ * is slow. It reads the thread's stack.
  *
- * Objects are never unloaded, so the addresses of each are known; no call notes where it goes.
- * The function is the one of the plugin's table that begins last before its outermost frame.
- */
+ * Shared objects are never unloaded, so the address range of each plugin is fixed, and calls into
+ * plugins need no bookkeeping. To name the function, the code takes the plugin's outermost stack
+ * frame and picks the nearest function of the plugin's table that starts before that address. */
 #ifndef CORE_PLUGIN_BLAME_H
 #define CORE_PLUGIN_BLAME_H
 
@@ -10,33 +11,43 @@
 
 #define BLAME_TEXT_BYTES 256
 
-/* Of this thread from commands of plugins: many in one turn of its loop are no endless one. */
+/* This counter is the number of times that the current thread has returned from a plugin command.
+ * The watchdog uses it to distinguish many short commands in one event-loop iteration from one
+ * command that never returns. */
 extern _Thread_local volatile uint32_t blame_n_returns;
 
-/* blame_add, blame_remove - by the registry.  inside: any address in the plugin's file. */
+/* attribution_add() and attribution_remove() are called by the plugin registry when it adds or
+ * removes a plugin. `inside` is any address within the plugin's shared object. */
 void blame_add(const struct plugin *plugin, const void *inside);
 void blame_remove(const struct plugin *plugin);
 
-/* What is held against a plugin, beyond the life of its instances. */
+/* This struct holds the slow-call statistics of one plugin. It outlives the plugin's instances, and
+ * slow.c maintains it. */
 struct blame_record {
-    uint64_t n_slow; /* atomic; this and the rest are slow.c's */
-    uint32_t note;   /* atomic: whose where is */
+    uint64_t n_slow; /* The number of slow calls (atomic). */
+    /* An atomic NOTE_* state of slow.c that controls which thread may access `where`. */
+    uint32_t note;
     char where[BLAME_TEXT_BYTES];
     uint64_t quiet_until_ms;
 };
-/* blame_record - never NULL.  [any-thread] */
+/* attribution_record() returns the plugin's record, and never NULL. It may be called on any
+ * thread. */
 struct blame_record *blame_record(const struct plugin *plugin);
-/* blame_each - every plugin of a registry (NULL: of all), without its lock.  [any-thread] */
+/* attribution_each() calls each() for every plugin of `registry`, or of all registries if that is
+ * NULL. It takes no lock and may be called on any thread. */
 void blame_each(const struct registry *registry, void (*each)(void *arg, const struct plugin *),
                 void *arg);
 
-/* blame_stack - the innermost plugin on the caller's stack, and "evict() of eviction policy mine
- * (eviction_mine.so+0x1ba)"; NULL: there is none.  For a signal's handler. */
+/* attribution_find() returns the innermost plugin on the caller's stack, or NULL if there is none.
+ * It writes a description to ret[], such as "evict() of eviction policy mine
+ * (eviction_mine.so+0x1ba)". It may be called from a signal handler. */
 const struct plugin *blame_stack(char ret[BLAME_TEXT_BYTES]);
-/* blame_among - the same, of the kinds whose bits are set.  called: NULL, or what to call a
- * function that is known to be in no table. */
+/* attribution_find_kinds() is like attribution_find(), but considers only plugin kinds that have
+ * their bit set in `kinds`. If `label` is not NULL, the description uses it instead of a function
+ * name. That is for functions that are in no table, such as callbacks. */
 const struct plugin *blame_among(uint32_t kinds, const char *called, char ret[BLAME_TEXT_BYTES]);
-/* blame_crashes - from now on a fatal signal is logged with that, before it takes its course. */
+/* attribution_install_crash_handler() installs a handler for fatal signals. The handler logs the
+ * plugin on the stack, and then lets the signal take its previous action. */
 void blame_crashes(void);
 
 #endif

@@ -1,4 +1,4 @@
-/* bundled.c - see bundled.h. */
+/* This file selects, validates and loads the bundled plugins (see bundled.h). */
 #include "core/plugin/bundled.h"
 
 #include <limits.h>
@@ -13,7 +13,7 @@
 
 static struct bundled_state {
     bool is_left_out;
-    struct plugin plugin; /* Its ops is NULL until it is loaded. */
+    struct plugin plugin; /* plugin.ops is NULL until the plugin is loaded. */
     const struct loom_plugin *about;
     char path[PATH_MAX];
 } states[BUNDLED_MAX];
@@ -140,8 +140,8 @@ static int locate_file(const char *file, const char *path, char ret[PATH_MAX], s
                      installed);
 }
 
-/* The stamp is checked first: dlopen() runs code of the file, and another build's file may fail
- * there with a misleading message about a symbol. */
+/* open_stamped_file() checks the build id before it loads the file. dlopen() runs code from the
+ * file, and a file from another build may fail there with a misleading message about a symbol. */
 static int open_stamped_file(struct bundled_state *state, struct error *error)
 {
     struct elf_stamp stamp;

@@ -1,4 +1,4 @@
-/* describe.c - see describe.h. */
+/* This file prints the output of `loomcache --describe` as text or JSON (see describe.h). */
 #include "core/plugin/describe.h"
 
 #include "core/base/json.h"

@@ -1,13 +1,12 @@
-/* describe.h - every option and every metric, for `loomcache --describe`.
+/* These functions print options, metrics and plugins for `loomcache --describe`.
  *
- * Text for people, or one JSON object per line for programs:
- *   {"type":"option","section":"server","key":"port","form":"...","default":"7654",...}
+ * The output is either text for people, or one JSON object per line for programs:
+ *   {"type":"option","section":"server","key":"port","default":"7654","accepts":"...",...}
  *   {"type":"metric","name":"loomcache_items","kind":"gauge","help":"..."}
  *   {"type":"plugin","kind":"eviction","name":"sieve",...}
  *
- * The core's own tables come from the caller.  A plugin's counters are known once its init() has
- * run: describe starts each plugin once, on a host that listens on nothing and sends nothing.
- */
+ * The caller supplies the core's own options and metrics. A plugin registers its metrics in init(),
+ * so describe_plugin() starts the plugin once on a stub host that does no I/O (stub_host.h). */
 #ifndef CORE_PLUGIN_DESCRIBE_H
 #define CORE_PLUGIN_DESCRIBE_H
 
@@ -17,22 +16,25 @@
 
 enum describe_format { DESCRIBE_TEXT, DESCRIBE_JSON };
 
-/* One key. */
+/* This struct describes one configuration key. */
 struct describe_option {
     const char *section;
     const struct loom_option *option;
-    const char *form;  /* the accepted form in words; NULL: the option's own */
-    const char *redis; /* Redis' name of it; NULL: none */
-    bool live;         /* may be changed while running */
+    /* A description of the accepted values, or NULL to derive it from the option. */
+    const char *form;
+    const char *redis; /* The name of the setting in Redis, or NULL. */
+    bool live;         /* True if the setting can be changed at run time. */
 };
 struct describe_metric {
-    const char *name, *kind, *help, *labels; /* labels: "policy", "command,le"; "" for none */
+    /* `labels` lists the label names, such as "command,le". It is "" if there are none. */
+    const char *name, *kind, *help, *labels;
 };
 
 void describe_option(FILE *out, enum describe_format format, const struct describe_option *option);
 void describe_metric(FILE *out, enum describe_format format, const struct describe_metric *metric);
-/* describe_plugin - what it is, its options, its counters.  A plugin that does not start without
- * being configured shows the counters it had asked for until then.  LOOM_E_NOMEM. */
+/* describe_plugin() prints the description, the options and the metrics of a plugin. If the plugin
+ * cannot start with its default settings, the output has the metrics that it registered before it
+ * failed. The function returns 0 or LOOM_E_NOMEM. */
 int describe_plugin(FILE *out, enum describe_format format, const struct plugin *plugin,
                     struct error *error);
 

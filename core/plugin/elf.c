@@ -1,4 +1,4 @@
-/* elf.c - see elf.h. */
+/* This file validates the ELF headers and the build stamp of a plugin file (see elf.h). */
 #include "core/plugin/elf.h"
 
 #include <errno.h>
@@ -11,9 +11,10 @@
 #include "core/base/crc32c.h"
 #include "core/base/disk.h"
 
-#define PROGRAM_HEADERS_MAX 64 /* a shared object has about ten */
+#define PROGRAM_HEADERS_MAX 64 /* A typical shared object has about ten. */
 
-/* Our own header, placed by the linker: what class, byte order and machine are we? */
+/* The linker defines this symbol as the ELF header of the running executable. A plugin must have
+ * the same class, byte order and machine. */
 extern const ElfW(Ehdr) __ehdr_start __attribute__((visibility("hidden")));
 
 static int read_at(int fd, void *at, size_t bytes, uint64_t offset, struct error *error)
@@ -75,7 +76,7 @@ static int check_segments(const ElfW(Phdr) * segments, size_t n, uint64_t size, 
     return 0;
 }
 
-/* The stamp's note, as it is in the file. */
+/* This is the layout of the build stamp's ELF note in the file. */
 struct stamp_note {
     ElfW(Nhdr) header;
     char owner[12], build_id[ELF_BUILD_ID_BYTES];
@@ -103,7 +104,8 @@ static bool find_stamp(int fd, const ElfW(Phdr) * segment, struct elf_stamp *ret
     return false;
 }
 
-/* Two parts count as zeros: the stored checksum, and the ELF header, which strip(1) changes. */
+/* sum_segment() adds one segment to the checksum. Two parts are treated as zeros: the stored
+ * checksum itself, and the ELF header, which strip(1) modifies. */
 static int sum_segment(int fd, const ElfW(Phdr) * segment, struct elf_stamp *stamp,
                        struct error *error)
 {

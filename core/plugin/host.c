@@ -1,4 +1,5 @@
-/* host.c - see host.h. */
+/* This file implements the host functions for plugins, and creates and destroys plugin
+ * instances. */
 #include "core/plugin/host.h"
 
 #include <stdarg.h>
@@ -8,9 +9,9 @@
 #include "core/base/clock.h"
 #include "core/base/mem.h"
 
-#define LINE_BYTES 1024 /* of a plugin's log line */
+#define LINE_BYTES 1024 /* The maximum size of a plugin's log line. */
 
-/* --- what a plugin sees ----------------------------------------------------------------------- */
+/* --- host functions -------------------------------------------------------------------------- */
 
 static void account(struct plugin_instance *instance, int64_t bytes)
 {
@@ -117,7 +118,7 @@ static const void *host_extension(const struct loom_host *host, const char *id)
     return instance->env.extension ? instance->env.extension(instance->env.arg, id) : NULL;
 }
 
-/* --- life of an instance ---------------------------------------------------------------------- */
+/* --- creation and destruction of an instance ------------------------------------------------- */
 
 static void set_listed(struct plugin_instance *instance, bool is_listed)
 {
@@ -149,11 +150,12 @@ static void fill_host(struct plugin_instance *instance)
 
 static void free_string(char *text)
 {
-    if (text != NULL) explicit_bzero(text, strlen(text)); /* it may be a secret */
+    if (text != NULL) explicit_bzero(text, strlen(text)); /* The value may be a secret. */
     mem_free(MEM_PLUGIN, text);
 }
 
-/* options_apply() leaves STR fields pointing at texts of others. */
+/* own_strings() copies the string options and the source locations into the instance, because
+ * options_apply() leaves string fields pointing at the caller's memory. */
 static int own_strings(struct plugin_instance *instance, const struct option_setting *settings,
                        size_t n_settings)
 {
@@ -175,7 +177,8 @@ static int own_strings(struct plugin_instance *instance, const struct option_set
     return 0;
 }
 
-/* say_why - what fail() said, behind the place of the option that it blamed. */
+/* report_start_error() stores the message from host->fail() in *error. If the message is about an
+ * option, the source location and the value of that option precede it. */
 static int say_why(const struct plugin_instance *instance, int code, struct error *error)
 {
     const struct plugin *plugin = instance->plugin;

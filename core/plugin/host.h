@@ -1,22 +1,25 @@
-/* host.h - one instance of a plugin, and the struct loom_host it talks to.
+/* This header manages plugin instances, and implements the struct loom_host that each instance
+ * calls.
  *
- * The instance is generic over the kinds: it allocates and fills `self`, and serves the host's
- * functions.  Calling init() and the rest with typed operations is the creator's part:
+ * The code is the same for all kinds of plugins. It allocates `self`, stores the option values in
+ * it, and provides the host functions. The creator of an instance calls init() and the other
+ * functions of the kind:
  *
  *     struct plugin_env env = {.partition = 3, .now_ms = &now, .arg = partition};
  *     rc = plugin_instance_create(plugin, settings, n, &env, &instance, error);
  *     rc = ops->init(instance->self, &instance->host, &eviction_env);
- *     if (rc != 0) return plugin_instance_failed(instance, rc, error);   (destroys it)
+ *     if (rc != 0) return plugin_instance_failed(instance, rc, error);   (destroys the instance)
  *     ...
  *     plugin_instance_stop(instance);
  *     plugin_instance_destroy(instance);
  *
- * Thread: creation and destruction [control] or single-threaded; the host's functions as tagged in
- * plugin.h.  Accounting is an atomic add per call, so that metrics may read at any time.
+ * Thread: create and destroy instances on the control thread, or before other threads start.
+ * loomcache/plugin.h specifies the threads of the host functions. Memory accounting uses one atomic
+ * addition per call, so metrics can read it at any time.
  *
- * Loans (base/loan.h).  What a plugin hands to the host is good until that call returns, and the
- * host copies what it keeps; what a plugin is lent for longer, include/loomcache/ says.
- */
+ * Ownership (see base/loan.h): data that a plugin passes to the host are valid until that call
+ * returns, and the host copies any that it keeps. The headers in include/loomcache/ specify which
+ * of the host's pointers a plugin may keep longer. */
 #ifndef CORE_PLUGIN_HOST_H
 #define CORE_PLUGIN_HOST_H
 
@@ -31,69 +34,84 @@
 #define PLUGIN_COUNTERS_MAX 32
 #define PLUGIN_COUNTER_NAME_MAX 48
 
-/* What the creator brings.  Copied; what it points to outlives the instance. */
+/* The creator of an instance supplies this environment. The struct is copied, but the data that it
+ * points to must outlive the instance. */
 struct plugin_env {
-    uint32_t partition;     /* or LOOM_NODE_WIDE */
-    const uint64_t *now_ms; /* never NULL */
-    /* Memory taken (+) or given back (-) by the instance: alloc, free and charge all report here,
-     * the former by what the allocator really sets aside.  NULL: not reported. */
+    uint32_t partition;     /* The index of the partition, or LOOM_NODE_WIDE. */
+    const uint64_t *now_ms; /* The current Unix time. This pointer must not be NULL. */
+    /* charge() is notified when the instance allocates (positive `bytes`) or releases (negative
+     * `bytes`) memory through the host's alloc(), free() or charge(). Allocations are reported with
+     * the size that the allocator really uses. The pointer may be NULL. */
     void (*charge)(void *arg, int64_t bytes);
-    /* NULL, or a function that returns NULL: no such extension. */
+    /* extension() looks up a host extension, and returns NULL for an unknown id. If the pointer
+     * itself is NULL, the instance has no extensions. */
     const void *(*extension)(void *arg, const char *id);
     void *arg;
-    bool quiet; /* log lines are swallowed (--describe) */
+    bool quiet; /* If true, the plugin's log lines are discarded (for --describe). */
 };
 
 struct plugin_counter {
-    uint64_t value;   /* read with METRIC_READ() */
-    const char *name; /* "ghost_hits": exported as loomcache_plugin_<plugin>_<name>_total */
+    uint64_t value; /* Read this value with METRIC_READ(). */
+    /* The name, such as "ghost_hits". It is exported as loomcache_plugin_<plugin>_<name>_total. */
+    const char *name;
     const char *help;
-    bool is_gauge; /* then without _total */
+    bool is_gauge; /* If true, the exported name has no suffix _total. */
 };
 
 struct plugin_instance {
-    struct loom_host host; /* first: given a host, its instance is found */
+    /* This member must be first: plugin_host_instance() casts its address. */
+    struct loom_host host;
     const struct plugin *plugin;
-    void *self; /* zeroed, options filled in */
+    void *self; /* The plugin's own state, initially zeroed except for the options. */
     struct plugin_env env;
-    struct error why;              /* what fail() said last */
-    char why_key[OPTION_KEY_MAX];  /* ... and of which option; "": of none */
-    uint64_t n_faults;             /* answers that the core has refused; atomic */
-    int64_t used_bytes;            /* self, and what the host gave or was told; METRIC_READ() */
-    struct log_place places[4];    /* one per level */
-    char *strings[OPTIONS_MAX];    /* copies behind STR options, by row */
-    char *places_set[OPTIONS_MAX]; /* where each was set; NULL: it has its preset */
+    struct error why;             /* The error from the last call of host->fail(). */
+    char why_key[OPTION_KEY_MAX]; /* The option that this error is about, or "". */
+    uint64_t n_faults;            /* The number of API violations by the plugin (atomic). */
+    /* The size of `self` plus all memory that the plugin has allocated or charged. Read it with
+     * METRIC_READ(). */
+    int64_t used_bytes;
+    struct log_place places[4]; /* The state of the log's rate limit for each level. */
+    /* Owned copies of the values of string options, by option index. */
+    char *strings[OPTIONS_MAX];
+    /* The source location of each option's value, or NULL if the option has its default. */
+    char *places_set[OPTIONS_MAX];
     struct plugin_counter *counters[PLUGIN_COUNTERS_MAX];
-    uint32_t n_counters;              /* see plugin_instance_counters() */
-    LIST_ENTRY(plugin_instance) link; /* the registry's list */
+    uint32_t n_counters;              /* Read this count with plugin_instance_counters(). */
+    LIST_ENTRY(plugin_instance) link; /* The link in the registry's list of instances. */
 };
 
-/* plugin_instance_create - allocate self, fill options: presets, then the settings (all of one
- * section; copied); then ask check().  The error has its place. */
+/* plugin_instance_create() allocates an instance and stores it in *ret. It applies the default
+ * values and then `settings`, which all belong to the plugin's section and are copied. Finally, it
+ * calls the plugin's check(), but not init(). On failure, it returns a negative code, and *error
+ * includes the source location of the invalid setting. */
 int plugin_instance_create(const struct plugin *plugin, const struct option_setting *settings,
                            size_t n_settings, const struct plugin_env *env,
                            struct plugin_instance **ret, struct error *error);
-/* plugin_check - would those settings be taken?  Nothing is started. */
+/* plugin_check() validates settings for a plugin without starting it. It returns 0 if
+ * plugin_instance_create() would accept them. */
 int plugin_check(const struct plugin *plugin, const struct option_setting *settings,
                  size_t n_settings, struct error *error);
-/* plugin_instance_change - a LOOM_LIVE option, a row of plugin->options, gets a checked value, and
- * the plugin hears of it.  With the instance's lock, or on its thread.  LOOM_E_NOMEM. */
+/* plugin_instance_change() stores a validated value in a LOOM_LIVE option, and calls the plugin's
+ * changed(). `option` must be an element of plugin->options. The caller must hold the instance's
+ * lock or run on its thread. The function returns 0 or LOOM_E_NOMEM. */
 int plugin_instance_change(struct plugin_instance *instance, const struct loom_option *option,
                            const struct option_value *value);
-/* plugin_instance_stop - its fini(), if it has one. */
+/* plugin_instance_stop() calls the plugin's fini(), if it has one. */
 static inline void plugin_instance_stop(const struct plugin_instance *instance)
 {
     if (instance->plugin->fini != NULL) instance->plugin->fini(instance->self);
 }
 
-/* plugin_instance_destroy - after fini(), or after a failed init().  NULL is fine. */
+/* plugin_instance_destroy() frees an instance after fini() or after a failed init(). `instance` may
+ * be NULL. */
 void plugin_instance_destroy(struct plugin_instance *instance);
-/* plugin_instance_failed - init() returned code: put its sentence into error ("eviction plugin
- * sieve: ..."), destroy the instance, return the code (LOOM_E_CONFIG for a positive one). */
+/* plugin_instance_failed() handles the error `code` from a plugin's init(). It stores the plugin's
+ * message in *error and destroys the instance. It returns `code`, or LOOM_E_CONFIG if `code` is not
+ * negative. */
 int plugin_instance_failed(struct plugin_instance *instance, int code, struct error *error);
 
-/* plugin_host_arg - env.arg of the instance this host belongs to: how a function that the creator
- * hands to a plugin (sample, hash, timer) finds its way home. */
+/* plugin_host_arg() returns env.arg of the instance that `host` belongs to. Functions that the
+ * creator provides to a plugin, such as sample() or timer(), use it to find their context. */
 static inline void *plugin_host_arg(const struct loom_host *host)
 {
     return ((const struct plugin_instance *)(const void *)host)->env.arg;
@@ -103,14 +121,16 @@ static inline struct plugin_instance *plugin_host_instance(const struct loom_hos
     return (struct plugin_instance *)(uintptr_t)host;
 }
 
-/* plugin_instance_counters - how many of .counters may be read now.  [any-thread] */
+/* plugin_instance_counters() returns the number of elements of instance->counters that are safe to
+ * read. It may be called on any thread. */
 static inline uint32_t plugin_instance_counters(const struct plugin_instance *instance)
 {
     return __atomic_load_n(&instance->n_counters, __ATOMIC_ACQUIRE);
 }
 
-/* plugin_instances_each - every living instance of a registry's plugins, for metrics and PLUGIN
- * INFO.  [any-thread]: creation and destruction wait meanwhile, so each() must be short. */
+/* plugin_instances_each() calls each() for every existing instance of the registry's plugins, for
+ * metrics and PLUGIN INFO. It may be called on any thread. each() must be short, because the
+ * iteration blocks the creation and destruction of instances. */
 void plugin_instances_each(struct registry *registry,
                            void (*each)(void *arg, const struct plugin_instance *instance),
                            void *arg);

@@ -1,4 +1,4 @@
-/* idle.c - see idle.h. */
+/* This file implements the stub host, in which every service does nothing (see stub_host.h). */
 #include "core/plugin/idle.h"
 
 #include <string.h>
@@ -79,7 +79,7 @@ static const struct loom_metric *const *no_metrics(void *from, size_t *ret_n)
 }
 
 static const uint32_t idle_clock;
-static const uint64_t idle_number; /* now_ms, n_items */
+static const uint64_t idle_number; /* This zero serves as now_ms, n_items and used_bytes. */
 
 int idle_start(const struct plugin_instance *instance)
 {
@@ -90,7 +90,7 @@ int idle_start(const struct plugin_instance *instance)
                                                       .charged = no_hash,
                                                       .sample = no_sample,
                                                       .hash = no_hash};
-    /* Without capacity: it must leave the folder of a real node alone. */
+    /* The capacity is 0, so the backend must not access the directory of a real node. */
     static const struct loom_storage_env storage = {.struct_size = sizeof storage,
                                                     .moved = not_wanted};
     static const struct loom_discovery_sink sink = {

@@ -1,5 +1,6 @@
-/* ini.c - see ini.h.  inih gets one cleaned line at a time, so that its build options (line length,
- * continuation lines, comments, line numbers for the handler) do not matter. */
+/* This file implements the INI parser. It passes one preprocessed line at a time to inih, so that
+ * the build options of inih (line length, continuation lines, comments, line numbers) have no
+ * effect. */
 #include "core/plugin/ini.h"
 
 #include <errno.h>
@@ -10,17 +11,18 @@
 #include "core/base/mem.h"
 #include "core/plugin/options.h"
 
-/* Debian's build of inih lets a program choose the longest line; others fix it at 200. */
+/* Debian's build of inih lets a program set the maximum line length through this variable. Other
+ * builds lack it and have a fixed limit of 200 bytes. */
 extern int ini_max_line __attribute__((weak));
 
-#define LINE_SLACK 2 /* '\n' and NUL */
+#define LINE_SLACK 2 /* The bytes that are needed for '\n' and NUL. */
 
 struct reading {
-    struct slice rest; /* of the text */
-    uint32_t line;     /* of the line handed to inih last */
+    struct slice rest; /* The text that has not been read yet. */
+    uint32_t line;     /* The number of the last line that was passed to inih. */
     struct ini *ini;
     struct error *error;
-    int rc; /* the first failure, LOOM_E_* */
+    int rc; /* The LOOM_E_* code of the first error, or 0. */
 };
 
 static int fail_line(struct reading *r, const struct slice *text, const char *why)
@@ -55,7 +57,7 @@ struct slice ini_strip(struct slice line)
     return line;
 }
 
-/* What inih would pass over in silence. */
+/* check_line() rejects malformed lines that inih would accept without an error. */
 static int check_line(struct reading *r, struct slice line, size_t room)
 {
     const char *end;
@@ -80,7 +82,8 @@ static int check_line(struct reading *r, struct slice line, size_t room)
     return 0;
 }
 
-/* Stands in for fgets(): at most size - 1 bytes, one whole line each time. */
+/* next_line() replaces fgets() for inih. Each call returns one complete line of at most size - 1
+ * bytes. */
 static char *next_line(char *ret, int size, void *from)
 {
     struct reading *r = from;
@@ -100,7 +103,7 @@ int ini_add(struct ini *ini, const struct ini_entry *entry, struct error *error)
     struct ini_entry copy = *entry, *entries;
     const char **texts[] = {&copy.section, &copy.key, &copy.value, &copy.place};
     size_t bytes = 0;
-    char *at; /* one block for the four texts */
+    char *at; /* The four strings share one allocation. */
 
     if (ini->n == 2 * (size_t)INI_ENTRIES_MAX)
         return error_set(error, LOOM_E_CONFIG, "%s: more than %zu settings altogether",
@@ -140,7 +143,8 @@ static int take_entry(struct reading *r, const char *section, const char *key, c
     return r->rc;
 }
 
-/* inih's handler: 1 goes on. */
+/* on_entry() is the callback that inih calls for each setting. It returns 1 on success and 0 on
+ * error. */
 static int on_entry(void *to, const char *section, const char *key, const char *value
 #if INI_HANDLER_LINENO
                     ,
@@ -151,14 +155,15 @@ static int on_entry(void *to, const char *section, const char *key, const char *
     struct reading *r = to;
 
 #if INI_HANDLER_LINENO
-    (void)line; /* ours is the same */
+    (void)line; /* This number equals r->line. */
 #endif
-    if (r->rc != 0 || key == NULL) return 1; /* a new section, in some builds */
-    if (value == NULL) return 0;             /* no '=': inih reports the line */
+    /* Some builds of inih report a new section with a NULL key. */
+    if (r->rc != 0 || key == NULL) return 1;
+    if (value == NULL) return 0; /* The line has no '='. inih then returns its number. */
     return take_entry(r, section, key, value) == 0;
 }
 
-/* The line inih could not split, for the sentence. */
+/* bad_line() sets the error for the line with the given number, which inih could not parse. */
 static void bad_line(struct reading *r, struct slice text, int number)
 {
     struct slice line = text;
@@ -181,7 +186,8 @@ int ini_load_text(const char *name, const void *at, size_t bytes, struct ini *re
                          name);
     if ((ini.file = mem_strdup(MEM_CONFIG, name)) == NULL)
         return error_set(error, LOOM_E_NOMEM, "out of memory reading %s", name);
-    /* All there are: inih skips one too, and lines are looked at before it sees them. */
+    /* All leading byte order marks are skipped here. inih would skip one itself, and check_line()
+     * must see the same text as inih. */
     while (text.bytes >= 3 && memcmp(text.at, "\xef\xbb\xbf", 3) == 0)
         text = slice_of(text.at + 3, text.bytes - 3);
     if (&ini_max_line != NULL) ini_max_line = INI_LINE_MAX;

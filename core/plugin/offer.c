@@ -1,4 +1,5 @@
-/* offer.c - see offer.h.  One row per kind says what its table of functions must hold. */
+/* This file validates the offers of a plugin file. The table kinds[] specifies the functions and
+ * options that each kind of plugin requires. */
 #include "core/plugin/offer.h"
 
 #include <stdio.h>
@@ -13,9 +14,9 @@
 #include "core/base/mem.h"
 #include "core/plugin/options.h"
 
-#define KIND_ID_MAX 80 /* bytes of a kind id that are looked at */
+#define KIND_ID_MAX 80 /* Only this many bytes of a kind id are examined. */
 #define OPTION_BYTES_1_0 64
-#define OPS_BYTES_MAX (1 << 16) /* a struct_size beyond this is garbage */
+#define OPS_BYTES_MAX (1 << 16) /* A larger struct_size is treated as corrupt. */
 
 struct function {
     const char *name;
@@ -79,7 +80,8 @@ static int check_eviction(const void *table, struct error *error)
 
 static const struct kind {
     const char *name, *noun, *id;
-    size_t ops_bytes, least_bytes; /* as this host knows them; up to the last required field */
+    /* The size of the function table in this build, and its size up to the last required field. */
+    size_t ops_bytes, least_bytes;
     uint32_t option_flags;
     const struct function *functions;
     int (*check)(const void *table, struct error *error);
@@ -120,7 +122,8 @@ bool plugin_kind_of(const char *name, enum plugin_kind *ret)
     return false;
 }
 
-/* Same kind, another major?  Or a word this host has never heard? */
+/* check_kind() maps a kind id to its enum value. Its errors distinguish an unsupported major
+ * version, an obsolete draft and an unknown kind. */
 static int check_kind(const char *id, enum plugin_kind *ret, struct error *error)
 {
     const char *shown = PRINTABLE(KIND_ID_MAX, id);
@@ -164,7 +167,8 @@ static uintptr_t function_at(const void *ops, const struct function *f)
     return address;
 }
 
-/* copy_ops - into a zeroed table of this host's size. */
+/* copy_ops() validates the plugin's function table and copies it to `ops`, a zeroed table of the
+ * size that this build uses. */
 static int copy_ops(const struct kind *kind, const void *from, void *ops, struct error *error)
 {
     const struct plugin_head *head = from;
@@ -185,8 +189,9 @@ static int copy_ops(const struct kind *kind, const void *from, void *ops, struct
     return kind->check ? kind->check(ops, error) : 0;
 }
 
-/* copy_options - its rows may be longer than this host's.  One too many shows that there is no
- * end. */
+/* copy_options() copies the plugin's options, which may be larger structs than in this build. It
+ * copies up to OPTIONS_MAX + 1 of them, so that options_verify() can detect a missing
+ * terminator. */
 static int copy_options(const struct kind *kind, const struct loom_option *from,
                         struct loom_option *to, struct error *error)
 {

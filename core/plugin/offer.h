@@ -1,19 +1,21 @@
-/* offer.h - is what a shared object offers something that may be called?
+/* These functions validate an offer, which is one implementation that a plugin file provides (see
+ * loomcache/plugin.h).
  *
- * Only what a table can show: versions, sizes, names, functions that are there or not, options.
- * Nothing of the plugin is called here.
- */
+ * They check only the static tables: versions, sizes, names, required functions and options. They
+ * never call code of the plugin. */
 #ifndef CORE_PLUGIN_OFFER_H
 #define CORE_PLUGIN_OFFER_H
 
 #include "core/plugin/registry.h"
 
-/* offer_take - a plugin with kind, name, about, ops, options and instance_bytes, in one allocation
- * of MEM_CONFIG.  LOOM_E_CONFIG with a sentence that goes on after the file's name: "offers
- * loom.eviction/2, this host ..."; LOOM_E_NOMEM. */
+/* offer_take() validates an offer and creates a struct plugin with its kind, name, about, ops,
+ * options and instance_bytes.
+ * Ownership: *ret is a single MEM_CONFIG allocation, which the caller frees.
+ * Errors: LOOM_E_NOMEM, or LOOM_E_CONFIG with a message that does not include the file's name. */
 int offer_take(const struct loom_offer *offer, struct plugin **ret, struct error *error);
-/* offer_function - the name of the plugin's function that begins last at or before this address,
- * and not before `from`; NULL: none does.  Safe in a signal's handler. */
+/* offer_function() returns the name of the plugin function with the highest start address between
+ * `from` and `address`, or NULL if there is none. It stores that start address in *ret_begin. It is
+ * safe to call from a signal handler. */
 const char *offer_function(const struct plugin *plugin, uintptr_t from, uintptr_t address,
                            uintptr_t *ret_begin);
 

@@ -1,4 +1,4 @@
-/* options.c - see options.h. */
+/* This file parses, validates and formats option values (see options.h). */
 #include "core/plugin/options.h"
 
 #include <ctype.h>
@@ -17,7 +17,8 @@ struct unit {
     const char *name;
     uint64_t factor;
 };
-/* Largest first: option_format() takes the first that divides. */
+/* The units for output come first, from largest to smallest, because option_format() uses the first
+ * unit that divides the value. */
 static const struct unit size_units[] = {{"TiB", 1ull << 40},
                                          {"GiB", 1ull << 30},
                                          {"MiB", 1ull << 20},
@@ -42,7 +43,8 @@ static const struct unit no_units[] = {{"", 1}, {NULL, 0}};
 
 /* --- text to value ---------------------------------------------------------------------------- */
 
-/* Digits, then one of the units, nothing else. */
+/* parse_with_unit() parses decimal digits followed by one of the given units. The value 0 needs no
+ * unit. */
 static bool parse_whole(const char *text, const struct unit *units, uint64_t *ret)
 {
     char *at;
@@ -72,7 +74,8 @@ static bool parse_truth(const char *text, bool *ret)
     return false;
 }
 
-/* Decimal only: strtod() alone would take "0x1p3", "inf" and leading blanks. */
+/* parse_real() accepts only decimal numbers. strtod() alone would also accept "0x1p3", "inf" and
+ * leading whitespace. */
 static bool parse_real(const char *text, double *ret)
 {
     char *end;
@@ -209,7 +212,8 @@ static size_t field_bytes(uint32_t type)
     }
 }
 
-/* A field is the value's member of that type, except that 32 bits are widened to as.whole. */
+/* A field has the same representation as the corresponding member of value->as, except that a
+ * 32-bit field corresponds to the 64-bit integer member. */
 void option_store(const struct loom_option *option, void *instance,
                   const struct option_value *value)
 {
@@ -326,7 +330,8 @@ char *option_accepts(const struct loom_option *option, char *at, size_t bytes)
         format_bound(option->type, option->max, high, sizeof high);
         snprintf(range, sizeof range, " from %s to %s", low, high);
     }
-    if (example == NULL || example[strspn(example, "0")] == '\0') /* 0 shows no unit */
+    /* The value 0 is not used as the example, because it has no unit. */
+    if (example == NULL || example[strspn(example, "0")] == '\0')
         example = range[0] ? high : option->type == LOOM_OPT_SIZE ? "64MiB" : "250ms";
     switch (option->type) {
     case LOOM_OPT_U32: snprintf(at, bytes, "a whole number%s", range); break;

@@ -1,4 +1,4 @@
-/* plugin_file.c - see plugin_file.h. */
+/* This file locates and loads the shared objects of plugins (see plugin_file.h). */
 #include "core/plugin/plugin_file.h"
 
 #include <dlfcn.h>
@@ -12,14 +12,18 @@
 #include "core/plugin/elf.h"
 #include "core/plugin/trust.h"
 
-#ifndef LOOM_PLUGINS_FROM_BIN /* the build knows: from the program's folder to the plugins' */
+/* The build defines this relative path from the executable's directory to the installed plugins. */
+#ifndef LOOM_PLUGINS_FROM_BIN
 #define LOOM_PLUGINS_FROM_BIN "../lib/loomcache/plugins"
 #endif
 
-#define ABOUT_BYTES_1_0 40u /* not sizeof: these structs may grow, and old plugins still load */
+/* This is the size of struct loom_plugin in ABI 1.0. It is not sizeof, because the struct may grow
+ * and old plugins must still load. */
+#define ABOUT_BYTES_1_0 40u
 
-/* The object stays loaded until the process ends, whatever becomes of it here: its code may have
- * started threads or handed out addresses.  path has a '/' in it. */
+/* find_entry() loads a shared object and looks up its entry function. `path` must contain a '/'.
+ * The object is never unloaded, even on failure, because its constructors may have started threads
+ * or registered addresses. */
 static int find_entry(const char *path, const struct loom_plugin *(**ret)(void),
                       struct error *error)
 {

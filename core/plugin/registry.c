@@ -1,4 +1,5 @@
-/* registry.c - see registry.h.  Files are opened by plugin_file.c, offers by offer.c. */
+/* This file implements the plugin registry. plugin_file.c opens the files, and offer.c validates
+ * their offers. */
 #include "core/plugin/registry.h"
 
 #include <dirent.h>
@@ -19,18 +20,21 @@
 #include "core/plugin/options.h"
 
 #define FILES_MAX REGISTRY_PLUGINS_MAX
-#define OFFER_BYTES_1_0 40u /* not sizeof: the struct may grow, and old plugins still load */
+/* This is the size of struct loom_offer in ABI 1.0. It is not sizeof, because the struct may grow
+ * and old plugins must still load. */
+#define OFFER_BYTES_1_0 40u
 
 struct file {
     char *path;
-    dev_t device; /* the same file by another name is the same file */
+    /* The device and inode identify a file that is loaded again under another name. */
+    dev_t device;
     ino_t inode;
 };
 
 struct registry {
-    char *path;                          /* as given */
-    char *folders[REGISTRY_FOLDERS_MAX]; /* into split */
-    char *split;                         /* path with NUL for ':' */
+    char *path;                          /* The search path as it was given. */
+    char *folders[REGISTRY_FOLDERS_MAX]; /* Pointers into `split`. */
+    char *split;                         /* A copy of `path` with each ':' replaced by NUL. */
     size_t n_folders;
     struct file files[FILES_MAX];
     size_t n_files;
@@ -44,7 +48,7 @@ static int no_memory(struct error *error)
     return error_set(error, LOOM_E_NOMEM, "out of memory loading plugins");
 }
 
-/* --- life ------------------------------------------------------------------------------------- */
+/* --- creation and destruction ---------------------------------------------------------------- */
 
 int registry_create(const char *path, struct registry **ret, struct error *error)
 {
@@ -157,7 +161,7 @@ static int take_offers(struct registry *registry, const struct loom_plugin *abou
     return 0;
 }
 
-/* All of a file's offers, or none. */
+/* take_file() registers either all offers of a file or, after an error, none of them. */
 static int take_file(struct registry *registry, const char *path, const struct stat *st,
                      struct error *error)
 {
@@ -233,7 +237,7 @@ int registry_load(struct registry *registry, const char *file, struct error *err
                      registry->n_folders ? registry->path : "any folder ([plugins] path is empty)");
 }
 
-/* eviction_sieve.so: kind and name taken from the name of a file. */
+/* parse_file_name() extracts the kind and the name from a file name such as eviction_sieve.so. */
 static bool parse_file_name(const char *file, enum plugin_kind *ret_kind, char ret[OPTION_KEY_MAX])
 {
     const char *name = strchr(file, '_'), *suffix = strrchr(file, '.');
@@ -247,11 +251,12 @@ static bool parse_file_name(const char *file, enum plugin_kind *ret_kind, char r
     return plugin_kind_of(kind, ret_kind);
 }
 
-/* What may have been meant by a name, of all of its kind: loaded, or lying in a folder. */
+/* This struct collects the best suggestion for a misspelled plugin name. The candidates are the
+ * loaded plugins and the files of the same kind. */
 struct guess {
     enum plugin_kind kind;
     const char *name;
-    char near[OPTION_KEY_MAX]; /* "": none */
+    char near[OPTION_KEY_MAX]; /* The most similar name, or "" if there is none. */
 };
 
 static int guess_by_file(void *arg, const char *file)
@@ -327,8 +332,9 @@ static int load_folder(struct registry *registry, const char *folder, struct err
     int rc = 0, n = scandir(folder, &entries, NULL, alphasort);
 
     for (int i = 0; i < n; i++) {
+        /* The first directory takes precedence. */
         bool is_new = parse_file_name(entries[i]->d_name, &kind, name) &&
-                      find_loaded(registry, kind, name) == NULL; /* the first folder wins */
+                      find_loaded(registry, kind, name) == NULL;
         if (rc == 0 && is_new) {
             snprintf(path, sizeof path, "%s/%s", folder, entries[i]->d_name);
             rc = load_path(registry, path, error);

@@ -1,16 +1,16 @@
-/* registry.h - the shared objects that were loaded, and what each of them offers.
+/* The plugin registry keeps the loaded shared objects and the plugins that each of them offers.
  *
- * A plugin is asked for by kind and name and is then looked for as <folder>/<kind>_<name>.so in
- * the folders of the search path; other files are loaded by their name, and may offer anything.
- * A file is looked at before the dynamic linker sees it: a linker maps what the headers promise,
- * and touching a page behind the end of a truncated file is a SIGBUS.  Then every offer is checked
- * as far as a table can be checked.  Loaded objects stay loaded until the process ends.
+ * A plugin is requested by kind and name, and is searched for as <kind>_<name>.so in the
+ * directories of the search path. A file can also be loaded by its file name, and may then offer
+ * any plugins. Each file is validated before the dynamic linker maps it, because accessing a page
+ * beyond the end of a truncated file raises SIGBUS. The static tables of every offer are validated
+ * next. A loaded object stays loaded until the process exits.
  *
- * Every refusal is one sentence with the file's name, LOOM_E_CONFIG.
+ * A file that is refused results in LOOM_E_CONFIG, with a message that names the file.
  *
- * Thread: one at a time; a node's is under its configuration's lock.  A struct plugin never changes
- * and is never freed before registry_destroy(): pointers to it may be handed to any thread.
- */
+ * Thread: only one at a time. A node's registry is protected by the lock of its configuration. A
+ * struct plugin never changes and is not freed before registry_destroy(), so any thread may keep a
+ * pointer to it. */
 #ifndef CORE_PLUGIN_REGISTRY_H
 #define CORE_PLUGIN_REGISTRY_H
 
@@ -29,36 +29,41 @@ enum plugin_kind {
     PLUGIN_DISCOVERY,
     PLUGIN_EXPORTER,
     PLUGIN_COMMAND,
-    PLUGIN_KINDS,                  /* The kinds above are public. */
-    PLUGIN_INTERNAL = PLUGIN_KINDS /* bundled.h; never in a registry */
+    PLUGIN_KINDS, /* The kinds above are public. */
+    /* A bundled internal plugin (bundled.h). A registry never contains one. */
+    PLUGIN_INTERNAL = PLUGIN_KINDS
 };
 
-/* Bounds on what is believed. */
+/* These limits protect against corrupt or oversized plugin tables. */
 #define REGISTRY_PLUGINS_MAX 256
-#define REGISTRY_OFFERS_MAX 64            /* in one file */
-#define REGISTRY_INSTANCE_MAX (16u << 20) /* bytes of one instance */
+#define REGISTRY_OFFERS_MAX 64            /* The maximum number of offers in one file. */
+#define REGISTRY_INSTANCE_MAX (16u << 20) /* The maximum size of one instance in bytes. */
 #define REGISTRY_FOLDERS_MAX 16
 
 struct registry;
 
-/* How every kind's ops begin. */
+/* The function table of every kind begins with these members. */
 struct __attribute__((may_alias)) plugin_head {
     LOOM_OPS_HEAD;
 };
 
-/* One offer that passed every check. */
+/* This struct describes one offer of a plugin file after it has passed validation. */
 struct plugin {
     struct registry *registry;
     enum plugin_kind kind;
-    const char *name, *about;         /* the offer's */
-    char section[2 * OPTION_KEY_MAX]; /* "eviction.sieve": of its keys, and who speaks in the log */
-    /* Copies, as large as this host knows them; what the plugin's lack is 0. */
-    const void *ops;                   /* struct loom_<kind>_ops */
-    const struct loom_option *options; /* NULL: none */
-    void (*fini)(void *self);          /* of ops, where each kind has it at another place */
+    const char *name, *about; /* The name and the description from the offer. */
+    /* The plugin's INI section, such as "eviction.sieve". It is also the component name in log
+     * lines. */
+    char section[2 * OPTION_KEY_MAX];
+    /* The next two tables are copies with the struct sizes of this build. Fields that an older
+     * plugin lacks are 0. */
+    const void *ops;                   /* A struct loom_<kind>_ops. */
+    const struct loom_option *options; /* NULL if the plugin has no options. */
+    /* A copy of ops->fini, which has a different offset for each kind. */
+    void (*fini)(void *self);
     uint32_t instance_bytes;
-    const char *vendor, *version, *license; /* never NULL */
-    const char *file;                       /* path it was loaded from */
+    const char *vendor, *version, *license; /* These strings are never NULL. */
+    const char *file;                       /* The path that the plugin was loaded from. */
 };
 
 static inline const struct plugin_head *plugin_head(const struct plugin *plugin)
@@ -66,34 +71,42 @@ static inline const struct plugin_head *plugin_head(const struct plugin *plugin)
     return plugin->ops;
 }
 
-/* registry_create - path: folders, separated by ':'; copied.  Nothing is loaded yet. */
+/* registry_create() creates an empty registry. `path` is the search path, a list of directories
+ * separated by ':', and is copied. The function returns LOOM_E_NOMEM, or LOOM_E_CONFIG if there are
+ * too many directories. */
 int registry_create(const char *path, struct registry **ret, struct error *error);
-/* registry_destroy - forget the plugins; no instance may be left.  NULL is fine. */
+/* registry_destroy() frees the registry and its struct plugin objects. All instances must already
+ * be destroyed. `registry` may be NULL. */
 void registry_destroy(struct registry *registry);
 const char *registry_path(const struct registry *registry);
 
-/* registry_load - a file: a path when it has a '/', else a name in the search path.  The same file
- * again is nothing to do. */
+/* registry_load() loads all offers of a file. `file` is a path if it contains a '/', and is
+ * otherwise looked up in the search path. Loading the same file again does nothing. */
 int registry_load(struct registry *registry, const char *file, struct error *error);
-/* registry_find - loaded already, or found in the search path and loaded now.
- * Absent: "no eviction plugin "siev" in plugins/ (eviction_siev.so); did you mean sieve?" */
+/* registry_find() stores the plugin with this kind and name in *ret, and loads it from the search
+ * path if necessary. If the plugin does not exist, the error message suggests a similar name. */
 int registry_find(struct registry *registry, enum plugin_kind kind, const char *name,
                   const struct plugin **ret, struct error *error);
-/* registry_has - loaded, or there is a file of that name: find would at least try. */
+/* registry_has() returns true if the plugin is loaded, or if the search path contains a file with
+ * its name. It does not validate that file. */
 bool registry_has(const struct registry *registry, enum plugin_kind kind, const char *name);
-/* registry_load_all - every <kind>_<name>.so of the search path, for --describe. */
+/* registry_load_all() loads every <kind>_<name>.so in the search path, for --describe. */
 int registry_load_all(struct registry *registry, struct error *error);
 
 size_t registry_count(const struct registry *registry);
-const struct plugin *registry_at(const struct registry *registry, size_t i); /* loading order */
+/* registry_at() returns plugin i in the order of loading. */
+const struct plugin *registry_at(const struct registry *registry, size_t i);
 
-const char *plugin_kind_noun(enum plugin_kind kind); /* "eviction policy": in sentences */
-const char *plugin_kind_name(enum plugin_kind kind); /* "eviction": section prefix, file prefix */
-const char *plugin_kind_id(enum plugin_kind kind);   /* LOOM_KIND_EVICTION */
-/* plugin_kind_of - from the name; false: there is no such kind. */
+/* plugin_kind_noun() returns the name of a kind for messages, such as "eviction policy". */
+const char *plugin_kind_noun(enum plugin_kind kind);
+/* plugin_kind_name() returns the prefix of sections and file names, such as "eviction". */
+const char *plugin_kind_name(enum plugin_kind kind);
+/* plugin_kind_id() returns the kind id, such as LOOM_KIND_EVICTION. */
+const char *plugin_kind_id(enum plugin_kind kind);
+/* plugin_kind_of() is the inverse of plugin_kind_name(). It returns false for an unknown name. */
 bool plugin_kind_of(const char *name, enum plugin_kind *ret);
 
-/* Living instances, kept by host.c. */
+/* This list contains all existing instances of a registry's plugins. host.c maintains it. */
 struct registry_instances {
     pthread_mutex_t lock;
     LIST_HEAD(plugin_instances, plugin_instance) list;

@@ -1,4 +1,4 @@
-/* slow.c - see slow.h. */
+/* This file detects slow plugin calls with a CPU timer (see slow.h). */
 #include "core/plugin/slow.h"
 
 #include <signal.h>
@@ -12,7 +12,9 @@
 #define SAY_EVERY_MS 60000u
 #define NODE_WIDE (1u << PLUGIN_DISCOVERY | 1u << PLUGIN_EXPORTER)
 
-enum { NOTE_FREE, NOTE_TAKEN, NOTE_WRITTEN }; /* for the log, which a handler must not use */
+/* A signal handler must not log, so it leaves a note for slow_report(). These are the states of
+ * that note. */
+enum { NOTE_FREE, NOTE_TAKEN, NOTE_WRITTEN };
 
 _Thread_local volatile uint8_t slow_marks[SLOW_SORTS];
 
@@ -60,7 +62,8 @@ static void slow_count(enum slow_sort sort)
     const struct plugin *plugin =
         blame_among(kinds[sort], sort == SLOW_CALLED_BACK ? "a callback" : NULL, where);
 
-    if (plugin == NULL) return; /* a module's, through the same door */
+    /* The caller is a bundled plugin, which uses the same API but is not tracked. */
+    if (plugin == NULL) return;
     struct blame_record *record = blame_record(plugin);
     uint32_t note = NOTE_FREE;
 
@@ -78,7 +81,8 @@ void slow_look(struct slow_watch *watch)
         if (slow_marks[sort] == SLOW_BEGUN) {
             slow_marks[sort] = SLOW_SEEN;
             watch->due_ns[sort] = clock_thread_ns() + watch->limit_ns;
-            /* By the clock, which needs no tick; but once only, for the call may be asleep. */
+            /* The second check uses the monotonic clock, which does not depend on the kernel's
+             * tick. That timer fires only once, because the call may be sleeping. */
             slow_timer_set(watch->again, watch->limit_ns + watch->limit_ns / 50, false);
         } else if (slow_marks[sort] == SLOW_SEEN && clock_thread_ns() >= watch->due_ns[sort]) {
             slow_marks[sort] = SLOW_COUNTED;

@@ -1,12 +1,16 @@
-/* slow.h - a call of a plugin that computes for longer than plugins.slow is counted and named.
+/* These functions detect, count and log plugin calls that use more CPU time than the setting
+ * plugins.slow.
  *
- * No call is timed: it sets a mark, and clears it.  A timer of the thread's processor time
- * interrupts a busy thread, an idle one never.  Where it finds the mark it changes it, and looks
- * again after the limit; if that is still there it is the same call, and the stack says whose
- * (blame.h).  So no shorter call is ever counted.  The kernel looks at such timers with its tick,
- * every 1 to 10 ms: a call of the limit and one tick is always counted, one between the two now and
- * then.  What the host does for a call is that call's time; waiting is not.
- */
+ * Calls are not timed directly. Each call only sets a thread-local mark and clears it afterward. A
+ * timer on the thread's CPU clock sends a signal while the thread is busy, and never while it is
+ * idle. If the signal handler finds the mark set, it changes the mark and checks again after the
+ * limit. If the changed mark is still present, the same call is still running, and the stack
+ * identifies the plugin (attribution.h).
+ *
+ * A call that is shorter than the limit is therefore never counted. The kernel checks CPU timers
+ * only on its tick, every 1 to 10 ms. A call that lasts longer than the limit plus one tick is
+ * always counted, and a call between the two durations is sometimes counted. Time in host functions
+ * counts toward the call, but time spent waiting does not. */
 #ifndef CORE_PLUGIN_SLOW_H
 #define CORE_PLUGIN_SLOW_H
 
@@ -15,7 +19,8 @@
 #include "core/plugin/blame.h"
 
 enum slow_mark { SLOW_NO_CALL, SLOW_BEGUN, SLOW_SEEN, SLOW_COUNTED };
-/* A mark for each: a command may call a policy, and go on. */
+/* Each category of calls has its own mark, because a command may call an eviction policy and then
+ * continue. */
 enum slow_sort { SLOW_POLICY, SLOW_FUNCTION, SLOW_CALLED_BACK, SLOW_SORTS };
 
 extern _Thread_local volatile uint8_t slow_marks[SLOW_SORTS];
@@ -27,25 +32,28 @@ extern _Thread_local volatile uint8_t slow_marks[SLOW_SORTS];
         __VA_ARGS__;                                                                               \
         slow_marks[sort] = after_;                                                                 \
     } while (0)
-/* Each runs a statement that calls a plugin: a policy; a function of another kind's table, which
- * may nest; one that a discovery or an exporter has handed to the host. */
+/* Each of these macros runs a statement that calls a plugin. SLOW_POLICY_CALL() is for an eviction
+ * policy. SLOW_CALL() is for the function table of any other kind, and may be nested.
+ * SLOW_CALLBACK() is for a callback that a discovery plugin or an exporter has registered. */
 #define SLOW_POLICY_CALL(...) SLOW_MARKED(SLOW_POLICY, SLOW_NO_CALL, __VA_ARGS__)
 #define SLOW_CALL(...) SLOW_MARKED(SLOW_FUNCTION, slow_marks[SLOW_FUNCTION], __VA_ARGS__)
 #define SLOW_CALLBACK(...) SLOW_MARKED(SLOW_CALLED_BACK, SLOW_NO_CALL, __VA_ARGS__)
 
-/* One thread's own. */
+/* This struct holds the slow-call timers of one thread. */
 struct slow_watch {
-    uint64_t limit_ns; /* 0: it is not watched */
+    uint64_t limit_ns; /* The limit for one call; 0 disables detection. */
     uint64_t due_ns[SLOW_SORTS];
     timer_t busy, again;
 };
 
-/* slow_open - for the calling thread, which from now on gets that signal.  limit_ms 0: not. */
+/* slow_open() starts detection for the calling thread, which receives the signal signal_number from
+ * then on. A limit_ms of 0 disables detection. */
 void slow_open(struct slow_watch *watch, uint32_t limit_ms, int signal_number);
 void slow_close(struct slow_watch *watch);
-/* slow_look - in the signal's handler. */
+/* slow_poll() checks the marks of the current thread. The signal handler must call it. */
 void slow_look(struct slow_watch *watch);
-/* slow_say - log what that has found: once a minute for each plugin.  One thread for all. */
+/* slow_report() logs the slow calls that slow_poll() has found, at most once a minute for each
+ * plugin. One thread calls it for the whole process. */
 void slow_say(void);
 
 #endif

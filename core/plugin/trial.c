@@ -1,4 +1,4 @@
-/* trial.c - see trial.h. */
+/* This file runs the pre-flight check of a plugin in a child process (see preflight.h). */
 #include "core/plugin/trial.h"
 
 #include <errno.h>
@@ -26,7 +26,8 @@ static bool find_program(char ret[PATH_MAX])
     return slash != NULL && access(ret, X_OK) == 0;
 }
 
-/* spawn_program - its output comes out of *ret_fd.  Returns an errno. */
+/* spawn_program() starts the program, and stores the read end of a pipe for its stdout and stderr
+ * in *ret_fd. It returns 0 or an errno value. */
 static int spawn_program(char *const *argv, char *const *environment, pid_t *ret_pid, int *ret_fd)
 {
     posix_spawn_file_actions_t actions;
@@ -44,7 +45,9 @@ static int spawn_program(char *const *argv, char *const *environment, pid_t *ret
     return rc;
 }
 
-/* await_program - it limits its own time.  What it says beyond the room is dropped. */
+/* await_program() reads the program's output, waits for it to exit, and returns its wait status.
+ * Output that does not fit into the buffer is discarded. No timeout is needed, because the program
+ * limits its own run time. */
 static int await_program(pid_t pid, int fd, char said[SAID_BYTES])
 {
     char rest[512] = "";
@@ -79,7 +82,9 @@ int trial_run(const struct plugin *plugin, const struct option_setting *settings
               struct error *error)
 {
     char program[PATH_MAX], said[SAID_BYTES];
-    char *environment[OPTIONS_MAX + 1] = {NULL}; /* not arguments: a setting may be a secret */
+    /* Settings are passed in the environment instead of as arguments, because they may be
+     * secret. */
+    char *environment[OPTIONS_MAX + 1] = {NULL};
     const char *argv[] = {program,         "--quick", "--only",
                           plugin->section, "--path",  registry_path(plugin->registry),
                           plugin->file,    NULL};

@@ -1,14 +1,17 @@
-/* trial.h - before a plugin takes over a running node, it runs for a moment in a process of its
- * own: `loomcache-check --quick`.  One that crashes, hangs or gives nonsense there costs no data.
- */
+/* The pre-flight check tests a plugin before it is swapped into a running node. It runs the plugin
+ * briefly in a separate process, `loomcache-check --quick`. If the plugin crashes, hangs or returns
+ * invalid results there, the node loses no data. */
 #ifndef CORE_PLUGIN_TRIAL_H
 #define CORE_PLUGIN_TRIAL_H
 
 #include "core/plugin/options.h"
 #include "core/plugin/registry.h"
 
-/* trial_run - waits for it: about 20 ms, and for one that hangs 2 s of its processor time.
- * LOOM_E_CONFIG with what it found.  Without that program beside this one: a warning, and 0. */
+/* preflight_run() runs the check with the given settings and waits for it. This takes about 20 ms,
+ * or 2 s of CPU time if the plugin hangs. If loomcache-check is not in the directory of this
+ * executable, the function logs a warning and returns 0.
+ * Errors: LOOM_E_CONFIG with the first failure that the check reported; LOOM_E_IO if the program
+ * cannot be started; LOOM_E_NOMEM. */
 int trial_run(const struct plugin *plugin, const struct option_setting *settings, size_t n_settings,
               struct error *error);
 

@@ -1,4 +1,4 @@
-/* trust.c - see trust.h. */
+/* This file checks the owner and the permissions of a plugin file (see trust.h). */
 #include "core/plugin/trust.h"
 
 #include <errno.h>
@@ -9,7 +9,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-/* A link is judged by its owner alone: its mode means nothing. */
+/* check_inode() checks the owner and the mode of one path. For a symbolic link, it checks only the
+ * owner, because the mode has no meaning. */
 static int check_inode(const char *path, struct error *error)
 {
     struct stat st;
@@ -36,7 +37,7 @@ static int check_with_folder(const char *path, struct error *error)
     char folder[PATH_MAX + 1];
     int rc = check_inode(path, error);
 
-    /* With its slash: then a link to a folder is followed. */
+    /* The trailing slash makes lstat() follow a symbolic link to the directory. */
     snprintf(folder, sizeof folder, "%.*s", (int)(strrchr(path, '/') + 1 - path), path);
     return rc != 0 ? rc : check_inode(folder, error);
 }

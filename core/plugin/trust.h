@@ -1,9 +1,10 @@
-/* trust.h - may this file's code run in the node?  Only if no other user could have put it there.
+/* This check permits a plugin file to be loaded only if no other user could have created or
+ * modified it.
  *
- * The file and its folder belong to root or to this process' user, and no other may write them:
- * no other group than root's or the process' own, and all only a sticky folder, as /tmp is.  Of a
- * symbolic link that is asked of its folder as well.  Folders further up are not looked at.
- */
+ * The file and its directory must belong to root or to the user of this process. They may be
+ * group-writable only if the group is root's or this process's. They must not be world-writable,
+ * except for a directory with the sticky bit, such as /tmp. For a symbolic link, the same rules
+ * also apply to the directory that contains the link. Directories further up are not checked. */
 #ifndef CORE_PLUGIN_TRUST_H
 #define CORE_PLUGIN_TRUST_H
 
@@ -11,8 +12,9 @@
 
 #include "core/base/error.h"
 
-/* trust_check - path has a '/' in it; ret is the file without links, which is what to open.
- * LOOM_E_CONFIG, with a sentence that goes on after the file's name.  [any-thread] */
+/* trust_check() applies these rules to `path`, which must contain a '/'. It writes the path without
+ * symbolic links to ret[], and the caller must open that path. It may be called on any thread.
+ * Errors: LOOM_E_CONFIG, with a message that the caller prefixes with the plugin's path. */
 int trust_check(const char *path, char ret[PATH_MAX], struct error *error);
 
 #endif

@@ -1,13 +1,15 @@
-/* macro.c - a command that is made of others, and a language for EVAL and FUNCTION.
+/* This example plugin adds a command that calls other commands, and a scripting language for EVAL
+ * and FUNCTION.
  *
- *   PUSHCAP key cap element    pushes onto a list, and keeps its newest so many; replies them
+ *   PUSHCAP key cap element    pushes onto a list, trims it to its newest `cap` elements,
+ *                              and replies with these elements
  *
- * A macro is a command on each line; $1 to $9 are its keys, then its arguments.  It ends at the
- * first error, and its reply is the last one.  In a library, "name:" begins a function.
+ * A script in the language "macro" has one command per line. $1 to $9 stand for its keys, followed
+ * by its other arguments. The script stops at the first error, and replies with the reply of its
+ * last command. In a library, a line "name:" begins a function.
  *
  *   EVAL "#!macro\nINCR $1\nEXPIRE $1 $2" 1 visits 60
- *   FUNCTION LOAD "#!macro name=site\nvisit:\nINCR $1\nforget:\nDEL $1"
- */
+ *   FUNCTION LOAD "#!macro name=site\nvisit:\nINCR $1\nforget:\nDEL $1" */
 #include <loomcache/script.h>
 
 #include <stdio.h>
@@ -17,7 +19,8 @@
 #define WORDS_MAX 32u
 #define WORD(text) {text, sizeof text - 1}
 
-/* Not 0: an error has been answered, by the host or here. */
+/* call_one() runs one command and stores its reply in *ret. If the result is not 0, an error reply
+ * has already been written to the client. */
 static int call_one(struct loom_call *call, uint32_t argc, const struct loom_span *argv,
                     struct loom_span *ret)
 {
@@ -57,7 +60,8 @@ struct line {
     uint32_t n_words;
 };
 
-/* Takes the next line off the code, and pays for it.  Not 0: an error has been answered. */
+/* take_line() removes the next line from *code, splits it into words, and counts the steps for that
+ * work. If the result is not 0, an error reply has been written. */
 static int take_line(struct loom_call *call, struct loom_span *code, struct line *ret)
 {
     const char *at = code->at, *end = memchr(at, '\n', code->bytes);
@@ -91,6 +95,7 @@ static bool compile(struct loom_call *call, const struct loom_source *source)
     return true;
 }
 
+/* substitute_arguments() replaces the words $1 to $9 with the script's keys and arguments. */
 static void fill_in(struct line *line, const struct loom_source *source)
 {
     for (struct loom_span *word = line->words; word < line->words + line->n_words; word++) {

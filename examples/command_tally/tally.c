@@ -1,27 +1,33 @@
-/* tally.c - commands of your own, with a type of their own: counters that stop at a ceiling, and
- * for which a client can wait.
+/* This example plugin adds a data type and its commands. The type is a counter with an upper limit
+ * (the ceiling), and a client can block until the counter is large enough.
  *
- *   TALLY.ADD key n        adds, up to the ceiling; replies the sum
- *   TALLY.GET key          replies it
- *   TALLY.TAKE key n ms    takes n, or waits so long until they are there; replies the rest, or nil
+ *   TALLY.ADD key n        adds n, up to the ceiling, and replies with the new sum
+ *   TALLY.GET key          replies with the sum
+ *   TALLY.TAKE key n ms    waits up to ms milliseconds until the sum is at least n, subtracts n,
+ *                          and replies with the remainder, or with nil on timeout
  *   TALLY.RESET key        sets the sum to 0
  *
- * The log, replication, snapshots, MULTI, scripts and COMMAND DOCS follow from the rows. */
+ * The command definitions are all that the host needs for the write-ahead log, replication,
+ * snapshots, MULTI, scripts and COMMAND DOCS. */
 #include <loomcache/command.h>
 
 #include <string.h>
 
 struct settings {
-    uint32_t ceiling; /* an option that decides results: the same on all nodes of a cluster */
+    /* This option affects the results of commands, so it must be the same on all nodes of a
+     * cluster. */
+    uint32_t ceiling;
 };
 
-/* A value is eight bytes.  Those out of a snapshot are checked before a command sees them. */
+/* A value is an 8-byte integer. The host calls is_valid() on values from a snapshot before any
+ * command reads them. */
 static bool is_sound(struct loom_span packed) { return packed.bytes == sizeof(int64_t); }
 
 static const struct loom_type type = {
     .struct_size = sizeof type, .version = 1, .name = "tally", .check = is_sound};
 
-/* Not 0: the error has been answered, as by every function of the call. */
+/* read_sum() stores the key's sum in *ret, or 0 if the key does not exist. Like the host's
+ * functions, it has already written an error reply if it does not return 0. */
 static int read_sum(struct loom_call *call, int64_t *ret)
 {
     struct loom_held held;
@@ -70,7 +76,8 @@ static void run_reset(struct loom_call *call)
     if (read_sum(call, &sum) == 0) write_sum(call, 0, "tally.reset");
 }
 
-/* Waiting is running again: when the key changes, this is called from the beginning. */
+/* run_take() blocks the client if the sum is too small. When the key is written, the host calls the
+ * function again from the start. */
 static void run_take(struct loom_call *call)
 {
     int64_t n, timeout_ms, sum;
@@ -83,7 +90,7 @@ static void run_take(struct loom_call *call)
     const struct loom_wait wait = {.timeout_ms = (uint64_t)timeout_ms};
 
     loom_block(call, &wait);
-    loom_reply_null(call); /* for when the time is over */
+    loom_reply_null(call); /* The client receives this reply on timeout. */
 }
 
 static const struct loom_command rows[] = {

@@ -1,20 +1,21 @@
-/* listfile.c - a discovery plugin of your own: peers out of a file, "name host port" on each line,
- * which is read again every second.  listfile.rs is the same in Rust. */
+/* This example discovery plugin reads the peers from a file once per second. Each line of the file
+ * has the form "name host port". listfile.rs is the same plugin in Rust. */
 #include <loomcache/discovery.h>
 
 #include <stdio.h>
 
 #define PEERS_MAX 64
 
-/* One instance per node, on the control thread. */
+/* This struct is the plugin's instance. A node has one, which is used on the control thread. */
 struct discovery {
-    const char *path; /* option */
+    const char *path; /* The host sets this option. */
     const struct loom_discovery_sink *sink;
     struct loom_peer peers[PEERS_MAX];
     char names[PEERS_MAX][128], hosts[PEERS_MAX][128];
 };
 
-/* The whole set each time.  A small local file: what may block belongs on a thread of your own. */
+/* read_peers() reads the file and reports the complete set of peers. Reading a small local file is
+ * acceptable on the control thread. Work that may block needs a thread of its own. */
 static void look(void *self)
 {
     struct discovery *d = self;
@@ -51,7 +52,8 @@ static int init(void *self, const struct loom_host *host, const struct loom_disc
     return 0;
 }
 
-static void fini(void *self) { (void)self; } /* the host takes the timer away */
+/* fini() has nothing to do, because the host cancels the timer. */
+static void fini(void *self) { (void)self; }
 
 static const struct loom_option options[] = {
     LOOM_OPTION_FLAGS(LOOM_REQUIRED, STR, "path", struct discovery, path, "/etc/loomcache/peers", 0,

@@ -1,17 +1,18 @@
-/* random_c - an eviction policy of your own: of a few entries drawn at random, the largest leaves.
+/* This example eviction policy samples a few random entries and evicts the largest of them.
  *
- * There is no order to keep, so the host's drawing of residents is all it takes: a hit costs
- * nothing, and the eight bytes that each entry has for its policy stay unused. */
+ * The policy keeps no order, and relies only on the host's sample() function. A cache hit therefore
+ * costs nothing, and the 8-byte policy word of each entry stays unused. */
 #include <loomcache/eviction.h>
 
 #define DRAWS_MAX 16
 
-/* One instance per partition.  The host allocates it zeroed and fills the options in. */
+/* This struct is the plugin's instance. Each partition has one. The host allocates it zeroed and
+ * stores the option values in it. */
 struct policy {
-    uint32_t draws; /* option */
+    uint32_t draws; /* The host sets this option. */
     const struct loom_host *host;
     const struct loom_eviction_env *env;
-    uint64_t *evicted_bytes; /* a counter of ours */
+    uint64_t *evicted_bytes; /* A metric that this policy registers. */
 };
 
 static int init(void *self, const struct loom_host *host, const struct loom_eviction_env *env)
@@ -41,7 +42,8 @@ static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal 
     if (why == LOOM_EVICTED) loom_count(policy->evicted_bytes, loom_entry_bytes(e));
 }
 
-/* Claim the next victim.  What sample() gives is resident and not claimed. */
+/* evict() returns the next victim. sample() returns only entries that belong to this policy and are
+ * not already claimed for eviction. */
 static loom_entry *evict(void *self, struct loom_room *room)
 {
     struct policy *policy = self;
@@ -55,7 +57,8 @@ static loom_entry *evict(void *self, struct loom_room *room)
     return victim;
 }
 
-/* A victim stays after all: an ordered policy would put it back. */
+/* The host calls restored() if a victim is not evicted after all. A policy that keeps an order
+ * would link the entry again here. */
 static void restored(void *self, loom_entry *e)
 {
     (void)self;

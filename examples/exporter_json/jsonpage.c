@@ -1,15 +1,17 @@
-/* jsonpage.c - an exporter of your own: counters and gauges as a page of JSON.
+/* This example exporter serves the node's counters and gauges as a JSON page.
  *
- * The host brings the HTTP server, and gathers the metrics only when they are asked for. */
+ * The host provides the HTTP server, and collects the metrics only when the plugin requests a
+ * sample. */
 #include <loomcache/exporter.h>
 
 #include <stdio.h>
 #include <string.h>
 
-/* One instance per node, on the control thread. */
+/* This struct is the plugin's instance. A node has one, which is used on the control thread. */
 struct exporter {
-    uint32_t port;      /* option */
-    const char *prefix; /* option, which CONFIG SET may change: it is read anew for each page */
+    uint32_t port; /* The host sets this option. */
+    /* CONFIG SET may change this option, so it is read again for each request. */
+    const char *prefix;
     const struct loom_metrics_source *source;
 };
 
@@ -18,7 +20,8 @@ static int write_text(const struct loom_sink *out, const char *text)
     return out->write(out->to, text, strlen(text));
 }
 
-/* Labels come as policy="sieve": here they are part of the name. */
+/* write_metric() writes one JSON member. It appends the labels, such as policy="sieve", to the
+ * member's name, and replaces their double quotes with single quotes. */
 static int write_metric(const struct loom_sink *out, const struct loom_metric *metric,
                         bool is_first)
 {
@@ -33,7 +36,7 @@ static int write_metric(const struct loom_sink *out, const struct loom_metric *m
     return write_text(out, line);
 }
 
-/* Returns the HTTP status. */
+/* page() writes the response body and returns the HTTP status code. */
 static int page(void *self, const struct loom_sink *out)
 {
     const struct exporter *exporter = self;
@@ -59,7 +62,8 @@ static int init(void *self, const struct loom_host *host, const struct loom_metr
                        exporter);
 }
 
-static void fini(void *self) { (void)self; } /* the host takes the page away */
+/* fini() has nothing to do, because the host removes the page. */
+static void fini(void *self) { (void)self; }
 
 static const struct loom_option options[] = {
     LOOM_OPTION(U32, "port", struct exporter, port, "9091", 1, 65535, "Port of /metrics.json."),

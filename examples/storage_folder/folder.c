@@ -1,5 +1,6 @@
-/* A storage backend of your own: a file per value, named after its place.  That is all it takes:
- * without sync() and recover() a node begins empty, and no label has to be kept. */
+/* This example storage backend stores each value in a file of its own. The file is named after the
+ * value's place, which is the id that the backend assigns to it. The backend has no sync() and
+ * recover(), so a node always starts empty, and labels do not have to be stored. */
 #define _POSIX_C_SOURCE 200809L
 #include <loomcache/storage.h>
 
@@ -15,9 +16,10 @@
 
 #define PATH_BYTES 4096
 
-/* One instance per node.  Its functions have threads of their own, and may block. */
+/* This struct is the plugin's instance. A node has one. The backend's functions run on dedicated
+ * threads and may block. */
 struct backend {
-    const char *dir; /* option */
+    const char *dir; /* The host sets this option. */
     int lock_fd;
     uint64_t last_place;
 };
@@ -45,7 +47,8 @@ static void put(void *self, struct loom_io *const *all, size_t n)
     }
 }
 
-/* On several threads at once, beside the others: it reads nothing that they change. */
+/* get() runs on several threads, concurrently with put() and drop(). It needs no lock, because it
+ * reads no state that they modify. */
 static void get(void *self, struct loom_io *const *all, size_t n)
 {
     char path[PATH_BYTES];
@@ -67,7 +70,8 @@ static void drop(void *self, struct loom_io *const *all, size_t n)
     for (size_t i = 0; i < n; i++) unlink(path_of(self, all[i]->place, path));
 }
 
-/* Whole blocks, an inode and a name. */
+/* charge() estimates the disk usage of a value: whole 4 KiB blocks, plus 512 bytes for the inode
+ * and the directory entry. */
 static uint64_t charge(const void *self, uint32_t label_bytes, uint32_t value_bytes)
 {
     (void)self, (void)label_bytes;
@@ -98,7 +102,8 @@ static int init(void *self, const struct loom_host *host, const struct loom_stor
     struct backend *b = self;
 
     b->lock_fd = -1;
-    if (env->capacity_bytes == 0) return 0; /* --describe */
+    /* The host only collects metric names (--describe). */
+    if (env->capacity_bytes == 0) return 0;
     if ((mkdir(b->dir, 0700) != 0 && errno != EEXIST) ||
         (b->lock_fd = open(b->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC)) < 0)
         return host->fail(host, LOOM_E_IO, "dir", "%s", strerror(errno));
@@ -106,7 +111,7 @@ static int init(void *self, const struct loom_host *host, const struct loom_stor
         close(b->lock_fd);
         return host->fail(host, LOOM_E_BUSY, "dir", "another node uses it");
     }
-    remove_values(b); /* of a node that has crashed */
+    remove_values(b); /* A node that crashed may have left files. */
     return 0;
 }
 

@@ -1,48 +1,80 @@
-/* loomcache/discovery.h - say who the peers are.  The plugin proposes; the cluster decides.
+/* This header is the API for discovery plugins, which find the other nodes (peers) of a cluster.
+ * The plugin only reports candidates. The cluster decides on membership.
  *
- * One instance per node, on the control thread.  Answers arrive whenever they arrive, as whole
- * sets, never as deltas.  A peer is known by its name (a node id, a stable DNS name); addresses
- * are looked up again at each connection and are never an identity.
- */
+ * The plugin may report at any time. It always reports the complete set of peers, never a
+ * difference. A peer is identified by its name, which is a node id or a stable DNS name. The host
+ * resolves addresses again for each connection, and never uses an address as an identity.
+ *
+ * Thread: a node has one instance, and all functions run on the control thread (see plugin.h). */
 #ifndef LOOMCACHE_DISCOVERY_H
 #define LOOMCACHE_DISCOVERY_H
 
 #include <loomcache/loop.h>
 
+/* LOOM_KIND_DISCOVERY is the kind id of discovery plugins. */
 #define LOOM_KIND_DISCOVERY "loom.discovery/1"
 
-/* Peers of one set may share a name: several addresses behind one DNS name.  Then the name says
- * where to ask and not who is there; who it is, a node says itself when it is connected to. */
+/* This struct describes one peer. Several peers in a set may have the same name, for example when
+ * one DNS name has several addresses. Such a name then only specifies where to connect, and each
+ * node reports its own identity in the handshake. */
 struct loom_peer {
     uint32_t struct_size;
-    uint16_t port;         /* for clients; 0: the default, 7654 */
-    uint16_t cluster_port; /* for nodes; 0: the client port + 10000 */
-    const char *name;      /* identity: node id or stable DNS name; never an address found by DNS */
-    const char *host;      /* where to connect: a name, or an address */
+    uint16_t port;         /* The peer's client port. 0 means the default, 7654. */
+    uint16_t cluster_port; /* The peer's cluster bus port. 0 means the client port + 10000. */
+
+    /* The peer's identity: a node id or a stable DNS name. Never use an address that a DNS lookup
+     * returned. */
+    const char *name;
+    const char *host; /* The host name or IP address to connect to. */
     /* --- 1.0 --- */
 };
 
+/* LOOM_PEER() initializes a struct loom_peer with the client port port_ and the default cluster bus
+ * port. It does not copy the strings. */
 #define LOOM_PEER(name_, host_, port_) {(uint32_t)sizeof(struct loom_peer), port_, 0, name_, host_}
 
-/* How a plugin answers.  The host copies what it is given. */
+/* The plugin reports its results through this struct. The host copies all arguments before a
+ * function returns.
+ * Ownership: the host owns the struct, which is valid until fini() returns. */
 struct loom_discovery_sink {
     uint32_t struct_size;
-    /* [control] The whole set.  An empty set is an answer too. */
+
+    /* [control] found() replaces the set of peers with the n elements of `all`. An empty set is a
+     * valid result, and means that there are no peers. The host uses at most 1024 peers. */
     void (*found)(void *to, const struct loom_peer *all, size_t n);
-    /* [control] No answer this time; the last good set stays in force. */
+
+    /* [control] failed() reports that a lookup failed. The host logs a warning and keeps the last
+     * set of peers. `code` is a LOOM_E_* code. `sentence` is the error message; if it is NULL or
+     * empty, the host logs the standard text of the code. */
     void (*failed)(void *to, int code, const char *sentence);
+    /* The plugin passes this pointer as the first argument of both functions. */
     void *to;
     /* --- 1.0 --- */
 };
 
+/* This is the function table of a discovery plugin. `self` is the instance (see LOOM_OPS_HEAD). */
 struct loom_discovery_ops {
     LOOM_OPS_HEAD;
-    /* May call the sink before it returns, or later. */
+
+    /* [init] init() starts the discovery. It may call the sink before it returns, or later from a
+     * callback of the event loop (loop.h). `host` and `sink` are valid until fini() returns.
+     * Returns: 0, or a negative LOOM_E_* code (see host->fail()). fini() is not called after a
+     * failure, so init() must undo its own work. */
     int (*init)(void *self, const struct loom_host *host, const struct loom_discovery_sink *sink);
+
+    /* [init] fini() releases the resources of the instance, and stops any threads that the plugin
+     * has started. The host cancels the remaining timers and watches. */
     void (*fini)(void *self);
-    void (*refresh)(void *self); /* optional: a peer was lost, look again soon */
+
+    /* [control] refresh() is optional. It is a hint that the connection to a peer was lost, so the
+     * plugin should repeat its lookup soon. The current host never calls it, so a plugin must also
+     * repeat its lookup from a timer. */
+    void (*refresh)(void *self);
     /* --- 1.0 --- */
 };
+
+/* LOOM_OFFER_DISCOVERY() is an argument of LOOM_PLUGIN(). `ops` points to a static struct
+ * loom_discovery_ops. */
 #define LOOM_OFFER_DISCOVERY(name, about, ops) LOOM_OFFER(LOOM_KIND_DISCOVERY, name, about, ops)
 
 #endif

@@ -1,70 +1,117 @@
-/* loomcache/script.h - commands that call commands, and languages for EVAL and FUNCTION.  Part of
- * loom.command/1 since ABI 1.1; the project's Lua stands on it.
+/* This header is the API for commands that call other commands, and for scripting languages that
+ * EVAL and FUNCTION use. It is part of loom.command/1 since ABI 1.1. The bundled Lua plugin uses
+ * it.
  *
- * A script is the function of a row with LOOM_CMD_CALLS, or a language at work.  It finds a struct
- * loom_script in call->script, and reaches data through that alone: call->n_keys is 0.  The keys of
- * its row choose the Raft group and say whether it writes; all of that group is locked, and any key
- * in it may be used.  Each command is held against the rights of the client's user.
+ * Here, a "script" is either the function of a command with LOOM_CMD_CALLS, or code that a language
+ * executes. A script accesses data only through call->script, and call->n_keys is 0. The declared
+ * keys of the command select the Raft group, and determine whether the script is a write. All
+ * partitions of that group are locked, and the script may use any key in them. Each command that it
+ * calls is checked against the ACL permissions of the client's user.
  *
- * One that writes runs on every replica (command.h), and must end at the same place on each.  So it
- * is bounded by counting, never by a clock: LOOM_SCRIPT_STEPS, and 64 MiB of new data.  Commands
- * are counted by the host, the script's own work by loom_spend().  Replicas do not know the client:
- * call->resp3 is false, and loom_reply_full() may decide nothing before the last command.
+ * A script that writes runs on every replica (see command.h), and must stop at the same point on
+ * each. Its limits are therefore counts instead of timeouts: LOOM_SCRIPT_STEPS steps, and 64 MiB of
+ * new data. The host counts the steps of the called commands. The script counts its own work with
+ * loom_spend(). Other replicas have no information about the client, so call->resp3 is always
+ * false, and the script must not act on loom_reply_full() before it has called its last command.
  *
- * LOOM_E_CANCELLED, from any function here: the script is over a bound, killed, or without memory.
- * The error has been answered: return.  What it has written until then stays.
- */
+ * Errors: any function here that returns int may return LOOM_E_CANCELLED. It means that the script
+ * has exceeded a limit, was killed, or ran out of memory. The error reply has been written, and the
+ * script must return. Its earlier writes are not undone. */
 #ifndef LOOMCACHE_SCRIPT_H
 #define LOOMCACHE_SCRIPT_H
 
 #include <loomcache/command.h>
 
-#define LOOM_SCRIPT_STEPS 100000000 /* a step is an instruction of an interpreter, about 5 ns */
-#define LOOM_SCRIPT_STEP_BYTES 4    /* that are parsed, encoded or copied in one */
-#define LOOM_SCRIPT_ARGS 16384      /* of one command, at most */
+/* LOOM_SCRIPT_STEPS is the maximum number of steps of one script. A step corresponds to one
+ * instruction of an interpreter, or about 5 ns. */
+#define LOOM_SCRIPT_STEPS 100000000
 
-/* One value of a reply.  Those of an array, a set or a map follow it. */
+/* Parsing, encoding or copying LOOM_SCRIPT_STEP_BYTES bytes counts as one step. */
+#define LOOM_SCRIPT_STEP_BYTES 4
+
+/* LOOM_SCRIPT_ARGS is the maximum number of arguments of a command that a script calls. */
+#define LOOM_SCRIPT_ARGS 16384
+
+/* This struct holds one value of a reply, as parsed by take(). The elements of an array, a set or a
+ * map are the values that follow it. */
 struct loom_element {
     enum loom_reply kind;
-    int64_t n; /* an integer; 0 or 1; how many follow, of a map pairs; RESP2's null -1 */
-    struct loom_span text; /* of the kinds that have one; a CR follows it */
+
+    /* The value of an integer, 0 or 1 for a boolean, the number of elements of an array or set, the
+     * number of pairs of a map, or -1 for a RESP2 null. */
+    int64_t n;
+    /* The text, for the kinds that have one. It points into the reply, and is followed by a CR. */
+    struct loom_span text;
 };
 
-/* Borrowed until the command's function returns.  Thread: that function's. */
+/* This struct is the host's interface for a running script.
+ * Ownership: the host owns it, and it is valid until the command's function returns.
+ * Thread: use it only on the thread that runs that function. The partition locks are held. */
 struct loom_script {
     uint32_t struct_size;
-    bool is_restricted;            /* its user may not run everything */
-    int64_t steps_left, steps_due; /* for loom_spend(); the former may be read */
-    /* [any-thread] For what is kept between calls, such as compiled code; good for ever. */
+    /* True if ACL rules may deny some commands or keys to the script's user. */
+    bool is_restricted;
+
+    /* These fields are the state of loom_spend(). A script may read steps_left, which is the number
+     * of steps that remain. It must not write either field directly. */
+    int64_t steps_left, steps_due;
+
+    /* [any-thread] This heap is for data that are kept between calls, such as compiled code. It
+     * stays valid until the process exits. Its disown() is NULL. */
     struct loom_heap *heap;
 
-    /* Run a command.  0: *ret is its reply in RESP, perhaps an error, good until the next run() has
-     * returned.  LOOM_E_INVALID: a script cannot run this; LOOM_E_DENIED: its user may not.  Then
-     * *ret is a sentence with a zero behind it, and the script may go on.  Nothing blocks.  Cost:
-     * 100 steps, and what the command may walk, store and answer. */
+    /* run() executes the command argv[0] with argc arguments, including the name. `resp3` selects
+     * the protocol version of the reply. A blocking command does not wait, but times out
+     * immediately.
+     * Returns:
+     * - 0 if the command ran. *ret is its reply in RESP, which may be an error reply.
+     * - LOOM_E_INVALID if a script cannot run this command, or LOOM_E_DENIED if the user lacks a
+     *   permission. *ret is then a NUL-terminated error message, and the script may continue.
+     * - LOOM_E_CANCELLED if the script must return.
+     * Ownership: *ret is borrowed until the next run() has returned, so it may supply arguments for
+     * that call.
+     * Cost: 100 steps, plus steps for the data that the command may traverse, store and return. */
     int (*run)(struct loom_script *, uint32_t argc, const struct loom_span *argv, bool resp3,
                struct loom_span *ret);
-    /* Take the next value off such a reply; there must be one. */
+
+    /* take() parses the next value of a reply from run() into *ret, and advances *reply past it.
+     * For an aggregate, it consumes only the header. *reply must contain another value. */
     void (*take)(struct loom_span *reply, struct loom_element *ret);
-    /* Take it with all that it holds, and answer it in the client's protocol. */
+
+    /* pass() consumes the next value of *reply, including all nested elements, and writes it to the
+     * client's reply in the client's protocol version. */
     void (*pass)(struct loom_script *, struct loom_span *reply);
 
+    /* knows() returns true if a command with this name exists. The comparison ignores case. */
     bool (*knows)(struct loom_script *, struct loom_span command);
-    /* By its user's rights: 1 or 0, which is also for words that are no command. */
+
+    /* may_run() checks the command in argv against the user's ACL permissions, without running it.
+     * It returns 1 if the command is permitted, and 0 if it is denied or is not a valid command. */
     int (*may_run)(struct loom_script *, uint32_t argc, const struct loom_span *argv);
 
-    int (*go_on)(struct loom_script *); /* loom_spend()'s */
-    /* Count anew, from at most LOOM_SCRIPT_STEPS; without effect after the first run(), or the
-     * eighth time.  Work that a node may have cached, such as compiling, must not count for what
-     * follows it. */
+    /* go_on() is the slow path of loom_spend(). Do not call it directly. */
+    int (*go_on)(struct loom_script *);
+
+    /* count_from() resets the number of remaining steps to n_steps, or to LOOM_SCRIPT_STEPS if that
+     * is less. Call it after work that a node may have cached, such as compiling, so that every
+     * replica has the same number of steps left. It has no effect after the first run(), or after
+     * it has been called eight times. */
     void (*count_from)(struct loom_script *, int64_t n_steps);
-    void (*seed)(struct loom_script *, uint64_t seed); /* of loom_random(), from now on */
-    /* One line in the log of the node that answers; other replicas and a recovery are silent. */
+
+    /* seed() restarts the sequence of loom_random() from the given seed. */
+    void (*seed)(struct loom_script *, uint64_t seed);
+
+    /* log() writes the NUL-terminated `line` to the diagnostic log of the node that replies to the
+     * client. It writes nothing on other replicas or during recovery. */
     void (*log)(struct loom_script *, enum loom_log_level level, const char *line);
     /* --- 1.1 --- */
 };
 
-/* Count the script's own work.  It is also how the node learns that a long one is alive. */
+/* loom_spend() counts n_steps steps of the script's own work. n_steps must be deterministic. A long
+ * script must call it regularly, because the call also detects SCRIPT KILL and shows the watchdog
+ * that the script is making progress.
+ * Returns: 0, or LOOM_E_CANCELLED if the script must return.
+ * Cost: a subtraction and a comparison, and a call into the host every 250,000 steps. */
 static inline int loom_spend(struct loom_script *script, uint64_t n_steps)
 {
     script->steps_left -= n_steps <= LOOM_SCRIPT_STEPS ? (int64_t)n_steps : LOOM_SCRIPT_STEPS + 1;
@@ -73,7 +120,8 @@ static inline int loom_spend(struct loom_script *script, uint64_t n_steps)
 
 /* ---- languages ------------------------------------------------------------------------------- */
 
-/* no-writes, allow-oom, allow-stale, no-cluster and the one that allows keys of several slots. */
+/* These are the flags of a function in a library. They correspond to the Redis flags no-writes,
+ * allow-oom, allow-stale, no-cluster and allow-cross-slot-keys. */
 enum loom_function_flag {
     LOOM_FUNCTION_NO_WRITES = 1,
     LOOM_FUNCTION_ALLOW_OOM = 2,
@@ -81,35 +129,66 @@ enum loom_function_flag {
     LOOM_FUNCTION_NO_CLUSTER = 8,
     LOOM_FUNCTION_ALLOW_MULTI_SLOT = 16
 };
-#define LOOM_FUNCTION_NAME_BYTES 1024u /* at most, of letters, digits and _ */
 
-/* What a client has sent, its first line ("#!name flags=...") understood.  All borrowed. */
+/* LOOM_FUNCTION_NAME_BYTES is the maximum length of a function name. A name consists of letters,
+ * digits and underscores. */
+#define LOOM_FUNCTION_NAME_BYTES 1024u
+
+/* This struct holds the script or library that a client has sent. The host has already parsed its
+ * first line ("#!name flags=...").
+ * Ownership: the struct and all data that it points to are valid until run() or compile()
+ * returns. */
 struct loom_source {
     uint32_t struct_size;
-    bool is_library;           /* of FUNCTION LOAD and FCALL */
-    struct loom_span text;     /* all of it */
-    struct loom_span code;     /* from the end of that line on, so that lines keep their numbers */
-    uint64_t hash;             /* of text, to find what was compiled before */
-    struct loom_span function; /* the library's that run() is to call, in lower case */
+    bool is_library; /* True for a library (FUNCTION LOAD, FCALL), false for an EVAL script. */
+    struct loom_span text; /* The complete source text, including the first line. */
+    /* The source text from the end of the first line onward, so that line numbers are unchanged. */
+    struct loom_span code;
+    uint64_t hash; /* A hash of `text`, for looking up code that was compiled before. */
+
+    /* For a library: the name of the function that run() must call, in lowercase. */
+    struct loom_span function;
+    /* The key names and the other arguments that the client passed (KEYS and ARGV in Lua). */
     uint32_t n_keys, n_args;
     const struct loom_span *keys, *args;
-    /* For compile() of a library: it has this function.  description.at may be NULL. */
+
+    /* add_function() registers one function of a library. Only compile() may call it, with the
+     * `call` and `source` that it received. description.at may be NULL, and `flags` are bits of
+     * enum loom_function_flag. The host copies the name and the description.
+     * Returns: 0, or a negative LOOM_E_* code after writing an error reply. It fails if the name is
+     * invalid or already used, a flag is unknown, or there is not enough memory. */
     int (*add_function)(struct loom_call *call, const struct loom_source *source,
                         struct loom_span name, struct loom_span description, uint32_t flags);
     /* --- 1.1 --- */
 };
 
-/* The host keeps the texts, in the log and in snapshots, and has the commands; call->argv is the
- * client's.  Nothing that a script does in its language may show in a later one. */
+/* This is the function table of a scripting language. It must be static. The host implements EVAL,
+ * FUNCTION and the related commands, and stores the source texts in the write-ahead log and in
+ * snapshots. call->argv holds the client's original command. A script must not leave any state in
+ * the language that a later script can observe.
+ * Thread: run() and compile() may be called on several threads concurrently, and must not block. */
 struct loom_language {
     uint32_t struct_size;
-    const char *name; /* after "#!": 1 to 31 of [a-z0-9_] */
-    /* One reply.  false: it is the error that the code does not compile. */
+    const char *name; /* The name that follows "#!": 1 to 31 characters of [a-z0-9_]. */
+
+    /* run() executes the script, or the function source->function of a library, and writes exactly
+     * one reply.
+     * Returns: false if the code does not compile, in which case the reply is that error. It
+     * returns true otherwise, even if the script fails at run time. */
     bool (*run)(struct loom_call *call, const struct loom_source *source);
-    /* No command may be run, and nothing is answered; false: but an error. */
+
+    /* compile() checks the source, and calls source->add_function() for each function of a library.
+     * It must not run commands.
+     * Returns: true on success, without writing a reply. It returns false after writing an error
+     * reply. */
     bool (*compile)(struct loom_call *call, const struct loom_source *source);
-    /* Optional, [any-thread].  How much compiled code it keeps; free what no script is using. */
+
+    /* [any-thread] cached_bytes() is optional. It returns the size of the language's cache of
+     * compiled code in bytes. `self` is the plugin's instance. */
     uint64_t (*cached_bytes)(const void *self);
+
+    /* [any-thread] drop_cache() is optional. It frees all cached code that no running script
+     * uses. */
     void (*drop_cache)(const void *self);
     /* --- 1.1 --- */
 };

@@ -1,90 +1,144 @@
-/* loomcache/storage.h - keep the values that leave memory: on flash, in a file, in a database.
- * Since ABI 1.2.
+/* This header is the API for storage backends, which keep values that are evicted from memory, for
+ * example on flash, in a file or in a database. It exists since ABI 1.2.
  *
- * Keys, the index and what is in use stay in the core's memory.  A backend gets the values that the
- * eviction policy gives up, and hands them back when a client reads them:
+ * The keys, the key index and the record of which values are in use stay in the host's memory. A
+ * backend receives the values that the eviction policy selects, and returns them when a client
+ * reads them:
  *
  *   put() -> place -> get(), any number of times -> drop()
  *
- * A place is a number of the backend's choice.  A value never changes, and the core has its
- * checksum.  Its label is what the core needs to know it again (key, database, expiry): keep the
- * bytes if you offer recover() or call moved(), and do not look into them.
+ * A "place" is a 64-bit id that the backend chooses for a stored value, such as a file offset. A
+ * stored value never changes, and the host keeps its checksum. Each value comes with a "label",
+ * which contains the data that the host needs to identify it (key, database and expiry). The label
+ * is opaque. Store it only if the backend implements recover() or calls moved().
  *
- * One instance per node.  Functions are plain and may block, and come in batches, so that a backend
- * may have all of them under way at once.  No option is LOOM_LIVE.
+ * A node has one instance. The functions are synchronous and may block. They receive batches, so
+ * that a backend can process all values of a batch concurrently. No option of a backend can be
+ * LOOM_LIVE.
  *
- *   [writer]  one thread at a time; it may use the host's alloc(), free() and charge()
- *   [reader]  several threads at once, beside the writer
- */
+ * Threads. In addition to the tags in plugin.h, this header uses:
+ *   [writer]  On one thread at a time. It may call the host's alloc(), free() and charge().
+ *   [reader]  On several threads concurrently, and concurrently with the writer. */
 #ifndef LOOMCACHE_STORAGE_H
 #define LOOMCACHE_STORAGE_H
 
 #include <loomcache/plugin.h>
 
+/* LOOM_KIND_STORAGE is the kind id of storage backends. */
 #define LOOM_KIND_STORAGE "loom.storage/1"
 
+/* These are the maximum sizes of one label and of one value, in bytes. */
 #define LOOM_LABEL_MAX (128u << 10)
-#define LOOM_STORED_MAX (512u << 20) /* of one value */
+#define LOOM_STORED_MAX (512u << 20)
 
-/* One value on its way, in either direction.  Borrowed for the call. */
+/* This struct describes one value in a call between the host and the backend. The struct and its
+ * buffers belong to the caller, and are valid only during the call. */
 struct loom_io {
     uint32_t struct_size;
-    /* put(), get(): comes as 0; yours to set to LOOM_E_IO, LOOM_E_NOMEM, LOOM_E_CORRUPT, or
-     * LOOM_E_NOSPACE, after which the core gives up its oldest values and tries again. */
+
+    /* The result of put() or get() for this value. It is 0 on entry. On failure, the backend sets
+     * it to LOOM_E_IO, LOOM_E_NOMEM, LOOM_E_CORRUPT or LOOM_E_NOSPACE. After LOOM_E_NOSPACE, the
+     * host drops its oldest stored values and tries again. */
     int32_t result;
-    uint64_t place;    /* put(): yours to set; not 0, and none that is in use.  Else: which */
-    const char *label; /* put(), found(), moved(); else NULL */
-    char *value;       /* put(): read it.  get(): fill it.  Else NULL */
-    uint32_t label_bytes, value_bytes; /* always, as they were put; only the latter may be 0 */
+
+    /* The id of the stored value. put() must set it to a number that is neither 0 nor in use. In
+     * all other calls, the caller sets it. */
+    uint64_t place;
+    const char *label; /* The label in put(), found() and moved(). It is NULL in other calls. */
+    /* The bytes to store in put(), or the buffer to fill in get(). It is NULL in other calls. */
+    char *value;
+
+    /* The lengths of the label and the value as they were passed to put(). Both are set in every
+     * call. Only value_bytes may be 0. */
+    uint32_t label_bytes, value_bytes;
     /* --- 1.2 --- */
 };
 
-/* Borrowed, valid until fini() returns. */
+/* This struct gives a backend its configuration and a callback of the host.
+ * Ownership: the host owns it, and it is valid until fini() returns. */
 struct loom_storage_env {
     uint32_t struct_size;
-    /* recover() comes next, and sync() last.  false: begin empty; neither is called. */
+
+    /* True for a warm start, which keeps stored values across a restart. The host then calls
+     * recover() after init(), and sync() before fini(). If it is false, the backend must start
+     * empty, and neither function is called. */
     bool is_warm;
-    /* storage.max_stored.  The core keeps the sum of charge() over its values below it; it does not
-     * count those that are still to be dropped.  0: only fini() follows (--describe); name your
-     * metrics, and touch no file. */
+
+    /* The setting storage.max_stored, in bytes. The host keeps the sum of charge() over its stored
+     * values below this limit. The sum excludes values that are waiting for drop().
+     *
+     * If the capacity is 0, the host is only collecting metric names (--describe), and calls fini()
+     * next. init() must then register its metrics without accessing any file. */
     uint64_t capacity_bytes;
-    /* [writer] Compaction has copied the value at from->place.  0: `to` is in use from now on.
-     * LOOM_E_STATE: no key has it any more, `to` is free.  Either way from->place may still be
-     * read, and stays in use until drop() names it.  Hold no lock that get() takes.
-     * Name no value of a put() that has not returned. */
+
+    /* [writer] moved() reports that compaction has copied the value at from->place to the place
+     * `to`. `from` must contain the value's label and lengths. Do not hold a lock that get() takes,
+     * and do not report a value of a put() that has not returned yet.
+     * Returns: 0 if `to` is now in use. LOOM_E_STATE means that no key refers to the value any
+     * more, so `to` is free. In both cases, from->place may still be read, and stays in use until
+     * it is passed to drop(). */
     int (*moved)(const struct loom_host *host, const struct loom_io *from, uint64_t to);
     /* --- 1.2 --- */
 };
 
+/* This is the function table of a storage backend. `self` is the instance (see LOOM_OPS_HEAD).
+ * `all` is a batch of n values. */
 struct loom_storage_ops {
     LOOM_OPS_HEAD;
-    int (*init)(void *self, const struct loom_host *host, const struct loom_storage_env *env);
-    void (*fini)(void *self); /* places may still be in use; no get() runs */
 
-    /* [writer] When it returns, get() finds them.  They need not survive a crash. */
+    /* [init] init() opens the storage. `host` and `env` are valid until fini() returns.
+     * Returns: 0, or a negative LOOM_E_* code (see host->fail()). fini() is not called after a
+     * failure, so init() must undo its own work. */
+    int (*init)(void *self, const struct loom_host *host, const struct loom_storage_env *env);
+
+    /* [init] fini() closes the storage. Places may still be in use, but no get() is running. */
+    void (*fini)(void *self);
+
+    /* [writer] put() stores each value and sets its `place`. If one value fails, put() sets its
+     * `result` and continues with the batch. The values must be readable by get() when put()
+     * returns. They do not have to survive a crash. */
     void (*put)(void *self, struct loom_io *const *all, size_t n);
-    void (*get)(void *self, struct loom_io *const *all, size_t n); /* [reader] */
-    /* [writer] Each place once; no get() of it runs or follows. */
+
+    /* [reader] get() reads the value at each `place` into the buffer `value`, which has value_bytes
+     * bytes. If one value fails, get() sets its `result` and continues with the batch. */
+    void (*get)(void *self, struct loom_io *const *all, size_t n);
+
+    /* [writer] drop() frees each `place`, and cannot fail. The host drops a place only once, and
+     * never calls get() for it during or after the drop. */
     void (*drop)(void *self, struct loom_io *const *all, size_t n);
 
-    /* Optional. */
-    /* [any-thread] What a value takes of the capacity, with its share of the slack that you need;
-     * quick, and always the same for the same lengths.  NULL: their sum. */
+    /* The remaining functions are optional. */
+    /* [any-thread] charge() returns the bytes of capacity that a value with these lengths occupies,
+     * including its share of the backend's overhead and spare space. It must be fast, and must
+     * always return the same result for the same lengths. If it is NULL, the host uses the sum of
+     * the lengths. */
     uint64_t (*charge)(const void *self, uint32_t label_bytes, uint32_t value_bytes);
-    /* [writer] A bounded piece of housekeeping, ten times a second; true: there is more to do. */
+
+    /* [writer] tick() performs a bounded amount of maintenance, such as compaction. The host calls
+     * it ten times per second. It returns true if more work remains. */
     bool (*tick)(void *self);
 
-    /* For a warm start: both or neither. */
-    /* [writer] Make what is in use now, and only that, survive a power cut.  An error says that it
-     * may not: a drop() that could not be made to last is one. */
+    /* The next two functions implement warm starts. Set both or neither. */
+    /* [writer] sync() makes the current set of used places durable, so that recover() reports
+     * exactly this set, even after a power failure.
+     * Returns: 0, or a negative LOOM_E_* code if that cannot be guaranteed. A drop() that could not
+     * be made durable is such an error. */
     int (*sync)(void *self);
-    /* [writer] Name each place that was in use at the last sync(), oldest first if you can; all are
-     * in use again.  If puts or drops have come after it, name whatever is easiest, or nothing: the
-     * core keeps a value of its own by which it knows.  Stop when found() is not 0, and return
-     * that.  After an error the instance is ended, and another begins empty. */
+
+    /* [writer] recover() calls found(to, io) for each place that was in use at the last sync(),
+     * oldest first if possible. `io` must contain the place, the label and both lengths. All
+     * reported places are in use again. If put() or drop() was called after that sync(), recover()
+     * may report any places or none, because the host detects this case with a marker value that it
+     * stores itself.
+     * Returns: 0, or a negative LOOM_E_* code. If found() returns a value other than 0, stop and
+     * return that value. After an error, the host destroys the instance and creates a new, empty
+     * one. */
     int (*recover)(void *self, int (*found)(void *to, const struct loom_io *io), void *to);
     /* --- 1.2 --- */
 };
+
+/* LOOM_OFFER_STORAGE() is an argument of LOOM_PLUGIN(). `ops` points to a static struct
+ * loom_storage_ops. */
 #define LOOM_OFFER_STORAGE(name, about, ops) LOOM_OFFER(LOOM_KIND_STORAGE, name, about, ops)
 
 #endif

@@ -1,85 +1,139 @@
-/* loomcache/type.h - a type of value.  It comes with the commands that work on it (command.h).
+/* This header defines how a plugin adds a data type. A type is registered together with the
+ * commands that work on it (command.h).
  *
- * A value has one of two forms, and a command may put one in the place of the other:
+ * A value has one of two representations, and a command may replace one with the other:
  *
- *   packed   bytes behind the key, as a string's are.  No allocation of its own; read with
- *            loom_look(), replaced as a whole with loom_write().  Enough for most types.
- *   object   a structure with pointers, for values too large to be copied by every change.  The
- *            core keeps object_size bytes and lends a heap; what is taken from it is what the key
- *            is charged.
+ *   packed   A byte string that is stored like a string value, without an allocation of its own.
+ *            It is read with loom_look() and replaced as a whole with loom_write(). This is
+ *            sufficient for most types.
+ *   object   A data structure with pointers, for values that are too large to copy on every
+ *            write. The host allocates object_size bytes for its root and provides a heap. The
+ *            memory that is allocated from the heap counts as the memory usage of the key.
  *
- * The form is part of the data: snapshots keep it, replicas compare it.  Functions depend on their
- * arguments alone, since every replica must come to the same data.  Bytes are little-endian.
+ * The representation is part of the data: snapshots preserve it, and replicas compare it. All
+ * functions must be deterministic and depend only on their arguments, because every replica must
+ * arrive at the same data. Serialize numbers in little-endian byte order.
  *
- * Threads.  An object that a checkpoint, a digest or a second key still needs is never changed: the
- * command gets a copy (share()).  So encode() and release() of one copy may run on any thread while
- * a command changes the other.
- */
+ * Threads. An object is never modified while a checkpoint, a digest computation or a second key
+ * refers to it. The command receives a copy instead (see share()). encode() and release() of one
+ * copy may therefore run on any thread while a command modifies the other copy. No function here
+ * may block, because a partition lock may be held. */
 #ifndef LOOMCACHE_TYPE_H
 #define LOOMCACHE_TYPE_H
 
 #include <loomcache/plugin.h>
 
-/* Borrowed bytes, not terminated. */
+/* A span refers to bytes that it does not own. They are not NUL-terminated. */
 struct __attribute__((may_alias)) loom_span {
     const char *at;
     size_t bytes;
 };
 
-/* The memory of one object: 8-byte aligned, not zeroed. */
+/* A heap allocates the memory of one object and accounts it to the object's key. Pass the heap
+ * itself as the first argument. The host owns it. Use it only during the call that received it. */
 struct loom_heap {
     uint32_t struct_size;
-    /* NULL: there is none.  Leave the object sound, and say loom_reply_nomem(). */
+
+    /* alloc() allocates `bytes` of uninitialized memory, aligned to 8 bytes.
+     * Returns: NULL if no memory is available. A command must then leave the object in a consistent
+     * state and call loom_reply_nomem(). */
     void *(*alloc)(struct loom_heap *heap, size_t bytes);
+
+    /* free() releases an allocation. `bytes` must be the size that was passed to alloc(). `at` may
+     * be NULL. */
     void (*free)(struct loom_heap *heap, void *at, size_t bytes);
-    /* This object lets go of an allocation that a copy still uses: it is not charged any more. */
+
+    /* disown() stops accounting an allocation of `bytes` bytes to this object, without freeing it.
+     * Call it when the object drops an allocation that a copy still uses (see share()). */
     void (*disown)(struct loom_heap *heap, size_t bytes);
     /* --- 1.0 --- */
 };
 
-/* Where encode() and dump() write.  It remembers a failure by itself. */
+/* A writer receives the output of encode() and dump(). It is valid only during that call. */
 struct loom_writer {
     uint32_t struct_size;
+
+    /* write() appends `bytes` bytes from `at` to the output. It returns no error, because the
+     * writer records a failure itself. */
     void (*write)(struct loom_writer *to, const void *at, size_t bytes);
     /* --- 1.0 --- */
 };
 
-#define LOOM_PIECE_BYTES 32768u /* encode() ends a piece with the element that passes this */
+/* An object is serialized as a sequence of chunks. encode() ends a chunk after the element that
+ * takes its size beyond LOOM_PIECE_BYTES bytes. */
+#define LOOM_PIECE_BYTES 32768u
 
 struct loom_call;
+
+/* This struct defines a data type. It must be static. */
 struct loom_type {
     uint32_t struct_size;
-    uint32_t version; /* of packed bytes and pieces; snapshots of a newer one are refused */
-    const char *name; /* what TYPE says and snapshots carry, for ever: 1 to 31 of [a-z0-9_] */
 
-    /* Optional.  Are these packed bytes, out of a snapshot, safe for the type's commands? */
+    /* The format version of packed values and encoded chunks, at most 255. The host refuses a
+     * snapshot that has a newer version. */
+    uint32_t version;
+
+    /* The name that TYPE returns and that snapshots contain: 1 to 31 characters of [a-z0-9_]. It
+     * must never change. */
+    const char *name;
+
+    /* [any-thread] check() is optional. It validates a packed value that is loaded from a snapshot,
+     * and returns true if the type's commands can safely use these bytes. */
     bool (*check)(struct loom_span packed);
 
-    /* Objects; all 0 for a type that is always packed.  A zeroed object is an empty one. */
+    /* The size of an object's root in bytes. A zeroed root must be a valid empty object. If the
+     * size is not 0, encode(), decode() and release() are required. A type that is always packed
+     * leaves this field and the next five functions 0. */
     uint32_t object_size;
-    /* One piece, from *cursor on (0 at first); sets it for the next one, to 0 after the last.  The
-     * same data give the same pieces, in whatever order they came to be. */
+
+    /* [any-thread] encode() writes one chunk of the object to `to`. *cursor is 0 for the first
+     * chunk. The function sets it to the position of the next chunk, or to 0 after the last chunk.
+     * Equal data must produce equal chunks, regardless of the order of the writes that created
+     * them. */
     void (*encode)(const void *object, uint64_t *cursor, struct loom_writer *to);
-    /* Add the next piece.  It comes from a disk or another node: check it.  LOOM_E_CORRUPT,
-     * LOOM_E_NOMEM; release() follows either. */
+
+    /* [any-thread] decode() adds the next chunk from encode() to the object, which is zeroed before
+     * the first chunk. It allocates from `heap`. The chunk is borrowed, and must be validated
+     * because it comes from a disk or from another node.
+     * Returns: 0, LOOM_E_CORRUPT or LOOM_E_NOMEM. After an error, the host calls release(), so the
+     * object must stay consistent. */
     int (*decode)(void *object, struct loom_heap *heap, struct loom_span piece);
-    /* Free about so many allocations; false: there are more, call again. */
+
+    /* [any-thread] release() frees about `budget` of the object's allocations through `heap`. The
+     * host frees the root itself.
+     * Returns: true when all allocations are freed. After false, the host calls it again, possibly
+     * later and on another thread. */
     bool (*release)(void *object, struct loom_heap *heap, uint32_t budget);
-    /* Optional.  Make the zeroed copy equal to object in bounded time: share what is below the
-     * root, and copy it when it is changed.  NULL: through encode() and decode(), under a lock. */
+
+    /* [owner] share() is optional. It makes the zeroed root `copy` equal to `object` in bounded
+     * time, and cannot fail. The two roots share all other memory, and the type must copy a shared
+     * part before modifying it (copy-on-write). If share() is NULL, the host copies the object with
+     * encode() and decode() while it holds the partition's lock. */
     void (*share)(const void *object, void *copy);
-    /* Optional, O(1).  A number that follows from the data, such as how many elements there are.
-     * Replicas compare it after each change. */
+
+    /* [owner] fingerprint() is optional and must take O(1) time. It returns a number that depends
+     * only on the data, such as the number of elements. Replicas compare it after each write to
+     * detect divergence. */
     uint64_t (*fingerprint)(const void *object);
 
-    /* Optional; each is called like a command, whose key 0 is the value in question. */
-    const char *(*encoding)(struct loom_call *call); /* OBJECT ENCODING; NULL: the type's name */
-    /* DUMP: the value as in Redis' RDB, from its type byte on; the core adds version and checksum.
-     * Returns the oldest RDB version that has this encoding, or LOOM_E_*. */
+    /* The next three functions are optional. Each is an [owner] function that is called like a
+     * command, with the value concerned as key 0 of `call`. They must not write a reply, except for
+     * the error that a failed host function writes. */
+    /* encoding() returns a static string, which is the reply of OBJECT ENCODING. If the function is
+     * NULL, the reply is the type's name. */
+    const char *(*encoding)(struct loom_call *call);
+
+    /* dump() implements DUMP. It writes the value to `to` in the RDB format of Redis, starting with
+     * the type byte. The host appends the RDB version and the checksum. If the function is NULL,
+     * DUMP fails for this type.
+     * Returns: the oldest RDB version that supports the encoding, or a negative LOOM_E_* code. */
     int (*dump)(struct loom_call *call, struct loom_writer *to);
-    /* RESTORE: make such bytes the key's value, whatever it was, without expiry.
-     * LOOM_E_UNSUPPORTED: the type byte is another type's; LOOM_E_CORRUPT.  The key is as it was
-     * after any error.  Neither writes a reply, unless a function of the call has failed. */
+
+    /* restore() implements RESTORE. It parses `rdb`, which has the format that dump() writes, and
+     * replaces the key's value with the result, without an expiry. `rdb` is borrowed and comes from
+     * a client, so it must be validated.
+     * Returns: 0; LOOM_E_UNSUPPORTED if the type byte belongs to another type; LOOM_E_CORRUPT for
+     * invalid data; or the error of a host function. The key must be unchanged after any error. */
     int (*restore)(struct loom_call *call, struct loom_span rdb);
     /* --- 1.0 --- */
 };
