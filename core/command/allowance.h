@@ -22,8 +22,8 @@ struct allowance {
 };
 
 #define ALLOWANCE_SPENT                                                                            \
-    "OOM the commands before this one have stored half of the memory limit at once: send it "      \
-    "again, outside of their transaction"
+    "OOM memory quota exceeded: earlier commands in the same batch stored half of the memory "     \
+    "limit; send this command again outside the transaction"
 /* build_quota_is_spent() returns true if a quota applies to the call and is used up. */
 bool allowance_is_spent(const struct call *call);
 /* build_quota_check() is called before a command builds a value. If the quota is used up, it writes
@@ -36,6 +36,6 @@ void allowance_spend_on(const struct call *call, const struct store_key *key);
 
 /* build_quota_value_bytes() returns the size of the key's value in a snapshot, or 0 if the key does
  * not exist. It takes time proportional to that size, but stops counting after max_bytes. */
-uint64_t allowance_weigh(const struct store_key *key, uint64_t most_bytes);
+uint64_t allowance_weigh(const struct store_key *key, uint64_t max_bytes);
 
 #endif

@@ -10,43 +10,44 @@
 #define HEAD_BYTES 21
 #define ELEMENT_MIN_BYTES 6 /* The size of an empty bulk string: "$0", CRLF, CRLF. */
 
-static void keep_places(const struct call *call, const struct loom_wait *wait)
+static void join_wait_queues(const struct call *call, const struct loom_wait *wait)
 {
-    const struct waiter like = {.type = call->command->type,
-                                .line = wait->line,
-                                .ticket = call->ticket & ~BLOCKING_AGAIN,
-                                .on_removal = wait->on_removal};
+    const struct waiter waiter = {.type = call->command->type,
+                                  .line = wait->line,
+                                  .ticket = call->ticket & ~BLOCKING_AGAIN,
+                                  .on_removal = wait->on_removal};
 
     for (uint32_t i = 0; i < call->n_keys && (wait->n_keys == 0 || i < wait->n_keys); i++)
-        if (call->ticket & BLOCKING_AGAIN) proxy_rest(&call->keys[i], like.ticket);
-        else proxy_add(&like, &call->keys[i], wait->timeout_ms);
+        if (call->ticket & BLOCKING_AGAIN) proxy_rest(&call->keys[i], waiter.ticket);
+        else proxy_add(&waiter, &call->keys[i], wait->timeout_ms);
 }
 
-static void give_up_places(const struct call *call, uint64_t ticket)
+static void leave_wait_queues(const struct call *call, uint64_t wait_id)
 {
     for (uint32_t i = 0; i < call->n_keys; i++)
-        proxy_remove(&call->keys[i], ticket & ~BLOCKING_AGAIN);
+        proxy_remove(&call->keys[i], wait_id & ~BLOCKING_AGAIN);
 }
 
 void blocking_served(const struct call *call)
 {
-    if (call->ticket & BLOCKING_AGAIN) give_up_places(call, call->ticket);
+    if (call->ticket & BLOCKING_AGAIN) leave_wait_queues(call, call->ticket);
 }
 
 static void run_unwait(struct call *call)
 {
-    int64_t ticket;
+    int64_t wait_id;
 
-    if (!call_i64(call, 1, &ticket)) return;
-    give_up_places(call, (uint64_t)ticket);
+    if (!call_i64(call, 1, &wait_id)) return;
+    leave_wait_queues(call, (uint64_t)wait_id);
     reply_ok(call->reply);
 }
 
 const struct command command_rows_blocking[] = {
     CMD_ROW(BLOCKING_UNWAIT, run_unwait, -3,
             COMMAND_WRITE | COMMAND_FAST | COMMAND_NO_SCRIPT | COMMAND_PROTOCOL_3, "cluster",
-            "1.0.0", "ticket key [key ...]",
-            "Sent by a node: its blocked client has left the lines of these keys.",
+            "1.0.0", "wait-id key [key ...]",
+            "Internal command that a node sends to remove its blocked client from the wait queues "
+            "of the keys.",
             CMD_KEYS(2, -1, 1)),
     {.name = NULL},
 };
@@ -57,7 +58,7 @@ void blocking_begin(struct call *call, const struct loom_wait *wait)
     char head[HEAD_BYTES];
 
     waiters_expect(call->store);
-    if (call->ticket != 0 && wait->line != 0) keep_places(call, wait);
+    if (call->ticket != 0 && wait->line != 0) join_wait_queues(call, wait);
     le_put(head, wait->timeout_ms, 8);
     le_put(head + 8, wait->line, 8);
     le_put(head + 16, wait->n_keys, 4);
@@ -71,7 +72,7 @@ void blocking_begin(struct call *call, const struct loom_wait *wait)
 }
 
 /* parse_count() consumes a RESP header from *rest: the type byte `mark`, a number and CRLF. */
-static bool notice_count(struct slice *rest, char mark, uint64_t *ret)
+static bool parse_count(struct slice *rest, char mark, uint64_t *ret)
 {
     const char *end = rest->bytes > 0 ? memchr(rest->at, '\n', rest->bytes) : NULL;
 
@@ -82,12 +83,11 @@ static bool notice_count(struct slice *rest, char mark, uint64_t *ret)
     return true;
 }
 
-static bool notice_bulk(struct slice *rest, struct slice *ret)
+static bool parse_bulk(struct slice *rest, struct slice *ret)
 {
     uint64_t bytes;
 
-    if (!notice_count(rest, '$', &bytes) || rest->bytes < 2 || bytes > rest->bytes - 2)
-        return false;
+    if (!parse_count(rest, '$', &bytes) || rest->bytes < 2 || bytes > rest->bytes - 2) return false;
     *ret = slice_of(rest->at, bytes);
     *rest = slice_of(rest->at + bytes + 2, rest->bytes - bytes - 2);
     return true;
@@ -98,32 +98,32 @@ struct blocking_notice *blocking_parse(const struct reply *reply, size_t offset)
     size_t bytes = reply_waiting(reply) - offset;
     char first[REPLY_HEAD_BYTES];
     struct slice rest = slice_of(first, bytes < sizeof first ? bytes : sizeof first), head;
-    struct blocking_notice *notice;
+    struct blocking_notice *marker;
     uint64_t n;
 
     reply_flatten(reply, offset, first, rest.bytes);
-    if (reply->failed || !notice_count(&rest, BLOCKING_MARK[0], &n) || n < 3 ||
+    if (reply->failed || !parse_count(&rest, BLOCKING_MARK[0], &n) || n < 3 ||
         n > bytes / ELEMENT_MIN_BYTES)
         return NULL;
-    notice = mem_alloc(MEM_CONN, sizeof *notice + (n - 2) * sizeof *notice->argv + bytes);
-    if (notice == NULL) return NULL;
+    marker = mem_alloc(MEM_CONN, sizeof *marker + (n - 2) * sizeof *marker->argv + bytes);
+    if (marker == NULL) return NULL;
     uint32_t argc = (uint32_t)(n - 2);
 
-    rest = slice_of(notice->argv + argc, bytes);
-    reply_flatten(reply, offset, (char *)(notice->argv + argc), bytes);
-    bool sound = notice_count(&rest, BLOCKING_MARK[0], &n) && notice_bulk(&rest, &head) &&
-                 head.bytes == HEAD_BYTES;
+    rest = slice_of(marker->argv + argc, bytes);
+    reply_flatten(reply, offset, (char *)(marker->argv + argc), bytes);
+    bool is_valid = parse_count(&rest, BLOCKING_MARK[0], &n) && parse_bulk(&rest, &head) &&
+                    head.bytes == HEAD_BYTES;
 
-    for (uint32_t i = 0; sound && i < argc; i++) sound = notice_bulk(&rest, &notice->argv[i]);
-    if (!sound) {
-        mem_free(MEM_CONN, notice);
+    for (uint32_t i = 0; is_valid && i < argc; i++) is_valid = parse_bulk(&rest, &marker->argv[i]);
+    if (!is_valid) {
+        mem_free(MEM_CONN, marker);
         return NULL;
     }
-    notice->wait = (struct loom_wait){.timeout_ms = le_get(head.at, 8),
+    marker->wait = (struct loom_wait){.timeout_ms = le_get(head.at, 8),
                                       .line = le_get(head.at + 8, 8),
                                       .n_keys = (uint32_t)le_get(head.at + 16, 4),
                                       .on_removal = head.at[20] != 0,
                                       .argc = argc};
-    notice->timeout_reply = rest;
-    return notice;
+    marker->timeout_reply = rest;
+    return marker;
 }

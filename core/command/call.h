@@ -6,7 +6,7 @@
 #include "core/command/command.h"
 
 #define CALL_WRONGTYPE LOOM_WRONGTYPE
-#define CALL_IOERR "IOERR the storage backend does not give a value back"
+#define CALL_IOERR "IOERR cannot read the value from the storage backend"
 
 static inline bool call_is_string(const loom_entry *e)
 {

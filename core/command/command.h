@@ -186,12 +186,12 @@ struct key_places {
     } runs[LOOM_KEY_GROUPS];
 };
 /* key_positions_at() returns the argument index of key i, which must be less than positions->n. */
-static inline uint32_t key_places_at(const struct key_places *places, uint32_t i)
+static inline uint32_t key_places_at(const struct key_places *positions, uint32_t i)
 {
     size_t run = 0;
 
-    while (i >= places->runs[run].n) i -= places->runs[run++].n;
-    return places->runs[run].first + i * places->step;
+    while (i >= positions->runs[run].n) i -= positions->runs[run++].n;
+    return positions->runs[run].first + i * positions->step;
 }
 
 struct session;  /* Defined in core/command/session.h. */
@@ -249,7 +249,7 @@ struct call {
  * subcommands of an already registered command. Call the function only during startup.
  * Errors: LOOM_E_LIMIT if the table is full or a name is empty. LOOM_E_INVALID if a name is already
  * registered or a parent command is missing. */
-int command_register(const struct command *rows);
+int command_register(const struct command *defs);
 /* command_find() looks up a command by name, ignoring case, and returns NULL if it is unknown. It
  * takes a few nanoseconds and may be called on any thread. */
 const struct command *command_find(struct slice name);
@@ -282,7 +282,7 @@ bool command_key_places(const struct command *command, uint32_t argc, const stru
 /* command_keys() stores the argument indexes of up to `capacity` keys in ret[]. It returns the
  * total number of keys, or -1 if the arguments do not match the definition. */
 int command_keys(const struct command *command, uint32_t argc, const struct slice *argv,
-                 uint32_t *ret, uint32_t room);
+                 uint32_t *ret, uint32_t capacity);
 
 /* command_takes() returns true if argc, which includes the command's name, matches the arity. */
 static inline bool command_takes(const struct command *command, uint32_t argc)

@@ -21,7 +21,7 @@ const struct script_host *script_host;
 
 /* reserve_memory() evicts keys for the estimated growth of the command. It returns false if the
  * command must not run, either because it was refused or because this is a dry run. */
-static bool make_room_for(struct call *call, const struct store_key *key)
+static bool reserve_memory(struct call *call, const struct store_key *key)
 {
     uint64_t bytes = (uint64_t)admit_argument_bytes(call);
     /* A single element may be as large as all arguments together, and it must fit into one snapshot
@@ -35,7 +35,7 @@ static bool make_room_for(struct call *call, const struct store_key *key)
 
 /* builds_in_dry_run() returns true if this is a dry run on a node with a WAL. In that case, a
  * command that builds a new value is really executed, to measure the value. */
-static bool is_built_dry(const struct call *call)
+static bool builds_in_dry_run(const struct call *call)
 {
     return call->keys[0].partition->dry_run != NULL && call->keys[0].partition->logged;
 }
@@ -61,9 +61,9 @@ static void spend_on_targets(const struct call *call)
         allowance_spend_on(call, &call->keys[i]);
 }
 
-static void door_run(struct call *call)
+static void run_type_command(struct call *call)
 {
-    struct door_call door;
+    struct door_call api;
 
     if (call->may_yield && !call->locked && turn_yields_locked(call)) return;
     /* With only one key, the command either has no source key or stores nothing. */
@@ -71,59 +71,59 @@ static void door_run(struct call *call)
 
     if (builds && !allowance_admits(call)) return;
     if ((call->command->flags & COMMAND_GROWS) && call->n_keys > 0 &&
-        !(builds && is_built_dry(call)) && !make_room_for(call, written_key(call)))
+        !(builds && builds_in_dry_run(call)) && !reserve_memory(call, written_key(call)))
         return;
-    door_call_begin(&door, call, call->command->set);
-    if (builds) door_call_bound(&door);
-    door_enter(&door);
-    door_call_end(&door);
+    door_call_begin(&api, call, call->command->set);
+    if (builds) door_call_bound(&api);
+    door_enter(&api);
+    door_call_end(&api);
     if (builds) spend_on_targets(call);
-    if (call->ticket != 0 && !door.blocked) blocking_served(call);
+    if (call->ticket != 0 && !api.blocked) blocking_served(call);
 }
 
 /* run_bundled_string_command() is compiled without a stack protector, which would slow down every
  * GET. This is safe because its frame contains no buffer. */
-__attribute__((no_stack_protector)) static void door_run_own_strings(struct call *call)
+__attribute__((no_stack_protector)) static void run_bundled_string_command(struct call *call)
 {
-    struct door_call door;
+    struct door_call api;
 
-    door_call_begin(&door, call, EPOCH_OWN_SET);
-    door.evicts = true;
-    call->command->door->run(&door.public);
-    door_call_end(&door);
+    door_call_begin(&api, call, EPOCH_OWN_SET);
+    api.evicts = true;
+    call->command->door->run(&api.public);
+    door_call_end(&api);
 }
 
-static void door_run_strings(struct call *call)
+static void run_plugin_string_command(struct call *call)
 {
-    struct door_call door;
+    struct door_call api;
 
-    door_call_begin(&door, call, call->command->set);
-    door.evicts = true;
-    door_plugin_run(&door);
-    door_call_end(&door);
+    door_call_begin(&api, call, call->command->set);
+    api.evicts = true;
+    door_plugin_run(&api);
+    door_call_end(&api);
 }
 
 /* ---- command definitions -------------------------------------------------------------------- */
 
 /* describe_keys() derives the key positions and the read or write flag of `def` from the key
  * groups. Adjacent groups are merged into one plain range. */
-static void describe_keys(const struct loom_keys *groups, struct command *row)
+static void describe_keys(const struct loom_keys *groups, struct command *def)
 {
     for (size_t i = 0; i < LOOM_KEY_GROUPS && groups[i].access != 0; i++) {
         const struct loom_keys *g = &groups[i];
 
-        row->flags |= g->access == LOOM_KEY_READ ? COMMAND_READ : COMMAND_WRITE;
+        def->flags |= g->access == LOOM_KEY_READ ? COMMAND_READ : COMMAND_WRITE;
         if (g->count_at != 0 || g->half || g->after != NULL ||
-            (i > 0 && g->first != row->last_key + 1))
-            row->key_groups = groups;
-        if (i == 0) row->first_key = g->first;
-        row->last_key = g->last;
-        row->key_step = 1;
+            (i > 0 && g->first != def->last_key + 1))
+            def->key_groups = groups;
+        if (i == 0) def->first_key = g->first;
+        def->last_key = g->last;
+        def->key_step = 1;
     }
-    if (row->flags & COMMAND_WRITE) row->flags &= ~(uint32_t)COMMAND_READ;
-    if (row->key_groups == NULL) return;
-    row->first_key = 1;
-    row->last_key = -1;
+    if (def->flags & COMMAND_WRITE) def->flags &= ~(uint32_t)COMMAND_READ;
+    if (def->key_groups == NULL) return;
+    def->first_key = 1;
+    def->last_key = -1;
 }
 
 static bool builds_a_value(const struct loom_keys *groups)
@@ -137,33 +137,33 @@ static bool builds_a_value(const struct loom_keys *groups)
 
 /* make_script() adjusts a definition so that the command is locked, routed and checked for memory
  * like EVAL. */
-static void make_script(struct command *row)
+static void make_script(struct command *def)
 {
-    row->run = script_host->run_command;
-    row->flags &= ~(uint32_t)(COMMAND_EXPANDS | COMMAND_FAST);
-    row->flags |= COMMAND_SCRIPT | COMMAND_ALL_KEYS | COMMAND_NO_SCRIPT;
-    if (row->flags & COMMAND_WRITE) row->flags |= COMMAND_GROWS;
-    row->key_groups = row->door->keys;
-    row->first_key = 1;
-    row->last_key = -1;
+    def->run = script_host->run_command;
+    def->flags &= ~(uint32_t)(COMMAND_EXPANDS | COMMAND_FAST);
+    def->flags |= COMMAND_SCRIPT | COMMAND_ALL_KEYS | COMMAND_NO_SCRIPT;
+    if (def->flags & COMMAND_WRITE) def->flags |= COMMAND_GROWS;
+    def->key_groups = def->door->keys;
+    def->first_key = 1;
+    def->last_key = -1;
 }
 
 /* make_strings() adjusts the definition of a command with LOOM_CMD_STRINGS. The bundled string
  * commands are older than the plugin API, so every peer protocol version supports them. */
-static void make_strings(struct command *row)
+static void make_strings(struct command *def)
 {
-    if (row->door->run == NULL) return;
-    row->run = row->set == EPOCH_OWN_SET ? door_run_own_strings : door_run_strings;
-    if (row->set == EPOCH_OWN_SET) row->flags &= ~(uint32_t)COMMAND_PROTOCOL_2;
-    if (row->door->flags & LOOM_CMD_EXPANDS) row->flags |= COMMAND_EXPANDS;
+    if (def->door->run == NULL) return;
+    def->run = def->set == EPOCH_OWN_SET ? run_bundled_string_command : run_plugin_string_command;
+    if (def->set == EPOCH_OWN_SET) def->flags &= ~(uint32_t)COMMAND_PROTOCOL_2;
+    if (def->door->flags & LOOM_CMD_EXPANDS) def->flags |= COMMAND_EXPANDS;
 }
 
-static struct command translate_row(const struct loom_command *from,
+static struct command translate_def(const struct loom_command *from,
                                     const struct loom_command_ops *ops, const char *group,
                                     uint8_t set)
 {
-    struct command row = {.name = from->name,
-                          .run = door_run,
+    struct command def = {.name = from->name,
+                          .run = run_type_command,
                           .arity = (int16_t)from->arity,
                           .flags = COMMAND_PROTOCOL_2,
                           .group = group,
@@ -176,43 +176,43 @@ static struct command translate_row(const struct loom_command *from,
                           .set = set,
                           .epoch = (uint8_t)(from->flags / LOOM_CMD_SINCE(1))};
 
-    if (set != EPOCH_OWN_SET && row.epoch == 0) row.epoch = 1;
-    if (from->flags & LOOM_CMD_FAST) row.flags |= COMMAND_FAST;
-    if (from->flags & LOOM_CMD_GROWS) row.flags |= COMMAND_GROWS;
-    if ((from->flags & LOOM_CMD_GROWS) && builds_a_value(from->keys)) row.flags |= COMMAND_EXPANDS;
-    if (from->flags & LOOM_CMD_BLIND) row.flags |= COMMAND_BLIND;
-    if (from->flags & LOOM_CMD_BLOCKS) row.flags |= COMMAND_BLOCKS;
+    if (set != EPOCH_OWN_SET && def.epoch == 0) def.epoch = 1;
+    if (from->flags & LOOM_CMD_FAST) def.flags |= COMMAND_FAST;
+    if (from->flags & LOOM_CMD_GROWS) def.flags |= COMMAND_GROWS;
+    if ((from->flags & LOOM_CMD_GROWS) && builds_a_value(from->keys)) def.flags |= COMMAND_EXPANDS;
+    if (from->flags & LOOM_CMD_BLIND) def.flags |= COMMAND_BLIND;
+    if (from->flags & LOOM_CMD_BLOCKS) def.flags |= COMMAND_BLOCKS;
     if (from->flags & (LOOM_CMD_AT_S | LOOM_CMD_AT_MS | LOOM_CMD_AT_OPTION))
-        row.flags |= COMMAND_NORMALIZED;
-    if (from->children != NULL) row.flags |= COMMAND_SUBCOMMANDS;
-    if (from->run == NULL) row.run = from->children != NULL ? call_wrong_args : cmd_help;
-    describe_keys(from->keys, &row);
-    if ((from->flags & LOOM_CMD_PAIRS) && row.first_key != row.last_key) row.key_step = 2;
-    if (from->flags & LOOM_CMD_STRINGS) make_strings(&row);
-    if (from->flags & LOOM_CMD_CALLS) make_script(&row);
-    return row;
+        def.flags |= COMMAND_NORMALIZED;
+    if (from->children != NULL) def.flags |= COMMAND_SUBCOMMANDS;
+    if (from->run == NULL) def.run = from->children != NULL ? call_wrong_args : cmd_help;
+    describe_keys(from->keys, &def);
+    if ((from->flags & LOOM_CMD_PAIRS) && def.first_key != def.last_key) def.key_step = 2;
+    if (from->flags & LOOM_CMD_STRINGS) make_strings(&def);
+    if (from->flags & LOOM_CMD_CALLS) make_script(&def);
+    return def;
 }
 
-static int register_row(const struct loom_command *from, const struct loom_command_ops *ops,
+static int register_def(const struct loom_command *from, const struct loom_command_ops *ops,
                         const char *group, uint8_t set)
 {
     static struct command children[CHILDREN_MAX];
     static size_t n_children;
 
     if ((from->flags & LOOM_CMD_CALLS) && script_host == NULL) return LOOM_E_UNSUPPORTED;
-    struct command rows[2] = {translate_row(from, ops, group, set)};
+    struct command defs[2] = {translate_def(from, ops, group, set)};
 
-    if (from->children != NULL) rows[0].children = &children[n_children];
+    if (from->children != NULL) defs[0].children = &children[n_children];
     for (const struct loom_command *child = from->children; child != NULL;
          child = door_next_row(ops, child)) {
         if (n_children == CHILDREN_MAX) return LOOM_E_LIMIT;
         n_children++;
         if (child->name == NULL) break;
-        children[n_children - 1] = translate_row(child, ops, group, set);
-        if (children[n_children - 1].epoch < rows[0].epoch)
-            children[n_children - 1].epoch = rows[0].epoch;
+        children[n_children - 1] = translate_def(child, ops, group, set);
+        if (children[n_children - 1].epoch < defs[0].epoch)
+            children[n_children - 1].epoch = defs[0].epoch;
     }
-    return command_register(rows);
+    return command_register(defs);
 }
 
 static const char *table_group(const struct loom_command_ops *ops, size_t table)
@@ -229,9 +229,9 @@ int door_register(const struct loom_command_ops *ops, uint8_t set)
 
     if (rc == 0 && LOOM_HAS(ops, language)) rc = script_host->register_language(ops->language, set);
     for (size_t i = 0; ops->commands != NULL && ops->commands[i] != NULL; i++)
-        for (const struct loom_command *row = ops->commands[i]; rc == 0 && row->name != NULL;
-             row = door_next_row(ops, row))
-            rc = register_row(row, ops, table_group(ops, i), set);
+        for (const struct loom_command *def = ops->commands[i]; rc == 0 && def->name != NULL;
+             def = door_next_row(ops, def))
+            rc = register_def(def, ops, table_group(ops, i), set);
     return rc;
 }
 
@@ -239,32 +239,33 @@ int door_register(const struct loom_command_ops *ops, uint8_t set)
 
 const char *door_encoding(struct call *call, const struct loom_type *type)
 {
-    struct door_call door;
+    struct door_call api;
 
     if (type->encoding == NULL) return type->name;
-    door_call_begin(&door, call, door_set_of_type(type));
-    door.only_peeks = true;
-    const char *name = type->encoding(&door.public);
+    door_call_begin(&api, call, door_set_of_type(type));
+    api.only_peeks = true;
+    const char *name = type->encoding(&api.public);
 
-    door_call_end(&door);
-    return door.failed ? NULL : name;
+    door_call_end(&api);
+    return api.failed ? NULL : name;
 }
 
 int door_dump(struct call *call, const struct loom_type *type, struct loom_writer *to,
               uint16_t *ret_rdb_version)
 {
-    struct door_call door;
+    struct door_call api;
 
     if (type->dump == NULL) {
-        call_error(call, "a value of type %s has no form in Redis' RDB", type->name);
+        call_error(call, "cannot dump a value of type %s: the type has no Redis RDB encoding",
+                   type->name);
         return LOOM_E_UNSUPPORTED;
     }
-    door_call_begin(&door, call, door_set_of_type(type));
-    door.only_peeks = true; /* DUMP has already counted the access. */
-    int rc = type->dump(&door.public, to);
+    door_call_begin(&api, call, door_set_of_type(type));
+    api.only_peeks = true; /* DUMP has already counted the access. */
+    int rc = type->dump(&api.public, to);
 
-    door_call_end(&door);
-    if (rc < 0 && !door.failed) call_failed(call, rc);
+    door_call_end(&api);
+    if (rc < 0 && !api.failed) call_failed(call, rc);
     if (rc >= 0) *ret_rdb_version = (uint16_t)rc;
     return rc < 0 ? rc : 0;
 }
@@ -272,19 +273,19 @@ int door_dump(struct call *call, const struct loom_type *type, struct loom_write
 int door_restore(struct call *call, struct slice rdb)
 {
     const struct loom_type *type;
-    struct door_call door = {0};
+    struct door_call api = {0};
     int rc = LOOM_E_UNSUPPORTED;
 
-    if (!is_built_dry(call) && !make_room_for(call, &call->keys[0])) return LOOM_E_CANCELLED;
+    if (!builds_in_dry_run(call) && !reserve_memory(call, &call->keys[0])) return LOOM_E_CANCELLED;
     for (size_t i = 0; rc == LOOM_E_UNSUPPORTED && (type = types_at(i)) != NULL; i++) {
         uint8_t set = door_set_of_type(type);
 
-        door_call_begin(&door, call, set);
-        door_call_bound(&door);
-        if (type->restore != NULL && (set == EPOCH_OWN_SET || door.public.epoch != 0))
-            rc = type->restore(&door.public, (struct loom_span){rdb.at, rdb.bytes});
-        door_call_end(&door);
+        door_call_begin(&api, call, set);
+        door_call_bound(&api);
+        if (type->restore != NULL && (set == EPOCH_OWN_SET || api.public.epoch != 0))
+            rc = type->restore(&api.public, (struct loom_span){rdb.at, rdb.bytes});
+        door_call_end(&api);
     }
-    if (rc != 0 && !door.failed) call_error(call, "Bad data format");
+    if (rc != 0 && !api.failed) call_error(call, "Bad data format");
     return rc;
 }

@@ -92,18 +92,18 @@ struct door_call {
 /* command_api_next_def() returns the next definition in a plugin's table. The element size depends
  * on the ABI version that the plugin was built with. */
 static inline const struct loom_command *door_next_row(const struct loom_command_ops *ops,
-                                                       const struct loom_command *row)
+                                                       const struct loom_command *def)
 {
-    return (const struct loom_command *)(const void *)((const char *)row + ops->row_size);
+    return (const struct loom_command *)(const void *)((const char *)def + ops->row_size);
 }
 /* command_api_def_acl() returns the ACL field of a definition. It returns the defaults for a plugin
  * that was built before ABI 1.3, because its definitions end before that field. */
 static inline struct loom_acl door_row_acl(const struct loom_command_ops *ops,
-                                           const struct loom_command *row)
+                                           const struct loom_command *def)
 {
-    bool has_acl = ops->row_size >= offsetof(struct loom_command, acl) + sizeof row->acl;
+    bool has_acl = ops->row_size >= offsetof(struct loom_command, acl) + sizeof def->acl;
 
-    return has_acl ? row->acl : (struct loom_acl){0};
+    return has_acl ? def->acl : (struct loom_acl){0};
 }
 /* command_api_epochs() returns the epochs that apply to the call. A dry run has no executor, and
  * uses the newest epochs. */
@@ -119,22 +119,23 @@ void *door_plugin_self(uint8_t set);
 uint8_t door_set_of_type(const struct loom_type *type);
 /* command_api_plugin_run() runs a third-party command under command_api_plugin_guard(). It replies
  * -TRYAGAIN if the command does not exist in the active epoch. */
-void door_plugin_run(struct door_call *door);
+void door_plugin_run(struct door_call *api);
 /* command_api_plugin_guard() calls enter(), which runs code of the third-party plugin that owns
  * `set`. It validates every host call that the plugin makes, and replaces the reply with an error
  * if the plugin breaks a rule. needs_reply is true if enter() must write exactly one reply. */
-void door_plugin_guard(struct door_call *door, uint8_t set, bool owes_reply,
+void door_plugin_guard(struct door_call *api, uint8_t set, bool needs_reply,
                        void (*enter)(struct loom_call *call, void *arg), void *arg);
-bool door_holds_object(struct door_call *door, uint32_t key);
+bool door_holds_object(struct door_call *api, uint32_t key);
 
 extern const struct loom_call_host door_host;
 
 /* command_api_call_begin() initializes *api for a call of a plugin in the command set `set`. */
-static inline void door_call_begin(struct door_call *door, struct call *call, uint8_t set)
+static inline void door_call_begin(struct door_call *api, struct call *call, uint8_t set)
 {
-    struct loom_call *c = &door->public;
+    struct loom_call *c = &api->public;
 
-    LOOM_STATIC_ASSERT(sizeof *c == 72, "each field is set below: a literal is zeroed first");
+    LOOM_STATIC_ASSERT(sizeof *c == 72, "a new field must be initialized below; a compound literal "
+                                        "is avoided because it zeroes the struct first");
     c->struct_size = sizeof *c;
     c->host = &door_host;
     c->argc = call->argc;
@@ -145,53 +146,53 @@ static inline void door_call_begin(struct door_call *door, struct call *call, ui
     c->self = set != EPOCH_OWN_SET ? door_plugin_self(set) : NULL;
     c->script = NULL;
     c->resp3 = call->reply->proto == 3;
-    door->reply_start = call->reply->bytes;
+    api->reply_start = call->reply->bytes;
     c->epoch = METRIC_READ(door_epochs(call)->of[set]);
-    door->in_hand = NULL;
-    door->scratch = (struct scratch){0};
-    door->only_peeks = door->evicts = door->failed = door->blocked = false;
-    door->has_written = door->has_view = door->seeded = door->is_untidy = false;
-    door->found_key = door->removed_key = DOOR_NO_KEY;
-    door->build_max_bytes = door->scratch_left_bytes = UINT64_MAX;
-    door->call = call;
+    api->in_hand = NULL;
+    api->scratch = (struct scratch){0};
+    api->only_peeks = api->evicts = api->failed = api->blocked = false;
+    api->has_written = api->has_view = api->seeded = api->is_untidy = false;
+    api->found_key = api->removed_key = DOOR_NO_KEY;
+    api->build_max_bytes = api->scratch_left_bytes = UINT64_MAX;
+    api->call = call;
 }
 /* command_api_call_set_limits() limits the memory of a command that builds a new value. Call it
  * after command_api_call_begin(). */
-void door_call_bound(struct door_call *door);
-void door_call_tidy(struct door_call *door);
+void door_call_bound(struct door_call *api);
+void door_call_tidy(struct door_call *api);
 /* command_api_call_end() updates the memory accounting of modified objects, and releases the
  * temporary resources of the call. */
-static inline void door_call_end(struct door_call *door)
+static inline void door_call_end(struct door_call *api)
 {
-    if (door->is_untidy) door_call_tidy(door);
+    if (api->is_untidy) door_call_tidy(api);
 }
 
 static inline struct door_call *door_of(struct loom_call *c)
 {
     return (struct door_call *)(void *)c;
 }
-static inline bool door_is_dry(const struct door_call *door)
+static inline bool door_is_dry(const struct door_call *api)
 {
-    return door->call->n_keys > 0 && door->call->keys[0].partition->dry_run != NULL;
+    return api->call->n_keys > 0 && api->call->keys[0].partition->dry_run != NULL;
 }
-static inline const struct store_key *door_key(const struct door_call *door, uint32_t key)
+static inline const struct store_key *door_key(const struct door_call *api, uint32_t key)
 {
-    LOOM_ASSERT(key < door->call->n_keys);
-    return &door->call->keys[key];
+    LOOM_ASSERT(key < api->call->n_keys);
+    return &api->call->keys[key];
 }
 /* command_api_find() looks up the entry of a key, and returns NULL if there is none. It caches the
  * last result, because most commands read a key and then write it. */
-static inline loom_entry *door_find(struct door_call *door, uint32_t key, enum store_look look)
+static inline loom_entry *door_find(struct door_call *api, uint32_t key, enum store_look look)
 {
-    if (look == STORE_PEEK && door->found_key == key) return door->found;
-    door->found_key = key;
-    return door->found = partition_find(door_key(door, key), look);
+    if (look == STORE_PEEK && api->found_key == key) return api->found;
+    api->found_key = key;
+    return api->found = partition_find(door_key(api, key), look);
 }
 /* command_api_failed() replaces the reply with the error for the code rc, and returns rc. */
-int door_failed(struct door_call *door, int rc);
+int door_failed(struct door_call *api, int rc);
 /* command_api_put() stores a value in the key. The caller sets the fields value, blob and kind of
  * *put. On failure, the function writes an error reply and returns a negative code. */
-int door_put(struct door_call *door, uint32_t key, struct store_put *put, uint64_t expires_ms);
+int door_put(struct door_call *api, uint32_t key, struct store_put *put, uint64_t expires_ms);
 
 /* These functions in command_api_string.c implement the corresponding members of struct
  * loom_call_host. */
@@ -210,12 +211,12 @@ int door_string_edit_argument(struct loom_call *c, uint32_t key, uint64_t offset
 
 /* command_api_enter() calls the command's run() function. A third-party command runs with
  * validation of its host calls. */
-static inline void door_enter(struct door_call *door)
+static inline void door_enter(struct door_call *api)
 {
-    const struct command *row = door->call->command;
+    const struct command *def = api->call->command;
 
-    if (row->set == EPOCH_OWN_SET) row->door->run(&door->public);
-    else door_plugin_run(door);
+    if (def->set == EPOCH_OWN_SET) def->door->run(&api->public);
+    else door_plugin_run(api);
 }
 
 #endif

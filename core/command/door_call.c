@@ -15,7 +15,8 @@
 
 LOOM_STATIC_ASSERT(sizeof(struct loom_span) == sizeof(struct slice) &&
                        offsetof(struct loom_span, bytes) == offsetof(struct slice, bytes),
-                   "arguments cross the door as they are");
+                   "struct loom_span and struct slice must have the same layout, because arguments "
+                   "are passed to plugins without conversion");
 
 /* The length of the format prefix of a verbatim string, such as "txt:". */
 #define VERBATIM_BYTES 4u
@@ -77,28 +78,28 @@ static void host_reply_begin(struct loom_call *c, enum loom_reply kind, uint64_t
 
 static size_t host_reply_later(struct loom_call *c) { return reply_later(reply_of(c)); }
 
-static void host_reply_end(struct loom_call *c, size_t place, enum loom_reply kind, uint64_t n)
+static void host_reply_end(struct loom_call *c, size_t position, enum loom_reply kind, uint64_t n)
 {
     struct reply *reply = reply_of(c);
 
     /* The error reply has replaced the aggregate that begins at this position. */
     if (door_of(c)->failed) return;
-    if (kind == LOOM_MAP) reply_map_at(reply, place, n);
-    else reply_array_at(reply, place, n);
-    if (kind == LOOM_SET && reply->proto == 3 && !reply->failed) reply->at[place] = '~';
+    if (kind == LOOM_MAP) reply_map_at(reply, position, n);
+    else reply_array_at(reply, position, n);
+    if (kind == LOOM_SET && reply->proto == 3 && !reply->failed) reply->at[position] = '~';
 }
 
 /* begin_error() discards the reply so far, so that the caller can write an error in its place. */
-static struct call *begin_error(struct door_call *door)
+static struct call *begin_error(struct door_call *api)
 {
-    reply_rewind(door->call->reply, door->reply_start);
-    door->failed = true;
-    return door->call;
+    reply_rewind(api->call->reply, api->reply_start);
+    api->failed = true;
+    return api->call;
 }
 
-int door_failed(struct door_call *door, int rc)
+int door_failed(struct door_call *api, int rc)
 {
-    call_failed(begin_error(door), rc);
+    call_failed(begin_error(api), rc);
     return rc;
 }
 
@@ -121,19 +122,19 @@ static bool host_reply_full(struct loom_call *c)
     const struct reply *reply = reply_of(c);
 
     if (reply->limit == 0 && reply->bytes - door_of(c)->reply_start > STORE_VALUE_MAX)
-        host_reply_error(c, "ERR the reply would be longer than %llu bytes", STORE_VALUE_MAX);
+        host_reply_error(c, "ERR reply too large: the limit is %llu bytes", STORE_VALUE_MAX);
     return reply->failed || door_of(c)->failed;
 }
 
 static int host_reply_nomem(struct loom_call *c)
 {
-    struct door_call *door = door_of(c);
-    bool over_limit = door->scratch_left_bytes == 0;
+    struct door_call *api = door_of(c);
+    bool over_limit = api->scratch_left_bytes == 0;
 
-    for (const struct object *object = door->in_hand; object != NULL; object = object->next)
+    for (const struct object *object = api->in_hand; object != NULL; object = object->next)
         over_limit |= object->heap_max_bytes == 0;
-    if (over_limit && door_is_dry(door)) dry_run_overflow(door->call->keys[0].partition);
-    door_failed(door, over_limit ? LOOM_E_NOSPACE : LOOM_E_NOMEM);
+    if (over_limit && door_is_dry(api)) dry_run_overflow(api->call->keys[0].partition);
+    door_failed(api, over_limit ? LOOM_E_NOSPACE : LOOM_E_NOMEM);
     return LOOM_E_NOMEM;
 }
 
@@ -141,14 +142,14 @@ static int host_reply_nomem(struct loom_call *c)
 
 static void *host_scratch(struct loom_call *c, size_t bytes)
 {
-    struct door_call *door = door_of(c);
+    struct door_call *api = door_of(c);
     char *at = NULL;
 
-    door->is_untidy = true;
+    api->is_untidy = true;
     if (bytes < SIZE_MAX / 2) {
-        door->scratch_left_bytes -=
-            bytes < door->scratch_left_bytes ? bytes : door->scratch_left_bytes;
-        if (door->scratch_left_bytes > 0) at = scratch_take(&door->scratch, bytes + 8);
+        api->scratch_left_bytes -=
+            bytes < api->scratch_left_bytes ? bytes : api->scratch_left_bytes;
+        if (api->scratch_left_bytes > 0) at = scratch_take(&api->scratch, bytes + 8);
     }
     if (at == NULL) host_reply_nomem(c);
     return at != NULL ? at + (uintptr_t)at % 16 : NULL;
@@ -156,11 +157,11 @@ static void *host_scratch(struct loom_call *c, size_t bytes)
 
 /* hold_object() adds the object to the call's list of held objects, and takes over the caller's
  * reference. */
-static struct loom_object take_in_hand(struct door_call *door, struct object *object)
+static struct loom_object hold_object(struct door_call *api, struct object *object)
 {
-    object->next = door->in_hand;
-    door->in_hand = object;
-    door->is_untidy = true;
+    object->next = api->in_hand;
+    api->in_hand = object;
+    api->is_untidy = true;
     return (struct loom_object){object->data, &object->heap};
 }
 
@@ -170,15 +171,15 @@ static int host_create(struct loom_call *c, const struct loom_type *type, struct
 
     if (object == NULL) return host_reply_nomem(c);
     object->heap_max_bytes = door_of(c)->build_max_bytes;
-    *ret = take_in_hand(door_of(c), object);
+    *ret = hold_object(door_of(c), object);
     return 0;
 }
 
 /* ---- keys ------------------------------------------------------------------------------------ */
 
-bool door_holds_object(struct door_call *door, uint32_t key)
+bool door_holds_object(struct door_call *api, uint32_t key)
 {
-    const loom_entry *e = door_find(door, key, STORE_PEEK);
+    const loom_entry *e = door_find(api, key, STORE_PEEK);
 
     return e != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT;
 }
@@ -186,10 +187,10 @@ bool door_holds_object(struct door_call *door, uint32_t key)
 static int host_look(struct loom_call *c, uint32_t key, const struct loom_type *type,
                      struct loom_held *ret)
 {
-    struct door_call *door = door_of(c);
-    enum store_look look = door->call->command->flags & COMMAND_WRITE ? STORE_WRITE : STORE_READ;
-    loom_entry *e = door_find(door, key, door->only_peeks ? STORE_PEEK : look);
-    struct partition *p = door->call->keys[key].partition;
+    struct door_call *api = door_of(c);
+    enum store_look look = api->call->command->flags & COMMAND_WRITE ? STORE_WRITE : STORE_READ;
+    loom_entry *e = door_find(api, key, api->only_peeks ? STORE_PEEK : look);
+    struct partition *p = api->call->keys[key].partition;
     struct value_view view;
     int rc;
 
@@ -200,7 +201,7 @@ static int host_look(struct loom_call *c, uint32_t key, const struct loom_type *
         ret->object = object_of(e)->data;
         return 0;
     }
-    if ((rc = value_read(p, e, &view)) != 0) return door_failed(door, rc);
+    if ((rc = value_read(p, e, &view)) != 0) return door_failed(api, rc);
     ret->packed = (struct loom_span){view.at, view.bytes};
     if (view.unpacked == NULL) return 0;
     char *copy = host_scratch(c, view.bytes);
@@ -212,8 +213,8 @@ static int host_look(struct loom_call *c, uint32_t key, const struct loom_type *
 
 static bool host_has(struct loom_call *c, uint32_t key, const struct loom_type *type)
 {
-    struct door_call *door = door_of(c);
-    loom_entry *e = door_find(door, key, STORE_PEEK);
+    struct door_call *api = door_of(c);
+    loom_entry *e = door_find(api, key, STORE_PEEK);
 
     return e != NULL && value_type(e) == type;
 }
@@ -224,24 +225,24 @@ static const struct loom_type *host_find_type(struct loom_call *c, const char *n
     return types_find(slice_of(name, strlen(name)));
 }
 
-int door_put(struct door_call *door, uint32_t key, struct store_put *put, uint64_t expires_ms)
+int door_put(struct door_call *api, uint32_t key, struct store_put *put, uint64_t expires_ms)
 {
-    put->old = door_find(door, key, STORE_PEEK);
+    put->old = door_find(api, key, STORE_PEEK);
     put->keep_expiry = expires_ms == LOOM_KEEP_TTL;
     put->expires_ms = put->keep_expiry ? 0 : expires_ms;
-    put->borrow |= !door->evicts;
-    int rc = partition_put(&door->call->keys[key], put, &door->found);
+    put->borrow |= !api->evicts;
+    int rc = partition_put(&api->call->keys[key], put, &api->found);
 
     if (__builtin_expect(rc == 0, 1)) {
-        door->has_written = true;
+        api->has_written = true;
         return 0;
     }
-    door->found_key = DOOR_NO_KEY; /* The failed write may have evicted the entry. */
-    if (rc != LOOM_E_NOSPACE || !door->has_written || put->borrow) return door_failed(door, rc);
+    api->found_key = DOOR_NO_KEY; /* The failed write may have evicted the entry. */
+    if (rc != LOOM_E_NOSPACE || !api->has_written || put->borrow) return door_failed(api, rc);
     /* The command has already stored other keys and must not stop halfway, so this write may exceed
      * the memory limit. */
     put->borrow = true;
-    return door_put(door, key, put, expires_ms);
+    return door_put(api, key, put, expires_ms);
 }
 
 static int host_write(struct loom_call *c, uint32_t key, const struct loom_type *type,
@@ -270,12 +271,12 @@ static int host_adopt(struct loom_call *c, uint32_t key, struct loom_object crea
 
 static int host_change(struct loom_call *c, uint32_t key, struct loom_object *ret)
 {
-    struct door_call *door = door_of(c);
-    const struct store_key *k = door_key(door, key);
-    loom_entry *e = door_find(door, key, STORE_PEEK);
+    struct door_call *api = door_of(c);
+    const struct store_key *k = door_key(api, key);
+    loom_entry *e = door_find(api, key, STORE_PEEK);
 
-    if (door_is_dry(door)) /* A dry run has not really stored an adopted object. */
-        return door_failed(door, LOOM_E_CANCELLED);
+    if (door_is_dry(api)) /* A dry run has not really stored an adopted object. */
+        return door_failed(api, LOOM_E_CANCELLED);
     LOOM_ASSERT(e != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT);
     struct object *object = object_of(e);
 
@@ -284,35 +285,35 @@ static int host_change(struct loom_call *c, uint32_t key, struct loom_object *re
         *ret = (struct loom_object){object->data, &object->heap};
         return 0;
     }
-    if (partition_change(k, &door->found, &object) != 0) return host_reply_nomem(c);
+    if (partition_change(k, &api->found, &object) != 0) return host_reply_nomem(c);
     loom_blob_hold(&object->blob);
     object->partition = k->partition;
-    *ret = take_in_hand(door, object);
+    *ret = hold_object(api, object);
     return 0;
 }
 
 static int host_end_at(struct loom_call *c, uint32_t key, uint64_t ends_ms)
 {
-    struct door_call *door = door_of(c);
-    loom_entry *e = door_find(door, key, STORE_PEEK);
+    struct door_call *api = door_of(c);
+    loom_entry *e = door_find(api, key, STORE_PEEK);
 
-    if (door_is_dry(door)) return 0;
+    if (door_is_dry(api)) return 0;
     LOOM_ASSERT(e != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT);
-    return partition_end_at(door_key(door, key), &door->found, ends_ms) ? host_reply_nomem(c) : 0;
+    return partition_end_at(door_key(api, key), &api->found, ends_ms) ? host_reply_nomem(c) : 0;
 }
 
-static void tell_removal(struct door_call *door)
+static void publish_removal(struct door_call *api)
 {
-    if (door->removed_key != DOOR_NO_KEY)
-        call_notify(door->call, door->removed_key, LOOM_EVENT_GENERIC, "del");
-    door->removed_key = DOOR_NO_KEY;
+    if (api->removed_key != DOOR_NO_KEY)
+        call_notify(api->call, api->removed_key, LOOM_EVENT_GENERIC, "del");
+    api->removed_key = DOOR_NO_KEY;
 }
 
-__attribute__((noinline)) static void tell_event(struct door_call *door, uint32_t key,
-                                                 enum loom_event event_class, const char *name)
+__attribute__((noinline)) static void publish_event(struct door_call *api, uint32_t key,
+                                                    enum loom_event event_class, const char *name)
 {
-    if (!door->failed) observer_event(door_key(door, key), event_class, name);
-    if (key == door->removed_key) tell_removal(door);
+    if (!api->failed) observer_event(door_key(api, key), event_class, name);
+    if (key == api->removed_key) publish_removal(api);
 }
 
 /* Usually no client subscribes to keyspace events. host_notify() handles that case without setting
@@ -320,48 +321,48 @@ __attribute__((noinline)) static void tell_event(struct door_call *door, uint32_
 static void host_notify(struct loom_call *c, uint32_t key, enum loom_event event_class,
                         const char *name)
 {
-    struct door_call *door = door_of(c);
+    struct door_call *api = door_of(c);
 
-    if (observer_wants(door_key(door, key)->partition, event_class) || key == door->removed_key)
-        tell_event(door, key, event_class, name);
+    if (observer_wants(door_key(api, key)->partition, event_class) || key == api->removed_key)
+        publish_event(api, key, event_class, name);
 }
 
 static bool host_remove(struct loom_call *c, uint32_t key)
 {
-    struct door_call *door = door_of(c);
-    loom_entry *e = door_find(door, key, STORE_PEEK);
+    struct door_call *api = door_of(c);
+    loom_entry *e = door_find(api, key, STORE_PEEK);
 
     if (e == NULL) return false;
-    tell_removal(door);
-    partition_remove(door_key(door, key), e);
-    door->found = NULL;
+    publish_removal(api);
+    partition_remove(door_key(api, key), e);
+    api->found = NULL;
     /* If a string command removes a key after an error, it is only undoing its own write, so no
      * "del" event is published. */
-    door->removed_key = door->failed && door->evicts ? DOOR_NO_KEY : key;
-    door->is_untidy = true;
+    api->removed_key = api->failed && api->evicts ? DOOR_NO_KEY : key;
+    api->is_untidy = true;
     return true;
 }
 
 static int host_expire(struct loom_call *c, uint32_t key, uint64_t expires_ms)
 {
-    struct door_call *door = door_of(c);
-    loom_entry *e = door_find(door, key, STORE_PEEK);
+    struct door_call *api = door_of(c);
+    loom_entry *e = door_find(api, key, STORE_PEEK);
 
-    if (e == NULL || expires_ms == LOOM_KEEP_TTL || door_is_dry(door)) return 0;
-    int rc = partition_expire(door_key(door, key), e, expires_ms, &door->found);
+    if (e == NULL || expires_ms == LOOM_KEEP_TTL || door_is_dry(api)) return 0;
+    int rc = partition_expire(door_key(api, key), e, expires_ms, &api->found);
 
-    if (rc != 0) door->found_key = DOOR_NO_KEY;
-    return rc == 0 ? 0 : door_failed(door, rc);
+    if (rc != 0) api->found_key = DOOR_NO_KEY;
+    return rc == 0 ? 0 : door_failed(api, rc);
 }
 
 /* ---- randomness and blocking ---------------------------------------------------------------- */
 
 /* deterministic_seed() returns a random seed that is the same on every replica. All commands of one
  * log entry have the same timestamp, so the seed also includes the first key and its value. */
-static uint64_t seed_of_log(struct door_call *door)
+static uint64_t deterministic_seed(struct door_call *api)
 {
-    const struct call *call = door->call;
-    loom_entry *e = call->n_keys > 0 ? door_find(door, 0, STORE_PEEK) : NULL;
+    const struct call *call = api->call;
+    loom_entry *e = call->n_keys > 0 ? door_find(api, 0, STORE_PEEK) : NULL;
     uint64_t seed = call->now_ms + ((uint64_t)call->ordinal << 42);
 
     if (e == NULL) return seed;
@@ -369,33 +370,33 @@ static uint64_t seed_of_log(struct door_call *door)
 
     seed = hash_key(loom_entry_key(e), e->key_bytes, 0, seed);
     if (loom_entry_type(e) == LOOM_TYPE_OBJECT) return seed + object_of(e)->generation;
-    if (value_hash(p, e, seed, &seed) != 0) host_reply_nomem(&door->public);
+    if (value_hash(p, e, seed, &seed) != 0) host_reply_nomem(&api->public);
     return seed;
 }
 
 static uint64_t host_random(struct loom_call *c)
 {
-    struct door_call *door = door_of(c);
+    struct door_call *api = door_of(c);
 
-    if (!door->seeded) {
-        bool own = !door->call->applying && c->n_keys > 0;
+    if (!api->seeded) {
+        bool own = !api->call->applying && c->n_keys > 0;
 
-        random_seed(&door->random, c->script != NULL ? script_host->random_seed(c->script)
-                                   : own ? random_next(&door->call->keys[0].partition->random)
-                                         : seed_of_log(door));
-        door->seeded = true;
+        random_seed(&api->random, c->script != NULL ? script_host->random_seed(c->script)
+                                  : own ? random_next(&api->call->keys[0].partition->random)
+                                        : deterministic_seed(api));
+        api->seeded = true;
     }
-    return random_next(&door->random);
+    return random_next(&api->random);
 }
 
 static bool host_block(struct loom_call *c, const struct loom_wait *wait)
 {
-    struct door_call *door = door_of(c);
+    struct door_call *api = door_of(c);
 
-    LOOM_ASSERT(door->call->command->flags & COMMAND_BLOCKS);
-    door->blocked = !door->call->locked;
-    if (door->blocked) blocking_begin(door->call, wait);
-    return door->blocked;
+    LOOM_ASSERT(api->call->command->flags & COMMAND_BLOCKS);
+    api->blocked = !api->call->locked;
+    if (api->blocked) blocking_begin(api->call, wait);
+    return api->blocked;
 }
 
 /* ---- the call -------------------------------------------------------------------------------- */
@@ -449,34 +450,34 @@ const struct loom_call_host door_host = {.struct_size = sizeof door_host,
                                          .edit_argument = door_string_edit_argument,
                                          .find_type = host_find_type};
 
-void door_call_bound(struct door_call *door)
+void door_call_bound(struct door_call *api)
 {
-    const struct store *store = door->call->store;
+    const struct store *store = api->call->store;
     uint64_t max_bytes = store_max_memory(store);
 
-    if (max_bytes == 0 || (door->call->keys[0].partition->logged && !door_is_dry(door))) return;
-    door->build_max_bytes = door->scratch_left_bytes = max_bytes;
-    if (store_evicts(store) || tier_covers(store) || door_is_dry(door)) return;
+    if (max_bytes == 0 || (api->call->keys[0].partition->logged && !door_is_dry(api))) return;
+    api->build_max_bytes = api->scratch_left_bytes = max_bytes;
+    if (store_evicts(store) || tier_covers(store) || door_is_dry(api)) return;
     uint64_t used_bytes = store_used_bytes(store);
 
-    door->build_max_bytes = used_bytes < max_bytes ? max_bytes - used_bytes : 1;
+    api->build_max_bytes = used_bytes < max_bytes ? max_bytes - used_bytes : 1;
 }
 
-void door_call_tidy(struct door_call *door)
+void door_call_tidy(struct door_call *api)
 {
-    tell_removal(door);
-    if (door->has_view) value_release(&door->view);
-    while (door->in_hand != NULL) {
-        struct object *object = door->in_hand;
+    publish_removal(api);
+    if (api->has_view) value_release(&api->view);
+    while (api->in_hand != NULL) {
+        struct object *object = api->in_hand;
         /* Nothing else can take a reference to an object that was modified under this lock. A
          * second reference therefore means that the object is stored in a key. */
         bool resident = METRIC_READ(object->blob.refs) > 1;
 
-        door->in_hand = object->next;
+        api->in_hand = object->next;
         if (resident) partition_settle(object->partition, object);
         object->partition = NULL;
         object->heap_max_bytes = UINT64_MAX;
         loom_blob_drop(&object->blob);
     }
-    if (door->scratch.chunks != NULL) scratch_reset(&door->scratch, 0);
+    if (api->scratch.chunks != NULL) scratch_reset(&api->scratch, 0);
 }

@@ -1,6 +1,6 @@
-/* door_plugin.c - commands out of a shared object: their tables are checked before they become
- * rows, and what they ask while they run before it is done.  The project's own modules pay for
- * neither. */
+/* This file validates third-party command plugins. It checks their command tables before
+ * registration, and checks every host call that a running command makes. Bundled plugins skip both
+ * checks. */
 #include <string.h>
 
 #include "core/base/crc32c.h"
@@ -9,11 +9,13 @@
 #include "core/command/script_host.h"
 #include "core/plugin/bundled.h"
 #include "core/plugin/slow.h"
+#include "core/store/types.h"
 
 #define NAME_LETTERS "abcdefghijklmnopqrstuvwxyz0123456789._-"
 #define NAME_BYTES_MAX 31u
-#define ROWS_MAX 256u
-/* Those that replicas must agree on: a script pays for a command by the last two. */
+#define DEFS_MAX 256u
+/* All replicas must agree on these flags, so they are part of the plugin's digest. The last two
+ * determine how much of a script's budget the command uses. */
 #define SHAPE_FLAGS                                                                                \
     (LOOM_CMD_BLOCKS | LOOM_CMD_CALLS | LOOM_CMD_PAIRS | LOOM_CMD_STRINGS | LOOM_CMD_EXPANDS)
 
@@ -31,106 +33,120 @@ uint8_t door_set_of_type(const struct loom_type *type)
 
 /* ---- tables ---------------------------------------------------------------------------------- */
 
-static const char *keys_fault(const struct loom_command *row)
+static const char *keys_fault(const struct loom_command *def)
 {
-    uint32_t least = (uint32_t)(row->arity < 0 ? -row->arity : row->arity);
+    uint32_t min_argc = (uint32_t)(def->arity < 0 ? -def->arity : def->arity);
     bool writes = false;
 
-    for (size_t i = 0; i < LOOM_KEY_GROUPS && row->keys[i].access != 0; i++) {
-        const struct loom_keys *g = &row->keys[i];
-        bool is_optional_tail = i > 0 && g->last == -1 && (uint32_t)g->first == least;
+    for (size_t i = 0; i < LOOM_KEY_GROUPS && def->keys[i].access != 0; i++) {
+        const struct loom_keys *g = &def->keys[i];
+        bool is_optional_tail = i > 0 && g->last == -1 && (uint32_t)g->first == min_argc;
 
         writes |= g->access != LOOM_KEY_READ;
-        if (g->access > LOOM_KEY_OVERWRITE) return "an access that this host does not know";
+        if (g->access > LOOM_KEY_OVERWRITE)
+            return "a key group has an unknown access mode: use a value of enum loom_access";
         if (g->first < 1 || g->count_at < 0 || (g->last >= 0 && g->last < g->first && !g->count_at))
-            return "keys that are no range of its arguments";
-        if (g->after == NULL && g->count_at == 0 && (uint32_t)g->first >= least &&
+            return "a key group is not a valid range of arguments";
+        if (g->after == NULL && g->count_at == 0 && (uint32_t)g->first >= min_argc &&
             !is_optional_tail)
-            return "a key beyond the arguments that its arity demands";
+            return "a key position lies beyond the arguments that the arity requires";
     }
-    return !writes && (row->flags & LOOM_CMD_GROWS) ? "LOOM_CMD_GROWS, but no key to write" : NULL;
+    return !writes && (def->flags & LOOM_CMD_GROWS)
+               ? "LOOM_CMD_GROWS requires a key that the command writes"
+               : NULL;
 }
 
-static const char *strings_fault(const struct loom_command *row)
+static const char *strings_fault(const struct loom_command *def)
 {
     const uint32_t expanding = LOOM_CMD_STRINGS | LOOM_CMD_GROWS;
-    const struct loom_keys *g = row->keys;
+    const struct loom_keys *g = def->keys;
 
-    if ((row->flags & LOOM_CMD_STRINGS) && (row->flags & (LOOM_CMD_BLOCKS | LOOM_CMD_CALLS)))
-        return "LOOM_CMD_STRINGS, but LOOM_CMD_BLOCKS or LOOM_CMD_CALLS";
-    if ((row->flags & LOOM_CMD_EXPANDS) && (row->flags & expanding) != expanding)
-        return "LOOM_CMD_EXPANDS, but not LOOM_CMD_STRINGS and LOOM_CMD_GROWS";
-    if ((row->flags & LOOM_CMD_PAIRS) &&
+    if ((def->flags & LOOM_CMD_STRINGS) && (def->flags & (LOOM_CMD_BLOCKS | LOOM_CMD_CALLS)))
+        return "LOOM_CMD_STRINGS cannot be combined with LOOM_CMD_BLOCKS or LOOM_CMD_CALLS";
+    if ((def->flags & LOOM_CMD_EXPANDS) && (def->flags & expanding) != expanding)
+        return "LOOM_CMD_EXPANDS requires both LOOM_CMD_STRINGS and LOOM_CMD_GROWS";
+    if ((def->flags & LOOM_CMD_PAIRS) &&
         (g->access == 0 || g[1].access != 0 || g->half || g->after != NULL || g->count_at > 1 ||
-         g->first != g->count_at + 1 || (row->flags & LOOM_CMD_CALLS)))
-        return "LOOM_CMD_PAIRS, but not one range of keys, from argument 1 on or counted by it";
-    return keys_fault(row);
+         g->first != g->count_at + 1 || (def->flags & LOOM_CMD_CALLS)))
+        return "LOOM_CMD_PAIRS requires a single range of keys that starts at argument 1 or is "
+               "counted by it, and cannot be combined with LOOM_CMD_CALLS";
+    return keys_fault(def);
 }
 
-/* has_place_for_time - an option need not be there, and follows pairs wherever they end. */
-static bool has_place_for_time(const struct loom_command *row)
+/* has_time_argument() returns true if the keys and the arity allow the Unix time that a
+ * LOOM_CMD_AT_* flag declares. With LOOM_CMD_AT_OPTION, the time is optional, and it may follow any
+ * number of key-value pairs. */
+static bool has_time_argument(const struct loom_command *def)
 {
-    bool is_fixed = row->flags & (LOOM_CMD_AT_S | LOOM_CMD_AT_MS);
-    int32_t least = is_fixed ? 3 : 2;
+    bool is_fixed = def->flags & (LOOM_CMD_AT_S | LOOM_CMD_AT_MS);
+    int32_t min_argc = is_fixed ? 3 : 2;
 
-    if (!is_fixed && (row->flags & LOOM_CMD_PAIRS)) return true;
-    return row->keys[0].first == 1 && row->keys[0].access != 0 && row->keys[0].after == NULL &&
-           (row->arity <= -least || row->arity >= 3);
+    if (!is_fixed && (def->flags & LOOM_CMD_PAIRS)) return true;
+    return def->keys[0].first == 1 && def->keys[0].access != 0 && def->keys[0].after == NULL &&
+           (def->arity <= -min_argc || def->arity >= 3);
 }
 
-static const char *acl_fault(const struct loom_command *row, struct loom_acl acl)
+static const char *acl_fault(const struct loom_command *def, struct loom_acl acl)
 {
-    if (acl.categories >= 2u * LOOM_CATEGORY_SCRIPTING) return "an unknown ACL category";
+    if (acl.categories >= 2u * LOOM_CATEGORY_SCRIPTING)
+        return ".acl.categories contains an unknown ACL category";
     if ((acl.categories & LOOM_CATEGORY_FAST) && (acl.categories & LOOM_CATEGORY_SLOW))
-        return "both LOOM_CATEGORY_FAST and LOOM_CATEGORY_SLOW";
+        return "LOOM_CATEGORY_FAST and LOOM_CATEGORY_SLOW cannot both be set";
     if (acl.first_key > LOOM_USE_METADATA || acl.other_keys > LOOM_USE_METADATA)
-        return "an unknown key usage: expected a value of enum loom_key_use";
-    if (row->keys[0].access == 0 && (acl.first_key || acl.other_keys || acl.read_write_options))
-        return "a key usage, but no keys";
+        return ".acl contains an unknown key usage: use a value of enum loom_key_use";
+    if (def->keys[0].access == 0 && (acl.first_key || acl.other_keys || acl.read_write_options))
+        return ".acl declares a key usage, but the command has no keys";
     return NULL;
 }
 
-/* is_generated_help - true for a HELP subcommand that the host answers from the table. */
-static bool is_generated_help(const struct loom_command *row, const char *subcommand)
+/* is_generated_help() returns true for a HELP subcommand that the host generates from the command
+ * table. */
+static bool is_generated_help(const struct loom_command *def, const char *subcommand)
 {
-    return strcmp(subcommand, "help") == 0 && row->run == NULL && row->children == NULL &&
-           row->arity == 2 && row->keys[0].access == 0;
+    return strcmp(subcommand, "help") == 0 && def->run == NULL && def->children == NULL &&
+           def->arity == 2 && def->keys[0].access == 0;
 }
 
-/* row_fault - NULL: it is sound.  parent: of a subcommand. */
-static const char *row_fault(const struct loom_command_ops *ops, const struct loom_command *row,
+/* def_fault() returns the reason why a command definition is invalid, or NULL if it is valid.
+ * `parent` is NULL unless the definition is a subcommand. */
+static const char *def_fault(const struct loom_command_ops *ops, const struct loom_command *def,
                              const struct loom_command *parent)
 {
     size_t n = parent != NULL ? strlen(parent->name) : 0;
-    const char *own = row->name + (parent != NULL ? n + 1 : 0);
+    const char *own = def->name + (parent != NULL ? n + 1 : 0);
 
-    if (parent != NULL && (strncmp(row->name, parent->name, n) != 0 || row->name[n] != '|'))
-        return "a name that is not \"command|subcommand\"";
+    if (parent != NULL && (strncmp(def->name, parent->name, n) != 0 || def->name[n] != '|'))
+        return "the name of a subcommand must have the form \"command|subcommand\"";
     if (*own == '\0' || strlen(own) > NAME_BYTES_MAX || own[strspn(own, NAME_LETTERS)] != '\0')
-        return "a name that is not 1 to 31 characters out of a-z, 0-9 and ._-";
+        return "the name must have 1 to 31 characters from a-z, 0-9 and ._-";
     if (parent == NULL && command_find(slice_of(own, strlen(own))) != NULL)
-        return "the name of a command that is there already";
-    bool is_answered = row->run != NULL || (parent != NULL && is_generated_help(row, own));
+        return "another command with this name already exists";
+    bool is_answered = def->run != NULL || (parent != NULL && is_generated_help(def, own));
 
-    if (is_answered == (row->children != NULL) || (parent != NULL && row->children != NULL))
-        return "not exactly one of a function and subcommands";
-    if (row->arity == 0 || row->arity > INT16_MAX || row->arity < -INT16_MAX) return "no arity";
-    if (row->summary == NULL) return "no summary";
-    if (row->flags % LOOM_CMD_SINCE(1) & ~DOOR_FLAGS) return "a flag that this host does not know";
-    if (row->flags / LOOM_CMD_SINCE(1) > (ops->epoch != 0 ? ops->epoch : 1))
-        return "an epoch that the plugin does not have";
-    if ((row->flags & (LOOM_CMD_AT_S | LOOM_CMD_AT_MS | LOOM_CMD_AT_OPTION)) &&
-        (parent != NULL || !has_place_for_time(row)))
-        return "a time, but no key as argument 1 with an argument behind it";
-    if ((row->flags & LOOM_CMD_CALLS) && (parent != NULL || row->children != NULL ||
-                                          (row->flags & LOOM_CMD_BLOCKS) || !row->keys[0].access))
-        return "LOOM_CMD_CALLS, but no keys, or subcommands, or LOOM_CMD_BLOCKS";
-    const char *fault = acl_fault(row, door_row_acl(ops, row));
+    if (is_answered == (def->children != NULL) || (parent != NULL && def->children != NULL))
+        return "set exactly one of .run and .children";
+    if (def->arity == 0 || def->arity > INT16_MAX || def->arity < -INT16_MAX)
+        return ".arity must not be 0, and must be between -32767 and 32767";
+    if (def->summary == NULL) return ".summary must not be NULL";
+    if (def->flags % LOOM_CMD_SINCE(1) & ~DOOR_FLAGS)
+        return ".flags contains a flag that this version of LoomCache does not support";
+    if (def->flags / LOOM_CMD_SINCE(1) > (ops->epoch != 0 ? ops->epoch : 1))
+        return "the epoch in LOOM_CMD_SINCE() is newer than the plugin's .epoch";
+    if ((def->flags & (LOOM_CMD_AT_S | LOOM_CMD_AT_MS | LOOM_CMD_AT_OPTION)) &&
+        (parent != NULL || !has_time_argument(def)))
+        return "LOOM_CMD_AT_S, LOOM_CMD_AT_MS and LOOM_CMD_AT_OPTION require a top-level command "
+               "with a key as argument 1 and a further argument after it";
+    if ((def->flags & LOOM_CMD_CALLS) && (parent != NULL || def->children != NULL ||
+                                          (def->flags & LOOM_CMD_BLOCKS) || !def->keys[0].access))
+        return "LOOM_CMD_CALLS requires a key, and cannot be combined with subcommands or "
+               "LOOM_CMD_BLOCKS";
+    const char *fault = acl_fault(def, door_row_acl(ops, def));
 
-    return fault != NULL ? fault : strings_fault(row);
+    return fault != NULL ? fault : strings_fault(def);
 }
 
-/* digest_acl - the defaults add nothing, so a plugin built before ABI 1.3 keeps its digest. */
+/* digest_acl() adds the ACL fields to the CRC. Default values add nothing, so a plugin that was
+ * built before ABI 1.3 keeps its digest. */
 static uint32_t digest_acl(uint32_t crc, struct loom_acl acl)
 {
     const uint32_t values[] = {acl.categories, acl.first_key, acl.other_keys};
@@ -140,39 +156,43 @@ static uint32_t digest_acl(uint32_t crc, struct loom_acl acl)
     return options != NULL ? crc32c(crc, options, strlen(options) + 1) : crc;
 }
 
-/* digest_row - into the digest of each epoch that has it. */
-static void digest_row(const struct loom_command *row, const struct loom_command *parent,
+/* digest_def() adds a command definition to the digest of every epoch in which the command
+ * exists. */
+static void digest_def(const struct loom_command *def, const struct loom_command *parent,
                        struct loom_acl acl, struct epoch_set *set)
 {
     for (uint32_t epoch = set->least; epoch <= set->newest; epoch++) {
         uint32_t *crc = &set->digests[epoch - set->least];
-        const int32_t shape[] = {row->arity, (int32_t)(row->flags & SHAPE_FLAGS)};
+        const int32_t shape[] = {def->arity, (int32_t)(def->flags & SHAPE_FLAGS)};
 
-        if (epoch < row->flags / LOOM_CMD_SINCE(1)) continue;
+        if (epoch < def->flags / LOOM_CMD_SINCE(1)) continue;
         if (parent != NULL && epoch < parent->flags / LOOM_CMD_SINCE(1)) continue;
-        *crc = crc32c(crc32c(*crc, row->name, strlen(row->name)), shape, sizeof shape);
+        *crc = crc32c(crc32c(*crc, def->name, strlen(def->name)), shape, sizeof shape);
         for (size_t i = 0; i < LOOM_KEY_GROUPS; i++) {
-            const struct loom_keys *g = &row->keys[i];
-            const int32_t place[] = {g->access,   g->first, g->last,
-                                     g->count_at, g->half,  g->search_from};
+            const struct loom_keys *g = &def->keys[i];
+            const int32_t position[] = {g->access,   g->first, g->last,
+                                        g->count_at, g->half,  g->search_from};
 
-            *crc = crc32c(*crc, place, sizeof place);
+            *crc = crc32c(*crc, position, sizeof position);
             if (g->after != NULL) *crc = crc32c(*crc, g->after, strlen(g->after));
         }
         *crc = digest_acl(*crc, acl);
     }
 }
 
-static int check_rows(const struct loom_command_ops *ops, const struct loom_command *row,
+static int check_defs(const struct loom_command_ops *ops, const struct loom_command *def,
                       const struct loom_command *parent, struct epoch_set *set, struct error *error)
 {
-    for (uint32_t n = 0; row->name != NULL; row = door_next_row(ops, row)) {
-        const char *fault = ++n > ROWS_MAX ? "no end behind it" : row_fault(ops, row, parent);
+    for (uint32_t n = 0; def->name != NULL; def = door_next_row(ops, def)) {
+        const char *fault =
+            ++n > DEFS_MAX
+                ? "its table has more than 256 commands, or does not end with a zeroed element"
+                : def_fault(ops, def, parent);
 
         if (fault != NULL)
-            return error_set(error, LOOM_E_CONFIG, "the row of %.64s has %s", row->name, fault);
-        digest_row(row, parent, door_row_acl(ops, row), set);
-        if (row->children != NULL && check_rows(ops, row->children, row, set, error) != 0)
+            return error_set(error, LOOM_E_CONFIG, "invalid command '%.64s': %s", def->name, fault);
+        digest_def(def, parent, door_row_acl(ops, def), set);
+        if (def->children != NULL && check_defs(ops, def->children, def, set, error) != 0)
             return LOOM_E_CONFIG;
     }
     return 0;
@@ -184,25 +204,27 @@ static int check_table(const struct loom_command_ops *ops, struct epoch_set *set
     const struct loom_type *type = ops->type;
     const char *language = LOOM_HAS(ops, language) ? ops->language->name : NULL;
     uint32_t newest = ops->epoch != 0 ? ops->epoch : 1;
-    uint32_t least = ops->epoch_least != 0 ? ops->epoch_least : 1;
+    uint32_t oldest = ops->epoch_least != 0 ? ops->epoch_least : 1;
 
-    if (newest > UINT8_MAX || least > newest || newest - least >= EPOCH_SPAN_MAX)
+    if (newest > UINT8_MAX || oldest > newest || newest - oldest >= EPOCH_SPAN_MAX)
         return error_set(error, LOOM_E_CONFIG,
-                         "it knows epochs %u to %u: expected at most %u of them, up to 255", least,
-                         newest, EPOCH_SPAN_MAX);
+                         "invalid epoch range %u to %u: a plugin may support at most %u epochs, "
+                         "numbered from 1 to 255",
+                         oldest, newest, EPOCH_SPAN_MAX);
     if (ops->commands == NULL ? language == NULL
                               : ops->row_size < DOOR_ROW_BYTES_1_0 || ops->row_size % 8 != 0)
-        return error_set(error, LOOM_E_CONFIG, "it has no commands: use LOOM_COMMANDS()");
+        return error_set(error, LOOM_E_CONFIG,
+                         "invalid command table: set it with LOOM_COMMANDS()");
     if (type != NULL && (type->struct_size < DOOR_TYPE_BYTES_1_0 || type->name == NULL))
-        return error_set(error, LOOM_E_CONFIG, "its type has no struct_size or no name");
-    set->least = (uint8_t)least;
+        return error_set(error, LOOM_E_CONFIG, "invalid data type: set its .struct_size and .name");
+    set->least = (uint8_t)oldest;
     set->newest = (uint8_t)newest;
     for (size_t i = 0; type != NULL && i < EPOCH_SPAN_MAX; i++)
         set->digests[i] = crc32c(0, type->name, strlen(type->name));
     for (size_t i = 0; language != NULL && i < EPOCH_SPAN_MAX; i++)
         set->digests[i] = crc32c(set->digests[i], language, strlen(language) + 1);
     for (const struct loom_command *const *table = ops->commands; table && *table; table++)
-        if (check_rows(ops, *table, NULL, set, error) != 0) return LOOM_E_CONFIG;
+        if (check_defs(ops, *table, NULL, set, error) != 0) return LOOM_E_CONFIG;
     return 0;
 }
 
@@ -217,7 +239,8 @@ static uint32_t digest_options(const struct plugin_instance *instance)
         if (!(table[i].flags & LOOM_CLUSTER)) continue;
         option_load(&table[i], instance->self, &value);
         option_format(&value, text, sizeof text);
-        /* At its preset it counts as nothing: a later build may bring a new one. */
+        /* An option at its default value is left out of the digest, so that a later build can add
+         * options without changing the digest. */
         if (option_is_preset(&table[i], &value)) continue;
         crc = crc32c(crc32c(crc, table[i].key, strlen(table[i].key)), text, strlen(text) + 1);
     }
@@ -234,10 +257,35 @@ int door_register_bundled(void)
     return rc;
 }
 
+/* explain_refusal() sets the message for the code `refusal` from registering a plugin. n_commands
+ * is the value of command_count() before that attempt. The type is registered first, then the
+ * language and then the commands, so the parts that are present show which step failed. */
+static int explain_refusal(const struct loom_command_ops *ops, int refusal, size_t n_commands,
+                           struct error *error)
+{
+    const struct loom_type *type = ops->type;
+
+    if (refusal == LOOM_E_UNSUPPORTED) return error_set(error, LOOM_E_CONFIG, SCRIPT_HOST_MISSING);
+    if (refusal == LOOM_E_LIMIT)
+        return error_set(error, LOOM_E_CONFIG,
+                         "too many commands, data types or command plugins: load fewer plugins");
+    if (type != NULL && types_find(slice_of(type->name, strlen(type->name))) != type)
+        return error_set(error, LOOM_E_CONFIG,
+                         "invalid data type '%.64s': it needs a unique name of 1 to 31 bytes, a "
+                         "version up to 255, and for objects encode(), decode() and release()",
+                         type->name);
+    if (command_count() == n_commands)
+        return error_set(error, LOOM_E_CONFIG,
+                         "invalid script language: it needs a struct_size, run(), compile() and a "
+                         "unique name of 1 to 31 characters from a-z, 0-9 and _");
+    return error_set(error, LOOM_E_CONFIG, "duplicate command name in the plugin's tables");
+}
+
 int door_register_plugin(struct plugin_instance *instance, struct error *error)
 {
     const struct plugin *plugin = instance->plugin;
     struct epoch_set set = {.name = plugin->name, .options_digest = digest_options(instance)};
+    size_t n_commands = command_count();
     int rc = check_table(plugin->ops, &set, error), number = rc == 0 ? epoch_set_add(&set) : 0;
 
     if (rc == 0 && number > 0) instances[number] = instance;
@@ -245,25 +293,24 @@ int door_register_plugin(struct plugin_instance *instance, struct error *error)
                   : number < 0 ? LOOM_E_LIMIT
                                : door_register(plugin->ops, (uint8_t)number);
 
-    if (refusal == LOOM_E_UNSUPPORTED) rc = error_set(error, LOOM_E_CONFIG, SCRIPT_HOST_MISSING);
-    else if (refusal != 0)
-        rc = error_set(error, LOOM_E_CONFIG,
-                       "a name is there twice, its type or language is not sound, or the node has "
-                       "no room for more commands and types");
-    if (rc != 0) error_wrap(error, "command plugin %s (%.200s)", plugin->name, plugin->file);
+    if (refusal != 0) rc = explain_refusal(plugin->ops, refusal, n_commands, error);
+    if (rc != 0)
+        error_wrap(error, "cannot load command plugin %s (%.200s)", plugin->name, plugin->file);
     return rc;
 }
 
-/* ---- a call ---------------------------------------------------------------------------------- */
+/* ---- validation of a running command -------------------------------------------------------- */
 
-/* In the place of the host's table: those that it has are checked, and passed on. */
+/* A guard replaces the host's function table while a third-party command runs. Its functions
+ * validate each call and then forward it to the real table. */
 struct guard {
-    struct loom_call_host host; /* first */
+    struct loom_call_host host; /* This member must be first: guard_of() casts its address. */
     const struct loom_call_host *real;
     struct door_call *door;
-    int64_t n_owed; /* replies and elements */
+    /* The number of reply values, including nested elements, that the command must still write. */
+    int64_t n_owed;
     const char *fault;
-    /* While loom_build() runs it: */
+    /* This is the plugin's fill() callback while loom_build() is running, and NULL otherwise. */
     int (*fill)(struct loom_call *, char *at, uint64_t bytes, void *arg);
 };
 
@@ -286,7 +333,7 @@ static void guard_bytes(struct loom_call *c, enum loom_reply kind, const void *a
     bool is_line = kind != LOOM_BULK && !(kind == LOOM_VERBATIM && bytes >= strlen("txt:"));
 
     if (is_line && bytes > 0 && (memchr(at, '\r', bytes) || memchr(at, '\n', bytes)))
-        refuse_call(c, "answered a status of several lines");
+        refuse_call(c, "wrote a single-line reply that contains CR or LF");
     count_reply(c, 0)->reply_bytes(c, kind, at, bytes);
 }
 static void guard_int(struct loom_call *c, int64_t n) { count_reply(c, 0)->reply_int(c, n); }
@@ -300,30 +347,32 @@ static void guard_begin(struct loom_call *c, enum loom_reply kind, uint64_t n)
 {
     count_reply(c, (int64_t)(uint32_t)n * (kind == LOOM_MAP ? 2 : 1))->reply_begin(c, kind, n);
 }
-static void guard_end(struct loom_call *c, size_t place, enum loom_reply kind, uint64_t n)
+static void guard_end(struct loom_call *c, size_t position, enum loom_reply kind, uint64_t n)
 {
-    count_reply(c, (int64_t)(uint32_t)n * (kind == LOOM_MAP ? 2 : 1))->reply_end(c, place, kind, n);
+    count_reply(c, (int64_t)(uint32_t)n * (kind == LOOM_MAP ? 2 : 1))
+        ->reply_end(c, position, kind, n);
 }
 
-/* may_touch - a write of a key that is declared as read would not be in the log. */
+/* may_touch() returns true if the command may access the key, and records a fault otherwise. A
+ * read-only command must not write, because its write would be missing from the WAL. */
 static bool may_touch(struct loom_call *c, uint32_t key, bool writes)
 {
-    if (key >= c->n_keys) refuse_call(c, "named a key that its row does not declare");
+    if (key >= c->n_keys) refuse_call(c, "accessed a key that its definition does not declare");
     else if (writes && !(guard_of(c)->door->call->command->flags & COMMAND_WRITE))
-        refuse_call(c, "changed a key that its row declares as read");
+        refuse_call(c, "wrote a key that its definition declares as read-only");
     else if (writes && guard_of(c)->fill != NULL)
-        refuse_call(c, "changed a key while it built one");
+        refuse_call(c, "wrote a key inside the fill() callback of loom_build()");
     return guard_of(c)->fault == NULL;
 }
 
 static bool may_be(struct loom_call *c, const struct loom_type *type, bool as_object)
 {
     if (type != NULL && door_set_of_type(type) != guard_of(c)->door->call->command->set)
-        refuse_call(c, "used a type that its table does not name");
+        refuse_call(c, "used a data type that its plugin does not define");
     else if (as_object && (type == NULL || type->object_size == 0))
-        refuse_call(c, "made an object of a type that has none");
+        refuse_call(c, "created an object of a type that has no object_size");
     else if (as_object && guard_of(c)->door->evicts)
-        refuse_call(c, "used an object with LOOM_CMD_STRINGS");
+        refuse_call(c, "used an object although it has LOOM_CMD_STRINGS");
     return guard_of(c)->fault == NULL;
 }
 
@@ -345,8 +394,10 @@ static int guard_write(struct loom_call *c, uint32_t key, const struct loom_type
 static bool may_change_object(struct loom_call *c, uint32_t key)
 {
     if (!may_touch(c, key, true)) return false;
-    if (guard_of(c)->door->evicts) refuse_call(c, "used an object with LOOM_CMD_STRINGS");
-    else if (!door_holds_object(guard_of(c)->door, key)) refuse_call(c, "changed no object");
+    if (guard_of(c)->door->evicts)
+        refuse_call(c, "used an object although it has LOOM_CMD_STRINGS");
+    else if (!door_holds_object(guard_of(c)->door, key))
+        refuse_call(c, "tried to modify the object of a key that holds no object");
     return guard_of(c)->fault == NULL;
 }
 static int guard_change(struct loom_call *c, uint32_t key, struct loom_object *ret)
@@ -376,19 +427,20 @@ static void guard_notify(struct loom_call *c, uint32_t key, enum loom_event kind
 static bool guard_block(struct loom_call *c, const struct loom_wait *wait)
 {
     if (!(guard_of(c)->door->call->command->flags & COMMAND_BLOCKS))
-        refuse_call(c, "waited without LOOM_CMD_BLOCKS");
+        refuse_call(c, "called loom_block() without LOOM_CMD_BLOCKS");
     return guard_of(c)->fault == NULL && guard_of(c)->real->block(c, wait);
 }
 
 static bool may_look(struct loom_call *c, uint32_t key, enum loom_as as)
 {
-    if ((uint32_t)as > LOOM_AS_PEEK) refuse_call(c, "looked in a way that this host does not know");
+    if ((uint32_t)as > LOOM_AS_PEEK) refuse_call(c, "passed an unknown value of enum loom_as");
     return may_touch(c, key, false);
 }
 static bool may_store(struct loom_call *c, uint32_t key, uint32_t arg, bool in_place)
 {
-    if (arg >= c->argc) refuse_call(c, "named an argument that it does not have");
-    if (in_place && !guard_of(c)->door->evicts) refuse_call(c, "edited without LOOM_CMD_STRINGS");
+    if (arg >= c->argc) refuse_call(c, "passed an argument index that is out of range");
+    if (in_place && !guard_of(c)->door->evicts)
+        refuse_call(c, "edited a string in place without LOOM_CMD_STRINGS");
     return may_touch(c, key, true);
 }
 
@@ -419,7 +471,8 @@ static int guard_write_argument(struct loom_call *c, uint32_t key, uint32_t arg,
     if (!may_store(c, key, arg, false)) return LOOM_E_INVALID;
     return guard_of(c)->real->write_argument(c, key, arg, ms);
 }
-/* guard_fill - what it leaves unwritten must be the same on every replica, and no other's data. */
+/* guard_fill() zeroes the buffer before it calls the plugin's fill(). Bytes that the plugin leaves
+ * unwritten are then the same on every replica, and cannot leak other data. */
 static int guard_fill(struct loom_call *c, char *at, uint64_t bytes, void *arg)
 {
     int rc = guard_of(c)->fill(c, memset(at, 0, bytes), bytes, arg);
@@ -447,11 +500,11 @@ static int guard_edit_argument(struct loom_call *c, uint32_t key, uint64_t offse
     return guard_of(c)->real->edit_argument(c, key, offset, arg);
 }
 
-static void guard_open(struct guard *guard, struct door_call *door, bool owes_reply)
+static void guard_open(struct guard *guard, struct door_call *api, bool needs_reply)
 {
     struct loom_call_host *host = &guard->host;
 
-    *guard = (struct guard){*door->public.host, door->public.host, door, owes_reply, NULL, NULL};
+    *guard = (struct guard){*api->public.host, api->public.host, api, needs_reply, NULL, NULL};
     host->reply_bytes = guard_bytes;
     host->reply_int = guard_int;
     host->reply_bool = guard_bool;
@@ -478,48 +531,49 @@ static void guard_open(struct guard *guard, struct door_call *door, bool owes_re
     host->build = guard_build;
     host->edit = guard_edit;
     host->edit_argument = guard_edit_argument;
-    door->public.host = host;
+    api->public.host = host;
 }
 
-void door_plugin_guard(struct door_call *door, uint8_t set, bool owes_reply,
+void door_plugin_guard(struct door_call *api, uint8_t set, bool needs_reply,
                        void (*enter)(struct loom_call *call, void *arg), void *arg)
 {
-    const struct command *command = door->call->command;
+    const struct command *command = api->call->command;
     struct plugin_instance *instance = instances[set];
-    const struct reply *reply = door->call->reply;
+    const struct reply *reply = api->call->reply;
     struct guard guard;
 
-    guard_open(&guard, door, owes_reply);
-    SLOW_CALL(enter(&door->public, arg));
+    guard_open(&guard, api, needs_reply);
+    SLOW_CALL(enter(&api->public, arg));
     blame_n_returns++;
-    door->public.host = guard.real;
-    if (door->failed && !reply->failed) { /* the error is one line: what came after it goes */
+    api->public.host = guard.real;
+    /* The error is the first line of the reply. Any output after it is discarded. */
+    if (api->failed && !reply->failed) {
         const char *end =
-            memchr(reply->at + door->reply_start, '\n', reply->bytes - door->reply_start);
+            memchr(reply->at + api->reply_start, '\n', reply->bytes - api->reply_start);
 
-        reply_rewind(door->call->reply, (size_t)(end + 1 - reply->at));
-    } else if (guard.n_owed != 0 && (owes_reply ? !reply->failed : !door->failed) &&
+        reply_rewind(api->call->reply, (size_t)(end + 1 - reply->at));
+    } else if (guard.n_owed != 0 && (needs_reply ? !reply->failed : !api->failed) &&
                guard.fault == NULL) {
-        guard.fault = guard.n_owed > 0 ? "left its reply unfinished" : "wrote more than one reply";
+        guard.fault = guard.n_owed > 0 ? "did not complete its reply" : "wrote more than one reply";
     }
     if (guard.fault == NULL) return;
     __atomic_fetch_add(&instance->n_faults, 1, __ATOMIC_RELAXED);
-    LOG_ERROR("plugin", "command plugin %s: %s %s", instance->plugin->name, command->name,
-              guard.fault);
-    loom_reply_error(&door->public, "ERR command plugin %s: %s %s", instance->plugin->name,
-                     command->name, guard.fault);
+    LOG_ERROR("plugin", "invalid API use in command plugin %s: %s %s", instance->plugin->name,
+              command->name, guard.fault);
+    loom_reply_error(&api->public, "ERR invalid API use in command plugin %s: %s %s",
+                     instance->plugin->name, command->name, guard.fault);
 }
 
-static void enter_row(struct loom_call *call, void *door)
+static void enter_command(struct loom_call *call, void *api)
 {
-    ((struct door_call *)door)->call->command->door->run(call);
+    ((struct door_call *)api)->call->command->door->run(call);
 }
 
-void door_plugin_run(struct door_call *door)
+void door_plugin_run(struct door_call *api)
 {
-    const struct command *command = door->call->command;
+    const struct command *command = api->call->command;
 
-    if (command_in_force(command, door_epochs(door->call)))
-        door_plugin_guard(door, command->set, true, enter_row, door);
-    else loom_reply_error(&door->public, COMMAND_TOO_NEW);
+    if (command_in_force(command, door_epochs(api->call)))
+        door_plugin_guard(api, command->set, true, enter_command, api);
+    else loom_reply_error(&api->public, COMMAND_TOO_NEW);
 }

@@ -10,14 +10,15 @@
 
 LOOM_STATIC_ASSERT((int)LOOM_AS_READ == STORE_READ && (int)LOOM_AS_WRITE == STORE_WRITE &&
                        (int)LOOM_AS_PEEK == STORE_PEEK && LOOM_STRING_MAX_BYTES == STORE_VALUE_MAX,
-                   "these cross the door as they are");
+                   "these public and internal constants must be equal, because they are passed "
+                   "without conversion");
 
 /* Up to this size, copying a value into the reply is cheaper than referencing its blob. */
 #define COPY_MAX_BYTES 4096
 /* The output limit counts a queued reply by its length, but a reference keeps the whole blob in
  * memory. A reply therefore references a blob only if it sends at least 1/SHARE_FACTOR of it. The
  * memory that a slow client retains is then at most this factor times its counted output. */
-#define LEND_PART 4
+#define SHARE_FACTOR 4
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
@@ -44,43 +45,43 @@ enum loom_holds door_string_find(struct loom_call *c, uint32_t key, enum loom_as
 
 int door_string_read(struct loom_call *c, uint32_t key, enum loom_as as, struct loom_span *ret)
 {
-    struct door_call *door = door_of(c);
+    struct door_call *api = door_of(c);
     loom_entry *e;
     int rc = find_string(c, key, as, &e);
 
-    if (door->has_view) value_release(&door->view);
-    door->has_view = false;
+    if (api->has_view) value_release(&api->view);
+    api->has_view = false;
     *ret = (struct loom_span){NULL, 0};
     if (rc != 0 || e == NULL) return rc;
-    rc = value_read(door->call->keys[key].partition, e, &door->view);
-    if (rc != 0) return door_failed(door, rc);
-    door->has_view = door->is_untidy = true;
-    *ret = (struct loom_span){door->view.at, door->view.bytes};
+    rc = value_read(api->call->keys[key].partition, e, &api->view);
+    if (rc != 0) return door_failed(api, rc);
+    api->has_view = api->is_untidy = true;
+    *ret = (struct loom_span){api->view.at, api->view.bytes};
     return 0;
 }
 
 /* reply_found() replies with a byte range of the string that command_api_find() has just found. It
  * is not inlined, because every GET would then pay for the stack protector of this frame. */
-__attribute__((noinline)) static bool reply_found(struct door_call *door, uint64_t from,
+__attribute__((noinline)) static bool reply_found(struct door_call *api, uint64_t from,
                                                   uint64_t bytes)
 {
-    struct call *call = door->call;
+    struct call *call = api->call;
     struct value_view view;
 
-    if (door->found == NULL) {
+    if (api->found == NULL) {
         reply_null(call->reply);
         return true;
     }
-    if (!call_is_string(door->found)) {
+    if (!call_is_string(api->found)) {
         reply_error(call->reply, LOOM_WRONGTYPE);
         return false;
     }
-    int rc = value_read(call->keys[door->found_key].partition, door->found, &view);
+    int rc = value_read(call->keys[api->found_key].partition, api->found, &view);
 
     if (rc != 0) return call_failed(call, rc);
     if (from > view.bytes) from = view.bytes;
     if (bytes > view.bytes - from) bytes = view.bytes - from;
-    if (view.blob != NULL && bytes > COPY_MAX_BYTES && bytes >= view.bytes / LEND_PART)
+    if (view.blob != NULL && bytes > COPY_MAX_BYTES && bytes >= view.bytes / SHARE_FACTOR)
         reply_blob(call->reply, view.blob, view.at + from, bytes);
     else reply_bulk(call->reply, view.at + from, bytes);
     value_release(&view);
@@ -89,14 +90,14 @@ __attribute__((noinline)) static bool reply_found(struct door_call *door, uint64
 
 bool door_string_reply(struct loom_call *c, uint32_t key, enum loom_as as)
 {
-    struct door_call *door = door_of(c);
-    loom_entry *e = door_find(door, key, (enum store_look)as);
+    struct door_call *api = door_of(c);
+    loom_entry *e = door_find(api, key, (enum store_look)as);
 
     if (__builtin_expect(e == NULL || (e->size_flags & LOOM_ENTRY_OUTLINE) ||
                              loom_entry_type(e) != LOOM_TYPE_STRING,
                          0))
-        return reply_found(door, 0, UINT64_MAX);
-    reply_bulk(door->call->reply, loom_entry_value(e), loom_entry_value_bytes(e));
+        return reply_found(api, 0, UINT64_MAX);
+    reply_bulk(api->call->reply, loom_entry_value(e), loom_entry_value_bytes(e));
     return true;
 }
 
@@ -111,7 +112,7 @@ bool door_string_reply_part(struct loom_call *c, uint32_t key, uint64_t from, ui
 /* all_values_fit() returns true if every value of a key-value command such as MSET is smaller than
  * the memory limit. This is checked before the first write, because later writes are not
  * refused. */
-__attribute__((noinline)) static bool may_all_be_kept(const struct call *call)
+__attribute__((noinline)) static bool all_values_fit(const struct call *call)
 {
     uint64_t max_bytes = store_max_memory(call->store);
     struct key_places keys;
@@ -128,13 +129,13 @@ __attribute__((noinline)) static bool may_all_be_kept(const struct call *call)
 
 int door_string_write_argument(struct loom_call *c, uint32_t key, uint32_t arg, uint64_t expires_ms)
 {
-    struct door_call *door = door_of(c);
-    const struct call *call = door->call;
+    struct door_call *api = door_of(c);
+    const struct call *call = api->call;
     struct store_put put = {.value = call->argv[arg], .blob = call_blob(call, arg)};
 
-    if (call->command->key_step == 2 && !door->has_written && !may_all_be_kept(call))
-        return door_failed(door, LOOM_E_NOSPACE);
-    return door_put(door, key, &put, expires_ms);
+    if (call->command->key_step == 2 && !api->has_written && !all_values_fit(call))
+        return door_failed(api, LOOM_E_NOSPACE);
+    return door_put(api, key, &put, expires_ms);
 }
 
 int door_string_allow(struct loom_call *c, uint64_t bytes)
@@ -148,49 +149,49 @@ int door_string_allow(struct loom_call *c, uint64_t bytes)
 int door_string_build(struct loom_call *c, uint32_t key, uint64_t bytes, uint64_t expires_ms,
                       int (*fill)(struct loom_call *, char *, uint64_t, void *), void *arg)
 {
-    struct door_call *door = door_of(c);
+    struct door_call *api = door_of(c);
     struct store_put put = {.value = {NULL, bytes}};
 
-    if (bytes > STORE_VALUE_MAX) return door_failed(door, LOOM_E_LIMIT);
+    if (bytes > STORE_VALUE_MAX) return door_failed(api, LOOM_E_LIMIT);
     /* A dry run needs only the length. */
-    if (door_is_dry(door)) return door_put(door, key, &put, expires_ms);
-    if ((put.blob = blob_new(bytes)) == NULL) return door_failed(door, LOOM_E_NOMEM);
+    if (door_is_dry(api)) return door_put(api, key, &put, expires_ms);
+    if ((put.blob = blob_new(bytes)) == NULL) return door_failed(api, LOOM_E_NOMEM);
     put.value.at = loom_blob_at(put.blob);
     int rc = fill(c, loom_blob_at(put.blob), bytes, arg);
 
-    if (rc == 0) rc = door_put(door, key, &put, expires_ms);
+    if (rc == 0) rc = door_put(api, key, &put, expires_ms);
     loom_blob_drop(put.blob);
     return rc;
 }
 
 /* ---- editing --------------------------------------------------------------------------------- */
 
-static int edit_done(struct door_call *door, int rc)
+static int edit_done(struct door_call *api, int rc)
 {
-    door->found_key = DOOR_NO_KEY; /* The edit may have moved the entry. */
-    door->has_written |= rc == 0;
-    return rc == 0 ? 0 : door_failed(door, rc);
+    api->found_key = DOOR_NO_KEY; /* The edit may have moved the entry. */
+    api->has_written |= rc == 0;
+    return rc == 0 ? 0 : door_failed(api, rc);
 }
 
 int door_string_edit(struct loom_call *c, uint32_t key, uint64_t bytes, char **ret_at)
 {
-    struct door_call *door = door_of(c);
+    struct door_call *api = door_of(c);
     loom_entry *e;
 
-    if (bytes > STORE_VALUE_MAX) return door_failed(door, LOOM_E_LIMIT);
+    if (bytes > STORE_VALUE_MAX) return door_failed(api, LOOM_E_LIMIT);
     if (find_string(c, key, LOOM_AS_PEEK, &e) != 0) return LOOM_E_INVALID;
-    return edit_done(door, partition_edit(door_key(door, key), e, bytes, ret_at));
+    return edit_done(api, partition_edit(door_key(api, key), e, bytes, ret_at));
 }
 
 int door_string_edit_argument(struct loom_call *c, uint32_t key, uint64_t offset, uint32_t arg)
 {
-    struct door_call *door = door_of(c);
-    struct slice part = door->call->argv[arg];
+    struct door_call *api = door_of(c);
+    struct slice part = api->call->argv[arg];
     loom_entry *e;
 
     if (offset > STORE_VALUE_MAX || part.bytes > STORE_VALUE_MAX - offset)
-        return door_failed(door, LOOM_E_LIMIT);
+        return door_failed(api, LOOM_E_LIMIT);
     if (find_string(c, key, LOOM_AS_PEEK, &e) != 0) return LOOM_E_INVALID;
-    return edit_done(door, partition_write(door_key(door, key), e, offset, part,
-                                           call_spare_blob(door->call, arg)));
+    return edit_done(
+        api, partition_write(door_key(api, key), e, offset, part, call_spare_blob(api->call, arg)));
 }

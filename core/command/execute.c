@@ -68,20 +68,20 @@ static bool key_fits(struct call *call, struct slice name)
  * returns false. */
 static bool keys_make(struct executor *x, struct call *call)
 {
-    struct key_places places;
+    struct key_places positions;
 
     call->n_keys = 0;
-    if (!command_key_places(call->command, call->argc, call->argv, &places))
+    if (!command_key_places(call->command, call->argc, call->argv, &positions))
         return call_syntax_error(call);
-    if (!executor_keys(x, places.n)) return call_failed(call, LOOM_E_NOMEM);
-    for (uint32_t i = 0; i < places.n; i++) {
-        struct slice name = call->argv[key_places_at(&places, i)];
+    if (!executor_keys(x, positions.n)) return call_failed(call, LOOM_E_NOMEM);
+    for (uint32_t i = 0; i < positions.n; i++) {
+        struct slice name = call->argv[key_places_at(&positions, i)];
 
         if (!key_fits(call, name)) return false;
         store_key_make(x->store, name, call->session->db, &x->keys[i]);
     }
     call->keys = x->keys;
-    call->n_keys = places.n;
+    call->n_keys = positions.n;
     return true;
 }
 
@@ -101,7 +101,7 @@ static inline void key_refresh(const struct call *call, struct store_key *key)
 
 /* run_without_touch() runs a command after CLIENT NO-TOUCH. The command does not count as an access
  * for eviction, unless that is its purpose, as with TOUCH. */
-__attribute__((noinline)) static void run_quietly(struct call *call)
+__attribute__((noinline)) static void run_without_touch(struct call *call)
 {
     bool quiet = !call->command->always_touches;
 
@@ -113,7 +113,7 @@ __attribute__((noinline)) static void run_quietly(struct call *call)
 /* run_locked() runs a command. The caller has locked the partitions of its keys. */
 static inline void run_locked(struct call *call)
 {
-    if (__builtin_expect(call->session->no_touch, 0)) run_quietly(call);
+    if (__builtin_expect(call->session->no_touch, 0)) run_without_touch(call);
     else call->command->run(call);
 }
 
@@ -181,14 +181,14 @@ void execute_dry_run(const struct call *call, struct dry_run *dry)
     bool wide = call->command->flags & COMMAND_SCRIPT;
     struct executor *x = call->executor;
     uint64_t n_nomem = x->n_nomem;
-    struct reply unheard = {0};
+    struct reply discarded = {0};
     struct partition_set set = {{0}};
     struct call copy = *call;
 
     if (wide && !((call->command->flags & COMMAND_EXPANDS) && store_logged(call->store))) return;
     /* With a limit of one byte, the reply overflows immediately, so no data are copied into it. */
-    reply_begin(&unheard, 2, 1);
-    copy.reply = &unheard;
+    reply_begin(&discarded, 2, 1);
+    copy.reply = &discarded;
     copy.may_yield = false;
     if (!wide) copy.executor = NULL; /* A failure in a dry run is not counted. */
     if (keys_make(x, &copy) && copy.n_keys > (wide ? 1 : 0)) {
@@ -203,25 +203,25 @@ void execute_dry_run(const struct call *call, struct dry_run *dry)
         partition_set_unlock(&set, copy.store);
     }
     x->n_nomem = n_nomem;
-    reply_free(&unheard);
+    reply_free(&discarded);
 }
 
 /* ---- checks ---------------------------------------------------------------------------------- */
 
 /* reject() records that a command was refused, and aborts an open transaction. `def` is the
  * definition that the rejection is counted for, or NULL for an unknown command. */
-static void reject(struct executor *x, struct call *call, const struct command *row,
+static void reject(struct executor *x, struct call *call, const struct command *def,
                    struct prepared *prepared)
 {
     prepared->not_run = true;
     call->session->admitted = false;
     transaction_spoil(call->session);
-    if (row != NULL) METRIC_ADD(x->stats[command_index(row)].rejected, 1);
+    if (def != NULL) METRIC_ADD(x->stats[command_index(def)].rejected, 1);
 }
 
 /* validate_call() resolves a subcommand, and returns true if the call may run or be queued.
  * Otherwise, it writes an error reply and returns false. */
-static bool checked(struct call *call)
+static bool validate_call(struct call *call)
 {
     const struct command *command = call->command;
 
@@ -259,7 +259,7 @@ static bool checked(struct call *call)
  * session are still pending. A command that would be answered immediately must wait instead, so
  * that replies stay in order. That includes commands that validate_call() or run_checked() would
  * refuse. */
-static bool joins(const struct call *call)
+static bool can_join_pending(const struct call *call)
 {
     const struct command *command = call->command;
 
@@ -287,11 +287,11 @@ static bool deferred(struct executor *x, struct call *call, struct prepared *pre
     if (!(call->command->flags & COMMAND_WRITE) && call->session->waiting == SESSION_CLEAR &&
         !(x->propose_reads && (call->command->flags & COMMAND_ROUTED)))
         return false;
-    enum execute_way way =
+    enum execute_way action =
         x->hooks.propose(x->hooks.arg, call, prepared->hashed ? &prepared->key : NULL);
 
-    if (way == EXECUTE_NOW) return false;
-    if (way == EXECUTE_HOLD) {
+    if (action == EXECUTE_NOW) return false;
+    if (action == EXECUTE_HOLD) {
         call->session->attended = METRIC_READ(x->attention) != 0;
         hold_call(x, call);
     }
@@ -374,8 +374,8 @@ static void run_normalized(struct executor *x, struct call *call, struct prepare
 
 /* run_after_blocked_clients() runs a command on a node that has had blocked clients. It holds the
  * command if such clients have priority on one of its keys. */
-__attribute__((noinline)) static void run_in_turn(struct executor *x, struct call *call,
-                                                  struct prepared *prepared)
+__attribute__((noinline)) static void
+run_after_blocked_clients(struct executor *x, struct call *call, struct prepared *prepared)
 {
     bool normalized = call->command->flags & COMMAND_NORMALIZED;
 
@@ -414,8 +414,8 @@ void execute_locked(struct executor *x, struct call *call)
 
 /* is_intercepted() passes the command to hooks.intercept. It returns true if the command was
  * refused or must wait. */
-static __attribute__((cold, noinline)) bool is_held_back(struct executor *x, struct call *call,
-                                                         struct prepared *prepared)
+static __attribute__((cold, noinline)) bool is_intercepted(struct executor *x, struct call *call,
+                                                           struct prepared *prepared)
 {
     size_t before = call->reply->bytes;
 
@@ -436,9 +436,10 @@ static inline bool is_plain_read(const struct executor *x, const struct call *ca
 }
 
 __attribute__((always_inline)) static inline void
-run_admitted(struct executor *x, struct call *call, struct prepared *prepared)
+run_authorized(struct executor *x, struct call *call, struct prepared *prepared)
 {
-    if (__builtin_expect(waiters_expected(x->store), 0)) run_in_turn(x, call, prepared);
+    if (__builtin_expect(waiters_expected(x->store), 0))
+        run_after_blocked_clients(x, call, prepared);
     else if (call->command->flags & COMMAND_NORMALIZED) run_normalized(x, call, prepared);
     else if (is_plain_read(x, call, prepared)) run_one_key(call, &prepared->key);
     else run_checked(x, call, prepared);
@@ -461,7 +462,7 @@ static __attribute__((noinline)) void run_administrative(struct executor *x, str
         reject(x, call, prepared->command, prepared);
         return;
     }
-    run_admitted(x, call, prepared);
+    run_authorized(x, call, prepared);
     if (call->admitted && reply->bytes > before && reply->at[before] == '-')
         x->hooks.failed(x->hooks.arg, call,
                         slice_of(reply->at + before + 1, reply->bytes - before - 1));
@@ -469,13 +470,13 @@ static __attribute__((noinline)) void run_administrative(struct executor *x, str
 
 /* is_unauthorized() returns true if the user may not run the command, or if the decision must
  * wait. */
-static __attribute__((noinline)) bool is_stopped(struct executor *x, struct call *call,
-                                                 struct prepared *prepared)
+static __attribute__((noinline)) bool is_unauthorized(struct executor *x, struct call *call,
+                                                      struct prepared *prepared)
 {
-    enum execute_way way = x->hooks.judge ? x->hooks.judge(x->hooks.arg, call) : EXECUTE_NOW;
+    enum execute_way action = x->hooks.judge ? x->hooks.judge(x->hooks.arg, call) : EXECUTE_NOW;
 
-    if (way == EXECUTE_TAKEN) reject(x, call, call->command, prepared);
-    return way != EXECUTE_NOW;
+    if (action == EXECUTE_TAKEN) reject(x, call, call->command, prepared);
+    return action != EXECUTE_NOW;
 }
 
 static void run_item(struct executor *x, struct call *call, struct prepared *prepared,
@@ -484,36 +485,36 @@ static void run_item(struct executor *x, struct call *call, struct prepared *pre
     struct session *session = call->session;
     struct reply *reply = call->reply;
     size_t before = reply->bytes;
-    const struct command *row = call->command;
+    const struct command *def = call->command;
 
-    if (__builtin_expect(session->waiting != SESSION_CLEAR, 0) && !joins(call)) {
+    if (__builtin_expect(session->waiting != SESSION_CLEAR, 0) && !can_join_pending(call)) {
         x->hooks.hold(x->hooks.arg, call);
         prepared->not_run = true;
         return;
     }
     bool skip = session->reply_skip_next;
     uint64_t slow_ns = METRIC_READ(x->slow_ns);
-    bool timed = row != NULL && (!(row->flags & COMMAND_FAST) || slow_ns < EXECUTE_TIME_ALL_NS);
+    bool timed = def != NULL && (!(def->flags & COMMAND_FAST) || slow_ns < EXECUTE_TIME_ALL_NS);
     uint64_t start_ns = timed ? clock_monotonic_ns() : 0;
 
     call->silent = skip || session->reply_off;
     session->reply_skip_next = false;
     reply->proto = session->proto;
-    if (!checked(call)) reject(x, call, row, prepared);
+    if (!validate_call(call)) reject(x, call, def, prepared);
     else if (__builtin_expect(batch_ns >= session->unjudged_until_ns, 0) &&
-             is_stopped(x, call, prepared))
+             is_unauthorized(x, call, prepared))
         prepared->not_run = true;
-    else if (__builtin_expect(METRIC_READ(x->attention), 0) && is_held_back(x, call, prepared))
+    else if (__builtin_expect(METRIC_READ(x->attention), 0) && is_intercepted(x, call, prepared))
         prepared->not_run = true;
     else if (__builtin_expect(call->command->flags & (COMMAND_ADMIN | COMMAND_ALL_KEYS), 0))
         run_administrative(x, call, prepared);
-    else run_admitted(x, call, prepared);
+    else run_authorized(x, call, prepared);
     if (timed) {
         prepared->ns = clock_monotonic_ns() - start_ns + 1;
         if (prepared->ns >= slow_ns && !prepared->not_run && x->hooks.slow != NULL)
             x->hooks.slow(x->hooks.arg, call, prepared->ns);
     }
-    stats_count_if_error(x, prepared->not_run ? NULL : row, reply, before);
+    stats_count_if_error(x, prepared->not_run ? NULL : def, reply, before);
     /* reply_off is read again after the command has run, so that CLIENT REPLY ON receives its
      * reply. */
     if (__builtin_expect(skip || session->reply_off, 0) && (call->silent || session->reply_off))
@@ -524,7 +525,7 @@ static void run_item(struct executor *x, struct call *call, struct prepared *pre
 
 /* runs_now() returns true if the command accesses its key now. Logged writes run later, so their
  * keys are prefetched when they are applied. */
-static bool here(const struct executor *x, const struct prepared *p)
+static bool runs_now(const struct executor *x, const struct prepared *p)
 {
     return x->hooks.propose == NULL || !(p->command->flags & COMMAND_WRITE);
 }
@@ -547,11 +548,11 @@ __attribute__((flatten)) static void prepare(struct executor *x, const struct se
                     item->argv[p->command->first_key].bytes <= STORE_KEY_MAX;
         if (!p->hashed) continue;
         store_key_make(x->store, item->argv[p->command->first_key], session->db, &p->key);
-        if (n > 1 && here(x, p)) store_prefetch(&p->key, 0);
+        if (n > 1 && runs_now(x, p)) store_prefetch(&p->key, 0);
     }
     for (int stage = 1; n > 1 && stage <= 2; stage++)
         for (size_t i = 0; i < n; i++)
-            if (all[i].hashed && here(x, &all[i])) store_prefetch(&all[i].key, stage);
+            if (all[i].hashed && runs_now(x, &all[i])) store_prefetch(&all[i].key, stage);
 }
 
 static size_t run_chunk(struct executor *x, struct session *session, struct reply *reply,

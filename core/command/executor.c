@@ -12,7 +12,8 @@ int executor_open(struct executor *x, struct store *store, struct error *error)
     x->slow_ns = UINT64_MAX;
     x->stats = mem_zalloc(MEM_METRIC, n * sizeof *x->stats);
     if (x->stats == NULL)
-        return error_set(error, LOOM_E_NOMEM, "no memory for the statistics of %zu commands", n);
+        return error_set(error, LOOM_E_NOMEM,
+                         "out of memory allocating statistics for %zu commands", n);
     return 0;
 }
 

@@ -20,7 +20,7 @@ static bool takes_string_options(const struct command *command)
            command->first_key == command->last_key;
 }
 
-static bool is_blind(const struct command *command, uint32_t argc, const struct slice *argv)
+static bool ignores_values(const struct command *command, uint32_t argc, const struct slice *argv)
 {
     if (!(command->flags & COMMAND_BLIND)) return false;
     for (uint32_t i = 3; i < argc && takes_string_options(command); i++)
@@ -31,14 +31,14 @@ static bool is_blind(const struct command *command, uint32_t argc, const struct 
 static void fetch_keys(struct fetching *f, const struct command *command, uint32_t argc,
                        const struct slice *argv, uint8_t db)
 {
-    struct key_places places;
+    struct key_places positions;
     struct store_key key;
 
-    if (command->first_key == 0 || is_blind(command, argc, argv) ||
-        !command_key_places(command, argc, argv, &places))
+    if (command->first_key == 0 || ignores_values(command, argc, argv) ||
+        !command_key_places(command, argc, argv, &positions))
         return;
-    for (uint32_t i = 0; i < places.n && f->budget_bytes > 0; i++) {
-        struct slice name = argv[key_places_at(&places, i)];
+    for (uint32_t i = 0; i < positions.n && f->budget_bytes > 0; i++) {
+        struct slice name = argv[key_places_at(&positions, i)];
 
         if (name.bytes > STORE_KEY_MAX) continue;
         store_key_make(f->store, name, db, &key);

@@ -20,13 +20,13 @@ static const char *upper_word(const char *name, char ret[WORD_BYTES])
     return ret;
 }
 
-static void help_reply_row(struct reply *reply, const char *word, const struct command *row)
+static void help_reply_command(struct reply *reply, const char *word, const struct command *def)
 {
     char line[LINE_BYTES];
 
-    snprintf(line, sizeof line, "%s%s%s", word, *row->syntax ? " " : "", row->syntax);
+    snprintf(line, sizeof line, "%s%s%s", word, *def->syntax ? " " : "", def->syntax);
     reply_simple(reply, line);
-    snprintf(line, sizeof line, "    %s", row->summary);
+    snprintf(line, sizeof line, "    %s", def->summary);
     reply_simple(reply, line);
 }
 
@@ -42,9 +42,9 @@ void cmd_help(struct call *call)
              upper_word(parent->name, word));
     reply_array(call->reply, 1 + 2 * (runs_itself + n_children));
     reply_simple(call->reply, line);
-    if (runs_itself) help_reply_row(call->reply, "(no subcommand)", parent);
+    if (runs_itself) help_reply_command(call->reply, "(no subcommand)", parent);
     for (const struct command *child = parent->children; child->name != NULL; child++)
-        help_reply_row(call->reply, upper_word(strchr(child->name, '|') + 1, word), child);
+        help_reply_command(call->reply, upper_word(strchr(child->name, '|') + 1, word), child);
 }
 
 bool call_unknown(struct call *call)

@@ -58,28 +58,28 @@ static int normalize_options(struct call *call, struct normalized *n, uint32_t f
 
 /* normalize_pairs() converts the time option of a command with key-value pairs. The options follow
  * the last value. `name` is the index of the argument that holds the command's name. */
-static int normalize_pairs(struct call *call, struct normalized *n, const struct command *row,
+static int normalize_pairs(struct call *call, struct normalized *n, const struct command *def,
                            uint32_t name)
 {
     struct key_places keys;
 
-    command_key_places(row, call->argc - name, call->argv + name, &keys);
+    command_key_places(def, call->argc - name, call->argv + name, &keys);
     if (keys.n == 0) return 0;
     return normalize_options(call, n, name + key_places_at(&keys, keys.n - 1) + 2);
 }
 
 /* normalize_api_command() converts the time argument of a command that uses the plugin API. The
  * LOOM_CMD_AT_* flags specify its position. */
-static int normalize_door(struct call *call, struct normalized *n, const struct command *row,
-                          uint32_t key)
+static int normalize_api_command(struct call *call, struct normalized *n, const struct command *def,
+                                 uint32_t key)
 {
-    uint32_t flags = row->door->flags;
+    uint32_t flags = def->door->flags;
 
     if (flags & LOOM_CMD_AT_S) return normalize_time(call, n, key + 1, 1000);
     if (flags & LOOM_CMD_AT_MS) return normalize_time(call, n, key + 1, 1);
     /* A plain SET has no options. */
     if (!(flags & LOOM_CMD_AT_OPTION) || call->argc == key + 2) return 0;
-    if (flags & LOOM_CMD_PAIRS) return normalize_pairs(call, n, row, key - 1);
+    if (flags & LOOM_CMD_PAIRS) return normalize_pairs(call, n, def, key - 1);
     return normalize_options(call, n, key + 1);
 }
 
@@ -93,12 +93,12 @@ int normalize_begin(struct call *call, struct normalized *n)
     n->payload = NULL;
     if (call->command->normalize != NULL) return call->command->normalize(call, n);
     if (call->argc < key + 2) return 0;
-    const struct command *row = key == 1 ? call->command : command_find(call->argv[key - 1]);
+    const struct command *def = key == 1 ? call->command : command_find(call->argv[key - 1]);
 
-    if (row == NULL) return 0;
-    if (row->door != NULL) return normalize_door(call, n, row, key);
-    if (row->normalize == NULL || row->first_key != 1 || row->key_groups != NULL) return 0;
-    return row->normalize(call, n);
+    if (def == NULL) return 0;
+    if (def->door != NULL) return normalize_api_command(call, n, def, key);
+    if (def->normalize == NULL || def->first_key != 1 || def->key_groups != NULL) return 0;
+    return def->normalize(call, n);
 }
 
 void normalize_end(struct call *call, struct normalized *n)

@@ -7,64 +7,64 @@
 
 struct promise *promise_said(struct reply *reply, bool silent)
 {
-    struct promise *promise = mem_alloc(MEM_CONN, sizeof *promise);
+    struct promise *pending = mem_alloc(MEM_CONN, sizeof *pending);
 
-    if (promise == NULL) return NULL;
-    *promise = (struct promise){.bytes = sizeof *promise, .silent = silent, .done = true};
-    promise_keep_reply(promise, reply);
-    return promise;
+    if (pending == NULL) return NULL;
+    *pending = (struct promise){.bytes = sizeof *pending, .silent = silent, .done = true};
+    promise_keep_reply(pending, reply);
+    return pending;
 }
 
-void promise_keep_reply(struct promise *promise, struct reply *reply)
+void promise_keep_reply(struct promise *pending, struct reply *reply)
 {
     size_t bytes = reply_waiting(reply);
 
-    if (promise->silent && bytes == 0) return;
+    if (pending->silent && bytes == 0) return;
     if (bytes <= REQUEST_SAID_BYTES && reply->n_blobs == 0 && !reply->failed) {
-        memcpy(promise->said, reply->at + reply->start, bytes);
-        promise->said_bytes = (uint8_t)bytes;
+        memcpy(pending->said, reply->at + reply->start, bytes);
+        pending->said_bytes = (uint8_t)bytes;
         reply_begin(reply, reply->proto, reply->limit);
         return;
     }
-    promise->long_reply = mem_zalloc(MEM_BUFFER, sizeof *promise->long_reply);
+    pending->long_reply = mem_zalloc(MEM_BUFFER, sizeof *pending->long_reply);
     /* If this allocation fails, pending_reply_append_to() later sends an -OOM error. */
-    if (promise->long_reply == NULL) return;
-    reply_move_rest(promise->long_reply, reply, 0);
+    if (pending->long_reply == NULL) return;
+    reply_move_rest(pending->long_reply, reply, 0);
 }
 
-struct reply promise_peek_reply(struct promise *promise)
+struct reply promise_peek_reply(struct promise *pending)
 {
-    if (promise->long_reply != NULL) return *promise->long_reply;
-    return (struct reply){.at = promise->said, .bytes = promise->said_bytes};
+    if (pending->long_reply != NULL) return *pending->long_reply;
+    return (struct reply){.at = pending->said, .bytes = pending->said_bytes};
 }
 
-bool promise_says(struct promise *promise, const char *prefix)
+bool promise_says(struct promise *pending, const char *prefix)
 {
-    const struct reply said = promise_peek_reply(promise);
+    const struct reply stored = promise_peek_reply(pending);
 
-    return said.bytes - said.start >= strlen(prefix) &&
-           memcmp(said.at + said.start, prefix, strlen(prefix)) == 0;
+    return stored.bytes - stored.start >= strlen(prefix) &&
+           memcmp(stored.at + stored.start, prefix, strlen(prefix)) == 0;
 }
 
-void promise_reply(struct promise *promise, struct reply *to)
+void promise_reply(struct promise *pending, struct reply *to)
 {
-    if (promise->silent) return;
-    if (promise->long_reply != NULL) reply_move_rest(to, promise->long_reply, 0);
-    else if (promise->said_bytes != 0) reply_raw(to, promise->said, promise->said_bytes);
-    else reply_error(to, "OOM the machine has no memory left for this reply");
+    if (pending->silent) return;
+    if (pending->long_reply != NULL) reply_move_rest(to, pending->long_reply, 0);
+    else if (pending->said_bytes != 0) reply_raw(to, pending->said, pending->said_bytes);
+    else reply_error(to, "OOM out of system memory while storing the reply");
 }
 
-void promise_drop_reply(struct promise *promise)
+void promise_drop_reply(struct promise *pending)
 {
-    promise->said_bytes = 0;
-    if (promise->long_reply == NULL) return;
-    reply_free(promise->long_reply);
-    mem_free(MEM_BUFFER, promise->long_reply);
-    promise->long_reply = NULL;
+    pending->said_bytes = 0;
+    if (pending->long_reply == NULL) return;
+    reply_free(pending->long_reply);
+    mem_free(MEM_BUFFER, pending->long_reply);
+    pending->long_reply = NULL;
 }
 
-void promise_free(struct promise *promise)
+void promise_free(struct promise *pending)
 {
-    promise_drop_reply(promise);
-    mem_free(MEM_CONN, promise);
+    promise_drop_reply(pending);
+    mem_free(MEM_CONN, pending);
 }

@@ -13,7 +13,7 @@
 #include "core/command/execute.h"
 
 #define REQUEST_SAID_BYTES 120 /* A reply up to this size is stored inside the struct. */
-#define REQUEST_NO_MEMORY "OOM the machine has no memory left for this command"
+#define REQUEST_NO_MEMORY "OOM out of system memory while executing this command"
 
 /* These members are a macro so that a request can begin with the same members and access them
  * directly. */

@@ -29,7 +29,7 @@ extern const struct script_host *script_host;
 
 /* This is the error message for LOOM_E_UNSUPPORTED from command_api_register(). */
 #define SCRIPT_HOST_MISSING                                                                        \
-    "a script language or a command with LOOM_CMD_CALLS needs the plugin scripting, which is not " \
-    "loaded: enable scripting, or disable the plugin that needs it"
+    "cannot register a script language or a command with LOOM_CMD_CALLS: the plugin scripting is " \
+    "not loaded. Enable scripting, or disable the plugin that needs it"
 
 #endif

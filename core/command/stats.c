@@ -8,9 +8,9 @@
  * gets one share, and any other command gets this many. */
 #define SLOW_SHARES 1000u
 
-void stats_count_calls(struct executor *x, const struct command *row, uint64_t ns, uint64_t n)
+void stats_count_calls(struct executor *x, const struct command *def, uint64_t ns, uint64_t n)
 {
-    struct command_stats *stats = &x->stats[command_index(row)];
+    struct command_stats *stats = &x->stats[command_index(def)];
     struct histogram *latency = METRIC_READ(stats->latency);
 
     METRIC_ADD(stats->calls, n);
@@ -40,14 +40,14 @@ void error_stats_add(struct error_stats *stats, struct slice code, uint64_t n)
     METRIC_ADD(stats->all[i].count, n);
 }
 
-void stats_count_error(struct executor *x, const struct command *row, struct slice text)
+void stats_count_error(struct executor *x, const struct command *def, struct slice text)
 {
     size_t n = 0;
 
     while (n < text.bytes && ((text.at[n] >= 'A' && text.at[n] <= 'Z') || text.at[n] == '_')) n++;
     bool has_code = n > 0 && (n == text.bytes || text.at[n] == ' ' || text.at[n] == '\r');
 
-    if (row != NULL) METRIC_ADD(x->stats[command_index(row)].failed, 1);
+    if (def != NULL) METRIC_ADD(x->stats[command_index(def)].failed, 1);
     if (x->error_is_counted) {
         x->error_is_counted = false;
         return;
@@ -56,27 +56,27 @@ void stats_count_error(struct executor *x, const struct command *row, struct sli
     METRIC_ADD(x->n_errors, 1);
 }
 
-void stats_count_nested(struct executor *x, const struct command *row, struct slice error,
+void stats_count_nested(struct executor *x, const struct command *def, struct slice error,
                         bool has_run)
 {
-    if (row != NULL && has_run) METRIC_ADD(x->stats[command_index(row)].calls, 1);
-    else if (row != NULL) METRIC_ADD(x->stats[command_index(row)].rejected, 1);
-    if (error.at != NULL) stats_count_error(x, has_run ? row : NULL, error);
+    if (def != NULL && has_run) METRIC_ADD(x->stats[command_index(def)].calls, 1);
+    else if (def != NULL) METRIC_ADD(x->stats[command_index(def)].rejected, 1);
+    if (error.at != NULL) stats_count_error(x, has_run ? def : NULL, error);
 }
 
-static bool count_if_error(struct executor *x, const struct command *row, struct slice said)
+static bool count_if_error(struct executor *x, const struct command *def, struct slice reply_start)
 {
-    if (said.bytes == 0 || said.at[0] != '-') return false;
-    stats_count_error(x, row, slice_of(said.at + 1, said.bytes - 1));
+    if (reply_start.bytes == 0 || reply_start.at[0] != '-') return false;
+    stats_count_error(x, def, slice_of(reply_start.at + 1, reply_start.bytes - 1));
     return true;
 }
 
-void stats_count_run(const struct call *call, struct slice said, uint64_t ns)
+void stats_count_run(const struct call *call, struct slice reply_start, uint64_t ns)
 {
     struct executor *x = call->executor;
 
     stats_count_calls(x, call->command, ns, 1);
-    count_if_error(x, call->command, said);
+    count_if_error(x, call->command, reply_start);
     if (ns >= METRIC_READ(x->slow_ns) && x->hooks.slow != NULL)
         x->hooks.slow(x->hooks.arg, call, ns);
 }
@@ -91,37 +91,37 @@ struct reply_place {
     uint32_t blob; /* The index of the next blob of the reply. */
 };
 
-static struct reply_place place_first(const struct reply *reply)
+static struct reply_place cursor_first(const struct reply *reply)
 {
     return (struct reply_place){reply, reply->start, reply->blob_start};
 }
 
-static struct slice place_rest(const struct reply_place *place)
+static struct slice cursor_rest(const struct reply_place *cursor)
 {
-    if (place->at >= place->reply->bytes) return slice_of("", 0);
-    return slice_of(place->reply->at + place->at, place->reply->bytes - place->at);
+    if (cursor->at >= cursor->reply->bytes) return slice_of("", 0);
+    return slice_of(cursor->reply->at + cursor->at, cursor->reply->bytes - cursor->at);
 }
 
 /* cursor_step() advances past one value or past the header of an aggregate. It returns the number
  * of values in the aggregate, or 0 for any other value. */
-static uint64_t place_step(struct reply_place *place)
+static uint64_t cursor_step(struct reply_place *cursor)
 {
-    const struct reply *reply = place->reply;
-    struct slice rest = place_rest(place);
+    const struct reply *reply = cursor->reply;
+    struct slice rest = cursor_rest(cursor);
     const char *end = memchr(rest.at, '\r', rest.bytes);
     size_t bytes = end != NULL ? (size_t)(end - rest.at) : rest.bytes;
     int64_t n;
 
-    place->at += bytes + 2;
+    cursor->at += bytes + 2;
     if (bytes < 2 || !bytes_to_i64(slice_of(rest.at + 1, bytes - 1), &n) || n < 0 || n > INT32_MAX)
         return 0;
     if (rest.at[0] == '*' || rest.at[0] == '~') return (uint64_t)n;
     if (rest.at[0] == '%') return 2 * (uint64_t)n;
     if (rest.at[0] != '$' && rest.at[0] != '=') return 0;
-    bool is_blob = place->blob < reply->n_blobs && reply->blobs[place->blob].at == place->at;
+    bool is_blob = cursor->blob < reply->n_blobs && reply->blobs[cursor->blob].at == cursor->at;
 
-    place->blob += is_blob;
-    place->at += (is_blob ? 0 : (size_t)n) + 2;
+    cursor->blob += is_blob;
+    cursor->at += (is_blob ? 0 : (size_t)n) + 2;
     return 0;
 }
 
@@ -133,7 +133,7 @@ static uint64_t shares_of(const struct queued *q)
 /* count_queued() counts the queued commands of a transaction. It skips commands that access no
  * data, because they ran on this node and were counted then. */
 static void count_queued(const struct call *exec, const struct transaction *t,
-                         struct reply_place *place, uint64_t ns)
+                         struct reply_place *cursor, uint64_t ns)
 {
     struct call call = *exec;
     uint64_t n_shares = 0;
@@ -144,30 +144,30 @@ static void count_queued(const struct call *exec, const struct transaction *t,
         call.command = q->command;
         call.argc = q->argc;
         call.argv = q->argv;
-        if (!q->said) stats_count_run(&call, place_rest(place), ns * shares_of(q) / n_shares);
-        for (uint64_t n = 1; n > 0 && place_rest(place).bytes > 0; n--) n += place_step(place);
+        if (!q->said) stats_count_run(&call, cursor_rest(cursor), ns * shares_of(q) / n_shares);
+        for (uint64_t n = 1; n > 0 && cursor_rest(cursor).bytes > 0; n--) n += cursor_step(cursor);
     }
 }
 
 void stats_count_reply(const struct call *call, const struct transaction *t,
                        const struct reply *reply, uint64_t ns)
 {
-    struct reply_place place = place_first(reply);
+    struct reply_place cursor = cursor_first(reply);
 
-    if (t == NULL) stats_count_run(call, place_rest(&place), ns);
-    else if (!count_if_error(call->executor, call->command, place_rest(&place)) &&
-             place_step(&place) > 0)
-        count_queued(call, t, &place, ns);
+    if (t == NULL) stats_count_run(call, cursor_rest(&cursor), ns);
+    else if (!count_if_error(call->executor, call->command, cursor_rest(&cursor)) &&
+             cursor_step(&cursor) > 0)
+        count_queued(call, t, &cursor, ns);
 }
 
 void stats_count_refusal(const struct call *call, const struct reply *reply)
 {
-    const struct reply_place place = place_first(reply);
+    const struct reply_place cursor = cursor_first(reply);
     struct executor *x = call->executor;
 
     if (!(call->command->flags & (COMMAND_READ | COMMAND_WRITE)))
-        count_if_error(x, call->command, place_rest(&place));
-    else if (count_if_error(x, NULL, place_rest(&place)))
+        count_if_error(x, call->command, cursor_rest(&cursor));
+    else if (count_if_error(x, NULL, cursor_rest(&cursor)))
         METRIC_ADD(x->stats[command_index(call->command)].rejected, 1);
-    else stats_count_run(call, place_rest(&place), 0);
+    else stats_count_run(call, cursor_rest(&cursor), 0);
 }

@@ -12,18 +12,18 @@
 #include "core/command/execute.h"
 
 /* stats_count_calls() counts n calls of a command that each took ns nanoseconds. */
-void stats_count_calls(struct executor *x, const struct command *row, uint64_t ns, uint64_t n);
+void stats_count_calls(struct executor *x, const struct command *def, uint64_t ns, uint64_t n);
 /* stats_count_error() counts an error reply. `text` is the error without its leading '-'. `def` is
  * the command that failed, or NULL if no command ran. */
-void stats_count_error(struct executor *x, const struct command *row, struct slice text);
+void stats_count_error(struct executor *x, const struct command *def, struct slice text);
 /* stats_count_nested() counts a command that a script has called. Its time is attributed to the
  * script. `def` is NULL for an unknown command, and error.at is NULL if the command succeeded. If
  * has_run is false, the command counts as rejected. */
-void stats_count_nested(struct executor *x, const struct command *row, struct slice error,
+void stats_count_nested(struct executor *x, const struct command *def, struct slice error,
                         bool has_run);
 /* stats_count_run() counts one call that took ns nanoseconds, and calls hooks.slow if it was slow.
  * It also counts an error if reply_start, the beginning of the reply, is one. */
-void stats_count_run(const struct call *call, struct slice said, uint64_t ns);
+void stats_count_run(const struct call *call, struct slice reply_start, uint64_t ns);
 /* stats_count_reply() counts a call that hooks.propose took over (EXECUTE_TAKEN), when its reply
  * arrives. For EXEC, t is the transaction. EXEC itself has already been counted, so the function
  * counts the queued commands and divides the time among them. t is NULL for other commands. */
@@ -39,11 +39,11 @@ void error_stats_add(struct error_stats *stats, struct slice code, uint64_t n);
 
 /* stats_count_if_error() counts an error if the reply that starts at the byte offset `before` is
  * one. */
-static inline void stats_count_if_error(struct executor *x, const struct command *row,
+static inline void stats_count_if_error(struct executor *x, const struct command *def,
                                         const struct reply *reply, size_t before)
 {
     if (reply->bytes == before || __builtin_expect(reply->at[before] != '-', 1)) return;
-    stats_count_error(x, row, slice_of(reply->at + before + 1, reply->bytes - before - 1));
+    stats_count_error(x, def, slice_of(reply->at + before + 1, reply->bytes - before - 1));
 }
 
 #endif

@@ -33,8 +33,8 @@ struct slot {
     uint32_t row_plus_1; /* The command's index plus 1; 0 marks a free slot. */
 };
 
-static struct command rows[COMMANDS_MAX];
-static size_t n_rows;
+static struct command defs[COMMANDS_MAX];
+static size_t n_defs;
 static struct slot slots[SLOTS];
 
 /* lower8() converts A-Z to a-z in all eight bytes of a word in parallel. Other bytes, including
@@ -80,7 +80,7 @@ static inline uint32_t name_slot(const struct name *name)
 
     return (uint32_t)(mixed >> 54); /* The top 10 bits select one of the SLOTS slots. */
 }
-LOOM_STATIC_ASSERT(SLOTS == 1u << 10, "name_slot() takes ten bits");
+LOOM_STATIC_ASSERT(SLOTS == 1u << 10, "name_slot() returns 10 bits, so SLOTS must be 1024");
 
 /* slot_of() returns the slot that holds the name, or the free slot in which it would be
  * inserted. */
@@ -99,8 +99,8 @@ static inline struct slot *slot_of(const struct name *name)
 
 static __attribute__((cold, noinline)) const struct command *find_long_name(struct slice text)
 {
-    for (size_t i = 0; i < n_rows; i++)
-        if (slice_is(text, rows[i].name)) return &rows[i];
+    for (size_t i = 0; i < n_defs; i++)
+        if (slice_is(text, defs[i].name)) return &defs[i];
     return NULL;
 }
 
@@ -121,19 +121,19 @@ static int register_child(const struct command *child, struct slice parent_name)
 
     for (; n > 0 && strcmp(list[n - 1].name, child->name) > 0; n--) list[n] = list[n - 1];
     list[n] = *child;
-    rows[parent - rows].children = list;
+    defs[parent - defs].children = list;
     return 0;
 }
 
-static int register_parent(const struct command *row)
+static int register_parent(const struct command *def)
 {
-    struct slice text = slice_of(row->name, strlen(row->name));
+    struct slice text = slice_of(def->name, strlen(def->name));
     struct name name;
 
-    if (n_rows == COMMANDS_MAX || text.bytes == 0) return LOOM_E_LIMIT;
+    if (n_defs == COMMANDS_MAX || text.bytes == 0) return LOOM_E_LIMIT;
     if (command_find(text) != NULL) return LOOM_E_INVALID;
-    rows[n_rows++] = *row;
-    if (name_load(text, &name)) *slot_of(&name) = (struct slot){name, (uint32_t)n_rows};
+    defs[n_defs++] = *def;
+    if (name_load(text, &name)) *slot_of(&name) = (struct slot){name, (uint32_t)n_defs};
     return 0;
 }
 
@@ -157,7 +157,7 @@ const struct command *command_find(struct slice text)
 
     if (!name_load(text, &name)) return find_long_name(text);
     slot = slot_of(&name);
-    return slot->row_plus_1 != 0 ? &rows[slot->row_plus_1 - 1] : NULL;
+    return slot->row_plus_1 != 0 ? &defs[slot->row_plus_1 - 1] : NULL;
 }
 
 const struct command *command_child(const struct command *parent, struct slice name)
@@ -179,23 +179,23 @@ const struct command *command_resolve(uint32_t argc, const struct slice *argv)
     return command != NULL && command_takes(command, argc) ? command : NULL;
 }
 
-size_t command_count(void) { return n_rows; }
+size_t command_count(void) { return n_defs; }
 
 const struct command *command_at(size_t i)
 {
-    LOOM_ASSERT(i < n_rows);
-    return &rows[i];
+    LOOM_ASSERT(i < n_defs);
+    return &defs[i];
 }
 
 size_t command_index(const struct command *command)
 {
-    if (__builtin_expect(command >= rows && command < rows + n_rows, 1))
-        return (size_t)(command - rows);
+    if (__builtin_expect(command >= defs && command < defs + n_defs, 1))
+        return (size_t)(command - defs);
     const struct command *parent =
         command_find(slice_of(command->name, strcspn(command->name, "|")));
 
     LOOM_ASSERT(parent != NULL);
-    return (size_t)(parent - rows);
+    return (size_t)(parent - defs);
 }
 
 /* find_key_group() returns the number of keys in one key group, and stores the index of the first
@@ -240,11 +240,12 @@ bool command_key_places(const struct command *command, uint32_t argc, const stru
 }
 
 int command_keys(const struct command *command, uint32_t argc, const struct slice *argv,
-                 uint32_t *ret, uint32_t room)
+                 uint32_t *ret, uint32_t capacity)
 {
-    struct key_places places;
+    struct key_places positions;
 
-    if (!command_key_places(command, argc, argv, &places)) return -1;
-    for (uint32_t i = 0; i < places.n && i < room; i++) ret[i] = key_places_at(&places, i);
-    return (int)places.n;
+    if (!command_key_places(command, argc, argv, &positions)) return -1;
+    for (uint32_t i = 0; i < positions.n && i < capacity; i++)
+        ret[i] = key_places_at(&positions, i);
+    return (int)positions.n;
 }

@@ -31,7 +31,7 @@ uint32_t transaction_flags(const struct session *session)
     return session_in_multi(session) ? session->transaction->flags : 0;
 }
 
-static void forget_queue(struct transaction *t)
+static void free_queue(struct transaction *t)
 {
     for (struct queued *q = t->first; q != NULL; q = q->next) arguments_drop(q->argc, q->blobs);
     scratch_reset(&t->scratch, 0);
@@ -51,7 +51,7 @@ void transaction_trim(struct session *session)
 
 void transaction_forget(struct transaction *t)
 {
-    forget_queue(t);
+    free_queue(t);
     mem_free(MEM_CONN, t);
 }
 
@@ -60,7 +60,7 @@ void transaction_free(struct session *session)
     struct transaction *t = session->transaction;
 
     if (t == NULL) return;
-    forget_queue(t);
+    free_queue(t);
     if (t->watched.n > 0) watched_clear(&t->watched, clock_unix_ms(), false);
     transaction_trim(session);
 }
@@ -94,7 +94,7 @@ void transaction_spoil(struct session *session)
 static int gather_partitions(struct transaction *t, const struct call *call)
 {
     const struct command *command = call->command;
-    struct key_places places;
+    struct key_places positions;
 
     if (command->flags & (COMMAND_ALL_KEYS | COMMAND_OWN_LOCKS)) {
         t->wide = true;
@@ -102,16 +102,16 @@ static int gather_partitions(struct transaction *t, const struct call *call)
             t->wide_data = true;
     }
     /* A malformed command has no keys here. It replies with a syntax error when it runs. */
-    command_key_places(command, call->argc, call->argv, &places);
-    if (places.n > t->keys_room) {
-        void *keys = mem_realloc(MEM_CONN, t->keys, places.n * sizeof *t->keys);
+    command_key_places(command, call->argc, call->argv, &positions);
+    if (positions.n > t->keys_room) {
+        void *keys = mem_realloc(MEM_CONN, t->keys, positions.n * sizeof *t->keys);
 
         if (keys == NULL) return LOOM_E_NOMEM;
         t->keys = keys;
-        t->keys_room = places.n;
+        t->keys_room = positions.n;
     }
-    for (uint32_t i = 0; i < places.n; i++) {
-        struct slice name = call->argv[key_places_at(&places, i)];
+    for (uint32_t i = 0; i < positions.n; i++) {
+        struct slice name = call->argv[key_places_at(&positions, i)];
         uint16_t slot = hash_slot(name.at, name.bytes);
 
         if (name.bytes > STORE_KEY_MAX) return LOOM_E_INVALID;
@@ -197,28 +197,30 @@ static struct call queued_call(const struct call *exec, const struct queued *q)
 static void run_queued(struct call *exec, struct transaction *t, const struct queued *q)
 {
     struct call call = queued_call(exec, q);
-    struct key_places places;
+    struct key_places positions;
 
     if (q->said) {
         reply_raw(call.reply, q->argv[0].at, q->argv[0].bytes);
         return;
     }
     if (exec->applying) exec->session->db = q->db;
-    if (!command_key_places(q->command, q->argc, q->argv, &places)) {
+    if (!command_key_places(q->command, q->argc, q->argv, &positions)) {
         call_syntax_error(&call);
         return;
     }
     call.locked = true;
     call.keys = t->keys;
-    call.n_keys = places.n;
-    for (uint32_t i = 0; i < places.n; i++)
-        store_key_make(call.store, call.argv[key_places_at(&places, i)], call.session->db,
+    call.n_keys = positions.n;
+    for (uint32_t i = 0; i < positions.n; i++)
+        store_key_make(call.store, call.argv[key_places_at(&positions, i)], call.session->db,
                        &t->keys[i]);
     bool freeze = exec->applying && !(q->command->flags & COMMAND_WRITE);
 
-    for (uint32_t i = 0; freeze && i < places.n; i++) partition_freeze(t->keys[i].partition, true);
+    for (uint32_t i = 0; freeze && i < positions.n; i++)
+        partition_freeze(t->keys[i].partition, true);
     execute_locked(call.executor, &call);
-    for (uint32_t i = 0; freeze && i < places.n; i++) partition_freeze(t->keys[i].partition, false);
+    for (uint32_t i = 0; freeze && i < positions.n; i++)
+        partition_freeze(t->keys[i].partition, false);
 }
 
 void transaction_run(struct call *exec, struct transaction *t)
@@ -237,28 +239,28 @@ int transaction_run_side(struct call *exec, struct transaction *t, struct queued
     reply_begin(&side, exec->reply->proto, 0);
     execute_locked(exec->executor, &call);
     size_t bytes = reply_waiting(&side);
-    char *said = scratch_take(&t->scratch, bytes + 1);
+    char *text = scratch_take(&t->scratch, bytes + 1);
 
-    if (said == NULL || side.failed || side.n_blobs > 0) rc = LOOM_E_NOMEM;
-    else if (bytes != 0) memcpy(said, side.at + side.start, bytes);
+    if (text == NULL || side.failed || side.n_blobs > 0) rc = LOOM_E_NOMEM;
+    else if (bytes != 0) memcpy(text, side.at + side.start, bytes);
     q->said = true;
-    q->argv[0] = slice_of(said, bytes);
+    q->argv[0] = slice_of(text, bytes);
     reply_free(&side);
     return rc;
 }
 
 int transaction_answer(struct transaction *t, struct queued *q, const char *error)
 {
-    char *said = scratch_take(&t->scratch, strlen(error) + 4);
+    char *text = scratch_take(&t->scratch, strlen(error) + 4);
 
-    if (said == NULL) return LOOM_E_NOMEM;
+    if (text == NULL) return LOOM_E_NOMEM;
     arguments_drop(q->argc, q->blobs);
     q->blobs = NULL;
     q->argc = 1;
     /* Any command that accesses no data works as a placeholder. */
     q->command = command_find(slice_of("multi", 5));
     q->said = true;
-    q->argv[0] = slice_of(said, (size_t)sprintf(said, "-%s\r\n", error));
+    q->argv[0] = slice_of(text, (size_t)sprintf(text, "-%s\r\n", error));
     return 0;
 }
 
@@ -359,21 +361,22 @@ static void run_discard(struct call *call)
 
 const struct command command_rows_transaction[] = {
     CMD_ROW("multi", run_multi, 1, COMMAND_FAST | COMMAND_LOADING | COMMAND_IN_MULTI,
-            "transactions", "1.2.0", "", "Queues the commands that follow, until EXEC or DISCARD."),
+            "transactions", "1.2.0", "",
+            "Starts a transaction: later commands are queued until EXEC or DISCARD."),
     CMD_ROW("exec", run_exec, 1,
             COMMAND_LOADING | COMMAND_IN_MULTI | COMMAND_OWN_LOCKS | COMMAND_NO_SLOWLOG,
             "transactions", "1.2.0", "",
-            "Runs what MULTI queued, with nobody in between, unless a watched key changed."),
+            "Executes all queued commands atomically, unless a watched key has changed."),
     CMD_ROW("discard", run_discard, 1,
             COMMAND_FAST | COMMAND_LOADING | COMMAND_IN_MULTI | COMMAND_OWN_LOCKS, "transactions",
-            "2.0.0", "", "Forgets what MULTI queued, and the watched keys."),
+            "2.0.0", "", "Discards all queued commands and unwatches all keys."),
     CMD_ROW("watch", transaction_run_watch, -2,
             COMMAND_FAST | COMMAND_LOADING | COMMAND_IN_MULTI | COMMAND_WATCHES, "transactions",
             "2.2.0", "key [key ...]",
-            "Lets the next EXEC refuse when one of the keys has changed by then.",
+            "Watches keys, so that the next EXEC is aborted if any of them has changed.",
             CMD_KEYS(1, -1, 1), LOOM_USES(LOOM_USE_METADATA)),
     CMD_ROW("unwatch", transaction_run_unwatch, 1,
             COMMAND_FAST | COMMAND_LOADING | COMMAND_OWN_LOCKS, "transactions", "2.2.0", "",
-            "Forgets the watched keys."),
+            "Stops watching all keys."),
     {.name = NULL},
 };

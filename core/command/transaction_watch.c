@@ -3,13 +3,13 @@
 #include "core/command/transaction.h"
 #include "core/store/versions.h"
 
-#define PLACES_MIN 8u
+#define SLOTS_MIN 8u
 
 /* ---- the set -------------------------------------------------------------------------------- */
 
 /* watched_slot() returns the slot that holds this watch, or the free slot in which it would be
  * inserted. */
-static struct watched *place_of(const struct watched_set *set, const struct watch *watch)
+static struct watched *watched_slot(const struct watched_set *set, const struct watch *watch)
 {
     uint32_t i = (uint32_t)watch_hash(watch) & (set->room - 1);
 
@@ -18,16 +18,16 @@ static struct watched *place_of(const struct watched_set *set, const struct watc
     return &set->places[i];
 }
 
-static bool make_room(struct watched_set *set)
+static bool watched_reserve(struct watched_set *set)
 {
     struct watched_set to = *set;
 
     if (2 * (set->n + 1) <= set->room) return true;
-    to.room = set->room != 0 ? set->room * 2 : PLACES_MIN;
+    to.room = set->room != 0 ? set->room * 2 : SLOTS_MIN;
     to.places = mem_zalloc(MEM_CONN, to.room * sizeof *to.places);
     if (to.places == NULL) return false;
     for (uint32_t i = 0; i < set->room; i++)
-        if (set->places[i].watch != NULL) *place_of(&to, set->places[i].watch) = set->places[i];
+        if (set->places[i].watch != NULL) *watched_slot(&to, set->places[i].watch) = set->places[i];
     mem_free(MEM_CONN, set->places);
     *set = to;
     return true;
@@ -37,17 +37,17 @@ static bool make_room(struct watched_set *set)
  * the kind, the database and the expiry. The function returns 0, LOOM_E_NOMEM or LOOM_E_LIMIT. */
 static int watched_add(struct watched_set *set, const struct store_key *key, struct watched as)
 {
-    struct watched *place;
+    struct watched *slot;
     struct watch *watch;
 
-    if (!make_room(set)) return LOOM_E_NOMEM;
+    if (!watched_reserve(set)) return LOOM_E_NOMEM;
     watch = partition_watch(key);
     if (watch == NULL) return LOOM_E_NOMEM;
-    place = place_of(set, watch);
+    slot = watched_slot(set, watch);
     /* The key is already watched, and its state at the first WATCH applies. */
-    if (place->watch != NULL) {
-        if (place->kind == WATCHED_LOGGED && place->db != as.db)
-            place->version = VERSIONS_NEVER; /* A SWAPDB ran between the two WATCH commands. */
+    if (slot->watch != NULL) {
+        if (slot->kind == WATCHED_LOGGED && slot->db != as.db)
+            slot->version = VERSIONS_NEVER; /* A SWAPDB ran between the two WATCH commands. */
         partition_unwatch(key->partition, watch);
         return 0;
     }
@@ -59,7 +59,7 @@ static int watched_add(struct watched_set *set, const struct store_key *key, str
     as.watch = watch;
     as.partition = key->partition;
     as.version = as.kind == WATCHED_LOCAL ? watch_version(watch) : VERSIONS_NEVER;
-    *place = as;
+    *slot = as;
     set->n++;
     set->name_bytes += key->key.bytes;
     return 0;

@@ -32,12 +32,12 @@ static void visit_key(const struct key_walk *walk, const struct store_key *key)
 static void visit_arguments(const struct key_walk *walk, const struct command *command,
                             uint32_t argc, const struct slice *argv)
 {
-    struct key_places places;
+    struct key_places positions;
     struct store_key key;
 
-    if (command->first_key == 0 || !command_key_places(command, argc, argv, &places)) return;
-    for (uint32_t i = 0; i < places.n; i++) {
-        struct slice name = argv[key_places_at(&places, i)];
+    if (command->first_key == 0 || !command_key_places(command, argc, argv, &positions)) return;
+    for (uint32_t i = 0; i < positions.n; i++) {
+        struct slice name = argv[key_places_at(&positions, i)];
 
         if (name.bytes > STORE_KEY_MAX) continue;
         store_key_make(walk->call->store, name, walk->call->session->db, &key);

@@ -14,7 +14,7 @@
 #define FRAMES_MAX 64
 /* The crash handler is killed after this many seconds, because the crashed thread may hold a lock
  * that logging needs. */
-#define LAST_WORDS_S 3
+#define CRASH_LOG_TIMEOUT_S 3
 
 /* This struct holds the load address and the address range of one plugin's shared object. */
 struct code {
@@ -116,7 +116,7 @@ static const struct code *code_of(const void *frame, uint32_t kinds, const char 
     return best;
 }
 
-const struct plugin *blame_among(uint32_t kinds, const char *called, char ret[BLAME_TEXT_BYTES])
+const struct plugin *blame_among(uint32_t kinds, const char *label, char ret[BLAME_TEXT_BYTES])
 {
     void *frames[FRAMES_MAX];
     int n = backtrace(frames, FRAMES_MAX), inner = 0;
@@ -134,10 +134,10 @@ const struct plugin *blame_among(uint32_t kinds, const char *called, char ret[BL
     const struct plugin *plugin = code->plugin;
     const char *slash = strrchr(plugin->file, '/');
 
-    if (called != NULL) function = NULL;
-    else called = "a function";
+    if (label != NULL) function = NULL;
+    else label = "a function";
     snprintf(ret, BLAME_TEXT_BYTES, "%s%s of %s %s (%.100s+%#zx)",
-             function != NULL ? function : called, function != NULL ? "()" : "",
+             function != NULL ? function : label, function != NULL ? "()" : "",
              plugin_kind_noun(plugin->kind), plugin->name, slash != NULL ? slash + 1 : plugin->file,
              (size_t)((uintptr_t)frames[inner] - code->base));
     return plugin;
@@ -158,9 +158,10 @@ static void on_fatal(int number, siginfo_t *info, void *context)
 
     (void)context;
     for (size_t i = 0; i < sizeof fatal / sizeof *fatal; i++) sigaction(fatal[i], &before[i], NULL);
-    alarm(LAST_WORDS_S);
+    alarm(CRASH_LOG_TIMEOUT_S);
     if (blame_stack(text) != NULL)
-        LOG_ERROR("plugin", "killed by SIG%s; on the stack: %s", sigabbrev_np(number), text);
+        LOG_ERROR("plugin", "crashed in a plugin: killed by SIG%s; on the stack: %s",
+                  sigabbrev_np(number), text);
     alarm(0);
     /* A signal that was sent must be raised again. A hardware fault repeats when the handler
      * returns. */

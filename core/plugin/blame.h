@@ -45,7 +45,7 @@ const struct plugin *blame_stack(char ret[BLAME_TEXT_BYTES]);
 /* attribution_find_kinds() is like attribution_find(), but considers only plugin kinds that have
  * their bit set in `kinds`. If `label` is not NULL, the description uses it instead of a function
  * name. That is for functions that are in no table, such as callbacks. */
-const struct plugin *blame_among(uint32_t kinds, const char *called, char ret[BLAME_TEXT_BYTES]);
+const struct plugin *blame_among(uint32_t kinds, const char *label, char ret[BLAME_TEXT_BYTES]);
 /* attribution_install_crash_handler() installs a handler for fatal signals. The handler logs the
  * plugin on the stack, and then lets the signal take its previous action. */
 void blame_crashes(void);

@@ -85,8 +85,8 @@ static int check_dependencies(const struct bundled_entry *entry, struct error *e
 
         if (bundled_is_left_out(needed))
             return error_set(error, LOOM_E_CONFIG,
-                             "plugin %s (%s) needs plugin %s (%s), which is disabled. Disable %s "
-                             "too, or remove %s from the list",
+                             "invalid list of disabled plugins: plugin %s (%s) needs plugin %s "
+                             "(%s), which is disabled. Disable %s too, or remove %s from the list",
                              entry->name, entry->file, name, needed->file, entry->name, name);
     }
     return 0;
@@ -102,7 +102,8 @@ int bundled_select(const char *disabled, const char *third_party, struct error *
         if ((found = bundled_find(name)) == NULL) return refuse_unknown_name(name, error);
         if (found->flags & BUNDLED_REQUIRED)
             return error_set(error, LOOM_E_CONFIG,
-                             "plugin %s (%s) is required by every node. Remove it from the list",
+                             "cannot disable plugin %s (%s): it is required by every node. Remove "
+                             "it from the list",
                              found->name, found->file);
         state_of(found)->is_left_out = true;
     }
@@ -135,9 +136,9 @@ static int locate_file(const char *file, const char *path, char ret[PATH_MAX], s
     plugin_file_default_path(installed, sizeof installed);
     if (search_directories(path, file, ret) || search_directories(installed, file, ret)) return 0;
     if (*path == '\0' || strcmp(path, installed) == 0)
-        return error_set(error, LOOM_E_CONFIG, "%.200s/%s is missing", installed, file);
-    return error_set(error, LOOM_E_CONFIG, "%s is missing from %.140s and from %.140s", file, path,
-                     installed);
+        return error_set(error, LOOM_E_CONFIG, "the file %.200s/%s is missing", installed, file);
+    return error_set(error, LOOM_E_CONFIG, "the file %s is missing from %.140s and from %.140s",
+                     file, path, installed);
 }
 
 /* open_stamped_file() checks the build id before it loads the file. dlopen() runs code from the
@@ -149,10 +150,12 @@ static int open_stamped_file(struct bundled_state *state, struct error *error)
 
     if (rc != 0) return rc;
     if (*stamp.build_id == '\0')
-        return error_set(error, LOOM_E_CONFIG,
-                         "has no build id: it is damaged, or was not built with this program");
+        return error_set(
+            error, LOOM_E_CONFIG,
+            "the file has no build id: it is damaged, or was not built with this program");
     if (strcmp(stamp.build_id, bundled_build_id) != 0)
-        return error_set(error, LOOM_E_CONFIG, "has build id %s, but this program has build id %s",
+        return error_set(error, LOOM_E_CONFIG,
+                         "the file has build id %s, but this program has build id %s",
                          PRINTABLE(sizeof stamp.build_id + 4, stamp.build_id), bundled_build_id);
     return plugin_file_open(state->path, &state->about, error);
 }
@@ -166,12 +169,12 @@ static int load_bundled_file(const struct bundled_entry *entry, const char *path
 
     if (locate_file(entry->file, path, state->path, error) != 0) return LOOM_E_CONFIG;
     if (open_stamped_file(state, &why) != 0)
-        return error_set(error, LOOM_E_CONFIG, "%.200s %.300s", state->path, why.text);
+        return error_set(error, LOOM_E_CONFIG, "%.200s: %.300s", state->path, why.text);
     const struct loom_offer *offer = state->about->offers;
 
     if (strcmp(offer->name, entry->name) != 0)
-        return error_set(error, LOOM_E_CONFIG, "%.200s holds plugin %s instead", state->path,
-                         offer->name);
+        return error_set(error, LOOM_E_CONFIG, "the file %.200s contains a different plugin, %s",
+                         state->path, offer->name);
     plugin->about = offer->about;
     plugin->vendor = state->about->vendor;
     plugin->version = state->about->version;

@@ -21,9 +21,9 @@ static int read_at(int fd, void *at, size_t bytes, uint64_t offset, struct error
 {
     ssize_t n = disk_read_all(disk_real(), fd, offset, at, bytes);
 
-    if (n < 0) return error_set(error, LOOM_E_IO, "cannot be read: %s", strerror((int)-n));
+    if (n < 0) return error_set(error, LOOM_E_IO, "the file cannot be read: %s", strerror((int)-n));
     if ((size_t)n < bytes)
-        return error_set(error, LOOM_E_CONFIG, "is truncated: it became shorter");
+        return error_set(error, LOOM_E_CONFIG, "the file was truncated while it was being read");
     return 0;
 }
 
@@ -38,22 +38,25 @@ static int check_header(const ElfW(Ehdr) * header, uint64_t size, struct error *
 
     if (header->e_ident[EI_CLASS] != own->e_ident[EI_CLASS] ||
         header->e_ident[EI_DATA] != own->e_ident[EI_DATA] || header->e_machine != own->e_machine)
-        return error_set(error, LOOM_E_CONFIG,
-                         "is built for another machine (ELF machine %u, this is %u)",
-                         header->e_machine, own->e_machine);
+        return error_set(
+            error, LOOM_E_CONFIG,
+            "the file is built for another machine architecture (ELF machine %u, expected %u)",
+            header->e_machine, own->e_machine);
     if (header->e_type != ET_DYN)
         return error_set(error, LOOM_E_CONFIG,
-                         "is an ELF file, but not a shared object: link it with -shared");
+                         "the file is an ELF file, but not a shared object: link it with -shared");
     if (header->e_phentsize != sizeof(ElfW(Phdr)) || header->e_phnum == 0 ||
         header->e_phnum > PROGRAM_HEADERS_MAX)
-        return error_set(error, LOOM_E_CONFIG, "has an unusual ELF program header table");
+        return error_set(error, LOOM_E_CONFIG, "the file has an invalid ELF program header table");
     if (!inside(header->e_phoff, (uint64_t)header->e_phnum * sizeof(ElfW(Phdr)), size))
-        return error_set(error, LOOM_E_CONFIG, "is truncated: its program headers are missing");
+        return error_set(error, LOOM_E_CONFIG,
+                         "the file is truncated: its program headers are missing");
     if (header->e_shoff != 0 &&
         !inside(header->e_shoff, (uint64_t)header->e_shnum * header->e_shentsize, size))
-        return error_set(error, LOOM_E_CONFIG,
-                         "is truncated: its section headers are missing (%llu bytes are there)",
-                         (unsigned long long)size);
+        return error_set(
+            error, LOOM_E_CONFIG,
+            "the file is truncated: its section headers are missing (its size is %llu bytes)",
+            (unsigned long long)size);
     return 0;
 }
 
@@ -66,13 +69,14 @@ static int check_segments(const ElfW(Phdr) * segments, size_t n, uint64_t size, 
         if (!inside(segments[i].p_offset, segments[i].p_filesz, size) ||
             (segments[i].p_type == PT_LOAD && segments[i].p_memsz < segments[i].p_filesz))
             return error_set(error, LOOM_E_CONFIG,
-                             "is truncated: segment %zu does not lie inside the file", i);
+                             "the file is truncated: ELF segment %zu extends beyond its end", i);
         dynamic |= segments[i].p_type == PT_DYNAMIC;
         loaded |= segments[i].p_type == PT_LOAD;
     }
     if (!dynamic || !loaded)
         return error_set(error, LOOM_E_CONFIG,
-                         "is an ELF file, but not a shared object: nothing in it can be loaded");
+                         "the file is an ELF file, but not a shared object: it lacks a loadable or "
+                         "dynamic segment");
     return 0;
 }
 
@@ -148,18 +152,20 @@ static int check_open(int fd, struct elf_stamp *ret_stamp, struct error *error)
     int rc;
 
     if (fstat(fd, &st) != 0)
-        return error_set(error, LOOM_E_IO, "cannot be read: %s", strerror(errno));
-    if (S_ISDIR(st.st_mode)) return error_set(error, LOOM_E_CONFIG, "is a folder");
-    if (!S_ISREG(st.st_mode)) return error_set(error, LOOM_E_CONFIG, "is not a regular file");
+        return error_set(error, LOOM_E_IO, "the file cannot be read: %s", strerror(errno));
+    if (S_ISDIR(st.st_mode)) return error_set(error, LOOM_E_CONFIG, "the path is a directory");
+    if (!S_ISREG(st.st_mode))
+        return error_set(error, LOOM_E_CONFIG, "the path is not a regular file");
     size = (uint64_t)st.st_size;
-    if (size == 0) return error_set(error, LOOM_E_CONFIG, "is empty");
+    if (size == 0) return error_set(error, LOOM_E_CONFIG, "the file is empty");
     memset(&header, 0, sizeof header);
     rc = read_at(fd, &header, size < sizeof header ? size : sizeof header, 0, error);
     if (rc != 0) return rc;
     if (memcmp(header.e_ident, ELFMAG, SELFMAG) != 0)
-        return error_set(error, LOOM_E_CONFIG, "is not a shared object (no ELF header)");
+        return error_set(error, LOOM_E_CONFIG, "the file is not a shared object (no ELF header)");
     if (size < sizeof header)
-        return error_set(error, LOOM_E_CONFIG, "is truncated: the ELF header is not whole");
+        return error_set(error, LOOM_E_CONFIG,
+                         "the file is truncated: its ELF header is incomplete");
     rc = check_header(&header, size, error);
     if (rc == 0)
         rc = read_at(fd, segments, header.e_phnum * sizeof segments[0], header.e_phoff, error);
@@ -173,7 +179,8 @@ int elf_read_stamp(const char *path, struct elf_stamp *ret, struct error *error)
     int rc, fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
 
     *ret = (struct elf_stamp){0};
-    if (fd < 0) return error_set(error, LOOM_E_IO, "cannot be opened: %s", strerror(errno));
+    if (fd < 0)
+        return error_set(error, LOOM_E_IO, "the file cannot be opened: %s", strerror(errno));
     rc = check_open(fd, ret, error);
     close(fd);
     return rc;
@@ -184,6 +191,7 @@ int elf_check(const char *path, struct elf_stamp *ret, struct error *error)
     int rc = elf_read_stamp(path, ret, error);
 
     if (rc != 0 || ret->stored_checksum == ret->checksum) return rc;
-    return error_set(error, LOOM_E_CONFIG, "is damaged: its checksum is %08x, expected %08x",
-                     ret->checksum, ret->stored_checksum);
+    return error_set(error, LOOM_E_CONFIG,
+                     "the file is damaged: its checksum is %08x, expected %08x", ret->checksum,
+                     ret->stored_checksum);
 }

@@ -179,7 +179,7 @@ static int own_strings(struct plugin_instance *instance, const struct option_set
 
 /* report_start_error() stores the message from host->fail() in *error. If the message is about an
  * option, the source location and the value of that option precede it. */
-static int say_why(const struct plugin_instance *instance, int code, struct error *error)
+static int report_start_error(const struct plugin_instance *instance, int code, struct error *error)
 {
     const struct plugin *plugin = instance->plugin;
     const struct loom_option *option = options_find(plugin->options, instance->why_key);
@@ -190,13 +190,13 @@ static int say_why(const struct plugin_instance *instance, int code, struct erro
     const char *why = instance->why.code != 0 ? instance->why.text : error_name(code);
 
     if (option == NULL)
-        return error_set(error, code, "%s %s does not start: %.400s",
-                         plugin_kind_noun(plugin->kind), plugin->name, why);
-    const char *place = instance->places_set[option - plugin->options];
+        return error_set(error, code, "cannot start %s %s: %.400s", plugin_kind_noun(plugin->kind),
+                         plugin->name, why);
+    const char *location = instance->places_set[option - plugin->options];
 
     option_load(option, instance->self, &value);
     error_set(error, code, "%.400s", why);
-    option_wrap(error, place != NULL ? place : "default", plugin->section, option->key,
+    option_wrap(error, location != NULL ? location : "default", plugin->section, option->key,
                 option_shown(option, option_format(&value, text, sizeof text)));
     return code;
 }
@@ -222,7 +222,7 @@ int plugin_instance_create(const struct plugin *plugin, const struct option_sett
     if (rc == LOOM_E_NOMEM) goto no_memory;
     if (rc == 0 && plugin_head(plugin)->check != NULL &&
         (rc = plugin_head(plugin)->check(instance->self, &instance->host)) != 0)
-        rc = say_why(instance, rc, error);
+        rc = report_start_error(instance, rc, error);
     if (rc == 0) *ret = instance;
     else plugin_instance_destroy(instance);
     return rc;
@@ -270,8 +270,8 @@ void plugin_instance_destroy(struct plugin_instance *instance)
     set_listed(instance, false);
     host_free(&instance->host, instance->self, instance->plugin->instance_bytes);
     if (instance->used_bytes != 0 && !instance->env.quiet)
-        LOG_WARN("plugin", "%s kept %lld bytes after fini()", instance->plugin->section,
-                 (long long)instance->used_bytes);
+        LOG_WARN("plugin", "plugin memory leak: %s failed to free %lld bytes in fini()",
+                 instance->plugin->section, (long long)instance->used_bytes);
     for (size_t i = 0; i < OPTIONS_MAX; i++) {
         free_string(instance->strings[i]);
         mem_free(MEM_PLUGIN, instance->places_set[i]);
@@ -282,7 +282,7 @@ void plugin_instance_destroy(struct plugin_instance *instance)
 
 int plugin_instance_failed(struct plugin_instance *instance, int code, struct error *error)
 {
-    code = say_why(instance, code, error);
+    code = report_start_error(instance, code, error);
     plugin_instance_destroy(instance);
     return code;
 }

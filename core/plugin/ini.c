@@ -58,27 +58,29 @@ struct slice ini_strip(struct slice line)
 }
 
 /* check_line() rejects malformed lines that inih would accept without an error. */
-static int check_line(struct reading *r, struct slice line, size_t room)
+static int check_line(struct reading *r, struct slice line, size_t max_bytes)
 {
     const char *end;
 
     for (size_t i = 0; i < line.bytes; i++) {
         unsigned char c = (unsigned char)line.at[i];
         if ((c < 0x20 && c != '\t') || c == 0x7f)
-            return fail_line(r, &line, "has control characters; this is not a text file");
+            return fail_line(
+                r, &line,
+                "invalid control character in this line; the configuration must be a text file");
     }
-    if (line.bytes > room)
-        return fail_line(r, &line,
-                         "the line is too long for this build of inih, or over 4093 "
-                         "bytes");
+    if (line.bytes > max_bytes)
+        return fail_line(
+            r, &line,
+            "the line is too long: the limit is 4093 bytes, or less with some builds of inih");
     if (line.bytes == 0 || *line.at != '[') return 0;
     end = memchr(line.at, ']', line.bytes);
-    if (end == NULL) return fail_line(r, &line, "a section ends with ]");
-    if (end == line.at + 1) return fail_line(r, &line, "a section has a name");
+    if (end == NULL) return fail_line(r, &line, "invalid section header: the closing ] is missing");
+    if (end == line.at + 1) return fail_line(r, &line, "invalid section header: the name is empty");
     if (end != line.at + line.bytes - 1)
-        return fail_line(r, &line, "nothing may follow a section's ]");
+        return fail_line(r, &line, "invalid section header: no text may follow the closing ]");
     if ((size_t)(end - line.at - 1) >= INI_NAME_MAX)
-        return fail_line(r, &line, "a section's name has at most 48 bytes");
+        return fail_line(r, &line, "invalid section header: the name is longer than 48 bytes");
     return 0;
 }
 
@@ -106,7 +108,7 @@ int ini_add(struct ini *ini, const struct ini_entry *entry, struct error *error)
     char *at; /* The four strings share one allocation. */
 
     if (ini->n == 2 * (size_t)INI_ENTRIES_MAX)
-        return error_set(error, LOOM_E_CONFIG, "%s: more than %zu settings altogether",
+        return error_set(error, LOOM_E_CONFIG, "%s: too many settings: the limit is %zu in total",
                          entry->place, ini->n);
     for (size_t i = 0; i < 4; i++) bytes += strlen(*texts[i]) + 1;
     entries = mem_realloc(MEM_CONFIG, ini->entries, (ini->n + 1) * sizeof *entries);
@@ -125,21 +127,26 @@ static int take_entry(struct reading *r, const char *section, const char *key, c
 {
     struct slice shown = slice_of_text(key);
     const struct ini_entry *before;
-    char why[80], place[400];
+    char why[80], location[400];
 
-    if (*section == '\0') return fail_line(r, &shown, "a key belongs under a [section]");
-    if (*key == '\0') return fail_line(r, &shown, "expected \"key = value\"");
-    if (shown.bytes >= INI_NAME_MAX) return fail_line(r, &shown, "a key has at most 48 bytes");
+    if (*section == '\0')
+        return fail_line(r, &shown, "invalid setting: it must follow a [section] header");
+    if (*key == '\0') return fail_line(r, &shown, "invalid setting: expected \"key = value\"");
+    if (shown.bytes >= INI_NAME_MAX)
+        return fail_line(r, &shown, "invalid setting: the key is longer than 48 bytes");
     if (r->ini->n >= INI_ENTRIES_MAX)
-        return fail_line(r, &shown, "the file has more than 1024 keys");
+        return fail_line(r, &shown, "too many settings: the file has more than 1024 keys");
     before = ini_find(r->ini, section, key);
     if (before != NULL) {
-        snprintf(why, sizeof why, "is set in line %u already; keep one of them", before->line);
+        snprintf(why, sizeof why,
+                 "duplicate key: it is already set in line %u; remove one of the two",
+                 before->line);
         return fail_line(r, &shown, why);
     }
-    snprintf(place, sizeof place, "%.380s:%u", r->ini->file, r->line);
-    r->rc = ini_add(r->ini, &(struct ini_entry){section, key, value, place, INI_RANK_FILE, r->line},
-                    r->error);
+    snprintf(location, sizeof location, "%.380s:%u", r->ini->file, r->line);
+    r->rc =
+        ini_add(r->ini, &(struct ini_entry){section, key, value, location, INI_RANK_FILE, r->line},
+                r->error);
     return r->rc;
 }
 
@@ -170,7 +177,7 @@ static void bad_line(struct reading *r, struct slice text, int number)
 
     for (int i = 0; i < number; i++) line = ini_strip(ini_take_line(&text));
     r->line = (uint32_t)number;
-    fail_line(r, &line, "expected \"key = value\" or \"[section]\"");
+    fail_line(r, &line, "invalid line: expected \"key = value\" or \"[section]\"");
 }
 
 int ini_load_text(const char *name, const void *at, size_t bytes, struct ini *ret,
@@ -182,8 +189,8 @@ int ini_load_text(const char *name, const void *at, size_t bytes, struct ini *re
     int rc;
 
     if (bytes > INI_FILE_MAX)
-        return error_set(error, LOOM_E_CONFIG, "%.300s: over 1 MiB; this is not a configuration",
-                         name);
+        return error_set(error, LOOM_E_CONFIG,
+                         "invalid configuration file %.300s: it is larger than 1 MiB", name);
     if ((ini.file = mem_strdup(MEM_CONFIG, name)) == NULL)
         return error_set(error, LOOM_E_NOMEM, "out of memory reading %s", name);
     /* All leading byte order marks are skipped here. inih would skip one itself, and check_line()
@@ -209,7 +216,7 @@ int ini_read(const char *path, char *at, size_t *ret_bytes, struct error *error)
     if (file != NULL) *ret_bytes = fread(at, 1, INI_FILE_MAX + 1, file);
     if (file == NULL || ferror(file))
         rc = error_set(error, LOOM_E_IO, "cannot read %.300s: %s", path,
-                       errno == EISDIR ? "it is a folder" : strerror(errno));
+                       errno == EISDIR ? "it is a directory" : strerror(errno));
     if (file != NULL) fclose(file);
     return rc;
 }

@@ -55,7 +55,8 @@ static int check_storage(const void *table, struct error *error)
     const struct loom_storage_ops *ops = table;
 
     if ((ops->sync == NULL) == (ops->recover == NULL)) return 0;
-    return error_set(error, LOOM_E_CONFIG, "has only one of sync() and recover()");
+    return error_set(error, LOOM_E_CONFIG,
+                     "only one of sync() and recover() is set: set both or neither");
 }
 
 static int check_eviction(const void *table, struct error *error)
@@ -63,16 +64,18 @@ static int check_eviction(const void *table, struct error *error)
     const struct loom_eviction_ops *ops = table;
 
     if (ops->touch.kind > LOOM_TOUCH_CALL)
-        return error_set(error, LOOM_E_CONFIG, "has touch.kind %u, which this host does not know",
-                         ops->touch.kind);
+        return error_set(error, LOOM_E_CONFIG,
+                         "touch.kind %u is unknown to this version of LoomCache", ops->touch.kind);
     if (ops->touch.kind == LOOM_TOUCH_COUNT &&
         (ops->touch.max < 1 || ops->touch.max > LOOM_TOUCH_COUNT_MASK))
-        return error_set(error, LOOM_E_CONFIG, "has touch.max %u: LOOM_TOUCH_COUNT needs 1 to 15",
+        return error_set(error, LOOM_E_CONFIG,
+                         "touch.max %u is out of range: LOOM_TOUCH_COUNT needs 1 to 15",
                          ops->touch.max);
     if (ops->touch.kind == LOOM_TOUCH_CALL && ops->accessed == NULL)
-        return error_set(error, LOOM_E_CONFIG, "has no accessed(), which LOOM_TOUCH_CALL needs");
+        return error_set(error, LOOM_E_CONFIG,
+                         "accessed() is missing, but LOOM_TOUCH_CALL requires it");
     if (ops->evict != NULL && ops->restored == NULL)
-        return error_set(error, LOOM_E_CONFIG, "has no restored(), which evict() needs");
+        return error_set(error, LOOM_E_CONFIG, "restored() is missing, but evict() requires it");
     return 0;
 }
 
@@ -81,7 +84,7 @@ static int check_eviction(const void *table, struct error *error)
 static const struct kind {
     const char *name, *noun, *id;
     /* The size of the function table in this build, and its size up to the last required field. */
-    size_t ops_bytes, least_bytes;
+    size_t ops_bytes, min_bytes;
     uint32_t option_flags;
     const struct function *functions;
     int (*check)(const void *table, struct error *error);
@@ -135,17 +138,19 @@ static int check_kind(const char *id, enum plugin_kind *ret, struct error *error
             return 0;
         }
         if (strncmp(kinds[i].id, id, stem + 1) == 0)
-            return error_set(error, LOOM_E_CONFIG, "offers %s, this host speaks %s", shown,
-                             kinds[i].id + stem);
+            return error_set(error, LOOM_E_CONFIG,
+                             "unsupported plugin API version: the file offers %s, but this version "
+                             "of LoomCache supports %s",
+                             shown, kinds[i].id + stem);
     }
     if (strncmp(id, "loom.draft.", 11) == 0)
         return error_set(
             error, LOOM_E_CONFIG,
-            "offers %s, which was a draft: build it again, with this release's headers", shown);
+            "unsupported draft plugin API %s: rebuild the plugin with the headers of this release",
+            shown);
     return error_set(error, LOOM_E_CONFIG,
-                     "offers the kind \"%s\", which this host does not know; it knows %s, %s, %s, "
-                     "%s and %s",
-                     shown, kinds[0].id, kinds[1].id, kinds[2].id, kinds[3].id, kinds[4].id);
+                     "unknown plugin kind \"%s\": expected %s, %s, %s, %s or %s", shown,
+                     kinds[0].id, kinds[1].id, kinds[2].id, kinds[3].id, kinds[4].id);
 }
 
 static int check_name(const char *name, struct error *error)
@@ -154,9 +159,10 @@ static int check_name(const char *name, struct error *error)
 
     if (n > 0 && n < OPTION_KEY_MAX && strspn(name, "abcdefghijklmnopqrstuvwxyz0123456789_") == n)
         return 0;
-    return error_set(error, LOOM_E_CONFIG,
-                     "offers the name \"%s\"; a name has 1 to %d characters out of a-z, 0-9 and _",
-                     PRINTABLE(OPTION_KEY_MAX + 4, name), OPTION_KEY_MAX - 1);
+    return error_set(
+        error, LOOM_E_CONFIG,
+        "invalid plugin name \"%s\": it must have 1 to %d characters from a-z, 0-9 and _",
+        PRINTABLE(OPTION_KEY_MAX + 4, name), OPTION_KEY_MAX - 1);
 }
 
 static uintptr_t function_at(const void *ops, const struct function *f)
@@ -173,19 +179,21 @@ static int copy_ops(const struct kind *kind, const void *from, void *ops, struct
 {
     const struct plugin_head *head = from;
 
-    if (head->struct_size < kind->least_bytes || head->struct_size > OPS_BYTES_MAX)
+    if (head->struct_size < kind->min_bytes || head->struct_size > OPS_BYTES_MAX)
         return error_set(error, LOOM_E_CONFIG,
-                         "has a table of functions of %u bytes, this host expects at least %zu: "
-                         "is struct_size set?",
-                         head->struct_size, kind->least_bytes);
+                         "the function table has an invalid size of %u bytes, expected at least "
+                         "%zu: set its struct_size",
+                         head->struct_size, kind->min_bytes);
     if (head->needs != 0)
         return error_set(error, LOOM_E_CONFIG,
-                         "needs features that this host does not have (%#x): update LoomCache",
+                         "the plugin needs features (%#x) that this version of LoomCache does not "
+                         "support: upgrade LoomCache",
                          head->needs);
     memcpy(ops, from, head->struct_size < kind->ops_bytes ? head->struct_size : kind->ops_bytes);
     for (const struct function *f = kind->functions; f->name != NULL; f++)
         if (f->required && function_at(ops, f) == 0)
-            return error_set(error, LOOM_E_CONFIG, "has no %s(), which is required", f->name);
+            return error_set(error, LOOM_E_CONFIG, "the required function %s() is missing",
+                             f->name);
     return kind->check ? kind->check(ops, error) : 0;
 }
 
@@ -197,11 +205,12 @@ static int copy_options(const struct kind *kind, const struct loom_option *from,
 {
     for (size_t n = 0; from != NULL && from->struct_size != 0 && n <= OPTIONS_MAX; n++) {
         if (from->struct_size < OPTION_BYTES_1_0 || from->struct_size % 8 != 0 || from->key == NULL)
-            return error_set(error, LOOM_E_CONFIG, "row %zu was not made by LOOM_OPTION()", n + 1);
+            return error_set(error, LOOM_E_CONFIG,
+                             "option number %zu is malformed: define it with LOOM_OPTION()", n + 1);
         if (from->flags & ~kind->option_flags)
             return error_set(
                 error, LOOM_E_CONFIG,
-                "option %.*s has flags (%#x) that this host does not take of this kind",
+                "option %.*s has flags (%#x) that are not supported for this kind of plugin",
                 OPTION_KEY_MAX, from->key, from->flags & ~kind->option_flags);
         memcpy(&to[n], from, from->struct_size < sizeof *to ? from->struct_size : sizeof *to);
         to[n].struct_size = sizeof *to;
@@ -221,7 +230,7 @@ static int fill_plugin(const struct loom_offer *offer, struct plugin *plugin, st
     plugin->about = offer->about ? offer->about : "";
     plugin->ops = head;
     if (copy_ops(kind, offer->ops, head, error) != 0)
-        return error_wrap(error, "offers %s %s, which is not acceptable", kind->noun, offer->name);
+        return error_wrap(error, "invalid %s %s", kind->noun, offer->name);
     for (const struct function *f = kind->functions; f->name != NULL; f++)
         if (strcmp(f->name, "fini") == 0)
             memcpy(&plugin->fini, (char *)head + f->offset, sizeof plugin->fini);
@@ -229,11 +238,11 @@ static int fill_plugin(const struct loom_offer *offer, struct plugin *plugin, st
     plugin->options = head->options != NULL ? options : NULL;
     if (plugin->instance_bytes > REGISTRY_INSTANCE_MAX)
         return error_set(error, LOOM_E_CONFIG,
-                         "offers %s %s with an instance of %u bytes; at most %u are given",
+                         "invalid %s %s: its instance_size of %u bytes exceeds the limit of %u",
                          kind->noun, offer->name, plugin->instance_bytes, REGISTRY_INSTANCE_MAX);
     if (copy_options(kind, head->options, options, error) != 0 ||
         options_verify(plugin->options, plugin->instance_bytes, error) != 0)
-        return error_wrap(error, "offers %s %s with a bad option table", kind->noun, offer->name);
+        return error_wrap(error, "invalid option table in %s %s", kind->noun, offer->name);
     return 0;
 }
 
@@ -241,17 +250,19 @@ int offer_take(const struct loom_offer *offer, struct plugin **ret, struct error
 {
     enum plugin_kind kind = PLUGIN_EVICTION;
     struct plugin *plugin;
-    struct error unheard;
+    struct error ignored;
 
-    if (error == NULL) error = &unheard;
+    if (error == NULL) error = &ignored;
     if (offer->kind == NULL || offer->name == NULL || offer->ops == NULL)
-        return error_set(error, LOOM_E_CONFIG, "has an offer without kind, name or functions");
+        return error_set(error, LOOM_E_CONFIG,
+                         "invalid offer: its kind, name or function table is NULL");
     if (check_kind(offer->kind, &kind, error) != 0 || check_name(offer->name, error) != 0)
         return LOOM_E_CONFIG;
     plugin =
         mem_zalloc(MEM_CONFIG, sizeof *plugin + (OPTIONS_MAX + 2) * sizeof(struct loom_option) +
                                    kinds[kind].ops_bytes);
-    if (plugin == NULL) return error_set(error, LOOM_E_NOMEM, "cannot be loaded: out of memory");
+    if (plugin == NULL)
+        return error_set(error, LOOM_E_NOMEM, "out of memory loading the plugin's offer");
     plugin->kind = kind;
     if (fill_plugin(offer, plugin, error) != 0) {
         mem_free(MEM_CONFIG, plugin);

@@ -45,7 +45,7 @@ static const struct unit no_units[] = {{"", 1}, {NULL, 0}};
 
 /* parse_with_unit() parses decimal digits followed by one of the given units. The value 0 needs no
  * unit. */
-static bool parse_whole(const char *text, const struct unit *units, uint64_t *ret)
+static bool parse_with_unit(const char *text, const struct unit *units, uint64_t *ret)
 {
     char *at;
 
@@ -63,7 +63,7 @@ static bool parse_whole(const char *text, const struct unit *units, uint64_t *re
     return true;
 }
 
-static bool parse_truth(const char *text, bool *ret)
+static bool parse_boolean(const char *text, bool *ret)
 {
     static const char *const words[] = {"true", "false", "yes", "no", "on", "off", "1", "0"};
 
@@ -106,7 +106,7 @@ static bool parse_us(const char *text, int64_t *ret)
         *ret = -1;
         return true;
     }
-    if (!parse_whole(text, us_units, &whole) || whole > INT64_MAX) return false;
+    if (!parse_with_unit(text, us_units, &whole) || whole > INT64_MAX) return false;
     *ret = (int64_t)whole;
     return true;
 }
@@ -126,11 +126,11 @@ static bool parse_any(const struct loom_option *option, const char *text, struct
     switch (option->type) {
     case LOOM_OPT_CHOICE: return parse_choice(option->choices, text, ret);
     case LOOM_OPT_U32:
-        return parse_whole(text, no_units, &ret->as.whole) && ret->as.whole <= UINT32_MAX;
-    case LOOM_OPT_SIZE: return parse_whole(text, size_units, &ret->as.whole);
+        return parse_with_unit(text, no_units, &ret->as.whole) && ret->as.whole <= UINT32_MAX;
+    case LOOM_OPT_SIZE: return parse_with_unit(text, size_units, &ret->as.whole);
     case LOOM_OPT_MS:
-        return parse_whole(text, ms_units, &ret->as.whole) && ret->as.whole <= UINT32_MAX;
-    case LOOM_OPT_BOOL: return parse_truth(text, &ret->as.truth);
+        return parse_with_unit(text, ms_units, &ret->as.whole) && ret->as.whole <= UINT32_MAX;
+    case LOOM_OPT_BOOL: return parse_boolean(text, &ret->as.truth);
     case LOOM_OPT_FLOAT: return parse_real(text, &ret->as.real);
     case LOOM_OPT_STR: ret->as.text = text; return parse_text(text);
     case OPTION_US: return parse_us(text, &ret->as.us);
@@ -181,10 +181,10 @@ char *option_printable(const char *text, char *at, size_t bytes)
     return at;
 }
 
-int option_wrap(struct error *error, const char *place, const char *section, const char *key,
+int option_wrap(struct error *error, const char *location, const char *section, const char *key,
                 const char *value)
 {
-    return error_wrap(error, "%.160s: [%.100s] %s = %s", place, section,
+    return error_wrap(error, "%.160s: [%.100s] %s = %s", location, section,
                       PRINTABLE(OPTION_KEY_MAX + 4, key), PRINTABLE(64, value));
 }
 
@@ -248,14 +248,15 @@ bool option_equal(const struct option_value *a, const struct option_value *b)
 
 bool option_is_preset(const struct loom_option *option, const struct option_value *value)
 {
-    struct option_value preset;
+    struct option_value default_value;
 
-    return option_parse(option, option->preset, &preset, NULL) == 0 && option_equal(&preset, value);
+    return option_parse(option, option->preset, &default_value, NULL) == 0 &&
+           option_equal(&default_value, value);
 }
 
 /* --- value to text ---------------------------------------------------------------------------- */
 
-static void format_whole(uint64_t value, const struct unit *units, char *at, size_t bytes)
+static void format_with_unit(uint64_t value, const struct unit *units, char *at, size_t bytes)
 {
     while (units->factor > 1 && (value == 0 || value % units->factor != 0)) units++;
     snprintf(at, bytes, "%" PRIu64 "%s", value / units->factor, value == 0 ? "" : units->name);
@@ -273,15 +274,15 @@ char *option_format(const struct option_value *value, char *at, size_t bytes)
 {
     switch (value->type) {
     case LOOM_OPT_U32: snprintf(at, bytes, "%" PRIu64, value->as.whole); break;
-    case LOOM_OPT_SIZE: format_whole(value->as.whole, size_units, at, bytes); break;
-    case LOOM_OPT_MS: format_whole(value->as.whole, ms_units, at, bytes); break;
+    case LOOM_OPT_SIZE: format_with_unit(value->as.whole, size_units, at, bytes); break;
+    case LOOM_OPT_MS: format_with_unit(value->as.whole, ms_units, at, bytes); break;
     case LOOM_OPT_BOOL: snprintf(at, bytes, "%s", value->as.truth ? "true" : "false"); break;
     case LOOM_OPT_FLOAT: format_real(value->as.real, at, bytes); break;
     case LOOM_OPT_STR: snprintf(at, bytes, "%s", value->as.text); break;
     case LOOM_OPT_CHOICE: snprintf(at, bytes, "%s", value->choice); break;
     case OPTION_US:
         if (value->as.us < 0) snprintf(at, bytes, "off");
-        else format_whole((uint64_t)value->as.us, us_units, at, bytes);
+        else format_with_unit((uint64_t)value->as.us, us_units, at, bytes);
         break;
     default: LOOM_ASSERT(!"an option value comes from option_parse() or option_load()");
     }
@@ -377,8 +378,8 @@ int options_unknown(const struct loom_option *table, const char *key, struct err
         bytes_suggest(key, table[i].key, near, sizeof near);
     }
     if (*near) return error_set(error, LOOM_E_CONFIG, "unknown key; did you mean %s?", near);
-    if (n == 0) return error_set(error, LOOM_E_CONFIG, "unknown key; this section has none");
-    return error_set(error, LOOM_E_CONFIG, "unknown key; there are %s", known);
+    if (n == 0) return error_set(error, LOOM_E_CONFIG, "unknown key; this section has no settings");
+    return error_set(error, LOOM_E_CONFIG, "unknown key; the valid keys are %s", known);
 }
 
 static int verify_option(const struct loom_option *option, size_t instance_bytes,
@@ -390,23 +391,26 @@ static int verify_option(const struct loom_option *option, size_t instance_bytes
     if (length == 0 || length == OPTION_KEY_MAX ||
         option->key[strspn(option->key, "abcdefghijklmnopqrstuvwxyz0123456789_")] != '\0')
         return error_set(error, LOOM_E_CONFIG,
-                         "a key must have 1 to %d characters out of a-z, 0-9 and _",
+                         "invalid key: it must have 1 to %d characters from a-z, 0-9 and _",
                          OPTION_KEY_MAX - 1);
     if (bytes == 0 || option->type == OPTION_US)
-        return error_set(error, LOOM_E_CONFIG, "type %u is unknown", option->type);
+        return error_set(error, LOOM_E_CONFIG, "the option type %u is unknown", option->type);
     if (option->offset % bytes != 0 || option->offset > instance_bytes ||
         instance_bytes - option->offset < bytes)
         return error_set(error, LOOM_E_CONFIG,
-                         "its field at %" PRIu64 " does not lie in the instance of %zu bytes",
+                         "the field at offset %" PRIu64
+                         " is misaligned or lies outside the instance of %zu bytes",
                          option->offset, instance_bytes);
     if (option->type == LOOM_OPT_CHOICE && option->choices == NULL)
-        return error_set(error, LOOM_E_CONFIG, "it has no choices");
+        return error_set(error, LOOM_E_CONFIG, "the type is LOOM_OPT_CHOICE, but .choices is NULL");
     if (!(option->min <= option->max))
-        return error_set(error, LOOM_E_CONFIG, "its range is upside down");
+        return error_set(error, LOOM_E_CONFIG,
+                         "invalid range: the minimum is greater than the maximum");
     if (option->preset == NULL || option->help == NULL)
-        return error_set(error, LOOM_E_CONFIG, "it has no preset or no help");
+        return error_set(error, LOOM_E_CONFIG,
+                         "the default value (.preset) or the description (.help) is NULL");
     if (option_parse(option, option->preset, &value, error) != 0)
-        return error_wrap(error, "its preset \"%.60s\" is not acceptable", option->preset);
+        return error_wrap(error, "invalid default value \"%.60s\"", option->preset);
     return 0;
 }
 
@@ -416,12 +420,13 @@ int options_verify(const struct loom_option *table, size_t instance_bytes, struc
 
     if (n > OPTIONS_MAX)
         return error_set(error, LOOM_E_CONFIG,
-                         "more than %d options, or no LOOM_OPTION_END at the end", OPTIONS_MAX);
+                         "the table has more than %d options, or does not end with LOOM_OPTION_END",
+                         OPTIONS_MAX);
     for (size_t i = 0; i < n; i++) {
         if (verify_option(&table[i], instance_bytes, error) != 0)
             return error_wrap(error, "option %.*s", OPTION_KEY_MAX, table[i].key);
         if (options_find(table, table[i].key) != &table[i])
-            return error_set(error, LOOM_E_CONFIG, "option %s is there twice", table[i].key);
+            return error_set(error, LOOM_E_CONFIG, "option %s is defined twice", table[i].key);
     }
     return 0;
 }
@@ -460,7 +465,7 @@ int options_apply(const struct loom_option *table, const char *section,
     for (size_t i = 0; instance != NULL && i < n; i++)
         if ((table[i].flags & LOOM_REQUIRED) &&
             !option_setting_find(settings, n_settings, table[i].key))
-            return error_set(error, LOOM_E_CONFIG, "[%s] %s is not set, and has to be: %s", section,
+            return error_set(error, LOOM_E_CONFIG, "missing required setting [%s] %s: %s", section,
                              table[i].key, table[i].help);
     return 0;
 }

@@ -51,7 +51,7 @@ int option_parse(const struct loom_option *option, const char *text, struct opti
                  struct error *error);
 /* option_wrap() prefixes the error message with "location: [section] key = value: ", and returns
  * the error's code. */
-int option_wrap(struct error *error, const char *place, const char *section, const char *key,
+int option_wrap(struct error *error, const char *location, const char *section, const char *key,
                 const char *value);
 
 /* option_shown() returns `value`, or "***" if the option is secret and the value is not empty.

@@ -31,12 +31,12 @@ static int find_entry(const char *path, const struct loom_plugin *(**ret)(void),
     int rc = 0;
 
     if (handle == NULL)
-        return error_set(error, LOOM_E_CONFIG, "cannot be loaded: %.300s", dlerror());
+        return error_set(error, LOOM_E_CONFIG, "dlopen() failed: %.300s", dlerror());
     *(void **)(void *)ret = dlsym(handle, LOOM_PLUGIN_ENTRY);
     if (*ret == NULL)
         rc = error_set(error, LOOM_E_CONFIG,
-                       "is a shared object without %s(): not a LoomCache plugin, or built without "
-                       "LOOM_PLUGIN()",
+                       "the file does not export %s(): it is not a LoomCache plugin, or was built "
+                       "without LOOM_PLUGIN()",
                        LOOM_PLUGIN_ENTRY);
     /* cppcheck-suppress resourceLeak */
     return rc;
@@ -51,24 +51,27 @@ int plugin_file_open(const char *path, const struct loom_plugin **ret, struct er
     int rc = elf_check(path, &(struct elf_stamp){0}, &why);
 
     if (rc != 0)
-        return error_set(error, rc, "%.200s. Install it again, or choose another", why.text);
+        return error_set(error, rc, "%.200s. Reinstall the plugin, or choose another one",
+                         why.text);
     rc = trust_check(path, real, error);
     if (rc == 0) rc = find_entry(real, &entry, error);
     if (rc != 0) return rc;
     about = entry();
-    if (about == NULL) return error_set(error, LOOM_E_CONFIG, "%s() gives NULL", LOOM_PLUGIN_ENTRY);
+    if (about == NULL)
+        return error_set(error, LOOM_E_CONFIG, "%s() returned NULL", LOOM_PLUGIN_ENTRY);
     if (about->struct_size < ABOUT_BYTES_1_0 || about->struct_size > UINT16_MAX)
         return error_set(error, LOOM_E_CONFIG,
-                         "describes itself in %u bytes, this host expects at least %u: is "
-                         "struct_size set?",
+                         "invalid struct loom_plugin: its struct_size is %u bytes, expected at "
+                         "least %u; define it with LOOM_PLUGIN()",
                          about->struct_size, ABOUT_BYTES_1_0);
     if (about->abi / 100 != LOOM_ABI / 100)
         return error_set(error, LOOM_E_CONFIG,
-                         "was built for another interface than version %u: build it again, with "
-                         "this release's headers",
+                         "the plugin was not built for ABI version %u: rebuild it with the headers "
+                         "of this release",
                          LOOM_ABI / 100);
     if (about->offers == NULL || about->offers->struct_size == 0)
-        return error_set(error, LOOM_E_CONFIG, "offers nothing");
+        return error_set(error, LOOM_E_CONFIG,
+                         "the file contains no plugin: its list of offers is empty");
     *ret = about;
     return 0;
 }

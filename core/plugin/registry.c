@@ -53,7 +53,7 @@ static int no_memory(struct error *error)
 int registry_create(const char *path, struct registry **ret, struct error *error)
 {
     struct registry *registry = mem_zalloc(MEM_CONFIG, sizeof *registry);
-    char *rest, *folder;
+    char *rest, *dir;
     int rc = 0;
 
     if (registry == NULL) return no_memory(error);
@@ -61,12 +61,13 @@ int registry_create(const char *path, struct registry **ret, struct error *error
     registry->path = mem_strdup(MEM_CONFIG, path);
     registry->split = mem_strdup(MEM_CONFIG, path);
     if (registry->path == NULL || registry->split == NULL) rc = no_memory(error);
-    for (rest = registry->split; rc == 0 && (folder = strsep(&rest, ":")) != NULL;) {
-        if (*folder == '\0') continue;
+    for (rest = registry->split; rc == 0 && (dir = strsep(&rest, ":")) != NULL;) {
+        if (*dir == '\0') continue;
         if (registry->n_folders < REGISTRY_FOLDERS_MAX)
-            registry->folders[registry->n_folders++] = folder;
+            registry->folders[registry->n_folders++] = dir;
         else
-            rc = error_set(error, LOOM_E_CONFIG, "more than %d folders to look for plugins in",
+            rc = error_set(error, LOOM_E_CONFIG,
+                           "invalid plugin search path: it has more than %d directories",
                            REGISTRY_FOLDERS_MAX);
     }
     if (rc != 0) registry_destroy(registry);
@@ -114,17 +115,17 @@ static const struct plugin *find_loaded(const struct registry *registry, enum pl
 
 /* --- one file --------------------------------------------------------------------------------- */
 
-static int check_place(const struct registry *registry, const struct plugin *offered,
-                       struct error *error)
+static int check_can_add(const struct registry *registry, const struct plugin *offered,
+                         struct error *error)
 {
     const struct plugin *before = find_loaded(registry, offered->kind, offered->name);
 
     if (before != NULL)
-        return error_set(error, LOOM_E_CONFIG, "offers %s %s, which %s offers already",
+        return error_set(error, LOOM_E_CONFIG, "duplicate %s %s: it is already provided by %s",
                          plugin_kind_noun(offered->kind), offered->name,
-                         before->file == offered->file ? "it" : before->file);
+                         before->file == offered->file ? "this file" : before->file);
     if (registry->n_plugins == REGISTRY_PLUGINS_MAX)
-        return error_set(error, LOOM_E_CONFIG, "is one plugin too many: at most %d are loaded",
+        return error_set(error, LOOM_E_CONFIG, "too many plugins: the limit is %d",
                          REGISTRY_PLUGINS_MAX);
     return 0;
 }
@@ -139,10 +140,9 @@ static int take_offers(struct registry *registry, const struct loom_plugin *abou
 
         if (o->struct_size < OFFER_BYTES_1_0 || o->struct_size > UINT16_MAX ||
             o->struct_size % 8 != 0)
-            return error_set(error, LOOM_E_CONFIG, "has an offer that LOOM_OFFER() did not make");
+            return error_set(error, LOOM_E_CONFIG, "invalid offer: define it with LOOM_OFFER()");
         if (++n > REGISTRY_OFFERS_MAX)
-            return error_set(error, LOOM_E_CONFIG,
-                             "offers too many things; at most %d are believed",
+            return error_set(error, LOOM_E_CONFIG, "too many offers in one file: the limit is %d",
                              REGISTRY_OFFERS_MAX);
         int rc = offer_take(o, &plugin, error);
 
@@ -152,7 +152,7 @@ static int take_offers(struct registry *registry, const struct loom_plugin *abou
         plugin->version = about->version ? about->version : "";
         plugin->license = about->license ? about->license : "";
         plugin->file = path;
-        if ((rc = check_place(registry, plugin, error)) != 0) {
+        if ((rc = check_can_add(registry, plugin, error)) != 0) {
             mem_free(MEM_CONFIG, plugin);
             return rc;
         }
@@ -174,12 +174,11 @@ static int take_file(struct registry *registry, const char *path, const struct s
         if (registry->files[i].device == st->st_dev && registry->files[i].inode == st->st_ino)
             return 0;
     if (registry->n_files == FILES_MAX)
-        return error_set(error, LOOM_E_CONFIG, "is one file too many: at most %d are loaded",
-                         FILES_MAX);
+        return error_set(error, LOOM_E_CONFIG, "too many plugin files: the limit is %d", FILES_MAX);
     if (bundled_is_internal_file(path))
         return error_set(error, LOOM_E_CONFIG,
-                         "is an internal plugin, which only a starting node can load. It loads by "
-                         "default, unless [plugins] disable names it");
+                         "the file is an internal plugin, which can be loaded only at startup. It "
+                         "is loaded by default, unless [plugins] disable lists it");
     rc = plugin_file_open(path, &about, error);
     if (rc != 0 || bundled_has_loaded(about)) return rc;
     copy = mem_strdup(MEM_CONFIG, path);
@@ -201,13 +200,13 @@ static int load_path(struct registry *registry, const char *path, struct error *
 {
     struct stat st;
     int rc = stat(path, &st) != 0
-                 ? error_set(error, LOOM_E_CONFIG, "cannot be opened: %s", strerror(errno))
+                 ? error_set(error, LOOM_E_CONFIG, "the file cannot be opened: %s", strerror(errno))
                  : take_file(registry, path, &st, error);
 
     if (rc != 0 && error != NULL) {
-        char sentence[sizeof error->text];
-        memcpy(sentence, error->text, sizeof sentence);
-        error_set(error, rc, "plugin %.200s %.300s", path, sentence);
+        char message[sizeof error->text];
+        memcpy(message, error->text, sizeof message);
+        error_set(error, rc, "cannot load plugin %.190s: %.295s", path, message);
     }
     return rc;
 }
@@ -233,8 +232,9 @@ int registry_load(struct registry *registry, const char *file, struct error *err
     if (strchr(file, '/') != NULL) return load_path(registry, file, error);
     if (*file != '\0' && in_search_path(registry, file, path, sizeof path))
         return load_path(registry, path, error);
-    return error_set(error, LOOM_E_CONFIG, "no plugin file \"%.100s\" in %.300s", file,
-                     registry->n_folders ? registry->path : "any folder ([plugins] path is empty)");
+    return error_set(error, LOOM_E_CONFIG, "cannot find plugin file \"%.100s\" in %.300s", file,
+                     registry->n_folders ? registry->path
+                                         : "any directory ([plugins] path is empty)");
 }
 
 /* parse_file_name() extracts the kind and the name from a file name such as eviction_sieve.so. */
@@ -287,17 +287,16 @@ static int refuse_absent(const struct registry *registry, enum plugin_kind kind,
     struct guess guess = {kind, name, ""};
 
     if (registry->n_folders == 0)
-        return error_set(error, LOOM_E_CONFIG,
-                         "no %s \"%s\": [plugins] path names no folder to look in",
+        return error_set(error, LOOM_E_CONFIG, "cannot find %s \"%s\": [plugins] path is empty",
                          plugin_kind_noun(kind), shown);
     for (size_t i = 0; i < registry->n_plugins; i++)
         if (registry->plugins[i]->kind == kind)
             bytes_suggest(name, registry->plugins[i]->name, guess.near, sizeof guess.near);
     for (size_t i = 0; i < registry->n_folders; i++)
         disk_real()->ops->list(disk_real(), registry->folders[i], guess_by_file, &guess);
-    return error_set(error, LOOM_E_CONFIG, "no %s \"%s\" (%s) in %.250s%s%s%s%s",
+    return error_set(error, LOOM_E_CONFIG, "cannot find %s \"%s\" (%s) in %.250s%s%s%s%s",
                      plugin_kind_noun(kind), shown, file, registry->path, DID_YOU_MEAN(guess.near),
-                     *guess.near ? "" : ". Install it there, or choose another");
+                     *guess.near ? "" : ". Install it there, or choose another one");
 }
 
 int registry_find(struct registry *registry, enum plugin_kind kind, const char *name,
@@ -318,25 +317,26 @@ int registry_find(struct registry *registry, enum plugin_kind kind, const char *
         plugin = find_loaded(registry, kind, name);
     }
     if (plugin == NULL)
-        return error_set(error, LOOM_E_CONFIG, "plugin %.250s does not offer %s %s", path,
+        return error_set(error, LOOM_E_CONFIG,
+                         "invalid plugin file %.250s: it does not provide %s %s", path,
                          plugin_kind_noun(kind), name);
     *ret = plugin;
     return 0;
 }
 
-static int load_folder(struct registry *registry, const char *folder, struct error *error)
+static int load_directory(struct registry *registry, const char *dir, struct error *error)
 {
     struct dirent **entries = NULL;
     char path[PATH_MAX], name[OPTION_KEY_MAX];
     enum plugin_kind kind;
-    int rc = 0, n = scandir(folder, &entries, NULL, alphasort);
+    int rc = 0, n = scandir(dir, &entries, NULL, alphasort);
 
     for (int i = 0; i < n; i++) {
         /* The first directory takes precedence. */
         bool is_new = parse_file_name(entries[i]->d_name, &kind, name) &&
                       find_loaded(registry, kind, name) == NULL;
         if (rc == 0 && is_new) {
-            snprintf(path, sizeof path, "%s/%s", folder, entries[i]->d_name);
+            snprintf(path, sizeof path, "%s/%s", dir, entries[i]->d_name);
             rc = load_path(registry, path, error);
         }
         free(entries[i]);
@@ -350,6 +350,6 @@ int registry_load_all(struct registry *registry, struct error *error)
     int rc = 0;
 
     for (size_t i = 0; i < registry->n_folders && rc == 0; i++)
-        rc = load_folder(registry, registry->folders[i], error);
+        rc = load_directory(registry, registry->folders[i], error);
     return rc;
 }

@@ -9,7 +9,7 @@
 #include "core/base/log.h"
 #include "core/base/metric.h"
 
-#define SAY_EVERY_MS 60000u
+#define REPORT_INTERVAL_MS 60000u
 #define NODE_WIDE (1u << PLUGIN_DISCOVERY | 1u << PLUGIN_EXPORTER)
 
 /* A signal handler must not log, so it leaves a note for slow_report(). These are the states of
@@ -42,7 +42,8 @@ void slow_open(struct slow_watch *watch, uint32_t limit_ms, int signal_number)
         }
         timer_delete(watch->busy);
     }
-    LOG_WARN("plugin", "the system gives no timer: slow calls of plugins are not counted");
+    LOG_WARN("plugin",
+             "cannot create a timer: slow plugin calls will not be detected on this thread");
 }
 
 void slow_close(struct slow_watch *watch)
@@ -53,14 +54,14 @@ void slow_close(struct slow_watch *watch)
     timer_delete(watch->again);
 }
 
-static void slow_count(enum slow_sort sort)
+static void slow_count(enum slow_sort category)
 {
     static const uint32_t kinds[SLOW_SORTS] = {[SLOW_POLICY] = 1u << PLUGIN_EVICTION,
                                                [SLOW_FUNCTION] = 1u << PLUGIN_COMMAND | NODE_WIDE,
                                                [SLOW_CALLED_BACK] = NODE_WIDE};
     char where[BLAME_TEXT_BYTES];
     const struct plugin *plugin =
-        blame_among(kinds[sort], sort == SLOW_CALLED_BACK ? "a callback" : NULL, where);
+        blame_among(kinds[category], category == SLOW_CALLED_BACK ? "a callback" : NULL, where);
 
     /* The caller is a bundled plugin, which uses the same API but is not tracked. */
     if (plugin == NULL) return;
@@ -77,21 +78,22 @@ static void slow_count(enum slow_sort sort)
 
 void slow_look(struct slow_watch *watch)
 {
-    for (enum slow_sort sort = 0; watch->limit_ns != 0 && sort < SLOW_SORTS; sort++) {
-        if (slow_marks[sort] == SLOW_BEGUN) {
-            slow_marks[sort] = SLOW_SEEN;
-            watch->due_ns[sort] = clock_thread_ns() + watch->limit_ns;
+    for (enum slow_sort category = 0; watch->limit_ns != 0 && category < SLOW_SORTS; category++) {
+        if (slow_marks[category] == SLOW_BEGUN) {
+            slow_marks[category] = SLOW_SEEN;
+            watch->due_ns[category] = clock_thread_ns() + watch->limit_ns;
             /* The second check uses the monotonic clock, which does not depend on the kernel's
              * tick. That timer fires only once, because the call may be sleeping. */
             slow_timer_set(watch->again, watch->limit_ns + watch->limit_ns / 50, false);
-        } else if (slow_marks[sort] == SLOW_SEEN && clock_thread_ns() >= watch->due_ns[sort]) {
-            slow_marks[sort] = SLOW_COUNTED;
-            slow_count(sort);
+        } else if (slow_marks[category] == SLOW_SEEN &&
+                   clock_thread_ns() >= watch->due_ns[category]) {
+            slow_marks[category] = SLOW_COUNTED;
+            slow_count(category);
         }
     }
 }
 
-static void slow_say_of(void *arg, const struct plugin *plugin)
+static void report_plugin(void *arg, const struct plugin *plugin)
 {
     struct blame_record *record = blame_record(plugin);
 
@@ -99,10 +101,12 @@ static void slow_say_of(void *arg, const struct plugin *plugin)
     if (__atomic_load_n(&record->note, __ATOMIC_ACQUIRE) != NOTE_WRITTEN ||
         clock_boot_ms() < record->quiet_until_ms)
         return;
-    record->quiet_until_ms = clock_boot_ms() + SAY_EVERY_MS;
-    LOG_WARN("plugin", "%s has computed for longer than plugins.slow in one call; %llu so far",
-             record->where, (unsigned long long)METRIC_READ(record->n_slow));
+    record->quiet_until_ms = clock_boot_ms() + REPORT_INTERVAL_MS;
+    LOG_WARN(
+        "plugin",
+        "slow plugin call: %s exceeded the CPU time limit plugins.slow (%llu slow calls so far)",
+        record->where, (unsigned long long)METRIC_READ(record->n_slow));
     __atomic_store_n(&record->note, NOTE_FREE, __ATOMIC_RELEASE);
 }
 
-void slow_say(void) { blame_each(NULL, slow_say_of, NULL); }
+void slow_say(void) { blame_each(NULL, report_plugin, NULL); }

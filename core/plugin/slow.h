@@ -25,12 +25,12 @@ enum slow_sort { SLOW_POLICY, SLOW_FUNCTION, SLOW_CALLED_BACK, SLOW_SORTS };
 
 extern _Thread_local volatile uint8_t slow_marks[SLOW_SORTS];
 
-#define SLOW_MARKED(sort, after, ...)                                                              \
+#define SLOW_MARKED(category, after, ...)                                                          \
     do {                                                                                           \
         const uint8_t after_ = (after);                                                            \
-        slow_marks[sort] = SLOW_BEGUN;                                                             \
+        slow_marks[category] = SLOW_BEGUN;                                                         \
         __VA_ARGS__;                                                                               \
-        slow_marks[sort] = after_;                                                                 \
+        slow_marks[category] = after_;                                                             \
     } while (0)
 /* Each of these macros runs a statement that calls a plugin. SLOW_POLICY_CALL() is for an eviction
  * policy. SLOW_CALL() is for the function table of any other kind, and may be nested.

@@ -14,7 +14,7 @@
 #include "core/base/mem.h"
 
 #define PROGRAM "loomcache-check"
-#define SAID_BYTES 4096
+#define OUTPUT_BYTES 4096
 #define VARIABLE_BYTES (OPTION_TEXT_MAX + 160)
 
 static bool find_program(char ret[PATH_MAX])
@@ -48,40 +48,40 @@ static int spawn_program(char *const *argv, char *const *environment, pid_t *ret
 /* await_program() reads the program's output, waits for it to exit, and returns its wait status.
  * Output that does not fit into the buffer is discarded. No timeout is needed, because the program
  * limits its own run time. */
-static int await_program(pid_t pid, int fd, char said[SAID_BYTES])
+static int await_program(pid_t pid, int fd, char output[OUTPUT_BYTES])
 {
     char rest[512] = "";
     size_t bytes = 0;
     int status = -1;
 
     for (ssize_t n = 1; n > 0 || (n < 0 && errno == EINTR);) {
-        bool fits = bytes < SAID_BYTES - 1;
+        bool fits = bytes < OUTPUT_BYTES - 1;
 
-        n = read(fd, fits ? said + bytes : rest, fits ? SAID_BYTES - 1 - bytes : sizeof rest);
+        n = read(fd, fits ? output + bytes : rest, fits ? OUTPUT_BYTES - 1 - bytes : sizeof rest);
         if (fits && n > 0) bytes += (size_t)n;
     }
-    said[bytes] = '\0';
+    output[bytes] = '\0';
     close(fd);
     while (waitpid(pid, &status, 0) < 0 && errno == EINTR) continue;
     return status;
 }
 
-static int say_verdict(const struct plugin *plugin, const char *said, struct error *error)
+static int report_failure(const struct plugin *plugin, const char *output, struct error *error)
 {
-    const char *line = strstr(said, "not ok ");
+    const char *line = strstr(output, "not ok ");
     char shown[400];
 
-    if (line == NULL) line = said;
+    if (line == NULL) line = output;
     else line += strspn(line, "not k0123456789-");
     snprintf(shown, sizeof shown, "%.*s", (int)strcspn(line, "\n"), line);
-    return error_set(error, LOOM_E_CONFIG, "%s %s has failed its trial (" PROGRAM "): %s",
+    return error_set(error, LOOM_E_CONFIG, "pre-flight check failed for %s %s (" PROGRAM "): %s",
                      plugin_kind_noun(plugin->kind), plugin->name, shown);
 }
 
 int trial_run(const struct plugin *plugin, const struct option_setting *settings, size_t n_settings,
               struct error *error)
 {
-    char program[PATH_MAX], said[SAID_BYTES];
+    char program[PATH_MAX], output[OUTPUT_BYTES];
     /* Settings are passed in the environment instead of as arguments, because they may be
      * secret. */
     char *environment[OPTIONS_MAX + 1] = {NULL};
@@ -92,13 +92,17 @@ int trial_run(const struct plugin *plugin, const struct option_setting *settings
     int fd = -1;
 
     if (!find_program(program)) {
-        LOG_WARN("plugin", "no " PROGRAM " beside this program: %s is not tried first",
+        LOG_WARN("plugin",
+                 "cannot find " PROGRAM
+                 " next to this executable: skipping the pre-flight check of plugin %s",
                  plugin->name);
         return 0;
     }
     char(*variables)[VARIABLE_BYTES] = mem_alloc(MEM_CONFIG, (n_settings + 1) * VARIABLE_BYTES);
 
-    if (variables == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for a trial");
+    if (variables == NULL)
+        return error_set(error, LOOM_E_NOMEM,
+                         "out of memory preparing the pre-flight check of a plugin");
     for (size_t i = 0; i < n_settings; i++) {
         size_t n =
             strlen(option_env_name(plugin->section, settings[i].key, variables[i], VARIABLE_BYTES));
@@ -110,5 +114,5 @@ int trial_run(const struct plugin *plugin, const struct option_setting *settings
 
     mem_free(MEM_CONFIG, variables);
     if (rc != 0) return error_set(error, LOOM_E_IO, "cannot run %.200s: %s", program, strerror(rc));
-    return await_program(pid, fd, said) == 0 ? 0 : say_verdict(plugin, said, error);
+    return await_program(pid, fd, output) == 0 ? 0 : report_failure(plugin, output, error);
 }

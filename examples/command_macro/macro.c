@@ -35,13 +35,13 @@ static int call_one(struct loom_call *call, uint32_t argc, const struct loom_spa
 
 static void run_pushcap(struct loom_call *call)
 {
-    struct loom_span said;
+    struct loom_span reply;
     char last[24];
     int64_t cap;
 
     if (loom_to_int(call, call->argv[2], &cap) != 0) return;
     if (cap < 1) {
-        loom_reply_error(call, "ERR expected a cap of at least 1");
+        loom_reply_error(call, "ERR invalid cap: it must be at least 1");
         return;
     }
     const size_t bytes = (size_t)snprintf(last, sizeof last, "%lld", (long long)cap - 1);
@@ -49,8 +49,8 @@ static void run_pushcap(struct loom_call *call)
     const struct loom_span trim[] = {WORD("ltrim"), key, WORD("0"), {last, bytes}};
     const struct loom_span range[] = {WORD("lrange"), key, WORD("0"), WORD("-1")};
 
-    if (call_one(call, 3, push, &said) || call_one(call, 4, trim, &said)) return;
-    if (call_one(call, 4, range, &said) == 0) call->script->pass(call->script, &said);
+    if (call_one(call, 3, push, &reply) || call_one(call, 4, trim, &reply)) return;
+    if (call_one(call, 4, range, &reply) == 0) call->script->pass(call->script, &reply);
 }
 
 /* ---- the language ---------------------------------------------------------------------------- */
@@ -72,7 +72,8 @@ static int take_line(struct loom_call *call, struct loom_span *code, struct line
     for (size_t i = 0, first = 0; i <= bytes; i++) {
         if (i < bytes && at[i] != ' ' && at[i] != '\n') continue;
         if (i > first && ret->n_words == WORDS_MAX)
-            return loom_reply_error(call, "ERR a line of a macro has at most %u words", WORDS_MAX);
+            return loom_reply_error(call, "ERR macro line too long: the limit is %u words",
+                                    WORDS_MAX);
         if (i > first) ret->words[ret->n_words++] = (struct loom_span){at + first, i - first};
         first = i + 1;
     }
@@ -96,7 +97,7 @@ static bool compile(struct loom_call *call, const struct loom_source *source)
 }
 
 /* substitute_arguments() replaces the words $1 to $9 with the script's keys and arguments. */
-static void fill_in(struct line *line, const struct loom_source *source)
+static void substitute_arguments(struct line *line, const struct loom_source *source)
 {
     for (struct loom_span *word = line->words; word < line->words + line->n_words; word++) {
         if (word->bytes != 2 || word->at[0] != '$' || word->at[1] < '1' || word->at[1] > '9')
@@ -111,7 +112,7 @@ static void fill_in(struct line *line, const struct loom_source *source)
 static bool run(struct loom_call *call, const struct loom_source *source)
 {
     const struct loom_span wanted = source->function;
-    struct loom_span said = WORD("$-1\r\n");
+    struct loom_span reply = WORD("$-1\r\n");
     bool is_wanted = !source->is_library;
     struct line line;
 
@@ -121,31 +122,32 @@ static bool run(struct loom_call *call, const struct loom_source *source)
             is_wanted = line.label.bytes == wanted.bytes &&
                         strncasecmp(line.label.at, wanted.at, wanted.bytes) == 0;
         } else if (is_wanted && line.n_words > 0) {
-            fill_in(&line, source);
-            if (call_one(call, line.n_words, line.words, &said) != 0) return true;
+            substitute_arguments(&line, source);
+            if (call_one(call, line.n_words, line.words, &reply) != 0) return true;
         }
     }
-    call->script->pass(call->script, &said);
+    call->script->pass(call->script, &reply);
     return true;
 }
 
 static const struct loom_language language = {
     .struct_size = sizeof language, .name = "macro", .run = run, .compile = compile};
 
-static const struct loom_command rows[] = {
+static const struct loom_command commands[] = {
     {.name = "pushcap",
      .run = run_pushcap,
      .arity = 4,
      .flags = LOOM_CMD_CALLS,
      .keys = {LOOM_KEY(LOOM_KEY_UPDATE, 1)},
      .syntax = "key cap element",
-     .summary = "Pushes onto a list, and keeps its newest elements."},
+     .summary = "Pushes an element onto a list, and trims the list to its newest elements."},
     {0},
 };
-static const struct loom_command *const tables[] = {rows, NULL};
+static const struct loom_command *const tables[] = {commands, NULL};
 
 static const struct loom_command_ops ops = {
     .struct_size = sizeof ops, LOOM_COMMANDS(tables), .language = &language};
 
 LOOM_PLUGIN("You", "1.0", "Apache-2.0",
-            LOOM_OFFER_COMMANDS("macro", "commands line by line, as a language for EVAL", &ops))
+            LOOM_OFFER_COMMANDS("macro", "A scripting language for EVAL with one command per line.",
+                                &ops))

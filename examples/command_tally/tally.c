@@ -21,10 +21,10 @@ struct settings {
 
 /* A value is an 8-byte integer. The host calls is_valid() on values from a snapshot before any
  * command reads them. */
-static bool is_sound(struct loom_span packed) { return packed.bytes == sizeof(int64_t); }
+static bool is_valid(struct loom_span packed) { return packed.bytes == sizeof(int64_t); }
 
 static const struct loom_type type = {
-    .struct_size = sizeof type, .version = 1, .name = "tally", .check = is_sound};
+    .struct_size = sizeof type, .version = 1, .name = "tally", .check = is_valid};
 
 /* read_sum() stores the key's sum in *ret, or 0 if the key does not exist. Like the host's
  * functions, it has already written an error reply if it does not return 0. */
@@ -50,7 +50,9 @@ static void write_sum(struct loom_call *call, int64_t sum, const char *event)
 static int read_count(struct loom_call *call, uint32_t argument, int64_t *ret)
 {
     if (loom_to_int(call, call->argv[argument], ret) != 0) return LOOM_E_INVALID;
-    return *ret >= 0 ? 0 : loom_reply_error(call, "ERR expected a number that is not negative");
+    return *ret >= 0
+               ? 0
+               : loom_reply_error(call, "ERR invalid argument: the number must not be negative");
 }
 
 static void run_add(struct loom_call *call)
@@ -93,7 +95,7 @@ static void run_take(struct loom_call *call)
     loom_reply_null(call); /* The client receives this reply on timeout. */
 }
 
-static const struct loom_command rows[] = {
+static const struct loom_command commands[] = {
     {.name = "tally.add",
      .run = run_add,
      .arity = 3,
@@ -107,14 +109,14 @@ static const struct loom_command rows[] = {
      .flags = LOOM_CMD_FAST,
      .keys = {LOOM_KEY(LOOM_KEY_READ, 1)},
      .syntax = "key",
-     .summary = "The sum of a tally."},
+     .summary = "Returns the sum of a tally."},
     {.name = "tally.take",
      .run = run_take,
      .arity = 4,
      .flags = LOOM_CMD_GROWS | LOOM_CMD_BLOCKS,
      .keys = {LOOM_KEY(LOOM_KEY_UPDATE, 1)},
      .syntax = "key count milliseconds",
-     .summary = "Takes from a tally, and waits until there is enough."},
+     .summary = "Subtracts from a tally, and blocks until its sum is large enough."},
     {.name = "tally.reset",
      .run = run_reset,
      .arity = 2,
@@ -126,11 +128,11 @@ static const struct loom_command rows[] = {
      .acl = {.categories = LOOM_CATEGORY_DANGEROUS, .first_key = LOOM_USE_WRITE}},
     {0},
 };
-static const struct loom_command *const tables[] = {rows, NULL};
+static const struct loom_command *const tables[] = {commands, NULL};
 
 static const struct loom_option options[] = {
     LOOM_OPTION_FLAGS(LOOM_CLUSTER, U32, "ceiling", struct settings, ceiling, "1000000", 1, 4e9,
-                      "No tally grows beyond this."),
+                      "The maximum sum of a tally. It must be the same on all nodes of a cluster."),
     LOOM_OPTION_END,
 };
 
@@ -143,4 +145,5 @@ static const struct loom_command_ops ops = {
 };
 
 LOOM_PLUGIN("You", "1.0", "Apache-2.0",
-            LOOM_OFFER_COMMANDS("tally", "counters with a ceiling, to wait for", &ops))
+            LOOM_OFFER_COMMANDS("tally", "Counters with an upper limit that clients can block on.",
+                                &ops))

@@ -1,8 +1,9 @@
-//! listfile.rs - listfile.c in Rust, without a crate: the structs of version 1 never change, so they
-//! are written down here as far as they are used.  A panic must not cross a call:
+//! This example is the discovery plugin of listfile.c, written in Rust without any crate. The
+//! structs of ABI 1 never change, so this file declares the parts of them that it uses. A panic
+//! must not unwind into the host, so build the plugin with panic=abort:
 //!
 //!     rustc --edition 2021 --crate-type cdylib -O -C panic=abort listfile.rs -o discovery_listfile_rs.so
-#![allow(dead_code)] // fields that only the host reads
+#![allow(dead_code)] // Some fields are read only by the host.
 
 use std::ffi::{CStr, CString};
 use std::mem::size_of;
@@ -16,7 +17,7 @@ type Unused = *const c_void;
 struct Host {
     struct_size: u32,
     partition: u32,
-    before: [Unused; 9], // version to gauge
+    before: [Unused; 9], // The members of struct loom_host from `version` to `gauge`.
     extension: unsafe extern "C" fn(*const Host, Text) -> *const Loop,
 }
 #[repr(C)]
@@ -60,7 +61,7 @@ macro_rules! text {
     ($words:literal) => { concat!($words, "\0").as_ptr() as Text };
 }
 
-/// The instance: the host allocates it zeroed, and fills in the option.
+/// This struct is the plugin's instance. The host allocates it zeroed and sets the option.
 #[repr(C)]
 struct Discovery { path: Text, sink: *const Sink }
 
@@ -82,7 +83,7 @@ unsafe extern "C" fn look(this: *mut Discovery) {
             }).collect();
             (sink.found)(sink.to, peers.as_ptr(), peers.len())
         }
-        None => (sink.failed)(sink.to, E_IO, text!("the file of peers is not lines of: name host port")),
+        None => (sink.failed)(sink.to, E_IO, text!("cannot read the peer file as lines of: name host port")),
     }
 }
 
@@ -108,7 +109,7 @@ unsafe impl<T> Sync for Shared<T> {}
 const END: Setting = Setting { struct_size: 0, kind: 0, flags: 0, key: null(), preset: null(), help: null(), offset: 0, range: [0.0; 2], choices: null() };
 static OPTIONS: Shared<[Setting; 2]> = Shared([
     Setting { struct_size: size_of::<Setting>() as u32, kind: OPT_STR, flags: REQUIRED, key: text!("path"),
-              preset: text!("/etc/loomcache/peers"), help: text!("The file with a line for each node: name host port."), ..END },
+              preset: text!("/etc/loomcache/peers"), help: text!("A file with one node per line: name host port."), ..END },
     END,
 ]);
 static OPS: Shared<Ops> = Shared(Ops {
@@ -117,7 +118,7 @@ static OPS: Shared<Ops> = Shared(Ops {
 });
 static OFFERS: Shared<[Offer; 2]> = Shared([
     Offer { struct_size: size_of::<Offer>() as u64, kind: text!("loom.discovery/1"), name: text!("listfile_rs"),
-            about: text!("peers out of a file"), ops: &OPS.0 },
+            about: text!("Reads the peers from a file."), ops: &OPS.0 },
     Offer { struct_size: 0, kind: null(), name: null(), about: null(), ops: null() },
 ]);
 static PLUGIN: Shared<Plugin> = Shared(Plugin {

@@ -1,4 +1,4 @@
-# Out of tree: only an installed LoomCache is needed.
+# This project builds outside the LoomCache source tree. It needs only an installed LoomCache:
 #   cmake -S . -B build -D CMAKE_PREFIX_PATH=/where/loomcache/is && cmake --build build
 cmake_minimum_required(VERSION 3.20)
 project(eviction_random LANGUAGES C CXX)

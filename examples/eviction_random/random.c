@@ -21,7 +21,8 @@ static int init(void *self, const struct loom_host *host, const struct loom_evic
 
     policy->host = host;
     policy->env = env;
-    policy->evicted_bytes = host->counter(host, "evicted_bytes", "Bytes of the entries evicted.");
+    policy->evicted_bytes =
+        host->counter(host, "evicted_bytes", "Total size of the evicted entries in bytes.");
     return 0;
 }
 
@@ -66,8 +67,9 @@ static void restored(void *self, loom_entry *e)
 }
 
 static const struct loom_option options[] = {
-    LOOM_OPTION(U32, "draws", struct policy, draws, "1", 1, DRAWS_MAX,
-                "How many entries are drawn; the largest of them leaves."),
+    LOOM_OPTION(
+        U32, "draws", struct policy, draws, "1", 1, DRAWS_MAX,
+        "The number of random entries to sample for each eviction. The largest is evicted."),
     LOOM_OPTION_END,
 };
 
@@ -86,4 +88,4 @@ static const struct loom_eviction_ops ops = {
 };
 
 LOOM_PLUGIN("You", "1.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("random_c", "the largest of a few entries drawn at random", &ops))
+            LOOM_OFFER_EVICTION("random_c", "Evicts the largest of a few random entries.", &ops))

@@ -1,9 +1,9 @@
-/* random.cpp - random.c once more, in C++17: the same policy, the same door.
+/* This example is the eviction policy of random.c, written in C++17 against the same plugin API.
  *
- * What to mind in C++: nothing may be thrown across the host's calls, and the instance is raw
- * zeroed memory with the options filled in, so it stays a plain struct (no constructors, no
- * virtual functions).  Whatever wants a constructor hangs on a pointer, made in init() and
- * deleted in fini(). */
+ * Two rules apply in C++. No exception may propagate into the host. The instance is raw zeroed
+ * memory that contains the option values, so it must be a plain struct without constructors or
+ * virtual functions. Keep an object that needs a constructor in a pointer member, create it in
+ * init(), and delete it in fini(). */
 #include <algorithm>
 #include <array>
 #include <type_traits>
@@ -15,10 +15,10 @@ namespace {
 constexpr std::size_t draws_max = 16;
 
 struct Policy {
-    uint32_t draws; // option
+    uint32_t draws; // The host sets this option.
     const loom_host *host;
     const loom_eviction_env *env;
-    uint64_t *evicted_bytes; // a counter of ours
+    uint64_t *evicted_bytes; // A metric that this policy registers.
 
     static Policy &of(void *self) noexcept { return *static_cast<Policy *>(self); }
 };
@@ -30,7 +30,8 @@ int init(void *self, const loom_host *host, const loom_eviction_env *env) noexce
 
     policy.host = host;
     policy.env = env;
-    policy.evicted_bytes = host->counter(host, "evicted_bytes", "Bytes of the entries evicted.");
+    policy.evicted_bytes =
+        host->counter(host, "evicted_bytes", "Total size of the evicted entries in bytes.");
     return 0;
 }
 
@@ -60,11 +61,11 @@ loom_entry *evict(void *self, loom_room *) noexcept
 
 const loom_option options[] = {
     LOOM_OPTION(U32, "draws", Policy, draws, "1", 1, draws_max,
-                "How many entries are drawn; the largest of them leaves."),
+                "The number of entries to sample for each eviction. The largest is evicted."),
     LOOM_OPTION_END,
 };
 
-/* C++17 has no designated initialisers: a constant built by a function says the same. */
+/* C++17 has no designated initializers, so a lambda builds the constant table instead. */
 const loom_eviction_ops ops = [] {
     loom_eviction_ops o{};
     o.struct_size = sizeof o;
@@ -83,4 +84,4 @@ const loom_eviction_ops ops = [] {
 } // namespace
 
 LOOM_PLUGIN("You", "1.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("random_cpp", "the largest of a few entries drawn at random", &ops))
+            LOOM_OFFER_EVICTION("random_cpp", "Evicts the largest of a few random entries.", &ops))

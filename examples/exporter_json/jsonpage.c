@@ -56,7 +56,9 @@ static int init(void *self, const struct loom_host *host, const struct loom_metr
     const struct loom_http *http = host->extension(host, LOOM_EXT_HTTP);
     struct exporter *exporter = self;
 
-    if (http == NULL) return host->fail(host, LOOM_E_UNSUPPORTED, NULL, "needs " LOOM_EXT_HTTP);
+    if (http == NULL)
+        return host->fail(host, LOOM_E_UNSUPPORTED, NULL,
+                          "the host does not provide the extension " LOOM_EXT_HTTP);
     exporter->source = source;
     return http->serve(host, "localhost", exporter->port, "/metrics.json", "application/json", page,
                        exporter);
@@ -66,9 +68,10 @@ static int init(void *self, const struct loom_host *host, const struct loom_metr
 static void fini(void *self) { (void)self; }
 
 static const struct loom_option options[] = {
-    LOOM_OPTION(U32, "port", struct exporter, port, "9091", 1, 65535, "Port of /metrics.json."),
+    LOOM_OPTION(U32, "port", struct exporter, port, "9091", 1, 65535,
+                "The TCP port that serves /metrics.json."),
     LOOM_OPTION_FLAGS(LOOM_LIVE, STR, "prefix", struct exporter, prefix, "", 0, 0,
-                      "Only metrics whose names begin with this."),
+                      "Only metrics with this name prefix are exported. Empty means all metrics."),
     LOOM_OPTION_END,
 };
 
@@ -81,4 +84,4 @@ static const struct loom_exporter_ops ops = {
 };
 
 LOOM_PLUGIN("You", "1.0", "Apache-2.0",
-            LOOM_OFFER_EXPORTER("jsonpage", "the metrics as JSON", &ops))
+            LOOM_OFFER_EXPORTER("jsonpage", "Serves the metrics as JSON.", &ops))

@@ -109,7 +109,8 @@ static int init(void *self, const struct loom_host *host, const struct loom_stor
         return host->fail(host, LOOM_E_IO, "dir", "%s", strerror(errno));
     if (flock(b->lock_fd, LOCK_EX | LOCK_NB) != 0) {
         close(b->lock_fd);
-        return host->fail(host, LOOM_E_BUSY, "dir", "another node uses it");
+        return host->fail(host, LOOM_E_BUSY, "dir",
+                          "cannot lock the directory: another node is using it");
     }
     remove_values(b); /* A node that crashed may have left files. */
     return 0;
@@ -126,7 +127,7 @@ static void fini(void *self)
 
 static const struct loom_option options[] = {
     LOOM_OPTION_FLAGS(LOOM_REQUIRED, STR, "dir", struct backend, dir, "values", 0, 0,
-                      "The directory of the files; it is made if it is missing."),
+                      "The directory for the value files. It is created if it does not exist."),
     LOOM_OPTION_END,
 };
 
@@ -143,4 +144,5 @@ static const struct loom_storage_ops ops = {
     .charge = charge,
 };
 
-LOOM_PLUGIN("You", "1.0", "Apache-2.0", LOOM_OFFER_STORAGE("folder", "a file per value", &ops))
+LOOM_PLUGIN("You", "1.0", "Apache-2.0",
+            LOOM_OFFER_STORAGE("folder", "Stores each value in a file.", &ops))

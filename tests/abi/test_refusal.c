@@ -58,37 +58,37 @@ Test(refusal, a_good_one_loads)
 static const struct {
     const char *file, *words;
 } odd[] = {
-    {"bad_other_major.so", "offers loom.eviction/2, this host speaks /1"},
-    {"bad_other_kind.so", "offers the kind \"loom.weaver/1\", which this host does not know"},
-    {"bad_no_symbol.so", "is a shared object without loom_plugin_entry()"},
-    {"bad_null_entry.so", "loom_plugin_entry() gives NULL"},
-    {"bad_old_entry.so", "describes itself in 8 bytes"},
-    {"bad_no_offers.so", "offers nothing"},
-    {"bad_endless_offers.so", "has an offer that LOOM_OFFER() did not make"},
-    {"bad_draft.so", "build it again, with this release's headers"},
-    {"bad_needs.so", "needs features that this host does not have (0x4)"},
-    {"bad_empty_offer.so", "has an offer without kind, name or functions"},
-    {"bad_name.so", "offers the name \"../Toy\""},
-    {"bad_twice.so", "offers eviction policy two, which it offers already"},
-    {"bad_missing_function.so", "offers eviction policy deaf, which is not acceptable: has no "
-                                "removed(), which is required"},
-    {"bad_no_restored.so", "has no restored(), which evict() needs"},
-    {"bad_no_accessed.so", "has no accessed(), which LOOM_TOUCH_CALL needs"},
-    {"bad_touch_kind.so", "has touch.kind 17"},
-    {"bad_touch_max.so", "has touch.max 16"},
-    {"bad_small_ops.so", "has a table of functions of 16 bytes"},
-    {"bad_big_instance.so", "with an instance of 1073741824 bytes; at most 16777216"},
-    {"bad_option_outside.so", "option n: its field at 32 does not lie in the instance of 32 bytes"},
-    {"bad_option_askew.so", "option n: its field at 4 does not lie"},
-    {"bad_option_type.so", "option n: type 77 is unknown"},
-    {"bad_option_core_type.so", "option n: type 100 is unknown"},
-    {"bad_option_preset.so", "its preset \"9\" is not acceptable: expected a whole number from 1"},
-    {"bad_option_range.so", "its range is upside down"},
-    {"bad_option_twice.so", "option n is there twice"},
-    {"bad_option_key.so", "a key must have 1 to 47 characters"},
-    {"bad_option_no_help.so", "it has no preset or no help"},
+    {"bad_other_major.so", "offers loom.eviction/2, but this version of LoomCache supports /1"},
+    {"bad_other_kind.so", "unknown plugin kind \"loom.weaver/1\""},
+    {"bad_no_symbol.so", "the file does not export loom_plugin_entry()"},
+    {"bad_null_entry.so", "loom_plugin_entry() returned NULL"},
+    {"bad_old_entry.so", "its struct_size is 8 bytes"},
+    {"bad_no_offers.so", "its list of offers is empty"},
+    {"bad_endless_offers.so", "invalid offer: define it with LOOM_OFFER()"},
+    {"bad_draft.so", "rebuild the plugin with the headers of this release"},
+    {"bad_needs.so", "needs features (0x4) that this version of LoomCache does not support"},
+    {"bad_empty_offer.so", "its kind, name or function table is NULL"},
+    {"bad_name.so", "invalid plugin name \"../Toy\""},
+    {"bad_twice.so", "duplicate eviction policy two: it is already provided by this file"},
+    {"bad_missing_function.so", "invalid eviction policy deaf: the required function removed() is missing"},
+    {"bad_no_restored.so", "restored() is missing, but evict() requires it"},
+    {"bad_no_accessed.so", "accessed() is missing, but LOOM_TOUCH_CALL requires it"},
+    {"bad_touch_kind.so", "touch.kind 17 is unknown"},
+    {"bad_touch_max.so", "touch.max 16 is out of range"},
+    {"bad_small_ops.so", "the function table has an invalid size of 16 bytes"},
+    {"bad_big_instance.so", "instance_size of 1073741824 bytes exceeds the limit of 16777216"},
+    {"bad_option_outside.so",
+     "option n: the field at offset 32 is misaligned or lies outside the instance of 32 bytes"},
+    {"bad_option_askew.so", "option n: the field at offset 4 is misaligned"},
+    {"bad_option_type.so", "option n: the option type 77 is unknown"},
+    {"bad_option_core_type.so", "option n: the option type 100 is unknown"},
+    {"bad_option_preset.so", "invalid default value \"9\": expected a whole number from 1"},
+    {"bad_option_range.so", "the minimum is greater than the maximum"},
+    {"bad_option_twice.so", "option n is defined twice"},
+    {"bad_option_key.so", "invalid key: it must have 1 to 47 characters"},
+    {"bad_option_no_help.so", "(.preset) or the description (.help) is NULL"},
     {"bad_option_endless.so", "more than 64 options"},
-    {"bad_unresolved.so", "cannot be loaded: "},
+    {"bad_unresolved.so", "dlopen() failed: "},
 };
 
 Test(refusal, odd_plugins)
@@ -102,7 +102,7 @@ Test(refusal, a_name_that_another_file_has_already)
     const struct plugin *plugin;
 
     cr_assert(registry_load(registry, "toy.so", &error) == 0, "%s", error.text);
-    refused(fixture_path("bad_duplicate.so"), "offers eviction policy toy, which /");
+    refused(fixture_path("bad_duplicate.so"), "duplicate eviction policy toy: it is already provided by /");
     /* Nor does the good half of that file stay. */
     cr_expect(registry_find(registry, PLUGIN_EVICTION, "fresh", &plugin, &error) < 0);
 }
@@ -116,11 +116,11 @@ Test(refusal, files_that_are_no_shared_objects)
     refused(scratch_write("zeros.so", zeros, sizeof zeros), "is not a shared object");
     refused(scratch_text("short.so", "\x7f"
                                      "ELF"),
-            "is truncated: the ELF header is not whole");
+            "is truncated: its ELF header is incomplete");
     refused(scratch_path("absent.so"), "cannot be opened: No such file");
-    refused(scratch_folder(), "is a folder");
+    refused(scratch_folder(), "is a directory");
     refused("/dev/null", "is not a regular file");
-    refused("/proc/self/exe", "cannot be loaded");
+    refused("/proc/self/exe", "dlopen() failed");
     if (geteuid() != 0) {
         const char *path = scratch_copy(fixture_path("toy.so"), "secret.so");
         chmod(path, 0);

@@ -33,6 +33,6 @@ int main(int argc, char **argv)
     if (elf_read_stamp(argv[1], &stamp, &error) == 0 &&
         write_checksum(argv[1], &stamp, &error) == 0)
         return 0;
-    fprintf(stderr, "loomcache-stamp: %s %s\n", argv[1], error.text);
+    fprintf(stderr, "loomcache-stamp: %s: %s\n", argv[1], error.text);
     return 1;
 }

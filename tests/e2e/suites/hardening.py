@@ -95,10 +95,10 @@ def test_a_plugin_that_others_could_change_is_refused(scene):
     file = folder / "toy.so"
     shutil.copy(fixture("toy"), file)
     (link := scene.folder / "link.so").symlink_to(file)
-    cases = [(file, 0o757, -1, -1, "others may write"), (folder, 0o777, -1, -1, "others may write")]
+    cases = [(file, 0o757, -1, -1, "other users can write"), (folder, 0o777, -1, -1, "other users can write")]
     if os.geteuid() == 0:
         cases += [(file, 0o755, STRANGER, -1, "belongs to user"), (folder, 0o755, STRANGER, -1, "belongs to user"),
-                  (file, 0o775, -1, STRANGER, "others may write")]
+                  (file, 0o775, -1, STRANGER, "other users can write")]
     for path, mode, user, group, words in cases:
         os.chown(path, user, group)
         path.chmod(mode)

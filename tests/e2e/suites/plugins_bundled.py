@@ -109,7 +109,7 @@ def test_wrong_names_are_refused(scene):
         return refusal(scene, scene.file("node.ini", f"[plugins]\ndisable = {names}\n"))
     assert re.search(r'node.ini:2: .*unknown bundled plugin "hashs"; did you mean hashes\?', refused("hashs"))
     for name in REQUIRED:
-        assert f"plugin {name} ({name}.so) is required by every node. Remove it" in refused(name)
+        assert f"plugin {name} ({name}.so): it is required by every node. Remove it" in refused(name)
     for needed, name in NEEDED_BY.items():
         assert (f"plugin {name} ({file_of(name)}) needs plugin {needed} ({needed}.so), which is disabled. "
                 f"Disable {name} too") in refused(needed)
@@ -149,7 +149,7 @@ def test_settings_of_a_disabled_plugin_at_run_time(scene):
     assert "LOOMCACHE_PERSISTENCE_DIR" not in node.log()
     with node.wire() as wire:
         assert "needs plugin monitoring" in str(wire.ask("CONFIG", "SET", "exporter.plugins", "statsd"))
-        assert "only a starting node can load" in str(wire.ask("PLUGIN", "LOAD", "cluster.so"))
+        assert "can be loaded only at startup" in str(wire.ask("PLUGIN", "LOAD", "cluster.so"))
     scene.file("node.ini", ini + "[persistence]\nsync = never\n")
     node.process.send_signal(signal.SIGHUP)
     node.wait_log("[persistence] sync: this setting needs plugin wal")
@@ -174,12 +174,13 @@ def test_bad_files_are_refused(scene):
                 (good[:1500] + bytes([good[1500] ^ 1]) + good[1501:], "is damaged: its checksum"),
                 (with_other_build_id(scene, good), "has build id 0123456789abcdef, but this program has build id "),
                 ((where.build() / "tests" / "fixtures" / "toy.so").read_bytes(), "has no build id"),
-                ((file.parent / "sort.so").read_bytes(), "holds plugin sort instead")]:
+                ((file.parent / "sort.so").read_bytes(), "contains a different plugin, sort")]:
             file.unlink(missing_ok=True)
             if data is not None:
                 file.write_bytes(data)
             said = refusal(scene, program=directory / "loomcache")
-            assert f"cannot load plugin {name}: {file} {reason}" in said and "Reinstall" in said, said
+            cause = f"the file {file}" if reason.startswith(("is missing", "contains")) else f"{file}: the file"
+            assert f"cannot load plugin {name}: {cause} {reason}" in said and "Reinstall" in said, said
             remedy = f"add {with_dependents(name).rstrip(', ')} to [plugins] disable"
             assert (remedy in said) == (name not in REQUIRED), said
         if name not in REQUIRED:  # The remedy works.
@@ -194,8 +195,8 @@ def test_other_plugins_of_ours_have_a_checksum_too(scene):
         good = (directory / "plugins" / name).read_bytes()
         os.rename(scene.file("new", good[:4096] + bytes(4000) + good[8096:]), directory / "plugins" / name)
     with node.wire() as wire:
-        assert "eviction_arc.so is damaged" in str(wire.ask("CONFIG", "SET", "eviction.policy", "arc"))
-    assert "eviction_wtinylfu.so is damaged" in refusal(scene, program=directory / "loomcache")
+        assert "eviction_arc.so: the file is damaged" in str(wire.ask("CONFIG", "SET", "eviction.policy", "arc"))
+    assert "eviction_wtinylfu.so: the file is damaged" in refusal(scene, program=directory / "loomcache")
 
 
 def test_errors_point_to_disabled_plugins(scene):

@@ -75,9 +75,9 @@ def test_what_misbehaves_is_refused_or_ended(scene):
     node = scene.node(server__script_busy_after="10ms", server__threads=1, **plugins())
     with node.wire() as wire, node.wire() as other:
         assert b"not allowed from read-only scripts" in wire.ask("UNRULY.WRITE", "k")
-        assert "named a key that its row does not declare" in wire.ask("UNRULY.LOOK", "k")
+        assert "accessed a key that its definition does not declare" in wire.ask("UNRULY.LOOK", "k")
         assert "not allowed from script" in wire.ask("EVAL", "#!macro\nPUSHCAP l 1 a", 0)
-        assert "mute: eval left its reply unfinished" in wire.ask("EVAL", "#!mute\n", 0)
+        assert "mute: eval did not complete its reply" in wire.ask("EVAL", "#!mute\n", 0)
         assert "mute gives no reason" in wire.ask("SCRIPT", "LOAD", "#!mute\n")
         assert "can only contain letters" in wire.ask("FUNCTION", "LOAD", "#!mute name=m\n")
         assert wire.ask("DBSIZE") == 0 and other.ask("PING") == "PONG"

@@ -84,7 +84,7 @@ def test_slow_calls_are_counted_and_named(scene):
         about = wire.ask("PLUGIN", "INFO", "eviction.wrong")
         assert about[about.index(b"slow-calls") + 1] == n_evictions and n_slow("command", "rude") == 0
     log = node.log()
-    assert "evict() of eviction policy wrong (wrong.so+0x" in log and "longer than plugins.slow" in log, log
+    assert "evict() of eviction policy wrong (wrong.so+0x" in log and "CPU time limit plugins.slow" in log, log
     assert n_stolen or "wrong.slow() of command plugin slow (wrong.so+0x" in log, log
     assert log.count("of command plugin slow") == 1, "once a minute"
 
@@ -106,7 +106,7 @@ def test_a_leak_is_named(scene):
     node = wrong_node(scene, "leak")
     with node.wire() as wire:
         assert wire.ask("PLUGIN", "SWAP", "eviction", "lru") == "OK"
-        until(lambda: re.search(r"eviction.wrong kept \d+ bytes after fini", node.log()), "the leak to be named")
+        until(lambda: re.search(r"eviction.wrong failed to free \d+ bytes", node.log()), "the leak to be named")
     node = scene.node(plugins__load=fixture("stack_leaky"), plugins__commands="stack")
     with node.wire() as wire:
         assert wire.ask("STACK.PUSH", "s", 7) == 7 and wire.ask("DEL", "s") == 1
@@ -130,7 +130,7 @@ def test_a_swap_to_what_fails_its_trial_leaves_the_old_one(scene):
                          ("nonsense", "not its own"),
                          ("leak", "bytes after fini()")):
             assert why in (said := wire.ask("PLUGIN", "SWAP", "eviction", "wrong", "how", how)), said
-        assert "how is not set" in wire.ask("CONFIG", "SET", "eviction.policy", "wrong")
+        assert "missing required setting [eviction.wrong] how" in wire.ask("CONFIG", "SET", "eviction.policy", "wrong")
         assert wire.ask("CONFIG", "GET", "eviction.policy")[1] == b"wtinylfu" and set(fill(wire, 200)) == {"OK"}
         assert "SIGSEGV; on the stack: init() of exporter" in wire.ask("PLUGIN", "SWAP", "exporter", "dying")
         assert wire.ask("PLUGIN", "SWAP", "exporter", "wrong") == "OK"  # only its init() refuses
@@ -144,7 +144,7 @@ def test_check_config_names_file_line_and_option_but_no_secret(scene):
                        "node.ini:7: [eviction.wrong] secret = ***: it must not begin"),
                       ("[eviction.wrong]\nhow = well\n",
                        "node.ini:4: [eviction.wrong] how = well: expected crash, abort"),
-                      ("commands = taken\n", "the row of get has the name of a command that is there already"),
+                      ("commands = taken\n", "invalid command 'get': another command with this name already exists"),
                       ("[discovery.static]\nnodes = a=b=c\n", "node.ini:4: [discovery.static] nodes = a=b=c: ")):
         node = scene.bare("--check-config", scene.file("node.ini", start + text))
         assert node.ended() == 2 and why in node.log() and "hush" not in node.log(), node.log()
@@ -155,10 +155,10 @@ def test_check_config_names_file_line_and_option_but_no_secret(scene):
 def test_commands_that_break_the_rules_get_one_error(scene):
     with scene.node(plugins__load=fixture("wrong"), plugins__commands="rude").wire() as wire:
         assert wire.ask("SET", "k", "v") == "OK"
-        for name, why in (("twice", "more than one reply"), ("short", "unfinished"), ("sneak", "declares as read"),
-                          ("beyond", "does not declare"), ("after", "ERR first"),
-                          ("edit", "without LOOM_CMD_STRINGS"), ("stray", "does not have"),
-                          ("meddle", "while it built")):
+        for name, why in (("twice", "more than one reply"), ("short", "did not complete its reply"),
+                          ("sneak", "declares as read"), ("beyond", "does not declare"), ("after", "ERR first"),
+                          ("edit", "without LOOM_CMD_STRINGS"), ("stray", "out of range"),
+                          ("meddle", "inside the fill() callback")):
             assert why in wire.ask(f"WRONG.{name}", "k") and wire.ask("GET", "k") == b"v", name
 
 

@@ -100,7 +100,7 @@ def test_refusals_change_nothing_and_the_file_follows(scene):
         for words, why in ((("eviction", "siev"), "did you mean sieve"), (("eviction", "lfu", "samples", 0),
                                                                           "expected"),
                            (("eviction", "../x"), "no name"), (("storage", "memory"), "cannot be swapped"),
-                           (("discovery", "dns"), "name is not set")):
+                           (("discovery", "dns"), "missing required setting [discovery.dns] name")):
             assert why in wire.ask("PLUGIN", "SWAP", *words), words
         assert "no name" in wire.ask("PLUGIN", "LOAD", "/lib/x.so")
         assert wire.ask("PLUGIN", "LOAD", "eviction_arc.so") == "OK"

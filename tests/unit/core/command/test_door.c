@@ -184,10 +184,10 @@ Test(door, keys_of_a_type_are_keys_like_any_other, .init = open_plain, .fini = c
         {"TYPE small", "+pile\r\n"}, {"TYPE large", "+pile\r\n"}, {"OBJECT ENCODING large", BULK("4", "pile")},
         {"GET small", WRONGTYPE}, {"APPEND large x", WRONGTYPE}, {"SET s v", OK}, {"SHOW s", WRONGTYPE},
         {"SCAN 0 TYPE string COUNT 1000", ARRAY("2") BULK("1", "0") ARRAY("1") BULK("1", "s")},
-        {"DUMP small", ERROR("ERR a value of type pile has no form in Redis' RDB")}, {"RENAME small x", OK},
-        {"SHOW x", BULK("3", "abc")}, {"COPY large y", INT("1")}, {"ADD y h", OK}, {"SHOW large", BULK("7", "abcdefg")},
-        {"SHOW y", BULK("8", "abcdefgh")}, {"PERSIST y", INT("1")}, {"RENAME y s", OK},
-        {"SHOW s", BULK("8", "abcdefgh")}, {"SET large v", OK}, {"GET large", BULK("1", "v")});
+        {"DUMP small", ERROR("ERR cannot dump a value of type pile: the type has no Redis RDB encoding")},
+        {"RENAME small x", OK}, {"SHOW x", BULK("3", "abc")}, {"COPY large y", INT("1")}, {"ADD y h", OK},
+        {"SHOW large", BULK("7", "abcdefg")}, {"SHOW y", BULK("8", "abcdefgh")}, {"PERSIST y", INT("1")},
+        {"RENAME y s", OK}, {"SHOW s", BULK("8", "abcdefgh")}, {"SET large v", OK}, {"GET large", BULK("1", "v")});
 }
 
 Test(door, an_error_takes_the_place_of_the_reply, .init = open_plain, .fini = close_clean)

@@ -77,12 +77,12 @@ Test(door_plugin, invalid_acl_declarations_are_refused)
     row.acl = (struct loom_acl){.categories = 2 * LOOM_CATEGORY_SCRIPTING};
     expect_refusal(row, "unknown ACL category");
     row.acl = (struct loom_acl){.categories = LOOM_CATEGORY_FAST | LOOM_CATEGORY_SLOW};
-    expect_refusal(row, "both LOOM_CATEGORY_FAST");
+    expect_refusal(row, "LOOM_CATEGORY_SLOW cannot both be set");
     row.acl = (struct loom_acl){.first_key = LOOM_USE_METADATA + 1};
     expect_refusal(row, "unknown key usage");
     row.acl.first_key = LOOM_USE_READ;
     row.keys[0].access = 0;
-    expect_refusal(row, "but no keys");
+    expect_refusal(row, "but the command has no keys");
 }
 
 Test(door_plugin, only_a_later_group_of_keys_may_be_empty)
@@ -90,10 +90,10 @@ Test(door_plugin, only_a_later_group_of_keys_may_be_empty)
     struct loom_command row = plain_row();
 
     row.keys[0] = (struct loom_keys)LOOM_KEYS(LOOM_KEY_READ, 2, -1);
-    expect_refusal(row, "a key beyond");
+    expect_refusal(row, "a key position lies beyond");
     row = plain_row();
     row.keys[1] = (struct loom_keys)LOOM_KEY(LOOM_KEY_READ, 2);
-    expect_refusal(row, "a key beyond");
+    expect_refusal(row, "a key position lies beyond");
     row.keys[1].last = -1;
     cr_expect_eq(register_row(row, sizeof row), 0, "%s", error.text);
 }
@@ -103,7 +103,7 @@ Test(door_plugin, only_help_may_lack_a_function)
     static struct loom_command children[2] = {{.name = "mine|other", .arity = 2, .summary = "A test."}};
     const struct loom_command row = {.name = "mine", .arity = -2, .summary = "A test.", .children = children};
 
-    expect_refusal(row, "not exactly one");
+    expect_refusal(row, "set exactly one of");
     children[0].name = "mine|help";
     cr_expect_eq(register_row(row, sizeof row), 0, "%s", error.text);
 }

@@ -275,8 +275,9 @@ static const struct {
      "port to 0 (the client port answers GET /health too)"},
     {"[eviction.toy]\nn = 65\n", "%s:2: [eviction.toy] n = 65: expected a whole number from 1 to 64"},
     {"[eviction.toy]\nsmal_ratio = 1\n", "%s:2: [eviction.toy] smal_ratio = 1: unknown key; did you mean small_ratio?"},
-    {"[discovery.toy]\nx = 1\n", "%s:2: [discovery.toy] x = 1: unknown key; this section has none"},
-    {"[server]\nport = 1\nport = 2\n", "%s:3: \"port\": is set in line 2 already; keep one of them"},
+    {"[discovery.toy]\nx = 1\n", "%s:2: [discovery.toy] x = 1: unknown key; this section has no settings"},
+    {"[server]\nport = 1\nport = 2\n",
+     "%s:3: \"port\": duplicate key: it is already set in line 2; remove one of the two"},
     {"[log]\nlevel = loud\n", "%s:2: [log] level = loud: expected debug, info, warn or error"},
     {"[server]\nslowlog_threshold = 5\n",
      "%s:2: [server] slowlog_threshold = 5: expected a time such as 500us or 10ms, or off"},
@@ -325,18 +326,18 @@ Test(config, plugins_that_are_not_there)
 {
     const char *got = refusal("[eviction]\npolicy = toi\n", NULL, "eviction.policy=toi");
 
-    cr_expect(strstr(got, "command line: [eviction] policy = toi: no eviction policy \"toi\" "
+    cr_expect(strstr(got, "command line: [eviction] policy = toi: cannot find eviction policy \"toi\" "
                           "(eviction_toi.so) in /") == got,
               "%s", got);
     cr_expect(strstr(got, "did you mean toy?") != NULL);
     got = refusal("[eviction.absent]\nx = 1\n", NULL, NULL);
-    cr_expect(strstr(got, "t.ini:2: [eviction.absent]: no eviction policy \"absent\"") != NULL, "%s", got);
+    cr_expect(strstr(got, "t.ini:2: [eviction.absent]: cannot find eviction policy \"absent\"") != NULL, "%s", got);
     got = refusal(NULL, NULL, "plugins.load=absent.so");
-    cr_expect(strstr(got, "[plugins] load = absent.so: no plugin file \"absent.so\" in /") != NULL, "%s", got);
+    cr_expect(strstr(got, "[plugins] load = absent.so: cannot find plugin file \"absent.so\" in /") != NULL, "%s", got);
     got = refusal(NULL, NULL, "exporter.plugins=toy, toy");
     cr_expect(strstr(got, "expected each exporter once") != NULL, "%s", got);
     got = refusal(NULL, NULL, "exporter.plugins=toy,absent");
-    cr_expect(strstr(got, "[exporter] plugins = toy,absent: no exporter \"absent\"") != NULL, "%s", got);
+    cr_expect(strstr(got, "[exporter] plugins = toy,absent: cannot find exporter \"absent\"") != NULL, "%s", got);
 }
 
 Test(config, secrets_stay_out_of_sentences)

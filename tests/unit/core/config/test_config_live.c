@@ -481,7 +481,7 @@ Test(config_live, reload_of_a_bad_file_applies_nothing)
                      "t.ini:5: [server] prt = 1: unknown key") != NULL);
     cr_expect(strstr(reload(c, "[server]\nbind = *\nmax_clients = 6\n"), "would let other machines in") != NULL);
     cr_expect(strstr(reload(c, "[eviction.toy]\nn = 99\n"), "t.ini:2: [eviction.toy] n = 99") != NULL);
-    cr_expect(strstr(reload(c, "[eviction.absent]\nn = 99\n"), "no eviction policy") != NULL);
+    cr_expect(strstr(reload(c, "[eviction.absent]\nn = 99\n"), "cannot find eviction policy") != NULL);
     unlink(scratch_path("t.ini"));
     struct error error = {0};
     cr_expect(config_reload(c, say, NULL, &error) == LOOM_E_IO);

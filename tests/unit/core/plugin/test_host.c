@@ -167,11 +167,11 @@ Test(host, a_reason_to_fail_reaches_the_operator)
 
     cr_assert(eq(int, rc, LOOM_E_CONFIG));
     cr_assert(eq(int, plugin_instance_failed(instance, rc, &error), LOOM_E_CONFIG));
-    cr_expect(eq(str, error.text, "eviction policy toy does not start: fail = yes was asked for"));
+    cr_expect(eq(str, error.text, "cannot start eviction policy toy: fail = yes was asked for"));
     cr_expect(heard.bytes == 0);
     instance = make(NULL, 0, &heard); /* a plugin that gives no reason, or a strange code */
     cr_assert(eq(int, plugin_instance_failed(instance, 7, &error), LOOM_E_CONFIG));
-    cr_expect(eq(str, error.text, "eviction policy toy does not start: configuration not acceptable"));
+    cr_expect(eq(str, error.text, "cannot start eviction policy toy: configuration not acceptable"));
 }
 
 Test(host, a_bad_setting_has_its_place)

@@ -64,19 +64,21 @@ Test(ini, comments)
 Test(ini, indentation_does_not_continue_the_line_before)
 {
     expect("[a]\n  x = 1\n  y = 2\n", "a/x=1@2;a/y=2@3;");
-    expect("[a]\nx = 1\n  more\n", "t.ini:3: \"more\": expected \"key = value\" or \"[section]\"");
+    expect("[a]\nx = 1\n  more\n", "t.ini:3: \"more\": invalid line: expected \"key = value\" or \"[section]\"");
 }
 
 Test(ini, refusals_name_file_and_line)
 {
-    expect("port = 1\n", "t.ini:1: \"port\": a key belongs under a [section]");
-    expect("[a]\nx = 1\n[b]\n[a]\nx = 2\n", "t.ini:5: \"x\": is set in line 2 already; keep one of them");
-    expect("[a\n", "t.ini:1: \"[a\": a section ends with ]");
-    expect("[]\n", "t.ini:1: \"[]\": a section has a name");
-    expect("[a] x = 1\n", "t.ini:1: \"[a] x = 1\": nothing may follow a section's ]");
-    expect("\n[a]\nfoo\n", "t.ini:3: \"foo\": expected \"key = value\" or \"[section]\"");
-    expect("[a]\n= 1\n", "t.ini:2: \"\": expected \"key = value\"");
-    expect("[a]\nx = 1\nfoo bar\ny = 2\nbaz\n", "t.ini:3: \"foo bar\": expected \"key = value\" or \"[section]\"");
+    expect("port = 1\n", "t.ini:1: \"port\": invalid setting: it must follow a [section] header");
+    expect("[a]\nx = 1\n[b]\n[a]\nx = 2\n",
+           "t.ini:5: \"x\": duplicate key: it is already set in line 2; remove one of the two");
+    expect("[a\n", "t.ini:1: \"[a\": invalid section header: the closing ] is missing");
+    expect("[]\n", "t.ini:1: \"[]\": invalid section header: the name is empty");
+    expect("[a] x = 1\n", "t.ini:1: \"[a] x = 1\": invalid section header: no text may follow the closing ]");
+    expect("\n[a]\nfoo\n", "t.ini:3: \"foo\": invalid line: expected \"key = value\" or \"[section]\"");
+    expect("[a]\n= 1\n", "t.ini:2: \"\": invalid setting: expected \"key = value\"");
+    expect("[a]\nx = 1\nfoo bar\ny = 2\nbaz\n",
+           "t.ini:3: \"foo bar\": invalid line: expected \"key = value\" or \"[section]\"");
 }
 
 Test(ini, binary_files_are_refused_and_shown_tame)
@@ -85,11 +87,12 @@ Test(ini, binary_files_are_refused_and_shown_tame)
                               "ELF\x02\x01\x01\0\0\0";
     static const char nul[] = "[a]\nx = 1\0two\n";
 
-    cr_expect(eq(str, (char *)parse(elf, sizeof elf),
-                 "t.ini:1: \"?ELF???\": has control characters; this is not a text file"));
-    cr_expect(strstr(parse(nul, sizeof nul - 1), "t.ini:2: \"x = 1\": has control") != NULL);
-    expect("[a]\nx = \x1b[31m\n", "t.ini:2: \"x = ?[31m\": has control characters; this is not a "
-                                  "text file");
+    cr_expect(
+        eq(str, (char *)parse(elf, sizeof elf),
+           "t.ini:1: \"?ELF???\": invalid control character in this line; the configuration must be a text file"));
+    cr_expect(strstr(parse(nul, sizeof nul - 1), "t.ini:2: \"x = 1\": invalid control") != NULL);
+    expect("[a]\nx = \x1b[31m\n", "t.ini:2: \"x = ?[31m\": invalid control character in this line; "
+                                  "the configuration must be a text file");
 }
 
 Test(ini, names_are_bounded)
@@ -103,9 +106,9 @@ Test(ini, names_are_bounded)
     name[INI_NAME_MAX - 1] = 'n';
     name[INI_NAME_MAX] = '\0';
     snprintf(text, sizeof text, "[%s]\n", name);
-    cr_expect(strstr(parse(text, strlen(text)), "a section's name has at most 48 bytes") != NULL);
+    cr_expect(strstr(parse(text, strlen(text)), "header: the name is longer than 48 bytes") != NULL);
     snprintf(text, sizeof text, "[a]\n%s = 1\n", name);
-    cr_expect(strstr(parse(text, strlen(text)), "a key has at most 48 bytes") != NULL);
+    cr_expect(strstr(parse(text, strlen(text)), "the key is longer than 48 bytes") != NULL);
 }
 
 /* inih's own limit may be 200: what it cannot hold must be refused, never split in two. */
@@ -139,9 +142,9 @@ Test(ini, files_are_bounded)
 
     memset(text + used, '\n', INI_FILE_MAX + 1 - used);
     cr_expect(eq(str, (char *)parse(text, INI_FILE_MAX), ""));
-    cr_expect(strstr(parse(text, INI_FILE_MAX + 1), "over 1 MiB") != NULL);
+    cr_expect(strstr(parse(text, INI_FILE_MAX + 1), "larger than 1 MiB") != NULL);
     for (int i = 0; i < INI_ENTRIES_MAX + 1; i++) used += (size_t)sprintf(text + used, "k%d = 1\n", i);
-    cr_expect(strstr(parse(text, used), "t.ini:1026: \"k1024\": the file has more") != NULL);
+    cr_expect(strstr(parse(text, used), "t.ini:1026: \"k1024\": too many settings: the file has more") != NULL);
     free(text);
 }
 
@@ -161,7 +164,7 @@ Test(ini, files)
     cr_assert(eq(int, ini_load(scratch_path("absent.ini"), &ini, &error), LOOM_E_IO));
     cr_expect(strstr(error.text, "absent.ini: No such file") != NULL);
     cr_assert(eq(int, ini_load(scratch_folder(), &ini, &error), LOOM_E_IO));
-    cr_expect(strstr(error.text, "it is a folder") != NULL);
+    cr_expect(strstr(error.text, "it is a directory") != NULL);
 }
 
 Test(ini, every_allocation_may_fail)

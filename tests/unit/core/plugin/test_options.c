@@ -240,10 +240,10 @@ Test(options, errors_name_the_place)
     s.value = "\x1b[31m";
     cr_assert(options_apply(table, "eviction.s3fifo", &s, 1, &f, &error) == LOOM_E_CONFIG);
     cr_expect(eq(str, error.text,
-                 "loomcache.ini:42: [eviction.s3fifo] zzzzzz = ?[31m: unknown key; there are n, "
+                 "loomcache.ini:42: [eviction.s3fifo] zzzzzz = ?[31m: unknown key; the valid keys are n, "
                  "wait, bytes, on, small_ratio, name"));
     cr_assert(options_apply(NULL, "eviction.fifo", &s, 1, &f, &error) == LOOM_E_CONFIG);
-    cr_expect(strstr(error.text, "this section has none") != NULL);
+    cr_expect(strstr(error.text, "this section has no settings") != NULL);
 }
 
 Test(options, long_words_are_cut_in_sentences)

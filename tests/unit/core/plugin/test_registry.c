@@ -65,12 +65,13 @@ Test(registry, says_what_is_near)
 {
     char want[600];
 
-    snprintf(want, sizeof want, "no eviction policy \"toi\" (eviction_toi.so) in %s; did you mean toy?",
+    snprintf(want, sizeof want, "cannot find eviction policy \"toi\" (eviction_toi.so) in %s; did you mean toy?",
              scratch_folder());
     cr_expect(eq(str, (char *)absent(PLUGIN_EVICTION, "toi"), want));
-    snprintf(want, sizeof want,
-             "no storage backend \"memory\" (storage_memory.so) in %s. Install it there, or choose another",
-             scratch_folder());
+    snprintf(
+        want, sizeof want,
+        "cannot find storage backend \"memory\" (storage_memory.so) in %s. Install it there, or choose another one",
+        scratch_folder());
     cr_expect(eq(str, (char *)absent(PLUGIN_STORAGE, "memory"), want));
     cr_expect(registry_has(registry, PLUGIN_STORAGE, "memory") == false);
 }
@@ -79,11 +80,11 @@ Test(registry, names_stay_in_their_folder)
 {
     char parent[300];
 
-    cr_expect(strstr(absent(PLUGIN_EVICTION, "../toy"), "no eviction policy \"../toy\"") != NULL);
-    cr_expect(strstr(absent(PLUGIN_EVICTION, ""), "no eviction policy \"\"") != NULL);
+    cr_expect(strstr(absent(PLUGIN_EVICTION, "../toy"), "cannot find eviction policy \"../toy\"") != NULL);
+    cr_expect(strstr(absent(PLUGIN_EVICTION, ""), "cannot find eviction policy \"\"") != NULL);
     memset(parent, 'a', sizeof parent);
     parent[sizeof parent - 1] = '\0';
-    cr_expect(strstr(absent(PLUGIN_EVICTION, parent), "no eviction policy \"aaaa") != NULL);
+    cr_expect(strstr(absent(PLUGIN_EVICTION, parent), "cannot find eviction policy \"aaaa") != NULL);
 }
 
 Test(registry, a_file_by_the_wrong_name)
@@ -91,7 +92,7 @@ Test(registry, a_file_by_the_wrong_name)
     scratch_copy(fixture_path("toy.so"), "eviction_other.so");
     const char *got = absent(PLUGIN_EVICTION, "other");
 
-    cr_expect(strstr(got, "eviction_other.so does not offer eviction policy other") != NULL, "%s", got);
+    cr_expect(strstr(got, "eviction_other.so: it does not provide eviction policy other") != NULL, "%s", got);
 }
 
 Test(registry, the_first_folder_wins)
@@ -123,7 +124,7 @@ Test(registry, load_all_takes_what_is_named_like_a_plugin)
     cr_assert(eq(sz, registry_count(registry), 3));
     scratch_text("storage_broken.so", "but this is");
     cr_assert(registry_load_all(registry, &error) == LOOM_E_CONFIG);
-    cr_expect(strstr(error.text, "storage_broken.so is not a shared object") != NULL);
+    cr_expect(strstr(error.text, "storage_broken.so: the file is not a shared object") != NULL);
 }
 
 Test(registry, without_a_search_path)
@@ -134,7 +135,7 @@ Test(registry, without_a_search_path)
 
     cr_assert(registry_create("", &none, &error) == 0);
     cr_expect(registry_find(none, PLUGIN_EVICTION, "toy", &plugin, &error) == LOOM_E_CONFIG);
-    cr_expect(strstr(error.text, "names no folder") != NULL, "%s", error.text);
+    cr_expect(strstr(error.text, "[plugins] path is empty") != NULL, "%s", error.text);
     cr_expect(registry_load(none, "toy.so", &error) == LOOM_E_CONFIG);
     cr_expect(registry_load(none, scratch_path("eviction_toy.so"), &error) == 0, "%s", error.text);
     registry_destroy(none);
