@@ -1,4 +1,4 @@
-/* turn.c - see turn.h. */
+/* This file determines whether a command must yield to blocked clients (see blocked_priority.h). */
 #include "core/command/turn.h"
 
 #include <string.h>
@@ -6,10 +6,13 @@
 #include "core/command/transaction.h"
 #include "core/store/waiter.h"
 
-/* A walk through the keys of a call, or of the transaction that it runs. */
+/* This struct describes an iteration over the keys of a call. For EXEC, it covers the keys of all
+ * queued commands. */
 struct key_walk {
     const struct call *call;
-    bool in_turn; /* only keys of partitions that have a turn; else of those with waiters */
+    /* If true, the iteration visits only partitions in which blocked clients currently have
+     * priority. Otherwise, it visits all partitions that have blocked clients. */
+    bool in_turn;
     void (*each)(void *arg, const struct store_key *key);
     void *arg;
 };
@@ -29,12 +32,12 @@ static void visit_key(const struct key_walk *walk, const struct store_key *key)
 static void visit_arguments(const struct key_walk *walk, const struct command *command,
                             uint32_t argc, const struct slice *argv)
 {
-    struct key_places places;
+    struct key_places positions;
     struct store_key key;
 
-    if (command->first_key == 0 || !command_key_places(command, argc, argv, &places)) return;
-    for (uint32_t i = 0; i < places.n; i++) {
-        struct slice name = argv[key_places_at(&places, i)];
+    if (command->first_key == 0 || !command_key_places(command, argc, argv, &positions)) return;
+    for (uint32_t i = 0; i < positions.n; i++) {
+        struct slice name = argv[key_places_at(&positions, i)];
 
         if (name.bytes > STORE_KEY_MAX) continue;
         store_key_make(walk->call->store, name, walk->call->session->db, &key);
