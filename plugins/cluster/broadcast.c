@@ -1,4 +1,5 @@
-/* broadcast.c - the cluster, as the table that other modules know. */
+/* This file provides the struct broadcast_ops through which other modules send messages to the
+ * other nodes of the cluster. */
 #include <string.h>
 
 #include "core/base/hash.h"

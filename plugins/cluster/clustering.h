@@ -1,13 +1,17 @@
-/* clustering.h - what the files of this module share.
+/* This header is shared by the files of the cluster module.
  *
- * Addresses.  Discovery says where clients reach a node (node-1=host:7654); its peers' port is
- * taken to be 10000 more (CLUSTER_PORT_OFFSET).  A node whose [cluster] port is another one says so
- * when it is met, and the members remember it: such a node has to dial the others first.  The name
- * that a node gives of itself is cluster.host; else the host that discovery has for its node.id;
- * else "localhost", if it listens nowhere else; else the machine's name.
+ * Discovery returns the address at which clients reach a node, such as node-1=host:7654. The node's
+ * peer port is assumed to be 10000 higher (CLUSTER_PORT_OFFSET). A node with a different
+ * cluster.port announces that port in its handshake, and the members store it. Such a node must
+ * therefore open the first connection itself.
  *
- * Thread: [control].
- */
+ * The host name that a node announces is the first of these that applies:
+ * 1. The value of cluster.host.
+ * 2. The host that discovery lists for its node.id.
+ * 3. "localhost", if the node listens only on the loopback interface.
+ * 4. The host name of the machine.
+ *
+ * Thread: [control]. */
 #ifndef PLUGINS_CLUSTER_CLUSTERING_H
 #define PLUGINS_CLUSTER_CLUSTERING_H
 
@@ -20,21 +24,26 @@
 #include "plugins/cluster/peers.h"
 #include "plugins/cluster/topology.h"
 
+/* One running instance of a discovery plugin. */
 struct discovery {
     struct host_services services;
-    struct loom_discovery_sink sink; /* lent to the plugin until fini() */
-    bool is_new;                     /* it has not answered yet */
+    struct loom_discovery_sink sink; /* The plugin borrows this until its fini() is called. */
+    bool is_new; /* True until the plugin has delivered its first list of peers. */
 };
 
-struct clustering {                  /* the module's state */
-    struct mesh *mesh;               /* NULL: a standalone node */
-    struct discovery discoveries[2]; /* in a swap the old one and the new */
-    struct discovery *in_charge;     /* whose answers count; NULL: none has started */
+struct clustering {    /* The state of the cluster module. */
+    struct mesh *mesh; /* The cluster bus, or NULL on a standalone node. */
+    /* The old and the new plugin run side by side during a swap. */
+    struct discovery discoveries[2];
+    /* The instance that supplies the peers, or NULL if none has started. */
+    struct discovery *in_charge;
     struct peers peers;
-    uint64_t warnings_hash; /* of what was said about the last set of peers */
+    /* Hash of the warnings logged for the last list of peers, used to suppress repeats. */
+    uint64_t warnings_hash;
     struct copies copies;
-    bool has_sentinel_clients; /* atomic: SENTINEL has been asked */
-    uint64_t master_id;        /* as announced last; [the first I/O thread] */
+    bool has_sentinel_clients; /* True once a client has sent a SENTINEL command. Atomic. */
+    /* Id of the last announced Sentinel master. Only the first I/O thread uses it. */
+    uint64_t master_id;
     char master_address[CLUSTER_NAME_BYTES + 8];
 };
 
@@ -48,24 +57,30 @@ static inline struct clustering *clustering_of(const struct server *server)
     return module_state(server, &cluster_module);
 }
 
-/* discovery_open - start the plugin, if one is configured; what it finds goes to the mesh. */
+/* discovery_open() starts the discovery plugin, if one is configured. The peers that it finds are
+ * passed to the cluster bus. */
 int discovery_open(struct server *server, struct error *error);
-/* discovery_swap - another one starts beside it, and takes over with its first answer. */
+/* discovery_swap() applies a change of the discovery plugin or its settings. It starts a second
+ * instance, which takes over when it delivers its first list of peers. */
 void discovery_swap(struct server *server);
 void discovery_close(struct server *server);
 
-/* sentinel_tick - publishes +switch-master here when the first group has another leader. */
+/* sentinel_tick() publishes +switch-master to this node's subscribers when the leader of the first
+ * group changes. */
 void sentinel_tick(struct server *server, uint64_t every_ms);
 
-/* ---- what CLUSTER, LOOM.CLUSTER and SENTINEL share ------------------------------------------- */
+/* ---- shared by CLUSTER, LOOM.CLUSTER and SENTINEL -------------------------------------------- */
 
 extern const struct command cmd_rows_loom_cluster[];
 
-/* clustered - false: a standalone node, and the reply says so. */
+/* require_cluster() returns true in a cluster. On a standalone node it replies with an error and
+ * returns false. */
 bool clustered(struct call *call);
-/* topology_asked - NULL: a standalone node, or no memory; the reply says so. */
+/* topology_for_call() returns a new topology, which the caller frees. On a standalone node, or if
+ * memory is exhausted, it replies with an error and returns NULL. */
 struct topology *topology_asked(struct call *call);
-/* reply_topology - in this form, or one of those errors. */
+/* reply_topology() replies with the topology as formatted by `form`, or with an error as in
+ * topology_for_call(). */
 void reply_topology(struct call *call, void (*form)(const struct topology *t, struct reply *reply));
 
 #endif

@@ -1,5 +1,6 @@
-/* cmd_cluster.c - CLUSTER, READONLY, READWRITE, ASKING: what clients of Redis Cluster ask.  What
- * they would change is the cluster's own affair here; operators have loomctl cluster. */
+/* This file implements the commands that Redis Cluster clients use: CLUSTER, READONLY, READWRITE
+ * and ASKING, as well as ROLE and REPLICAOF. Subcommands that would change the topology are
+ * refused, because the cluster manages it itself. Operators use loomctl cluster instead. */
 #include "plugins/cluster/clustering.h"
 
 #include <string.h>
@@ -44,9 +45,10 @@ static void reply_lines(struct call *call, void (*form)(const struct topology *t
     topology_free(t);
 }
 
-/* ---- the map --------------------------------------------------------------------------------- */
+/* ---- the slot map ---------------------------------------------------------------------------- */
 
-/* A client that asks for the map, in any form, knows what MOVED means from now on. */
+/* run_map() implements CLUSTER SLOTS, SHARDS and NODES. A client that requests the slot map is
+ * assumed to understand MOVED from then on. */
 static void run_map(struct call *call)
 {
     if (!clustered(call)) return;
@@ -56,7 +58,8 @@ static void run_map(struct call *call)
     else reply_lines(call, topology_write_nodes);
 }
 
-/* named - the node of argv[2]; NULL: the reply says that there is none. */
+/* node_from_argument() returns the node with the id in argv[2]. If none exists, it replies with an
+ * error and returns NULL. */
 static const struct cluster_node *named(struct call *call, const struct topology *t)
 {
     const struct cluster_node *node = topology_of_id(t, call->argv[2]);
@@ -94,12 +97,12 @@ static void run_replicas(struct call *call)
     topology_free(t);
 }
 
-/* ---- oneself ------------------------------------------------------------------------------- */
+/* ---- this node ------------------------------------------------------------------------------- */
 
 static void run_info(struct call *call) { reply_lines(call, topology_write_info); }
 static void run_links(struct call *call) { reply_topology(call, topology_reply_links); }
 
-/* Also MYSHARDID: a shard has the name of the node that leads it. */
+/* run_myid() implements CLUSTER MYID and MYSHARDID. The id of a shard is the id of its master. */
 static void run_myid(struct call *call)
 {
     struct topology *t = topology_asked(call);
@@ -152,12 +155,12 @@ static bool parse_slot(struct call *call, uint16_t *ret)
     return false;
 }
 
-/* Keys of one slot lie among those of its partition. */
+/* The state of a scan for the keys of one slot. The slot's whole partition must be scanned. */
 struct search {
     uint16_t slot;
     uint8_t db;
     uint64_t n, max;
-    struct reply *reply; /* NULL: they are counted only */
+    struct reply *reply; /* Reply that receives the keys, or NULL to only count them. */
 };
 
 static void search_each(void *arg, loom_entry *e)
@@ -212,7 +215,7 @@ static void run_get_keys(struct call *call)
     reply_array_at(call->reply, place, search.n);
 }
 
-/* ---- what the cluster does by itself ------------------------------------------------------- */
+/* ---- unsupported subcommands ----------------------------------------------------------------- */
 
 static void run_by_itself(struct call *call)
 {
@@ -241,7 +244,7 @@ static void run_readwrite(struct call *call)
     reply_ok(call->reply);
 }
 
-/* Slots are never half moved here: nothing is ever asked with it. */
+/* ASKING has no effect, because a slot is never partly migrated and no ASK redirection is sent. */
 static void run_asking(struct call *call)
 {
     if (clustered(call)) reply_ok(call->reply);

@@ -1,5 +1,5 @@
-/* cmd_cluster_admin.c - LOOM.CLUSTER: what loomctl cluster shows and what it asks for.  Replies are
- * maps of names and values, lists of those, and lines for people. */
+/* This file implements LOOM.CLUSTER, the server side of loomctl cluster. The replies are maps,
+ * arrays of maps, or lines of text for the operator. */
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -83,7 +83,7 @@ static void reply_group(const struct topology *t, const struct cluster_group *gr
     for (uint32_t i = group->n_voters; i < n; i++) reply_text(reply, name_of(t, group->members[i]));
 }
 
-/* Snapshots of groups on their way from or to this node. */
+/* write_installs() describes the snapshot transfers from and to this node. */
 static void write_installs(struct cluster *cluster, const struct topology *t, struct text *out)
 {
     struct cluster_install all[INSTALLS_SHOWN];
@@ -98,7 +98,7 @@ static void write_installs(struct cluster *cluster, const struct topology *t, st
     }
 }
 
-/* Each in a line of its own; what there is none of is not mentioned. */
+/* write_progress() writes one line for each kind of reconfiguration that is in progress. */
 static void write_progress(struct cluster *cluster, const struct topology *t, struct text *out)
 {
     struct cluster_progress now;
@@ -147,7 +147,9 @@ static void run_status(struct call *call)
     reply_text(reply, "groups");
     reply_array(reply, t->n_groups);
     for (uint32_t i = 0; i < t->n_groups; i++) reply_group(t, &t->groups[i], reply);
-    reply_text(reply, "registry"); /* one, as those are */
+    /* This is the metadata group. It is an array of one, so that it has the same shape as
+     * "groups". */
+    reply_text(reply, "registry");
     reply_array(reply, 1);
     reply_group(t, &t->registry, reply);
     topology_free(t);
@@ -155,7 +157,7 @@ static void run_status(struct call *call)
 
 /* ---- DOCTOR -------------------------------------------------------------------------------- */
 
-/* Lines that begin with ok, warn or bad. */
+/* A reply under construction that consists of lines beginning with ok, note, warn or bad. */
 struct findings {
     struct reply *reply;
     uint64_t n;
@@ -194,7 +196,7 @@ static void look_at_nodes(struct findings *f, const struct topology *t)
     }
 }
 
-/* One kind of trouble, in some of the groups. */
+/* The number of groups that have one kind of problem, and the first such group. */
 struct trouble {
     uint32_t n, first;
 };
@@ -322,7 +324,7 @@ static void run_doctor(struct call *call)
     topology_free(t);
 }
 
-/* ---- what operators ask for ---------------------------------------------------------------- */
+/* ---- operator actions ------------------------------------------------------------------------ */
 
 static const char *text_of(struct slice from, char at[CLUSTER_NAME_BYTES])
 {
@@ -346,7 +348,8 @@ static void run_remove(struct call *call)
     reply_outcome(call, cluster_leave(server_of(call)->cluster, name, &error), &error);
 }
 
-/* may_lead - false: the reply says that it has nothing of the group, and who has. */
+/* may_lead() returns true if the named node is a voter of the group, or if the voters are unknown.
+ * Otherwise it replies with an error that lists the voters. */
 static bool may_lead(struct call *call, uint32_t group, const char *name)
 {
     struct topology *t = topology_asked(call);

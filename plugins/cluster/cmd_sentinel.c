@@ -1,8 +1,9 @@
-/* cmd_sentinel.c - SENTINEL, for clients that were configured for Redis Sentinel.
+/* This file implements SENTINEL for clients that are configured for Redis Sentinel.
  *
- * Every node is a sentinel of one master, cluster.sentinel_name: the node that leads the first
- * group, or this one if it stands alone.  Its replicas are the nodes that ROLE calls so.  A client
- * that stays with a former master loses a hop and nothing else, as that forwards its commands. */
+ * Every node acts as a sentinel for one master, named by cluster.sentinel_name. The master is the
+ * leader of the first group, or the node itself if it is standalone. Its replicas are the nodes
+ * that ROLE reports as its replicas. A client that stays connected to a former master pays only an
+ * extra network hop, because that node forwards its commands. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -10,14 +11,14 @@
 #include "plugins/cluster/clustering.h"
 #include "plugins/cluster/options.h"
 
-/* What a call is answered from. */
+/* The data from which one SENTINEL command is answered. */
 struct watch_view {
     struct reply *reply;
     const char *name;
     const struct topology *t;
-    struct topology *own;              /* NULL: a standalone node */
-    const struct cluster_node *master; /* NULL: the cluster has not formed */
-    struct cluster_node itself;        /* of a standalone node */
+    struct topology *own; /* The topology that this view owns, or NULL on a standalone node. */
+    const struct cluster_node *master; /* NULL if the cluster has not formed. */
+    struct cluster_node itself;        /* Description of a standalone node. */
 };
 
 static const char *sentinel_name(const struct server *server)
@@ -25,7 +26,8 @@ static const char *sentinel_name(const struct server *server)
     return cluster_config(server->config)->sentinel_name;
 }
 
-/* describe_itself - it is reached as this client has reached it, unless cluster.host says how. */
+/* describe_self() describes a standalone node. Its address is the local address of the client's
+ * connection, unless cluster.host is set. */
 static void describe_itself(const struct call *call, struct cluster_node *ret)
 {
     const struct server *server = server_of(call);
@@ -42,7 +44,8 @@ static void describe_itself(const struct call *call, struct cluster_node *ret)
     memcpy(ret->id_text, server->run_id, sizeof ret->id_text);
 }
 
-/* view_answer - argument 2, if there is one, must be the master's name. */
+/* reply_with_view() builds the view and calls `form` to write the reply. If argument 2 is present,
+ * it must be the name of the master. */
 static void view_answer(struct call *call, void (*form)(const struct watch_view *v))
 {
     struct server *server = server_of(call);
@@ -65,7 +68,7 @@ static void view_answer(struct call *call, void (*form)(const struct watch_view 
     topology_free(v.own);
 }
 
-/* ---- as Sentinel writes it: every value is text ---------------------------------------------- */
+/* ---- Sentinel reply formats: every value is a string ----------------------------------------- */
 
 static void reply_number(struct reply *reply, const char *name, uint64_t value)
 {
@@ -73,7 +76,8 @@ static void reply_number(struct reply *reply, const char *name, uint64_t value)
     reply_bulk_int(reply, (int64_t)value);
 }
 
-/* reply_instance - the fields of any, of a map with so many more. */
+/* reply_instance() starts a map with the five fields common to all instances. The caller adds
+ * `n_more` fields. */
 static void reply_instance(struct reply *reply, const struct cluster_node *node, const char *name,
                            const char *role, uint32_t n_more)
 {

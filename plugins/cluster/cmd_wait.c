@@ -1,7 +1,7 @@
-/* cmd_wait.c - WAIT and WAITAOF: how many copies there are of all that has been answered.
+/* This file implements WAIT and WAITAOF, which report how many nodes have all acknowledged writes.
  *
- * Of a group's copies one counts as the master's ("local"), the others as replicas.  A standalone
- * node has none of those, and waiting would not bring any: it waits for its disk at most. */
+ * One copy of a group counts as the master's ("local") and the others count as replicas. A
+ * standalone node never has replicas, so it waits at most for its own disk. */
 #include "core/base/mem.h"
 #include "core/server/conn_requests.h"
 #include "plugins/cluster/clustering.h"
@@ -9,13 +9,13 @@
 
 #define LOOK_MAX_MS 100u
 
-/* A client that waits; the others are served meanwhile. */
+/* The state of a client that is blocked in WAIT or WAITAOF. Other clients are served meanwhile. */
 struct waiting {
     uv_timer_t timer;
     struct loop *loop;
     struct promise *request;
-    uint64_t n_wanted; /* copies */
-    uint64_t round;    /* copies.h; on a standalone node a position in the log */
+    uint64_t n_wanted; /* Required number of copies, including the master's. */
+    uint64_t round;    /* Polling round (copies.h), or a WAL position on a standalone node. */
     uint64_t began_ms, timeout_ms;
     bool on_disk;
 };
@@ -41,7 +41,8 @@ static void reply_copies(struct reply *reply, bool on_disk, uint32_t n)
 
 static void on_waiting_closed(uv_handle_t *timer) { mem_free(MEM_CONN, timer->data); }
 
-/* The longer it has waited, the less often it looks. */
+/* on_waiting_poll() replies if enough copies exist or the wait has ended. The polling interval
+ * grows with the time already waited. */
 static void on_waiting_look(uv_timer_t *timer)
 {
     struct waiting *w = timer->data;
@@ -61,8 +62,9 @@ static void on_waiting_look(uv_timer_t *timer)
     uv_close((uv_handle_t *)timer, on_waiting_closed);
 }
 
-/* wait_for - inside a transaction nothing waits, and no group may be locked: EXEC may hold
- * partitions. */
+/* wait_for() replies as soon as `n_wanted` copies exist, or when the timeout expires. Inside a
+ * transaction it replies immediately and must not lock any group, because EXEC may hold partition
+ * locks. */
 static void wait_for(struct call *call, uint64_t n_wanted, bool on_disk, int64_t timeout_ms)
 {
     struct loop *loop = conn_of(call->session)->loop;

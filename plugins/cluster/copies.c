@@ -1,4 +1,4 @@
-/* copies.c - see copies.h. */
+/* This file counts the copies of acknowledged writes for WAIT and WAITAOF (copies.h). */
 #include "plugins/cluster/copies.h"
 
 #include "core/base/pack.h"
@@ -12,7 +12,8 @@ static struct copies *copies_of(const struct server *server)
     return &clustering_of(server)->copies;
 }
 
-/* copies_node - the lock is held.  A new one takes the place that has been silent the longest. */
+/* copies_node() returns the slot of node `id`. A new node replaces the least recently seen one. The
+ * caller holds the lock. */
 static struct copies_node *copies_node(struct copies *all, uint64_t id)
 {
     struct copies_node *place = all->nodes;
@@ -25,7 +26,8 @@ static struct copies_node *copies_node(struct copies *all, uint64_t id)
     return place;
 }
 
-/* asker_step - one round at a time; the next is the newest that is asked for by then. */
+/* progress_step() advances this node's work on the rounds of one querying node. It handles one
+ * round at a time and then skips to the newest round requested. */
 static void asker_step(struct server *server, struct copies_asker *asker, uint64_t run,
                        uint64_t round)
 {
@@ -74,7 +76,8 @@ void copies_ask(struct server *server)
     char at[40];
 
     pthread_mutex_lock(&all->lock);
-    if (now_ms > all->asked_ms) { /* once a millisecond, however many clients wait */
+    /* Poll at most once per millisecond, however many clients are waiting. */
+    if (now_ms > all->asked_ms) {
         struct copies_node *self = copies_node(all, cluster_self(server->cluster));
         const struct pack p = copies_pack(server, at, COPIES_ASK, all->run, all->round);
 
@@ -137,7 +140,8 @@ uint32_t copies_count(struct server *server, uint64_t round, bool on_disk)
 
     for (uint32_t i = 0; group.slot_last < HASH_SLOTS - 1; i++) {
         if (!cluster_group(server->cluster, i, &group)) return 0;
-        /* Of an even number, one voter may have been added since. */
+        /* With an even number of voters, count only half, because one voter may have been added
+         * after the write. */
         uint32_t n = majority_has ? (group.n_voters + 1) / 2 : 0;
         uint32_t known = round != 0 ? voters_count(copies_of(server), &group, round, on_disk) : 0;
 

@@ -1,14 +1,16 @@
-/* copies.h - how many nodes have all that was answered before a moment: for WAIT and WAITAOF.
+/* These functions count the nodes that have every write acknowledged before a given moment. WAIT
+ * and WAITAOF use them.
  *
- * A majority of each group has, or it would not have been answered.  For more, a round begins: this
- * node asks all nodes, and itself, again and again whether they have passed a barrier of the log
- * (cluster.h) that they set when they heard of the round, and whether that is on their disks.
+ * A majority of each group always has these writes, or they would not have been acknowledged. To
+ * count more nodes, this node starts a round. When a node learns of the round, it requests a
+ * barrier in the Raft log (cluster.h). This node then repeatedly polls all nodes, including itself,
+ * for whether they have applied their barrier and whether it is on their disk.
  *
- *   BROADCAST_WAIT  u8 ASK or HAVE | u64 the sender | u64 the asker's run | u64 round
- *                   HAVE: that round is applied; | u64 the round that is on disk
+ *   BROADCAST_WAIT  u8 COPIES_QUERY | u64 sender | u64 run id of the querying node | u64 round
+ *                   u8 COPIES_REPLY | u64 sender | u64 run id of the querying node |
+ *                   u64 last round applied | u64 last round on disk
  *
- * Thread: any.
- */
+ * Thread: Any thread. */
 #ifndef PLUGINS_CLUSTER_COPIES_H
 #define PLUGINS_CLUSTER_COPIES_H
 
@@ -16,26 +18,28 @@
 
 struct server;
 
-struct copies { /* zeroed is new */
+struct copies { /* A zeroed struct is ready for use. */
     pthread_mutex_t lock;
-    uint64_t run, round; /* a random number, and the newest round of this node */
+    uint64_t run, round; /* Random id of this run of the process, and its latest round. */
     uint64_t asked_ms;
     struct copies_node {
         uint64_t id, heard_ms;
-        uint64_t applied, synced; /* rounds of ours that it has */
-        struct copies_asker {     /* rounds of its own, here */
+        /* The latest rounds of this node that the other node has applied and synced. */
+        uint64_t applied, synced;
+        struct copies_asker { /* The progress of this node on the rounds of the other node. */
             uint64_t run, running, barrier, position, applied, synced;
         } asker;
     } nodes[CLUSTER_NODES_MAX + 1];
 };
 
-/* copies_begin - a new round. */
+/* copies_begin() starts a new round and returns its number. */
 uint64_t copies_begin(struct server *server);
-/* copies_count - in the group that has the fewest, the voters that are known to have the round;
- * round 0: what was answered, without asking.  Locks groups.  copies_ask - makes a round go on. */
+/* copies_count() returns the number of voters known to have completed `round`, in the group that
+ * has the fewest. With round 0 it returns the number that acknowledgment alone guarantees. It takes
+ * group locks. copies_poll() queries all nodes to advance the current round. */
 uint32_t copies_count(struct server *server, uint64_t round, bool on_disk);
 void copies_ask(struct server *server);
-/* copies_heard - the listener of BROADCAST_WAIT; arg is the server. */
+/* copies_receive() handles a BROADCAST_WAIT message. `arg` is the server. */
 int copies_heard(void *arg, struct slice payload);
 
 #endif

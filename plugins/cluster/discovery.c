@@ -1,4 +1,5 @@
-/* discovery.c - the discovery plugin, and which of the peers that it finds the mesh is to dial. */
+/* This file runs the discovery plugin and selects which of the discovered peers the cluster bus
+ * connects to. */
 #include <stdio.h>
 #include <string.h>
 
@@ -19,8 +20,9 @@ struct vetting {
     struct cluster_target targets[PEERS_MAX];
 };
 
-/* Returns how many targets there are.  Says what is wrong with the other peers, unless the same was
- * said of the last set. */
+/* choose_targets() validates the discovered peers, stores the usable peers in v->targets and
+ * returns their number. It logs the problems with the others, unless they are the same as for the
+ * previous list. */
 static size_t choose_targets(struct clustering *c, struct vetting *v, const char *self)
 {
     size_t n = 0, n_targets = 0;
@@ -82,7 +84,8 @@ static void on_peers_found(void *to, const struct loom_peer *all, size_t n)
 
     if (from != c->in_charge && !from->is_new) return;
     if (from->is_new && c->in_charge != NULL) METRIC_SET(server->plugins_changed, true);
-    from->is_new = false; /* the other one ends at the next look, not from within this one */
+    /* The old instance is closed later by discovery_swap(), not from within this callback. */
+    from->is_new = false;
     c->in_charge = from;
     int rc = peers_set(&c->peers, all, n);
 
@@ -150,7 +153,8 @@ void discovery_swap(struct server *server)
     host_services_close(&other->services);
     if (plugin_of(old) == wanted && !host_services_is_stale(&old->services)) return;
     if (start_discovery(server, other, wanted, &error) == 0) return;
-    old->services.digest = host_services_digest(&old->services); /* or it is tried for ever */
+    /* Accept the current settings as applied, or the swap would be retried forever. */
+    old->services.digest = host_services_digest(&old->services);
     plugins_take_back(server, "discovery.plugin", plugin_of(old)->name, &error);
 }
 

@@ -1,4 +1,5 @@
-/* facts.c - what a node says of its cluster: roles, leaders, peers, forwarded commands. */
+/* This file provides the INFO fields and metrics of the cluster: roles, leaders, peers and
+ * forwarded commands. */
 #include <stdio.h>
 
 #include "plugins/cluster/clustering.h"
@@ -32,7 +33,9 @@ static void view_facts(struct facts *f)
 
     FACT(f, "cluster_enabled", cluster != NULL);
     if (!facts_if(f, cluster != NULL)) return;
-    if (f->problem != NULL && !METRIC_READ(f->server->serving)) return; /* it has not tried yet */
+    /* A node that is not serving yet has not tried to join, so a missing quorum is not a
+     * problem. */
+    if (f->problem != NULL && !METRIC_READ(f->server->serving)) return;
     if (cluster != NULL) cluster_view(cluster, &v);
     FACT(f, "loom_cluster_formed", v.formed);
     FACT(f, "loom_cluster_quorum", v.quorum,

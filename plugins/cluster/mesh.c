@@ -1,8 +1,7 @@
-/* mesh.c - the mesh's thread and its turn; see mesh.h.
+/* This file implements the thread and the event loop of the cluster bus (bus.h).
  *
- * The handles that others wake live until mesh_close(), after every waking thread has ended: so
- * mesh_wake() and the submit queue's hook need no lock.
- */
+ * The handles that other threads signal stay alive until bus_close(), which runs after all these
+ * threads have exited. bus_wake() and the submit queue's callback therefore need no lock. */
 #include "plugins/cluster/mesh.h"
 
 #include <stdarg.h>
@@ -18,11 +17,13 @@
 #include "plugins/cluster/mesh_private.h"
 #include "plugins/wal/replica/membership/cluster_time.h"
 
-#define TRANSFER_MS 50 /* between two tries */
-#define STOP_MS 1000   /* for what waits to be written, at the end */
-#define STALLED_MS 30  /* away from its loop, before it says so */
+#define TRANSFER_MS 50 /* Interval between attempts to transfer leadership. */
+#define STOP_MS 1000   /* Time allowed at shutdown for writing queued messages. */
+/* Peers are notified of a busy script once the event loop has been blocked for this long. */
+#define STALLED_MS 30
 #define GREETER_BYTES 65536
-#define CLOSE_TURNS 2000 /* of 1 ms, for a name that is still being resolved */
+/* Maximum number of 1 ms iterations to wait at close for a pending DNS lookup. */
+#define CLOSE_TURNS 2000
 
 const struct mesh_calls mesh_calls_cluster = {.start = cluster_start,
                                               .hello = cluster_hello,
@@ -36,7 +37,7 @@ const struct mesh_calls mesh_calls_cluster = {.start = cluster_start,
                                               .turn = cluster_turn,
                                               .transfer_all = cluster_transfer_all};
 
-/* ---- the log --------------------------------------------------------------------------------- */
+/* ---- logging --------------------------------------------------------------------------------- */
 
 void mesh_say(struct mesh *mesh, enum loom_log_level level, const char *format, ...)
 {
@@ -75,7 +76,8 @@ static void on_queue_wake(void *arg)
     waker_wake(&mesh->waker);
 }
 
-/* The submit queue knows the mesh, the cluster its requests. */
+/* on_queue_done() passes a completed request to the cluster. The submit queue's callback argument
+ * is the bus. */
 static void on_queue_done(void *arg, struct request *request)
 {
     struct mesh *mesh = arg;
@@ -110,7 +112,7 @@ const struct mesh_stats *mesh_stats(const struct mesh *mesh) { return &mesh->sta
 
 uint16_t mesh_port(const struct mesh *mesh) { return mesh->port; }
 
-/* ---- a turn ---------------------------------------------------------------------------------- */
+/* ---- one event-loop iteration ---------------------------------------------------------------- */
 
 static void hand_over_discovered(struct mesh *mesh)
 {
@@ -160,7 +162,8 @@ static void send_all(struct mesh *mesh)
         if (mesh->links[i] != NULL) mesh_conn_send(mesh->links[i]);
 }
 
-/* Those who do not say who they are. */
+/* close_handshake_timeouts() closes the connections that have not completed the handshake in
+ * time. */
 static void close_late(struct mesh *mesh)
 {
     for (struct mesh_conn *conn = LIST_FIRST(&mesh->conns); conn != NULL;
@@ -169,7 +172,8 @@ static void close_late(struct mesh *mesh)
             mesh_conn_close(conn, "no hello came");
 }
 
-/* After a pause of our own there may be much to hear, that has not been read yet. */
+/* close_silent() closes the connections that have received nothing for silence_ms. If this thread
+ * was paused itself, the timeouts restart, because unread data may be waiting. */
 static void close_silent(struct mesh *mesh)
 {
     bool paused = mesh->now_ms - mesh->turned_ms > 2 * MESH_LOOK_MS;
@@ -197,7 +201,8 @@ static bool all_written(const struct mesh *mesh)
     return true;
 }
 
-/* The end: no new ones, then what waits, then nothing.  true: the loop can stop. */
+/* advance_shutdown() stops listening, waits for the queued messages to be written, and then closes
+ * all connections. It returns true when the event loop can stop. */
 static bool turn_stop(struct mesh *mesh)
 {
     if (mesh->stop_until_ms == 0) {
@@ -217,7 +222,7 @@ static bool turn_stop(struct mesh *mesh)
 
 static uint64_t min_of(uint64_t a, uint64_t b) { return a < b ? a : b; }
 
-/* look_around - what happens by the clock.  Returns when to come again. */
+/* run_timers() does all time-based work. It returns the time when it must be called again. */
 static uint64_t look_around(struct mesh *mesh)
 {
     hand_over_discovered(mesh);
@@ -230,10 +235,11 @@ static uint64_t look_around(struct mesh *mesh)
     return mesh->now_ms + 10;
 }
 
-static void on_timer(uv_timer_t *timer) { (void)timer; /* a turn comes next */ }
+static void on_timer(uv_timer_t *timer) { (void)timer; /* The timer only wakes the event loop. */ }
 
-/* Right before the loop waits, so that it waits no longer than for the timer that a turn sets: from
- * a turn after the wait the timer might run before the next one, and then no turn would come. */
+/* run_iteration() runs just before the event loop polls, so that the timer that it sets limits the
+ * poll. If it ran after the poll, the timer could fire before the next poll, and nothing would wake
+ * the loop. */
 static void turn(void *arg)
 {
     struct mesh *mesh = arg;
@@ -243,7 +249,7 @@ static void turn(void *arg)
     turn_queue(mesh);
     next_ms = mesh->calls->turn(mesh->cluster, mesh->now_ms);
     send_all(mesh);
-    /* Under load there are many turns in a millisecond: the rest once in each. */
+    /* Under load there are many iterations per millisecond. Run the timers only once in each. */
     next_ms =
         min_of(next_ms, mesh->now_ms == mesh->turned_ms ? mesh->now_ms + 1 : look_around(mesh));
     if (mesh->pace.behind) next_ms = min_of(next_ms, mesh->next_tick_ms);
@@ -253,7 +259,8 @@ static void turn(void *arg)
 
 /* ---- the thread ------------------------------------------------------------------------------ */
 
-/* on_stall - now_ms is when the thread last came from its loop. */
+/* on_busy_script() is called while a script blocks this thread, and notifies the peers. bus->now_ms
+ * is the time when the thread last left its event loop. */
 static void on_stall(void *arg, bool is_announced)
 {
     struct mesh *mesh = arg;
@@ -346,7 +353,7 @@ int mesh_start(struct mesh *mesh, struct error *error)
     return 0;
 }
 
-/* ---- the end --------------------------------------------------------------------------------- */
+/* ---- shutdown -------------------------------------------------------------------------------- */
 
 void mesh_stop(struct mesh *mesh)
 {
@@ -363,8 +370,8 @@ bool mesh_ended(struct mesh *mesh)
     return true;
 }
 
-/* Every handle is closed, and its callback has run.  Only a resolver that does not come back can
- * keep it: then what it will write to must stay. */
+/* close_loop() closes all handles and runs their callbacks. It returns false if a DNS lookup does
+ * not finish. The bus must then not be freed, because the lookup will still write to it. */
 static bool close_loop(struct mesh *mesh)
 {
     mesh_listen_close(mesh);

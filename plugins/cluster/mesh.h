@@ -1,24 +1,27 @@
-/* mesh.h - the sockets between nodes, on a thread of their own: a listener, one connection to each
- * peer, dialling.  What goes over them, and who is let in, is the cluster's (plugins/wal/replica).
+/* The cluster bus handles the sockets between nodes on its own thread. It listens for peers,
+ * connects to them, and keeps one connection to each. The replication layer (plugins/wal/replica)
+ * defines the messages and decides which nodes are accepted. Each event-loop iteration does this:
  *
- *   a turn: read -> cluster_frame(), submit_queue_run(), cluster_turn(), link_take() -> write, dial
+ *   read -> cluster_frame(), submit_queue_run(), cluster_turn(), link_take() -> write, connect
  *
- * A connection begins with one hello from each side; until the other one's has been judged nothing
- * else is read, there is a limit on how many such strangers there are, and they have three seconds.
- * Both sides dial; of two connections between the same nodes the cluster says which one stays.
- * When a link is lost the side whose connections stay has half a second to dial first: a link that
- * is replaced takes with it the commands that wait for answers on it.
+ * A connection begins with one hello message from each side. No other message is processed until
+ * the peer's hello has been accepted. The number of such unauthenticated connections is limited,
+ * and each times out after three seconds.
  *
- * With TLS (mesh_tls.c) a handshake comes first, and the cluster sees no hello but one whose name
- * the certificate bears and that is an enrolled node's.
+ * Both sides may connect, and the replication layer decides which of two duplicate connections is
+ * kept. After a connection is lost, the side that would win has half a second to reconnect first.
+ * This avoids replacing a connection, which would drop the commands that wait for replies on it.
  *
- * Names are resolved for every attempt, as addresses change; a name's addresses are tried one after
- * the other, a quarter of a second apart, until one answers (RFC 8305, in short).  Attempts follow
- * each other after 50 ms, doubling up to 2 s (a member's: 500 ms), with jitter.
+ * With TLS (bus_tls.c), the TLS handshake comes first. A hello is passed on only if the certificate
+ * matches the node name in it and that node is authorized.
  *
- * Nodes gossip with every heartbeat.  A link on which nothing comes for silence_ms is closed, since
- * commands wait for answers on it: when packets are lost, TCP takes far longer to find out.
- */
+ * Host names are resolved for every attempt, because addresses can change. The addresses of a name
+ * are tried a quarter of a second apart until one responds, which is a simplified form of RFC 8305.
+ * The delay between attempts starts at 50 ms and doubles up to 2 s (500 ms for a member), with
+ * jitter.
+ *
+ * Nodes send gossip at every heartbeat. A connection that receives nothing for silence_ms is
+ * closed. Commands wait for replies on it, and TCP takes much longer to detect packet loss. */
 #ifndef PLUGINS_CLUSTER_MESH_H
 #define PLUGINS_CLUSTER_MESH_H
 
@@ -26,7 +29,8 @@
 #include "plugins/wal/replica/cluster.h"
 #include "plugins/wal/replica/stream/submit_queue.h"
 
-/* What the mesh calls.  mesh_calls_cluster: the functions of cluster.h; tests bring others. */
+/* The functions that the bus calls. bus_calls_cluster holds the functions of cluster.h, and tests
+ * supply their own. */
 struct mesh_calls {
     void (*start)(struct cluster *cluster, struct submit_queue *queue, uint64_t now_ms);
     size_t (*hello)(struct cluster *cluster, const uint8_t nonce[16], char *at, size_t room);
@@ -45,50 +49,58 @@ struct mesh_calls {
 extern const struct mesh_calls mesh_calls_cluster;
 
 struct mesh_settings {
-    struct server
-        *server;      /* its replica and store: for the submit queue.  NULL: without one (tests) */
-    const char *bind; /* as config_addresses() takes it */
-    uint16_t port;    /* 0: any (tests) */
-    uint32_t silence_ms;               /* 0: links may be silent (tests) */
-    bool has_secret;                   /* the cluster has: cluster_vet() */
-    const struct tls_api *tls;         /* NULL: TLS is disabled */
-    struct certificates *certificates; /* the state behind that table */
+    /* Supplies the replica and the store for the submit queue. Tests pass NULL to run without a
+     * queue. */
+    struct server *server;
+    const char *bind;          /* Listen addresses, in the format of config_addresses(). */
+    uint16_t port;             /* Listen port. Tests pass 0 for any free port. */
+    uint32_t silence_ms;       /* Idle timeout of a connection. Tests pass 0 to disable it. */
+    bool has_secret;           /* True if cluster.secret is set, so peers must authenticate. */
+    const struct tls_api *tls; /* NULL if TLS is disabled. */
+    struct certificates *certificates; /* The state that the functions in `tls` operate on. */
     const struct mesh_calls *calls;
 };
 
-struct mesh_stats {             /* written by the mesh's thread, read by any thread (METRIC_READ) */
-    uint64_t dialled, accepted; /* attempts; connections */
-    uint64_t refused;           /* by us: strangers, and too many of them */
-    uint32_t n_links;           /* now */
+/* The bus thread writes these counters. Any thread may read them with METRIC_READ. */
+struct mesh_stats {
+    /* Numbers of outgoing connection attempts and of accepted connections. */
+    uint64_t dialled, accepted;
+    uint64_t refused; /* Number of connections refused as invalid or as exceeding a limit. */
+    uint32_t n_links; /* Current number of established peer connections. */
 };
 
 struct mesh;
 
-/* mesh_open - the ports are taken; no peer is accepted yet.  LOOM_E_IO, LOOM_E_CONFIG,
- * LOOM_E_NOMEM, with a sentence.  [init] */
+/* bus_open() binds the listen ports but does not accept connections yet. [init]
+ * Errors: LOOM_E_IO, LOOM_E_CONFIG or LOOM_E_NOMEM. */
 int mesh_open(const struct mesh_settings *settings, struct mesh **ret, struct error *error);
 uint16_t mesh_port(const struct mesh *mesh);
-/* mesh_wake - for cluster_settings: a turn soon.  Good from mesh_open() to mesh_close().
- * [any-thread] */
+/* bus_wake() makes the bus thread run an iteration soon. It is the wake callback of struct
+ * cluster_settings, and may be called between bus_open() and bus_close(). [any-thread] */
 void mesh_wake(void *mesh);
-/* mesh_attach - whose sockets these are; opens the cluster's submit queue.  [init] */
+/* bus_attach() connects the bus to its cluster and opens the submit queue for forwarded commands.
+ * [init] */
 int mesh_attach(struct mesh *mesh, struct cluster *cluster, struct error *error);
-/* mesh_start - the data are there: the thread, cluster_start(), listening, dialling.  [control] */
+/* bus_start() starts listening and starts the bus thread, which calls cluster_start() and connects
+ * to the peers. Call it after recovery has completed. [control] */
 int mesh_start(struct mesh *mesh, struct error *error);
 
-/* mesh_discovered - for cluster_discovered(), on the mesh's thread.  LOOM_E_NOMEM.  [any-thread] */
+/* bus_discovered() copies the list of peers and passes it to cluster_discovered() on the bus
+ * thread. It can fail with LOOM_E_NOMEM. [any-thread] */
 int mesh_discovered(struct mesh *mesh, const struct cluster_target *all, size_t n);
-/* mesh_transfer - have leadership of every group handed away; how many are still led here as of the
- * last try, UINT32_MAX before the first.  0 when the mesh does not run.  [any-thread] */
+/* bus_transfer() starts transferring the leadership of all groups to other nodes. It returns the
+ * number of groups that this node still led at the last attempt, or UINT32_MAX before the first
+ * attempt. It returns 0 if the bus is not running. [any-thread] */
 uint32_t mesh_transfer(struct mesh *mesh);
 const struct mesh_stats *mesh_stats(const struct mesh *mesh);
 
-/* mesh_stop - write what waits, as far as the sockets take it, close every connection, end the
- * thread.  Returns at once; mesh_ended() says when it has (and joins it).  [control] */
+/* bus_stop() makes the bus thread flush the queued messages as far as possible, close all
+ * connections and exit. It returns immediately. bus_ended() returns true once the thread has
+ * exited, and joins it. [control] */
 void mesh_stop(struct mesh *mesh);
 bool mesh_ended(struct mesh *mesh);
-/* mesh_close - stop it, if it has not been, and free it.  After cluster_close(), before
- * replica_close().  NULL is fine. */
+/* bus_close() stops the bus if necessary and frees it. Call it after cluster_close() and before
+ * replica_close(). It accepts NULL. */
 void mesh_close(struct mesh *mesh);
 
 #endif

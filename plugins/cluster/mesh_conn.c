@@ -1,4 +1,5 @@
-/* mesh_conn.c - one connection to a peer: hello, then frames in and frames out; see mesh.h. */
+/* This file implements one connection of the cluster bus (bus.h): the handshake, and then the
+ * reading and writing of frames. */
 #include <netinet/tcp.h>
 #include <stdio.h>
 #include <string.h>
@@ -9,14 +10,16 @@
 #include "plugins/cluster/mesh_private.h"
 
 #define KEEPALIVE_S 5
-#define USER_TIMEOUT_MS 5000     /* sent, and nothing of it acknowledged */
-#define UNSENT_BYTES (512 << 10) /* in the kernel: what comes later should not wait long */
-#define YOUNG_MS 1000            /* a link of so short a life */
-#define ROUNDS_MAX 16            /* of writing to one peer in one turn */
+/* The connection fails if sent data stays unacknowledged for this long. */
+#define USER_TIMEOUT_MS 5000
+/* Limit on unsent data in the kernel, so that later messages are not delayed for long. */
+#define UNSENT_BYTES (512 << 10)
+#define YOUNG_MS 1000 /* The loss of a connection younger than this is not logged as a warning. */
+#define ROUNDS_MAX 16 /* Maximum number of writes to one peer per event-loop iteration. */
 
 _Static_assert(MESH_WRITE_BYTES >= LINK_FRAME_MAX, "link_take() has room");
 
-/* ---- coming and going ------------------------------------------------------------------------ */
+/* ---- creating and closing -------------------------------------------------------------------- */
 
 struct mesh_conn *mesh_conn_new(struct mesh *mesh, struct mesh_dial *dial)
 {
@@ -53,7 +56,7 @@ static void on_closed(uv_handle_t *handle)
     mem_free(MEM_CONN, conn);
 }
 
-/* "node-2 at 10.0.0.2" */
+/* describe_peer() formats the peer for a log line, for example "node-2 at 10.0.0.2". */
 static const char *who(const struct mesh_conn *conn, char *at, size_t room)
 {
     if (conn->name[0] != '\0') snprintf(at, room, "%s at %s", conn->name, conn->at);
@@ -84,10 +87,12 @@ void mesh_conn_close(struct mesh_conn *conn, const char *why)
         mesh->calls->link_down(mesh->cluster, conn->peer, mesh->now_ms);
         mesh->next_look_ms = 0;
     }
-    if (why != NULL && linked) /* two that dial each other give up one soon */
+    /* If two nodes connect to each other simultaneously, one connection is soon closed, which is
+     * normal. */
+    if (why != NULL && linked)
         mesh_say(mesh, mesh->now_ms - conn->since_ms < YOUNG_MS ? LOOM_LOG_INFO : LOOM_LOG_WARN,
                  "the link with %s is gone: %s", name, why);
-    else if (why != NULL) /* with a good hello: likewise */
+    else if (why != NULL) /* A close after a valid hello can also be such a duplicate. */
         mesh_say(mesh, conn->hello != NULL ? LOOM_LOG_INFO : LOOM_LOG_WARN, "no link with %s: %s",
                  name, why);
     if (conn->dial != NULL) mesh_dial_over(conn->dial, conn, linked ? conn->since_ms : 0);
@@ -95,9 +100,10 @@ void mesh_conn_close(struct mesh_conn *conn, const char *why)
     uv_close((uv_handle_t *)&conn->tcp, on_closed);
 }
 
-/* ---- meeting --------------------------------------------------------------------------------- */
+/* ---- accepting a peer ------------------------------------------------------------------------ */
 
-/* The hello is judged.  Not 0: close it. */
+/* accept_hello() passes the peer's hello to the cluster and, if it is accepted, makes this the
+ * peer's connection. A non-zero result means that the connection must be closed. */
 static int meet(struct mesh_conn *conn, struct slice hello, struct error *error)
 {
     struct mesh *mesh = conn->mesh;
@@ -109,7 +115,7 @@ static int meet(struct mesh_conn *conn, struct slice hello, struct error *error)
     switch (mesh->calls->meet(mesh->cluster, hello, dialled, mesh->now_ms, &peer, error)) {
     case CLUSTER_MEET_REFUSED: METRIC_ADD(mesh->stats.refused, 1); return LOOM_E_INVALID;
     case CLUSTER_MEET_SECOND:
-        error->text[0] = '\0'; /* quietly */
+        error->text[0] = '\0'; /* An empty message closes the duplicate without a log line. */
         return LOOM_E_BUSY;
     case CLUSTER_MEET_KEEP: break;
     }
@@ -124,7 +130,7 @@ static int meet(struct mesh_conn *conn, struct slice hello, struct error *error)
     METRIC_SET(mesh->stats.n_links, mesh->stats.n_links + 1);
     mesh->calls->link_up(mesh->cluster, peer, mesh->now_ms);
     mesh->next_look_ms = 0;
-    /* Whose link it is the cluster says. */
+    /* The cluster logs the identity of the peer itself. */
     mesh_say(mesh, LOOM_LOG_DEBUG, "linked with %s, %s", who(conn, name, sizeof name),
              dialled ? "dialled" : "accepted");
     return 0;
@@ -141,8 +147,9 @@ static int vet_refuse(struct mesh_conn *conn, const struct error *error)
     return LOOM_E_INVALID;
 }
 
-/* A connection that we have accepted stays a stranger until it has proven that it knows
- * cluster.secret: its hello is kept here, and the cluster meets it only then.  Not 0: close it. */
+/* validate_hello() checks and stores the hello of an incoming connection. The connection stays
+ * unauthenticated until the peer has proven that it has cluster.secret, and only then is the hello
+ * passed to the cluster. A non-zero result means that the connection must be closed. */
 static int vet_hello(struct mesh_conn *conn, struct slice hello, struct error *error)
 {
     if (cluster_vet(conn->mesh->cluster, hello, error) != 0) return vet_refuse(conn, error);
@@ -153,7 +160,7 @@ static int vet_hello(struct mesh_conn *conn, struct slice hello, struct error *e
     return 0;
 }
 
-/* vet_proof - judge the frame after that hello. */
+/* validate_proof() checks the frame that follows the stored hello, which must prove the secret. */
 static int vet_proof(struct mesh_conn *conn, uint8_t kind, struct slice payload,
                      struct error *error)
 {
@@ -187,7 +194,8 @@ static int each(void *arg, uint8_t kind, uint16_t stream, struct slice payload, 
     return meet(conn, payload, error);
 }
 
-/* The hello comes byte by byte: what follows it has another limit.  It is short. */
+/* feed() parses received plaintext. During the handshake it passes one byte at a time, because the
+ * size limit changes after the hello. This is cheap, because a hello is short. */
 static int feed(struct mesh_conn *conn, struct slice bytes, struct error *error)
 {
     int rc = 0;
@@ -221,7 +229,7 @@ static int feed_sealed(struct mesh_conn *conn, struct slice bytes, struct error 
     tls_of(conn)->feed(conn->tls, bytes);
     int rc = mesh_tls_shake(conn, error);
 
-    send_sealed(conn); /* also the alert of a failure */
+    send_sealed(conn); /* After a failed handshake, this sends the TLS alert. */
     if (rc != 0 || !tls_of(conn)->is_established(conn->tls)) return rc;
     say_hello(conn);
     while (rc == 0 && conn->state != MESH_CLOSING &&
@@ -303,7 +311,8 @@ static bool write_failed(struct mesh_conn *conn, struct mesh_write *write, int r
     return false;
 }
 
-/* Write n bytes that lie in write->at, now or later.  false: the connection is closed. */
+/* put() writes the `n` bytes in write->at to the socket, immediately or asynchronously. It returns
+ * false if the write failed. */
 static bool put(struct mesh_conn *conn, struct mesh_write *write, size_t n)
 {
     uv_buf_t buffer = uv_buf_init(write->at, (unsigned)n);
@@ -325,7 +334,7 @@ static bool put(struct mesh_conn *conn, struct mesh_write *write, size_t n)
     return true;
 }
 
-/* The same for n bytes of frames, which TLS replaces by its output. */
+/* put_frames() is like put(), but encrypts the bytes first if the connection uses TLS. */
 static bool put_frames(struct mesh_conn *conn, struct mesh_write *write, size_t n)
 {
     if (conn->tls == NULL) return put(conn, write, n);
@@ -338,7 +347,7 @@ static bool put_frames(struct mesh_conn *conn, struct mesh_write *write, size_t 
     return put(conn, write, sealed.bytes);
 }
 
-/* What TLS has to say of its own accord. */
+/* flush_tls() sends the output that TLS has generated by itself, such as handshake messages. */
 static void send_sealed(struct mesh_conn *conn)
 {
     if (tls_of(conn)->output(conn->tls).bytes == 0 || conn->n_writes >= MESH_WRITES_MAX) return;
@@ -361,7 +370,8 @@ void mesh_conn_send(struct mesh_conn *conn)
         struct mesh_write *write = i < ROUNDS_MAX ? write_get(mesh) : NULL;
         size_t n;
 
-        if (write == NULL) { /* others have their turn first */
+        /* Serve the other peers first, and continue in the next iteration. */
+        if (write == NULL) {
             waker_wake(&mesh->waker);
             return;
         }
@@ -374,7 +384,7 @@ void mesh_conn_send(struct mesh_conn *conn)
     }
 }
 
-/* ---- the hello ------------------------------------------------------------------------------- */
+/* ---- starting the handshake ------------------------------------------------------------------ */
 
 static void set_options(struct mesh_conn *conn)
 {
@@ -431,7 +441,8 @@ void mesh_conn_greet(struct mesh_conn *conn)
     set_options(conn);
     conn->state = MESH_GREETING;
     conn->until_ms = conn->mesh->now_ms + MESH_HELLO_MS;
-    /* The side that dials speaks first, so its bytes can say whether this is TLS. */
+    /* The connecting side sends first, so that the accepting side can detect TLS from the first
+     * bytes. */
     if (conn->dial == NULL && mesh_tls_mode(conn->mesh) != TLS_OFF) return;
     if (conn->dial != NULL) rc = mesh_tls_open(conn, (struct slice){0}, &error);
     if (rc == 0 && conn->tls != NULL) rc = feed_sealed(conn, (struct slice){0}, &error);

@@ -1,5 +1,5 @@
-/* mesh_dial.c - peers that are sought: names resolved, addresses tried, attempts spaced; see
- * mesh.h. */
+/* This file opens the outgoing connections of the cluster bus (bus.h). It resolves names, tries
+ * their addresses, and backs off between attempts. */
 #include <netdb.h>
 #include <stdio.h>
 #include <string.h>
@@ -9,11 +9,11 @@
 
 #define BACKOFF_MIN_MS 50
 #define BACKOFF_MAX_MS 2000
-#define BACKOFF_WANTED_MS 500 /* of a member */
+#define BACKOFF_WANTED_MS 500 /* Maximum backoff for a cluster member. */
 #define NEXT_ADDRESS_MS 250
 #define CONNECT_MS 2000
-#define YIELD_MS 500  /* for the other side to dial first */
-#define LIVED_MS 2000 /* a link that was good: its end is news, not one more failure */
+#define YIELD_MS 500  /* Delay that lets the other side reconnect first. */
+#define LIVED_MS 2000 /* If a connection lasted this long, its loss resets the backoff. */
 
 /* ---- attempts -------------------------------------------------------------------------------- */
 
@@ -32,7 +32,7 @@ static void again_later(struct mesh_dial *dial)
     dial->backoff_ms = ms * 2;
 }
 
-/* Connections of this attempt that have not answered are given up. */
+/* abort_attempt() closes the connections of the current attempt that are not established yet. */
 static void give_up(struct mesh_dial *dial)
 {
     dial->n_tried = dial->n_addresses;
@@ -61,7 +61,7 @@ static void on_connect(uv_connect_t *req, int status)
     struct mesh_conn *conn = req->handle->data;
     struct mesh_dial *dial = conn->dial;
 
-    if (conn->state != MESH_CONNECTING || dial == NULL) return; /* given up */
+    if (conn->state != MESH_CONNECTING || dial == NULL) return; /* The attempt was aborted. */
     conn->mesh->now_ms = clock_boot_ms();
     dial->n_connecting--;
     if (status != 0) {
@@ -98,7 +98,8 @@ static void connect_to(struct mesh_dial *dial, const struct sockaddr *address)
     mesh_conn_close(conn, NULL);
 }
 
-/* The next one that can be tried; when there is none and no attempt is pending: failed. */
+/* next_address() connects to the next usable address. The attempt fails if no address is left and
+ * no connection is pending. */
 static void next_address(struct mesh_dial *dial)
 {
     uint32_t before = dial->n_connecting;
@@ -177,7 +178,8 @@ static void list(struct mesh *mesh, const struct cluster_target *target)
     struct mesh_dial *dial = mesh->dials;
 
     while (dial != NULL && !same(&dial->target, target)) dial = dial->next;
-    if (dial == NULL && mesh->n_dials < 2 * MESH_DIALS_MAX) { /* old ones may not have ended */
+    /* The limit is doubled, because attempts for former targets may still be in progress. */
+    if (dial == NULL && mesh->n_dials < 2 * MESH_DIALS_MAX) {
         dial = mem_zalloc(MEM_CONN, sizeof *dial);
         if (dial == NULL) return;
         dial->mesh = mesh;
@@ -188,7 +190,8 @@ static void list(struct mesh *mesh, const struct cluster_target *target)
         mesh->n_dials++;
     }
     if (dial == NULL) return;
-    /* When both dial at once, two links come and one goes, with the commands that are on it. */
+    /* If both sides reconnected simultaneously, one connection would be closed and its commands
+     * lost. */
     if (target->dials && dial->target.linked && !target->linked)
         dial->next_ms = mesh->now_ms + YIELD_MS;
     dial->target = *target;
@@ -213,13 +216,15 @@ static void look(struct mesh *mesh)
     }
 }
 
-/* One attempt's next step; when the one after that is due. */
+/* step() advances the connection attempt for one target. It returns the time of the next step, or
+ * UINT64_MAX if that depends on an event. */
 static uint64_t step(struct mesh_dial *dial)
 {
     uint64_t now_ms = dial->mesh->now_ms;
 
     if (dial->resolving || dial->conn != NULL) return UINT64_MAX;
-    if (dial->target.linked && !idle(dial)) give_up(dial); /* the other side was faster */
+    /* The peer has connected to this node first. */
+    if (dial->target.linked && !idle(dial)) give_up(dial);
     if (!idle(dial)) {
         if (now_ms >= dial->until_ms) failed(dial, dial->why);
         else if (dial->n_tried < dial->n_addresses && now_ms >= dial->next_address_ms)

@@ -1,5 +1,6 @@
-/* mesh_listen.c - the peers' port: taken early, so that a port in use is known at once, listened to
- * when the data are there: until then a peer is refused by the kernel, and comes again. */
+/* This file accepts the incoming connections of the cluster bus. The port is bound early, so that a
+ * port conflict is reported immediately. Listening starts only after recovery. Until then the
+ * kernel refuses connections, and the peers retry. */
 #include <arpa/inet.h>
 #include <errno.h>
 #include <string.h>
@@ -12,7 +13,8 @@
 
 static uint16_t port_of(int fd)
 {
-    struct sockaddr_in6 at = {0}; /* the port is where IPv4 has it */
+    /* The port has the same offset in sockaddr_in and sockaddr_in6. */
+    struct sockaddr_in6 at = {0};
 
     getsockname(fd, (struct sockaddr *)&at, &(socklen_t){sizeof at});
     return ntohs(at.sin6_port);
@@ -21,7 +23,7 @@ static uint16_t port_of(int fd)
 static int open_one(struct mesh *mesh, struct config_address *address, bool optional,
                     struct error *error)
 {
-    /* Any port: the first address chooses, the others follow. */
+    /* With port 0, the first address gets a free port, and the others use the same one. */
     int fd = listen_on(address, mesh->port, 0);
 
     if (fd < 0 && (errno == EAFNOSUPPORT || errno == EADDRNOTAVAIL) && optional) return 0;
@@ -60,7 +62,8 @@ int mesh_listen_open(struct mesh *mesh, struct error *error)
     return rc;
 }
 
-/* A peer says hello at once: the connection that has waited longest is least likely to be one. */
+/* oldest_unauthenticated() returns the connection to close when there are too many. A real peer
+ * sends its hello immediately, so the oldest connection is the least likely to be one. */
 static struct mesh_conn *oldest_stranger(const struct mesh *mesh)
 {
     struct mesh_conn *oldest = NULL;

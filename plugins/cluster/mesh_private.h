@@ -1,13 +1,12 @@
-/* mesh_private.h - what the files of the mesh share.
+/* This header is shared by the files of the cluster bus.
  *
- *   mesh.c         the thread and its turn
- *   mesh_listen.c  peers that come
- *   mesh_dial.c    peers that are sought
- *   mesh_conn.c    a connection: hello, proof of the secret, frames in, frames out
- *   mesh_tls.c     whether it has TLS, and whom a certificate lets in
+ *   bus.c         the thread and its event loop
+ *   bus_listen.c  incoming connections
+ *   bus_dial.c    outgoing connections
+ *   bus_conn.c    one connection: handshake, authentication, reading and writing of frames
+ *   bus_tls.c     TLS negotiation, and authorization of peers by their certificates
  *
- * Thread: all of this is the mesh's own, but for what is marked atomic.
- */
+ * Thread: The bus thread, except for members that are marked otherwise. */
 #ifndef PLUGINS_CLUSTER_MESH_PRIVATE_H
 #define PLUGINS_CLUSTER_MESH_PRIVATE_H
 
@@ -22,19 +21,21 @@
 #include "plugins/cluster/mesh.h"
 #include "plugins/tls/api.h"
 
-#define MESH_STRANGERS_MAX (4 * CLUSTER_NODES_MAX) /* connections without a hello yet */
+/* Limit on incoming connections that have not completed the handshake. */
+#define MESH_STRANGERS_MAX (4 * CLUSTER_NODES_MAX)
 #define MESH_HELLO_MS 3000
 #define MESH_HELLO_BYTES 4096
 #define MESH_READ_BYTES (256u << 10)
-#define MESH_WRITE_BYTES (256u << 10) /* of one write */
-#define MESH_SEALS_BYTES 8192u        /* what TLS adds to that, at most */
-#define MESH_WRITES_MAX 4u            /* of one peer, handed over and not taken yet */
+#define MESH_WRITE_BYTES (256u << 10) /* Maximum size of one write. */
+#define MESH_SEALS_BYTES 8192u        /* Maximum number of bytes that TLS adds to one write. */
+#define MESH_WRITES_MAX 4u            /* Maximum number of pending libuv writes per peer. */
 #define MESH_WRITES_KEPT 8u
-#define MESH_ADDRESSES_MAX 8u /* of one name */
+#define MESH_ADDRESSES_MAX 8u /* Maximum number of addresses tried per host name. */
 #define MESH_DIALS_MAX (2 * CLUSTER_NODES_MAX)
-#define MESH_LOOK_MS 100 /* at targets, and at strangers' time */
+#define MESH_LOOK_MS 100 /* Interval for refreshing the targets and checking timeouts. */
 #define MESH_SAID_MAX 64u
-#define MESH_SAID_MS 10000 /* a sentence is not said again before it was not meant so long */
+/* A log line is suppressed unless this long has passed since it last occurred. */
+#define MESH_SAID_MS 10000
 #define MESH_AT_BYTES 72
 
 struct mesh_dial;
@@ -47,24 +48,27 @@ struct mesh_conn {
     uv_tcp_t tcp;
     uv_connect_t connect;
     enum mesh_conn_state state;
-    bool stranger;          /* counts in n_strangers */
-    struct mesh_dial *dial; /* whose attempt it is; NULL: accepted, or that is over */
+    bool stranger; /* True if the connection is counted in n_unauthenticated. */
+    /* The attempt that opened the connection. NULL if the connection is incoming or the attempt has
+     * ended. */
+    struct mesh_dial *dial;
     struct link_in *in;
-    uint8_t nonce[16]; /* of our hello */
-    char *hello;       /* the other's, while its proof is awaited; else NULL */
+    uint8_t nonce[16]; /* Nonce of the hello that this node sent. */
+    char *hello;       /* The peer's hello while its proof of the secret is awaited, else NULL. */
     size_t hello_bytes;
-    struct tls_session *tls; /* NULL: plaintext, or accepted and not heard yet */
-    uint32_t seen;           /* certificates_revoke() */
-    bool has_greeted;        /* our hello is on its way */
-    uint32_t peer;           /* once linked */
+    /* TLS session. NULL for plaintext, and for an incoming connection that has sent nothing yet. */
+    struct tls_session *tls;
+    uint32_t seen;    /* State of the revocation check (certificates_revoke()). */
+    bool has_greeted; /* True once this node's hello has been sent. */
+    uint32_t peer;    /* Index of the peer. Valid in state BUS_LINKED. */
     uint64_t since_ms, until_ms, heard_ms;
-    uint32_t n_writes;             /* under way */
-    int write_error;               /* not 0: one has failed during a stall */
-    char at[MESH_AT_BYTES];        /* the other side: its address */
-    char name[CLUSTER_NAME_BYTES]; /* what it was dialled as; "" */
+    uint32_t n_writes;             /* Number of pending writes. */
+    int write_error;               /* Error of a write that failed during a busy script, or 0. */
+    char at[MESH_AT_BYTES];        /* IP address of the peer. */
+    char name[CLUSTER_NAME_BYTES]; /* Node name of an outgoing connection's target, else empty. */
 };
 
-/* One write under way, or kept for the next. */
+/* The buffer of one pending write. Unused buffers are kept in a free list. */
 struct mesh_write {
     uv_write_t req;
     struct mesh_write *next;
@@ -72,20 +76,22 @@ struct mesh_write {
     char at[MESH_WRITE_BYTES + MESH_SEALS_BYTES];
 };
 
+/* The state of the connection attempts to one target. */
 struct mesh_dial {
     struct mesh *mesh;
     struct mesh_dial *next;
     struct cluster_target target;
     bool listed, resolving;
-    bool without_tls; /* the next attempt, where TLS is optional */
-    uint64_t next_ms; /* of the next attempt */
+    bool without_tls; /* True if the next attempt uses plaintext, where TLS is optional. */
+    uint64_t next_ms; /* Time of the next attempt. */
     uint32_t backoff_ms;
     uv_getaddrinfo_t resolve;
     struct sockaddr_storage addresses[MESH_ADDRESSES_MAX];
     uint32_t n_addresses, n_tried, n_connecting;
-    uint64_t next_address_ms, until_ms; /* of this attempt */
-    struct mesh_conn *conn;             /* the one that answered */
-    char why[200];                      /* the attempt fails, so far */
+    /* Time to try the next address, and deadline of the current attempt. */
+    uint64_t next_address_ms, until_ms;
+    struct mesh_conn *conn; /* The connection that succeeded, or NULL. */
+    char why[200];          /* The latest error of the current attempt. */
 };
 
 struct mesh {
@@ -96,15 +102,17 @@ struct mesh {
     struct waker waker;
     uv_timer_t timer;
     pthread_t thread;
-    bool running; /* the control thread's: started and not joined */
-    uint32_t stopping, ended, transferring, n_led, queue_woken; /* atomic */
+    /* True from the start of the thread until it is joined. Only the control thread uses it. */
+    bool running;
+    uint32_t stopping, ended, transferring, n_led, queue_woken; /* Accessed atomically. */
     uint64_t now_ms, turned_ms, next_look_ms, next_tick_ms, next_transfer_ms, stop_until_ms;
     bool closed_all;
-    bool is_stalled; /* it writes from within other work: no connection may be closed now */
+    /* True while the bus writes from within a busy script. No connection may be closed then. */
+    bool is_stalled;
 
     struct executor executor;
     struct pace pace;
-    struct submit_queue *queue; /* NULL: none */
+    struct submit_queue *queue; /* Submit queue for forwarded commands, or NULL in tests. */
 
     struct {
         uv_tcp_t tcp;
@@ -113,20 +121,22 @@ struct mesh {
     uint32_t n_listeners;
     uint16_t port;
 
-    LIST_HEAD(mesh_conns, mesh_conn) conns; /* all that are not yet freed */
+    LIST_HEAD(mesh_conns, mesh_conn) conns; /* All connections that have not been freed yet. */
     struct mesh_conn *links[CLUSTER_NODES_MAX];
     uint32_t n_strangers;
     struct mesh_dial *dials;
     uint32_t n_dials;
     struct cluster_target targets[MESH_DIALS_MAX];
-    struct link_out *greeter; /* frames hellos */
+    struct link_out *greeter; /* Temporary send queue for encoding hello messages as frames. */
     char *read_buffer;
-    uint64_t handshakes_since_ms, handshakes_ns; /* what strangers have cost since then */
-    struct mesh_write *writes;                   /* kept */
+    /* Start of the current window, and the time spent on incoming TLS handshakes in it. */
+    uint64_t handshakes_since_ms, handshakes_ns;
+    struct mesh_write *writes; /* Free list of write buffers. */
     uint32_t n_writes;
 
-    pthread_mutex_t lock;              /* of what follows */
-    struct cluster_target *discovered; /* not handed over yet; NULL: none */
+    pthread_mutex_t lock; /* Protects `discovered` and `n_discovered`. */
+    /* Discovered peers not yet passed to the cluster, or NULL. */
+    struct cluster_target *discovered;
     size_t n_discovered;
 
     struct {
@@ -136,55 +146,62 @@ struct mesh {
     struct mesh_stats stats;
 };
 
-/* mesh_say - into the log, unless the same was said a moment ago. */
+/* bus_log() writes a log line, unless the same line occurred within the last BUS_LOG_REPEAT_MS. */
 void mesh_say(struct mesh *mesh, enum loom_log_level level, const char *format, ...)
     LOOM_PRINTF(3, 4);
 
-/* ---- mesh_listen.c --------------------------------------------------------------------------- */
+/* ---- bus_listen.c ---------------------------------------------------------------------------- */
 
-int mesh_listen_open(struct mesh *mesh, struct error *error);  /* bind */
-int mesh_listen_start(struct mesh *mesh, struct error *error); /* listen */
+int mesh_listen_open(struct mesh *mesh, struct error *error);  /* Binds the ports. */
+int mesh_listen_start(struct mesh *mesh, struct error *error); /* Starts accepting connections. */
 void mesh_listen_close(struct mesh *mesh);
 
-/* ---- mesh_conn.c ----------------------------------------------------------------------------- */
+/* ---- bus_conn.c ------------------------------------------------------------------------------ */
 
-/* mesh_conn_new - NULL: no memory. */
+/* bus_conn_new() creates a connection for the attempt `dial`, or an incoming connection if `dial`
+ * is NULL. It returns NULL if memory is exhausted. */
 struct mesh_conn *mesh_conn_new(struct mesh *mesh, struct mesh_dial *dial);
-/* mesh_conn_greet - it is connected: say hello, wait for the other one's. */
+/* bus_conn_start_handshake() starts reading from a connected socket and begins the handshake. */
 void mesh_conn_greet(struct mesh_conn *conn);
-/* mesh_conn_close - why: for the log; NULL: nothing to say. */
+/* bus_conn_close() closes the connection and logs `why`, unless that is NULL. */
 void mesh_conn_close(struct mesh_conn *conn, const char *why);
-void mesh_conn_send(struct mesh_conn *conn); /* what waits for its peer */
-/* mesh_conn_at - the address as text, without its port: that changes. */
+void mesh_conn_send(struct mesh_conn *conn); /* Writes the messages queued for the peer. */
+/* bus_conn_at() formats an IP address. It omits the port, which differs for each connection. */
 void mesh_conn_at(const struct sockaddr *address, char at[MESH_AT_BYTES]);
 void mesh_writes_free(struct mesh *mesh);
 
-/* ---- mesh_tls.c ------------------------------------------------------------------------------ */
+/* ---- bus_tls.c ------------------------------------------------------------------------------- */
 
-/* tls_of - is not NULL if the connection has a session, or if the mode is not TLS_OFF. */
+/* tls_of() returns the TLS functions. The result is not NULL if the connection has a TLS session or
+ * the mode is not TLS_OFF. */
 static inline const struct tls_api *tls_of(const struct mesh_conn *conn)
 {
     return conn->mesh->settings.tls;
 }
 
 enum tls_mode mesh_tls_mode(const struct mesh *mesh);
-/* mesh_tls_open - gives it its session, if it is to have one.  first: the first bytes of an
- * accepted one.  Not 0, here and below: close it. */
+/* bus_tls_open() creates a TLS session if the connection uses TLS. For an incoming connection,
+ * `first` holds the first bytes received. A non-zero result of this or the next two functions means
+ * that the connection must be closed. */
 int mesh_tls_open(struct mesh_conn *conn, struct slice first, struct error *error);
-/* mesh_tls_shake - as far as what was fed goes. */
+/* bus_tls_handshake() advances the TLS handshake as far as the received data allows. */
 int mesh_tls_shake(struct mesh_conn *conn, struct error *error);
-/* mesh_tls_admit - is the hello one of an enrolled node, and the certificate that node's? */
+/* bus_tls_authorize() checks that the hello names an authorized node and that the certificate
+ * belongs to that node. */
 int mesh_tls_admit(struct mesh_conn *conn, struct slice hello, struct error *error);
-/* mesh_tls_review - closes what the settings or a revocation list allow no more. */
+/* bus_tls_review() closes the connections that the current settings or the revocation list no
+ * longer allow. */
 void mesh_tls_review(struct mesh *mesh);
 
-/* ---- mesh_dial.c ----------------------------------------------------------------------------- */
+/* ---- bus_dial.c ------------------------------------------------------------------------------ */
 
-/* mesh_dial_turn - whatever is due; when to come again. */
+/* bus_dial_tick() starts and advances connection attempts. It returns the time when it must be
+ * called again. */
 uint64_t mesh_dial_turn(struct mesh *mesh);
-/* mesh_dial_over - an attempt's connection is closed: linked since linked_ms, 0: it never was. */
+/* bus_dial_closed() is called when an outgoing connection closes. `linked_ms` is the time when its
+ * handshake completed, or 0 if it never did. */
 void mesh_dial_over(struct mesh_dial *dial, struct mesh_conn *conn, uint64_t linked_ms);
-void mesh_dial_stop(struct mesh *mesh); /* no more attempts */
-void mesh_dial_free(struct mesh *mesh); /* the loop has ended */
+void mesh_dial_stop(struct mesh *mesh); /* Aborts all connection attempts. */
+void mesh_dial_free(struct mesh *mesh); /* Call it after the event loop has ended. */
 
 #endif

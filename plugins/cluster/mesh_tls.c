@@ -1,20 +1,23 @@
-/* mesh_tls.c - whether a connection between nodes has TLS, and whom a certificate lets in.
+/* This file decides whether a connection between nodes uses TLS, and authorizes peers by their
+ * certificates.
  *
- * An authority signs for more than this cluster: clients, other services.  So the certificate must
- * be good for a server, and bear the name that the hello gives, NAME or NAME.DOMAIN; and that must
- * be enrolled: a member, named by discovery, or matched by tls.peer_names.  A domain counts only as
- * this node knows it, never as the hello says it.
+ * A certificate authority (CA) also signs certificates for clients and other services, so a valid
+ * signature is not enough. The certificate must be valid for a server. It must contain the node
+ * name from the hello, as NAME or NAME.DOMAIN. That name must be authorized: it belongs to a
+ * member, is listed by discovery, or matches tls.peer_names. The domain is always taken from this
+ * node's own information, never from the hello.
  *
- * Where TLS is optional a node dials with it, and once without after an attempt that has failed.
- */
+ * If TLS is optional, a node connects with TLS and retries once without it after a failed
+ * attempt. */
 #include <fnmatch.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "plugins/cluster/mesh_private.h"
 
-/* Heartbeats share this thread.  Beyond the budget a peer's call fails like a stranger's; this
- * node's own calls, which are not counted, still link the two. */
+/* Incoming TLS handshakes may use BUDGET_NS of each window, because this thread also sends
+ * heartbeats. Beyond that, even connections from real peers are refused. Outgoing connections are
+ * not limited, so the two nodes can still connect. */
 #define BUDGET_WINDOW_MS 200
 #define BUDGET_NS 50000000u
 
@@ -73,9 +76,10 @@ int mesh_tls_shake(struct mesh_conn *conn, struct error *error)
     return result == TLS_FAILED ? refuse_peer(conn, tls_of(conn)->failure(conn->tls), error) : 0;
 }
 
-/* ---- enrolment ------------------------------------------------------------------------------- */
+/* ---- authorization --------------------------------------------------------------------------- */
 
-/* "cache-0" and "cache-0.example.org" are the node cache-0's. */
+/* is_host_of() returns true if the host is `name`, optionally followed by a domain. For example,
+ * "cache-0" and "cache-0.example.org" both belong to node cache-0. */
 static bool is_host_of(const char *host, const char *name)
 {
     size_t n = strlen(name);
@@ -122,7 +126,9 @@ int mesh_tls_admit(struct mesh_conn *conn, struct slice hello, struct error *err
     bool is_own;
 
     if (cluster_hello_name(mesh->cluster, hello, name, &is_own, error) != 0) return error->code;
-    if (is_own) return 0; /* discovery has led here; the cluster refuses it, and says so */
+    /* The hello has this node's own name, because discovery lists it too. The cluster refuses that
+     * and logs the reason. */
+    if (is_own) return 0;
     if (!tls_of(conn)->may_serve(conn->tls))
         return refuse_peer(conn, "its certificate is for a client only, not for a node", error);
     if (is_a_target(conn, name) || is_a_peer_name(conn, name)) {

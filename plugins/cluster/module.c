@@ -1,4 +1,4 @@
-/* module.c - what the module "cluster" hands to the server. */
+/* This file defines the cluster module and its startup and shutdown steps. */
 #include <limits.h>
 #include <stdio.h>
 #include <string.h>
@@ -13,22 +13,28 @@
 
 #define TRANSFER_MS 2000
 #define CLOSE_PEERS_MS 3000
-#define SILENT_ELECTIONS 5u /* election timeouts; in them others have long been elected */
-#define SILENT_MIN_MS 1000u /* a busy machine may be silent for so long */
+/* A silent connection is closed after this many election timeouts. By then new leaders have been
+ * elected. */
+#define SILENT_ELECTIONS 5u
+/* Minimum for that timeout, because a busy machine can be silent for this long. */
+#define SILENT_MIN_MS 1000u
 
 _Static_assert(CLUSTER_PORT_OFFSET == 10000, "what options.c and the files say");
 
-/* ---- this node's name for the others --------------------------------------------------------- */
+/* ---- the announced host name ----------------------------------------------------------------- */
 
-/* NULL: discovery does not know the node. */
+/* discovered_host() returns the host that discovery lists for node `id`, or NULL if there is
+ * none. */
 static const char *discovered_host(const struct peers *peers, const char *id)
 {
     size_t n = strlen(id);
 
     for (size_t i = 0; i < peers->n; i++)
         if (strcmp(peers->all[i].name, id) == 0) return peers->all[i].host;
-    if (strspn(id, "0123456789.") == n) return NULL; /* node 10 is not at 10.0.0.1 */
-    /* A pod named cache-0 is listed as cache-0.service, and only that resolves for the others. */
+    /* A numeric id such as "10" must not match the address 10.0.0.1. */
+    if (strspn(id, "0123456789.") == n) return NULL;
+    /* A pod named cache-0 is listed as cache-0.service, and only that name resolves on other
+     * nodes. */
     for (size_t i = 0; i < peers->n; i++) {
         const char *host = peers->all[i].host;
 
@@ -52,7 +58,8 @@ static void own_host(struct server *server, char *ret, size_t room)
 
 /* ---- opening --------------------------------------------------------------------------------- */
 
-/* A member goes on, with a warning: its cluster must be able to upgrade node by node. */
+/* check_open_peers() refuses to start if other machines could join without authentication. An
+ * existing member only gets a warning, so that a rolling upgrade remains possible. */
 static int check_open_peers(const struct config *config, struct error *error)
 {
     char path[PATH_MAX];
@@ -117,7 +124,8 @@ static int clustering_join(struct server *server, struct error *error)
                                         .arg = mesh,
                                         .members_changed = report_members,
                                         .owner = server};
-    int rc = discovery_open(server, error); /* first: it may know our host */
+    /* Start discovery first, because it may supply this node's host name. */
+    int rc = discovery_open(server, error);
 
     if (rc != 0 || mesh == NULL) return rc;
     own_host(server, host, sizeof host);
@@ -148,7 +156,8 @@ static uint32_t begin_transfer(struct shutdown *s)
     return TRANSFER_MS;
 }
 
-/* The mesh's thread hands the groups over, from the first time that it is asked. */
+/* is_transferred() returns true once this node leads no group. Its first call makes the bus thread
+ * start the transfers. */
 static bool is_transferred(struct shutdown *s, bool late)
 {
     struct mesh *mesh = clustering_of(s->server)->mesh;
@@ -182,7 +191,8 @@ static bool peers_are_closed(struct shutdown *s, bool late)
     return false;
 }
 
-/* Before and after the phases of the log. */
+/* Leadership is transferred before the shutdown phases of the WAL, and peer connections are closed
+ * after them. */
 static const struct shutdown_phase cluster_phases[] = {
     {SHUTDOWN_DRAIN + 10, "transfer leadership", begin_transfer, is_transferred},
     {SHUTDOWN_CLOSE_CLIENTS + 20, "close peer connections", close_peers, peers_are_closed},

@@ -1,4 +1,5 @@
-/* options.c - [cluster], what must fit together there, and what LOOMCACHE_NODES implies. */
+/* This file defines and validates the [cluster] settings, and derives defaults from
+ * LOOMCACHE_NODES. */
 #include "plugins/cluster/options.h"
 
 #include <string.h>
@@ -24,8 +25,9 @@ const char *config_cluster_bind(const struct config *config)
                                                  : config->server.bind;
 }
 
-/* A list of members means one cluster, and not as many separate caches.  It is only counted here:
- * the discovery plugin reads it, and says what is wrong with it. */
+/* imply_cluster() enables cluster mode if LOOMCACHE_NODES is set, because a list of nodes means one
+ * cluster rather than separate caches. The entries are only counted here. The discovery plugin
+ * parses and validates them. */
 static int imply_cluster(struct config *config, char *const *environment, struct error *error)
 {
     struct cluster_config *own = config_values(config, &cluster_options);
@@ -49,7 +51,8 @@ static int imply_cluster(struct config *config, char *const *environment, struct
     return rc;
 }
 
-/* Every member must be able to apply every entry, and to answer every forwarded request. */
+/* check_logged_plugins() requires all bundled plugins with replicated commands. Every member must
+ * be able to apply every log entry and to execute every forwarded command. */
 static int check_logged_plugins(struct error *error)
 {
     BUNDLED_EACH (entry)
@@ -109,7 +112,7 @@ bool config_cluster_is_open(const struct config *config)
            config_is_remote(config_cluster_bind(config));
 }
 
-/* What is odd, though it can be meant. */
+/* warn_cluster() warns about settings that are valid but probably unintended. */
 static void warn_cluster(struct config *config)
 {
     const struct cluster_config *own = cluster_config(config);

@@ -1,4 +1,4 @@
-/* options.h - this module's settings. */
+/* This header declares the settings of the cluster module. */
 #ifndef PLUGINS_CLUSTER_OPTIONS_H
 #define PLUGINS_CLUSTER_OPTIONS_H
 
@@ -8,22 +8,22 @@ enum config_routing { CONFIG_ROUTING_FORWARD = 0, CONFIG_ROUTING_REDIRECT };
 
 struct cluster_config {
     bool enabled;
-    uint32_t expect;   /* members of the first start */
-    uint32_t replicas; /* of each group */
-    uint32_t port;     /* 0: config_cluster_port() */
-    const char *bind;  /* "": server.bind; config_cluster_bind() */
-    const char *host;  /* "": clustering.h says what then */
-    uint32_t routing;  /* enum config_routing */
+    uint32_t expect;   /* Number of nodes required to bootstrap the cluster. */
+    uint32_t replicas; /* Number of members of each group. */
+    uint32_t port;     /* Peer port, or 0 for the default. Use config_cluster_port(). */
+    const char *bind;  /* Listen addresses, or "" for server.bind. Use config_cluster_bind(). */
+    const char *host;  /* Announced host name, or "" for the default (see clustering.h). */
+    uint32_t routing;  /* An enum config_routing value. */
     uint32_t election_timeout_ms, heartbeat_ms;
     const char *sentinel_name;
     uint32_t wait_ms;
     uint32_t max_staleness_ms;
-    uint32_t replace_after_ms;    /* 0: never */
-    uint32_t scrub_interval_ms;   /* 0: only when asked */
-    uint64_t transfer_rate_bytes; /* a second; 0: no limit */
+    uint32_t replace_after_ms;    /* 0 disables automatic replacement. */
+    uint32_t scrub_interval_ms;   /* 0 disables periodic scrubs. */
+    uint64_t transfer_rate_bytes; /* Bytes per second, or 0 for no limit. */
     bool lease;
-    const char *secret; /* "": none */
-    uint32_t n_listed;  /* members in LOOMCACHE_NODES; not a key */
+    const char *secret; /* Shared secret, or "" for none. */
+    uint32_t n_listed;  /* Number of nodes in LOOMCACHE_NODES. This is not a setting. */
 };
 
 extern const struct config_table cluster_options;
@@ -33,11 +33,13 @@ static inline const struct cluster_config *cluster_config(const struct config *c
     return config_values(config, &cluster_options);
 }
 
-/* config_cluster_port - the peers' port: the configured one, else the clients' and 10000; 0: there
- * is no such port.  config_cluster_bind - where it listens. */
+/* config_cluster_port() returns the peer port: cluster.port if it is set, or else the client port
+ * plus 10000. It returns 0 if that is not a valid port. config_cluster_bind() returns the addresses
+ * on which the peer port listens. */
 uint32_t config_cluster_port(const struct config *config);
 const char *config_cluster_bind(const struct config *config);
-/* config_cluster_is_open - other machines reach the peers' port, and need prove nothing there. */
+/* config_cluster_is_open() returns true if other machines can reach the peer port and need no
+ * authentication there. */
 bool config_cluster_is_open(const struct config *config);
 
 #endif

@@ -1,4 +1,4 @@
-/* peers.c - see peers.h. */
+/* This file stores the list of discovered peers and logs its changes (peers.h). */
 #include "plugins/cluster/peers.h"
 
 #include <stdlib.h>
@@ -8,9 +8,9 @@
 #include "core/base/mem.h"
 
 #define PORT_DEFAULT 7654
-#define TEXT_MAX 255 /* of a name or host, as DNS has it */
+#define TEXT_MAX 255 /* Maximum length of a name or host, as in DNS. */
 #define PEER_BYTES_1_0 24u
-#define SAID_MAX 16 /* changes that are told one by one */
+#define SAID_MAX 16 /* Maximum number of changes that are logged individually. */
 
 void peers_free(struct peers *peers)
 {
@@ -25,7 +25,8 @@ static bool text_is_fine(const char *text)
     return n > 0 && n <= TEXT_MAX;
 }
 
-/* peer_at - the plugin's struct may be longer or shorter than ours. */
+/* peer_at() indexes the array by struct_size, because the plugin may have been built with a
+ * different version of the struct. */
 static const struct loom_peer *peer_at(const struct loom_peer *all, size_t i)
 {
     return (const struct loom_peer *)(const void *)((const char *)all + i * all->struct_size);
@@ -56,7 +57,8 @@ static int by_name_and_place(const void *a, const void *b)
     return order != 0 ? order : by_place(a, b);
 }
 
-/* Sorted, each once.  Several places may have one name: what stands behind a DNS name. */
+/* sort_and_deduplicate() sorts the peers and removes duplicates. One name may have several
+ * addresses, as a DNS name can. */
 static void sort_and_unite(struct peers *set)
 {
     size_t n = 0;
@@ -68,7 +70,8 @@ static void sort_and_unite(struct peers *set)
     set->n = n;
 }
 
-/* One block: the peers, then their texts.  false: no memory. */
+/* copy_peers() copies the valid peers and their strings into one allocation. It returns false if
+ * memory is exhausted. */
 static bool copy_peers(struct peers *set, const struct loom_peer *all, size_t n)
 {
     size_t bytes = 0, n_good = 0;
@@ -115,9 +118,10 @@ static bool has_one_place(const struct peers *set, size_t i)
            (i + 1 == set->n || by_name(&set->all[i], &set->all[i + 1]) != 0);
 }
 
-/* Below 0: the old one is gone; above: the new one came; 0: they are one peer, which may have
- * moved.  A name with one place, then and now, is one peer; of a name with several, places come and
- * go. */
+/* match() compares old peer i with new peer k. The result is negative if the old peer was removed,
+ * positive if the new peer was added, and 0 if they are the same peer, which may have moved. A name
+ * that has one address in both lists is the same peer. For a name with several addresses, each
+ * address is added or removed separately. */
 static int match(const struct peers *old, size_t i, const struct peers *new, size_t k)
 {
     int order;
@@ -130,7 +134,7 @@ static int match(const struct peers *old, size_t i, const struct peers *new, siz
     return order;
 }
 
-/* Both are sorted: walk them side by side. */
+/* compare() counts and logs the differences between two sorted lists by merging them. */
 static struct changes compare(const struct peers *old, const struct peers *new)
 {
     size_t i = 0, k = 0;

@@ -1,4 +1,5 @@
-/* peers.h - the last good answer of discovery.  Thread: [control]. */
+/* These functions store the most recent list of peers that the discovery plugin delivered.
+ * Thread: [control]. */
 #ifndef PLUGINS_CLUSTER_PEERS_H
 #define PLUGINS_CLUSTER_PEERS_H
 
@@ -6,14 +7,15 @@
 
 #define PEERS_MAX 1024
 
-struct peers {             /* zeroed is empty */
-    struct loom_peer *all; /* copies, sorted by name, then place; no port is 0 */
+struct peers { /* A zeroed struct is an empty list. */
+    /* Copies of the peers, sorted by name and then by address. No client port is 0. */
+    struct loom_peer *all;
     size_t n;
 };
 
-/* peers_set - a whole new set; says in the log who came and who went.  What is no peer (no name, no
- * host, too long), comes twice, or is beyond PEERS_MAX is left out, which the log says.
- * LOOM_E_NOMEM: the old set stays. */
+/* peers_set() replaces the list and logs the peers that were added, removed or moved. It drops
+ * duplicates, peers beyond PEERS_MAX, and peers with a missing or overlong name or host, and logs
+ * their number. If it returns LOOM_E_NOMEM, the old list is unchanged. */
 int peers_set(struct peers *peers, const struct loom_peer *all, size_t n);
 void peers_free(struct peers *peers);
 

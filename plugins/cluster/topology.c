@@ -1,5 +1,5 @@
-/* topology.c - the copy, and what can be read from it; see topology.h.  Its forms are
- * topology_redis.c. */
+/* This file builds a topology and implements its lookups (topology.h). topology_redis.c formats
+ * it. */
 #include "plugins/cluster/topology.h"
 
 #include <string.h>
@@ -15,7 +15,8 @@ static bool votes_in(const struct cluster_group *group, const struct cluster_nod
     return false;
 }
 
-/* whom_to_ask - of a group without a leader in reach: this node, if it is a member, or another. */
+/* choose_serving_node() returns the node to report to clients for a group. It prefers the leader if
+ * that is reachable, then this node if it is a voter, and then any connected voter. */
 static uint64_t whom_to_ask(const struct topology *t, uint32_t group)
 {
     const struct cluster_node *leader = topology_leader(t, group), *self = topology_self(t);

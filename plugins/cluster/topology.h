@@ -1,16 +1,16 @@
-/* topology.h - which node has what, in the forms that Redis' clients know: CLUSTER SLOTS, SHARDS,
- * NODES, INFO; and what ROLE, HELLO and INFO say of it.
+/* A topology describes which node serves which slots. It is reported in the formats that Redis
+ * clients expect from CLUSTER SLOTS, SHARDS, NODES and INFO, and from ROLE, HELLO and INFO.
  *
- * A node of this cluster leads some groups and follows in others; a node of Redis' is a master or a
- * replica, and several clients keep the first role that they read of it.  So each node has one role
- * here: one that leads anything is a master, with the slots that it leads, and never a replica;
- * one that leads nothing is a replica of those that lead where it is a member.
+ * A LoomCache node can lead some Raft groups and follow in others. A Redis node is either a master
+ * or a replica, and several clients keep the first role that they see. Each node is therefore
+ * reported with one role. A node that leads any group is a master of the slots that it leads, and
+ * never a replica. A node that leads no group is a replica of the leaders of its groups.
  *
- * The map has no holes, since clients give up where it has: while a group has no leader that can be
- * reached, a member stands in for it.  That one keeps commands until there is a leader again.
+ * The slot map has no gaps, because clients fail on an incomplete map. While a group has no
+ * reachable leader, another member is reported in its place. That member queues the commands until
+ * there is a leader again.
  *
- * Thread: [any-thread]; a topology is a copy of one moment.
- */
+ * Thread: [any-thread]. A topology is a copy of the state at one moment. */
 #ifndef PLUGINS_CLUSTER_TOPOLOGY_H
 #define PLUGINS_CLUSTER_TOPOLOGY_H
 
@@ -18,60 +18,72 @@
 #include "core/protocol/reply.h"
 #include "plugins/wal/replica/cluster.h"
 
-#define SUSPECT_PHI 8.0 /* from here on a silent node is suspected */
+#define SUSPECT_PHI 8.0 /* A node is suspected when its failure detector reaches this value. */
 
 struct topology {
     struct cluster_view view;
     size_t n_nodes;
     struct cluster_node nodes[CLUSTER_NODES_MAX];
-    uint32_t n_groups; /* with data */
+    uint32_t n_groups; /* Number of data groups. */
     struct cluster_group groups[REPLICA_GROUPS_MAX];
-    struct cluster_group registry;      /* the one that knows the members, and has no keys */
-    uint64_t asked[REPLICA_GROUPS_MAX]; /* whom clients are to ask: the leader, or its stand-in */
+    /* The metadata group, which holds the membership table and no keys. */
+    struct cluster_group registry;
+    /* For each group, the id of the node reported to clients: the leader or its substitute. */
+    uint64_t asked[REPLICA_GROUPS_MAX];
 };
 
-extern const struct topology topology_empty; /* of a standalone node: a master without replicas */
+/* The topology of a standalone node: a master without replicas. */
+extern const struct topology topology_empty;
 
-/* topology_new - NULL: no memory.  Free with topology_free(). */
+/* topology_new() copies the current topology, or returns NULL if memory is exhausted. Free the
+ * result with topology_free(). */
 struct topology *topology_new(struct cluster *cluster);
 void topology_free(struct topology *topology);
-/* topology_choose - asked[], from the rest. */
+/* topology_choose() computes the `serving` array from the other members of the struct. */
 void topology_choose(struct topology *topology);
 
-/* node_is_reachable - it may be given to clients.  NULL is not. */
+/* node_is_reachable() returns true for this node and for connected peers, which may be reported to
+ * clients. It returns false for NULL. */
 static inline bool node_is_reachable(const struct cluster_node *node)
 {
     return node != NULL && (node->self || node->linked);
 }
 
-const struct cluster_node *topology_node(const struct topology *t, uint64_t id); /* NULL: none */
+/* The following lookups return NULL if there is no such node. */
+const struct cluster_node *topology_node(const struct topology *t, uint64_t id);
 const struct cluster_node *topology_of_id(const struct topology *t, struct slice id_text);
 const struct cluster_node *topology_named(const struct topology *t, const char *name);
-const struct cluster_node *topology_self(const struct topology *t); /* NULL: none */
+const struct cluster_node *topology_self(const struct topology *t);
 const struct cluster_node *topology_leader(const struct topology *t, uint32_t group);
-/* topology_leads - how many groups.  topology_serves - the same as clients are told. */
+/* topology_leads() returns the number of groups that the node leads. topology_serves() returns the
+ * number that are reported to clients as served by it, which includes groups where it is a
+ * substitute. */
 uint32_t topology_leads(const struct topology *t, const struct cluster_node *node);
 uint32_t topology_serves(const struct topology *t, const struct cluster_node *node);
-/* topology_master - of a replica: who leads most of what it has.  NULL: it is a master, or has
- * nothing. */
+/* topology_master() returns the master of a replica: the node that serves most of the replica's
+ * groups. It returns NULL if the node is a master or is in no group. */
 const struct cluster_node *topology_master(const struct topology *t,
                                            const struct cluster_node *node);
-/* topology_follows - is node a replica, in a group that leader leads? */
+/* topology_follows() returns true if `node` is a replica and votes in a group that `leader`
+ * serves. */
 bool topology_follows(const struct topology *t, const struct cluster_node *node,
                       const struct cluster_node *leader);
-/* topology_offset - a number that grows with every change that the group's members have. */
+/* topology_offset() returns a replication offset that grows with every committed write. It is the
+ * sum of the commit indexes of all groups. */
 uint64_t topology_offset(const struct topology *t);
 
-/* ---- as Redis writes it -------------------------------------------------------------------- */
+/* ---- Redis reply formats --------------------------------------------------------------------- */
 
-void topology_write_info(const struct topology *t, struct text *out); /* CLUSTER INFO */
+void topology_write_info(const struct topology *t, struct text *out); /* Writes CLUSTER INFO. */
+/* Writes one line of CLUSTER NODES, without the newline. */
 void topology_write_node(const struct topology *t, const struct cluster_node *node,
-                         struct text *out); /* a line of CLUSTER NODES, without its end */
+                         struct text *out);
 void topology_write_nodes(const struct topology *t, struct text *out);
 void topology_reply_slots(const struct topology *t, struct reply *reply);
 void topology_reply_shards(const struct topology *t, struct reply *reply);
 void topology_reply_links(const struct topology *t, struct reply *reply);
 void topology_reply_role(const struct topology *t, struct reply *reply);
-void topology_write_replication(const struct topology *t, struct text *out); /* of INFO */
+/* Writes the replication section of INFO. */
+void topology_write_replication(const struct topology *t, struct text *out);
 
 #endif

@@ -1,10 +1,10 @@
-/* topology_redis.c - the forms of Redis; see topology.h. */
+/* This file formats a topology in the reply formats of Redis (topology.h). */
 #include <arpa/inet.h>
 #include <inttypes.h>
 
 #include "plugins/cluster/topology.h"
 
-/* Slots that the same node leads and the same replicas follow, one range. */
+/* A contiguous range of slots that have the same leader and the same replicas. */
 struct range {
     uint16_t first, last;
     const struct cluster_node *leader;
@@ -41,7 +41,8 @@ static bool range_of(const struct topology *t, uint32_t group, struct range *ret
     return ret->leader != NULL;
 }
 
-/* range_next - from this group on, in the order of slots, which groups are in.  false: no more. */
+/* range_next() returns the next slot range, starting at *group, and advances *group past it. Groups
+ * are ordered by slot. It returns false if no range is left. */
 static bool range_next(const struct topology *t, uint32_t *group, struct range *ret)
 {
     struct range next;
@@ -139,7 +140,7 @@ static void reply_address(struct reply *reply, const struct cluster_node *node)
     reply_text(reply, node->host);
     reply_int(reply, node->client_port);
     reply_text(reply, node->id_text);
-    reply_map(reply, 0); /* of other names: there are none */
+    reply_map(reply, 0); /* The map of additional network metadata is empty. */
 }
 
 void topology_reply_slots(const struct topology *t, struct reply *reply)
@@ -216,7 +217,7 @@ static void reply_shard(const struct topology *t, const struct cluster_node *nod
     reply_array_at(reply, place, n);
 }
 
-/* Each node that leads, and each that has nothing at all, is a shard. */
+/* Every master forms a shard, and so does every node that is in no group. */
 void topology_reply_shards(const struct topology *t, struct reply *reply)
 {
     size_t place = reply_later(reply);

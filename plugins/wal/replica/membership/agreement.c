@@ -1,11 +1,13 @@
-/* agreement.c - which commands of plugins a cluster may use: core/command/epoch.h.
+/* This file negotiates the peer protocol version and the epoch of each command plugin among the
+ * nodes. An epoch is a version of a plugin's set of commands (core/command/epoch.h). Each hello
+ * message ends with this list of plugins:
  *
- *   behind a hello:  u8 n | n x (name | u8 least | u8 newest | u8 in force | u32 CRC of options |
- *                                for each epoch from least to newest: u32 digest of rows and types)
+ *   u8 n | n x (name | u8 oldest epoch | u8 newest epoch | u8 active epoch | u32 CRC of options |
+ *               for each supported epoch: u32 digest of the command definitions and types)
  *
- * A plugin's epoch comes into force once every member has been seen to know it, and stands in the
- * file `cluster` from then on.  Until then a member may lack the plugin; afterwards it is refused.
- */
+ * A plugin's epoch becomes active once every member has reported that it supports it. It is then
+ * recorded in the file `cluster`. Before that, a member may lack the plugin. Afterwards, a node
+ * that lacks it is refused. */
 #include "plugins/wal/replica/membership/membership.h"
 
 void agreement_offer(const struct cluster *c, struct pack *p)
@@ -44,7 +46,8 @@ static bool unpack_set(struct unpack *u, char name[EPOCH_NAME_BYTES], struct epo
     return !u->bad;
 }
 
-/* check_set - of a plugin that both nodes have; in_force: the higher of what the two say. */
+/* check_set() checks that the two nodes have compatible versions of a plugin. `active` is the
+ * higher of the active epochs that they report. */
 static int check_set(const char *who, const struct epoch_set *ours, const struct epoch_set *theirs,
                      uint8_t in_force, struct error *error)
 {
@@ -130,8 +133,10 @@ static void raise_epochs(struct agreement *a, uint32_t protocol, const struct ep
         if (epochs->of[i] > a->epochs.of[i]) a->epochs.of[i] = epochs->of[i];
 }
 
-/* lower_to_member - one that is not linked may come back as any release; but a cluster that opens
- * with a founder has only members that know founders, and so streams. */
+/* lower_to_member() limits *a to the versions that member `id` supports. A disconnected member
+ * could return with any release, so the oldest protocol is assumed for it. The exception is a
+ * cluster that a bootstrap node is still forming: every release with that procedure supports
+ * PROTOCOL_5. */
 static void lower_to_member(struct cluster *c, uint64_t id, struct agreement *a)
 {
     const struct peer *peer = peer_of_id(c, id);
@@ -151,7 +156,7 @@ struct agreement agreement_now(struct cluster *c, const uint8_t id[16])
     struct epochs in_force = epochs_load(&c->replica->epochs);
 
     pthread_mutex_lock(&c->lock);
-    if (c->members->epoch == 0) lower_to_member(c, 0, &a); /* who they are is not known */
+    if (c->members->epoch == 0) lower_to_member(c, 0, &a); /* The members are not known yet. */
     for (uint32_t i = 0; i < c->members->n; i++) lower_to_member(c, c->members->all[i].id, &a);
     pthread_mutex_unlock(&c->lock);
     raise_epochs(&a, METRIC_READ(c->protocol), &in_force);

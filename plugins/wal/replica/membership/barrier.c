@@ -1,15 +1,16 @@
-/* barrier.c - has this node applied everything that was answered before now, by whichever node?
+/* A barrier lets a node wait until it has applied every write that any node acknowledged before a
+ * given moment. Backups use it.
  *
- * For each of its groups the leader is asked for a barrier: an entry that changes nothing.  Once
- * that entry is applied here, so is everything before it; and whatever was answered before the
- * leader wrote it stands before it, or the entry would never have been committed in its leader's
- * term.
+ * For each of its groups, the node requests a barrier from the leader, which appends a no-op entry.
+ * Once that entry is applied here, so are all earlier entries. Every write acknowledged before the
+ * leader appended the entry precedes it in the log, or the entry could not have been committed in
+ * that leader's term.
  *
- *   LINK_RECONCILE  u8 RECONCILE_BARRIER    | u16 group | u64 number
- *                   u8 RECONCILE_BARRIER_AT | u16 group | u64 number | u64 term | u64 index
+ *   LINK_RECONCILE  u8 RECONCILE_BARRIER       | u16 group | u64 number
+ *                   u8 RECONCILE_BARRIER_REPLY | u16 group | u64 number | u64 term | u64 index
  *
- * One round for all groups at a time; a caller that asks while one is under way waits for the next.
- */
+ * One round covers all groups, and only one round runs at a time. A caller that arrives during a
+ * round waits for the next round. */
 #include "plugins/wal/replica/membership/reconciler.h"
 
 #define ASK_EVERY_MS 200u
@@ -27,9 +28,10 @@ bool cluster_barrier_reached(const struct cluster *c, uint64_t number)
     return __atomic_load_n(&c->reconciler->barrier.reached, __ATOMIC_ACQUIRE) >= number;
 }
 
-/* ---- the leader's part ----------------------------------------------------------------------- */
+/* ---- on the leader --------------------------------------------------------------------------- */
 
-/* write_barrier - returns its index; 0: this node does not lead the group, or not yet. */
+/* write_barrier() appends a no-op entry and returns its index. It returns 0 if this node is not the
+ * leader of the group or is not ready yet. */
 static uint64_t write_barrier(struct group *group, uint64_t *ret_term)
 {
     uint64_t index = 0;
@@ -39,7 +41,8 @@ static uint64_t write_barrier(struct group *group, uint64_t *ret_term)
         index = member_submit_barrier(group, slice_of(NULL, 0));
     if (index != 0) {
         *ret_term = adapter_term(group->adapter);
-        __atomic_store_n(&group->waiting, 1, __ATOMIC_RELEASE); /* the next turn looks after it */
+        /* The next event-loop iteration processes the new entry. */
+        __atomic_store_n(&group->waiting, 1, __ATOMIC_RELEASE);
     }
     pthread_mutex_unlock(&group->lock);
     return index;
@@ -49,11 +52,11 @@ void barrier_asked(struct cluster *c, struct peer *peer, uint32_t i, uint64_t nu
 {
     uint64_t term = 0, index = write_barrier(cluster_group_at(c, i), &term);
 
-    if (index == 0) return; /* it asks again */
+    if (index == 0) return; /* The peer will retry. */
     reconcile_tell(peer, RECONCILE_BARRIER_AT, i, (uint64_t[]){number, term, index}, 3);
 }
 
-/* ---- asking ---------------------------------------------------------------------------------- */
+/* ---- sending requests ------------------------------------------------------------------------ */
 
 void barrier_heard(struct cluster *c, uint32_t i, struct unpack *u)
 {
@@ -78,8 +81,9 @@ static void barrier_ask(struct cluster *c, uint32_t i, uint64_t now_ms)
     else reconcile_tell(peer, RECONCILE_BARRIER, i, &c->reconciler->barrier.running, 1);
 }
 
-/* is_past - group i has gone beyond it; if that was under another leader, the entry may have been
- * void, and a new one is asked for. */
+/* is_past() returns true if this node has applied the barrier entry of group i. If the term has
+ * changed meanwhile, the entry may have been overwritten, so the state is reset and a new barrier
+ * is requested. */
 static bool is_past(struct cluster *c, uint32_t i)
 {
     struct group *group = cluster_group_at(c, i);
@@ -92,7 +96,7 @@ static bool is_past(struct cluster *c, uint32_t i)
     past = belongs && place->index != 0 && group->applied >= place->index;
     term = belongs ? group->applied_term : 0;
     pthread_mutex_unlock(&group->lock);
-    if (!belongs) return true; /* nothing of it is here to be waited for, so far */
+    if (!belongs) return true; /* This node is not a member of the group, so it need not wait. */
     if (past && term != place->term) *place = (struct barrier_place){0};
     place->done = past && term == place->term;
     return place->done;

@@ -1,30 +1,32 @@
-/* bootstrap.c - how a cluster comes to be, exactly once, whatever crashes meanwhile: one node
- * founds it as a cluster of one, and the others join that as any later node does (join.c).
+/* This file bootstraps a cluster exactly once, even if nodes crash meanwhile. One node, the
+ * bootstrap node, creates a single-node cluster. The others join it like any later node (join.c).
+ * The diagram shows the states in the file `cluster`:
  *
- *   file `cluster`             votes           has the votes         has begun every group
- *   the founder      nothing <------> accepted -------------> formed -------+
- *                            released                                       v       has opened
- *   the others       nothing <------> accepted -------------------------> joined --------> started
- *                       |                         stands in the registry                      ^
- *                       +------------------- the same, of a cluster that has opened ----------+
- *   peers are told   NONE             ACCEPTED, and the id ..............................  FORMED
+ *                              votes           has enough votes      has created every group
+ *   bootstrap node   nothing <------> accepted -------------> formed -------+
+ *                            released                                       v    opens to clients
+ *   other nodes      nothing <------> accepted -------------------------> joined --------> started
+ *                       |                      is in the membership table                   ^
+ *                       +----------- is in the membership table of an open cluster ---------+
+ *   sent to peers    NONE             ACCEPTED, with the cluster id ......................  FORMED
  *
- * The empty node with the smallest name makes up an id that begins with its own, and votes for it,
- * once it sees enough empty nodes: as many as are expected, and more than half of all that
- * discovery names.  So of a cluster that has grown, a few that were wiped do not begin another one
- * while they cannot see the rest.  Nor do they as soon as they start: discovery may name none but
- * those few, and members that know them call within half a second.
+ * The empty node with the smallest name generates a cluster id that begins with its own node id,
+ * and votes for it. It does so once it sees enough empty nodes: at least cluster.expect, and more
+ * than half of all discovered nodes. A few wiped nodes of a larger cluster therefore do not
+ * bootstrap a second cluster while they are partitioned from the rest. A node also waits briefly
+ * after startup. Discovery may list only the wiped nodes, but existing members connect to them
+ * within half a second.
  *
- * A node has one vote, which is durable, and which its gossip shows; the founder goes on when it
- * has as many.  A founder that sees a cluster, or a smaller id, gives its own up for good, and only
- * then releases those that voted for it.  So no node counts for two clusters, and votes that were
- * split come together.
+ * Each node has one vote, which it stores on disk and reports in its gossip. The bootstrap node
+ * proceeds when the number of votes meets the same two conditions. If it sees an existing cluster
+ * or a smaller cluster id, it permanently abandons its own id, and only then releases its voters.
+ * No node is therefore counted for two clusters, and split votes converge.
  *
- * Clients are let in when the expected nodes have joined and the groups have moved to them, or to
- * enough of them.  The registry's leader decides that; the others hear it.
+ * The cluster opens to clients when the expected nodes have joined and the groups have moved to
+ * them, or to enough of them. The leader of the metadata group decides this, and the others learn
+ * it by gossip.
  *
- *   LINK_BOOTSTRAP  u8 BOOTSTRAP_SAYS_RELEASED | id[16]
- */
+ *   LINK_BOOTSTRAP  u8 BOOTSTRAP_MSG_RELEASE_VOTE | id[16] */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -32,7 +34,9 @@
 #include "plugins/wal/replica/membership/reconciler.h"
 
 #define WARN_EVERY_MS 30000u
-#define LISTEN_MS 1000u /* after the start: members of a cluster that is there call sooner */
+/* A node waits this long after startup before it bootstraps. Members of an existing cluster connect
+ * sooner. */
+#define LISTEN_MS 1000u
 
 static bool may_warn(struct cluster *c, uint64_t now_ms)
 {
@@ -41,15 +45,19 @@ static bool may_warn(struct cluster *c, uint64_t now_ms)
     return true;
 }
 
-/* ---- what the others do ---------------------------------------------------------------------- */
+/* ---- the state of the peers ------------------------------------------------------------------ */
 
 struct survey {
-    uint32_t n_empty, n_votes;  /* that could vote, and that have our id; both with this node */
-    const struct peer *founder; /* of the smallest id that we could vote for */
-    bool first;                 /* of the empty nodes this one has the smallest name */
-    bool busy;                  /* a peer has voted, or more */
-    bool rival;                 /* for a smaller id than ours */
-    bool formed, ours_formed;   /* a peer is of a cluster that has opened; with our id */
+    /* Numbers of nodes that could vote and of nodes that voted for our cluster id. Both include
+     * this node. */
+    uint32_t n_empty, n_votes;
+    /* The compatible bootstrap node with the smallest cluster id, or NULL. */
+    const struct peer *founder;
+    bool first; /* True if this node has the smallest name among the empty nodes. */
+    bool busy;  /* True if some peer has voted or is in a cluster. */
+    bool rival; /* True if a peer voted for a smaller cluster id than ours. */
+    /* True if a peer is in an open cluster, and if that cluster has our id, respectively. */
+    bool formed, ours_formed;
 };
 
 static bool is_alike(struct cluster *c, const struct peer *peer, uint64_t now_ms)
@@ -103,7 +111,8 @@ static bool are_enough(struct cluster *c, uint32_t n, uint64_t now_ms)
 
 /* ---- votes ----------------------------------------------------------------------------------- */
 
-/* cast_vote - founder NULL: this node. */
+/* cast_vote() records a vote for the cluster id of `bootstrap_node`. If that is NULL, this node
+ * becomes the bootstrap node and votes for a new id. */
 static void cast_vote(struct cluster *c, const struct peer *founder, uint64_t now_ms)
 {
     struct folder next = folder_anew(c);
@@ -149,12 +158,13 @@ void bootstrap_roster_heard(struct cluster *c, const struct peer *peer, uint64_t
                   peer->name);
 }
 
-/* ---- a cluster of one ------------------------------------------------------------------------ */
+/* ---- the initial single-node cluster --------------------------------------------------------- */
 
 static void first_look(struct cluster *c)
 {
     struct error error;
-    bool empty = true, sole_voter = true; /* of every group that is not empty */
+    /* sole_voter stays true if this node is the only voter of every non-empty group. */
+    bool empty = true, sole_voter = true;
 
     for (uint32_t i = 0; i < c->n_all; i++) {
         struct group *group = cluster_group_at(c, i);
@@ -172,11 +182,12 @@ static void first_look(struct cluster *c)
     if (c->folder->state != FOLDER_NOTHING) return;
     if (empty) {
         folder_publish(c);
-    } else if (sole_voter) { /* the data of a standalone node: it needs no votes */
+    } else if (sole_voter) { /* The data comes from a standalone node, which needs no votes. */
         struct folder next = folder_anew(c);
 
         next.single_until = c->recovered;
-        c->log_known = folder_change(c, FOLDER_FORMED, &next); /* or it is tried again */
+        /* If the file cannot be written, the next tick tries again. */
+        c->log_known = folder_change(c, FOLDER_FORMED, &next);
     } else {
         error_set(
             &error, LOOM_E_CORRUPT,
@@ -187,8 +198,9 @@ static void first_look(struct cluster *c)
     }
 }
 
-/* begin_groups - may be done again after a crash: a group that has begun is left alone, and until
- * this is over none moves away. */
+/* begin_groups() bootstraps every empty Raft group with this node as its only voter. It can be
+ * repeated after a crash, because it skips non-empty groups and no group moves to another node
+ * before it has finished. */
 static void begin_groups(struct cluster *c)
 {
     struct adapter_config config = {1, {{.id = c->replica->self, .role = ADAPTER_VOTER}}};
@@ -210,7 +222,9 @@ static void begin_groups(struct cluster *c)
 
 /* ---- opening --------------------------------------------------------------------------------- */
 
-/* n_expected - c->lock is held.  A standalone node's cluster has no founder, and waits for none. */
+/* n_expected() returns the number of nodes that must join before the cluster opens. A cluster
+ * converted from a standalone node has no bootstrap node and waits for no other node. The caller
+ * holds c->lock. */
 static uint32_t n_expected(const struct cluster *c)
 {
     return members_state(c->members, founder_of(c->id)) != MEMBER_UNKNOWN ? c->settings.expect : 1;
@@ -224,8 +238,9 @@ bool bootstrap_has_all(struct cluster *c)
     return all;
 }
 
-/* may_open - every group has moved as far as it can.  But while a member is away, which may last,
- * it is enough that a majority of each is as many disks as it will be. */
+/* may_open() returns true if the cluster can open to clients. Normally every group must have moved
+ * as far as it can. A member may stay unreachable for a long time, so in that case it is enough
+ * that the majority of each group has its final size. */
 static bool may_open(struct cluster *c)
 {
     bool may = member_leads(cluster_group_at(c, c->replica->n_groups)) && bootstrap_has_all(c);
@@ -259,7 +274,7 @@ static void open_cluster(struct cluster *c)
                  c->folder->n_groups, c->folder->replicas);
 }
 
-/* ---- the turn -------------------------------------------------------------------------------- */
+/* ---- periodic work --------------------------------------------------------------------------- */
 
 void bootstrap_turn(struct cluster *c, uint64_t now_ms)
 {
@@ -270,7 +285,8 @@ void bootstrap_turn(struct cluster *c, uint64_t now_ms)
     }
     bool founds = c->folder->state == FOLDER_ACCEPTED && founder_of(c->id) == c->replica->self;
 
-    /* A folder that is FORMED has data, or soon will: it asks no other cluster to take it. */
+    /* A node in state CLUSTER_FILE_FORMED has data or soon will, so it must not join another
+     * cluster. */
     if (!founds && c->folder->state != FOLDER_FORMED &&
         (c->pristine || bootstrap_state(c) != BOOTSTRAP_NONE))
         join_turn(c, now_ms);

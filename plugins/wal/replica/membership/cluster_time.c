@@ -1,4 +1,4 @@
-/* cluster_time.c - see cluster_time.h. */
+/* This file aligns the steady clock with that of the first group's leader (cluster_time.h). */
 #include "plugins/wal/replica/membership/cluster_time.h"
 
 #include "core/base/clock.h"
@@ -6,8 +6,12 @@
 
 #define TELL_EVERY_MS 250
 #define WINDOW_MS 1000
-#define BEHIND_MAX_MS 750 /* left alone; over half of the second by which clocks are moved */
-#define AHEAD_MAX_MS 3000 /* left alone: a busy link looks the same */
+/* A clock may lag this much without being corrected. Clocks are moved in whole seconds, so this
+ * must exceed half a second. */
+#define BEHIND_MAX_MS 750
+/* A clock may be this far ahead without being corrected, because a congested connection has the
+ * same effect. */
+#define AHEAD_MAX_MS 3000
 #define TIME_MAX_MS (UINT64_C(1) << 50)
 
 int cluster_time_heard(struct cluster *c, struct slice payload, uint64_t boot_ms,
@@ -52,7 +56,8 @@ int64_t cluster_time_turn(struct cluster *c, uint64_t steady_ms, uint64_t boot_m
     }
     for (uint32_t i = 0; i < c->replica->n_groups; i++)
         if (METRIC_READ(groups[i].stamp_ms) > stamp_ms) stamp_ms = METRIC_READ(groups[i].stamp_ms);
-    /* This thread may have stood still since it read its clock, while others went on stamping. */
+    /* This thread may have been paused since it read the clock, while other threads wrote newer
+     * timestamps. */
     if (clock_boot_ms() - boot_ms > TELL_EVERY_MS) return 0;
     int64_t by_ms = (int64_t)((right_ms > stamp_ms ? right_ms : stamp_ms) - steady_ms);
 

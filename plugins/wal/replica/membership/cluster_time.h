@@ -1,14 +1,15 @@
-/* cluster_time.h - the nodes' steady clocks agree, whatever their machines' clocks say or said.
+/* These functions keep the steady clocks of all nodes aligned, even if the system clocks of their
+ * machines differ or jump.
  *
- * Keys end by the stamps of whichever node leads.  Were its clock an hour from its predecessor's,
- * they would all lose an hour, or time would stand still for one.  So the leader of the first group
- * tells its time, and the others move theirs to it: forward at once; back only when all that they
- * have heard for a while says so, since a message may be late; never behind a stamp of the log.
+ * Keys expire according to the timestamps of the current leader. If its clock differed from its
+ * predecessor's by an hour, all keys would expire an hour early or late. The leader of the first
+ * group therefore broadcasts its time, and the other nodes adjust their clocks to it. A clock is
+ * moved forward immediately. It is moved back only if all messages of a time window agree, because
+ * a single message may have been delayed. It is never moved back past a timestamp in the Raft log.
  *
- *   LINK_TIME  u64 steady_ms      from protocol 2 on
+ *   LINK_TIME  u64 steady_ms      since protocol version 2
  *
- * Thread: the cluster's.
- */
+ * Thread: The cluster thread. */
 #ifndef PLUGINS_WAL_REPLICA_MEMBERSHIP_CLUSTER_TIME_H
 #define PLUGINS_WAL_REPLICA_MEMBERSHIP_CLUSTER_TIME_H
 
@@ -19,13 +20,16 @@ struct cluster;
 
 struct cluster_time {
     uint64_t next_tell_ms;
-    uint64_t since_ms; /* the first message of this window; 0: none yet */
-    int64_t offset_ms; /* the leader's time less our boot time: the greatest of this window */
+    uint64_t since_ms; /* Arrival time of the first message of the current window, or 0. */
+    /* Largest value in this window of the leader's time minus our boot clock. */
+    int64_t offset_ms;
 };
 
-/* cluster_time_turn - a few times a second, with both clocks read at one moment.  Returns by how
- * many milliseconds this node's steady clock is to be moved: nearly always 0. */
+/* cluster_time_tick() returns the number of milliseconds to add to this node's steady clock, which
+ * is almost always 0. Call it a few times per second, with both clocks read at the same moment. */
 int64_t cluster_time_turn(struct cluster *c, uint64_t steady_ms, uint64_t boot_ms);
+/* cluster_time_receive() handles a LINK_TIME message. It returns LOOM_E_INVALID if it is
+ * malformed. */
 int cluster_time_heard(struct cluster *c, struct slice payload, uint64_t boot_ms,
                        struct error *error);
 

@@ -1,4 +1,5 @@
-/* folder.c - the file `cluster`, and the protocol version and epochs that it pins; see folder.h. */
+/* This file reads and writes the file `cluster` (cluster_file.h), and activates the protocol
+ * version and plugin epochs that it records. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -9,9 +10,9 @@
 #include "core/base/random.h"
 #include "plugins/wal/replica/membership/membership.h"
 
-#define RETRY_MS 5000u /* after the file could not be written */
+#define RETRY_MS 5000u /* Delay before another attempt after a failed write. */
 #define FILE_NAME "cluster"
-#define FILE_BYTES 32768u /* earlier releases listed up to 64 members */
+#define FILE_BYTES 32768u /* Maximum file size. Earlier releases listed up to 64 members. */
 
 static const char *const state_names[] = {"nothing", "accepted", "formed",
                                           "joined",  "started",  "alone"};
@@ -46,12 +47,13 @@ static size_t write_text(const struct cluster *c, const struct folder *folder, c
          i = group_set_next(&folder->forced, i + 1))
         n += (size_t)snprintf(at + n, room - n, "lone %u\n", i);
     n += (size_t)snprintf(at + n, room - n, "crc %08x\n", crc32c(0, at, n));
-    LOOM_ASSERT(n < room); /* every text has its limit */
+    LOOM_ASSERT(n < room); /* Every field has a bounded length, so the text always fits. */
     return n;
 }
 
-/* parse_epoch - what this node cannot run it forgets: its peers refuse it while they know better,
- * and a plugin is given up by starting all nodes without it. */
+/* parse_epoch() parses a "commands" line. It ignores a plugin or epoch that this node does not
+ * support. Peers that still use that epoch then refuse this node. This is how a plugin is removed
+ * from a cluster: all nodes are restarted without it. */
 static bool parse_epoch(const char *line, struct folder *ret)
 {
     char name[EPOCH_NAME_BYTES];
@@ -90,7 +92,7 @@ static bool parse_line(const char *line, struct folder *ret, uint32_t *n_members
     }
     if (sscanf(line, "id %32s", text) == 1) return id_parse(text, ret->id);
     if (strncmp(line, "member ", 7) == 0) return ++*n_members > 0;
-    return strncmp(line, "refused ", 8) == 0; /* of an earlier release */
+    return strncmp(line, "refused ", 8) == 0; /* Earlier releases wrote this line. */
 }
 
 static int folder_parse(const char *dir, char *text, struct folder *ret, struct error *error)
@@ -112,7 +114,7 @@ static int folder_parse(const char *dir, char *text, struct folder *ret, struct 
         return error_set(error, LOOM_E_CORRUPT,
                          "%s/cluster: offset 0: not a cluster file this program knows", dir);
     for (line++; *line != '\0'; line = next) {
-        next = strchr(line, '\n') + 1; /* each ends with one */
+        next = strchr(line, '\n') + 1; /* Every line ends with a newline. */
         next[-1] = '\0';
         if (!parse_line(line, ret, &n_members))
             return error_set(
@@ -120,7 +122,8 @@ static int folder_parse(const char *dir, char *text, struct folder *ret, struct 
                 "%s/cluster: offset %td: a line that this program does not know: %.60s", dir,
                 line - text, line);
     }
-    /* One of several founders, of an earlier release: its groups' leaders bring what it lacks. */
+    /* An earlier release bootstrapped this cluster on several nodes. The group leaders will
+     * replicate any missing data to this node. */
     if (ret->state == FOLDER_FORMED && n_members > 1) ret->state = FOLDER_STARTED;
     return 0;
 }
@@ -164,8 +167,9 @@ int folder_open(struct cluster *c, struct error *error)
 
 void folder_close(struct cluster *c) { mem_free(MEM_OTHER, c->folder); }
 
-/* folder_write - where it fails and a restart could find either, what we say until then might be
- * wrong: the node ends. */
+/* cluster_file_write() replaces the file and returns true on success. If the write fails and a
+ * restart could find either version, the node shuts down, because the state that it reports to
+ * peers might be wrong. */
 static bool folder_write(struct cluster *c, const struct folder *folder)
 {
     struct replica *r = c->replica;
@@ -184,7 +188,7 @@ static bool folder_write(struct cluster *c, const struct folder *folder)
     return false;
 }
 
-/* ---- what this node goes by ------------------------------------------------------------------ */
+/* ---- the state in memory --------------------------------------------------------------------- */
 
 void folder_publish(struct cluster *c)
 {
@@ -194,7 +198,8 @@ void folder_publish(struct cluster *c)
     bool open = folder->state == FOLDER_STARTED;
     const uint8_t *id = has_id ? folder->id : none;
 
-    /* Once the node belongs others read this: it is not written again. */
+    /* Once this node is a member, other threads read c->id without a lock, so an unchanged id must
+     * not be rewritten. */
     if (memcmp(c->id, id, 16) != 0) memcpy(c->id, id, 16);
     METRIC_SET(c->pristine, folder->state == FOLDER_NOTHING && c->log_known);
     __atomic_store_n(&c->protocol, folder->protocol != 0 ? folder->protocol : PROTOCOL_1,
@@ -226,7 +231,9 @@ bool folder_change(struct cluster *c, enum folder_state state, const struct fold
     struct folder folder = next != NULL ? *next : *c->folder;
 
     folder.state = state;
-    if (state == FOLDER_STARTED) { /* not before: a founder would decide for those yet to join */
+    /* Versions are activated only now. Earlier, the bootstrap node would decide for nodes that have
+     * not joined yet. */
+    if (state == FOLDER_STARTED) {
         struct agreement agreed = agreement_now(c, folder.id);
 
         folder.protocol = agreed.protocol;
@@ -238,7 +245,7 @@ bool folder_change(struct cluster *c, enum folder_state state, const struct fold
     return true;
 }
 
-/* is_settled - there is nothing newer that could come into force. */
+/* is_settled() returns true if the versions in `best` are already active. */
 static bool is_settled(const struct cluster *c, const struct agreement *best)
 {
     return protocol_in_force(c, (enum protocol)best->protocol) &&

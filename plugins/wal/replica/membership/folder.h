@@ -1,20 +1,21 @@
-/* folder.h - whose this folder is: the file `cluster`.
+/* The file `cluster` in the data directory records which cluster this node belongs to. Its lines
+ * are:
  *
  *   loomcache cluster 1
- *   state started                nothing, accepted, formed, joined, started: see bootstrap.c;
- *                                alone: force_new_cluster.c
- *   id 0123...                   of the cluster
+ *   state started       nothing, accepted, formed, joined or started (bootstrap.c), or alone
+ *                       (force_new_cluster.c)
+ *   id 0123...          the cluster id
  *   groups 16
  *   replicas 3
- *   member <id> <uuid> <peer port> <client port> <host> <name>     earlier releases need one
- *   protocol 2                   the version in force, protocol.h; not there: 1
- *   commands json 2              the epoch in force of a command plugin: agreement.c
- *   single 81920                 where the log of a standalone node ended; not there: it was none
- *   lone 3                       of group 3 this node is to be the only member: force_new_cluster.c
- *   crc 89abcdef                 CRC32C of the lines before, in hex
+ *   member <id> <uuid> <peer port> <client port> <host> <name>     required by earlier releases
+ *   protocol 2          the active peer protocol version (protocol.h); 1 if absent
+ *   commands json 2     the active epoch of a command plugin (agreement.c)
+ *   single 81920        the WAL position up to which the node was standalone; absent if never
+ *   lone 3              the node must become the only member of group 3 (force_new_cluster.c)
+ *   crc 89abcdef        the CRC32C of all previous lines, in hex
  *
- * Written whole, beside the old one, and renamed.  Thread: [owner].
- */
+ * The file is replaced atomically, by writing a temporary file and renaming it.
+ * Thread: [owner]. */
 #ifndef PLUGINS_WAL_REPLICA_MEMBERSHIP_FOLDER_H
 #define PLUGINS_WAL_REPLICA_MEMBERSHIP_FOLDER_H
 
@@ -29,29 +30,37 @@ enum folder_state {
     FOLDER_STARTED,
     FOLDER_DETACHED
 };
+/* The contents of the file `cluster`. */
 struct folder {
     enum folder_state state;
-    uint8_t id[16]; /* this and the next two: but for FOLDER_NOTHING */
+    /* Cluster id. It and the next two members are not valid in CLUSTER_FILE_NOTHING. */
+    uint8_t id[16];
     uint32_t n_groups, replicas;
-    uint64_t single_until;   /* a position in the log: before it, this node was one of its own */
-    struct group_set forced; /* force_new_cluster.c: to be told so at the next start */
-    uint32_t protocol;       /* enum protocol; 0: the first */
-    struct epochs epochs;    /* in force, of the command plugins that this node has */
+    uint64_t single_until; /* WAL position up to which this node ran standalone. */
+    /* Groups in which this node becomes the only member at the next start (force_new_cluster.c). */
+    struct group_set forced;
+    uint32_t protocol;    /* Active enum protocol. 0 means the first version. */
+    struct epochs epochs; /* Active epochs of the command plugins that this node has loaded. */
 };
 
-/* folder_open - c->folder.  No file: nothing.  LOOM_E_CORRUPT, LOOM_E_IO, LOOM_E_NOMEM. */
+/* cluster_file_open() reads the file into c->identity_file. A missing file yields CLUSTER_FILE_NOTHING.
+ * Errors: LOOM_E_CORRUPT, LOOM_E_IO, LOOM_E_NOMEM, or LOOM_E_CONFIG for an invalid node.id. */
 int folder_open(struct cluster *c, struct error *error);
 void folder_close(struct cluster *c);
-/* folder_anew - what the folder says, but of a cluster with a new id, as this node is set up. */
+/* cluster_file_with_new_id() returns a copy of the current contents with a new random cluster id
+ * and this node's number of groups. It does not write the file. */
 struct folder folder_anew(const struct cluster *c);
-/* folder_change - c->folder is next (NULL: what it was) in this state from now on, durably.  On
- * failure (false; it has been logged) it says what it said, or the node ends. */
+/* cluster_file_update() durably replaces the contents with `next` and sets their state to `state`.
+ * If `next` is NULL, only the state changes. On failure it logs the error and returns false. The
+ * old contents then remain, or the node shuts down if it is unknown which version is on disk. */
 bool folder_change(struct cluster *c, enum folder_state state, const struct folder *next);
-void folder_publish(struct cluster *c); /* other threads see what it says */
-/* protocol_turn - put a newer version of protocol.h in force, once all members speak it. */
+void folder_publish(struct cluster *c); /* Makes the contents visible to other threads. */
+/* protocol_tick() activates a newer peer protocol version (protocol.h) or plugin epoch once all
+ * members support it. */
 void protocol_turn(struct cluster *c, uint64_t now_ms);
 
-/* founder_of - a cluster's id begins with its founder's, if it was founded by votes. */
+/* bootstrap_node_of() returns the id of the bootstrap node. If a cluster was bootstrapped by
+ * voting, that id is the first eight bytes of the cluster id. */
 static inline uint64_t founder_of(const uint8_t id[16]) { return le_get(id, 8); }
 
 #endif

@@ -1,27 +1,29 @@
-/* force_new_cluster.c - a node goes on alone with what it has, and others join it: in all groups,
- * as a cluster of its own, or in some, in the cluster that there is.
+/* This file implements unsafe recovery: a node makes itself the only member of Raft groups, keeping
+ * its local data, and other nodes then join it. There are three cases:
  *
- *   restored from a backup       no file `cluster`, and groups with members that are not this node
- *   a majority is lost, and      an operator says so, on the survivor that has most: a new cluster
- *   so is that of the registry   id
- *   some groups have lost one    the same, on the survivor of each: the id stays, since the
- *                                registry says, by a majority, that the lost never come back
+ * - The data directory was restored from a backup. It has no file `cluster`, and its groups list
+ *   other members. The node forms a new cluster.
+ * - The metadata group has lost its majority. An operator runs the recovery on the most up-to-date
+ *   survivor, which forms a cluster with a new id.
+ * - Only some data groups have lost their majority. An operator runs the recovery on a survivor of
+ *   each. The cluster id stays, because a majority of the metadata group has recorded that the lost
+ *   nodes can never return.
  *
- *   file `cluster`  ->  the next start: one bundle of the log says to the groups that this node is
- *                       their only member, in a new term; with a new id, to the registry that all
- *                       others are removed
- *                   ->  file `cluster`.  A crash anywhere in between, and it is done again.
+ * The decision is first saved in the file `cluster`. At the next start, one atomic batch in the WAL
+ * makes this node the only member of the groups, in a new term. With a new cluster id, the batch
+ * also removes all other nodes from the membership table. Finally the file `cluster` is updated
+ * again. After a crash between these steps, the procedure is repeated.
  *
- * The new id keeps apart what has parted: a node that comes back from before, or was forced like
- * this elsewhere, is refused with a sentence in the first words of a connection (hello.c).
+ * The new id keeps diverged clusters apart. The handshake (hello.c) refuses a node of the old
+ * cluster, or a node that was recovered separately.
  *
- * So that the right survivor goes on, those that see a group without a leader tell each other what
- * the last entry of each group's log is:
+ * To find the most up-to-date survivor, nodes that see a group without a leader send each other the
+ * last log entry of each group:
  *
  *   LINK_RECONCILE  u8 RECONCILE_LOG_ENDS | u16 n | n x (u64 term | u64 index)
  *
- * 0 and LOG_END_LOADING: a snapshot is being loaded, which a restart would forget.
- */
+ * Term 0 with index LOG_END_LOADING means that the node is installing a snapshot, which a restart
+ * would discard. */
 #include "plugins/wal/replica/membership/reconciler.h"
 
 #include <stdio.h>
@@ -31,22 +33,25 @@
 #include "core/base/sm.h"
 
 #define SAY_EVERY_MS 1000u
-#define SETTLE_TIMES 10u /* election timeouts in which leaders are elected, or known to be gone */
-#define ANSWER_MS 500u   /* between the answer to the operator and the end of the process */
+/* A group must be without a leader for this many election timeouts before recovery is allowed. */
+#define SETTLE_TIMES 10u
+/* Delay before the process exits, so that the reply reaches the operator. */
+#define ANSWER_MS 500u
 #define LOG_END_BYTES (3 + CLUSTER_GROUPS_MAX * 16)
 #define LOG_END_LOADING UINT64_MAX
 
 struct log_end {
-    uint64_t term, index; /* 0: nothing */
+    uint64_t term, index; /* Last entry of the Raft log, or zeros if the log is empty. */
 };
 
-/* The operator's thread moves it to CHECKING and out of it; the cluster's thread from there on.
- * force.groups and force.granted_ms do not change after CHECKING. */
+/* The thread that runs the operator's command moves the state into and out of FORCE_CHECKING. The
+ * cluster thread makes the later transitions. force.groups and force.granted_ms do not change after
+ * FORCE_CHECKING. */
 static const struct sm_state states[] = {
     [FORCE_IDLE] = {"idle", SM_TO(FORCE_CHECKING)},
     [FORCE_CHECKING] = {"checking", SM_TO(FORCE_GRANTED) | SM_TO(FORCE_IDLE)},
     [FORCE_GRANTED] = {"granted", SM_TO(FORCE_SAVED) | SM_TO(FORCE_IDLE)},
-    [FORCE_SAVED] = {"saved", 0}, /* it is in the file: the process ends */
+    [FORCE_SAVED] = {"saved", 0}, /* The decision is on disk, and the process exits. */
 };
 
 /* ---- the file -------------------------------------------------------------------------------- */
@@ -74,8 +79,8 @@ int force_new_cluster(struct cluster *c, struct error *error)
     return force_write(c, FOLDER_DETACHED, &next, error);
 }
 
-/* force_sole_voter - durably: the cluster stays, and in these groups this node is to be the only
- * member. */
+/* force_sole_voter() records on disk that this node is to become the only member of `groups`. The
+ * cluster id does not change. */
 static int force_sole_voter(struct cluster *c, const struct group_set *groups, struct error *error)
 {
     struct folder next = *c->folder;
@@ -89,7 +94,7 @@ int force_done(struct cluster *c, struct error *error)
     return force_sole_voter(c, &(struct group_set){0}, error);
 }
 
-/* ---- what is said in the log ----------------------------------------------------------------- */
+/* ---- the membership command ------------------------------------------------------------------ */
 
 int force_command(struct cluster *c, char *at, struct error *error)
 {
@@ -108,7 +113,7 @@ int force_command(struct cluster *c, char *at, struct error *error)
     return members_command_encode(&command, at, error);
 }
 
-/* ---- what each survivor has ------------------------------------------------------------------ */
+/* ---- comparing the logs of survivors --------------------------------------------------------- */
 
 static struct log_end log_end_of(struct group *group)
 {
@@ -167,8 +172,9 @@ void force_heard(struct cluster *c, struct peer *peer, struct unpack *u, uint64_
     pthread_mutex_unlock(&c->lock);
 }
 
-/* compare_logs - of group i; *ret is 1 if another survivor has more than this node, 0 if as much,
- * else -1.  LOOM_E_BUSY: it has not said so lately, or not yet. */
+/* compare_logs() compares the peer's log of group i with ours. It sets *ret to 1 if the peer's log
+ * is more up-to-date, to 0 if they are equal, and to -1 otherwise. It returns LOOM_E_BUSY if the
+ * peer has not reported its logs recently. */
 static int compare_logs(struct cluster *c, const struct peer *peer, uint32_t i, int *ret,
                         struct error *error)
 {
@@ -188,9 +194,10 @@ static int compare_logs(struct cluster *c, const struct peer *peer, uint32_t i, 
         peer->name);
 }
 
-/* ---- with a new id --------------------------------------------------------------------------- */
+/* ---- forming a new cluster ------------------------------------------------------------------- */
 
-/* check_groups - what this node has nothing of would be lost whole. */
+/* check_groups() refuses the recovery if this node has no data for some group, because all keys of
+ * that group would be lost. */
 static int check_groups(struct cluster *c, struct error *error)
 {
     uint32_t n = 0, first = 0;
@@ -204,7 +211,8 @@ static int check_groups(struct cluster *c, struct error *error)
                      n, first);
 }
 
-/* check_peer - does another survivor have what we do not? */
+/* check_peer() refuses the recovery if the peer has a more up-to-date log than this node in any
+ * group. */
 static int check_peer(struct cluster *c, const struct peer *peer, struct error *error)
 {
     int more;
@@ -220,9 +228,11 @@ static int check_peer(struct cluster *c, const struct peer *peer, struct error *
     return 0;
 }
 
-/* ---- in some groups only --------------------------------------------------------------------- */
+/* ---- recovering individual groups ------------------------------------------------------------ */
 
-/* check_lost - a voter that cannot be reached.  0: it never comes back, a majority has said so. */
+/* check_lost() returns 0 if an unreachable voter has been removed from the membership table and so
+ * can never return. If the voter is LEAVING, the function proposes its removal and returns
+ * LOOM_E_BUSY. */
 static int check_lost(struct cluster *c, uint32_t i, const struct adapter_member *member,
                       struct error *error)
 {
@@ -243,9 +253,9 @@ static int check_lost(struct cluster *c, uint32_t i, const struct adapter_member
         member->address);
 }
 
-/* check_forced_group - may this node go on alone in a group without a leader?  Only where no
- * majority can ever come together, and as the one that has most; of two that have the same, the
- * smaller id. */
+/* check_forced_group() returns 0 if this node may become the only member of a leaderless group.
+ * This requires that the group can never regain a majority, and that this node has the most
+ * up-to-date log. If two logs are equal, the node with the smaller id is chosen. */
 static int check_forced_group(struct cluster *c, uint32_t i, struct error *error)
 {
     struct group *group = cluster_group_at(c, i);
@@ -273,8 +283,8 @@ static int check_forced_group(struct cluster *c, uint32_t i, struct error *error
     return rc;
 }
 
-/* choose_forced_groups - the groups in which this node may.  None: error says why not, of one of
- * them. */
+/* choose_forced_groups() stores in *ret the groups that this node may recover. If there are none,
+ * it returns the error for one of the groups. */
 static int choose_forced_groups(struct cluster *c, struct group_set *ret, struct error *error)
 {
     int rc = error_set(error, LOOM_E_STATE,
@@ -292,9 +302,10 @@ static int choose_forced_groups(struct cluster *c, struct group_set *ret, struct
     return group_set_count(ret) > 0 ? 0 : rc;
 }
 
-/* ---- an operator asks for it ----------------------------------------------------------------- */
+/* ---- the operator's request ------------------------------------------------------------------ */
 
-/* is_over - there has been no leader for so long that none will be elected. */
+/* election_wait_elapsed() returns true if there has been no leader for so long that none will be
+ * elected. */
 static bool is_over(const struct cluster *c, uint64_t since_ms)
 {
     return since_ms != 0 &&
@@ -326,7 +337,8 @@ static int check_self(struct cluster *c, struct error *error)
     return 0;
 }
 
-/* check_registry - is its majority lost?  Only then the cluster is. */
+/* check_metadata_group() returns 0 if the metadata group has lost its majority. Only then is a new
+ * cluster needed. */
 static int check_registry(struct cluster *c, struct error *error)
 {
     struct cluster_group registry;
@@ -353,7 +365,8 @@ static int check_registry(struct cluster *c, struct error *error)
                      missing);
 }
 
-/* check_all - may this node go on alone, and in which groups?  None: in all, as a new cluster. */
+/* check_all() returns 0 if this node may run an unsafe recovery, and stores the affected groups in
+ * *ret. An empty set means all groups, as a new cluster. */
 static int check_all(struct cluster *c, bool partial, struct group_set *ret, struct error *error)
 {
     int rc = check_self(c, error);
@@ -388,8 +401,8 @@ int cluster_recover_unsafe(struct cluster *c, bool partial, struct error *error)
     return rc;
 }
 
-/* force_save - with a new id nothing of the old cluster is believed from here on.  The groups learn
- * it at the start. */
+/* force_save() writes the decision to the file `cluster`. If it creates a new cluster id, messages
+ * from the old cluster are rejected from now on. The Raft groups change at the next start. */
 static bool force_save(struct cluster *c)
 {
     uint32_t n = group_set_count(&c->force.groups);
@@ -411,8 +424,8 @@ static void note_gap(uint64_t *since_ms, bool led, uint64_t now_ms)
     else if (METRIC_READ(*since_ms) == 0) METRIC_SET(*since_ms, now_ms);
 }
 
-/* watch_leaders - which groups have a leader; and where not all have one, say what this node
- * has. */
+/* watch_leaders() tracks how long groups have been without a leader. While any group has none, it
+ * sends the ends of this node's Raft logs to all peers. */
 static void watch_leaders(struct cluster *c, uint64_t now_ms)
 {
     bool whole;

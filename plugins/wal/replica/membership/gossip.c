@@ -1,27 +1,29 @@
-/* gossip.c - what nodes tell each other about themselves, and about the groups that they lead.
+/* This file implements gossip: each node periodically reports its own state and the groups that it
+ * leads.
  *
- *   LINK_GOSSIP  u8 flags | u8 enum bootstrap_state | cluster id[16] | u64 epoch of the registry |
- *                u16 n | n x (u16 group | u64 term)    that it leads, and is ready in
- *   flags:       1 it wants to lead nothing, 2 its folder is empty, 4 PROTOCOL_2 is in force,
- *                8 PROTOCOL_3 is, 16 PROTOCOL_4 is, 32 PROTOCOL_5 is
+ *   LINK_GOSSIP  u8 flags | u8 enum bootstrap_state | cluster id[16] | u64 membership epoch |
+ *                u16 n | n x (u16 group | u64 term)    the groups that it leads and can serve
+ *   flags:       1 the node is stopping or drained, 2 its data directory is empty,
+ *                4 PROTOCOL_2 is active, 8 PROTOCOL_3, 16 PROTOCOL_4, 32 PROTOCOL_5
  *
- * Behind the gossip stand the checksums of the groups that both nodes hold: check_report.c.
+ * The message continues with the checksums of the groups that both nodes hold (check_report.c).
  *
- * Gossip goes to all peers, every heartbeat, and at once when something has changed.  It guides
- * forwarding and what operators see; Raft does not depend on it.
- */
+ * Gossip is sent to all peers at every heartbeat, and immediately after a change. It is used for
+ * forwarding and for status output. Raft does not depend on it. */
 #include <inttypes.h>
 
 #include "plugins/wal/replica/check/check.h"
 #include "plugins/wal/replica/membership/reconciler.h"
 
-#define FAREWELL_MS 3000u /* for a removed node to learn that it was */
+/* A removed node stays connected this long, so that it learns of its removal. */
+#define FAREWELL_MS 3000u
 #define FLAG_STOPPING 1u
 #define FLAG_EMPTY 2u
 #define FLAG_PROTOCOL(version) (1u << (version))
 #define GOSSIP_BYTES (64 + CLUSTER_GROUPS_MAX * 10)
 
-/* it_leads - exactly these; of the others that we took it to lead, the leader is unknown. */
+/* update_leaders() records the peer as the leader of the `n` groups listed in `u`. For any other
+ * group that was recorded as led by this peer, the leader becomes unknown. */
 static void it_leads(struct cluster *c, const struct peer *peer, struct unpack *u, uint32_t n)
 {
     bool leads[CLUSTER_GROUPS_MAX] = {false};
@@ -82,8 +84,9 @@ void peer_gossip(struct cluster *c, uint64_t now_ms)
     }
 }
 
-/* check_belongs - they may have become members of clusters, or been removed, since they met.  Who
- * was removed, be it while it was down, hears of it from us before the link ends. */
+/* check_belongs() returns an error if the connection must be closed. Since the handshake, either
+ * node may have joined a cluster or been removed. A removed peer is first sent the membership
+ * table, so that it learns of its removal even if it was down at the time. */
 static int check_belongs(struct cluster *c, struct peer *peer, uint64_t now_ms, struct error *error)
 {
     enum member_state state;
@@ -125,7 +128,8 @@ int peer_gossip_heard(struct cluster *c, struct peer *peer, struct slice payload
     n = unpack_u16(&u);
     if (u.bad || bootstrap > BOOTSTRAP_FORMED || n > CLUSTER_GROUPS_MAX || unpack_left(&u) < n * 10)
         return error_set(error, LOOM_E_INVALID, "gossip of %zu bytes is damaged", payload.bytes);
-    if (epoch > peer->members_epoch) c->next_join_ms = 0; /* its registry may have us now */
+    /* The peer's newer membership table may include this node, so retry the join now. */
+    if (epoch > peer->members_epoch) c->next_join_ms = 0;
     pthread_mutex_lock(&c->lock);
     detector_heartbeat(&peer->detector, now_ms);
     peer->bootstrap = bootstrap;

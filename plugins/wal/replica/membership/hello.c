@@ -1,24 +1,26 @@
-/* hello.c - the first words on a connection between two nodes: who is there, may we talk, and which
- * of two connections stays.
+/* This file implements the handshake on a connection between two nodes. The handshake identifies
+ * the peer, checks that it is compatible, and decides which of two duplicate connections is kept.
  *
  *   LINK_HELLO  "LOOM" | u16 version | u16 oldest | u16 flags | u64 id | uuid[16] |
  *               cluster id[16] | u8 formed | u16 groups | u16 replicas | u16 peer port |
  *               u16 client port | u32 election_ms | u32 heartbeat_ms | nonce[16] | name | host |
- *               u8 n | n x u64 ids it is connected to | command plugins (agreement.c)
- *   version:    the newest it speaks, and the oldest: between two nodes it is the newest that both
- *               do, so that a cluster can be updated one node after the other.  What stands before
- *               flags never changes; what a later version adds comes behind the rest
- *   flags:      1 it has a secret, 2 it reads by leases, 4 its folder is empty, 8 it was removed
- *               from its cluster, and knows it
+ *               u8 n | n x u64 id of a connected peer | command plugins (agreement.c)
+ *   flags:      1 the node has a secret, 2 it uses lease reads, 4 its data directory is empty,
+ *               8 it has learned that it was removed from its cluster
  *
- * Where there is a secret, both sides then prove that they know it (a challenge and an answer,
- * after ISO 9798-4): the answer to a hello's nonce is HMAC-SHA-256 of the secret over who proves,
- * to whom, and that nonce.  Each nonce is good for one answer, so an answer that was overheard is
- * worth nothing.  Until then nothing else is believed, and nothing else is said.  Who has dialled
- * answers first (cluster_vet()), or a stranger could have one node answer another's nonce.  Without
- * TLS, what follows is neither encrypted nor authenticated: the secret keeps strangers out, not
- * who sits on the wire.
- */
+ * `version` and `oldest` are the newest and oldest protocol versions that the sender accepts. Two
+ * nodes use the newest version that both support, which allows rolling upgrades. The fields before
+ * `flags` never change, and later versions add fields only at the end.
+ *
+ * If cluster.secret is set, both sides then authenticate by challenge and response, following ISO
+ * 9798-4. The response, called the proof, is an HMAC-SHA-256 keyed with the secret over the
+ * sender's id, the receiver's id and the nonce of the receiver's hello. Each nonce is accepted
+ * once, so a captured proof cannot be replayed. No other message is sent or accepted before
+ * authentication. The node that opened the connection sends its proof first (cluster_vet()).
+ * Otherwise an attacker could make one node answer the nonce of another.
+ *
+ * Without TLS, later messages are neither encrypted nor authenticated. The secret keeps out
+ * unauthorized nodes, but not an attacker on the network path. */
 #include "plugins/wal/replica/membership/membership.h"
 
 #include <inttypes.h>
@@ -33,24 +35,25 @@
 #define FLAG_GONE 8u
 #define PROOF_BYTES 32u
 #define PROOF_LABEL "loomcache peer 1"
-#define SETTLED_MS 3000u /* a connection so old is none of two that were begun at the same time */
+/* A connection of this age cannot be one of two that were opened simultaneously. */
+#define SETTLED_MS 3000u
 #define YOUNG_MS 1000u
 
 struct hello {
-    uint16_t version, flags; /* version: the one to speak */
+    uint16_t version, flags; /* `version` is the negotiated protocol version. */
     uint64_t id;
     uint8_t uuid[16], cluster_id[16], nonce[16];
     uint8_t bootstrap;
     uint16_t n_groups, replicas, peer_port, client_port;
     uint32_t election_ms, heartbeat_ms;
     char name[CLUSTER_NAME_BYTES], host[CLUSTER_NAME_BYTES];
-    uint16_t protocol; /* that is in force in its cluster */
+    uint16_t protocol; /* Protocol version that is active in the sender's cluster. */
     struct peer_epochs epochs;
-    struct slice plugins; /* borrowed */
-    bool has_us;          /* it is connected to this node, it says */
+    struct slice plugins; /* The plugin list, borrowed from the payload. */
+    bool has_us; /* True if the sender reports that it is already connected to this node. */
 };
 
-/* ---- ours ------------------------------------------------------------------------------------ */
+/* ---- sending the hello ----------------------------------------------------------------------- */
 
 static void remember_nonce(struct cluster *c, const uint8_t nonce[16])
 {
@@ -94,7 +97,7 @@ size_t cluster_hello(struct cluster *c, const uint8_t nonce[16], char *at, size_
     return packed(&p).bytes;
 }
 
-/* ---- theirs ---------------------------------------------------------------------------------- */
+/* ---- checking the peer's hello --------------------------------------------------------------- */
 
 static int hello_parse(const struct cluster *c, struct slice payload, struct hello *ret,
                        struct error *error)
@@ -132,12 +135,13 @@ static int hello_parse(const struct cluster *c, struct slice payload, struct hel
     unpack_text(&u, ret->host, sizeof ret->host);
     for (uint32_t n = unpack_u8(&u); n > 0 && !u.bad; n--)
         if (unpack_u64(&u) == c->replica->self) ret->has_us = true;
-    for (const char *at = ret->host; *at != '\0'; at++) u.bad |= *at & 0x80; /* as the registry */
+    /* Like the membership table, accept only ASCII in the host. */
+    for (const char *at = ret->host; *at != '\0'; at++) u.bad |= *at & 0x80;
     ret->plugins = unpack_rest(&u);
     if (newest >= PROTOCOL_3 && ret->plugins.bytes == 0) u.bad = true;
     if (!u.bad && ret->id != 0 && ret->name[0] != '\0' && ret->host[0] != '\0' &&
         ret->peer_port != 0 && ret->bootstrap <= BOOTSTRAP_FORMED)
-        return 0; /* what a later version adds comes behind */
+        return 0; /* Trailing bytes are allowed, because later versions add fields at the end. */
     return error_set(error, LOOM_E_INVALID, "its hello of %zu bytes is damaged", payload.bytes);
 }
 
@@ -172,7 +176,8 @@ static int check_settings(const struct cluster *c, const struct hello *h, struct
     return 0;
 }
 
-/* Is this the node that it says it is, as far as can be seen from here? */
+/* check_name() checks the peer's id and name against the membership table. The caller holds
+ * c->lock. */
 static int check_name(struct cluster *c, const struct hello *h, struct error *error)
 {
     const struct members_node *named = members_named(c->members, h->name);
@@ -180,7 +185,8 @@ static int check_name(struct cluster *c, const struct hello *h, struct error *er
         named != NULL && named->id != h->id ? peer_of_id(c, named->id) : NULL;
 
     if (members_state(c->members, h->id) == MEMBER_REMOVED) {
-        /* It was down when that happened: it is let in, and told so (gossip.c). */
+        /* The node was down when it was removed. Accept it, so that it learns of its removal
+         * (gossip.c). */
         if (h->bootstrap == BOOTSTRAP_FORMED && !(h->flags & FLAG_GONE)) return 0;
         return error_set(error, LOOM_E_INVALID,
                          "'%s' (%016" PRIx64
@@ -197,7 +203,8 @@ static int check_name(struct cluster *c, const struct hello *h, struct error *er
     return 0;
 }
 
-/* hello_check - parse it, and judge it. */
+/* hello_check() parses a hello message into *h and returns 0 if the sender is acceptable as a
+ * peer. */
 static int hello_check(struct cluster *c, struct slice payload, struct hello *h,
                        struct error *error)
 {
@@ -240,18 +247,20 @@ int cluster_vet(struct cluster *c, struct slice payload, struct error *error)
     return hello_check(c, payload, &(struct hello){0}, error);
 }
 
-/* ---- two connections ------------------------------------------------------------------------- */
+/* ---- duplicate connections ------------------------------------------------------------------- */
 
-/* new_link_wins - is the new connection better than the one there is?  Both sides must come to the
- * same answer, each from what it knows, or both connections are closed. */
+/* new_link_wins() returns true if a new connection should replace the existing connection to the
+ * peer. Both nodes must reach the same result from their local information, or both connections are
+ * closed. */
 static bool new_link_wins(const struct cluster *c, const struct peer *peer, const struct hello *h,
                           bool dialled, uint64_t now_ms)
 {
     uint64_t age_ms = now_ms - peer->connected_ms;
 
     if (dialled == peer->dialled) {
-        if (dialled) return false; /* two addresses of one node */
-        /* It dials again: is the old one dead, or has it not noticed who it is? */
+        if (dialled) return false; /* This node reached the same peer at two addresses. */
+        /* The peer connected again. Either the old connection is dead, or the peer has not yet
+         * identified this node on it. */
         return !h->has_us && age_ms >= YOUNG_MS;
     }
     if (dialled == (c->replica->self < peer->id)) return !(h->has_us && age_ms >= SETTLED_MS);
@@ -301,7 +310,8 @@ enum cluster_meeting cluster_meet(struct cluster *c, struct slice payload, bool 
 
 /* ---- the secret ------------------------------------------------------------------------------ */
 
-/* compute_proof - false: the library has no memory, or no SHA-256.  Then no peer is believed. */
+/* compute_proof() computes the proof that node `from` sends to node `to`. It returns false if
+ * OpenSSL is out of memory or lacks SHA-256, in which case no peer can authenticate. */
 static bool compute_proof(const struct cluster *c, uint64_t from, uint64_t to,
                           const uint8_t nonce[16], uint8_t ret[PROOF_BYTES])
 {
@@ -317,7 +327,7 @@ static bool compute_proof(const struct cluster *c, uint64_t from, uint64_t to,
                 packed(&p).bytes, ret, NULL) != NULL;
 }
 
-/* is_proof - the message is that node's answer to our nonce. */
+/* is_proof() returns true if `message` is the correct response of node `from` to our nonce. */
 static bool is_proof(const struct cluster *c, uint64_t from, const uint8_t nonce[16],
                      struct slice message)
 {
@@ -363,7 +373,8 @@ int cluster_vet_proof(struct cluster *c, struct slice hello, const uint8_t nonce
                          h.name);
     if (!is_proof(c, h.id, nonce, payload))
         return error_set(error, LOOM_E_INVALID, "'%s' does not know cluster.secret", h.name);
-    /* The hellos to a crowd of strangers may have pushed it out. */
+    /* Hello messages to many unauthenticated connections may have evicted the nonce from the
+     * table. */
     for (size_t i = 0; i < sizeof c->nonces / sizeof c->nonces[0]; i++)
         if (memcmp(c->nonces[i], nonce, 16) == 0) return 0;
     remember_nonce(c, nonce);

@@ -1,12 +1,12 @@
-/* join.c - how an empty node becomes a member of a cluster that is there.
+/* This file lets an empty node join an existing cluster.
  *
  *   LINK_JOIN  u64 id | uuid[16] | u16 peer port | u16 client port | host | name
- *              as in its hello; earlier releases read it here
+ *              (the same values as in the hello message; earlier releases read them from here)
  *
- * It asks any member, again and again; that one has the registry's leader add it, or let it take
- * the place of the member that had its name (whose disk is gone).  Members send their registry to
- * the node that asks; once it stands in there, the folder belongs to the cluster.
- */
+ * The node sends join requests to the members repeatedly. A member that receives one proposes
+ * adding the node to the membership table. If a member with the same name has lost its disk, the
+ * node replaces that member instead. Members send their membership table to the joining node. Once
+ * the node finds itself in the table, it records the cluster in its data directory. */
 
 #include <inttypes.h>
 
@@ -17,7 +17,7 @@
 #define ASK_EVERY_MS 500u
 #define SENTENCE_BYTES 400u
 
-/* ---- asking ---------------------------------------------------------------------------------- */
+/* ---- sending requests ------------------------------------------------------------------------ */
 
 void join_pack(const struct cluster *c, struct pack *p)
 {
@@ -29,7 +29,8 @@ void join_pack(const struct cluster *c, struct pack *p)
     pack_text(p, c->replica->node_id);
 }
 
-/* adopt_group_count - the folder is empty but made for another number of groups. */
+/* adopt_group_count() handles an empty data directory that was created for a different number of
+ * groups than the cluster has. It rewrites the node's identity file and restarts the process. */
 static void adopt_group_count(struct cluster *c, const struct peer *peer)
 {
     struct replica *r = c->replica;
@@ -43,7 +44,8 @@ static void adopt_group_count(struct cluster *c, const struct peer *peer)
                   peer->name, peer->n_groups, store_n_partitions(r->store));
         return;
     }
-    if (!c->pristine && !folder_change(c, FOLDER_NOTHING, NULL)) return; /* a vote names them */
+    /* Withdraw the vote first, because it records the old number of groups. */
+    if (!c->pristine && !folder_change(c, FOLDER_NOTHING, NULL)) return;
     if (identity_write(r, peer->n_groups, &error) == 0) {
         LOG_INFO("cluster", "the cluster has %u groups: this empty node starts anew with as many",
                  peer->n_groups);
@@ -56,8 +58,10 @@ static void adopt_group_count(struct cluster *c, const struct peer *peer)
     replica_broken(r, &error);
 }
 
-/* may_ask - it is of the cluster that we have voted for, or of one that has opened.  That has come
- * to be without our vote, and one that still counts on it opens no sooner for losing us. */
+/* is_join_target() returns true if the peer is in the cluster that this node voted for, or in an
+ * open cluster. Joining an open cluster is safe even after a vote for another. The open cluster
+ * formed without our vote, and the other cluster cannot open sooner because this node has left
+ * it. */
 static bool may_ask(const struct cluster *c, const struct peer *peer)
 {
     if (!peer_is_linked(peer)) return false;
@@ -65,8 +69,8 @@ static bool may_ask(const struct cluster *c, const struct peer *peer)
     return peer->bootstrap == BOOTSTRAP_FORMED && !cluster_belongs(c);
 }
 
-/* choose_member - a member to ask, another one each time; NULL: no peer belongs to a cluster, or
- * they do to different ones. */
+/* choose_member() returns a peer for the next join request, and rotates through the candidates. It
+ * returns NULL if no peer is in a cluster, or if the peers are in different clusters. */
 static struct peer *choose_member(struct cluster *c, uint64_t turn)
 {
     struct peer *members[CLUSTER_NODES_MAX];
@@ -123,7 +127,7 @@ void join_refused(struct cluster *c, const struct peer *peer, struct slice sente
               sentence.at);
 }
 
-/* ---- being asked ----------------------------------------------------------------------------- */
+/* ---- handling requests ----------------------------------------------------------------------- */
 
 static void say_no(struct peer *peer, const struct error *error)
 {
@@ -133,8 +137,9 @@ static void say_no(struct peer *peer, const struct error *error)
     peer_send(peer, LINK_BOOTSTRAP, LINK_STREAM_CONTROL, parts, 2);
 }
 
-/* join_decide - what is to become of it: *ret is to be proposed (0), it is a member already (1), or
- * no, for which error has the reason. */
+/* join_decide() decides on a join request. It returns 0 if the command in *ret should be proposed,
+ * 1 if the peer is already a member, or a negative error code if the request is refused. The caller
+ * holds c->lock. */
 static int join_decide(struct cluster *c, const struct peer *peer, struct members_command *ret,
                        struct error *error)
 {
@@ -170,7 +175,7 @@ void join_heard(struct cluster *c, struct peer *peer, uint64_t now_ms)
     struct error why;
     int rc;
 
-    if (!cluster_belongs(c) || metadata_epoch(c) == 0) return; /* it asks again */
+    if (!cluster_belongs(c) || metadata_epoch(c) == 0) return; /* The peer will retry. */
     pthread_mutex_lock(&c->lock);
     rc = join_decide(c, peer, &command, &why);
     pthread_mutex_unlock(&c->lock);

@@ -1,22 +1,24 @@
-/* log_loss.c - a disk that has less than it had: an older copy of a folder was put back, or writes
- * that were said to be on disk were not.
+/* This file detects a node that has lost Raft log entries that it had acknowledged. That happens if
+ * an old copy of the data directory is restored, or if the disk loses writes that it reported as
+ * synced.
  *
- *   LINK_BOOTSTRAP  u8 BOOTSTRAP_SAYS_HAVE | u16 n | n x (u64 term | u64 last)    of every group
- *                   u8 BOOTSTRAP_SAYS_LOG_LOST | u16 group | u64 index      you had so much: stop
+ *   LINK_BOOTSTRAP  u8 BOOTSTRAP_MSG_LOG_STATE | u16 n | n x (u64 term | u64 last)  for each group
+ *                   u8 BOOTSTRAP_MSG_LOG_LOST | u16 group | u64 index    the receiver must stop
  *
- * What a leader has counted, to commit, must stay where it was counted: a node that came back
- * without it could elect, with others like it, a leader that does not have it either.  So each
- * leader keeps what it knew of a peer when their connection began.  Everything before that was
- * acknowledged on an earlier one, hence durable then; if the peer, asked nothing yet on the new
- * one, says that it holds less, and no later term has replaced it, its disk has lost it.  It then
- * takes no part any more, and comes back as a new member, with a new id.  A leader elected since
- * then knows nothing, and finds nothing: this is a guard against mistakes, the proof of Raft does
- * not need it.
+ * An entry that a leader counted towards a commit must stay on that node. Otherwise several such
+ * nodes could elect a leader that lacks the entry. Each leader therefore records the peer's match
+ * index when a connection begins. The entries up to that index were acknowledged on an earlier
+ * connection, so they were durable. The peer reports its log before it has received any request on
+ * the new connection. If that log is shorter and no later term can have truncated it, the peer has
+ * lost data. The peer then shuts down and must rejoin as a new member with a new id.
  *
- * Where sync is interval or never, nodes acknowledge what is not on disk, and the operator has
- * agreed to that.  The engine of a leader would wait for ever for what it thinks the peer has; so
- * it hands over, and the next leader begins anew with the peer.
- */
+ * A leader that was elected in the meantime has no such record and detects nothing. The check only
+ * guards against operational mistakes, and Raft's safety proof does not rely on it.
+ *
+ * If persistence.sync is interval or never, nodes acknowledge entries that are not on disk yet, and
+ * the operator has accepted that risk. The leader's match index would then stay too high and block
+ * replication forever. The leader therefore transfers leadership, and the next leader probes the
+ * peer's log again. */
 
 #include <inttypes.h>
 
@@ -26,12 +28,12 @@
 
 #define HAVE_BYTES (3 + CLUSTER_GROUPS_MAX * 16)
 
-/* ---- what we knew ---------------------------------------------------------------------------- */
+/* ---- acknowledged entries -------------------------------------------------------------------- */
 
 void log_loss_remember(struct cluster *c, struct peer *peer)
 {
     if (peer->acked == NULL) peer->acked = mem_alloc(MEM_OTHER, c->n_all * sizeof *peer->acked);
-    if (peer->acked == NULL) return; /* then nothing is found out */
+    if (peer->acked == NULL) return; /* Without memory, the check is skipped. */
     for (uint32_t i = 0; i < c->n_all; i++) {
         struct group *group = cluster_group_at(c, i);
 
@@ -45,7 +47,7 @@ void log_loss_remember(struct cluster *c, struct peer *peer)
     }
 }
 
-/* ---- what they say --------------------------------------------------------------------------- */
+/* ---- reported log state ---------------------------------------------------------------------- */
 
 void log_loss_say(struct cluster *c, struct peer *peer)
 {
@@ -56,7 +58,7 @@ void log_loss_say(struct cluster *c, struct peer *peer)
     pack_u16(&p, (uint16_t)c->n_all);
     for (uint32_t i = 0; i < c->n_all; i++) {
         struct group *group = cluster_group_at(c, i);
-        uint64_t term = UINT64_MAX, last = 0; /* says nothing */
+        uint64_t term = UINT64_MAX, last = 0; /* These values mean that the state is unknown. */
 
         stall_lock(&group->lock);
         if (group->member != NULL && group->adapter != NULL && !member_installing(group->member)) {
@@ -86,7 +88,8 @@ static void log_loss_accuse(struct peer *peer, uint32_t group, uint64_t last, ui
     peer_tell(peer, LINK_BOOTSTRAP, packed(&p));
 }
 
-/* another_voter - than the peer and ourselves, that is there; 0: none. */
+/* another_voter() returns a connected voter other than node `id` and this node, or 0 if none
+ * exists. */
 static uint64_t another_voter(struct cluster *c, struct group *group, uint64_t id)
 {
     struct adapter_config config;
@@ -104,8 +107,9 @@ static uint64_t another_voter(struct cluster *c, struct group *group, uint64_t i
     return 0;
 }
 
-/* begin_anew - another leader does not believe what we do; where there is none, the peer leaves the
- * group, and membership_change.c brings it back. */
+/* reset_match_index() discards the leader's stale match index for the peer by transferring
+ * leadership. If no other voter is available, it removes the peer from the group, and
+ * membership_change.c adds it again. */
 static void begin_anew(struct cluster *c, const struct peer *peer, uint32_t i)
 {
     struct group *group = cluster_group_at(c, i);
@@ -153,13 +157,14 @@ int log_loss_heard(struct cluster *c, struct peer *peer, struct unpack *u, struc
 
         if (acked->index > 0 && term <= acked->term && last < acked->index)
             log_loss_found(c, peer, i, last);
-        acked->index = 0; /* from here on the connection's own words count */
+        acked->index = 0; /* From now on, only acknowledgments on this connection count. */
     }
     return 0;
 }
 
-/* Without it: any peer that garbles its numbers ends this node.  A leader that accuses us answers
- * what we said when the connection began. */
+/* is_implausible() returns true if a report of lost entries contradicts the log state that this
+ * node sent when the connection began. A correct leader bases its report on that state. Without
+ * this check, any peer that sends corrupt numbers could shut this node down. */
 static bool is_slander(const struct cluster *c, const struct peer *peer, uint32_t group,
                        uint64_t index)
 {

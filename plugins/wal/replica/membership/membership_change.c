@@ -1,5 +1,6 @@
-/* membership_change.c - each group that is led here is looked at, and the step that plan.h names is
- * taken.  The engine refuses what it finds unsafe all the same; then the next turn tries again. */
+/* This file runs the planner (plan.h) for each group that this node leads, and executes the
+ * resulting step. The Raft engine still refuses a step that is unsafe, in which case the next tick
+ * tries again. */
 #include "plugins/wal/replica/membership/reconciler.h"
 
 #include <inttypes.h>
@@ -8,12 +9,15 @@
 #include "core/base/log.h"
 #include "plugins/wal/replica/check/check.h"
 
-#define MOVING_MAX 2u   /* groups that catch up at once, of those led here */
-#define STEADY_MS 2000u /* for which the preferred node must have been able to lead */
+/* At most this many groups led by this node may be changing their members at the same time. */
+#define MOVING_MAX 2u
+#define STEADY_MS 2000u /* The preferred leader must have been able to lead for this long. */
 #define ASK_EVERY_MS 2000u
-#define SILENT_ELECTIONS 4u /* election timeouts without a leader's word */
+/* After this many election timeouts without a message from a leader, this node may have been
+ * removed from the group. */
+#define SILENT_ELECTIONS 4u
 
-/* A group that is led here, as it is now. */
+/* The current state of a group that this node leads. */
 struct group_view {
     struct plan_view plan;
     struct adapter_config config;
@@ -22,7 +26,7 @@ struct group_view {
 
 /* ---- the view -------------------------------------------------------------------------------- */
 
-/* is_lost - another node has its name, or it was removed. */
+/* is_lost() returns true if node `id` was removed or another node has taken its name. */
 static bool is_lost(struct cluster *c, uint64_t id)
 {
     pthread_mutex_lock(&c->lock);
@@ -33,7 +37,7 @@ static bool is_lost(struct cluster *c, uint64_t id)
     return lost;
 }
 
-/* view_node - the group's lock is held. */
+/* view_node() appends node `id` to the view. The caller holds the group's lock. */
 static void view_node(const struct group *group, uint64_t id, enum plan_role role, uint64_t now_ms,
                       struct group_view *view)
 {
@@ -66,7 +70,8 @@ static bool is_committed(const struct group *group, const struct adapter_config 
     return same;
 }
 
-/* view_group - false: it is not led here. */
+/* view_group() fills *ret with the state of the group. It returns false if this node is not the
+ * leader. */
 static bool view_group(struct group *group, const struct plan_wish *wish, uint64_t now_ms,
                        struct group_view *ret)
 {
@@ -101,8 +106,8 @@ static bool view_group(struct group *group, const struct plan_wish *wish, uint64
 
 /* ---- one step -------------------------------------------------------------------------------- */
 
-/* name_of - a member's address in a group: its name; where its predecessor still has that one, with
- * its id. */
+/* name_of() builds the address string of a new member for the Raft configuration. This is the
+ * node's name, followed by its id if the member that it replaces still uses that name. */
 static void name_of(struct cluster *c, const struct adapter_config *config, uint64_t id, char *ret)
 {
     const struct members_node *node;
@@ -135,7 +140,8 @@ static void take_step(struct group *group, const struct group_view *view, struct
     if (plan.step == PLAN_ADD) name_of(c, &view->config, plan.id, member.address);
     if (plan.step == PLAN_TRANSFER) rc = member_transfer(c->queue, group, plan.id, now_ms, &error);
     else rc = member_change(c->queue, group, changes[plan.step], &member, now_ms, &error);
-    /* These lines have no rate limit, since tests count them.  Each takes a round of Raft. */
+    /* This log line bypasses the rate limit, because tests count it. It cannot flood the log, since
+     * each step takes a Raft round trip. */
     if (rc == 0 && log_wanted(LOOM_LOG_DEBUG))
         log_line(&(struct log_place){0}, LOOM_LOG_DEBUG, "cluster", "group %u %s: %016" PRIx64,
                  group->index, plan_text(plan.step), plan.id);
@@ -175,7 +181,9 @@ bool membership_turn(struct cluster *c, bool fresh, uint64_t now_ms)
     struct membership_change *changes = c->reconciler->changes;
     bool rebalance = __atomic_exchange_n(&c->reconciler->rebalance, 0, __ATOMIC_RELAXED);
     bool stopping = METRIC_READ(c->stopping), transferred = false, news = false;
-    bool hurry = bootstrap_state(c) != BOOTSTRAP_FORMED; /* no data to copy, no client to spare */
+    /* During bootstrap there is no data to copy and no client to disturb, so steps are not
+     * throttled. */
+    bool hurry = bootstrap_state(c) != BOOTSTRAP_FORMED;
     uint32_t n_moving = 0;
     struct group_view view;
 
@@ -231,8 +239,8 @@ uint32_t cluster_transfer_all(struct cluster *c, uint64_t now_ms)
 
 /* ---- groups that this node has left ---------------------------------------------------------- */
 
-/* is_remainder - the group's data are here, the ring does not want them here, and no leader has
- * said anything for a while. */
+/* is_stale_replica() returns true if this node holds data of group i, the ring does not place the
+ * group here, and no leader has contacted this node for some time. */
 static bool is_remainder(struct cluster *c, uint32_t i, uint64_t now_ms)
 {
     struct group *group = cluster_group_at(c, i);
@@ -279,7 +287,8 @@ void membership_gone(struct cluster *c, uint32_t i, uint64_t when_ms, uint64_t n
     struct membership_change *change = &c->reconciler->changes[i];
     struct error error;
 
-    /* Had it been taken back meanwhile, its leader would have been heard of. */
+    /* If this node had been added to the group again meanwhile, the leader would have contacted
+     * it. */
     if (when_ms == 0 || change->asked_ms != when_ms || !is_remainder(c, i, now_ms)) return;
     change->asked_ms = now_ms;
     if (member_forget(c->queue, cluster_group_at(c, i), &error) == 0)

@@ -1,11 +1,12 @@
-/* operate.c - what operators ask for. */
+/* This file implements the operator commands that remove a node, transfer leadership, drain a node
+ * and rebalance the leaders. */
 #include "plugins/wal/replica/membership/reconciler.h"
 
 #include <stdio.h>
 
 #include "core/base/clock.h"
 
-/* operator_tell - a LINK_RECONCILE message to a node, which may be this one. */
+/* send_to_node() delivers a LINK_RECONCILE message to node `id`, which may be this node. */
 static void operator_tell(struct cluster *c, uint64_t id, const char *at, size_t bytes)
 {
     struct unpack u = unpack_of(slice_of(at, bytes));
@@ -15,7 +16,8 @@ static void operator_tell(struct cluster *c, uint64_t id, const char *at, size_t
     cluster_wake(c);
 }
 
-/* node_named - its id; 0: there is none, error says so. */
+/* node_named() returns the id of the member with this name. If none exists, it sets the error and
+ * returns 0. */
 static uint64_t node_named(struct cluster *c, const char *name, struct error *error)
 {
     const struct members_node *node;

@@ -1,9 +1,9 @@
-/* reconciler.c - what this node knows of all groups, and says of those it leads; see reconciler.h.
+/* This file runs the reconciler (reconciler.h). It collects the status reports for all groups and
+ * sends reports for the groups that this node leads.
  *
- * Everything here is retried: a step that the engine refuses, a message that is lost, a leader that
- * is gone.  What is decided follows from the registry and from the groups' own configurations, so
- * the next leader goes on where the last one stopped.
- */
+ * Every action is retried, whether the Raft engine refused a step, a message was lost or a leader
+ * failed. All decisions follow from the membership table and the Raft configurations of the groups,
+ * so a new leader continues where its predecessor stopped. */
 #include "plugins/wal/replica/membership/reconciler.h"
 
 #include "core/base/log.h"
@@ -29,9 +29,9 @@ int reconciler_open(struct cluster *c, struct error *error)
 
 void reconciler_close(struct cluster *c) { mem_free(MEM_OTHER, c->reconciler); }
 
-/* ---- where groups belong --------------------------------------------------------------------- */
+/* ---- placement ------------------------------------------------------------------------------- */
 
-/* place_groups - once for each registry. */
+/* place_groups() recomputes the hash ring if the membership table has changed. */
 static void place_groups(struct cluster *c)
 {
     struct reconciler *s = c->reconciler;
@@ -47,7 +47,8 @@ static void place_groups(struct cluster *c)
     pthread_mutex_unlock(&c->lock);
 }
 
-/* is_fresh - no linked peer knows a newer registry, and it is not still being made. */
+/* is_fresh() returns true if the placement can be acted on: no connected peer has a newer
+ * membership table, and all nodes expected for the bootstrap have joined. */
 static bool is_fresh(struct cluster *c)
 {
     for (const struct peer *peer = c->peers; peer < c->peers + cluster_n_peers(c); peer++)
@@ -57,7 +58,7 @@ static bool is_fresh(struct cluster *c)
     return c->reconciler->placed_epoch > 0 && bootstrap_has_all(c);
 }
 
-/* ---- the turn -------------------------------------------------------------------------------- */
+/* ---- periodic work --------------------------------------------------------------------------- */
 
 static void note_report(struct cluster *c, struct unpack *u, uint64_t now_ms)
 {
@@ -65,7 +66,8 @@ static void note_report(struct cluster *c, struct unpack *u, uint64_t now_ms)
     uint32_t n = unpack_u16(u);
     struct unpack plans = *u;
 
-    for (uint32_t i = 0; i < n; i++) { /* they stand behind all groups */
+    /* Skip the group records to find the plans, which follow them. */
+    for (uint32_t i = 0; i < n; i++) {
         unpack_slice(&plans, 11);
         unpack_slice(&plans, 8u * unpack_u8(&plans));
     }
@@ -128,7 +130,8 @@ static void send_report(struct cluster *c, uint64_t now_ms)
     c->reconciler->next_report_ms = now_ms + REPORT_EVERY_MS;
 }
 
-/* check_file - what was read at the start may be of another cluster, if files were copied. */
+/* check_file() discards the membership table that was loaded at startup if it belongs to another
+ * cluster. That can happen if files were copied. */
 static void check_file(struct cluster *c)
 {
     c->reconciler->checked = true;
@@ -139,7 +142,8 @@ static void check_file(struct cluster *c)
     pthread_mutex_unlock(&c->lock);
 }
 
-/* say_removed - so that an operator who reads this node's log understands it. */
+/* log_if_removed() periodically logs that this node was removed from the cluster, so that an
+ * operator can see why it serves no clients. */
 static void say_removed(struct cluster *c, uint64_t now_ms)
 {
     if (now_ms < c->reconciler->next_removed_ms || !cluster_is_removed(c)) return;
@@ -166,7 +170,7 @@ void reconciler_turn(struct cluster *c, uint64_t now_ms)
     say_removed(c, now_ms);
 }
 
-/* ---- what others say ------------------------------------------------------------------------- */
+/* ---- incoming messages ----------------------------------------------------------------------- */
 
 int reconciler_members_heard(struct cluster *c, struct peer *peer, struct slice payload,
                              struct error *error)
@@ -205,7 +209,9 @@ void reconciler_heard(struct cluster *c, struct peer *peer, struct unpack *u, ui
     uint32_t group;
 
     switch (kind) {
-    case RECONCILE_PROPOSE: /* never passed on: two nodes may take each other for the leader */
+    /* A proposal is never forwarded again, because two nodes may each regard the other as the
+     * leader. */
+    case RECONCILE_PROPOSE:
         if (leader_of(c, c->replica->n_groups) == c->replica->self &&
             members_command_decode(unpack_rest(u), &command, NULL) == 0)
             registry_propose(c, &command, NULL);
@@ -227,6 +233,6 @@ void reconciler_heard(struct cluster *c, struct peer *peer, struct unpack *u, ui
     case RECONCILE_HOLD:
         METRIC_SET(c->reconciler->changes[group].hold_until_ms, now_ms + HOLD_MS);
         break;
-    default: break; /* of a later version */
+    default: break; /* Ignore message kinds of later versions. */
     }
 }

@@ -1,29 +1,28 @@
-/* reconciler.h - what the files that move groups between nodes share: reconciler.c, registry.c,
- * membership_change.c, operate.c.
+/* The reconciler moves Raft groups between nodes until they match the placement of the hash ring.
+ * This header is shared by reconciler.c, membership_table.c, membership_change.c and admin.c.
  *
- *   LINK_RECONCILE  u8 kind, then
- *     PROPOSE    a command of members.h, for the metadata group's leader
- *     REPORT     u64 epoch | u16 n | n x (u16 group | u64 term | u8 done | u8 n | n x u64 id)
- *                | n x (u8 step | u64 id | u8 voters)     plan.h; not from older releases
- *                from a leader, of the groups that it leads, to all peers: every second, and when
- *                a plan changes
- *     ASK        u16 group | u64 when     am I still in it?
- *     GONE       u16 group | u64 when     no
- *     TRANSFER   u16 group | u64 id       hand it to this node
- *     HOLD       u16 group                keep leading it for a while
- *     DRAIN      u8 on
+ *   LINK_RECONCILE  u8 kind, then:
+ *     PROPOSE       a membership command (members.h), for the leader of the metadata group
+ *     REPORT        u64 epoch | u16 n | n x (u16 group | u64 term | u8 done | u8 n | n x u64 id)
+ *                   | n x (u8 step | u64 id | u8 voters)     see plan.h; older releases omit it
+ *                   A leader sends the status of its groups to all peers every second and
+ *                   whenever a plan changes.
+ *     QUERY_MEMBER  u16 group | u64 time     is the sender still a member of the group?
+ *     NOT_MEMBER    u16 group | u64 time     the reply if it is not
+ *     TRANSFER      u16 group | u64 id       transfer leadership to this node
+ *     HOLD          u16 group                keep the leadership for some time
+ *     DRAIN         u8 on
  *     REBALANCE
- *     LOG_ENDS   see force_new_cluster.c
- *     BARRIER, BARRIER_AT   see barrier.c
- */
+ *     LOG_ENDS      see force_new_cluster.c
+ *     BARRIER, BARRIER_REPLY   see barrier.c */
 #ifndef PLUGINS_WAL_REPLICA_MEMBERSHIP_RECONCILER_H
 #define PLUGINS_WAL_REPLICA_MEMBERSHIP_RECONCILER_H
 
 #include "plugins/wal/replica/membership/membership.h"
 #include "plugins/wal/replica/placement/plan.h"
 
-#define RECONCILE_HURRY_MS 10u   /* between two turns, until the cluster has opened */
-#define RECONCILE_FRESH_MS 5000u /* a report so old says nothing any more */
+#define RECONCILE_HURRY_MS 10u   /* Interval between ticks until the cluster opens to clients. */
+#define RECONCILE_FRESH_MS 5000u /* A report older than this is ignored. */
 #define RECONCILE_MEMBERS_MAX 16u
 
 enum reconciler_kind {
@@ -40,103 +39,125 @@ enum reconciler_kind {
     RECONCILE_BARRIER_AT
 };
 
-/* What a group's leader said last of it. */
+/* The latest status that a leader reported for its group. */
 struct report {
-    uint64_t heard_ms; /* 0: nothing */
+    uint64_t heard_ms; /* Time when the report was received, or 0 if there is none. */
     uint64_t term, epoch;
-    bool done;            /* its members are those that the ring wants */
-    uint32_t n, n_voters; /* n_voters 0: not said */
+    bool done; /* True if the members match the placement of the ring. */
+    /* Numbers of members and of voters. n_voters is 0 if it was not reported. */
+    uint32_t n, n_voters;
     uint64_t ids[RECONCILE_MEMBERS_MAX];
     struct plan plan;
 };
 
-/* One group, as membership_change.c treats it. */
+/* The state that membership_change.c keeps for one group. */
 struct membership_change {
-    struct report report;   /* of the last turn; zeros: it was not led here */
-    uint64_t unsteady_ms;   /* when the preferred node was last unable to lead it */
-    uint64_t hold_until_ms; /* relaxed: an operator wants it where it is */
-    uint64_t asked;         /* atomic: an operator wants this node to lead it; 0: none */
-    uint64_t asked_ms;      /* whether we are still in it */
+    /* Result of the last tick. It is zeroed if this node was not the leader. */
+    struct report report;
+    uint64_t unsteady_ms; /* Last time that the preferred leader was unable to lead the group. */
+    /* Until this time, leadership stays here because an operator requested it. Relaxed atomic. */
+    uint64_t hold_until_ms;
+    uint64_t asked;    /* Id of the node that an operator requested as leader, or 0. Atomic. */
+    uint64_t asked_ms; /* Time of the last RECONCILE_QUERY_MEMBER message for this group. */
 };
 
-struct barrier {              /* barrier.c */
-    uint64_t wanted, reached; /* atomic: numbers of rounds */
-    uint64_t running;         /* the cluster's thread's; it is over when it is reached */
+struct barrier { /* The state of the barrier rounds (barrier.c). */
+    /* Numbers of the last requested and the last completed round. Atomic. */
+    uint64_t wanted, reached;
+    /* Number of the current round, which is complete when it equals `reached`. Only the cluster
+     * thread uses it. */
+    uint64_t running;
     struct barrier_place {
-        uint64_t asked_ms, term, index; /* index 0: the leader has not answered */
+        /* Time of the request, and position of the barrier entry. index is 0 until the leader
+         * replies. */
+        uint64_t asked_ms, term, index;
         bool done;
     } places[CLUSTER_GROUPS_MAX];
 };
 
 struct reconciler {
-    struct members newest, applied; /* what struct cluster points to */
-    struct members incoming;        /* of the message that is being looked at */
-    /* Where groups belong, by the registry of this epoch. */
+    /* Storage for cluster->members and cluster->applied_members. */
+    struct members newest, applied;
+    struct members incoming; /* Scratch space for decoding a LINK_MEMBERS message. */
+    /* `ring` is the placement computed from the membership table of this epoch. */
     uint64_t placed_epoch;
     struct ring ring;
-    struct report reports[CLUSTER_GROUPS_MAX]; /* cluster->lock */
+    struct report reports[CLUSTER_GROUPS_MAX]; /* Protected by cluster->lock. */
     struct membership_change changes[CLUSTER_GROUPS_MAX];
     struct barrier barrier;
-    uint32_t drained, rebalance; /* atomic */
-    bool checked;                /* the file `members` was found to be of this cluster */
+    uint32_t drained, rebalance; /* Flags set by operator commands. Atomic. */
+    bool checked; /* True once the file `members` has been checked against the cluster id. */
     uint64_t next_ms, next_report_ms, next_save_ms, next_registry_ms, next_removed_ms;
     uint64_t saved_epoch, proposed_epoch;
-    uint64_t watched_ms; /* since when this node has led the registry, and no node has joined */
+    /* Time since which this node has led the metadata group without any node joining. */
+    uint64_t watched_ms;
     uint64_t watched_n_joined;
     bool proposed;
 };
 
-/* reconciler_wants - where a group belongs, its preferred leader first; how many.  0: not known. */
+/* reconciler_placement() points *ret to the ids of the desired members of a group, preferred leader
+ * first. It returns their number, or 0 if the placement is not known. */
 uint32_t reconciler_wants(const struct cluster *c, uint32_t group, const uint64_t **ret);
-/* reconcile_tell - a message about a group, with n numbers of 64 bits: at most three. */
+/* reconciler_send() sends a LINK_RECONCILE message with a group index and `n` 64-bit numbers. `n`
+ * is at most 3. */
 void reconcile_tell(struct peer *peer, enum reconciler_kind kind, uint32_t group,
                     const uint64_t *numbers, size_t n);
-/* report_is_current - recent, and of the newest registry known here.  c->lock is held. */
+/* report_is_current() returns true if the report is recent and based on the newest membership table
+ * that this node has. The caller holds c->lock. */
 bool report_is_current(const struct cluster *c, const struct report *report);
-/* report_names - is the node a member, as that report says? */
+/* report_has_member() returns true if the report lists node `id` as a member. */
 bool report_names(const struct report *report, uint64_t id);
-/* cluster_is_led - by a node that can be reached, as far as is known.  Takes the group's lock. */
+/* cluster_is_led() returns true if the group's last known leader is this node or a reachable peer.
+ * It may take the group's lock. */
 bool cluster_is_led(struct cluster *c, uint32_t group);
 
-/* registry_turn - the metadata group's leader proposes what is due. */
+/* membership_table_tick() proposes the next pending change of the membership table, if this node
+ * leads the metadata group. */
 void registry_turn(struct cluster *c, uint64_t now_ms);
-/* registry_read, registry_save - the file `members`: what was known before a restart. */
+/* membership_table_load() and membership_table_save() read and write the file `members`, which
+ * caches the membership table across restarts. */
 void registry_read(struct cluster *c);
 void registry_save(struct cluster *c, uint64_t now_ms);
-/* registry_send - ours, unless it was sent a moment ago. */
+/* membership_table_send() sends our membership table to the peer, unless it was sent very
+ * recently. */
 void registry_send(struct cluster *c, struct peer *peer, uint64_t now_ms);
 
-/* membership_turn - one step for each group led here.  fresh: reconciler_wants() is up to date.
- * Returns whether a plan has changed. */
+/* membership_tick() executes one step for each group that this node leads. `fresh` is true if
+ * reconciler_placement() is up to date. It returns true if a plan has changed. */
 bool membership_turn(struct cluster *c, bool fresh, uint64_t now_ms);
-/* membership_forget - ask about groups that we seem not to be in any more.  membership_asked,
- * membership_gone - what another node asks, and what it answers. */
+/* membership_query_stale() queries the leaders of groups that this node seems to have been removed
+ * from. membership_receive_query() answers such a query on the leader.
+ * membership_receive_not_member() handles the answer and deletes the local replica. */
 void membership_forget(struct cluster *c, uint64_t now_ms);
 void membership_asked(struct cluster *c, struct peer *peer, uint32_t group, uint64_t when_ms);
 void membership_gone(struct cluster *c, uint32_t group, uint64_t when_ms, uint64_t now_ms);
 
 void barrier_turn(struct cluster *c, uint64_t now_ms);
-/* barrier_asked - a peer wants one of a group that we lead, it thinks.  barrier_heard - its answer.
- */
+/* barrier_receive_request() appends a barrier entry for a peer if this node leads the group.
+ * barrier_receive_reply() handles the leader's reply. */
 void barrier_asked(struct cluster *c, struct peer *peer, uint32_t group, uint64_t number);
 void barrier_heard(struct cluster *c, uint32_t group, struct unpack *u);
 
 int reconciler_open(struct cluster *c, struct error *error);
 void reconciler_close(struct cluster *c);
 void reconciler_turn(struct cluster *c, uint64_t now_ms);
-/* reconciler_heard - LINK_RECONCILE.  What operators ask for: [any-thread], and without a peer. */
+/* reconciler_receive() handles a LINK_RECONCILE message. For operator commands it may be called
+ * from any thread, with a NULL peer. */
 void reconciler_heard(struct cluster *c, struct peer *peer, struct unpack *u, uint64_t now_ms);
 int reconciler_members_heard(struct cluster *c, struct peer *peer, struct slice payload,
-                             struct error *error); /* LINK_MEMBERS */
-/* reconciler_drained - this node is to lead nothing: an operator wants it so, or its disk is
- * full. */
+                             struct error *error); /* Handles a LINK_MEMBERS message. */
+/* reconciler_drained() returns true if this node must not lead any group, because an operator
+ * drained it or its disk is full. */
 bool reconciler_drained(const struct cluster *c);
-/* registry_command - with all that it may need of a node; NULL: of this one.  MEMBERS_DETACH, of
- * the folder's cluster, still needs its text. */
+/* membership_table_command() builds a command of the given kind with all details of `peer`, or of
+ * this node if `peer` is NULL. The cluster fields come from the file `cluster`. For MEMBERS_DETACH,
+ * the caller must still set the text. */
 struct members_command registry_command(const struct cluster *c, enum members_kind kind,
                                         const struct peer *peer);
-/* registry_propose - have it proposed by the metadata group's leader, wherever that is.  0: on its
- * way.  LOOM_E_STATE: not now; LOOM_E_INVALID: it is no command. */
+/* membership_table_propose() submits a command to the leader of the metadata group, which may be
+ * another node. A result of 0 means that the command was submitted, not that it is committed.
+ * Errors: LOOM_E_STATE if it cannot be submitted now, and LOOM_E_INVALID if the command is
+ * invalid. */
 int registry_propose(struct cluster *c, const struct members_command *command, struct error *error);
 
 #endif

@@ -1,8 +1,8 @@
-/* registry.c - changes of the registry (metadata.h): what the metadata group's leader proposes; and
- * the file `members`, from which a restart knows which nodes to look for.
+/* This file proposes changes to the membership table (metadata.h) on the leader of the metadata
+ * group. It also maintains the file `members`, from which a restarted node learns which nodes to
+ * connect to.
  *
- *   LINK_MEMBERS  the registry, as members_encode() writes it
- */
+ *   LINK_MEMBERS  the membership table, as members_encode() writes it */
 #include "plugins/wal/replica/membership/reconciler.h"
 
 #include <inttypes.h>
@@ -18,9 +18,11 @@
 #define FILE_MAGIC "LMEM"
 #define FILE_BYTES (MEMBERS_BYTES_MAX + 8)
 #define SAVE_EVERY_MS 1000u
-#define MEMBERS_EVERY_MS 1000u /* the registry to one peer; during a first start: at once */
+/* Minimum interval for sending the table to one peer. It does not apply during bootstrap. */
+#define MEMBERS_EVERY_MS 1000u
 #define PROPOSE_EVERY_MS 20u
-#define REFUSED_PAUSE_MS 1000u /* what was proposed has changed nothing: do not fill the log */
+/* Pause after a proposal that changed nothing, so that retries do not fill the Raft log. */
+#define REFUSED_PAUSE_MS 1000u
 
 static struct group *metadata_group(const struct cluster *c)
 {
@@ -47,7 +49,8 @@ void registry_read(struct cluster *c)
     mem_free(MEM_BUFFER, at);
 }
 
-/* registry_tell - c->lock is held. */
+/* notify_members_changed() passes a description of the members to the members_changed callback,
+ * split over several calls if it is long. The caller holds c->lock. */
 static void registry_tell(const struct cluster *c)
 {
     static const char *const states[] = {"unknown", "joining", "active", "leaving", "removed"};
@@ -65,7 +68,8 @@ static void registry_tell(const struct cluster *c)
     }
 }
 
-/* registry_save - it may be lost: then others are asked, or the log. */
+/* membership_table_save() is best effort. If the file is lost, the table is obtained from peers or
+ * from the Raft log. */
 void registry_save(struct cluster *c, uint64_t now_ms)
 {
     struct reconciler *s = c->reconciler;
@@ -136,7 +140,8 @@ struct members_command registry_command(const struct cluster *c, enum members_ki
     return command;
 }
 
-/* propose_here - LOOM_E_STATE: we do not lead it. */
+/* propose_here() appends the command to the log of the metadata group. It returns LOOM_E_STATE if
+ * this node is not the leader. */
 static int propose_here(struct cluster *c, struct slice command)
 {
     struct group *group = metadata_group(c);
@@ -145,14 +150,16 @@ static int propose_here(struct cluster *c, struct slice command)
     stall_lock(&group->lock);
     if (group->member != NULL && member_leads(group)) {
         rc = member_submit(group, command, NULL);
-        __atomic_store_n(&group->waiting, 1, __ATOMIC_RELEASE); /* the next turn looks after it */
+        /* The next event-loop iteration processes the new entry. */
+        __atomic_store_n(&group->waiting, 1, __ATOMIC_RELEASE);
     }
     pthread_mutex_unlock(&group->lock);
     if (rc == 0) cluster_wake(c);
     return rc;
 }
 
-/* may_propose - c->lock is held: may others have this, now? */
+/* may_propose() returns true if the leader should accept this command from a peer or an operator
+ * now. The caller holds c->lock. */
 static bool may_propose(struct cluster *c, const struct members_command *command)
 {
     const struct members *m = c->applied_members;
@@ -187,10 +194,11 @@ int registry_propose(struct cluster *c, const struct members_command *command, s
                      "try again, or on another node");
 }
 
-/* ---- the leader's part ----------------------------------------------------------------------- */
+/* ---- on the leader --------------------------------------------------------------------------- */
 
-/* is_given_up - it has been away for too long, as seen from here, and another node can take its
- * groups.  One at a time. */
+/* should_replace() returns true if the node has been disconnected from this node for longer than
+ * cluster.replace_after, and enough other nodes are connected to take its groups. Only one node is
+ * replaced at a time. */
 static bool is_given_up(struct cluster *c, const struct members_node *node, uint64_t now_ms)
 {
     const struct members *m = c->applied_members;
@@ -210,8 +218,8 @@ static bool is_given_up(struct cluster *c, const struct members_node *node, uint
     return true;
 }
 
-/* is_drained - no group has it as a member: every group's leader has said so lately, and knew that
- * it is to leave. */
+/* is_drained() returns true if node `id` is no longer a member of any group. This requires a recent
+ * report from every leader, based on the membership table in which the node is LEAVING. */
 static bool is_drained(const struct cluster *c, uint64_t id)
 {
     for (uint32_t i = 0; i < c->n_all; i++) {
@@ -222,7 +230,8 @@ static bool is_drained(const struct cluster *c, uint64_t id)
     return true;
 }
 
-/* find_due - c->lock is held.  false: the registry says what is so. */
+/* find_due() stores the next required membership command in *ret. It returns false if the table is
+ * up to date. The caller holds c->lock. */
 static bool find_due(struct cluster *c, uint64_t now_ms, struct members_command *ret)
 {
     const struct members *m = c->applied_members;
@@ -247,7 +256,8 @@ static bool find_due(struct cluster *c, uint64_t now_ms, struct members_command 
     return false;
 }
 
-/* is_quiet - the metadata group is led here, and everything proposed is applied. */
+/* is_quiet() returns true if this node leads the metadata group and has applied all of its
+ * entries. */
 static bool is_quiet(struct group *group)
 {
     bool quiet;

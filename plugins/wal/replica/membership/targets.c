@@ -1,16 +1,18 @@
-/* targets.c - the nodes to connect to: members, those that discovery names, those met lately. */
+/* This file computes the nodes to connect to: the members, the discovered nodes, and nodes that
+ * were connected recently. */
 #include <stdio.h>
 
 #include "core/base/mem.h"
 #include "plugins/wal/replica/membership/membership.h"
 
-#define REMEMBER_MS 600000u /* a node that is no member is dialled for so long after it was seen */
+/* This node reconnects to a non-member for this long after the connection was lost. */
+#define REMEMBER_MS 600000u
 
 void cluster_discovered(struct cluster *c, const struct cluster_target *all, size_t n)
 {
     struct cluster_target *copy = mem_alloc(MEM_OTHER, (n > 0 ? n : 1) * sizeof *copy), *old;
 
-    if (copy == NULL) return; /* the last set stays */
+    if (copy == NULL) return; /* Without memory, keep the previous list. */
     if (n > 0) memcpy(copy, all, n * sizeof *copy);
     pthread_mutex_lock(&c->lock);
     old = c->discovered;
@@ -21,8 +23,9 @@ void cluster_discovered(struct cluster *c, const struct cluster_target *all, siz
     cluster_wake(c);
 }
 
-/* nodes_of - how many nodes the name of discovered target i stands for: one, or where it has
- * several addresses (a service's), one for each; of both kinds of addresses the more. */
+/* nodes_of() returns the number of nodes that the name of discovered target i represents. A name
+ * with several addresses, such as a service name, counts once per address. If it has both IPv4 and
+ * IPv6 addresses, the larger count is used. */
 static uint32_t nodes_of(const struct cluster *c, size_t i)
 {
     const char *name = c->discovered[i].name;
@@ -30,7 +33,7 @@ static uint32_t nodes_of(const struct cluster *c, size_t i)
 
     for (size_t k = 0; k < c->n_discovered; k++) {
         if (strcmp(c->discovered[k].name, name) != 0) continue;
-        if (k < i) return 0; /* counted */
+        if (k < i) return 0; /* This name was already counted. */
         n[strchr(c->discovered[k].host, ':') != NULL]++;
     }
     return n[0] > n[1] ? n[0] : n[1];
@@ -39,7 +42,8 @@ static uint32_t nodes_of(const struct cluster *c, size_t i)
 uint32_t targets_n_nodes(struct cluster *c)
 {
     uint32_t here = 1, all = 0;
-    bool service = false; /* then our own address is one of its */
+    /* True if a name has several addresses. This node is then assumed to be among them. */
+    bool service = false;
 
     for (uint32_t i = 0; i < cluster_n_peers(c); i++) here += peer_is_linked(&c->peers[i]);
     pthread_mutex_lock(&c->lock);

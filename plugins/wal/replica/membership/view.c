@@ -1,11 +1,12 @@
-/* view.c - what this node knows of the cluster, for the reconciler and for operators. */
+/* This file reports this node's view of the cluster, for the reconciler and for operators. */
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "plugins/wal/replica/check/check.h"
 #include "plugins/wal/replica/membership/reconciler.h"
 
-/* A node that has no room for changes would refuse them for all clients, if it led. */
+/* A node with a full disk counts as drained, because as a leader it would refuse the writes of all
+ * clients. */
 bool reconciler_drained(const struct cluster *c)
 {
     return METRIC_READ(c->reconciler->drained) || !log_accepts(c->replica->log);
@@ -37,7 +38,8 @@ bool cluster_is_led(struct cluster *c, uint32_t i)
     bool leads;
 
     if (id != c->replica->self) return peer_reachable(peer_of_id(c, id));
-    stall_lock(&group->lock); /* or did we lead it, and no node does now? */
+    /* The record may be stale: this node may have stepped down without a successor. */
+    stall_lock(&group->lock);
     leads = group->adapter != NULL && adapter_state(group->adapter) == ADAPTER_LEADER;
     pthread_mutex_unlock(&group->lock);
     return leads;
@@ -91,9 +93,10 @@ static void describe_members(const struct group *group, struct cluster_group *re
         ret->n_voters += config.members[i].role == ADAPTER_VOTER;
 }
 
-/* describe_reported - the plan; and of a group that this node is not in, or not any more (a removed
- * member is not always told), the members that its leader named last.  That does not tell learners
- * from voters; while members come and go there may be one too many. */
+/* describe_reported() adds the plan from the leader's latest report. If this node is not in the
+ * group, it also takes the members from that report. This includes a former member, which does not
+ * always learn of its removal. The report does not distinguish standbys from voters, so during a
+ * membership change one voter too many may be shown. */
 static void describe_reported(struct cluster *c, uint32_t index, struct cluster_group *ret)
 {
     const struct report *report = &c->reconciler->reports[index];
@@ -169,7 +172,8 @@ static void describe_node(uint64_t id, const uint8_t uuid[16], const char *name,
 {
     ret->id = id;
     id_text(uuid, ret->id_text);
-    strcpy(ret->id_text + ID_TEXT_BYTES - 1, "00000000"); /* Redis has 40 digits, the uuid 32 */
+    /* Redis node ids have 40 hex digits, and the UUID has only 32. */
+    strcpy(ret->id_text + ID_TEXT_BYTES - 1, "00000000");
     snprintf(ret->name, sizeof ret->name, "%s", name);
     snprintf(ret->host, sizeof ret->host, "%s", host);
 }
@@ -181,7 +185,8 @@ static void describe_member(const struct members_node *node, struct cluster_node
     peer_address_split(node->peer, ret->host, sizeof ret->host, &ret->peer_port);
 }
 
-/* measure_lag - of other nodes, if the group is led here.  No lock is held. */
+/* measure_lag() raises the lag of each node in `others` to its lag in this group, if this node is
+ * the leader. The caller holds no lock. */
 static void measure_lag(struct group *group, struct cluster_node *others, size_t n)
 {
     struct adapter_config config = {0};
@@ -219,7 +224,8 @@ size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t room)
     for (uint32_t i = 0; i < c->members->n && n < room; i++)
         if (c->members->all[i].id != c->replica->self)
             describe_member(&c->members->all[i], &ret[n++]);
-    qsort(ret + 1, n - 1, sizeof *ret, by_name); /* the order in which they joined is chance */
+    /* Sort by name, because the order of joining is arbitrary. */
+    qsort(ret + 1, n - 1, sizeof *ret, by_name);
     for (uint32_t i = 0; i < c->n_peers; i++) {
         const struct peer *peer = &c->peers[i];
         size_t at = 0;
@@ -251,7 +257,7 @@ size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t room)
     return n;
 }
 
-/* has_all - is the node a member of every data group, as far as their leaders have said? */
+/* has_all() returns true if the leaders' reports list the node as a member of every data group. */
 static bool has_all(const struct cluster *c, uint64_t id)
 {
     for (uint32_t i = 0; i < c->replica->n_groups; i++)

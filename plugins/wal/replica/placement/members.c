@@ -1,10 +1,10 @@
-/* members.c - see members.h. */
+/* This file implements the lookups and commands of the membership table (members.h). */
 #include "plugins/wal/replica/placement/members.h"
 
 #include <inttypes.h>
 #include <string.h>
 
-/* ---- looking --------------------------------------------------------------------------------- */
+/* ---- queries --------------------------------------------------------------------------------- */
 
 static bool is_on_ring(const struct members_node *member)
 {
@@ -22,7 +22,8 @@ const struct members_node *members_named(const struct members *members, const ch
 {
     const struct members_node *found = NULL;
 
-    for (uint32_t i = 0; i < members->n; i++) /* an heir comes after whom it replaces */
+    /* The last match wins, because a replacement node comes after the node that it replaces. */
+    for (uint32_t i = 0; i < members->n; i++)
         if (!strcmp(members->all[i].name, name)) found = &members->all[i];
     return found;
 }
@@ -77,7 +78,8 @@ static int do_found(struct members *members, const struct members_command *c, st
     return 0;
 }
 
-/* May a node come with this id and disk?  1: it is there already, just so. */
+/* check_new() checks whether a node with the id and UUID in `c` may be added. It returns 0 if so, 1
+ * if exactly this node is already a member, or a negative error code. */
 static int check_new(const struct members *members, const struct members_command *c,
                      const char *name, struct error *error)
 {
@@ -112,7 +114,7 @@ static void members_append(struct members *members, const struct members_command
     *member =
         (struct members_node){.id = c->id, .joined = ++members->n_joined, .state = MEMBER_JOINING};
     memcpy(member->uuid, c->uuid, sizeof member->uuid);
-    strcpy(member->name, name); /* every length was checked by the decoder */
+    strcpy(member->name, name); /* The decoder has checked every length. */
     strcpy(member->client, c->client);
     strcpy(member->peer, c->peer);
     members->epoch++;
@@ -142,7 +144,8 @@ static int do_replace(struct members *members, const struct members_command *c, 
     if (old == NULL) {
         if (heir != NULL && is_on_ring(heir) && was_removed(members, c->old) &&
             !memcmp(heir->uuid, c->uuid, sizeof c->uuid))
-            return 0; /* said again, after it was done and the old one has gone */
+            /* The command is a duplicate: it was applied, and the old node was removed since. */
+            return 0;
         return unknown_member(members, c->old, error);
     }
     if (c->old == c->id)
@@ -159,7 +162,7 @@ static int do_replace(struct members *members, const struct members_command *c, 
     return 0;
 }
 
-/* One node must be left to hold the data. */
+/* check_last() refuses to take the last node off the ring, because one node must hold the data. */
 static int check_last(const struct members *members, const struct members_node *member,
                       struct error *error)
 {
@@ -233,7 +236,8 @@ static void forget_removed(struct members *members, uint64_t id)
     members->n_removed = n;
 }
 
-/* do_detach - the others' ids must not come back: they may have disks with another past. */
+/* do_detach() makes node c->id the only member of a new cluster. The other ids are recorded as
+ * removed, because the Raft logs on their disks may have diverged. */
 static int do_detach(struct members *members, const struct members_command *c)
 {
     if (members->epoch > 0 && !memcmp(members->cluster, c->cluster, sizeof c->cluster)) return 0;
@@ -264,7 +268,7 @@ int members_apply(struct members *members, struct slice payload, struct error *e
     case MEMBERS_REPLACE: return do_replace(members, &c, error);
     case MEMBERS_AUDIT: return do_audit(members, &c);
     case MEMBERS_DETACH: return do_detach(members, &c);
-    default: break; /* the others are about a member */
+    default: break; /* The remaining commands refer to an existing member. */
     }
     struct members_node *member = members_lookup(members, c.id);
 

@@ -1,23 +1,25 @@
-/* members.h - who belongs to the cluster: the state machine of the metadata group.
+/* The membership table lists the nodes of the cluster. It is the state machine of the metadata
+ * group, the Raft group that holds no keys.
  *
- * Fed with log entries and nothing else, so that every node comes to the same registry; a command
- * that is refused changes nothing, and is refused everywhere with the same words.  Where a group
- * lies follows from the registry alone (ring.h).
+ * Only Raft log entries change the table, so every node arrives at the same table. A refused
+ * command changes nothing, and every node refuses it with the same message. The placement of each
+ * Raft group is computed from this table alone (ring.h). The commands move a node through these
+ * states:
  *
  *            ADD, REPLACE (new)   ACTIVATE           LEAVE, REPLACE (old)       REMOVE
  *   unknown ------------------> JOINING ---> ACTIVE --------------------> LEAVING ---> removed
  *                                  |------------------------------------------^           ^
  *                                  +----------------- REMOVE ----------------------------+
  *
- * JOINING and ACTIVE nodes are on the ring, LEAVING ones are not: their groups move away.  An id
- * that was removed does not come back: a node that does gets a new one.
+ * JOINING and ACTIVE nodes are on the hash ring. LEAVING nodes are not, so their groups move to
+ * other nodes. A removed id cannot be used again: a node that rejoins gets a new id.
  *
- * Commands may be proposed twice: one that finds everything as it wants it is fine, and changes
+ * A command may be proposed twice. If its effect is already in the table, it succeeds and changes
  * nothing.
  *
- * Thread: [owner], the metadata group's mutex.  Cost: a walk over 64 members; members_ring() a few
- * milliseconds, so keep its answer for as long as the epoch is the same.
- */
+ * Thread: [owner]. The caller holds the mutex of the metadata group.
+ * Cost: Each function scans up to 64 members. members_ring() takes a few milliseconds, so cache its
+ * result until the epoch changes. */
 #ifndef PLUGINS_WAL_REPLICA_PLACEMENT_MEMBERS_H
 #define PLUGINS_WAL_REPLICA_PLACEMENT_MEMBERS_H
 
@@ -26,93 +28,114 @@
 #include "plugins/wal/replica/placement/ring.h"
 
 #define MEMBERS_MAX RING_NODES_MAX
-#define MEMBERS_REMOVED_MAX 1024 /* ids remembered; the one removed first is forgotten first */
-#define MEMBERS_AUDITS_MAX 64    /* lines kept */
+/* Number of removed ids that are kept. The oldest is dropped first. */
+#define MEMBERS_REMOVED_MAX 1024
+#define MEMBERS_AUDITS_MAX 64 /* Number of audit lines that are kept. */
 #define MEMBERS_UUID_BYTES 16
-#define MEMBERS_NAME_BYTES 128         /* with NUL, as a member of a group has it (adapter.h) */
-#define MEMBERS_ADDRESS_BYTES 272      /* with NUL: "host:port" */
-#define MEMBERS_TEXT_BYTES 256         /* with NUL: a line of the audit */
-#define MEMBERS_COMMAND_BYTES 1024     /* no command is longer */
-#define MEMBERS_BYTES_MAX (96u * 1024) /* nor a whole state */
+/* Size of a node name with its NUL, as in a Raft configuration (adapter.h). */
+#define MEMBERS_NAME_BYTES 128
+#define MEMBERS_ADDRESS_BYTES 272      /* Size of "host:port" with its NUL. */
+#define MEMBERS_TEXT_BYTES 256         /* Size of an audit line with its NUL. */
+#define MEMBERS_COMMAND_BYTES 1024     /* Maximum size of an encoded command. */
+#define MEMBERS_BYTES_MAX (96u * 1024) /* Maximum size of an encoded table. */
 
 enum member_state { MEMBER_UNKNOWN, MEMBER_JOINING, MEMBER_ACTIVE, MEMBER_LEAVING, MEMBER_REMOVED };
 
 struct members_node {
     uint64_t id;
-    uint64_t joined; /* 1: the first of all; in the order in which they came */
+    uint64_t joined; /* Position in the order of joining. The first node ever has 1. */
     enum member_state state;
-    uint8_t uuid[MEMBERS_UUID_BYTES]; /* of its disk's incarnation; zeros: not told */
-    char name[MEMBERS_NAME_BYTES];    /* stable; one LEAVING node may share it with its successor */
-    char client[MEMBERS_ADDRESS_BYTES]; /* empty: no client port */
+    /* UUID of the node's data directory, or zeros if unknown. */
+    uint8_t uuid[MEMBERS_UUID_BYTES];
+    /* Stable node name. A LEAVING node may share it with its replacement. */
+    char name[MEMBERS_NAME_BYTES];
+    /* Address for clients, or empty if the node has no client port. */
+    char client[MEMBERS_ADDRESS_BYTES];
     char peer[MEMBERS_ADDRESS_BYTES];
 };
 struct members_audit {
-    uint64_t at_ms; /* Unix time, of the node that said it */
+    uint64_t at_ms; /* Unix time on the node that proposed the line. */
     char text[MEMBERS_TEXT_BYTES];
 };
-struct members { /* zeroed: no cluster yet.  About 80 KiB: not for a stack */
+/* A zeroed table means that no cluster exists yet. The struct takes about 80 KiB, so do not put it
+ * on the stack. */
+struct members {
     uint8_t cluster[MEMBERS_UUID_BYTES];
-    uint32_t n_groups, replicas; /* data groups; the metadata group is number n_groups */
-    uint64_t epoch;              /* 0: no cluster yet; rises with each change of the registry */
-    uint64_t n_joined;           /* ever */
+    /* Number of data groups, and of members per group. The metadata group has index n_groups. */
+    uint32_t n_groups, replicas;
+    uint64_t epoch;    /* Version of the table, increased by each change. 0 means no cluster. */
+    uint64_t n_joined; /* Number of nodes that have ever joined. */
     uint32_t n;
-    struct members_node all[MEMBERS_MAX]; /* by joined; JOINING, ACTIVE, LEAVING */
+    /* The JOINING, ACTIVE and LEAVING nodes, in the order of joining. */
+    struct members_node all[MEMBERS_MAX];
     uint32_t n_removed;
-    uint64_t removed[MEMBERS_REMOVED_MAX]; /* ids, the last removed last */
-    uint64_t n_audits;                     /* ever; line i is audits[i % MEMBERS_AUDITS_MAX] */
+    uint64_t removed[MEMBERS_REMOVED_MAX]; /* Ids of removed nodes, oldest first. */
+    /* Number of audit lines ever added. Line i is audits[i % MEMBERS_AUDITS_MAX]. */
+    uint64_t n_audits;
     struct members_audit audits[MEMBERS_AUDITS_MAX];
 };
 
-/* The numbers are those of the log. */
+/* These are the commands that change the table. Their numbers are stored in the Raft log. Each
+ * comment lists the fields of struct members_command that the command uses. */
 enum members_kind {
-    MEMBERS_FOUND = 1, /* cluster, n_groups, replicas: with which earlier releases began */
-    MEMBERS_ADD,       /* id, uuid, name, client, peer */
-    MEMBERS_ACTIVATE,  /* id */
-    MEMBERS_LEAVE,     /* id; not the last one on the ring */
-    MEMBERS_REMOVE,    /* id; an ACTIVE one must leave first */
-    MEMBERS_ADDRESS,   /* id, client, peer */
-    MEMBERS_REPLACE, /* old, id, uuid, client, peer: takes over the name; the old one is LEAVING */
-    MEMBERS_AUDIT,   /* at_ms, text */
-    MEMBERS_DETACH /* cluster, n_groups, replicas, epoch, id, uuid, name, client, peer, at_ms, text:
-                    * this node is a new cluster by itself; all others are removed */
+    /* Uses cluster, n_groups and replicas. Earlier releases created a cluster with it. */
+    MEMBERS_FOUND = 1,
+    MEMBERS_ADD,      /* Uses id, uuid, name, client and peer. */
+    MEMBERS_ACTIVATE, /* Uses id. */
+    MEMBERS_LEAVE,    /* Uses id. The last node on the ring cannot leave. */
+    MEMBERS_REMOVE,   /* Uses id. An ACTIVE node must leave first. */
+    MEMBERS_ADDRESS,  /* Uses id, client and peer. */
+    /* Uses old, id, uuid, client and peer. The new node takes over the name of the old node, which
+     * becomes LEAVING. */
+    MEMBERS_REPLACE,
+    MEMBERS_AUDIT, /* Uses at_ms and text. */
+    /* Uses cluster, n_groups, replicas, epoch, id, uuid, name, client, peer, at_ms and text. The
+     * node becomes a new single-node cluster, and all other nodes are removed. */
+    MEMBERS_DETACH
 };
-struct members_command { /* what the kind does not list is not looked at */
+struct members_command { /* A decoded command. Fields that its kind does not use are ignored. */
     enum members_kind kind;
     uint64_t id, old, at_ms;
     uint8_t uuid[MEMBERS_UUID_BYTES];
     uint8_t cluster[MEMBERS_UUID_BYTES];
     uint32_t n_groups, replicas;
-    uint64_t epoch; /* the registry's is greater afterwards */
+    uint64_t epoch; /* After the command, the epoch of the table is greater than this value. */
     char name[MEMBERS_NAME_BYTES];
     char client[MEMBERS_ADDRESS_BYTES], peer[MEMBERS_ADDRESS_BYTES];
     char text[MEMBERS_TEXT_BYTES];
 };
 
-/* members_command_encode - into at, room for MEMBERS_COMMAND_BYTES; how many.  LOOM_E_INVALID with
- * a sentence: a text is missing, too long or has blanks or control bytes in it, a number is out of
- * range; nothing of that kind can get into the log. */
+/* members_command_encode() writes the command to `at`, which must hold MEMBERS_COMMAND_BYTES, and
+ * returns the number of bytes written.
+ * Errors: LOOM_E_INVALID if a number is out of range, or if a string is missing, is too long, or
+ * contains spaces or control bytes. Such a command therefore never reaches the Raft log. */
 int members_command_encode(const struct members_command *command, void *at, struct error *error);
-/* members_command_decode - with every bound checked.  LOOM_E_CORRUPT with a sentence. */
+/* members_command_decode() parses a command and checks every bound. It returns LOOM_E_CORRUPT if
+ * the payload is invalid. */
 int members_command_decode(struct slice payload, struct members_command *ret, struct error *error);
 
-/* members_apply - do a committed command.  LOOM_E_STATE, LOOM_E_LIMIT: refused; LOOM_E_CORRUPT: no
- * command; each with a sentence, and nothing has changed. */
+/* members_apply() applies a committed command to the table.
+ * Errors: LOOM_E_STATE or LOOM_E_LIMIT if the command is refused, and LOOM_E_CORRUPT if the payload
+ * is not a command. After an error the table is unchanged. */
 int members_apply(struct members *members, struct slice payload, struct error *error);
 
-/* members_encode - the whole state; bytes, or 0: more than room. */
+/* members_encode() serializes the whole table. It returns the number of bytes written, or 0 if they
+ * exceed `capacity`. */
 size_t members_encode(const struct members *members, void *at, size_t room);
-/* members_decode - the same bytes make the same state.  LOOM_E_CORRUPT with a sentence,
- * LOOM_E_NOMEM; then *ret is not touched. */
+/* members_decode() rebuilds a table from the output of members_encode(). On failure it returns
+ * LOOM_E_CORRUPT or LOOM_E_NOMEM and leaves *ret unchanged. */
 int members_decode(struct slice bytes, struct members *ret, struct error *error);
 
-/* members_state - of any id, removed ones included. */
+/* members_state() returns the state of any node id, including removed and unknown ids. */
 enum member_state members_state(const struct members *members, uint64_t id);
-/* members_find, members_named - NULL: there is none.  Of two with one name the one that stays. Good
- * until the next command. */
+/* members_find() and members_named() look up a member by id or by name, and return NULL if none
+ * matches. If a LEAVING node and its replacement share the name, the replacement is returned. The
+ * pointer is valid until the next command is applied. */
 const struct members_node *members_find(const struct members *members, uint64_t id);
 const struct members_node *members_named(const struct members *members, const char *name);
 
-/* members_ring - where all groups belong.  LOOM_E_STATE: no cluster yet; LOOM_E_NOMEM. */
+/* members_ring() computes the placement of all groups. It returns LOOM_E_STATE if no cluster exists
+ * yet, or LOOM_E_NOMEM. */
 int members_ring(const struct members *members, struct ring *ret, struct error *error);
 
 #endif

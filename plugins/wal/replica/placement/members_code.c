@@ -1,32 +1,34 @@
-/* members_code.c - members.h as bytes: commands for the log, states for snapshots and for nodes
- * that are not in the metadata group.  Numbers are little endian, a text is its length in two bytes
- * and then its bytes.
+/* This file serializes the membership table (members.h). Commands are encoded for the Raft log. The
+ * whole table is encoded for snapshots and for nodes outside the metadata group.
  *
- *   command   1 format, 1 kind, then what the kind lists, in that order
- *     FOUND     16 cluster, 4 groups, 4 replicas        ACTIVATE, LEAVE, REMOVE   8 id
+ * The numbers below are field sizes in bytes. Integers are little-endian. A string is a two-byte
+ * length followed by its bytes.
+ *
+ *   command   1 format, 1 kind, then the fields of that kind in this order:
+ *     BOOTSTRAP 16 cluster, 4 groups, 4 replicas        ACTIVATE, LEAVE, REMOVE   8 id
  *     ADD       8 id, 16 uuid, name, client, peer       ADDRESS   8 id, client, peer
  *     REPLACE   8 old, 8 id, 16 uuid, client, peer      AUDIT     8 Unix time in ms, text
  *     DETACH    16 cluster, 4 groups, 4 replicas, 8 epoch, then as ADD, then as AUDIT
  *
- *   state     1 format, 16 cluster, 4 groups, 4 replicas, 8 epoch, 8 joined ever
+ *   table     1 format, 16 cluster, 4 groups, 4 replicas, 8 epoch, 8 nodes that ever joined
  *             4 n, n times: 8 id, 8 joined, 1 state, 16 uuid, name, client, peer
  *             4 n, n times: 8 id that was removed
- *             8 audit lines ever, the last 64 of them: 8 time, text
+ *             8 audit lines ever added, then the last 64 of them: 8 time, text
  *
- * There is one way to write anything, and nothing follows it: equal states are equal bytes.
- * Each layout is one function, which reads or writes.
- */
+ * The encoding is canonical and allows no trailing bytes, so equal tables have equal bytes. Each
+ * layout is described by one function, which both encodes and decodes. */
 #include "core/base/mem.h"
 #include "core/base/pack.h"
 #include "plugins/wal/replica/placement/members.h"
 
 #define FORMAT 1
-#define EPOCH_MAX (UINT64_MAX / 2) /* it must be able to rise */
+#define EPOCH_MAX (UINT64_MAX / 2) /* This limit ensures that the epoch can still increase. */
 
 struct coder {
-    struct pack out; /* zeros: the coder reads, into a zeroed struct */
+    /* Output buffer. If it is zeroed, the coder decodes `in` into a zeroed struct. */
+    struct pack out;
     struct unpack in;
-    const char *why; /* the first thing that is wrong */
+    const char *why; /* Description of the first problem found, or NULL. */
 };
 
 static void require(struct coder *c, bool holds, const char *why)
@@ -42,14 +44,14 @@ static void code_bytes(struct coder *c, void *at, size_t n)
 }
 #define CODE(c, field) code_bytes(c, &(field), sizeof(field))
 
-/* ---- what both have -------------------------------------------------------------------------- */
+/* ---- common fields --------------------------------------------------------------------------- */
 
 enum text_kind { TEXT_NAME, TEXT_ADDRESS, TEXT_ADDRESS_OR_NONE, TEXT_LINE };
 
 static void code_text(struct coder *c, char *text, enum text_kind kind)
 {
     static const struct {
-        size_t bytes_max; /* with NUL */
+        size_t bytes_max; /* Maximum size, including the NUL. */
         const char *why;
     } rules[] = {
         [TEXT_NAME] = {MEMBERS_NAME_BYTES, "has a name that cannot be one"},
@@ -89,7 +91,7 @@ static void require_geometry(struct coder *c, uint32_t n_groups, uint32_t replic
 
 /* ---- commands -------------------------------------------------------------------------------- */
 
-/* What stands in a command, in this order. */
+/* These bits name the fields that a command can contain, in their encoded order. */
 enum { CLUSTER = 1, EPOCH = 2, OLD = 4, ID = 8, UUID = 16, NAME = 32, ADDRESSES = 64, LINE = 128 };
 static const uint8_t parts_of[] = {
     [MEMBERS_FOUND] = CLUSTER,
@@ -139,7 +141,7 @@ int members_command_encode(const struct members_command *command, void *at, stru
 {
     struct coder c = {.out = pack_into(at, MEMBERS_COMMAND_BYTES)};
 
-    code_command(&c, (void *)(uintptr_t)command); /* which is only read */
+    code_command(&c, (void *)(uintptr_t)command); /* Encoding does not modify the command. */
     if (c.why != NULL)
         return error_set(error, LOOM_E_INVALID, "a command of the cluster %s", c.why);
     LOOM_ASSERT(!c.out.full);
@@ -190,7 +192,7 @@ static void code_state(struct coder *c, struct members *m)
     require(c, unpack_left(&c->in) == 0, "has bytes after its end");
 }
 
-/* require_state - one that a log can have made. */
+/* require_state() checks that some sequence of commands could have produced the table. */
 static void require_state(struct coder *c, const struct members *m)
 {
     if (m->epoch > 0) require_geometry(c, m->n_groups, m->replicas);
@@ -223,7 +225,7 @@ size_t members_encode(const struct members *members, void *at, size_t room)
 {
     struct coder c = {.out = pack_into(at, room)};
 
-    code_state(&c, (void *)(uintptr_t)members); /* which is only read */
+    code_state(&c, (void *)(uintptr_t)members); /* Encoding does not modify the table. */
     return packed(&c.out).bytes;
 }
 

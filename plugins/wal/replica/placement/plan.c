@@ -1,8 +1,11 @@
-/* plan.c - see plan.h. */
+/* This file implements the planner for membership changes and leadership transfers (plan.h). */
 #include "plugins/wal/replica/placement/plan.h"
 
-#define PROMOTE_LAG 256u   /* entries that a standby may lack when it becomes a voter */
-#define PREFERRED_LAG 100u /* the same, of a voter that is to lead without need */
+/* A standby may lack at most this many entries when it is promoted to voter. */
+#define PROMOTE_LAG 256u
+/* The preferred leader may lack at most this many entries when leadership moves to it only for
+ * balance. */
+#define PREFERRED_LAG 100u
 
 const char *plan_text(enum plan_step step)
 {
@@ -57,7 +60,8 @@ static bool is_live(const struct plan_view *view, const struct plan_node *node)
     return node->id == view->self || (node->linked && node->answers);
 }
 
-/* safe_change - the step, if a majority of the voters that it leads to answers. */
+/* safe_change() returns `step` if a majority of the resulting voters is responsive. Otherwise it
+ * returns PLAN_WAIT_MAJORITY. */
 static struct plan safe_change(const struct plan_view *view, enum plan_step step,
                                const struct plan_node *node)
 {
@@ -72,14 +76,16 @@ static struct plan safe_change(const struct plan_view *view, enum plan_step step
     return (struct plan){2 * n_live > n_voters ? step : PLAN_WAIT_MAJORITY, node->id};
 }
 
-/* What is to be done about one node, the most urgent first. */
+/* The action that one node requires. The most urgent action comes first. */
 enum need {
-    NEED_END_CATCH_UP, /* the engine changes nothing else until then */
+    NEED_END_CATCH_UP, /* The Raft engine accepts no other change until the catch-up ends. */
     NEED_REMOVE_LOST,
     NEED_REMOVE_STANDBY,
     NEED_VOTE,
     NEED_ADD,
-    NEED_RETURN, /* no voter that may come back is removed before its successor votes */
+    /* The node is disconnected. No voter that may return is removed before its replacement is a
+     * voter. */
+    NEED_RETURN,
     NEED_REMOVE_AWAY,
     NEED_REMOVE,
     NEED_NOTHING
@@ -97,7 +103,8 @@ static enum need need_of(const struct plan_view *view, const struct plan_node *n
     return !node->linked ? NEED_RETURN : node->role == PLAN_STANDBY ? NEED_VOTE : NEED_ADD;
 }
 
-/* plan_members - PLAN_DONE: all are right, but for the leader perhaps. */
+/* plan_members() returns the next membership change. It returns PLAN_DONE if no node other than the
+ * leader needs a change. */
 static struct plan plan_members(const struct plan_view *view, const struct plan_wish *wish)
 {
     const struct plan_node *node = NULL;
@@ -128,9 +135,11 @@ static bool is_heir(const struct plan_view *view, const struct plan_node *node)
     return node != NULL && node->id != view->self && node->role == PLAN_VOTER && node->linked;
 }
 
-/* best_heir - of the willing (and wanted; NULL: all) the one that lacks least.  One that does not
- * answer is waited for: a leader that hands over to a node that is cut off serves no client for an
- * election timeout.  PLAN_DONE: there is none. */
+/* best_transfer_target() picks the most up-to-date voter that may lead. If `desired` is not NULL,
+ * only desired voters are considered. It returns PLAN_DONE if there is no candidate.
+ *
+ * If no candidate is responsive, the plan is to wait. A transfer to a partitioned node would leave
+ * clients unserved for an election timeout. */
 static struct plan best_heir(const struct plan_view *view, const struct plan_wish *wish)
 {
     struct plan plan = {PLAN_DONE, 0};

@@ -1,21 +1,25 @@
-/* plan.h - the next step of one group towards where it belongs: view and wish in, one step out.
+/* The planner chooses the next step that moves one Raft group towards its desired members and
+ * leader. Its inputs are the leader's view of the group and the desired state. A standby is a
+ * non-voting member.
  *
- * The first of these that is due is taken:
+ * The first rule that applies determines the step:
  *
- *   its leader is asked to go    by an operator, or to stop: leadership is handed over
- *   a voter's disk is gone       it is removed: it would only make a majority larger
- *   a standby is not wanted      it is removed
- *   a standby is wanted          it catches up, then votes
- *   a wanted node is missing     it becomes a standby      (in few groups at once: it costs a copy)
- *   all that are wanted vote     another voter is removed; the leader hands over to be removed
- *   the members are right        leadership goes to the preferred node
+ *   an operator or a shutdown displaces the leader   transfer leadership
+ *   a voter's disk is permanently lost               remove it: it only enlarges the majority
+ *   a standby is not desired                         remove it
+ *   a standby is desired                             let it catch up, then promote it to voter
+ *   a desired node is missing                        add it as a standby (in few groups at a time,
+ *                                                    because the group's data must be copied)
+ *   all desired nodes are voters                     remove another voter; if that is the leader,
+ *                                                    transfer leadership first
+ *   the members are as desired                       transfer leadership to the preferred node
  *
- * Whatever the view: no change of members begins while another is under way; after a change more
- * than half of the voters answer; the same view and wish give the same plan.  So a leader needs no
- * memory, and the next one goes on where the last one stopped.
+ * Three properties hold for every input. No membership change starts while another is in progress.
+ * After a change, a majority of the voters is responsive. The same inputs give the same plan. A
+ * leader therefore keeps no planning state, and a new leader continues where its predecessor
+ * stopped.
  *
- * Thread: [any-thread], pure.
- */
+ * Thread: [any-thread]. The functions are pure. */
 #ifndef PLUGINS_WAL_REPLICA_PLACEMENT_PLAN_H
 #define PLUGINS_WAL_REPLICA_PLACEMENT_PLAN_H
 
@@ -28,31 +32,40 @@ struct plan_node {
     uint64_t id;
     enum plan_role role;
     enum adapter_catch_up catching;
-    uint64_t lag; /* entries that it lacks */
+    uint64_t lag; /* Number of log entries that the node lacks. */
     bool linked;
-    bool answers; /* within the last election timeout: a link may be dead without our knowing */
-    bool willing; /* to lead: it is not stopping, drained or quarantined */
-    bool lost;    /* it was removed, or another node has taken its name: it never comes back */
+    /* True if the node responded within the last election timeout. A connection can be dead without
+     * having been closed. */
+    bool answers;
+    bool willing; /* True if the node may lead: it is not stopping, drained or quarantined. */
+    /* True if the node will never return: it was removed, or another node has taken its name. */
+    bool lost;
 };
 
-struct plan_view { /* the leader's */
+struct plan_view { /* The state of a group as its leader sees it. */
     uint64_t self;
     uint32_t n;
-    struct plan_node nodes[ADAPTER_MEMBERS_MAX + RING_REPLICAS_MAX]; /* members, and the wanted */
-    bool changing, transferring; /* the last change is not committed; it is being handed over */
-    bool steady;                 /* the preferred node has been able to lead for a while */
-    bool may_add, may_transfer;  /* not too many other groups do so now */
+    /* The current members and the desired nodes. */
+    struct plan_node nodes[ADAPTER_MEMBERS_MAX + RING_REPLICAS_MAX];
+    /* True while a membership change is uncommitted, and while a leadership transfer is in
+     * progress, respectively. */
+    bool changing, transferring;
+    bool steady; /* True if the preferred leader has been able to lead for some time. */
+    /* True if few enough other groups are adding a member or transferring leadership,
+     * respectively. */
+    bool may_add, may_transfer;
 };
 
+/* The desired members and leader of a group. */
 struct plan_wish {
-    const uint64_t *ids; /* the voters, the preferred leader first */
-    uint32_t n;          /* 0: not known */
-    uint64_t asked;      /* an operator wants this node to lead; 0: none */
-    bool held;           /* an operator wants the leader to stay */
-    bool resign;         /* the leader is to lead nothing */
+    const uint64_t *ids; /* Ids of the desired voters, with the preferred leader first. */
+    uint32_t n;          /* Number of ids, or 0 if the placement is not known. */
+    uint64_t asked;      /* Id of the node that an operator requested as leader, or 0. */
+    bool held;           /* True if an operator chose the current leader, so it stays. */
+    bool resign;         /* True if the current leader should not lead any group. */
 };
 
-/* The numbers are those of a report: reconciler.h. */
+/* The numbers of these steps are sent to other nodes in status reports (reconciler.h). */
 enum plan_step {
     PLAN_DONE,
     PLAN_ADD,
@@ -60,14 +73,14 @@ enum plan_step {
     PLAN_PROMOTE,
     PLAN_REMOVE,
     PLAN_TRANSFER,
-    /* No action, for a reason that passes by itself, */
+    /* The following steps wait for a condition that resolves itself. */
     PLAN_WAIT_COMMIT,
     PLAN_WAIT_TRANSFER,
     PLAN_WAIT_CATCH_UP,
     PLAN_WAIT_TURN,
     PLAN_WAIT_STEADY,
     PLAN_WAIT_REGISTRY,
-    /* or for one that may last. */
+    /* The following steps wait for a condition that may persist. */
     PLAN_WAIT_NODE,
     PLAN_WAIT_MAJORITY,
     PLAN_WAIT_HEIR,
@@ -78,15 +91,19 @@ enum plan_step {
 
 struct plan {
     enum plan_step step;
-    uint64_t id; /* of the node that it is about; 0: none */
+    uint64_t id; /* Id of the node that the step concerns, or 0. */
 };
 
+/* plan_group() returns the next step for the group, or the reason why it has to wait. */
 struct plan plan_group(const struct plan_view *view, const struct plan_wish *wish);
-/* plan_is_placed - the members are those that are wanted, and all vote. */
+/* plan_is_placed() returns true if the members are exactly the desired nodes and all are voters. */
 bool plan_is_placed(const struct plan_view *view, const struct plan_wish *wish);
+/* plan_is_desired() returns true if node `id` is one of the desired voters. */
 bool plan_wants(const struct plan_wish *wish, uint64_t id);
-const struct plan_node *plan_find(const struct plan_view *view, uint64_t id); /* NULL: not there */
-/* plan_text - for operators: what the group does.  The node's name may follow, after a colon. */
+/* Returns NULL if the node is not in the view. */
+const struct plan_node *plan_find(const struct plan_view *view, uint64_t id);
+/* plan_text() describes a step for operators, as a phrase with the group as its subject. The caller
+ * may append a colon and the name of the node. */
 const char *plan_text(enum plan_step step);
 
 #endif

@@ -1,4 +1,4 @@
-/* ring.c - see ring.h. */
+/* This file implements the consistent hash ring that places Raft groups on nodes (ring.h). */
 #include "plugins/wal/replica/placement/ring.h"
 
 #include <stdlib.h>
@@ -7,12 +7,13 @@
 #include "core/base/hash.h"
 #include "core/base/mem.h"
 
-/* These make the ring what it is: a node that had others would place everything elsewhere. */
-#define NODE_SEED UINT64_C(0x6c6f6f6d2d6e6f64)  /* "loom-nod" */
-#define GROUP_SEED UINT64_C(0x6c6f6f6d2d677270) /* "loom-grp" */
-#define METADATA_KEY UINT64_MAX /* its point never moves, however many data groups there are */
+/* Never change these constants. A node with other values would compute a different placement. */
+#define NODE_SEED UINT64_C(0x6c6f6f6d2d6e6f64)  /* ASCII for "loom-nod". */
+#define GROUP_SEED UINT64_C(0x6c6f6f6d2d677270) /* ASCII for "loom-grp". */
+/* A fixed key keeps the point of the metadata group independent of the number of data groups. */
+#define METADATA_KEY UINT64_MAX
 
-/* How far it is from the point of a group on to the next point of a node. */
+/* A pair records the distance on the ring from a group's point to the next point of a node. */
 struct pair {
     uint64_t distance;
     uint16_t group;
@@ -25,16 +26,19 @@ struct point {
 
 struct work {
     uint32_t n, n_points, n_groups, n_members, cap;
-    struct ring_node nodes[RING_NODES_MAX]; /* by name */
-    struct point *points;                   /* by place */
-    struct pair *pairs;                     /* by distance */
-    uint32_t load[RING_NODES_MAX];          /* groups that a node has, then leads */
-    uint8_t n_of[RING_GROUPS_MAX];          /* members found so far */
+    struct ring_node nodes[RING_NODES_MAX]; /* The nodes, sorted by name. */
+    struct point *points;                   /* Points of all nodes, sorted by ring position. */
+    struct pair *pairs;                     /* All pairs of group and node, sorted by distance. */
+    /* Number of groups that each node holds. choose_leaders() reuses it for the number that each
+     * node leads. */
+    uint32_t load[RING_NODES_MAX];
+    uint8_t n_of[RING_GROUPS_MAX]; /* Number of members assigned to each group so far. */
     uint8_t of[RING_GROUPS_MAX][RING_REPLICAS_MAX];
 };
 
-/* The k-th point of something.  Two steps, and never the number as a seed: of short texts and small
- * seeds XXH3 makes values that depend on each other. */
+/* point_of() returns the k-th ring position of the node or group with the given key. It hashes the
+ * key together with k instead of using k as the seed, because XXH3 yields correlated values for
+ * short inputs with small seeds. */
 static uint64_t point_of(uint64_t key, uint64_t k, uint64_t seed)
 {
     uint8_t bytes[16];
@@ -109,7 +113,7 @@ static int place_points(struct work *w, uint32_t vnodes, struct error *error)
     return 0;
 }
 
-/* The first point at or after a place; the circle closes. */
+/* first_point() returns the index of the first point at or after position `at`, wrapping around. */
 static uint32_t first_point(const struct work *w, uint64_t at)
 {
     uint32_t low = 0, high = w->n_points;
@@ -122,7 +126,8 @@ static uint32_t first_point(const struct work *w, uint64_t at)
     return low == w->n_points ? 0 : low;
 }
 
-/* Nodes in the order in which their points come, up to cap. */
+/* walk_points() lists up to `cap` distinct nodes in ring order, starting at position `at`. It
+ * returns their number. */
 static uint32_t walk_points(const struct work *w, uint64_t at, struct pair *ret, uint32_t cap)
 {
     uint64_t seen = 0;
@@ -172,20 +177,23 @@ static void replace_node(struct work *w, uint32_t group, uint32_t old, uint32_t 
     w->load[node]++;
 }
 
-/* A group for which only full nodes are left.  There is a node with room, which has the group
- * already.  Any full node has more groups than that one, so one that it could hand over. */
+/* assign_by_exchange() adds a member to a group when all remaining candidates are at the load
+ * limit. Some node is below the limit, but it already holds this group. A full node holds more
+ * groups than that node, so it can pass one of them to that node and take this group instead. */
 static void squeeze_in(struct work *w, uint32_t group)
 {
     uint32_t roomy = 0, full = 0;
 
     while (w->load[roomy] >= w->cap) roomy++;
     LOOM_ASSERT(roomy < w->n && group_has_node(w, group, roomy));
-    for (uint32_t i = 0; i < w->n_groups * w->n; i++) { /* the nearest full node */
+    /* Find the nearest full node that is not in the group. */
+    for (uint32_t i = 0; i < w->n_groups * w->n; i++) {
         if (w->pairs[i].group != group || group_has_node(w, group, w->pairs[i].node)) continue;
         full = w->pairs[i].node;
         break;
     }
-    for (uint32_t i = w->n_groups * w->n; i-- > 0;) { /* its farthest group */
+    /* Move the farthest group of the full node to the node below the limit. */
+    for (uint32_t i = w->n_groups * w->n; i-- > 0;) {
         const struct pair *pair = &w->pairs[i];
         if (pair->node != full || !group_has_node(w, pair->group, full) ||
             group_has_node(w, pair->group, roomy))
@@ -197,8 +205,9 @@ static void squeeze_in(struct work *w, uint32_t group)
     LOOM_ASSERT(!"a full node has a group that a roomier one has not");
 }
 
-/* Closest pairs first.  That is the one stable matching when both sides prefer who is near: a node
- * that comes or goes makes a change travel outwards only, so it soon ends. */
+/* choose_members() assigns nodes to groups, closest pairs first. This is the unique stable matching
+ * when both sides prefer the nearer partner. Adding or removing a node can only affect ever more
+ * distant pairs, so the chain of reassignments is short. */
 static void choose_members(struct work *w)
 {
     for (uint32_t i = 0; i < w->n_groups * w->n; i++) {
@@ -218,16 +227,19 @@ static void assign_leader(struct work *w, uint32_t group, uint32_t node)
     uint32_t at = 0;
 
     while (members[at] != node) at++;
-    memmove(members + 1, members, at); /* the others keep their order */
+    memmove(members + 1, members, at); /* The other members keep their order. */
     members[0] = (uint8_t)node;
 }
 
-/* From a node over a group that it leads to another member, and so on: the shortest way to a node
- * that leads at least two groups less.  Every group on the way gets the next one as its leader. */
+/* relieve_leader() tries to make node `from` lead one group less, and returns true on success. It
+ * searches breadth-first along edges from a group's leader to the group's other members, until it
+ * finds a node that leads at least two groups fewer. Each group on that path gets the next node on
+ * the path as its leader. */
 static bool relieve_leader(struct work *w, uint32_t from)
 {
-    uint16_t over[RING_NODES_MAX];                     /* the group by which a node was reached */
-    uint8_t by[RING_NODES_MAX], queue[RING_NODES_MAX]; /* from which node */
+    uint16_t over[RING_NODES_MAX]; /* The group through which the search reached each node. */
+    /* Predecessor of each node in the search, and the search queue. */
+    uint8_t by[RING_NODES_MAX], queue[RING_NODES_MAX];
     uint64_t seen = UINT64_C(1) << from;
     uint32_t head = 0, tail = 0, to;
 
@@ -254,8 +266,8 @@ static bool relieve_leader(struct work *w, uint32_t from)
     return true;
 }
 
-/* Each relief lowers the sum of the squares of the loads, so this ends; with no way left to relieve
- * any node, that sum is the least there is. */
+/* choose_leaders() balances the leaders. Each successful relieve_leader() lowers the sum of the
+ * squared loads, so the loop terminates. When no node can be relieved, that sum is minimal. */
 static void choose_leaders(struct work *w)
 {
     bool moved = true;
@@ -269,7 +281,7 @@ static void choose_leaders(struct work *w)
     }
 }
 
-/* ---- the whole ------------------------------------------------------------------------------- */
+/* ---- complete placement ---------------------------------------------------------------------- */
 
 static int place_all(struct work *w, struct error *error)
 {

@@ -1,18 +1,20 @@
-/* ring.h - which nodes hold which Raft group, and which of them should lead it.
+/* The hash ring decides which nodes hold each Raft group and which of them should lead it.
  *
- * A consistent hash ring (Karger et al., 1997): every node has many points on a circle of 64 bits,
- * every group has one, and a group belongs to the nodes whose points come first after its own.  A
- * node that comes or goes then moves about its own share and little else.  Loads are bounded as by
- * Mirrokni, Thorup and Zadimoghaddam (2018): no node has more than 5/4 of the average, rounded up;
- * where that leaves a choice, the pair of group and node that are closest goes first.  Leaders are
- * spread by the optimal semi-matching of Harvey, Ladner, Lovasz and Tamir (2003).
+ * The ring uses consistent hashing (Karger et al., 1997). Every node has many points on a 64-bit
+ * circle, and every group has one. A group belongs to the first nodes found after its own point.
+ * Adding or removing a node therefore moves little more than that node's share.
  *
- * Points come from names, with a hash and seeds that never change: every node of a cluster, of any
- * version, computes the same ring.  Neither ids nor addresses nor the order of the nodes matter.
+ * Loads are bounded as in Mirrokni, Thorup and Zadimoghaddam (2018): no node holds more than 5/4 of
+ * the average, rounded up. Within that bound, the closest pair of group and node is assigned first.
+ * Leaders are spread by the optimal semi-matching of Harvey, Ladner, Lovasz and Tamir (2003).
  *
- * Thread: [any-thread], pure.  Cost: 64 nodes with 128 points and 256 groups take a few
- * milliseconds and about 400 KiB for the moment: place once for each change of the members.
- */
+ * Points are derived from node names, with a hash function and seeds that never change. Every node
+ * of every version therefore computes the same ring. Ids, addresses and the order of the nodes do
+ * not affect it.
+ *
+ * Thread: [any-thread]. The function is pure.
+ * Cost: 64 nodes with 128 points each and 256 groups take a few milliseconds and about 400 KiB of
+ * temporary memory. Compute the ring once per membership change. */
 #ifndef PLUGINS_WAL_REPLICA_PLACEMENT_RING_H
 #define PLUGINS_WAL_REPLICA_PLACEMENT_RING_H
 
@@ -23,29 +25,31 @@
 #define RING_NODES_MAX 64
 #define RING_GROUPS_MAX 256
 #define RING_REPLICAS_MAX 7
-#define RING_VNODES 128 /* points of a node, unless said otherwise */
+#define RING_VNODES 128 /* Default number of points per node. */
 #define RING_VNODES_MAX 1024
 
 struct ring_node {
-    uint64_t id;      /* not 0: what answers are given in, nothing else */
-    const char *name; /* not empty: where its points are */
+    uint64_t id;      /* Non-zero id. It is used only to identify the node in the result. */
+    const char *name; /* Non-empty name. It determines the node's points on the ring. */
 };
 struct ring_settings {
-    uint32_t n_groups; /* 1 to RING_GROUPS_MAX */
-    uint32_t replicas; /* 1 to RING_REPLICAS_MAX */
-    uint32_t vnodes;   /* 0: RING_VNODES */
+    uint32_t n_groups; /* Number of data groups, from 1 to RING_GROUPS_MAX. */
+    uint32_t replicas; /* Members per group, from 1 to RING_REPLICAS_MAX. */
+    uint32_t vnodes;   /* Points per node. 0 selects RING_VNODES. */
 };
-struct ring { /* the answer; copies freely */
+struct ring { /* The computed placement. It contains no pointers and can be copied. */
     uint32_t n_groups, n_members;
-    /* Behind the data groups the metadata group, which lies where the ring says, at any load. */
+    /* Node ids for each group. The metadata group follows the data groups, and the load bound does
+     * not apply to it. */
     uint64_t members[RING_GROUPS_MAX + 1][RING_REPLICAS_MAX];
 };
 
-/* ring_place - all groups.  ret->members[g] has n_members = min(replicas, n) different ids; the
- * first should lead, the others follow in the order of the ring.  Leaders are as even as the
- * members allow: as a rule floor(n_groups / n) or one more.  n: 0 is fine, and gives none.
- * LOOM_E_INVALID: too many, an id or name that is empty or there twice, settings out of range;
- * LOOM_E_NOMEM. */
+/* ring_place() computes the placement of all groups on `n` nodes. ret->members[g] receives
+ * n_members = min(replicas, n) distinct ids. The first is the preferred leader, and the others
+ * follow in ring order. Leaders are spread as evenly as the memberships allow, usually
+ * floor(n_groups / n) per node or one more. If `n` is 0, the groups have no members.
+ * Errors: LOOM_E_INVALID for too many nodes, an empty or duplicate id or name, or settings out of
+ * range. LOOM_E_NOMEM if memory is exhausted. */
 int ring_place(const struct ring_node *nodes, uint32_t n, const struct ring_settings *settings,
                struct ring *ret, struct error *error);
 

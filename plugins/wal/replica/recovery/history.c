@@ -1,4 +1,4 @@
-/* history.c - see history.h. */
+/* This file rebuilds the Raft logs of a cluster node from the WAL (history.h). */
 #include "plugins/wal/replica/recovery/history.h"
 
 #include <inttypes.h>
@@ -7,16 +7,19 @@
 #include "core/base/mem.h"
 #include "plugins/wal/replica/membership/membership.h"
 
-/* One group, as far as the log has been read. */
+/* The state of one group, as far as the WAL has been read. */
 struct past {
-    uint64_t snapshot_index, snapshot_term, config_index; /* 0: there is none */
+    /* These are 0 if there is no snapshot. */
+    uint64_t snapshot_index, snapshot_term, config_index;
     char *config;
     size_t config_bytes;
-    bool left;    /* the group, as it seems: see past_reset() */
-    uint64_t gap; /* an entry of which those before are missing: what follows must make up for it */
+    bool left; /* True if the node appears to have left the group (see past_reset()). */
+    /* Index of an entry that lacks its predecessors, or 0. Later frames must resolve the gap. */
+    uint64_t gap;
     uint64_t current_term, vote;
     uint64_t applied, applied_term;
-    /* entries after the snapshot; payloads of those that are applied lie on disk only */
+    /* The entries after the snapshot. The payloads of applied entries are freed and remain only on
+     * disk. */
     struct adapter_entry *entries;
     uint64_t *positions, *bundles;
     uint64_t n, room;
@@ -25,11 +28,11 @@ struct past {
 struct history {
     struct replica *r;
     struct applier *applier;
-    uint64_t bundle;       /* where the one being read begins */
-    uint64_t single_until; /* before this position the log is that of a standalone node */
+    uint64_t bundle;       /* WAL position at which the current atomic batch begins. */
+    uint64_t single_until; /* The WAL before this position was written by a standalone node. */
     bool in_bundle;
-    bool single;  /* the frame being read is */
-    bool foreign; /* the snapshot is another node's */
+    bool single;  /* True if a standalone node wrote the current frame. */
+    bool foreign; /* True if another node took the snapshot. */
     struct past past[CLUSTER_GROUPS_MAX];
 };
 
@@ -126,14 +129,16 @@ static int add_entry(struct history *h, const struct log_frame *frame, struct er
     uint64_t last = past->snapshot_index + past->n;
     char *payload;
 
-    if (frame->index <= past->snapshot_index) { /* it took the place of what came before it */
+    /* The snapshot covers this entry, which overwrote the unapplied entries read so far. */
+    if (frame->index <= past->snapshot_index) {
         past_truncate(past, past->applied - past->snapshot_index);
         past->gap = 0;
         return 0;
     }
-    /* The log begins where some group needs it.  This one may have the end there of what it lost
-     * before the snapshot: entries that another leader's replaced, which come next, or those of an
-     * earlier membership, which a LOG_RESET ended. */
+    /* Reading starts at the oldest position that any group needs. For this group, that part of the
+     * WAL may hold the tail of entries that were discarded before the snapshot. Either a later
+     * leader overwrote them, and its entries come next, or they belong to an earlier membership
+     * that a LOG_RESET ended. */
     if (frame->index > last + 1) {
         if (past->gap == 0) past->gap = frame->index;
         return 0;
@@ -176,8 +181,8 @@ static int apply_entry(struct history *h, uint16_t group, const struct adapter_e
     return 0;
 }
 
-/* history_commit - apply what is known to be committed.  Configurations stay in memory: the engine
- * wants them. */
+/* history_commit() applies the group's entries up to `index`. The payloads of configuration entries
+ * stay in memory, because the Raft engine needs them. */
 static int history_commit(struct history *h, uint16_t group, uint64_t index, uint64_t *ret_stamp_ms,
                           struct error *error)
 {
@@ -197,9 +202,9 @@ static int history_commit(struct history *h, uint16_t group, uint64_t index, uin
     return 0;
 }
 
-/* past_fold - what is applied is as good as in a snapshot: to the engine the log begins after it.
- * On a standalone node that is needed, too: a command that stands in several groups is nothing to
- * be sent to others. */
+/* past_fold() treats the applied entries as part of the snapshot, so that the Raft log begins after
+ * them. This is required for entries of a standalone node, because a command that spans several
+ * groups cannot be replicated to other nodes. */
 static void past_fold(struct past *past)
 {
     for (uint64_t i = 0; i < past->n && past->entries[i].index <= past->applied; i++) {
@@ -217,14 +222,16 @@ static void past_fold(struct past *past)
     past_truncate(past, 0);
 }
 
-/* past_reset - index 0: the node left the group, whose log ended at term (member_forget()).  Is the
- * snapshot that was loaded of before, or did the node come back, and it is of after that?  Of
- * something newer than that log it is of after; else what follows tells: coming back begins with a
- * snapshot that is installed, or with entry 1.
+/* past_reset() handles a LOG_RESET frame, which has two meanings.
  *
- * Else a snapshot was to be installed.  If it was, the one that was loaded holds it (or something
- * newer, be it of before: what is committed is the same); if not, the log goes on as if nothing had
- * been. */
+ * With index 0, the node left the group (member_forget()), and frame->term holds the last index of
+ * its log at that time. The loaded snapshot may date from before the node left, or from after it
+ * rejoined. If the snapshot is beyond that last index, it is from after. Otherwise the following
+ * frames decide, because rejoining starts with an installed snapshot or with entry 1.
+ *
+ * With any other index, the node began to install a snapshot. If the installation completed, the
+ * loaded snapshot covers that index. An earlier snapshot that covers it is equally valid, because
+ * committed entries never differ. If the installation did not complete, the frame is ignored. */
 static void past_reset(struct past *past, const struct log_frame *frame)
 {
     if (frame->index > 0) {
@@ -239,7 +246,8 @@ static void past_reset(struct past *past, const struct log_frame *frame)
     }
 }
 
-/* history_leave - it did not come back, or with nothing. */
+/* history_leave() discards the group's data if the node left the group and did not rejoin with a
+ * snapshot. */
 static void history_leave(struct history *h, uint16_t group)
 {
     struct past *past = &h->past[group];
@@ -311,8 +319,9 @@ static int start_member(struct history *h, uint32_t i, struct error *error)
                                .bundles = past->bundles};
     int rc = adapter_boot_config(&boot.boot, &config, error);
 
-    /* Without it, the only voter of a group leads again in the term of before the crash, and what
-     * it writes has the numbers of what a standby may already have. */
+    /* A sole voter must start a new term. Otherwise it would lead again in the term from before the
+     * crash, and could write new entries with the same index and term as entries that a standby
+     * already has. */
     if (rc == 0 && adapter_is_sole_voter(&config, h->r->self)) {
         struct log_frame meta = {.kind = LOG_META, .group = (uint16_t)i};
 
@@ -325,9 +334,10 @@ static int start_member(struct history *h, uint32_t i, struct error *error)
     return rc;
 }
 
-/* ---- going on alone: force_new_cluster.c ----------------------------------------------------- */
+/* ---- unsafe recovery: force_new_cluster.c ---------------------------------------------------- */
 
-/* is_restored - a backup of another node, and no group knows this one. */
+/* is_restored() sets *ret to true if the data directory holds a backup of another node and no group
+ * lists this node as a member. */
 static int is_restored(struct history *h, bool *ret, struct error *error)
 {
     struct adapter_config config;
@@ -343,14 +353,15 @@ static int is_restored(struct history *h, bool *ret, struct error *error)
     return 0;
 }
 
-/* log_detached - group i's frames of the bundle; how many. */
+/* build_detach_frames() builds the WAL frames that make this node the only member of group i, in a
+ * new term. It returns the number of frames. */
 static size_t log_detached(struct history *h, uint32_t i, struct log_frame *frames)
 {
     struct replica *r = h->r;
     struct past *past = &h->past[i];
     uint64_t last = past->snapshot_index + past->n;
 
-    boot_of(past); /* the term is that of the last entry at least */
+    boot_of(past); /* This raises current_term to at least the term of the last entry. */
     past->current_term++;
     past->vote = r->self;
     frames[0] = (struct log_frame){
@@ -364,7 +375,8 @@ static size_t log_detached(struct history *h, uint32_t i, struct log_frame *fram
     return 2;
 }
 
-/* say_removed - to the registry, whose group has just been told: the others are no members. */
+/* append_detach_command() appends the entry that removes all other nodes from the membership table.
+ * The last frame in `frames` must be the configuration entry of the metadata group. */
 static int say_removed(struct history *h, struct log_frame *frames, size_t *n, char *command,
                        struct error *error)
 {
@@ -378,7 +390,8 @@ static int say_removed(struct history *h, struct log_frame *frames, size_t *n, c
     return 0;
 }
 
-/* commit_forced - a sole voter has committed what it has. */
+/* commit_forced() applies all entries of the groups in which this node becomes the sole voter. The
+ * whole log of a sole voter is committed. */
 static int commit_forced(struct history *h, uint64_t *ret_stamp_ms, struct error *error)
 {
     int rc = 0;
@@ -405,7 +418,8 @@ static int history_detach(struct history *h, uint64_t *ret_stamp_ms, struct erro
         rc = say_removed(h, frames, &n, command, error);
     if (rc == 0 && n > 0) {
         rc = replica_write_durably(r, frames, n, error);
-        h->bundle = frames[0].position; /* what has been written counts as if it had been read */
+        /* Process the written frames as if they had been read from the WAL. */
+        h->bundle = frames[0].position;
         for (size_t i = 0; rc == 0 && i < n; i++)
             if (frames[i].kind == LOG_ENTRY) rc = add_entry(h, &frames[i], error);
         if (rc == 0) rc = commit_forced(h, ret_stamp_ms, error);

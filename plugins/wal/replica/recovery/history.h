@@ -1,14 +1,13 @@
-/* history.h - what the log says of the groups of a clustered node, gathered while it is read:
- * entries that may not be committed, or that another leader's have replaced.
+/* A history rebuilds the Raft log of each group of a cluster node while the WAL is read. The WAL
+ * may contain entries that are uncommitted or that a later leader has overwritten.
  *
- * A standalone node has committed everything that its log holds; a member of a cluster learns from
- * its leader what is.  Entries are applied here only as far as the log itself says so (LOG_COMMIT);
- * the rest is applied when the group has a leader again.
+ * On a standalone node, every entry in the WAL is committed. A cluster member instead learns the
+ * commit index from its leader. Recovery therefore applies entries only up to the commit index that
+ * the WAL records (LOG_COMMIT). The rest is applied when the group has a leader again.
  *
- * Where a standalone node becomes the first of a cluster, the log begins with what it wrote then:
- * all of that is committed, and is applied in the order of the log, over all groups, since one
- * command may stand in several (multi_group.c).
- */
+ * If a standalone node became the first node of a cluster, its WAL begins with entries from its
+ * standalone time. They are all committed. They are applied in WAL order across all groups, because
+ * one command may span several groups (multi_group.c). */
 #ifndef PLUGINS_WAL_REPLICA_RECOVERY_HISTORY_H
 #define PLUGINS_WAL_REPLICA_RECOVERY_HISTORY_H
 
@@ -18,15 +17,18 @@
 struct history;
 struct history *history_open(struct replica *r, struct applier *applier, struct error *error);
 void history_close(struct history *history);
-/* history_begin - a snapshot has been loaded: the group stood there.  foreign: another node took
- * it, and this folder was restored from a backup. */
+/* history_begin() sets the starting state of a group from the loaded snapshot. `from_other_node` is
+ * true if another node took the snapshot, which means that the data directory was restored from a
+ * backup. */
 int history_begin(struct history *history, const struct snapshot_group *group, bool foreign,
                   struct error *error);
-/* history_frame - the next frame of the log.  *ret_stamp_ms rises with what was applied. */
+/* history_frame() processes the next WAL frame. `last` is true for the last frame of an atomic
+ * batch. *ret_stamp_ms is raised to the newest timestamp that is applied. */
 int history_frame(struct history *history, const struct log_frame *frame, bool last,
                   uint64_t *ret_stamp_ms, struct error *error);
-/* history_start - everything was read, the log is open: start every group with what there is. Where
- * this node goes on alone (force_new_cluster.c), its groups are told so first. */
+/* history_start() starts every group from its recovered state, after the whole WAL has been read
+ * and opened. If an unsafe recovery is pending (force_new_cluster.c), it first makes this node the
+ * only member of the affected groups. */
 int history_start(struct history *history, uint64_t *ret_stamp_ms, struct error *error);
 
 #endif

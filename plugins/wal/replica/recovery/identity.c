@@ -1,11 +1,11 @@
-/* identity.c - who this folder belongs to: the file `node`, written once.
+/* This file reads and creates the file `node`, which identifies the owner of the data directory.
+ * The file is written once and has these lines:
  *
  *   loomcache node 1
- *   uuid 0123...            of this incarnation of the disk; log segments carry it
+ *   uuid 0123...            generated with the data directory and repeated in each WAL segment
  *   groups 16
  *   name loomcache-node-0
- *   crc 89abcdef            CRC32C of the lines before, in hex
- */
+ *   crc 89abcdef            the CRC32C of all previous lines, in hex */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -48,7 +48,8 @@ static int identity_parse(struct replica *r, const char *path, char *text, struc
                          "%s: the data lie in %u groups, so storage.partitions must be at least "
                          "that; it is %u",
                          path, groups, store_n_partitions(r->store));
-    if (groups != r->n_groups) /* one is the default: nothing was configured */
+    /* One group is the default, so in that case the operator probably configured nothing. */
+    if (groups != r->n_groups)
         LOG_AT(r->n_groups == 1 ? LOOM_LOG_INFO : LOOM_LOG_WARN, "replica",
                "the folder %s has %u groups (cluster.groups says %u): they are fixed "
                "by the first start",
@@ -77,7 +78,7 @@ int identity_write(struct replica *r, uint32_t n_groups, struct error *error)
                      strerror(-rc));
 }
 
-/* ---- a folder without the file --------------------------------------------------------------- */
+/* ---- a data directory without a node file ---------------------------------------------------- */
 
 static int read_registry(void *arg, uint16_t group, struct slice records, uint64_t n,
                          struct error *error)
@@ -86,8 +87,8 @@ static int read_registry(void *arg, uint16_t group, struct slice records, uint64
     return n == 1 ? members_decode(records, arg, error) : LOOM_E_CORRUPT;
 }
 
-/* is_registry - a snapshot's second and last group: is it a cluster's registry?  Where there is
- * nothing in it the configuration knows. */
+/* is_metadata_group() returns true if the second group of a two-group snapshot is a cluster's
+ * metadata group. If that group is empty, the configured number of groups decides. */
 static bool is_registry(const struct replica *r, const struct snapshot_found *found)
 {
     const struct snapshot_file *file = snapshot_manifest_file(found, 1);
@@ -102,7 +103,8 @@ static bool is_registry(const struct replica *r, const struct snapshot_found *fo
     return is_one;
 }
 
-/* data_groups - a cluster's snapshot has one more, of metadata. */
+/* data_groups() returns the number of data groups in a snapshot. The snapshot of a cluster node has
+ * one more group, the metadata group. */
 static uint32_t data_groups(const struct replica *r, const struct snapshot_found *found)
 {
     uint32_t n = found->cut.n_groups;
@@ -126,8 +128,9 @@ static int check_group_count(const struct replica *r, const struct snapshot_foun
     return 0;
 }
 
-/* groups_of_snapshot - a folder restored from a backup has snapshots but no node file yet.  Nothing
- * is written into one that cannot be started. */
+/* groups_of_snapshot() takes the number of groups from the newest snapshot. A data directory that
+ * was restored from a backup has snapshots but no node file yet. This check runs first, so that
+ * nothing is written to a directory from which the node cannot start. */
 static int groups_of_snapshot(struct replica *r, struct error *error)
 {
     struct snapshot_found found[SNAPSHOT_FOUND_MAX];
@@ -146,8 +149,8 @@ static int groups_of_snapshot(struct replica *r, struct error *error)
     return rc;
 }
 
-/* check_no_log - a log without the file is one whose file was lost: with a new identity it would be
- * taken for another node's. */
+/* check_no_wal() fails if the directory has WAL segments but no node file. The file must have been
+ * lost, and under a new identity the WAL would appear to belong to another node. */
 static int check_no_log(const struct replica *r, struct error *error)
 {
     uint64_t *numbers = NULL;
@@ -162,8 +165,10 @@ static int check_no_log(const struct replica *r, struct error *error)
                      r->dir);
 }
 
-/* look_below - persistence.dir may be meant to be a folder in this one, as after unpacking a backup
- * a level too high.  Nothing else would say why the data are not there. */
+/* warn_if_data_in_subdir() is a directory listing callback that warns if a subdirectory contains a
+ * node file. The operator may have meant persistence.dir to be that subdirectory, for example after
+ * unpacking a backup at the wrong level. Without the warning, nothing would explain the missing
+ * data. */
 static int look_below(void *arg, const char *name)
 {
     const struct replica *r = arg;
@@ -202,6 +207,7 @@ int identity_open(struct replica *r, struct error *error)
     }
     if (rc != 0) return rc;
     memcpy(&r->self, r->uuid, sizeof r->self);
-    r->self = (r->self >> 1) | 1; /* not 0, and positive wherever it is printed */
+    /* Make the id non-zero, and positive even when it is printed as a signed number. */
+    r->self = (r->self >> 1) | 1;
     return 0;
 }

@@ -1,11 +1,15 @@
-/* identity.h - whose folder this is: the file `node`. */
+/* The file `node` in the data directory records the identity of the node that owns the
+ * directory. */
 #ifndef PLUGINS_WAL_REPLICA_RECOVERY_IDENTITY_H
 #define PLUGINS_WAL_REPLICA_RECOVERY_IDENTITY_H
 
 #include "plugins/wal/replica/state/node.h"
 
+/* identity_open() reads the file, or creates it in a new data directory. It sets r->uuid, r->self
+ * and r->n_groups. */
 int identity_open(struct replica *r, struct error *error);
-/* identity_write - an empty folder is made for so many groups: at the next start. */
+/* identity_write() writes the file for an empty data directory with `n_groups` groups. A changed
+ * number takes effect at the next start. */
 int identity_write(struct replica *r, uint32_t n_groups, struct error *error);
 
 #endif

@@ -1,9 +1,9 @@
-/* recover.c - what a restart brings back: the newest good snapshot, then the log after it.
+/* This file recovers a node at startup. It loads the newest valid snapshot and then replays the WAL
+ * after it.
  *
- * A node that is its own only voter has committed everything its log holds, so entries are applied
- * as they are read.  Its term is raised, and made durable, before it leads again: after a crash two
- * different entries must never have the same index and term.
- */
+ * On a standalone node every entry in the WAL is committed, so entries are applied as they are
+ * read. The node raises its term and makes it durable before it leads again, because two different
+ * entries must never have the same index and term, even across a crash. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -21,23 +21,24 @@
 
 #define LOAD_THREADS_MAX 8
 
-/* What is known of a group while its log is read. */
+/* The state of one group of a standalone node while the WAL is read. */
 struct past {
-    uint64_t index, term; /* of the newest entry applied, or of the snapshot */
+    uint64_t index, term; /* Index and term of the last applied entry, or of the snapshot. */
     uint64_t current_term;
-    uint64_t skip; /* entries up to here are in the snapshot */
-    bool config;   /* has its first configuration */
+    uint64_t skip; /* The snapshot contains the entries up to this index. */
+    bool config;   /* True once the group has its initial Raft configuration. */
 };
 
 struct recovery {
     struct replica *r;
     struct past past[CLUSTER_GROUPS_MAX];
-    struct history *history; /* on a node of a cluster, instead of past */
+    /* A cluster node uses this instead of `past`. NULL on a standalone node. */
+    struct history *history;
     struct applier *applier;
-    uint64_t position; /* to read the log from */
+    uint64_t position; /* WAL position at which the replay starts. */
     uint64_t stamp_ms, sequence;
-    uint64_t used;      /* sequence of the snapshot that was loaded; 0: none */
-    struct error unfit; /* what is wrong with the first one that was passed over */
+    uint64_t used;      /* Sequence number of the loaded snapshot, or 0. */
+    struct error unfit; /* The reason why the first unusable snapshot was skipped. */
     uint64_t started_ns;
 };
 
@@ -48,7 +49,8 @@ static void set_progress(struct replica *r, enum replica_phase phase, uint64_t d
     r->status.all_bytes = all;
     if (all > 0 && phase == REPLICA_REPLAYING && r->status.snapshot_last_bytes == 0)
         r->status.percent = (uint32_t)(done * 100 / all);
-    else if (all > 0) /* the first half is the snapshot's, the second the log's */
+    /* Loading the snapshot counts as the first 50 percent, and replaying the WAL as the second. */
+    else if (all > 0)
         r->status.percent = (uint32_t)(done * 50 / all) + (phase == REPLICA_REPLAYING ? 50 : 0);
     pthread_mutex_unlock(&r->status_lock);
 }
@@ -64,10 +66,10 @@ static int check_cancelled(struct replica *r, struct error *error)
 struct load {
     struct recovery *recovery;
     const struct snapshot_found *found;
-    uint32_t next;      /* atomic: group to load next */
-    uint64_t bytes;     /* atomic: of records loaded */
-    int rc;             /* atomic: the first failure */
-    struct error error; /* written by the thread that set rc */
+    uint32_t next;      /* Index of the next group to load. Atomic. */
+    uint64_t bytes;     /* Total size of the loaded records. Atomic. */
+    int rc;             /* Code of the first error. Atomic. */
+    struct error error; /* Written only by the thread that set rc. */
 };
 
 static int load_section(void *arg, struct slice piece, struct error *error)
@@ -122,7 +124,8 @@ static int load_snapshot(struct recovery *recovery, const struct snapshot_found 
                            : n_cpus > LOAD_THREADS_MAX ? LOAD_THREADS_MAX
                                                        : (uint32_t)n_cpus;
 
-    if (recovery->r->settings.inline_snapshots) want = 1; /* a simulation has one thread */
+    /* A simulation must be single-threaded. */
+    if (recovery->r->settings.inline_snapshots) want = 1;
     while (n + 1 < want && pthread_create(&threads[n], NULL, load_groups, &load) == 0) n++;
     load_groups(&load);
     for (uint32_t i = 0; i < n; i++) pthread_join(threads[i], NULL);
@@ -130,7 +133,8 @@ static int load_snapshot(struct recovery *recovery, const struct snapshot_found 
     return load.rc;
 }
 
-/* is_foreign - the folder was restored from a backup, and nothing newer has been taken since. */
+/* is_from_other_node() returns true if another node took the snapshot. The data directory was then
+ * restored from a backup, and this node has taken no snapshot since. */
 static bool is_foreign(const struct replica *r, const struct snapshot_found *found)
 {
     return memcmp(found->cut.node_uuid, r->uuid, sizeof r->uuid) != 0;
@@ -169,16 +173,18 @@ static int check_groups(const struct replica *r, const struct snapshot_found *fo
                         struct error *error)
 {
     uint32_t n = found->cut.n_groups;
-    /* A standalone node may begin with the backup of a cluster's member, not with its folder. */
+    /* A standalone node may start from a backup of a cluster member, but not from its data
+     * directory. */
     bool metadata = (r->cluster != NULL || is_foreign(r, found)) && n == r->n_groups + 1;
 
-    /* They ascend: when the last one is in its place, all are. */
+    /* The groups are in ascending order, so if the last one has the right number, all do. */
     if ((n == r->n_groups || metadata) && found->cut.groups[n - 1].group == n - 1) return 0;
     return error_set(error, LOOM_E_CORRUPT, "%s/%s: of %u groups, this folder has %u", r->dir,
                      found->name, n, r->n_groups);
 }
 
-/* try_snapshot - 0: loaded, or passed over. */
+/* try_snapshot() loads a snapshot and sets recovery->used. It also returns 0 if it skipped a
+ * corrupt or unreadable snapshot. */
 static int try_snapshot(struct recovery *recovery, const struct snapshot_found *found,
                         struct error *error)
 {
@@ -201,8 +207,8 @@ static int try_snapshot(struct recovery *recovery, const struct snapshot_found *
     return 0;
 }
 
-/* newest_snapshot - the newest snapshot that loads whole.  None at all is fine where the log is all
- * there ever was. */
+/* newest_snapshot() loads the newest snapshot that is intact. It is not an error to have none if
+ * the WAL is complete from its first entry. */
 static int newest_snapshot(struct recovery *recovery, struct error *error)
 {
     struct replica *r = recovery->r;
@@ -220,7 +226,7 @@ static int newest_snapshot(struct recovery *recovery, struct error *error)
     return rc;
 }
 
-/* ---- the log --------------------------------------------------------------------------------- */
+/* ---- the WAL --------------------------------------------------------------------------------- */
 
 static int replay_entry(struct recovery *recovery, const struct log_frame *frame,
                         struct error *error)
@@ -242,7 +248,8 @@ static int replay_entry(struct recovery *recovery, const struct log_frame *frame
     applier_set_group(recovery->applier, &recovery->r->groups[frame->group], false);
     if (frame->type == ADAPTER_COMMAND)
         rc = applier_run(recovery->applier, frame->payload, &stamp_ms, &n, error);
-    /* Groups have clocks of their own: the last entry is not always the latest. */
+    /* Each group has its own timestamps, so the last entry in the WAL does not always have the
+     * newest. */
     if (stamp_ms > recovery->stamp_ms) recovery->stamp_ms = stamp_ms;
     if (rc != 0) return error_wrap(error, "group %u, entry %" PRIu64, frame->group, frame->index);
     if (frame->type == ADAPTER_CONFIG) past->config = true;
@@ -304,7 +311,8 @@ static void on_space(void *arg, bool accepts, const struct error *why)
              accepts || why == NULL ? "" : why->text);
     pthread_mutex_unlock(&r->status_lock);
     __atomic_store_n(&r->space_news, 1, __ATOMIC_RELEASE);
-    if (accepts) on_durable(arg, 0); /* answers may have been kept back */
+    /* Replies may have been held back while the disk was full. */
+    if (accepts) on_durable(arg, 0);
     if (accepts) LOG_INFO("replica", "there is room on the disk again: changes are accepted");
     else LOG_ERROR("replica", "changes are refused: %s", why != NULL ? why->text : "no room");
 }
@@ -359,8 +367,9 @@ static int encode_config(struct replica *r, struct error *error)
     return 0;
 }
 
-/* start_groups - of a standalone node, in one bundle: the first configuration where there is none
- * yet, the next term, and its first entry. */
+/* start_groups() starts the groups of a standalone node with one atomic WAL batch. For each group
+ * it writes the initial Raft configuration if there is none yet, a new term, and a no-op entry in
+ * that term. */
 static int start_groups(struct recovery *recovery, struct error *error)
 {
     struct replica *r = recovery->r;
@@ -388,7 +397,9 @@ static int start_groups(struct recovery *recovery, struct error *error)
         group->applied = group->commit = group->last_index = entry.index;
         group->applied_term = entry.term;
         group->stamp_ms = recovery->stamp_ms;
-        replies_clear(&group->replies); /* of a cluster's backup: its nodes will not ask */
+        /* Saved replies can only come from a cluster's backup, and its nodes will never request
+         * them. */
+        replies_clear(&group->replies);
     }
     int rc = replica_write_durably(r, frames, n, error);
 
@@ -396,10 +407,10 @@ static int start_groups(struct recovery *recovery, struct error *error)
     return rc;
 }
 
-/* ---- all of it ------------------------------------------------------------------------------- */
+/* ---- the whole recovery ---------------------------------------------------------------------- */
 
-/* set_aside - what was passed over must not count as one of the snapshots that are kept: the good
- * one would be deleted in its favour. */
+/* quarantine_skipped() moves the skipped snapshots to the quarantine directory. Otherwise pruning
+ * would count them among the snapshots to keep, and would delete the valid snapshot instead. */
 static void set_aside(struct recovery *recovery)
 {
     struct replica *r = recovery->r;
@@ -451,7 +462,9 @@ int replica_recover(struct replica *r, struct error *error)
         replica_set_phase(r, REPLICA_LOADING);
         rc = newest_snapshot(recovery, error);
     }
-    if (rc == 0) { /* files without a manifest have been looked at: they may say that one is lost */
+    /* Delete files without a manifest only now, because until here they were evidence of a lost
+     * snapshot. */
+    if (rc == 0) {
         snapshot_sweep(r->disk, r->dir);
         replica_set_phase(r, REPLICA_REPLAYING);
         rc = open_log(recovery, error);
@@ -460,13 +473,15 @@ int replica_recover(struct replica *r, struct error *error)
         rc = recovery->history != NULL
                  ? history_start(recovery->history, &recovery->stamp_ms, error)
                  : start_groups(recovery, error);
-    if (rc == 0) set_aside(recovery); /* all their data are here: not sooner */
+    /* Do this only now that all data of the skipped snapshots has been recovered. */
+    if (rc == 0) set_aside(recovery);
     if (rc == 0) rc = snapshotter_open(r, error);
     if (rc == 0) recovery_finished(recovery);
     history_close(recovery->history);
     applier_close(recovery->applier);
     mem_free(MEM_OTHER, recovery);
-    pthread_mutex_lock(&r->status_lock); /* it may have been changed while the log was being read */
+    /* The sync settings may have changed while the WAL was being read. */
+    pthread_mutex_lock(&r->status_lock);
     if (rc == 0) log_set_sync(r->log, r->settings.sync, r->settings.interval_ms);
     replica_set_phase(r, rc == 0 ? REPLICA_READY : REPLICA_FAILED);
     pthread_mutex_unlock(&r->status_lock);

@@ -1,28 +1,33 @@
-/* remains.h - snapshot files that no start can use: what they say of a folder, where they go.
+/* These functions handle snapshot files that recovery cannot use.
  *
- * A folder without a usable snapshot is not an empty one: these files say that there were data.
+ * A data directory without a usable snapshot is not necessarily empty. Such files prove that it
+ * once held data.
  *
- * Thread: the one that opens or recovers the node; no other writes the folder meanwhile.
- */
+ * Thread: The thread that opens or recovers the node. No other thread writes to the data directory
+ * meanwhile. */
 #ifndef PLUGINS_WAL_REPLICA_RECOVERY_REMAINS_H
 #define PLUGINS_WAL_REPLICA_RECOVERY_REMAINS_H
 
 #include "core/base/disk.h"
 #include "core/base/error.h"
 
-/* remains_pass_over - log why a snapshot cannot be used; why, a struct error, keeps the first. */
+/* unusable_snapshots_skip() logs the reason why a snapshot cannot be used. `why` is a struct error,
+ * which keeps the first reason. */
 void remains_pass_over(void *why, const char *sentence);
-/* remains_check - no snapshot of this folder can be used: may it be started all the same?  0: yes,
- * it has no file of a snapshot, or the log begins with its very first entry and says it all.
- * LOOM_E_CORRUPT, with a sentence: no, it would start without its data.  LOOM_E_IO, LOOM_E_NOMEM.
- *   why  what is wrong with the newest snapshot; its text is "" when that is not known.
- * Changes nothing. */
+/* unusable_snapshots_check() decides whether the node may start although no snapshot is usable. It
+ * changes nothing on disk. `why` describes the problem with the newest snapshot, and its text is
+ * empty if that is unknown.
+ * Returns: 0 if the directory has no snapshot files, or if the WAL is complete from its first
+ * entry.
+ * Errors: LOOM_E_CORRUPT if the node would start without its data. LOOM_E_IO or LOOM_E_NOMEM. */
 int remains_check(struct disk *disk, const char *dir, const struct error *why, struct error *error);
 
-/* remains_set_aside - move what belongs to snapshots newer than this one (0: all) to quarantine/;
- * names that are taken there get ".1", ".2" ...  Each manifest before its files: interrupted, this
- * leaves files that no manifest names.  *ret_n: how many files; *ret_sequence, raised to the newest
- * of theirs.  LOOM_E_IO, LOOM_E_NOMEM: some may be left. */
+/* unusable_snapshots_quarantine() moves the files of all snapshots with a sequence number above
+ * `newer_than` to quarantine/. If a name is taken there, ".1", ".2" and so on is appended.
+ * Manifests are moved first, so an interruption leaves only files that no manifest refers to.
+ * *ret_n receives the number of files, and *ret_sequence is raised to their highest sequence
+ * number.
+ * Errors: LOOM_E_IO or LOOM_E_NOMEM. Some files may then remain. */
 int remains_set_aside(struct disk *disk, const char *dir, uint64_t newer_than, uint32_t *ret_n,
                       uint64_t *ret_sequence, struct error *error);
 

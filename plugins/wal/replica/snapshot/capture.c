@@ -1,4 +1,4 @@
-/* capture.c - see capture.h. */
+/* This file captures the state of all groups for a snapshot (capture.h). */
 #include "plugins/wal/replica/snapshot/capture.h"
 
 #include <string.h>
@@ -7,7 +7,7 @@
 #include "core/base/mem.h"
 #include "plugins/wal/replica/group/member.h"
 
-#define CONFIG_BYTES 8192u /* the largest configuration, and more */
+#define CONFIG_BYTES 8192u /* This exceeds the size of any encoded Raft configuration. */
 
 static uint32_t n_all(const struct replica *r) { return r->n_groups + (r->cluster != NULL); }
 
@@ -33,7 +33,8 @@ void capture_free(struct capture *t)
     checkpoint_records_free(&t->records);
 }
 
-/* note_group - the group is locked. */
+/* record_group() records the position and the Raft configuration of one group. The caller holds the
+ * group's lock. */
 static int note_group(struct capture *t, struct group *group)
 {
     struct snapshot_group *g = &t->groups[group->index];
@@ -60,7 +61,8 @@ static int note_position(struct capture *t, bool *ret_loading)
         if (group->stamp_ms > t->cut.stamp_ms) t->cut.stamp_ms = group->stamp_ms;
         t->n_entries[i] = group->n_entries;
         if (i == r->n_groups) break;
-        drop_sections(t, i); /* of a checkpoint that came to nothing */
+        /* Free the copies left by an earlier attempt that started no checkpoint. */
+        drop_sections(t, i);
         dedup_copy(&group->dedup, &t->dedup[i]);
         if (rc == 0)
             rc = versions_save(&group->versions, &t->versions[i].at, &t->versions[i].bytes);
@@ -160,7 +162,7 @@ int capture_write_sections(struct capture *t, struct error *error)
     return rc;
 }
 
-/* ---- once it is on disk ---------------------------------------------------------------------- */
+/* ---- after the snapshot is durable ----------------------------------------------------------- */
 
 void capture_tell(struct capture *t)
 {

@@ -1,9 +1,9 @@
-/* capture.h - one snapshot being taken: where every group stands at its checkpoint, and what each
- * is told once it is safe on disk.  Writing it, and when, is snapshotter.c's.
+/* A capture holds the state of one snapshot in progress. It records the position of every group at
+ * the checkpoint, and notifies the groups once the snapshot is durable. snapshotter.c decides when
+ * to take a snapshot and writes it.
  *
- * On a node of a cluster there is one group more, the metadata group: its one record is the
- * registry (members.h), which checkpoint.h knows nothing of.
- */
+ * A cluster node has one additional group, the metadata group. Its only record is the membership
+ * table (members.h), which is not part of the store's checkpoint (checkpoint.h). */
 #ifndef PLUGINS_WAL_REPLICA_SNAPSHOT_CAPTURE_H
 #define PLUGINS_WAL_REPLICA_SNAPSHOT_CAPTURE_H
 
@@ -14,36 +14,40 @@ struct capture {
     struct snapshotter *s;
     struct snapshot_cut cut;
     struct snapshot_group groups[REPLICA_GROUPS_MAX + 1];
-    uint64_t n_entries[REPLICA_GROUPS_MAX + 1]; /* that were new at the checkpoint */
-    char *configs;                              /* copies */
-    struct checkpoint_records registry;         /* the metadata group's state */
+    /* For each group, the entries since the previous snapshot, counted at the checkpoint. */
+    uint64_t n_entries[REPLICA_GROUPS_MAX + 1];
+    char *configs;                      /* Copies of the Raft configurations of the groups. */
+    struct checkpoint_records registry; /* State of the metadata group. */
     struct dedup_copy dedup[REPLICA_GROUPS_MAX];
     struct stage stages[REPLICA_GROUPS_MAX];
     struct catalog_copy catalogs[REPLICA_GROUPS_MAX];
     struct replies *replies[REPLICA_GROUPS_MAX];
     struct capture_versions {
-        char *at; /* NULL: none */
+        char *at; /* Serialized WATCH versions, or NULL. */
         size_t bytes;
     } versions[REPLICA_GROUPS_MAX];
     struct snapshot_writer *writer;
     struct checkpoint_records records;
     uint64_t started_ns, raw_bytes, expected_bytes;
-    uint64_t held_ns, held_cpu_ns; /* all groups' locks, at the checkpoint; of it the thread ran */
+    /* Time for which the checkpoint held the locks of all groups, as elapsed time and as CPU
+     * time. */
+    uint64_t held_ns, held_cpu_ns;
     bool checkpoint_open;
 };
 
-/* capture_begin - where all groups stand, at one moment, and checkpoint_begin().  Takes every
- * group's lock.  *ret_loading: nothing was done, the store holds half of a group that another node
- * has sent. */
+/* capture_begin() locks all groups, records their positions and calls checkpoint_begin(). If a
+ * group is partly loaded from another node's snapshot, it sets *ret_loading to true and starts no
+ * checkpoint. */
 int capture_begin(struct capture *t, bool *ret_loading, struct error *error);
-/* capture_write_sections - what groups remember of LOOM.ONCE, what they have staged, their scripts
- * and kept replies, as at the checkpoint. */
+/* capture_write_sections() writes the state that groups keep besides their keys, as of the
+ * checkpoint: LOOM.ONCE tokens, staged uploads, scripts, saved replies and WATCH versions. */
 int capture_write_sections(struct capture *t, struct error *error);
-/* capture_tell - it is on disk, as the newest.  Takes each group's lock. */
+/* capture_notify_groups() notifies every group that the snapshot is durable and is now the newest.
+ * It takes each group's lock. */
 void capture_tell(struct capture *t);
 void capture_free(struct capture *t);
-/* capture_log_needed - entries that members of a group may ask this node for lie in the log from
- * this position on; UINT64_MAX: no member can ask.  Takes each group's lock. */
+/* capture_wal_needed() returns the oldest WAL position of any entry that a group member may still
+ * request from this node, or UINT64_MAX if there is none. It takes each group's lock. */
 uint64_t capture_log_needed(struct replica *r);
 
 #endif

@@ -1,4 +1,4 @@
-/* install.c - what sending and receiving snapshots share; see install.h. */
+/* This file contains the code that is common to sending and receiving snapshots (install.h). */
 #include "plugins/wal/replica/snapshot/install_private.h"
 
 #include <stdio.h>
@@ -21,9 +21,10 @@ int install_heard(struct cluster *c, struct peer *peer, struct slice payload, ui
     }
 }
 
-/* ---- all of them ----------------------------------------------------------------------------- */
+/* ---- all transfers --------------------------------------------------------------------------- */
 
-/* Part files of groups 0 to 256, whatever there is: cheaper than remembering names. */
+/* mark_part_file() is a directory listing callback that marks the group to which a partial file
+ * belongs. Marking group numbers is cheaper than storing the file names. */
 static int note_part(void *arg, const char *name)
 {
     bool *found = arg;
@@ -57,7 +58,8 @@ int installs_open(struct cluster *c, struct error *error)
     if (all == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for snapshots of others");
     all->c = c;
     pthread_mutex_init(&all->lock, NULL);
-    all->next_transfer = clock_boot_ms() << 20; /* not those of before a restart */
+    /* Avoid reusing the transfer numbers from before a restart. */
+    all->next_transfer = clock_boot_ms() << 20;
     sweep_part_files(all);
     c->installs = all;
     return 0;
@@ -99,7 +101,7 @@ bool installs_wait(const struct cluster *c)
     return c->installs != NULL && METRIC_READ(c->installs->n_waiting) > 0;
 }
 
-/* ---- looking --------------------------------------------------------------------------------- */
+/* ---- queries --------------------------------------------------------------------------------- */
 
 size_t cluster_installs(struct cluster *c, struct cluster_install *ret, size_t room)
 {

@@ -1,4 +1,4 @@
-/* install_frame.c - the messages of install_private.h as bytes. */
+/* This file encodes and decodes the snapshot transfer messages (install_private.h). */
 #include "core/base/crc32c.h"
 #include "plugins/wal/replica/snapshot/install_private.h"
 
@@ -58,7 +58,8 @@ int install_frame_parse(struct slice payload, struct install_frame *ret, struct 
     *ret = (struct install_frame){.what = (enum install_what)unpack_u8(&u)};
     ret->transfer = unpack_u64(&u);
     switch (ret->what) {
-    case INSTALL_BEGIN: /* what cannot be is refused here; whether it is true, the file will tell */
+    /* Reject impossible values here. The rest is verified against the received file. */
+    case INSTALL_BEGIN:
         if (unpack_u8(&u) != FORMAT) u.bad = true;
         unpack_fields(&u, offer_layout, offer);
         offer->config = unpack_slice(&u, offer->config.bytes);

@@ -1,16 +1,12 @@
-/* install_load.c - a snapshot that has come takes the place of a group's data: see
- * install_private.h.
+/* This file replaces the data of a group with a received snapshot (install_private.h).
  *
- *   READY -> CLEAR -> LOAD -> LOADED -> gone
- *   |        '- the group is being installed -'
- *   '- not before no snapshot of this node is under way
+ * A transfer passes through the states READY, CLEAR, LOAD and LOADED, and is then freed. It leaves
+ * READY only when no local snapshot is in progress. From CLEAR on, the group counts as installing.
  *
- * Each group that is loaded makes a checkpoint of this node useless that was begun before, and
- * needs one that begins after.  So those that are complete wait for each other a little, and go
- * together.
+ * Loading a group invalidates any local checkpoint that began earlier, and requires a new one
+ * afterwards. Complete transfers therefore wait briefly for each other and are loaded together.
  *
- * Steps are short: the cluster's thread has heartbeats to send.
- */
+ * The work is done in short steps, because the cluster thread must also send heartbeats. */
 #include "plugins/wal/replica/snapshot/install_private.h"
 
 #include <inttypes.h>
@@ -20,8 +16,9 @@
 #include "plugins/wal/replica/check/check.h"
 #include "plugins/wal/replica/snapshot/snapshotter.h"
 
-#define TOGETHER_MS 10000u /* the first that is complete waits so long for the others */
-#define IDLE_MS 600000u    /* a part file that no sender goes on with */
+/* The first complete transfer waits at most this long for the others. */
+#define TOGETHER_MS 10000u
+#define IDLE_MS 600000u /* A partial file is deleted if no sender resumes it within this time. */
 #define AGAIN_MS 100u
 
 /* ---- accepting ------------------------------------------------------------------------------- */
@@ -34,11 +31,12 @@ static void member_set_data(struct member *m, enum member_data data)
         [DATA_UNSAVED] = {"unsaved", SM_TO(DATA_LIVE)},
     };
 
-    LOOM_ASSERT(!m->leads); /* only live data are served */
+    LOOM_ASSERT(!m->leads); /* A node must not lead a group while its data is being replaced. */
     SM_MOVE(states, m->data, data);
 }
 
-/* restart_log - group locked: its log begins after the snapshot. */
+/* restart_log() resets the group's Raft log, so that it begins after the snapshot. The caller holds
+ * the group's lock. */
 static void restart_log(struct group *group, const struct install_offer *offer)
 {
     struct log_frame reset = {.kind = LOG_RESET,
@@ -53,7 +51,8 @@ static void restart_log(struct group *group, const struct install_offer *offer)
     group->member->hinted = offer->last_index;
 }
 
-/* start_over - group locked: its state is the snapshot's from now on. */
+/* begin_loading() resets the group's state to the position of the snapshot. The caller holds the
+ * group's lock. */
 static void start_over(struct installs *all, struct group *group, const struct install_offer *offer)
 {
     struct member *m = group->member;
@@ -70,7 +69,8 @@ static void start_over(struct installs *all, struct group *group, const struct i
     __atomic_fetch_add(&all->n_waiting, 1, __ATOMIC_RELAXED);
 }
 
-/* offer_to_engine - group locked.  true: the engine takes it. */
+/* offer_to_engine() passes the snapshot to the Raft engine and returns true if the engine accepts
+ * it. The caller holds the group's lock. */
 static bool offer_to_engine(struct group *group, struct arriving *a, uint64_t now_ms)
 {
     const struct adapter_message message = arriving_message(&a->offer, a->peer_id);
@@ -93,8 +93,8 @@ static void arriving_accept(struct installs *all, struct arriving *a, uint64_t n
     enum install_why why = 0;
 
     stall_lock(&group->lock);
-    /* A repair may leave the index as it is: a checkpoint of the old data must not count as the
-     * new. */
+    /* A repair may leave the applied index unchanged. No local snapshot may be running, or its
+     * checkpoint of the old data could be mistaken for the repaired data. */
     if (a->offer.term == INSTALL_TERM_REPAIR)
         why = snapshotter_idle(group->replica) ? arriving_unfit_for_repair(group, &a->offer)
                                                : INSTALL_LATER;
@@ -112,7 +112,7 @@ static void arriving_accept(struct installs *all, struct arriving *a, uint64_t n
     member_advance(all->c->queue, group);
     pthread_mutex_unlock(&group->lock);
     if (why == 0) return;
-    /* Its leader may be elected again: then only the term is new, and the file is here. */
+    /* Keep the file after a stale term. If the sender is elected again, it offers the same file. */
     if (why == INSTALL_STALE) install_say(a->peer, INSTALL_REFUSE, a->transfer, why);
     else arriving_refuse(all, a, why);
     if (why == INSTALL_STALE) a->peer = NULL;
@@ -155,7 +155,7 @@ static void load_finish(struct installs *all, struct arriving *a, uint64_t now_m
     __atomic_fetch_sub(&all->n_loading, 1, __ATOMIC_RELAXED);
 }
 
-/* load_step - a partition of the old data is cleared, or some blocks of the new are loaded. */
+/* load_step() clears one partition of the old data, or loads a few blocks of the new data. */
 static void load_step(struct installs *all, struct arriving *a, uint64_t now_ms)
 {
     struct group *group = cluster_group_at(all->c, a->offer.file.group);
@@ -174,7 +174,9 @@ static void load_step(struct installs *all, struct arriving *a, uint64_t now_ms)
                                   &a->reader, &why);
         if (rc == 0) arriving_set(a, ARRIVING_LOAD, now_ms);
     }
-    if (rc != 0) { /* no way back: the group has half of its data.  A restart finds the old ones */
+    /* The group is now only partly loaded, so the node must stop. A restart recovers the old
+     * data. */
+    if (rc != 0) {
         error_set(&error, why.code, "group %u: the snapshot of its leader could not be loaded: %s",
                   group->index, why.text);
         replica_broken(group->replica, &error);
@@ -182,7 +184,7 @@ static void load_step(struct installs *all, struct arriving *a, uint64_t now_ms)
     cluster_wake(all->c);
 }
 
-/* ---- durable --------------------------------------------------------------------------------- */
+/* ---- completing the installation ------------------------------------------------------------- */
 
 void install_snapshot_done(struct cluster *c, struct group *group, uint64_t index)
 {
@@ -202,16 +204,19 @@ void install_snapshot_done(struct cluster *c, struct group *group, uint64_t inde
     if (!repair) member_handle_ready(group, &update);
     check_replaced(group);
     member_advance(NULL, group);
-    __atomic_store_n(&a->installed, 1, __ATOMIC_RELEASE); /* the cluster's thread may free it now */
+    /* After this store, the cluster thread may free `a`. */
+    __atomic_store_n(&a->installed, 1, __ATOMIC_RELEASE);
     __atomic_fetch_sub(&c->installs->n_waiting, 1, __ATOMIC_RELAXED);
     __atomic_fetch_add(&c->n_transfers, 1, __ATOMIC_RELAXED);
     cluster_wake(c);
 }
 
-/* ---- the turn -------------------------------------------------------------------------------- */
+/* ---- periodic work --------------------------------------------------------------------------- */
 
 struct tally {
-    uint32_t n, n_coming, n_ready, n_loading, n_loaded; /* whose senders are there, the first two */
+    /* Number of transfers, in total and by state. n_coming and n_ready count only transfers with a
+     * connected sender. */
+    uint32_t n, n_coming, n_ready, n_loading, n_loaded;
     uint64_t first_ready_ms;
 };
 
@@ -244,13 +249,16 @@ static void arriving_step(struct installs *all, struct arriving *a, uint64_t now
         install_say(a->peer, INSTALL_INSTALLED, a->transfer, 0);
         arriving_drop(all, a);
         break;
-    default: /* one that is ready and whose sender is there waits for this node's snapshots */
+    /* A complete transfer with a connected sender never times out, because it is waiting for this
+     * node. */
+    default:
         if (now_ms > a->touched_ms + IDLE_MS && (a->state == ARRIVING_CHUNKS || a->peer == NULL))
             arriving_drop(all, a);
     }
 }
 
-/* accept_all - those that are complete, unless some are about to be. */
+/* accept_all() starts loading all complete transfers, unless it is better to wait for others that
+ * are still being received. */
 static void accept_all(struct installs *all, const struct tally *tally, uint64_t now_ms)
 {
     if (tally->n_ready == 0 || tally->n_loading + tally->n_loaded > 0 ||

@@ -1,39 +1,39 @@
-/* install_private.h - what install*.c share.
+/* This header is shared by the install*.c files and describes the snapshot transfer protocol.
  *
- * A member that lags behind what its leader's log still holds is sent the leader's snapshot of that
- * group: the group's file of a whole snapshot, as it lies in the folder.
+ * If a member needs entries that the leader's log no longer holds, the leader sends it a snapshot
+ * of the group. It sends the group's file from its own latest snapshot, exactly as it is on disk.
  *
- *   leader                                        the lagging member
- *   engine: it needs my snapshot
- *   BEGIN   which file, of which index      ->    a part file; or there is one already
- *                                           <-    RESUME from this offset (or REFUSE)
- *   CHUNK   at most four under way          ->    written behind what is there
- *                                           <-    ACK
- *   END                                     ->    every block is checked
- *                                           <-    TAKEN
- *                                                 all that are complete, together: offered to the
- *                                                 engine, loaded; then a snapshot of the whole node
- *                                           <-    INSTALLED: it follows the log again
+ *   leader                                      lagging member
+ *   BEGIN   describes the file and its index ->  creates a partial file, or finds an existing one
+ *                                            <-  RESUME from this offset (or REFUSE)
+ *   CHUNK   at most four are unacknowledged  ->  appends it to the partial file
+ *                                            <-  ACK
+ *   END                                      ->  verifies every block
+ *                                            <-  VERIFIED
+ *                                                passes all complete transfers to the Raft engine,
+ *                                                loads them, and takes a local snapshot
+ *                                            <-  INSTALLED: log replication continues
  *
- * Until that snapshot is durable the old one and the old log are what a restart finds, and it
- * begins again: nothing of what is received has to be kept over a crash.
+ * Until that local snapshot is durable, a restart recovers the old snapshot and the old WAL, and
+ * the transfer starts again. No received data therefore has to survive a crash.
  *
- * A quarantined member (check.h) is sent one in the same way, by any member, in the term
- * INSTALL_TERM_REPAIR.  It replaces the data alone: engine and log stay as they are.
+ * Any member can send a snapshot to a quarantined member (check.h) in the same way, with the term
+ * INSTALL_TERM_REPAIR. Such a snapshot replaces only the data. The Raft state and log are
+ * unchanged.
  *
- * As bytes, integers little-endian, everything in one stream of the link, so in order:
+ * All messages use one channel of the link, so they arrive in order. Integers are little-endian.
  *
- *   u8 what | u64 transfer | then
+ *   u8 kind | u64 transfer | then:
  *   BEGIN    u8 format (1) | u16 group | u64 term | u64 last_index | u64 last_term |
- *            u64 config_index | u64 stamp_ms | u64 sequence | 16 uuid | u64 records |
- *            u64 raw_bytes | u64 file_bytes | u32 file_crc | u32 bytes | configuration
- *   CHUNK    u64 offset | u32 CRC-32C of the bytes | bytes, 1 to 256 KiB
- *   RESUME, ACK            u64 offset
- *   REFUSE                 u8 why
- *   END, TAKEN, INSTALLED  nothing
+ *            u64 config_index | u64 timestamp in ms | u64 sequence | 16 uuid | u64 records |
+ *            u64 raw_bytes | u64 file_bytes | u32 file_crc | u32 length | Raft configuration
+ *   CHUNK    u64 offset | u32 CRC-32C of the data | data, from 1 byte to 256 KiB
+ *   RESUME, ACK               u64 offset
+ *   REFUSE                    u8 reason
+ *   END, VERIFIED, INSTALLED  nothing
  *
- * Transfers are numbered by the sender.  Thread: the cluster's, unless said.
- */
+ * The sender numbers the transfers.
+ * Thread: The cluster thread, unless stated otherwise. */
 #ifndef PLUGINS_WAL_REPLICA_SNAPSHOT_INSTALL_PRIVATE_H
 #define PLUGINS_WAL_REPLICA_SNAPSHOT_INSTALL_PRIVATE_H
 
@@ -41,9 +41,10 @@
 #include "plugins/wal/replica/snapshot/install.h"
 
 #define INSTALL_CHUNK_BYTES (256u << 10)
-#define INSTALL_WINDOW_BYTES (4u * INSTALL_CHUNK_BYTES) /* sent and not acknowledged */
+/* Maximum number of unacknowledged bytes. */
+#define INSTALL_WINDOW_BYTES (4u * INSTALL_CHUNK_BYTES)
 #define INSTALL_CONFIG_MAX 8192u
-#define INSTALL_HEAD_MAX 160u /* of any of them, without configuration and bytes */
+#define INSTALL_HEAD_MAX 160u /* Maximum size of a message without its configuration or data. */
 #define INSTALL_PATH_BYTES 4096u
 #define PART_START "transfer-g"
 #define PART_END ".part"
@@ -58,22 +59,25 @@ enum install_what {
     INSTALL_TAKEN,
     INSTALL_INSTALLED
 };
-enum install_why {                     /* of a refusal */
-                   INSTALL_LATER = 1,  /* not now: another one is under way */
-                   INSTALL_NOT_NEEDED, /* it has all of that */
-                   INSTALL_STALE,      /* there is a newer term */
+enum install_why { /* The reasons for refusing a snapshot. */
+                   /* The receiver is busy, for example with another snapshot. */
+                   INSTALL_LATER = 1,
+                   INSTALL_NOT_NEEDED, /* The receiver already has all entries of the snapshot. */
+                   INSTALL_STALE,      /* The receiver has a newer term. */
                    INSTALL_NO_SPACE,
-                   INSTALL_DAMAGED /* what came is not the file that was announced: begin again */
+                   /* The received data does not match the announced file. The transfer must
+                    * restart. */
+                   INSTALL_DAMAGED
 };
 
-/* A snapshot of one group: what the engine is told of it, and its file. */
+/* An offer describes the snapshot of one group: its Raft metadata and its file. */
 struct install_offer {
     uint64_t term, last_index, last_term, config_index, stamp_ms;
     struct snapshot_file file;
     struct slice config;
 };
 
-struct install_frame { /* one that came; slices point into it */
+struct install_frame { /* A decoded message. The slices point into the received payload. */
     enum install_what what;
     uint64_t transfer, offset;
     enum install_why why;
@@ -82,55 +86,62 @@ struct install_frame { /* one that came; slices point into it */
     struct install_offer offer;
 };
 int install_frame_parse(struct slice payload, struct install_frame *ret, struct error *error);
-/* install_say - to a peer.  value: offset, or why.  false: dropped. */
+/* install_send_control() sends a message other than BEGIN and CHUNK. `value` is the offset for
+ * RESUME and ACK, and the reason for REFUSE. It returns false if the message was dropped. */
 bool install_say(struct peer *peer, enum install_what what, uint64_t transfer, uint64_t value);
 bool install_say_begin(struct peer *peer, uint64_t transfer, const struct install_offer *offer);
 bool install_say_chunk(struct peer *peer, uint64_t transfer, uint64_t offset, struct slice bytes);
 
 enum sending_state {
-    SENDING_QUEUED, /* wanted, not begun */
-    SENDING_BEGUN,  /* BEGIN is out */
+    SENDING_QUEUED, /* The transfer is requested but has not started. */
+    SENDING_BEGUN,  /* BEGIN has been sent. */
     SENDING_CHUNKS,
-    SENDING_ENDED, /* END is out */
-    SENDING_TAKEN, /* the other side has all of it, and is at it */
-    SENDING_DONE   /* it has been installed; its entries are kept a little longer */
+    SENDING_ENDED, /* END has been sent. */
+    SENDING_TAKEN, /* The receiver has verified the file and is installing it. */
+    /* The snapshot is installed. The entries after it are retained a little longer. */
+    SENDING_DONE
 };
+/* The state of one outgoing snapshot transfer. */
 struct sending {
-    struct sending *next; /* under installs->lock */
+    struct sending *next; /* Protected by installs->lock. */
     struct peer *peer;
     uint16_t group;
     uint64_t wanted_ms, wanted_index,
-        wanted_term;          /* as the engine said last; under installs->lock */
-    uint64_t kept_index;      /* 0, or of what is being sent; under installs->lock */
-    enum sending_state state; /* relaxed for others */
+        /* Time, index and term of the latest request. Protected by installs->lock. */
+        wanted_term;
+    /* Last index of the snapshot being sent, or 0. Protected by installs->lock. */
+    uint64_t kept_index;
+    enum sending_state state; /* Other threads read it with relaxed atomics. */
     uint64_t transfer;
     struct install_offer offer;
     char config[INSTALL_CONFIG_MAX];
     int fd;
-    uint64_t sent, acked; /* relaxed for others */
+    /* Bytes sent and acknowledged. Other threads read them with relaxed atomics. */
+    uint64_t sent, acked;
     uint64_t touched_ms, pinned_ms, not_before_ms;
 };
 
 enum arriving_state {
     ARRIVING_CHUNKS,
-    ARRIVING_CHECK, /* complete, block by block */
-    ARRIVING_READY, /* checked; waits for its turn */
-    ARRIVING_CLEAR, /* accepted: the group's old data go */
+    ARRIVING_CHECK, /* The file is complete and is being verified block by block. */
+    ARRIVING_READY, /* The file is verified and is waiting to be loaded. */
+    ARRIVING_CLEAR, /* The snapshot is accepted, and the group's old data is being deleted. */
     ARRIVING_LOAD,
-    ARRIVING_LOADED /* a snapshot of this node is needed */
+    ARRIVING_LOADED /* The data is loaded and is waiting for a local snapshot. */
 };
-struct arriving {      /* one per group at most */
-    struct peer *peer; /* whom to tell; NULL: its link is gone */
+struct arriving { /* The state of one incoming snapshot transfer. Each group has at most one. */
+    struct peer *peer; /* The sender, or NULL if it has disconnected. */
     uint64_t peer_id;
     uint64_t transfer;
-    enum arriving_state
-        state;          /* into and out of LOADED with the group's lock; relaxed for others */
-    uint32_t installed; /* atomic: there is a snapshot with it */
+    /* Transitions into and out of RECEIVING_LOADED require the group's lock. Other threads read the
+     * state with relaxed atomics. */
+    enum arriving_state state;
+    uint32_t installed; /* Non-zero once a local snapshot contains the loaded data. Atomic. */
     struct install_offer offer;
     char config[INSTALL_CONFIG_MAX];
     int fd;
     char path[INSTALL_PATH_BYTES];
-    uint64_t got; /* relaxed for others */
+    uint64_t got; /* Number of bytes received. Other threads read it with relaxed atomics. */
     uint64_t touched_ms, ready_ms;
     struct snapshot_reader *reader;
     uint32_t next_partition;
@@ -140,13 +151,16 @@ extern const struct sm_state sending_states[], arriving_states[];
 
 struct installs {
     struct cluster *c;
-    pthread_mutex_t lock; /* a leaf: of the lists, and where said */
+    /* Protects the lists and the members marked above. No other lock is taken while it is held. */
+    pthread_mutex_t lock;
     struct sending *sendings;
     struct arriving *arriving[CLUSTER_GROUPS_MAX];
     uint64_t next_transfer;
-    int64_t tokens; /* bytes that may be sent */
+    /* Token bucket for the rate limit: the number of bytes that may be sent now. */
+    int64_t tokens;
     uint64_t tokens_ms;
-    uint32_t n_loading, n_waiting; /* atomic: see installs_load(), installs_wait() */
+    /* Atomic counters for installs_loading() and installs_pending(). */
+    uint32_t n_loading, n_waiting;
     char chunk[INSTALL_CHUNK_BYTES];
 };
 
@@ -162,18 +176,23 @@ int arriving_heard(struct installs *all, struct peer *peer, const struct install
                    uint64_t now_ms, struct error *error);
 void arriving_lost(struct installs *all, const struct peer *peer);
 void arriving_free_all(struct installs *all);
-#define ARRIVING_BLOCKS 4u /* checked or loaded in a turn: a MiB */
-/* arriving_check - some blocks of one in CHECK.  It may be gone then. */
+#define ARRIVING_BLOCKS 4u /* Number of blocks verified or loaded per tick, about 1 MiB. */
+/* receiving_verify() verifies the next few blocks of a transfer in RECEIVING_CHECK. It frees `a` if
+ * the file is corrupt. */
 void arriving_check(struct installs *all, struct arriving *a, uint64_t now_ms);
-/* arriving_unfit_for_repair - group locked.  0: the log that is here goes on from it. */
+/* receiving_check_repair() returns 0 if the local log can continue from the repair snapshot, or
+ * else the reason to refuse it. The caller holds the group's lock. */
 enum install_why arriving_unfit_for_repair(const struct group *group,
                                            const struct install_offer *offer);
 void arriving_set(struct arriving *a, enum arriving_state state, uint64_t now_ms);
+/* receiving_message() builds the InstallSnapshot message for the Raft engine from an offer. */
 struct adapter_message arriving_message(const struct install_offer *offer, uint64_t peer);
-void arriving_close(struct installs *all, struct arriving *a); /* its file */
-/* arriving_drop - forget it, file and all.  arriving_refuse - and say why. */
+/* Closes the file and its reader. */
+void arriving_close(struct installs *all, struct arriving *a);
+/* receiving_drop() frees the transfer and deletes its file. receiving_refuse() sends the reason to
+ * the sender and then does the same. */
 void arriving_drop(struct installs *all, struct arriving *a);
 void arriving_refuse(struct installs *all, struct arriving *a, enum install_why why);
-uint64_t arriving_turn(struct installs *all, uint64_t now_ms); /* install_load.c */
+uint64_t arriving_turn(struct installs *all, uint64_t now_ms); /* Defined in install_load.c. */
 
 #endif

@@ -1,9 +1,8 @@
-/* install_receive.c - snapshots of groups from their leaders: see install_private.h.
+/* This file receives and verifies snapshots of groups (install_private.h). A transfer passes
+ * through the states CHUNKS, CHECK and READY, and install_load.c then loads it.
  *
- *   CHUNKS -> CHECK -> READY -> install_load.c
- *
- * A part file stays when its link is lost: the next offer of the same file goes on with it.
- */
+ * A partial file is kept when the connection is lost, so that the next offer of the same file can
+ * resume it. */
 #include "plugins/wal/replica/snapshot/install_private.h"
 
 #include <inttypes.h>
@@ -55,7 +54,7 @@ void arriving_lost(struct installs *all, const struct peer *peer)
 {
     for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++)
         if (all->arriving[i] != NULL && all->arriving[i]->peer == peer)
-            all->arriving[i]->peer = NULL; /* what there is of it stays: see arriving_resume() */
+            all->arriving[i]->peer = NULL; /* The partial file is kept for receiving_resume(). */
 }
 
 const struct sm_state arriving_states[] = {
@@ -74,7 +73,7 @@ void arriving_set(struct arriving *a, enum arriving_state state, uint64_t now_ms
     a->touched_ms = now_ms;
 }
 
-/* ---- an offer -------------------------------------------------------------------------------- */
+/* ---- offers ---------------------------------------------------------------------------------- */
 
 static bool same_file(const struct install_offer *a, const struct install_offer *b)
 {
@@ -97,8 +96,9 @@ struct adapter_message arriving_message(const struct install_offer *offer, uint6
                                                 .config = offer->config}};
 }
 
-/* answer_at_once - group locked, and has committed all of the snapshot: the engine refuses it, and
- * says how far it is, which is what its leader wants to know. */
+/* reply_up_to_date() handles a snapshot that contains only entries that this node has already
+ * committed. The Raft engine refuses it and replies with its own position, which the leader needs.
+ * The caller holds the group's lock. */
 static void answer_at_once(struct group *group, const struct peer *peer,
                            const struct install_offer *offer, uint64_t now_ms)
 {
@@ -125,7 +125,8 @@ enum install_why arriving_unfit_for_repair(const struct group *group,
     return offer->last_index > adapter_commit(group->adapter) ? INSTALL_LATER : 0;
 }
 
-/* why_unwanted - 0: it is wanted; else why not. */
+/* check_offer() returns 0 if this node should receive the snapshot, or else the reason to refuse
+ * it. */
 static enum install_why why_unwanted(struct installs *all, const struct peer *peer,
                                      const struct install_offer *offer, uint64_t now_ms)
 {
@@ -159,7 +160,8 @@ void install_part_path(const struct installs *all, uint32_t group, char ret[INST
              group);
 }
 
-/* arriving_begin - a new part file. */
+/* receiving_begin() starts a transfer into a new partial file. It returns 0, or the reason to
+ * refuse the snapshot. */
 static enum install_why arriving_begin(struct installs *all, struct peer *peer,
                                        const struct install_frame *frame, uint64_t now_ms)
 {
@@ -194,7 +196,8 @@ static enum install_why arriving_begin(struct installs *all, struct peer *peer,
     return 0;
 }
 
-/* arriving_resume - the same file again: over a new connection, or with a newer term. */
+/* receiving_resume() continues a transfer when the same file is offered again, on a new connection
+ * or with a newer term. */
 static void arriving_resume(struct arriving *a, struct peer *peer,
                             const struct install_frame *frame, uint64_t now_ms)
 {
@@ -221,13 +224,14 @@ static void on_begin(struct installs *all, struct peer *peer, const struct insta
     else if (a != NULL && frame->offer.term < a->offer.term) why = INSTALL_STALE;
     else why = why_unwanted(all, peer, &frame->offer, now_ms);
     if (why == 0) {
-        if (a != NULL) arriving_drop(all, a); /* of an older leader, or an older snapshot */
+        /* The existing transfer is from an older leader or of an older snapshot. */
+        if (a != NULL) arriving_drop(all, a);
         why = arriving_begin(all, peer, frame, now_ms);
     }
     if (why != 0) install_say(peer, INSTALL_REFUSE, frame->transfer, why);
 }
 
-/* ---- what comes ------------------------------------------------------------------------------ */
+/* ---- incoming messages ----------------------------------------------------------------------- */
 
 static struct arriving *arriving_find(struct installs *all, const struct peer *peer,
                                       uint64_t transfer)
@@ -246,7 +250,8 @@ static int on_chunk(struct installs *all, struct arriving *a, const struct insta
     uint64_t left = a->offer.file.file_bytes - a->got;
     int rc;
 
-    if (a->state != ARRIVING_CHUNKS || frame->offset != a->got) return 0; /* late */
+    /* Ignore a chunk from an earlier attempt. */
+    if (a->state != ARRIVING_CHUNKS || frame->offset != a->got) return 0;
     if (frame->bytes.bytes > left)
         return error_set(error, LOOM_E_INVALID, "%s sends more of a snapshot than it announced",
                          a->peer->name);
@@ -309,7 +314,7 @@ int arriving_heard(struct installs *all, struct peer *peer, const struct install
         return 0;
     }
     a = arriving_find(all, peer, frame->transfer);
-    if (a == NULL) return 0; /* refused, or given up */
+    if (a == NULL) return 0; /* The transfer was refused or aborted. */
     if (frame->what == INSTALL_CHUNK) return on_chunk(all, a, frame, now_ms, error);
     on_end(all, a, now_ms);
     return 0;

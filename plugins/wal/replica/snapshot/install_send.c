@@ -1,9 +1,8 @@
-/* install_send.c - snapshots for members of groups that this node leads: see install_private.h.
+/* This file sends snapshots to members of the groups that this node leads (install_private.h).
  *
- * install_wanted() may be called by any thread that holds a group's lock, and only notes it down.
- * Everything else happens in the cluster's turn, in steps of a chunk.  One at a time goes to each
- * peer, the others wait.
- */
+ * install_request_send() may be called by any thread that holds a group's lock, and only records
+ * the request. The cluster thread does all other work, one chunk at a time. Each peer receives one
+ * snapshot at a time, and other transfers to it wait. */
 #include "plugins/wal/replica/snapshot/install_private.h"
 
 #include <inttypes.h>
@@ -15,19 +14,23 @@
 #include "plugins/wal/replica/check/check.h"
 #include "plugins/wal/replica/snapshot/snapshotter.h"
 
-#define WANTED_MS 30000u  /* the engine says it with each heartbeat; then it wants it no more */
-#define SILENCE_MS 30000u /* of the other side, while it is its turn */
-#define CHECK_MS 600000u  /* it checks all of it, or loads it */
+/* A request expires after this time. The Raft engine renews it with every heartbeat. */
+#define WANTED_MS 30000u
+#define SILENCE_MS 30000u /* Timeout for a reply from the receiver. */
+#define CHECK_MS 600000u  /* Timeout while the receiver verifies or loads the file. */
 #define AGAIN_MS 1000u
-#define FULL_AGAIN_MS 2000u /* short: without that member the group may commit nothing */
-#define KEEP_MS 30000u      /* entries behind a snapshot that has been installed */
+/* Retry delay after a full disk. It is short, because the group may be unable to commit without
+ * that member. */
+#define FULL_AGAIN_MS 2000u
+#define KEEP_MS 30000u /* Time for which the entries after an installed snapshot are retained. */
 #define LEASE_MS 60000u
 #define CHUNKS_A_TURN 8u
 #define LOOK_MS 50u
 
-/* ---- what is wanted -------------------------------------------------------------------------- */
+/* ---- requests -------------------------------------------------------------------------------- */
 
-/* sending_find - lock is held. */
+/* sending_find() returns the transfer of this group to this peer, or NULL. The caller holds
+ * all->lock. */
 static struct sending *sending_find(struct installs *all, const struct peer *peer, uint32_t group)
 {
     struct sending *s = all->sendings;
@@ -55,7 +58,8 @@ void install_wanted(struct cluster *c, struct group *group, const struct adapter
             __atomic_store_n(&all->sendings, s, __ATOMIC_RELEASE);
         }
     }
-    /* A member that lags behind the log needs what the engine wants, which repairs it as well. */
+    /* A request of the Raft engine has a higher term and so overrides a repair request. A lagging
+     * member needs that snapshot, which also repairs it. */
     if (s != NULL && (message->term >= s->wanted_term ||
                       clock_boot_ms() > s->wanted_ms + 10 * (uint64_t)c->settings.election_ms)) {
         s->wanted_ms = clock_boot_ms();
@@ -74,13 +78,15 @@ uint64_t install_keeps(struct cluster *c, uint32_t group)
     if (all == NULL) return from;
     pthread_mutex_lock(&all->lock);
     for (const struct sending *s = all->sendings; s != NULL; s = s->next)
-        /* The snapshot's last one, too: what follows is sent with its term. */
+        /* The last entry of the snapshot is kept too, because the next AppendEntries needs its
+         * term. */
         if (s->group == group && s->kept_index != 0 && s->kept_index < from) from = s->kept_index;
     pthread_mutex_unlock(&all->lock);
     return from;
 }
 
-/* sending_first - for the cluster's thread, which alone takes any out. */
+/* sending_first() reads the head of the list without the lock. Only the cluster thread may call it,
+ * because only that thread removes transfers. */
 static struct sending *sending_first(struct installs *all)
 {
     return __atomic_load_n(&all->sendings, __ATOMIC_ACQUIRE);
@@ -90,7 +96,8 @@ static struct sending *sending_first(struct installs *all)
 
 static uint64_t pin_owner(const struct sending *s) { return s->transfer | UINT64_C(1) << 63; }
 
-/* Once it is announced it may be given up at any time, or the other side may have all of it. */
+/* These transitions are allowed at any time after BEGIN. The transfer may be aborted, or the
+ * receiver may already have the whole file. */
 #define TO_AN_END (SM_TO(SENDING_QUEUED) | SM_TO(SENDING_TAKEN) | SM_TO(SENDING_DONE))
 const struct sm_state sending_states[] = {
     [SENDING_QUEUED] = {"queued", SM_TO(SENDING_BEGUN) | SM_TO(SENDING_QUEUED)},
@@ -123,7 +130,7 @@ static void close_file(struct installs *all, struct sending *s)
     replica_snapshot_unpin(r, pin_owner(s));
 }
 
-/* give_up - and again later, if it is still wanted then. */
+/* abort_transfer() stops the transfer. It is retried after `pause_ms` if it is still requested. */
 static void give_up(struct installs *all, struct sending *s, uint64_t now_ms, uint64_t pause_ms)
 {
     close_file(all, s);
@@ -158,10 +165,11 @@ void sending_lost(struct installs *all, const struct peer *peer, uint64_t now_ms
             give_up(all, s, now_ms, 0);
 }
 
-/* ---- which file ------------------------------------------------------------------------------ */
+/* ---- choosing the file ----------------------------------------------------------------------- */
 
-/* choose_snapshot - the newest whole snapshot in which the group stands where the engine says, or
- * later: what a snapshot holds is committed, so the engine takes that as well.  NULL: none. */
+/* choose_snapshot() returns the newest snapshot that contains the group up to `index` or later, or
+ * NULL if none does. A later index is acceptable to the Raft engine, because a snapshot holds only
+ * committed entries. */
 static const struct snapshot_found *choose_snapshot(const struct snapshot_found *found, size_t n,
                                                     const struct sending *s, uint64_t index,
                                                     const struct snapshot_group **ret)
@@ -179,7 +187,7 @@ static const struct snapshot_found *choose_snapshot(const struct snapshot_found 
     return NULL;
 }
 
-/* take_offer - of this snapshot. */
+/* make_offer() fills in the offer from the chosen snapshot and assigns a new transfer number. */
 static void take_offer(struct installs *all, struct sending *s, const struct snapshot_found *found,
                        const struct snapshot_group *g)
 {
@@ -199,7 +207,8 @@ static void take_offer(struct installs *all, struct sending *s, const struct sna
     pthread_mutex_unlock(&all->lock);
 }
 
-/* open_file - once it is open it may be deleted: what is open stays. */
+/* open_file() pins and opens the snapshot file. An open file stays readable even if it is
+ * deleted. */
 static int open_file(struct installs *all, struct sending *s, struct error *error)
 {
     struct replica *r = all->c->replica;
@@ -272,7 +281,8 @@ static void sending_begin(struct installs *all, struct sending *s, uint64_t now_
 
 /* ---- sending --------------------------------------------------------------------------------- */
 
-/* bucket_refill - the bucket holds a quarter of a second's bytes, but a chunk at least. */
+/* bucket_refill() refills the token bucket of the rate limit. The bucket holds the bytes for a
+ * quarter of a second, but at least one chunk. */
 static void bucket_refill(struct installs *all, uint64_t now_ms)
 {
     uint64_t rate = all->c->settings.transfer_rate_bytes, most = rate / 4;
@@ -285,7 +295,7 @@ static void bucket_refill(struct installs *all, uint64_t now_ms)
     if (rate == 0 || all->tokens > (int64_t)most) all->tokens = (int64_t)most;
 }
 
-/* bucket_wait_ms - until there may be something sent again. */
+/* bucket_wait_ms() returns the time until the rate limit allows sending again. */
 static uint64_t bucket_wait_ms(const struct installs *all)
 {
     uint64_t rate = all->c->settings.transfer_rate_bytes;
@@ -294,7 +304,7 @@ static uint64_t bucket_wait_ms(const struct installs *all)
     return (uint64_t)(-all->tokens) * 1000 / rate + 1;
 }
 
-/* send_chunk - false: not now. */
+/* send_chunk() sends the next chunk. It returns false if no chunk can be sent now. */
 static bool send_chunk(struct installs *all, struct sending *s, uint64_t now_ms)
 {
     struct replica *r = all->c->replica;
@@ -337,7 +347,7 @@ static void send_chunks(struct installs *all, struct sending *s, uint64_t now_ms
     else give_up(all, s, now_ms, AGAIN_MS);
 }
 
-/* ---- what the other side says ---------------------------------------------------------------- */
+/* ---- replies of the receiver ----------------------------------------------------------------- */
 
 static int makes_no_sense(const struct sending *s, struct error *error)
 {
@@ -378,7 +388,8 @@ int sending_heard(struct installs *all, struct peer *peer, const struct install_
     struct sending *s = sending_first(all);
 
     while (s != NULL && (s->peer != peer || s->transfer != frame->transfer)) s = s->next;
-    if (s == NULL || s->state == SENDING_QUEUED || s->state == SENDING_DONE) return 0; /* late */
+    /* Ignore a reply to a transfer that has ended. */
+    if (s == NULL || s->state == SENDING_QUEUED || s->state == SENDING_DONE) return 0;
     s->touched_ms = now_ms;
     switch (frame->what) {
     case INSTALL_RESUME:
@@ -403,9 +414,9 @@ int sending_heard(struct installs *all, struct peer *peer, const struct install_
     return 0;
 }
 
-/* ---- the turn -------------------------------------------------------------------------------- */
+/* ---- periodic work --------------------------------------------------------------------------- */
 
-/* sending_step - false: there is nothing more to be done about it. */
+/* sending_step() advances one transfer. It returns false if the transfer can be freed. */
 static bool sending_step(struct installs *all, struct sending *s, uint64_t now_ms)
 {
     struct group *group = cluster_group_at(all->c, s->group);
@@ -421,7 +432,7 @@ static bool sending_step(struct installs *all, struct sending *s, uint64_t now_m
     if (s->state == SENDING_DONE) {
         if (now_ms < s->touched_ms + KEEP_MS / 6 || wanted_ms <= s->touched_ms + KEEP_MS / 6)
             return now_ms < s->touched_ms + KEEP_MS;
-        give_up(all, s, now_ms, 0); /* it lags behind again */
+        give_up(all, s, now_ms, 0); /* The peer needs another snapshot. */
     }
     if (s->state == SENDING_QUEUED) {
         if (wanted && now_ms >= s->not_before_ms && peer_is_linked(s->peer) &&
@@ -452,7 +463,8 @@ uint64_t sending_turn(struct installs *all, uint64_t now_ms)
         }
         uint64_t wait = s->state == SENDING_CHUNKS ? bucket_wait_ms(all) : AGAIN_MS / 4;
 
-        if (s->state == SENDING_CHUNKS && wait == 0) wait = LOOK_MS; /* at acknowledgements */
+        /* An acknowledgment normally wakes the thread sooner. */
+        if (s->state == SENDING_CHUNKS && wait == 0) wait = LOOK_MS;
         if (now_ms + wait < again_ms) again_ms = now_ms + wait;
     }
     return again_ms;

@@ -1,4 +1,4 @@
-/* pins.c - see pins.h. */
+/* This file implements the table of pinned snapshots (pins.h). */
 #include "plugins/wal/replica/snapshot/pins.h"
 
 #include <stddef.h>

@@ -1,4 +1,4 @@
-/* prune.c - see prune.h. */
+/* This file deletes old snapshots and releases old WAL segments (prune.h). */
 #include "plugins/wal/replica/snapshot/prune.h"
 
 #include "core/base/clock.h"
@@ -11,8 +11,8 @@ uint64_t prune_leave_bytes(const struct replica *r)
     return log_accepts(r->log) ? r->settings.reserve_bytes + r->settings.segment_bytes : 0;
 }
 
-/* is_tight - would the next snapshot, which may well be larger than the newest, want the place of
- * old ones? */
+/* is_low_on_space() returns true if the next snapshot may need the disk space of the old snapshots.
+ * It assumes that the next one can be twice as large as the newest. */
 static bool is_tight(const struct replica *r, const struct snapshot_found *newest)
 {
     int64_t n_free = r->disk->ops->free_bytes(r->disk, r->dir);

@@ -1,19 +1,20 @@
-/* prune.h - which snapshots stay in the folder, and how much of the log: the newest two, since one
- * may turn out to be damaged, and the log from the older of them on.
+/* Pruning deletes old snapshots and releases old WAL segments. The newest two snapshots are kept,
+ * because one may turn out to be corrupt. The WAL is kept from the older of the two onwards.
  *
- * Thread: the snapshotter's.
- */
+ * Thread: The snapshot thread. */
 #ifndef PLUGINS_WAL_REPLICA_SNAPSHOT_PRUNE_H
 #define PLUGINS_WAL_REPLICA_SNAPSHOT_PRUNE_H
 
 #include "plugins/wal/replica/state/node.h"
 
-/* prune_leave_bytes - what a snapshot must leave free: the log needs it to go on, and changes must
- * not be refused for its sake.  0 once they are refused: then a snapshot is the way out. */
+/* prune_leave_bytes() returns the disk space that a new snapshot must leave free for the WAL, so
+ * that the snapshot does not cause writes to be refused. It returns 0 if writes are already
+ * refused, because a snapshot is then the only way to free space. */
 uint64_t prune_leave_bytes(const struct replica *r);
-/* prune_old - delete what is not kept.  Older ones that are being read (is_pinned()) stay, and
- * while there is room those of the last persistence.retain, which may just be being copied.  true:
- * there are, or may be, some of the latter. */
+/* prune_old() deletes the snapshots and WAL segments that are no longer needed. It keeps older
+ * snapshots for which is_pinned() returns true. While disk space allows, it also keeps snapshots
+ * that were superseded less than persistence.retain ago, because a copy of them may be in progress.
+ * It returns true if snapshots may have been kept for that last reason. */
 bool prune_old(struct replica *r, bool (*is_pinned)(void *arg, uint64_t sequence), void *arg);
 
 #endif

@@ -1,4 +1,4 @@
-/* retry.c - see retry.h. */
+/* This file implements the backoff for failed snapshots (retry.h). */
 #include "plugins/wal/replica/snapshot/retry.h"
 
 void retry_failed(struct retry *retry, uint64_t now_ms)

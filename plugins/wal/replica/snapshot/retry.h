@@ -1,21 +1,23 @@
-/* retry.h - when to try something again that has failed: not at once, and each time later.
+/* These functions implement exponential backoff for failed snapshots.
  *
- * A snapshot that fails on a full disk fills it again with every attempt, so one that begins by
- * itself waits.  One that a client asks for begins at once: that resets this.
+ * A snapshot that fails on a full disk fills the disk again with every attempt, so automatic
+ * snapshots wait. A snapshot that a client requests starts immediately and resets the backoff.
  *
- * Thread: the caller's lock.  Times are milliseconds of a clock that never jumps.
- */
+ * Times are milliseconds of a monotonic clock.
+ * Thread: The caller provides the locking. */
 #ifndef PLUGINS_WAL_REPLICA_SNAPSHOT_RETRY_H
 #define PLUGINS_WAL_REPLICA_SNAPSHOT_RETRY_H
 
 #include <stdbool.h>
 #include <stdint.h>
 
-#define RETRY_FIRST_MS 5000 /* after a failure, then twice as long each time */
+/* Delay after the first failure. It doubles with each further failure. */
+#define RETRY_FIRST_MS 5000
 #define RETRY_MAX_MS 300000
-#define RETRY_CANCELLED_MS 1000 /* it did not fail: something came in between */
+#define RETRY_CANCELLED_MS 1000 /* Delay after an attempt that was canceled rather than failed. */
 
-struct retry { /* zeroed: at once; so it is after a success */
+/* A zeroed struct allows an immediate attempt. The caller zeroes it after a success. */
+struct retry {
     uint64_t pause_ms, not_before_ms;
 };
 

@@ -1,12 +1,12 @@
-/* snapshotter.c - takes snapshots in the background: one checkpoint over all groups, written while
- * the data go on changing, then made the newest.
+/* This file takes snapshots in a background thread. A snapshot is one checkpoint of all groups, and
+ * it is written while the data continues to change. The steps are:
  *
- *   lock all groups -> where each stands, checkpoint_begin() -> unlock       (moments)
- *   partition by partition, round and round: checkpoint_step() -> snapshot_add()
- *   log_flush()  the log reaches the checkpoint on disk before the snapshot counts
- *   snapshot_commit()  read back and checked; then the log before the previous snapshot is
- *                      released, and snapshots older than that one are deleted
- */
+ * 1. Briefly lock all groups, record their positions and call checkpoint_begin().
+ * 2. Visit the partitions in round-robin order with checkpoint_step() and snapshot_add().
+ * 3. Call log_flush(), because the WAL must be durable up to the checkpoint before the snapshot may
+ *    be used.
+ * 4. Call snapshot_commit(), which reads the snapshot back and verifies it. Then release the WAL
+ *    before the previous snapshot, and delete all snapshots older than that one. */
 #include <inttypes.h>
 #include <time.h>
 
@@ -27,7 +27,8 @@
 #define LOADING_MS 20
 #define FLUSH_TIMEOUT_MS 60000
 
-/* AGAIN: the next one was asked for in the last moments of the one that runs. */
+/* SNAPSHOT_AGAIN means that the next snapshot was requested just as the running one was
+ * finishing. */
 enum snapshotter_state { SNAPSHOT_IDLE, SNAPSHOT_WANTED, SNAPSHOT_RUNNING, SNAPSHOT_AGAIN };
 static const struct sm_state states[] = {
     [SNAPSHOT_IDLE] = {"idle", SM_TO(SNAPSHOT_WANTED)},
@@ -41,16 +42,17 @@ struct snapshotter {
     pthread_t thread;
     pthread_mutex_t lock;
     pthread_cond_t changed;
-    enum snapshotter_state state; /* WANTED and AGAIN imply status.snapshot_running */
-    bool stop;                    /* atomic reads */
-    struct error result;          /* of the last one */
-    struct retry retry;           /* when one may begin by itself again */
-    struct capture capture;       /* the thread's, for the one under way */
+    /* SNAPSHOT_WANTED and SNAPSHOT_AGAIN imply status.snapshot_running. */
+    enum snapshotter_state state;
+    bool stop;              /* Read atomically. */
+    struct error result;    /* Result of the last snapshot. */
+    struct retry retry;     /* Backoff for automatic snapshots. */
+    struct capture capture; /* The snapshot in progress. Only the snapshot thread uses it. */
     struct pins pins;
-    uint64_t newest;            /* sequence, of those taken since the start; 0: none */
-    uint64_t log_bytes_at_last; /* position of the last checkpoint */
-    uint64_t applied_at_last;   /* and how many commands had been applied here */
-    bool spare; /* there are, or may be, old ones that only stay while there is room */
+    uint64_t newest; /* Sequence number of the newest snapshot taken since startup, or 0. */
+    uint64_t log_bytes_at_last; /* WAL position of the last checkpoint. */
+    uint64_t applied_at_last;   /* Number of commands applied at the last checkpoint. */
+    bool spare; /* True if old snapshots may exist that are kept only while disk space allows. */
 };
 
 /* ---- the checkpoint -------------------------------------------------------------------------- */
@@ -71,7 +73,7 @@ static int given_up(struct error *error)
     return error_set(error, LOOM_E_CANCELLED, "the snapshot was given up: the node stops");
 }
 
-/* wait_ms - or until the snapshotter is stopped. */
+/* wait_ms() sleeps for `ms`, or until the snapshotter is stopped. */
 static void wait_ms(struct snapshotter *s, uint64_t ms)
 {
     struct timespec until = after_ms(ms);
@@ -81,7 +83,7 @@ static void wait_ms(struct snapshotter *s, uint64_t ms)
     pthread_mutex_unlock(&s->lock);
 }
 
-/* ---- those that are there -------------------------------------------------------------------- */
+/* ---- existing snapshots ---------------------------------------------------------------------- */
 
 static bool is_pinned(void *arg, uint64_t sequence)
 {
@@ -105,15 +107,16 @@ static void snapshotter_prune(struct snapshotter *s)
 
 /* ---- beginning ------------------------------------------------------------------------------- */
 
-/* snapshotter_begin - while a group that another node has sent is being loaded there is nothing to
- * capture: that is over soon. */
+/* snapshotter_begin() starts the checkpoint and writes the state of the groups other than their
+ * keys. It first waits while a snapshot from another node is being loaded, because the data is
+ * incomplete during that short time. */
 static int snapshotter_begin(struct capture *t, struct error *error)
 {
     struct replica *r = t->r;
     bool loading = false;
     int rc;
 
-    /* A checkpoint that was given up left marks behind: they are wiped a little at a time. */
+    /* An aborted checkpoint leaves marks in the store. Clear them in small steps. */
     while (!checkpoint_tidy(r->store, STEP_BUDGET_US, clock_unix_ms()))
         if (METRIC_READ(t->s->stop)) return given_up(error);
     while ((rc = capture_begin(t, &loading, error)) == 0 && loading) {
@@ -130,7 +133,7 @@ static int snapshotter_begin(struct capture *t, struct error *error)
     return rc == 0 ? capture_write_sections(t, error) : rc;
 }
 
-/* ---- writing it ------------------------------------------------------------------------------ */
+/* ---- writing the snapshot -------------------------------------------------------------------- */
 
 static void show_progress(struct capture *t)
 {
@@ -149,9 +152,10 @@ static void show_progress(struct capture *t)
     pthread_mutex_unlock(&t->r->status_lock);
 }
 
-/* yield_briefly - a thread that works without a pause is preempted in the middle of a step, with a
- * lock in its hand, and the I/O threads wait for its next turn; one that sleeps between steps
- * seldom is. (And one of low priority would be the first to be preempted.) */
+/* yield_briefly() sleeps between steps. A thread that never sleeps is preempted in the middle of a
+ * step while it holds a lock, and the I/O threads then wait until it is scheduled again. A thread
+ * that sleeps between steps is rarely preempted. A low thread priority would make preemption more
+ * likely. */
 static void yield_briefly(struct capture *t)
 {
     const struct timespec a_little = {.tv_nsec = BREATH_NS};
@@ -160,8 +164,9 @@ static void yield_briefly(struct capture *t)
         nanosleep(&a_little, NULL);
 }
 
-/* limit_rate - not faster than snapshot.rate, unless pre-images wait for room, or a group that is
- * of no use before the snapshot is there. */
+/* limit_rate() sleeps to keep the write rate below snapshot.rate. The limit is ignored if the
+ * checkpoint's buffer of old values (pre-images) is full, or if a group cannot finish installing a
+ * received snapshot until this snapshot is durable. */
 static void limit_rate(struct capture *t)
 {
     const struct replica *r = t->r;
@@ -177,12 +182,13 @@ static void limit_rate(struct capture *t)
     }
 }
 
-/* write_step - a little of one partition.  1: there is more of it. */
+/* write_step() writes the next part of one partition. It returns 1 if more remains, 0 if the
+ * partition is complete, or a negative error code. */
 static int write_step(struct capture *t, uint32_t partition, struct error *error)
 {
     struct replica *r = t->r;
     uint16_t group = group_of_partition(r, partition)->index;
-    /* Simulations must not depend on how fast the machine is. */
+    /* A simulation must not depend on the speed of the machine. */
     uint32_t budget_us = r->settings.inline_snapshots ? UINT32_MAX : STEP_BUDGET_US;
     int more, rc = 0;
 
@@ -221,7 +227,7 @@ static int write_all(struct capture *t, struct error *error)
     return 0;
 }
 
-/* ---- making it the newest -------------------------------------------------------------------- */
+/* ---- committing the snapshot ----------------------------------------------------------------- */
 
 static void report_result(struct capture *t, const struct snapshot_totals *totals, int rc,
                           const struct error *error)
@@ -252,9 +258,10 @@ static void report_result(struct capture *t, const struct snapshot_totals *total
     else LOG_ERROR("replica", "snapshot failed: %s", error->text);
 }
 
-/* log_reached - what the snapshot holds is in the log on disk.  A standalone node with sync =
- * always applies nothing sooner: then there is no need to wait for entries that came later, and
- * that may themselves wait for the room that this snapshot makes. */
+/* wal_reached_checkpoint() waits until the WAL is durable up to the checkpoint, and returns false
+ * on timeout. A standalone node with persistence.sync = always applies only durable entries, so it
+ * skips the flush. The flush would also wait for later entries, which may themselves be waiting for
+ * the disk space that this snapshot frees. */
 static bool log_reached(const struct capture *t)
 {
     const struct replica *r = t->r;
@@ -274,7 +281,7 @@ static int snapshotter_take(struct snapshotter *s, struct error *error)
     int rc;
 
     *t = (struct capture){.r = r, .s = s, .started_ns = clock_monotonic_ns(), .expected_bytes = 1};
-    snapshotter_prune(s); /* their room may be what this one needs */
+    snapshotter_prune(s); /* The new snapshot may need the disk space of old snapshots. */
     rc = snapshotter_begin(t, error);
     if (rc == 0) rc = write_all(t, error);
     if (rc == 0 && !log_reached(t))
@@ -301,7 +308,8 @@ static int snapshotter_take(struct snapshotter *s, struct error *error)
 
 /* ---- the thread ------------------------------------------------------------------------------ */
 
-/* take_wanted - lock is held, but not while it is being taken. */
+/* take_requested() takes the requested snapshot. The caller holds s->lock, which is released while
+ * the snapshot is written. */
 static int take_wanted(struct snapshotter *s)
 {
     struct error error = {0};
@@ -312,8 +320,10 @@ static int take_wanted(struct snapshotter *s)
     rc = snapshotter_take(s, &error);
     pthread_mutex_lock(&s->lock);
     SM_MOVE(states, s->state, s->state == SNAPSHOT_AGAIN ? SNAPSHOT_WANTED : SNAPSHOT_IDLE);
-    s->result = rc != 0 ? error : (struct error){0}; /* not what was passed over on the way */
-    /* While the disk stays full the pauses grow: another program may be filling it. */
+    /* After a success, discard any non-fatal error that was recorded on the way. */
+    s->result = rc != 0 ? error : (struct error){0};
+    /* The backoff keeps growing while the disk stays full, because another program may be filling
+     * it. */
     if (rc == 0 && log_accepts(s->r->log)) s->retry = (struct retry){0};
     else if (rc == LOOM_E_CANCELLED) retry_cancelled(&s->retry, clock_boot_ms());
     else retry_failed(&s->retry, clock_boot_ms());
@@ -371,7 +381,8 @@ int snapshotter_open(struct replica *r, struct error *error)
     return 0;
 }
 
-/* never_begun - the one that is wanted: the node stops. */
+/* report_not_started() records a failure for a requested snapshot that shutdown prevented from
+ * starting. */
 static void never_begun(struct replica *r)
 {
     pthread_mutex_lock(&r->status_lock);
@@ -390,7 +401,8 @@ void snapshotter_close(struct replica *r)
     pthread_cond_broadcast(&s->changed);
     pthread_mutex_unlock(&s->lock);
     if (!r->settings.inline_snapshots) pthread_join(s->thread, NULL);
-    /* The peers' thread goes on for a while, and may be about to ask it. */
+    /* The cluster thread keeps running for a while and may be about to use `s`, so it is freed
+     * later. */
     r->snapshotter_ended = s;
     __atomic_store_n(&r->snapshotter, NULL, __ATOMIC_RELEASE);
     if (METRIC_READ(s->state) == SNAPSHOT_WANTED) never_begun(r);
@@ -406,10 +418,11 @@ void snapshotter_free(struct replica *r)
     mem_free(MEM_OTHER, s);
 }
 
-/* ---- when, and for whom ---------------------------------------------------------------------- */
+/* ---- scheduling ------------------------------------------------------------------------------ */
 
-/* set_wanted - lock is held, and none is under way.  The status says "running" from now on:
- * the client that asked must not see the time before it as the time after it. */
+/* set_requested() requests a snapshot. The caller holds s->lock, and no snapshot is being written.
+ * The status shows the snapshot as running immediately. Otherwise the requesting client could
+ * mistake the time before it starts for its completion. */
 static void set_wanted(struct snapshotter *s)
 {
     struct replica *r = s->r;
@@ -423,9 +436,9 @@ static void set_wanted(struct snapshotter *s)
     pthread_cond_broadcast(&s->changed);
 }
 
-/* worth_it - lock is held.  Would replaying the log since the last checkpoint cost more than
- * writing all of the data again?  Small commands take twice the bytes of what they leave behind,
- * but not the time. */
+/* snapshot_pays_off() returns true if replaying the WAL since the last checkpoint would cost more
+ * than writing all data again. Small commands occupy twice as many bytes in the WAL as in a
+ * snapshot, but do not take twice the time. The caller holds s->lock. */
 static bool worth_it(struct snapshotter *s, uint64_t last_bytes, uint64_t last_records)
 {
     uint64_t bytes = log_position(s->r->log) - s->log_bytes_at_last;
@@ -441,7 +454,8 @@ void snapshotter_due(struct replica *r)
     bool full;
 
     if (s == NULL || every == 0) return;
-    full = !log_accepts(r->log); /* then a snapshot is the way out: the log before it can go */
+    /* On a full disk, a snapshot allows the older part of the WAL to be deleted. */
+    full = !log_accepts(r->log);
     for (uint32_t i = 0; i < r->n_groups; i++) {
         uint64_t n = METRIC_READ(r->groups[i].n_entries);
 
@@ -454,7 +468,7 @@ void snapshotter_due(struct replica *r)
     pthread_mutex_unlock(&r->status_lock);
     pthread_mutex_lock(&s->lock);
     if (__atomic_exchange_n(&r->space_news, 0, __ATOMIC_ACQ_REL)) s->retry = (struct retry){0};
-    /* On a full disk what counts is whether there is anything to be got rid of. */
+    /* On a full disk, take a snapshot only if that can free some space. */
     if (s->state == SNAPSHOT_IDLE && retry_due(&s->retry, clock_boot_ms()) &&
         (full ? s->spare || log_position(r->log) - log_oldest(r->log) > r->settings.segment_bytes
               : worth_it(s, last_bytes, last_records)))
@@ -469,12 +483,14 @@ int replica_snapshot_start(struct replica *r, struct error *error)
 
     if (s == NULL) return error_set(error, LOOM_E_BUSY, "the node is not ready yet");
     pthread_mutex_lock(&s->lock);
-    /* RUNNING lasts a moment longer: a client that was told that one is done may ask again. */
+    /* Use the status, because SNAPSHOT_RUNNING lasts slightly longer. A client that has seen a
+     * snapshot complete must be able to request the next. */
     pthread_mutex_lock(&r->status_lock);
     busy = s->state == SNAPSHOT_WANTED || r->status.snapshot_running;
     pthread_mutex_unlock(&r->status_lock);
     if (!busy) {
-        s->retry = (struct retry){0}; /* the operator may have made room */
+        /* Reset the backoff, because the operator may have freed disk space. */
+        s->retry = (struct retry){0};
         set_wanted(s);
     }
     pthread_mutex_unlock(&s->lock);

@@ -1,17 +1,20 @@
-/* trailing.c - see trailing.h. */
+/* This file trims the Raft log of a group after a snapshot (trailing.h). */
 #include "plugins/wal/replica/snapshot/trailing.h"
 
 #include "plugins/wal/replica/snapshot/install.h"
 
-/* Entries before a snapshot that are kept for members that are a little behind, so that they need
- * not be sent all of it: as many as lie in so much of the log, and at most so many. */
+/* Some entries before a snapshot are kept, so that a slightly lagging member does not need the
+ * whole snapshot. They must lie within the last TRAILING_BYTES of the WAL, and their number is
+ * limited by TRAILING_ENTRIES. */
 #define TRAILING_BYTES (64ull << 20)
-#define TRAILING_ENTRIES 262144u /* shared by the groups */
-#define TRAILING_SHARES 16u      /* at most: with more groups no share is smaller */
-#define KEPT_MAX (1u << 20)      /* for a member that is sent a snapshot; 40 MiB of places */
-/* An idle group keeps the log from being released while it retains old entries for its members.
- * Its leader adds an entry when the log has grown by TRAILING_BYTES; the others stop waiting for
- * that entry when the log has grown by this many times as much. */
+#define TRAILING_ENTRIES 262144u /* This limit is divided among the groups. */
+#define TRAILING_SHARES 16u      /* The limit is divided by at most this number. */
+/* Maximum number of entries kept for a member that is receiving a snapshot. Their index takes 40
+ * MiB. */
+#define KEPT_MAX (1u << 20)
+/* An idle group prevents the WAL from being released while it retains old entries for its members.
+ * Its leader therefore appends a no-op entry when the WAL has grown by TRAILING_BYTES. A follower
+ * stops waiting for that entry when the WAL has grown by IDLE_FACTOR times as much. */
 #define IDLE_TIMES 16
 
 static uint64_t trailing_bytes(const struct replica *r)
@@ -30,7 +33,8 @@ uint64_t trailing_position(struct group *group, struct snapshot_group *ret)
     const struct member *m = group->member;
 
     *ret = (struct snapshot_group){.group = group->index};
-    if (m == NULL || group->adapter == NULL) return UINT64_MAX; /* it has never been a member */
+    /* This node has never been a member of the group. */
+    if (m == NULL || group->adapter == NULL) return UINT64_MAX;
     ret->current_term = adapter_term(group->adapter);
     ret->vote = m->election.vote;
     if (group->applied > 0) {
@@ -41,10 +45,11 @@ uint64_t trailing_position(struct group *group, struct snapshot_group *ret)
     if (!cache_has(&m->cache, group->applied + 1)) return UINT64_MAX;
     const struct cached *next = cache_at(&m->cache, group->applied + 1);
 
-    return next->position - next->back; /* only where a bundle begins may a recovery */
+    /* Recovery can start only at the beginning of an atomic batch. */
+    return next->position - next->back;
 }
 
-/* first_kept - of the group's entries up to index, the oldest that stays at hand. */
+/* first_kept() returns the index of the oldest entry to retain after a snapshot up to `index`. */
 static uint64_t first_kept(const struct group *group, uint64_t index)
 {
     const struct replica *r = group->replica;
@@ -56,7 +61,7 @@ static uint64_t first_kept(const struct group *group, uint64_t index)
     if (index < cache->first || index > cache->last) return index + 1;
     low = high > trailing_entries(r) ? high - trailing_entries(r) : 1;
     if (low < cache->first) low = cache->first;
-    while (low < high) { /* positions rise with the index */
+    while (low < high) { /* Binary search works because WAL positions increase with the index. */
         uint64_t middle = low + (high - low) / 2;
 
         if (cache_at(cache, middle)->position < from) low = middle + 1;
@@ -67,7 +72,7 @@ static uint64_t first_kept(const struct group *group, uint64_t index)
     return high < cache->first ? cache->first : high;
 }
 
-/* propose_noop - in an idle group: see IDLE_TIMES. */
+/* propose_noop() keeps an idle group from holding back the release of the WAL (see IDLE_FACTOR). */
 static void propose_noop(struct group *group, uint64_t index)
 {
     const struct replica *r = group->replica;
@@ -97,7 +102,8 @@ int trailing_trim(struct group *group, const struct snapshot_group *g, struct er
         install_snapshot_done(group->replica->cluster, group, g->index);
         return 0;
     }
-    member_advance(NULL, group); /* what is durable: a snapshot beyond that is none to the engine */
+    /* Report the durable entries first, because the Raft engine ignores a snapshot beyond them. */
+    member_advance(NULL, group);
     rc = adapter_snapshot_taken(group->adapter, g->index, g->term,
                                 g->index + 1 - first_kept(group, g->index), g->config,
                                 g->config_index, clock_boot_ms(), &update, error);

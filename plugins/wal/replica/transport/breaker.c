@@ -1,10 +1,10 @@
-/* breaker.c - see breaker.h. */
+/* This file implements the circuit breaker for a peer (breaker.h). */
 #include "plugins/wal/replica/transport/breaker.h"
 
-#define FAILURES 5u            /* in a row open it */
-#define PROBES 3u              /* in a row close it */
-#define RECOVERY_MS 1000u      /* before the first probe */
-#define RECOVERY_MAX_MS 30000u /* what that is doubled up to */
+#define FAILURES 5u            /* This many consecutive failures open the breaker. */
+#define PROBES 3u              /* This many consecutive successful probes close it. */
+#define RECOVERY_MS 1000u      /* Initial delay before the first probe. */
+#define RECOVERY_MAX_MS 30000u /* Upper limit for the doubled delay. */
 
 static bool is_over(const struct breaker *breaker, uint64_t now_ms)
 {
@@ -29,7 +29,7 @@ bool breaker_allows(struct breaker *breaker, uint64_t now_ms)
     case BREAKER_HALF_OPEN:
         if (breaker->n_successes + breaker->n_probes < PROBES) break;
         if (!is_over(breaker, now_ms)) return false;
-        breaker->n_probes = 0; /* those on their way are given up */
+        breaker->n_probes = 0; /* Treat the probes in flight as lost. */
         break;
     }
     breaker->n_probes++;

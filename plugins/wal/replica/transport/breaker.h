@@ -1,39 +1,43 @@
-/* breaker.h - a circuit breaker for each peer (Nygard, Release It!, 2007): after some failures in a
- * row no request waits for that peer any more, until a few probes have come through.
+/* Each peer has a circuit breaker (Nygard, Release It!, 2007). After several consecutive failures
+ * no request is sent to that peer until a few probe requests have succeeded.
  *
- *            failures in a row                     recovery_ms are over, a request comes
+ *            consecutive failures              a request arrives after recovery_ms
  *   CLOSED ---------------------> OPEN ----------------------------------------> HALF OPEN
  *     ^                            ^                                              |     |
  *     |                            +----- a probe fails: recovery_ms doubled -----+     |
- *     +-------------------------------- probes in a row succeed ------------------------+
+ *     +------------------------------ consecutive probes succeed -----------------------+
  *
- * In HALF OPEN only as many requests are let through as are needed to close; one that is never
- * heard of again does not block the rest: after recovery_ms others are let through.
+ * HALF OPEN admits only as many requests as are needed to close the breaker. A probe that never
+ * completes does not block the breaker: after recovery_ms, new probes are admitted.
  *
- * It guides what is forwarded; never elections nor what Raft sends.
- * Thread: [owner].  Times are milliseconds of a clock that never jumps; should it go back, no time
- * has passed.
- */
+ * The breaker affects only forwarded commands. It never affects elections or Raft messages.
+ *
+ * Times are milliseconds of a monotonic clock. If the clock does go backwards, no time counts as
+ * elapsed.
+ * Thread: [owner]. */
 #ifndef PLUGINS_WAL_REPLICA_TRANSPORT_BREAKER_H
 #define PLUGINS_WAL_REPLICA_TRANSPORT_BREAKER_H
 
 #include <stdbool.h>
 #include <stdint.h>
 
-enum breaker_state { BREAKER_CLOSED, BREAKER_OPEN, BREAKER_HALF_OPEN }; /* as the metric has them */
+/* The metric exports these numbers. */
+enum breaker_state { BREAKER_CLOSED, BREAKER_OPEN, BREAKER_HALF_OPEN };
 
-struct breaker { /* zeroed: closed */
+struct breaker { /* A zeroed breaker is closed. */
     enum breaker_state state;
-    uint32_t n_failures, n_successes, n_probes; /* in a row; let through in HALF OPEN */
-    uint32_t recovery_ms;                       /* now */
-    uint64_t since_ms;                          /* opened, or the last probe was let through */
+    /* Numbers of consecutive failures, of consecutive successful probes, and of probes in
+     * flight. */
+    uint32_t n_failures, n_successes, n_probes;
+    uint32_t recovery_ms; /* Current delay before probes are admitted. */
+    uint64_t since_ms;    /* Time when the breaker opened or admitted its last probe. */
 };
 
-/* breaker_allows - may a request be sent?  Each that was allowed and sent ends with one of the next
- * two, as a rule. */
+/* breaker_allows() returns true if a request may be sent. The caller should report the outcome of
+ * each sent request with breaker_success() or breaker_failure(). */
 bool breaker_allows(struct breaker *breaker, uint64_t now_ms);
-/* breaker_success, breaker_failure - how a request ended.  What is told while it is open comes
- * late, and changes nothing. */
+/* breaker_success() and breaker_failure() record the outcome of a request. While the breaker is
+ * open, an outcome belongs to an earlier request and is ignored. */
 void breaker_success(struct breaker *breaker, uint64_t now_ms);
 void breaker_failure(struct breaker *breaker, uint64_t now_ms);
 

@@ -1,13 +1,14 @@
-/* detector.c - see detector.h. */
+/* This file implements the phi accrual failure detector (detector.h). */
 #include "plugins/wal/replica/transport/detector.h"
 
 #include <math.h>
 
-#define SUSPECT_PHI 8.0         /* suspected from this on */
-#define FIRST_MS 500u           /* taken for usual until intervals have been seen */
-#define DEVIATION_MIN_MS 50u    /* the standard deviation is at least that */
-#define PAUSE_MS 300u           /* a peer may be late by that much for no reason */
-#define INTERVAL_MAX_MS 600000u /* 200 squares of it fit easily */
+#define SUSPECT_PHI 8.0      /* A peer is suspected when phi reaches this value. */
+#define FIRST_MS 500u        /* Mean interval assumed before any is measured. */
+#define DEVIATION_MIN_MS 50u /* Lower limit for the standard deviation. */
+#define PAUSE_MS 300u        /* A heartbeat may be this late without counting as delayed. */
+/* Intervals are capped so that the sum of 200 squares cannot overflow. */
+#define INTERVAL_MAX_MS 600000u
 
 static void detector_learn(struct detector *detector, uint64_t interval_ms)
 {
@@ -33,7 +34,8 @@ double detector_mean_ms(const struct detector *detector)
 
 static double deviation_ms(const struct detector *detector)
 {
-    /* n * sum of squares - square of the sum: exact, and never negative. */
+    /* The value n * (sum of squares) - (square of the sum) is exact in integers and never
+     * negative. */
     uint64_t spread = detector->n * detector->sum_squares - detector->sum * detector->sum;
     double deviation = sqrt((double)spread) / detector->n;
 
@@ -42,7 +44,8 @@ static double deviation_ms(const struct detector *detector)
 
 void detector_heartbeat(struct detector *detector, uint64_t now_ms)
 {
-    if (!detector->heard) { /* as Akka does: two that make the mean, and a quarter of it around */
+    /* Like Akka, seed the window with two intervals: FIRST_MS plus and minus one quarter. */
+    if (!detector->heard) {
         detector->heard = true;
         detector_learn(detector, FIRST_MS - FIRST_MS / 4);
         detector_learn(detector, FIRST_MS + FIRST_MS / 4);
@@ -65,7 +68,8 @@ double detector_phi(const struct detector *detector, uint64_t now_ms)
 
     double usual_ms = detector_mean_ms(detector) + PAUSE_MS;
     double y = ((double)(now_ms - detector->last_ms) - usual_ms) / deviation_ms(detector);
-    /* P(later) = 1 / (1 + e^x), so phi = -log10 P(later) = log10(1 + e^x). */
+    /* The probability of an even later heartbeat is P = 1 / (1 + e^x), so phi = -log10 P = log10(1
+     * + e^x). */
     double x = y * (1.5976 + 0.070566 * y * y);
     double phi = (x > 700 ? x : log1p(exp(x))) / 2.302585092994046;
 

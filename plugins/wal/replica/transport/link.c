@@ -1,12 +1,13 @@
-/* link.c - what waits for a peer, and how it becomes frames; see link.h.  What arrives: link_in.c.
+/* This file implements the send queue of a link, which turns messages into frames (link.h).
+ * link_in.c implements the receiving side.
  *
- *   link_put --small--> [gathering] --swapped--> [taking] --\
- *            --large--> stream: message, message, ...  ------+--> link_take
+ *   link_put --small--> [gathering] --swapped--> [draining] --\
+ *            --large--> channel: message, message, ...  -------+--> link_take
  *
- * A stream with messages of its own is active: it stands in a ring, and what is put into it queues
- * behind them.  It becomes active behind the bytes that were gathered before, which may hold
- * earlier messages of it: its first piece waits for those.
- */
+ * A channel that has its own list of messages is active. An active channel is in a round-robin list
+ * (struct ring), and every new message for it, even a small one, is appended to the channel's list.
+ * The gathering buffer may still hold earlier messages of a newly active channel, so the channel's
+ * first chunk waits until these bytes have been taken. */
 #include <lz4.h>
 #include <pthread.h>
 #include <string.h>
@@ -15,7 +16,8 @@
 #include "core/base/mem.h"
 #include "plugins/wal/replica/transport/link_frame.h"
 
-#define BUFFER_KEEP_BYTES (UINT64_C(4) << 20) /* a larger buffer is given back when it is empty */
+/* A larger buffer is freed when it becomes empty. */
+#define BUFFER_KEEP_BYTES (UINT64_C(4) << 20)
 #define BUFFER_MIN_BYTES (UINT64_C(16) << 10)
 #define NO_STREAM LINK_STREAMS_MAX
 
@@ -28,33 +30,33 @@ struct message {
     struct message *next;
     size_t bytes, sent;
     uint8_t kind;
-    bool plain; /* packing its first piece was in vain */
+    bool plain; /* True if a chunk did not compress, so later chunks are not tried. */
     char payload[];
 };
 
 struct stream {
-    struct message *head, *tail; /* not NULL: active */
-    uint64_t after;              /* gathered bytes that go before it */
-    uint16_t next;               /* in its ring */
+    struct message *head, *tail; /* Queued messages. The channel is active if head is not NULL. */
+    uint64_t after;              /* Value that n_taken must reach before this channel may send. */
+    uint16_t next;               /* Next channel in the round-robin list. */
 };
 
 struct ring {
-    uint16_t head, tail; /* NO_STREAM: empty */
+    uint16_t head, tail; /* First and last channel, or NO_CHANNEL if the list is empty. */
 };
 
 struct link_out {
     pthread_mutex_t lock;
     uint64_t high_bytes;
-    uint64_t waiting_bytes; /* atomic */
-    bool open;              /* atomic; changes under the lock */
-    uint64_t n_gathered;    /* bytes ever put into gathering */
+    uint64_t waiting_bytes; /* Number of queued bytes. Accessed atomically. */
+    bool open;              /* True while connected. Read atomically and written under the lock. */
+    uint64_t n_gathered;    /* Total number of bytes appended to `gathering`. */
     struct buffer gathering;
     struct ring ring, bulk;
     struct stream streams[LINK_STREAMS_MAX];
-    /* The owner's. */
+    /* Only the owner thread uses the following members. */
     struct buffer draining;
-    uint64_t n_taken; /* of n_gathered */
-    bool pieces_next; /* whose turn it is */
+    uint64_t n_taken; /* Number of the n_gathered bytes that have been taken. */
+    bool pieces_next; /* True if large messages are served next, false if small messages are. */
 };
 
 struct link_out *link_out_new(uint64_t high_bytes)
@@ -75,7 +77,7 @@ static void buffer_clear(struct buffer *buffer)
     *buffer = (struct buffer){0};
 }
 
-/* Forget everything, under the lock. */
+/* link_out_clear() discards all queued messages. The caller holds the lock. */
 static void link_out_clear(struct link_out *out)
 {
     buffer_clear(&out->gathering);
@@ -120,7 +122,7 @@ bool link_waiting(const struct link_out *out) { return link_out_bytes(out) > 0; 
 
 bool link_out_full(const struct link_out *out) { return link_out_bytes(out) > out->high_bytes; }
 
-/* ---- put ---------------------------------------------------------------------------------- */
+/* ---- queueing -------------------------------------------------------------------------------- */
 
 static bool is_bulk(uint16_t stream) { return stream >= LINK_STREAM_BULK; }
 
@@ -154,8 +156,9 @@ static void copy_parts(char *to, const struct slice *parts, size_t n_parts)
     }
 }
 
-/* A frame of its own, if its stream is not active.  Returns whether that is the end of it; *ret
- * then says what has become of it. */
+/* put_small() appends a small message to the gathering buffer as one frame. It returns false and
+ * does nothing if the channel is active. Otherwise it returns true and sets *ret to true if the
+ * message was queued, or to false if it was dropped. */
 static bool put_small(struct link_out *out, uint16_t stream, const char *head, size_t bytes,
                       const struct slice *parts, size_t n_parts, bool *ret)
 {
@@ -249,9 +252,10 @@ bool link_put(struct link_out *out, uint8_t kind, uint16_t stream, const struct 
     return good;
 }
 
-/* ---- take --------------------------------------------------------------------------------- */
+/* ---- building frames ------------------------------------------------------------------------- */
 
-/* What was gathered becomes what is taken from, if that is used up. */
+/* link_refill() swaps the gathering and draining buffers if the draining buffer is empty. It
+ * returns true if the draining buffer then holds data. */
 static bool link_refill(struct link_out *out)
 {
     struct buffer empty = out->draining;
@@ -266,7 +270,7 @@ static bool link_refill(struct link_out *out)
     return out->draining.tail > 0;
 }
 
-/* Whole frames of small messages, at most a turn's. */
+/* take_small() copies whole frames of small messages to `to`, at most LINK_FRAME_MAX bytes. */
 static size_t take_small(struct link_out *out, char *to)
 {
     struct buffer *from = &out->draining;
@@ -287,7 +291,8 @@ static size_t take_small(struct link_out *out, char *to)
     return bytes;
 }
 
-/* Pack a piece: u32 its length, a block.  0: it does not pay. */
+/* compress_chunk() writes the chunk's u32 length and its LZ4 block to `to`. It returns their size,
+ * or 0 if compression saves less than one eighth. */
 static size_t compress_piece(struct slice piece, char *to)
 {
     uint32_t raw_bytes = (uint32_t)piece.bytes;
@@ -299,7 +304,8 @@ static size_t compress_piece(struct slice piece, char *to)
     return sizeof raw_bytes + (size_t)packed;
 }
 
-/* The next frame of a message: at most LINK_FRAME_MAX bytes. */
+/* write_chunk() writes the next frame of a message to `to`. It returns the size of the frame, which
+ * is at most LINK_FRAME_MAX. */
 static size_t piece_put(struct message *message, uint16_t stream, char *to)
 {
     struct slice piece = slice_of(message->payload + message->sent, message->bytes - message->sent);
@@ -317,7 +323,7 @@ static size_t piece_put(struct message *message, uint16_t stream, char *to)
             at += sizeof total;
         }
     }
-    /* Snapshots are packed already. */
+    /* The bulk channels carry snapshots, which are already compressed. */
     if (piece.bytes >= LINK_PACK_MIN && !message->plain && !is_bulk(stream)) {
         packed = compress_piece(piece, to + at);
         if (packed > 0) head.flags |= LINK_PACKED;
@@ -333,8 +339,8 @@ static size_t piece_put(struct message *message, uint16_t stream, char *to)
     return at;
 }
 
-/* The stream whose turn it is leaves its ring, but stays active.  Bulk only when nothing else
- * waits. */
+/* next_channel() removes the next channel from its round-robin list and returns it, or NO_CHANNEL.
+ * The channel stays active. A bulk channel is chosen only if nothing else is queued. */
 static uint16_t stream_next(struct link_out *out)
 {
     uint16_t id = NO_STREAM;
@@ -351,7 +357,8 @@ static uint16_t stream_next(struct link_out *out)
     return id;
 }
 
-/* The first message of a stream has been taken whole.  Returns the next one. */
+/* message_done() frees the first message of a channel after its last chunk was taken. It returns
+ * the next message, or NULL. */
 static struct message *message_done(struct link_out *out, struct stream *stream)
 {
     struct message *done = stream->head, *next;
@@ -364,7 +371,8 @@ static struct message *message_done(struct link_out *out, struct stream *stream)
     return next;
 }
 
-/* A turn of one stream with large messages: a piece, or several messages that are smaller. */
+/* take_chunks() serves the next active channel. It writes one chunk, or several messages that
+ * together fit into LINK_FRAME_MAX bytes. */
 static size_t take_pieces(struct link_out *out, char *to)
 {
     uint16_t id = stream_next(out);

@@ -1,20 +1,21 @@
-/* link.h - what goes over one connection between two nodes, as bytes; no sockets here.
+/* A link is the byte stream on one connection between two nodes. This header defines its framing
+ * and its send and receive buffers. The link code uses no sockets.
  *
- *   frame:  u32 bytes of the rest | u32 CRC-32C of the rest | rest
- *   rest:   u8 kind | u8 flags | u16 stream | payload
- *   flags:  1: more pieces of this message follow
- *           2: the payload is packed: u32 its length, then an LZ4 block
- *           4: the first of several pieces: before the payload, packed or not, stands
- *              u32 the message's length
+ *   frame:  u32 length of the body | u32 CRC-32C of the body | body
+ *   body:   u8 kind | u8 flags | u16 channel | payload
+ *   flags:  1: more chunks of this message follow
+ *           2: the payload is compressed: u32 uncompressed length, then an LZ4 block
+ *           4: this is the first of several chunks: the u32 length of the whole message
+ *              precedes the payload, whether or not that is compressed
  *
- * Messages of one stream stay in order; streams do not wait for each other: a message of more than
- * LINK_PIECE_BYTES travels in pieces, between which the pieces of others go.  So one large value
- * delays no heartbeat.  Small messages go in the order in which they were put; streams with
- * large ones take turns with them and with each other, LINK_PIECE_BYTES at a time (round robin).
- * Each piece is packed for itself, so that unpacking needs no more room than a piece.
+ * A link multiplexes channels. Messages of one channel stay in order, and channels do not block
+ * each other. A message larger than LINK_CHUNK_BYTES is sent in chunks, interleaved with other
+ * channels, so a large value does not delay a heartbeat. Small messages are sent in the order in
+ * which they were queued. Channels with large messages alternate with the small messages and with
+ * each other in round-robin order, LINK_CHUNK_BYTES at a time. Each chunk is compressed separately,
+ * so decompression needs a buffer of only one chunk.
  *
- * Integers are little-endian.
- */
+ * Integers are little-endian. */
 #ifndef PLUGINS_WAL_REPLICA_TRANSPORT_LINK_H
 #define PLUGINS_WAL_REPLICA_TRANSPORT_LINK_H
 
@@ -22,30 +23,35 @@
 #include "core/base/error.h"
 
 #define LINK_PIECE_BYTES (64u << 10)
-#define LINK_MESSAGE_MAX (1100u << 20) /* the largest entry of the log, and its head */
+#define LINK_MESSAGE_MAX (1100u << 20) /* This fits the largest Raft log entry with its header. */
 #define LINK_STREAMS_MAX 1024u
-#define LINK_PACK_MIN 4096u /* a piece at least so large is packed, if that saves an eighth */
+/* A chunk of at least this size is compressed if that saves one eighth. */
+#define LINK_PACK_MIN 4096u
 #define LINK_HEAD_BYTES 12u
-#define LINK_FRAME_MAX (LINK_PIECE_BYTES + 64u) /* no frame is larger */
-#define LINK_HIGH_MAX (UINT64_C(256) << 20)     /* of a watermark */
-/* What may wait, in watermarks.  Answers have room that other messages do not get: a client waits
- * for them, and what they say is held until they are put. */
+#define LINK_FRAME_MAX (LINK_PIECE_BYTES + 64u) /* Maximum size of a frame. */
+#define LINK_HIGH_MAX (UINT64_C(256) << 20)     /* Maximum high watermark of a send queue. */
+/* These factors times the high watermark limit the queued bytes. Replies to forwarded commands have
+ * a higher limit, because a client is waiting for them and they occupy memory anyway until they are
+ * queued. */
 #define LINK_TIMES 4u
 #define LINK_TIMES_REPLY 8u
-/* What may be half arrived, of all streams of a connection: as much as a sender lets wait. */
+/* This limits the total size of partly received messages on a connection. It equals the most that a
+ * sender can have queued. */
 #define LINK_PARTS_MAX (LINK_TIMES_REPLY * LINK_HIGH_MAX + LINK_MESSAGE_MAX)
 
-/* Streams: a Raft group's messages in its own; everything else by what it is. */
-#define LINK_STREAM_CONTROL 0u   /* hello, gossip, joining */
-#define LINK_STREAM_READS 1u     /* read rounds */
-#define LINK_STREAM_CHUNKS 2u    /* large answers to forwarded commands */
-#define LINK_STREAM_BROADCAST 3u /* + enum broadcast_topic */
-#define LINK_STREAM_GROUP 16u    /* + group: Raft */
-#define LINK_STREAM_FORWARD 300u /* + group: forwarded commands */
-#define LINK_STREAM_REPLY 600u   /* + group: their answers */
-#define LINK_STREAM_BULK 900u    /* snapshots: only when nothing else waits */
+/* These are the channel numbers. Each Raft group has its own channels, and other messages have one
+ * channel per purpose. */
+#define LINK_STREAM_CONTROL 0u   /* Handshake, gossip and join requests. */
+#define LINK_STREAM_READS 1u     /* Leadership checks for reads (ReadIndex). */
+#define LINK_STREAM_CHUNKS 2u    /* Large replies to forwarded commands. */
+#define LINK_STREAM_BROADCAST 3u /* Broadcasts. Add the enum broadcast_topic. */
+#define LINK_STREAM_GROUP 16u    /* Raft messages. Add the group index. */
+#define LINK_STREAM_FORWARD 300u /* Forwarded commands. Add the group index. */
+#define LINK_STREAM_REPLY 600u   /* Replies to forwarded commands. Add the group index. */
+#define LINK_STREAM_BULK 900u    /* Snapshots. They are sent only when nothing else is queued. */
 
-/* What each means, and its payload: message.h.  A new one is agreed upon in the hello. */
+/* These are the message kinds. message.h describes their meanings and payloads. A new kind needs a
+ * new protocol version, which peers negotiate in the hello message. */
 enum link_kind {
     LINK_HELLO = 1,
     LINK_RAFT = 2,
@@ -61,53 +67,60 @@ enum link_kind {
     LINK_READ = 12,
     LINK_TIME = 13,
     LINK_BROADCAST = 14,
-    LINK_STALLED = 15, /* cluster_stalled(); no payload */
+    LINK_STALLED = 15, /* Sent by cluster_stalled() during a busy script. It has no payload. */
     LINK_KINDS
 };
 
-/* ---- out ------------------------------------------------------------------------------------- */
+/* ---- sending --------------------------------------------------------------------------------- */
 
-/* link_out - what waits to go to one peer.  Any thread puts; one, its owner, opens, shuts,
- * takes.
+/* A link_out is the send queue for one peer. Any thread may queue messages. Only the owner thread
+ * opens the queue, closes it and takes frames from it.
  *
- * Cost: a message of less than LINK_PACK_MIN bytes is one append to a buffer under a lock, its
- * checksum is computed before.  A larger one, and what follows it in its stream, is a block of its
- * own; it is cut, packed and checksummed by the thread that takes it, without the lock. */
+ * Cost: A message smaller than LINK_COMPRESS_MIN is appended to a buffer under a lock, and its
+ * checksum is computed before the lock is taken. A larger message gets its own allocation, as do
+ * the messages queued after it on its channel. The owner thread splits, compresses and checksums
+ * these messages without holding the lock. */
 struct link_out;
-/* link_out_new - link_out_full() above high_bytes, at most LINK_HIGH_MAX.  NULL: no memory. */
+/* link_out_new() creates a send queue with the high watermark `high_bytes`, which is at most
+ * LINK_HIGH_MAX. It returns NULL if memory is exhausted. */
 struct link_out *link_out_new(uint64_t high_bytes);
 void link_out_free(struct link_out *out);
-/* link_out_open - a connection is there.  Until then, and after link_out_shut(), what is put is
- * dropped: messages are for the connection of their time.  Both forget what waits.  [owner] */
+/* link_out_open() marks the queue as connected, and link_out_close() as disconnected. Both discard
+ * all queued messages, because a message is valid only for the connection that it was queued for. A
+ * disconnected queue drops new messages. [owner] */
 void link_out_open(struct link_out *out);
 void link_out_shut(struct link_out *out);
-/* link_put - one message, of several parts in a row (copied).  false: dropped, there is no
- * connection, no memory, it is too large, or far too much waits already: LINK_TIMES the watermark.
- * [any-thread] */
+/* link_put() copies the concatenated `parts` into the queue as one message. It drops the message
+ * and returns false if the queue is disconnected, memory is exhausted, the message is too large, or
+ * more than LINK_QUEUE_FACTOR times the high watermark is already queued. [any-thread] */
 bool link_put(struct link_out *out, uint8_t kind, uint16_t stream, const struct slice *parts,
               size_t n_parts);
-/* link_accepts - there is a connection, and room for a message of this kind.  [any-thread] */
+/* link_accepts() returns true if the queue is connected and has space for a message of this kind.
+ * [any-thread] */
 bool link_accepts(const struct link_out *out, uint8_t kind);
-/* link_take - up to room bytes of frames to be written now, in whole frames; 0: nothing waits.
- * room: at least LINK_FRAME_MAX.  [owner] */
+/* link_take() moves whole frames from the queue to `to`, for writing to the socket. `capacity` must
+ * be at least LINK_FRAME_MAX. It returns the number of bytes, or 0 if nothing is queued. [owner] */
 size_t link_take(struct link_out *out, char *to, size_t room);
-bool link_waiting(const struct link_out *out); /* [any-thread] is there anything to take? */
-/* [any-thread] callers of their own free will hold back */
+bool link_waiting(const struct link_out *out); /* True if anything is queued. [any-thread] */
+/* link_out_full() returns true above the high watermark. Senders that can wait should then do so.
+ * [any-thread] */
 bool link_out_full(const struct link_out *out);
-/* link_out_bytes - what waits; a large message counts until its last piece is taken.  [any-thread]
- */
+/* link_out_bytes() returns the number of queued bytes. A large message counts in full until its
+ * last chunk has been taken. [any-thread] */
 uint64_t link_out_bytes(const struct link_out *out);
 
-/* ---- in -------------------------------------------------------------------------------------- */
+/* ---- receiving ------------------------------------------------------------------------------- */
 
+/* A link_in reassembles the messages that arrive on one connection. */
 struct link_in;
 struct link_in *link_in_new(void);
 void link_in_free(struct link_in *in);
-/* link_feed - bytes as they came; each() gets whole messages, payload good until it returns, at no
- * particular alignment.  Its non-zero result ends it and is returned.  LOOM_E_CORRUPT: not our
- * protocol, or a CRC that does not fit, with the offset in the connection; LOOM_E_NOMEM;
- * LOOM_E_LIMIT: a message of more than limit_bytes (small before the hello).  Close the connection
- * then.  Whole frames within bytes are not copied. */
+/* link_feed() parses received bytes and calls each() for every complete message. The payload may be
+ * unaligned and is valid only until each() returns. A non-zero result of each() stops the parsing
+ * and is returned. Frames that lie entirely within `bytes` are not copied.
+ * Errors: LOOM_E_CORRUPT for a protocol violation or a CRC mismatch, with the offset in the
+ * connection. LOOM_E_LIMIT for a message larger than `limit_bytes`, which is small before the
+ * handshake. LOOM_E_NOMEM. After any error the caller must close the connection. */
 int link_feed(struct link_in *in, struct slice bytes, uint64_t limit_bytes,
               int (*each)(void *arg, uint8_t kind, uint16_t stream, struct slice payload,
                           struct error *error),

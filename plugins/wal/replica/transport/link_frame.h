@@ -1,4 +1,4 @@
-/* link_frame.h - a frame's head, for link.c and link_in.c alone. */
+/* This header defines the frame header of a link (link.h). Only link.c and link_in.c use it. */
 #ifndef PLUGINS_WAL_REPLICA_TRANSPORT_LINK_FRAME_H
 #define PLUGINS_WAL_REPLICA_TRANSPORT_LINK_FRAME_H
 
@@ -9,13 +9,13 @@ _Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "frames are copied as 
 enum { LINK_MORE = 1, LINK_PACKED = 2, LINK_FIRST = 4, LINK_FLAGS = 7 };
 
 struct link_head {
-    uint32_t bytes, crc; /* of the rest: from kind on */
+    uint32_t bytes, crc; /* Length and CRC-32C of the body, which starts at `kind`. */
     uint8_t kind, flags;
     uint16_t stream;
 };
 _Static_assert(sizeof(struct link_head) == LINK_HEAD_BYTES, "a frame's head has no holes");
 
-#define LINK_REST_AT 8u /* where the rest begins */
+#define LINK_REST_AT 8u /* Offset of the body in a frame. */
 #define LINK_REST_MIN (LINK_HEAD_BYTES - LINK_REST_AT)
 #define LINK_REST_MAX (LINK_FRAME_MAX - LINK_REST_AT)
 

@@ -1,8 +1,9 @@
-/* link_in.c - what arrives from a peer: bytes become frames, frames become messages; see link.h.
+/* This file implements the receiving side of a link (link.h). It splits bytes into frames and
+ * reassembles frames into messages.
  *
- * Nothing is believed: a length is checked before it is waited for, a message grows with what has
- * come of it, and all that is half arrived on a connection has a limit.
- */
+ * The input is untrusted. A length is validated before its data is awaited. The buffer of a message
+ * grows only as its data arrives. The total size of partly received messages on a connection is
+ * limited. */
 #include <inttypes.h>
 #include <lz4.h>
 #include <string.h>
@@ -12,26 +13,28 @@
 #include "core/base/mem.h"
 #include "plugins/wal/replica/transport/link_frame.h"
 
-#define LENGTHS_BYTES 8u                     /* what a payload may have before it */
-#define GROWS_FROM_BYTES (UINT64_C(1) << 20) /* of a message: believed, unseen */
+#define LENGTHS_BYTES 8u /* Maximum size of the length fields that precede a payload. */
+/* Initial buffer size for a chunked message, allocated before its data arrives. */
+#define GROWS_FROM_BYTES (UINT64_C(1) << 20)
 
-/* A message of which pieces have come. */
+/* A message that has been received in part. */
 struct partial {
     char *at;
-    uint32_t total_bytes, bytes, room; /* total_bytes 0: none */
+    /* Announced, received and allocated sizes. total_bytes is 0 if no message is in progress. */
+    uint32_t total_bytes, bytes, room;
     uint8_t kind;
 };
 
 struct link_in {
-    char *frame; /* of a frame cut by the end of what came */
+    char *frame; /* Buffer for a frame that has been received only in part. */
     size_t frame_bytes, frame_room;
-    char *unpacked;         /* LINK_PIECE_BYTES, from the first packed frame on */
-    uint64_t offset;        /* of the frame in hand, in the connection */
-    uint64_t partial_bytes; /* announced, of all partial messages */
+    char *unpacked;         /* Decompression buffer of LINK_CHUNK_BYTES, allocated on first use. */
+    uint64_t offset;        /* Offset of the current frame in the connection. */
+    uint64_t partial_bytes; /* Sum of the announced sizes of all partial messages. */
     struct partial partials[LINK_STREAMS_MAX];
 };
 
-/* What link_feed() was asked to do. */
+/* The arguments of one link_feed() call. */
 struct feed {
     struct link_in *in;
     uint64_t limit_bytes;
@@ -71,7 +74,7 @@ static int too_large(const struct feed *feed, uint64_t bytes)
                      feed->limit_bytes);
 }
 
-/* ---- a message in pieces ------------------------------------------------------------------ */
+/* ---- chunked messages ------------------------------------------------------------------------ */
 
 static int partial_begin(const struct feed *feed, struct partial *partial, uint8_t kind,
                          struct slice *payload)
@@ -94,7 +97,8 @@ static int partial_begin(const struct feed *feed, struct partial *partial, uint8
     return 0;
 }
 
-/* Where the next bytes of it go; NULL: no memory. */
+/* partial_reserve() grows the message buffer for `bytes` more bytes and returns the position to
+ * write them at. It returns NULL if memory is exhausted. */
 static char *partial_room(struct partial *partial, uint32_t bytes)
 {
     uint64_t room = partial->room ? partial->room * UINT64_C(2) : GROWS_FROM_BYTES;
@@ -123,7 +127,8 @@ static int partial_end(const struct feed *feed, struct partial *partial, uint16_
 
 /* ---- a frame ------------------------------------------------------------------------------ */
 
-/* Into to, or if that is NULL into the connection's own room. */
+/* decompress_chunk() decompresses into `to`, or into the connection's own buffer if `to` is
+ * NULL. */
 static int decompress_piece(const struct feed *feed, struct slice packed, char *to,
                             struct slice *ret)
 {
@@ -143,7 +148,8 @@ static int decompress_piece(const struct feed *feed, struct slice packed, char *
     return 0;
 }
 
-/* How many bytes a payload is when unpacked; 0: that cannot be. */
+/* unpacked_bytes() returns the uncompressed size of a payload. It returns 0 for a compressed
+ * payload that is too short. */
 static uint32_t unpacked_bytes(const struct link_head *head, struct slice payload)
 {
     uint32_t bytes;
@@ -205,7 +211,7 @@ static int receive_whole(const struct feed *feed, const struct link_head *head,
     return rc;
 }
 
-/* A whole frame. */
+/* receive_frame() validates and processes one complete frame. */
 static int receive_frame(const struct feed *feed, struct slice bytes)
 {
     struct link_head head;
@@ -228,7 +234,8 @@ static int receive_frame(const struct feed *feed, struct slice bytes)
 
 /* ---- bytes -------------------------------------------------------------------------------- */
 
-/* How long the frame is that begins here, of which four bytes are there. */
+/* frame_size() validates the length field at `at` and stores the size of the whole frame in *ret.
+ * At least four bytes must be readable. */
 static int frame_size(const struct feed *feed, const char *at, size_t *ret)
 {
     uint32_t rest;
@@ -243,7 +250,8 @@ static int frame_size(const struct feed *feed, const char *at, size_t *ret)
     return 0;
 }
 
-/* Take bytes until the cut frame has so many. */
+/* fill_partial() moves input into the buffer of the incomplete frame until it holds `upto` bytes or
+ * the input is used up. */
 static int fill_partial(const struct feed *feed, struct slice *bytes, size_t upto)
 {
     struct link_in *in = feed->in;
@@ -263,7 +271,8 @@ static int fill_partial(const struct feed *feed, struct slice *bytes, size_t upt
     return 0;
 }
 
-/* Go on with a frame that was cut. */
+/* continue_partial() adds input to an incomplete frame and processes the frame once it is
+ * complete. */
 static int continue_partial(const struct feed *feed, struct slice *bytes)
 {
     struct link_in *in = feed->in;

@@ -1,4 +1,4 @@
-/* peer.c - see peer.h. */
+/* This file implements the table of peers and the record of group leaders (peer.h). */
 #include "plugins/wal/replica/cluster_private.h"
 
 #include <stdio.h>
@@ -6,8 +6,9 @@
 #include "core/base/mem.h"
 #include "core/base/sm.h"
 
-#define HIGH_BYTES (16u << 20) /* of what waits for one peer */
-#define FORGET_MS 60000u       /* a stranger's place is free after so long */
+#define HIGH_BYTES (16u << 20) /* High watermark of the send queue for one peer. */
+/* The slot of a non-member can be reused after it has been disconnected for this long. */
+#define FORGET_MS 60000u
 /* ---- the table ------------------------------------------------------------------------------- */
 
 void peers_open_all(struct cluster *c)
@@ -40,7 +41,7 @@ struct peer *peer_of_id(struct cluster *c, uint64_t id)
     return NULL;
 }
 
-/* is_free - the lock is held. */
+/* is_free() returns true if the slot can be assigned to another node. The caller holds c->lock. */
 static bool is_free(const struct cluster *c, const struct peer *peer, uint64_t now_ms)
 {
     enum member_state state;
@@ -162,7 +163,7 @@ void leader_heard(struct cluster *c, uint32_t group, uint64_t term, uint64_t id)
         *hint = (struct leader_hint){term, id};
     }
     pthread_mutex_unlock(&c->lock);
-    if (news) cluster_wake(c); /* commands may wait for it */
+    if (news) cluster_wake(c); /* Commands may be waiting for a leader. */
 }
 
 /* ---- addresses ------------------------------------------------------------------------------- */

@@ -1,4 +1,4 @@
-/* vetted.c - see vetted.h. */
+/* This file validates the names and addresses of discovered peers (peer_check.h). */
 #include "plugins/wal/replica/transport/vetted.h"
 
 #include <arpa/inet.h>
@@ -11,7 +11,7 @@
 #include "core/base/error.h"
 
 #define NAME_MAX_BYTES 253
-#define NAME_ROOM (NAME_MAX_BYTES + 8) /* and a port */
+#define NAME_ROOM (NAME_MAX_BYTES + 8) /* Buffer size for a name with a port. */
 #define SHOWN_BYTES 72
 #define DIGITS "0123456789"
 #define SAME_ADDRESS "peer '%s' is at %s port %u, where '%s' is"
@@ -23,7 +23,8 @@ static bool is_letter(char c)
     return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '_';
 }
 
-/* What is wrong with dotted labels, or NULL. */
+/* check_labels() returns NULL if the text is a valid sequence of dot-separated DNS labels.
+ * Otherwise it describes the problem. */
 static const char *labels_why(const char *text, size_t bytes)
 {
     size_t label = 0;
@@ -60,7 +61,8 @@ const char *vetted_host_why(const char *host)
 
     if (bytes == 0) return "is empty";
     if (is_address(host, AF_INET) || is_address(host, AF_INET6)) return NULL;
-    if (bytes > 1 && host[bytes - 1] == '.') bytes--; /* absolute: no search list */
+    /* A trailing dot marks an absolute name, which bypasses the DNS search list. */
+    if (bytes > 1 && host[bytes - 1] == '.') bytes--;
     why = labels_why(host, bytes);
     if (why != NULL) return why;
     for (last = bytes; last > 0 && host[last - 1] != '.';) last--;
@@ -68,7 +70,8 @@ const char *vetted_host_why(const char *host)
                                                        : NULL;
 }
 
-/* Takes ":port" off the end. */
+/* cut_port() removes a trailing ":port" from the text. It returns NULL, or a description of the
+ * problem if the port is invalid. */
 static const char *cut_port(char *text)
 {
     char *colon = strrchr(text, ':');
@@ -106,7 +109,8 @@ const char *vetted_name_why(const char *name)
 
 /* ---- the list -------------------------------------------------------------------------------- */
 
-/* A text as it may stand in a log: not too long, nothing that a terminal obeys. */
+/* printable_text() copies the text for use in a log line. It truncates the text and replaces
+ * spaces, control bytes and non-ASCII bytes with '?'. */
 static const char *printable_text(const char *text, char ret[SHOWN_BYTES])
 {
     size_t n = 0;
@@ -129,7 +133,7 @@ static void judge_peer(struct vetted *ret, enum vetted_verdict verdict, const ch
     va_end(args);
 }
 
-/* What can be said of one peer alone. */
+/* check_one() runs the checks that do not depend on other peers. */
 static void check_one(const struct vetted_peer *peer, const char *self, struct vetted *ret)
 {
     char name[SHOWN_BYTES], host[SHOWN_BYTES];
@@ -154,7 +158,8 @@ static bool same_place(const struct vetted_peer *a, const struct vetted_peer *b)
     return a->port == b->port && !strcasecmp(a->host, b->host);
 }
 
-/* The peer b, and a before it.  Of two names at one address the first stays, or our own. */
+/* check_pair() compares peer `b` with peer `a`, which comes earlier in the list. If two names have
+ * the same address, this node's own name is kept, or else the earlier one. */
 static void check_pair(const struct vetted_peer *a, struct vetted *ret_a,
                        const struct vetted_peer *b, struct vetted *ret_b)
 {

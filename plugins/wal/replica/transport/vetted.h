@@ -1,16 +1,17 @@
-/* vetted.h - what discovery said, checked before it is believed.
+/* These functions validate the list of peers that the discovery plugin returns.
  *
- * Each peer gets a verdict, and unless all is well a sentence for the log.  Only what can be seen
- * in the list itself is checked: whether a name resolves and a node listens there is found out by
- * connecting.
+ * Each peer gets a status and, if there is a problem, a message for the log. Only the list itself
+ * is checked. Whether a host name resolves and a node listens there is found out by connecting.
  *
  *   name = labels | address | (labels | IPv4 | "[" IPv6 "]") ":" port     as operators write it
  *   host = labels [ "." ] | IPv4 | IPv6
- *   labels as in RFC 1123, 253 bytes at most, 63 each; also with '_', which Docker's names have.  A
- *   host does not end in a label of digits only: that is a mistyped address (RFC 3696, section 2).
  *
- * Thread: [any-thread], pure.  Cost: O(n * n) compares.
- */
+ * Labels follow RFC 1123, with at most 63 bytes each and 253 in total. They may also contain '_',
+ * which Docker uses in names. A host must not end in an all-digit label, because that indicates a
+ * mistyped IP address (RFC 3696, section 2).
+ *
+ * Thread: [any-thread]. The functions are pure.
+ * Cost: O(n * n) comparisons. */
 #ifndef PLUGINS_WAL_REPLICA_TRANSPORT_VETTED_H
 #define PLUGINS_WAL_REPLICA_TRANSPORT_VETTED_H
 
@@ -18,43 +19,50 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define VETTED_MAX 1024 /* peers looked at; those after them are VETTED_TOO_MANY */
+/* Maximum number of peers checked. Any further peers get PEER_CHECK_TOO_MANY. */
+#define VETTED_MAX 1024
 #define VETTED_TEXT_BYTES 256
 
 enum vetted_verdict {
     VETTED_FINE,
-    VETTED_PLACE, /* its name is at several addresses: says where to ask, not who is there */
-    VETTED_SELF,  /* this node: counts, but is not dialled */
-    /* from here on it is left out */
-    VETTED_REPEATED,     /* the same name at the same address again */
-    VETTED_SAME_ADDRESS, /* at the address of another name: the first, or our own, stays */
+    /* The name has several addresses, so it gives addresses to try but does not identify one
+     * node. */
+    VETTED_PLACE,
+    VETTED_SELF, /* The peer is this node. It is counted but not connected to. */
+    /* A peer with one of the following statuses is ignored. */
+    VETTED_REPEATED, /* The same name and address were listed before. */
+    /* Another name has the same address. This node's own name is kept, or else the first one. */
+    VETTED_SAME_ADDRESS,
     VETTED_BAD_NAME,
     VETTED_BAD_HOST,
     VETTED_BAD_PORT,
     VETTED_TOO_MANY,
     VETTED_VERDICTS
 };
-struct vetted_peer { /* borrowed; NULL is an empty text.  A preset port is filled in by the caller
-                      */
+/* A peer to validate. The strings are borrowed, and NULL counts as an empty string. The caller
+ * fills in the default port. */
+struct vetted_peer {
     const char *name, *host;
     uint16_t port;
 };
 struct vetted {
     enum vetted_verdict verdict;
-    char text[VETTED_TEXT_BYTES]; /* empty when VETTED_FINE or VETTED_SELF */
+    /* Message for the log. Empty for PEER_CHECK_OK and PEER_CHECK_SELF. */
+    char text[VETTED_TEXT_BYTES];
 };
 
-/* vetted_check - ret[i] for peers[i].  self: this node's name, or NULL.  Returns how many are fit
- * to be used, self included. */
+/* peer_check_all() validates `n` peers and stores the result for peers[i] in ret[i]. `self` is this
+ * node's name, or NULL. It returns the number of usable peers, including this node. */
 size_t vetted_check(const struct vetted_peer *peers, size_t n, const char *self,
                     struct vetted *ret);
-/* vetted_is_used - is it one to connect to? */
+/* peer_check_is_usable() returns true if this node should connect to a peer with this status. */
 static inline bool vetted_is_used(enum vetted_verdict verdict)
 {
     return verdict == VETTED_FINE || verdict == VETTED_PLACE;
 }
 
-/* vetted_name_why, vetted_host_why - what is wrong with it ("is empty", ...), or NULL. */
+/* peer_check_name() and peer_check_host() return NULL if the string is valid. Otherwise they return
+ * a static phrase that describes the problem, such as "is empty". */
 const char *vetted_name_why(const char *name);
 const char *vetted_host_why(const char *host);
 
