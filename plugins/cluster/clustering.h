@@ -75,7 +75,7 @@ extern const struct command cmd_rows_loom_cluster[];
 
 /* require_cluster() returns true in a cluster. On a standalone node it replies with an error and
  * returns false. */
-bool clustered(struct call *call);
+bool require_cluster(struct call *call);
 /* topology_for_call() returns a new topology, which the caller frees. On a standalone node, or if
  * memory is exhausted, it replies with an error and returns NULL. */
 struct topology *topology_asked(struct call *call);

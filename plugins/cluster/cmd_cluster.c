@@ -7,11 +7,11 @@
 
 #define STEPS_PER_LOCK 256u
 
-bool clustered(struct call *call)
+bool require_cluster(struct call *call)
 {
     if (server_of(call)->cluster != NULL) return true;
     if (strncmp(call->command->name, "loom.", 5) == 0)
-        call_error(call, "this node is not part of a cluster: cluster.enabled = no");
+        call_error(call, "cluster mode is disabled on this node (cluster.enabled = no)");
     else call_error(call, "This instance has cluster support disabled");
     return false;
 }
@@ -20,7 +20,7 @@ struct topology *topology_asked(struct call *call)
 {
     struct topology *t;
 
-    if (!clustered(call)) return NULL;
+    if (!require_cluster(call)) return NULL;
     t = topology_new(server_of(call)->cluster);
     if (t == NULL) call_failed(call, LOOM_E_NOMEM);
     return t;
@@ -51,7 +51,7 @@ static void reply_lines(struct call *call, void (*form)(const struct topology *t
  * assumed to understand MOVED from then on. */
 static void run_map(struct call *call)
 {
-    if (!clustered(call)) return;
+    if (!require_cluster(call)) return;
     call->session->cluster_client = true;
     if (slice_is(call->argv[1], "slots")) reply_topology(call, topology_reply_slots);
     else if (slice_is(call->argv[1], "shards")) reply_topology(call, topology_reply_shards);
@@ -60,7 +60,7 @@ static void run_map(struct call *call)
 
 /* node_from_argument() returns the node with the id in argv[2]. If none exists, it replies with an
  * error and returns NULL. */
-static const struct cluster_node *named(struct call *call, const struct topology *t)
+static const struct cluster_node *node_from_argument(struct call *call, const struct topology *t)
 {
     const struct cluster_node *node = topology_of_id(t, call->argv[2]);
 
@@ -71,7 +71,7 @@ static const struct cluster_node *named(struct call *call, const struct topology
 static void reply_replicas(struct call *call, const struct topology *t,
                            const struct cluster_node *master)
 {
-    size_t place = reply_later(call->reply);
+    size_t header = reply_later(call->reply);
     uint64_t n = 0;
 
     for (size_t i = 0; i < t->n_nodes; i++) {
@@ -83,13 +83,13 @@ static void reply_replicas(struct call *call, const struct topology *t,
         text_free(&text);
         n++;
     }
-    reply_array_at(call->reply, place, n);
+    reply_array_at(call->reply, header, n);
 }
 
 static void run_replicas(struct call *call)
 {
     struct topology *t = topology_asked(call);
-    const struct cluster_node *node = t != NULL ? named(call, t) : NULL;
+    const struct cluster_node *node = t != NULL ? node_from_argument(call, t) : NULL;
 
     if (node != NULL && topology_master(t, node) != NULL)
         call_error(call, "The specified node is not a master");
@@ -110,7 +110,7 @@ static void run_myid(struct call *call)
 
     if (self != NULL && slice_is(call->argv[1], "myshardid")) master = topology_master(t, self);
     if (self != NULL) reply_text(call->reply, master != NULL ? master->id_text : self->id_text);
-    else if (t != NULL) call_error(call, "this node has no id yet");
+    else if (t != NULL) call_error(call, "cannot return the node id: this node has no id yet");
     topology_free(t);
 }
 
@@ -118,7 +118,7 @@ static void run_failure_reports(struct call *call)
 {
     struct topology *t = topology_asked(call);
 
-    if (t != NULL && named(call, t) != NULL) reply_int(call->reply, 0);
+    if (t != NULL && node_from_argument(call, t) != NULL) reply_int(call->reply, 0);
     topology_free(t);
 }
 
@@ -133,7 +133,7 @@ static void run_replicaof(struct call *call)
     if (slice_is(call->argv[1], "no") && slice_is(call->argv[2], "one")) reply_ok(call->reply);
     else if (server_of(call)->cluster != NULL)
         call_error(call, "REPLICAOF not allowed in cluster mode.");
-    else call_error(call, "REPLICAOF is not supported: this node is always a master");
+    else call_error(call, "REPLICAOF is not supported: a standalone node is always a master");
 }
 
 /* ---- slots --------------------------------------------------------------------------------- */
@@ -193,7 +193,7 @@ static void run_count_keys(struct call *call)
 {
     struct search search = {.max = UINT64_MAX};
 
-    if (!clustered(call) || !parse_slot(call, &search.slot)) return;
+    if (!require_cluster(call) || !parse_slot(call, &search.slot)) return;
     search_slot(call, &search);
     reply_int(call->reply, (int64_t)search.n);
 }
@@ -203,28 +203,28 @@ static void run_get_keys(struct call *call)
     struct search search = {.reply = call->reply};
     int64_t max;
 
-    if (!clustered(call) || !parse_slot(call, &search.slot)) return;
+    if (!require_cluster(call) || !parse_slot(call, &search.slot)) return;
     if (!bytes_to_i64(call->argv[3], &max) || max < 0) {
         call_error(call, "Invalid number of keys");
         return;
     }
     search.max = (uint64_t)max;
-    size_t place = reply_later(call->reply);
+    size_t header = reply_later(call->reply);
 
     if (max > 0) search_slot(call, &search);
-    reply_array_at(call->reply, place, search.n);
+    reply_array_at(call->reply, header, search.n);
 }
 
 /* ---- unsupported subcommands ----------------------------------------------------------------- */
 
-static void run_by_itself(struct call *call)
+static void run_unsupported(struct call *call)
 {
     const char *name = strchr(call->command->name, '|') + 1;
 
-    if (!clustered(call)) return;
+    if (!require_cluster(call)) return;
     call_error(call,
-               "CLUSTER %s is not possible here: slots, members and leaders are moved by the "
-               "cluster itself, and by operators with: loomctl cluster",
+               "CLUSTER %s is not supported: the cluster assigns slots, members and leaders "
+               "automatically. Use loomctl cluster to manage it",
                name);
 }
 
@@ -232,14 +232,14 @@ static void run_by_itself(struct call *call)
 
 static void run_readonly(struct call *call)
 {
-    if (!clustered(call)) return;
+    if (!require_cluster(call)) return;
     call->session->cluster_client = call->session->readonly = true;
     reply_ok(call->reply);
 }
 
 static void run_readwrite(struct call *call)
 {
-    if (!clustered(call)) return;
+    if (!require_cluster(call)) return;
     call->session->readonly = false;
     reply_ok(call->reply);
 }
@@ -247,37 +247,40 @@ static void run_readwrite(struct call *call)
 /* ASKING has no effect, because a slot is never partly migrated and no ASK redirection is sent. */
 static void run_asking(struct call *call)
 {
-    if (clustered(call)) reply_ok(call->reply);
+    if (require_cluster(call)) reply_ok(call->reply);
 }
 
 /* ---- the table ----------------------------------------------------------------------------- */
 
-#define ROW(name, run, arity, since, syntax, ...)                                                  \
+#define SUBCOMMAND(name, run, arity, since, syntax, ...)                                           \
     CMD_ROW("cluster|" name, run, arity, COMMAND_LOADING, "cluster", since, syntax, __VA_ARGS__)
 #define REFUSED(name, since)                                                                       \
-    CMD_ROW("cluster|" name, run_by_itself, -2, COMMAND_ADMIN, "cluster", since, "[argument ...]", \
-            "Refused: see loomctl cluster.")
+    CMD_ROW("cluster|" name, run_unsupported, -2, COMMAND_ADMIN, "cluster", since,                 \
+            "[argument ...]", "Not supported. Use loomctl cluster to manage the cluster.")
 
 static const struct command cmd_rows_cluster[] = {
-    ROW("info", run_info, 2, "3.0.0", "", "Says how the cluster is, as lines of name:value."),
-    ROW("myid", run_myid, 2, "3.0.0", "", "Replies this node's id."),
-    ROW("myshardid", run_myid, 2, "7.2.0", "", "Replies the id of the node that leads here."),
-    ROW("nodes", run_map, 2, "3.0.0", "", "Lists the nodes, one per line."),
-    ROW("slots", run_map, 2, "3.0.0", "", "Replies which nodes have which slots."),
-    ROW("shards", run_map, 2, "7.0.0", "", "Replies which nodes have which slots, by leader."),
-    ROW("replicas", run_replicas, 3, "5.0.0", "node-id", "Lists the replicas of a node.",
-        .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
-    ROW("slaves", run_replicas, 3, "3.0.0", "node-id", "The same as CLUSTER REPLICAS.",
-        .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
-    ROW("links", run_links, 2, "7.0.0", "", "Lists the links to other nodes."),
-    ROW("keyslot", run_keyslot, 3, "3.0.0", "key", "Replies the slot of a key."),
+    SUBCOMMAND("info", run_info, 2, "3.0.0", "",
+               "Returns the state of the cluster as name:value lines."),
+    SUBCOMMAND("myid", run_myid, 2, "3.0.0", "", "Returns the id of this node."),
+    SUBCOMMAND("myshardid", run_myid, 2, "7.2.0", "",
+               "Returns the shard id, which is the id of this node's master."),
+    SUBCOMMAND("nodes", run_map, 2, "3.0.0", "", "Lists the nodes, one per line."),
+    SUBCOMMAND("slots", run_map, 2, "3.0.0", "", "Returns the mapping of slots to nodes."),
+    SUBCOMMAND("shards", run_map, 2, "7.0.0", "",
+               "Returns the mapping of slots to shards, one per master."),
+    SUBCOMMAND("replicas", run_replicas, 3, "5.0.0", "node-id", "Lists the replicas of a node.",
+               .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
+    SUBCOMMAND("slaves", run_replicas, 3, "3.0.0", "node-id", "An alias of CLUSTER REPLICAS.",
+               .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
+    SUBCOMMAND("links", run_links, 2, "7.0.0", "", "Lists the connections to other nodes."),
+    SUBCOMMAND("keyslot", run_keyslot, 3, "3.0.0", "key", "Returns the hash slot of a key."),
     CMD_ROW("cluster|countkeysinslot", run_count_keys, 3, COMMAND_OWN_LOCKS, "cluster", "3.0.0",
-            "slot", "Counts the keys that this node has of a slot, by looking at many."),
+            "slot", "Counts the local keys in a slot by scanning its partition."),
     CMD_ROW("cluster|getkeysinslot", run_get_keys, 4, COMMAND_OWN_LOCKS, "cluster", "3.0.0",
-            "slot count", "Lists keys that this node has of a slot, by looking at many."),
-    ROW("count-failure-reports", run_failure_reports, 3, "3.0.0", "node-id",
-        "Replies 0: nodes do not vote on each other's failures.",
-        .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
+            "slot count", "Lists the local keys in a slot by scanning its partition."),
+    SUBCOMMAND("count-failure-reports", run_failure_reports, 3, "3.0.0", "node-id",
+               "Always returns 0, because nodes do not exchange failure reports.",
+               .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
     REFUSED("addslots", "3.0.0"),
     REFUSED("addslotsrange", "7.0.0"),
     REFUSED("bumpepoch", "3.0.0"),
@@ -292,7 +295,7 @@ static const struct command cmd_rows_cluster[] = {
     REFUSED("saveconfig", "3.0.0"),
     REFUSED("set-config-epoch", "3.0.0"),
     REFUSED("setslot", "3.0.0"),
-    ROW("help", cmd_help, 2, "5.0.0", "", "Lists the subcommands."),
+    SUBCOMMAND("help", cmd_help, 2, "5.0.0", "", "Lists the subcommands."),
     CMD_END,
 };
 
@@ -300,23 +303,24 @@ static const struct command cmd_rows_cluster[] = {
 
 const struct command command_rows_cluster[] = {
     CMD_CONTAINER("cluster", cmd_rows_cluster, "cluster", "3.0.0",
-                  "Which node has what, for clients that know several."),
+                  "A container for Redis Cluster commands."),
     CMD_CONTAINER("loom.cluster", cmd_rows_loom_cluster, "cluster", "1.0.0",
-                  "Looks after the cluster, for loomctl cluster."),
+                  "A container for the administration commands that loomctl cluster uses."),
     CMD_ROW("readonly", run_readonly, 1, FAST, "cluster", "3.0.0", "",
-            "Lets followers answer this connection's reads, with what they have.",
+            "Allows followers to serve this connection's reads, possibly with stale data.",
             .acl.categories = LOOM_CATEGORY_CONNECTION),
-    CMD_ROW("readwrite", run_readwrite, 1, FAST, "cluster", "3.0.0", "", "Takes READONLY back.",
+    CMD_ROW("readwrite", run_readwrite, 1, FAST, "cluster", "3.0.0", "",
+            "Disables READONLY mode for this connection.",
             .acl.categories = LOOM_CATEGORY_CONNECTION),
     CMD_ROW("asking", run_asking, 1, FAST, "cluster", "3.0.0", "",
-            "Accepted, without effect: slots do not move key by key.",
+            "Has no effect, because slots are not migrated key by key.",
             .acl.categories = LOOM_CATEGORY_CONNECTION),
     CMD_ROW("role", run_role, 1, FAST, "server", "2.8.12", "",
-            "Replies whether this node leads anything, and who follows.",
+            "Returns the replication role of this node, with its master or replicas.",
             .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
     CMD_ROW("replicaof", run_replicaof, 3, COMMAND_ADMIN, "server", "5.0.0", "<host port | NO ONE>",
-            "NO ONE is accepted, anything else refused."),
+            "Accepts only NO ONE, which has no effect."),
     CMD_ROW("slaveof", run_replicaof, 3, COMMAND_ADMIN, "server", "1.0.0", "<host port | NO ONE>",
-            "The same as REPLICAOF."),
+            "An alias of REPLICAOF."),
     CMD_END,
 };

@@ -62,10 +62,10 @@ static void reply_group(const struct topology *t, const struct cluster_group *gr
                         struct reply *reply)
 {
     uint32_t n = group->n_members < 8 ? group->n_members : 8;
-    const char *who = name_of(t, group->plan_node);
+    const char *node_name = name_of(t, group->plan_node);
     char plan[CLUSTER_NAME_BYTES + 100];
 
-    snprintf(plan, sizeof plan, "%s%s%s", group->plan, *who != '\0' ? ": " : "", who);
+    snprintf(plan, sizeof plan, "%s%s%s", group->plan, *node_name != '\0' ? ": " : "", node_name);
     reply_map(reply, 9);
     reply_pair_int(reply, "group", group->group);
     reply_pair_text(reply, "leader", name_of(t, group->leader));
@@ -92,8 +92,8 @@ static void write_installs(struct cluster *cluster, const struct topology *t, st
     for (size_t i = 0; i < n; i++) {
         uint64_t percent = all[i].all_bytes ? all[i].done_bytes * 100 / all[i].all_bytes : 0;
 
-        text_add(out, "the snapshot of group %u %s %s: %s, %" PRIu64 " %% of %.1f MiB\n",
-                 all[i].group, all[i].sending ? "goes to" : "comes from", name_of(t, all[i].peer),
+        text_add(out, "snapshot transfer of group %u %s %s: %s, %" PRIu64 " %% of %.1f MiB\n",
+                 all[i].group, all[i].sending ? "to" : "from", name_of(t, all[i].peer),
                  all[i].doing, percent, (double)all[i].all_bytes / (1 << 20));
     }
 }
@@ -105,15 +105,15 @@ static void write_progress(struct cluster *cluster, const struct topology *t, st
 
     cluster_progress(cluster, &now);
     if (now.n_joining > 0)
-        text_add(out, "%u %s\n", now.n_joining, now.n_joining > 1 ? "nodes join" : "node joins");
+        text_add(out, "%u %s\n", now.n_joining,
+                 now.n_joining > 1 ? "nodes are joining" : "node is joining");
     if (now.n_leaving > 0)
-        text_add(out, "%u %s\n", now.n_leaving, now.n_leaving > 1 ? "nodes leave" : "node leaves");
-    if (now.n_moving > 0) text_add(out, "%u of the groups get other members\n", now.n_moving);
-    if (now.n_away > 0)
-        text_add(out, "%u of the groups are led by another node than the one they should\n",
-                 now.n_away);
+        text_add(out, "%u %s\n", now.n_leaving,
+                 now.n_leaving > 1 ? "nodes are leaving" : "node is leaving");
+    if (now.n_moving > 0) text_add(out, "groups changing their members: %u\n", now.n_moving);
+    if (now.n_away > 0) text_add(out, "groups not led by their preferred leader: %u\n", now.n_away);
     if (now.n_unknown > 0)
-        text_add(out, "%u of the groups have not said yet how far they are\n", now.n_unknown);
+        text_add(out, "groups without a recent status report: %u\n", now.n_unknown);
     write_installs(cluster, t, out);
 }
 
@@ -176,22 +176,28 @@ static void report(struct findings *f, const char *format, ...)
     f->n++;
 }
 
-static void look_at_nodes(struct findings *f, const struct topology *t)
+static void diagnose_nodes(struct findings *f, const struct topology *t)
 {
     for (size_t i = 0; i < t->n_nodes; i++) {
         const struct cluster_node *node = &t->nodes[i];
 
         if (!node_is_reachable(node))
-            report(f, "bad %s (%s:%u) cannot be reached: is it running, and is its port open?",
+            report(f,
+                   "bad node unreachable: %s (%s:%u). Check that it is running and that its peer "
+                   "port is open",
                    node->name, node->host, node->peer_port);
         else if (node->phi >= SUSPECT_PHI)
-            report(f, "warn %s has been silent for longer than it usually is (phi %.1f)",
+            report(f, "warn node suspected: %s has been silent for longer than usual (phi %.1f)",
                    node->name, node->phi);
         if (node->lag >= LAG_MANY)
-            report(f, "warn %s is %" PRIu64 " entries behind: is its disk, or the way to it, slow?",
+            report(f,
+                   "warn replication lag: %s is %" PRIu64
+                   " entries behind. Check its disk and its network connection",
                    node->name, node->lag);
         if (node->breaker == 1)
-            report(f, "warn commands are not forwarded to %s for now: too many have failed",
+            report(f,
+                   "warn circuit breaker open: commands are temporarily not forwarded to %s, "
+                   "because too many have failed",
                    node->name);
     }
 }
@@ -201,14 +207,14 @@ struct trouble {
     uint32_t n, first;
 };
 
-static void troubled(struct trouble *trouble, uint32_t group)
+static void count_problem(struct trouble *problem, uint32_t group)
 {
-    if (trouble->n++ == 0) trouble->first = group;
+    if (problem->n++ == 0) problem->first = group;
 }
 
-static void look_at_groups(struct findings *f, const struct topology *t)
+static void diagnose_groups(struct findings *f, const struct topology *t)
 {
-    struct trouble no_leader = {0}, thin = {0}, pairs = {0};
+    struct trouble no_leader = {0}, bare_majority = {0}, two_voters = {0};
 
     for (uint32_t k = 0; k < t->n_groups; k++) {
         const struct cluster_group *g = &t->groups[k];
@@ -219,27 +225,29 @@ static void look_at_groups(struct findings *f, const struct topology *t)
         const struct cluster_node *leader = topology_leader(t, k);
 
         if (!node_is_reachable(leader) || (g->n_voters > 0 && up <= g->n_voters / 2))
-            troubled(&no_leader, k);
-        if (g->n_voters > 1 && up == g->n_voters / 2 + 1 && up < g->n_voters) troubled(&thin, k);
-        if (g->n_voters == 2) troubled(&pairs, k);
+            count_problem(&no_leader, k);
+        if (g->n_voters > 1 && up == g->n_voters / 2 + 1 && up < g->n_voters)
+            count_problem(&bare_majority, k);
+        if (g->n_voters == 2) count_problem(&two_voters, k);
     }
     if (no_leader.n > 0)
         report(f,
-               "bad %u groups have no leader, or no majority, that can be reached, the first is "
-               "%u: keys of theirs cannot be used",
+               "bad groups unavailable: %u groups have no reachable leader or majority (the first "
+               "is group %u), so their keys cannot be accessed",
                no_leader.n, no_leader.first);
-    if (thin.n > 0)
+    if (bare_majority.n > 0)
         report(f,
-               "warn %u groups, the first is %u, have no more members within reach than they "
-               "need: one more lost, and they stop",
-               thin.n, thin.first);
-    if (pairs.n > 0)
+               "warn no fault tolerance: %u groups (the first is group %u) have only a bare "
+               "majority reachable. One more failure makes them unavailable",
+               bare_majority.n, bare_majority.first);
+    if (two_voters.n > 0)
         report(f,
-               "warn %u groups, the first is %u, have two members: they stop when either is lost",
-               pairs.n, pairs.first);
+               "warn no fault tolerance: %u groups (the first is group %u) have two voters, and "
+               "become unavailable if either fails",
+               two_voters.n, two_voters.first);
 }
 
-static void look_at_balance(struct findings *f, const struct topology *t)
+static void diagnose_balance(struct findings *f, const struct topology *t)
 {
     uint32_t least = UINT32_MAX, most = 0, n_nodes = 0;
 
@@ -253,23 +261,27 @@ static void look_at_balance(struct findings *f, const struct topology *t)
         if (n > most) most = n;
     }
     if (n_nodes > 1 && most - least > 2 + t->n_groups / n_nodes / 2)
-        report(f, "warn leaders are spread unevenly, %u to %u of a node: loomctl cluster rebalance",
+        report(f,
+               "warn leaders unbalanced: nodes lead between %u and %u groups each. Run loomctl "
+               "cluster rebalance",
                least, most);
 }
 
-static void look_at_copies(struct findings *f, const struct check_view *view)
+static void diagnose_replicas(struct findings *f, const struct check_view *view)
 {
     for (uint32_t i = 0; i < REPLICA_GROUPS_MAX; i++) {
         if (view->states[i] == CHECK_QUARANTINED)
             report(f,
-                   "bad group %u differs here from the majority: this copy serves nobody until "
-                   "it is reinstalled, which needs a majority of equal members within reach",
+                   "bad replica quarantined: this node's copy of group %u differs from the "
+                   "majority. It serves no requests until it is reinstalled, which needs a "
+                   "reachable majority with identical data",
                    i);
         if (view->states[i] == CHECK_DISPUTED)
-            report(f,
-                   "bad the members of group %u differ and no majority agrees: nothing is "
-                   "overwritten; choose a copy with loomctl cluster reinstall",
-                   i);
+            report(
+                f,
+                "bad replicas diverged: the members of group %u differ and no majority agrees. No "
+                "copy is overwritten automatically. Choose one with loomctl cluster reinstall",
+                i);
     }
 }
 
@@ -279,19 +291,19 @@ static void run_check(struct call *call)
     char line[CHECK_EVIDENCE_BYTES];
     struct check_view view;
 
-    if (!clustered(call)) return;
-    size_t place = reply_later(call->reply);
+    if (!require_cluster(call)) return;
+    size_t header = reply_later(call->reply);
 
     check_view(server_of(call)->cluster, &view);
-    look_at_copies(&f, &view);
+    diagnose_replicas(&f, &view);
     if (f.n == 0)
         report(&f,
-               "ok no group is known to differ here; %" PRIu64 " checksums of entries and %" PRIu64
-               " scrubs have agreed since the start",
+               "ok no divergence detected on this node: %" PRIu64 " entry checksums and %" PRIu64
+               " scrubs have matched since startup",
                view.n_compared, view.n_scrubs);
     for (uint32_t i = 0; check_evidence(server_of(call)->cluster, i, line); i++)
         report(&f, "note %s", line);
-    reply_array_at(call->reply, place, f.n);
+    reply_array_at(call->reply, header, f.n);
 }
 
 static void run_doctor(struct call *call)
@@ -301,26 +313,27 @@ static void run_doctor(struct call *call)
     struct check_view checks;
 
     if (t == NULL) return;
-    size_t place = reply_later(call->reply);
+    size_t header = reply_later(call->reply);
 
     if (!t->view.formed) report(&f, "bad %s", t->view.why);
-    look_at_nodes(&f, t);
-    look_at_groups(&f, t);
-    look_at_balance(&f, t);
+    diagnose_nodes(&f, t);
+    diagnose_groups(&f, t);
+    diagnose_balance(&f, t);
     check_view(server_of(call)->cluster, &checks);
-    look_at_copies(&f, &checks);
+    diagnose_replicas(&f, &checks);
     if (checks.n_divergences > 0)
-        report(&f,
-               "warn this node has differed from others since the start: loomctl cluster check");
+        report(&f, "warn divergence detected: this node's data has differed from other members "
+                   "since startup. Run loomctl cluster check for details");
     if (t->view.uncertain > 0)
         report(&f,
-               "warn %" PRIu64 " commands were answered UNCERTAIN since the start: leaders were "
-               "lost while they were under way",
+               "warn uncertain results: %" PRIu64
+               " commands got an UNCERTAIN error since startup, because the leader was lost while "
+               "they were in progress",
                t->view.uncertain);
     if (f.n == 0)
-        report(&f, "ok %zu nodes, %u %s with a leader; nothing is wrong", t->n_nodes, t->n_groups,
+        report(&f, "ok %zu nodes, %u %s with a leader; no problems found", t->n_nodes, t->n_groups,
                t->n_groups == 1 ? "group" : "groups, each");
-    reply_array_at(call->reply, place, f.n);
+    reply_array_at(call->reply, header, f.n);
     topology_free(t);
 }
 
@@ -343,7 +356,7 @@ static void run_remove(struct call *call)
     char name[CLUSTER_NAME_BYTES];
     struct error error = {0};
 
-    if (!clustered(call)) return;
+    if (!require_cluster(call)) return;
     text_of(call->argv[2], name);
     reply_outcome(call, cluster_leave(server_of(call)->cluster, name, &error), &error);
 }
@@ -363,19 +376,21 @@ static bool may_lead(struct call *call, uint32_t group, const char *name)
         may = strcmp(member, name) == 0;
         text_add(&members, "%s'%s'", i > 0 ? ", " : "", member);
     }
-    if (!may && topology_named(t, name) == NULL) call_error(call, "no member is called '%s'", name);
+    if (!may && topology_named(t, name) == NULL)
+        call_error(call, "unknown node: no cluster member is named '%s'", name);
     else if (!may)
-        call_error(call, "'%s' does not vote in group %u and cannot lead it; these do: %s", name,
-                   group, members.failed ? "" : members.at);
+        call_error(call,
+                   "cannot transfer leadership: '%s' is not a voter of group %u. The voters are %s",
+                   name, group, members.failed ? "" : members.at);
     text_free(&members);
     topology_free(t);
     return may;
 }
 
-static bool group_asked(struct call *call, int64_t *ret)
+static bool parse_group(struct call *call, int64_t *ret)
 {
     if (bytes_to_i64(call->argv[2], ret) && *ret >= 0 && *ret < REPLICA_GROUPS_MAX) return true;
-    call_error(call, "a group is a number from 0 to %u", REPLICA_GROUPS_MAX - 1);
+    call_error(call, "invalid group: expected a number from 0 to %u", REPLICA_GROUPS_MAX - 1);
     return false;
 }
 
@@ -385,7 +400,7 @@ static void run_transfer(struct call *call)
     struct error error = {0};
     int64_t group;
 
-    if (!clustered(call) || !group_asked(call, &group)) return;
+    if (!require_cluster(call) || !parse_group(call, &group)) return;
     text_of(call->argv[3], name);
     if (!may_lead(call, (uint32_t)group, name)) return;
     reply_outcome(call, cluster_transfer(server_of(call)->cluster, (uint32_t)group, name, &error),
@@ -396,7 +411,7 @@ static void run_rebalance(struct call *call)
 {
     struct error error = {0};
 
-    if (!clustered(call)) return;
+    if (!require_cluster(call)) return;
     reply_outcome(call, cluster_rebalance(server_of(call)->cluster, &error), &error);
 }
 
@@ -406,7 +421,7 @@ static void run_drain(struct call *call)
     struct error error = {0};
     bool on = slice_is(call->argv[3], "on");
 
-    if (!clustered(call)) return;
+    if (!require_cluster(call)) return;
     if (!on && !slice_is(call->argv[3], "off")) {
         call_syntax_error(call);
         return;
@@ -417,7 +432,7 @@ static void run_drain(struct call *call)
 
 static void run_scrub(struct call *call)
 {
-    if (!clustered(call)) return;
+    if (!require_cluster(call)) return;
     check_ask_scrub(server_of(call)->cluster);
     reply_ok(call->reply);
 }
@@ -427,13 +442,15 @@ static void run_reinstall(struct call *call)
     char name[CLUSTER_NAME_BYTES];
     struct error error = {0};
     int64_t group;
-    struct topology *t = group_asked(call, &group) ? topology_asked(call) : NULL;
+    struct topology *t = parse_group(call, &group) ? topology_asked(call) : NULL;
     int rc;
 
     if (t == NULL) return;
     const struct cluster_node *source = topology_named(t, text_of(call->argv[3], name));
 
-    if (source == NULL) rc = error_set(&error, LOOM_E_INVALID, "no member is called '%s'", name);
+    if (source == NULL)
+        rc = error_set(&error, LOOM_E_INVALID, "unknown node: no cluster member is named '%s'",
+                       name);
     else rc = check_ask_reinstall(server_of(call)->cluster, (uint32_t)group, source->id, &error);
     reply_outcome(call, rc, &error);
     topology_free(t);
@@ -443,7 +460,7 @@ static void run_recover(struct call *call)
 {
     struct error error = {0};
 
-    if (!clustered(call)) return;
+    if (!require_cluster(call)) return;
     bool partial = call->argc == 4 && slice_is(call->argv[3], "partial");
 
     if (call->argc > 4 || (call->argc == 4 && !partial)) {
@@ -451,8 +468,8 @@ static void run_recover(struct call *call)
         return;
     }
     if (!slice_is(call->argv[2], "unsafe")) {
-        call_error(call, "RECOVER gives up what only the lost nodes have; if that is what you want "
-                         "say UNSAFE");
+        call_error(call, "confirmation required: RECOVER permanently discards writes that only the "
+                         "lost nodes have. Add UNSAFE to proceed");
         return;
     }
     reply_outcome(call, cluster_recover_unsafe(server_of(call)->cluster, partial, &error), &error);
@@ -460,24 +477,31 @@ static void run_recover(struct call *call)
 
 /* ---- the table ----------------------------------------------------------------------------- */
 
-#define ROW(name, run, arity, syntax, summary)                                                     \
+#define SUBCOMMAND(name, run, arity, syntax, summary)                                              \
     CMD_ROW("loom.cluster|" name, run, arity, COMMAND_ADMIN | COMMAND_LOADING | COMMAND_NO_MULTI,  \
             "cluster", "1.0.0", syntax, summary)
 
 const struct command cmd_rows_loom_cluster[] = {
-    ROW("status", run_status, 2, "", "Replies nodes, groups and what is under way, as a map."),
-    ROW("members", run_members, 2, "", "Lists the nodes, as maps."),
-    ROW("doctor", run_doctor, 2, "", "Lists what is wrong: lines with ok, warn or bad."),
-    ROW("check", run_check, 2, "", "Lists where this node differs from others, and the evidence."),
-    ROW("scrub", run_scrub, 2, "", "Compares this node's groups among their members now."),
-    ROW("reinstall", run_reinstall, 4, "group name",
-        "Replaces this node's copy of a group that differs by a member's."),
-    ROW("remove", run_remove, 3, "name", "Lets a member leave for good."),
-    ROW("transfer", run_transfer, 4, "group name", "Hands a group's leadership to a member."),
-    ROW("drain", run_drain, 4, "name <ON | OFF>", "Lets a member lead nothing, until OFF."),
-    ROW("rebalance", run_rebalance, 2, "", "Spreads groups and leaders evenly."),
-    ROW("recover", run_recover, -3, "UNSAFE [PARTIAL]",
-        "Goes on alone, without the members that are lost and what only they had."),
-    ROW("help", cmd_help, 2, "", "Lists the subcommands."),
+    SUBCOMMAND("status", run_status, 2, "",
+               "Returns the nodes, the groups and the changes in progress."),
+    SUBCOMMAND("members", run_members, 2, "", "Returns the details of each node."),
+    SUBCOMMAND("doctor", run_doctor, 2, "",
+               "Diagnoses the cluster, in lines marked ok, warn or bad."),
+    SUBCOMMAND("check", run_check, 2, "",
+               "Reports replicas on this node that differ from other members."),
+    SUBCOMMAND("scrub", run_scrub, 2, "",
+               "Starts comparing the data of this node's groups with the other members."),
+    SUBCOMMAND("reinstall", run_reinstall, 4, "group name",
+               "Replaces this node's diverged copy of a group with that of the named member."),
+    SUBCOMMAND("remove", run_remove, 3, "name", "Removes a member from the cluster permanently."),
+    SUBCOMMAND("transfer", run_transfer, 4, "group name",
+               "Transfers the leadership of a group to a member."),
+    SUBCOMMAND("drain", run_drain, 4, "name <ON | OFF>",
+               "Moves all leadership away from a member, until OFF."),
+    SUBCOMMAND("rebalance", run_rebalance, 2, "",
+               "Moves each group's leadership to its preferred leader."),
+    SUBCOMMAND("recover", run_recover, -3, "UNSAFE [PARTIAL]",
+               "Forces this node to continue without the lost members. May lose writes."),
+    SUBCOMMAND("help", cmd_help, 2, "", "Lists the subcommands."),
     CMD_END,
 };

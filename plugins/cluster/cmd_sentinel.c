@@ -28,7 +28,7 @@ static const char *sentinel_name(const struct server *server)
 
 /* describe_self() describes a standalone node. Its address is the local address of the client's
  * connection, unless cluster.host is set. */
-static void describe_itself(const struct call *call, struct cluster_node *ret)
+static void describe_self(const struct call *call, struct cluster_node *ret)
 {
     const struct server *server = server_of(call);
     const char *host = cluster_config(server->config)->host;
@@ -46,14 +46,14 @@ static void describe_itself(const struct call *call, struct cluster_node *ret)
 
 /* reply_with_view() builds the view and calls `form` to write the reply. If argument 2 is present,
  * it must be the name of the master. */
-static void view_answer(struct call *call, void (*form)(const struct watch_view *v))
+static void reply_with_view(struct call *call, void (*form)(const struct watch_view *v))
 {
     struct server *server = server_of(call);
     struct watch_view v = {call->reply, sentinel_name(server), .t = &topology_empty};
 
     METRIC_SET(clustering_of(server)->has_sentinel_clients, true);
     if (server->cluster == NULL) {
-        describe_itself(call, &v.itself);
+        describe_self(call, &v.itself);
         v.master = &v.itself;
     } else {
         if ((v.t = v.own = topology_asked(call)) == NULL) return;
@@ -126,7 +126,7 @@ static void form_address(const struct watch_view *v)
 
 static void form_replicas(const struct watch_view *v)
 {
-    size_t place = reply_later(v->reply), n = 0;
+    size_t header = reply_later(v->reply), n = 0;
     char name[CLUSTER_NAME_BYTES + 8];
 
     for (const struct cluster_node *node = v->t->nodes; node < v->t->nodes + v->t->n_nodes;
@@ -141,12 +141,12 @@ static void form_replicas(const struct watch_view *v)
         reply_number(v->reply, "slave-priority", 100);
         n++;
     }
-    reply_array_at(v->reply, place, n);
+    reply_array_at(v->reply, header, n);
 }
 
 static void form_sentinels(const struct watch_view *v)
 {
-    size_t place = reply_later(v->reply), n = 0;
+    size_t header = reply_later(v->reply), n = 0;
 
     for (const struct cluster_node *node = v->t->nodes; node < v->t->nodes + v->t->n_nodes;
          node++) {
@@ -154,7 +154,7 @@ static void form_sentinels(const struct watch_view *v)
         reply_instance(v->reply, node, node->id_text, "sentinel", 0);
         n++;
     }
-    reply_array_at(v->reply, place, n);
+    reply_array_at(v->reply, header, n);
 }
 
 static void form_quorum(const struct watch_view *v)
@@ -164,12 +164,12 @@ static void form_quorum(const struct watch_view *v)
     else reply_error(v->reply, "NOQUORUM %s", v->t->view.why);
 }
 
-static void run_master(struct call *call) { view_answer(call, form_master); }
-static void run_masters(struct call *call) { view_answer(call, form_masters); }
-static void run_master_address(struct call *call) { view_answer(call, form_address); }
-static void run_sentinel_replicas(struct call *call) { view_answer(call, form_replicas); }
-static void run_sentinels(struct call *call) { view_answer(call, form_sentinels); }
-static void run_ckquorum(struct call *call) { view_answer(call, form_quorum); }
+static void run_master(struct call *call) { reply_with_view(call, form_master); }
+static void run_masters(struct call *call) { reply_with_view(call, form_masters); }
+static void run_master_address(struct call *call) { reply_with_view(call, form_address); }
+static void run_sentinel_replicas(struct call *call) { reply_with_view(call, form_replicas); }
+static void run_sentinels(struct call *call) { reply_with_view(call, form_sentinels); }
+static void run_ckquorum(struct call *call) { reply_with_view(call, form_quorum); }
 
 /* ---- +switch-master -------------------------------------------------------------------------- */
 
@@ -197,27 +197,33 @@ void sentinel_tick(struct server *server, uint64_t every_ms)
     topology_free(t);
 }
 
-#define ROW(name, run, arity, syntax, summary)                                                     \
+#define SUBCOMMAND(name, run, arity, syntax, summary)                                              \
     CMD_ROW("sentinel|" name, run, arity, COMMAND_LOADING, "sentinel", "2.8.4", syntax, summary)
 
-static const struct command sentinel_rows[] = {
-    ROW("ckquorum", run_ckquorum, 3, "master-name", "Replies OK while every group has a leader."),
-    ROW("get-master-addr-by-name", run_master_address, 3, "master-name",
-        "Replies host and port of the node that leads the first group."),
-    ROW("get-primary-addr-by-name", run_master_address, 3, "master-name", "The same."),
-    ROW("help", cmd_help, 2, "", "Lists the subcommands."),
-    ROW("master", run_master, 3, "master-name", "Describes the node that leads the first group."),
-    ROW("masters", run_masters, 2, "", "The same, as a list of one."),
-    ROW("primaries", run_masters, 2, "", "The same as SENTINEL MASTERS."),
-    ROW("primary", run_master, 3, "master-name", "The same as SENTINEL MASTER."),
-    ROW("replicas", run_sentinel_replicas, 3, "master-name", "Describes the nodes that follow it."),
-    ROW("sentinels", run_sentinels, 3, "master-name", "Describes all other nodes."),
-    ROW("slaves", run_sentinel_replicas, 3, "master-name", "The same as SENTINEL REPLICAS."),
+static const struct command sentinel_subcommands[] = {
+    SUBCOMMAND("ckquorum", run_ckquorum, 3, "master-name",
+               "Returns OK if every group has a leader."),
+    SUBCOMMAND("get-master-addr-by-name", run_master_address, 3, "master-name",
+               "Returns the host and port of the first group's leader."),
+    SUBCOMMAND("get-primary-addr-by-name", run_master_address, 3, "master-name",
+               "An alias of SENTINEL GET-MASTER-ADDR-BY-NAME."),
+    SUBCOMMAND("help", cmd_help, 2, "", "Lists the subcommands."),
+    SUBCOMMAND("master", run_master, 3, "master-name",
+               "Describes the master, which is the first group's leader."),
+    SUBCOMMAND("masters", run_masters, 2, "", "Lists the masters, of which there is only one."),
+    SUBCOMMAND("primaries", run_masters, 2, "", "An alias of SENTINEL MASTERS."),
+    SUBCOMMAND("primary", run_master, 3, "master-name", "An alias of SENTINEL MASTER."),
+    SUBCOMMAND("replicas", run_sentinel_replicas, 3, "master-name",
+               "Describes the replicas of the master."),
+    SUBCOMMAND("sentinels", run_sentinels, 3, "master-name",
+               "Describes all other nodes, which act as sentinels."),
+    SUBCOMMAND("slaves", run_sentinel_replicas, 3, "master-name", "An alias of SENTINEL REPLICAS."),
     CMD_END,
 };
 
 const struct command command_rows_sentinel[] = {
-    CMD_CONTAINER("sentinel", sentinel_rows, "sentinel", "2.8.4",
-                  "What clients ask a Sentinel; the master is called cluster.sentinel_name."),
+    CMD_CONTAINER(
+        "sentinel", sentinel_subcommands, "sentinel", "2.8.4",
+        "A container for Redis Sentinel commands. The master is named by cluster.sentinel_name."),
     CMD_END,
 };

@@ -7,7 +7,7 @@
 #include "plugins/cluster/clustering.h"
 #include "plugins/wal/durable.h"
 
-#define LOOK_MAX_MS 100u
+#define POLL_MAX_MS 100u
 
 /* The state of a client that is blocked in WAIT or WAITAOF. Other clients are served meanwhile. */
 struct waiting {
@@ -43,7 +43,7 @@ static void on_waiting_closed(uv_handle_t *timer) { mem_free(MEM_CONN, timer->da
 
 /* on_waiting_poll() replies if enough copies exist or the wait has ended. The polling interval
  * grows with the time already waited. */
-static void on_waiting_look(uv_timer_t *timer)
+static void on_waiting_poll(uv_timer_t *timer)
 {
     struct waiting *w = timer->data;
     struct server *server = w->loop->server;
@@ -54,7 +54,7 @@ static void on_waiting_look(uv_timer_t *timer)
     if (n < w->n_wanted && w->request->owner != NULL && !METRIC_READ(server->stopping) &&
         (w->timeout_ms == 0 || waited_ms < w->timeout_ms)) {
         if (server->cluster != NULL) copies_ask(server);
-        uv_timer_start(timer, on_waiting_look, next_ms < LOOK_MAX_MS ? next_ms : LOOK_MAX_MS, 0);
+        uv_timer_start(timer, on_waiting_poll, next_ms < POLL_MAX_MS ? next_ms : POLL_MAX_MS, 0);
         return;
     }
     reply_copies(&reply, w->on_disk, n);
@@ -91,7 +91,7 @@ static void wait_for(struct call *call, uint64_t n_wanted, bool on_disk, int64_t
     w->timeout_ms = (uint64_t)timeout_ms;
     uv_timer_init(&loop->uv, &w->timer);
     w->timer.data = w;
-    uv_timer_start(&w->timer, on_waiting_look, 0, 0);
+    uv_timer_start(&w->timer, on_waiting_poll, 0, 0);
 }
 
 static void run_wait(struct call *call)
@@ -123,10 +123,11 @@ static void run_waitaof(struct call *call)
 
 const struct command command_rows_wait[] = {
     CMD_ROW("wait", run_wait, 3, 0, "server", "3.0.0", "numreplicas timeout",
-            "Waits until so many replicas have all writes that were answered; a majority has.",
+            "Waits until the given number of replicas have all acknowledged writes.",
             .acl.categories = LOOM_CATEGORY_CONNECTION | LOOM_CATEGORY_BLOCKING),
-    CMD_ROW("waitaof", run_waitaof, 4, 0, "server", "7.2.0", "numlocal numreplicas timeout",
-            "The same for their disks, whatever persistence.sync says.",
-            .acl.categories = LOOM_CATEGORY_CONNECTION | LOOM_CATEGORY_BLOCKING),
+    CMD_ROW(
+        "waitaof", run_waitaof, 4, 0, "server", "7.2.0", "numlocal numreplicas timeout",
+        "Waits until all acknowledged writes are synced to disk, regardless of persistence.sync.",
+        .acl.categories = LOOM_CATEGORY_CONNECTION | LOOM_CATEGORY_BLOCKING),
     CMD_END,
 };

@@ -5,7 +5,7 @@
 #include "plugins/cluster/clustering.h"
 #include "plugins/wal/durable.h"
 
-enum { COPIES_ASK = 1, COPIES_HAVE };
+enum { COPIES_QUERY = 1, COPIES_REPLY };
 
 static struct copies *copies_of(const struct server *server)
 {
@@ -16,41 +16,42 @@ static struct copies *copies_of(const struct server *server)
  * caller holds the lock. */
 static struct copies_node *copies_node(struct copies *all, uint64_t id)
 {
-    struct copies_node *place = all->nodes;
+    struct copies_node *slot = all->nodes;
 
-    for (size_t i = 0; i <= CLUSTER_NODES_MAX && place->id != id; i++)
-        if (all->nodes[i].id == id || all->nodes[i].heard_ms < place->heard_ms)
-            place = &all->nodes[i];
-    if (place->id != id) *place = (struct copies_node){.id = id};
-    place->heard_ms = clock_boot_ms();
-    return place;
+    for (size_t i = 0; i <= CLUSTER_NODES_MAX && slot->id != id; i++)
+        if (all->nodes[i].id == id || all->nodes[i].heard_ms < slot->heard_ms)
+            slot = &all->nodes[i];
+    if (slot->id != id) *slot = (struct copies_node){.id = id};
+    slot->heard_ms = clock_boot_ms();
+    return slot;
 }
 
 /* progress_step() advances this node's work on the rounds of one querying node. It handles one
  * round at a time and then skips to the newest round requested. */
-static void asker_step(struct server *server, struct copies_asker *asker, uint64_t run,
-                       uint64_t round)
+static void progress_step(struct server *server, struct copies_asker *progress, uint64_t run,
+                          uint64_t round)
 {
-    if (asker->run != run) *asker = (struct copies_asker){.run = run};
-    if (asker->running > asker->applied &&
-        cluster_barrier_reached(server->cluster, asker->barrier)) {
-        asker->applied = asker->running;
-        asker->position = replica_sync_soon(server->replica);
+    if (progress->run != run) *progress = (struct copies_asker){.run = run};
+    if (progress->running > progress->applied &&
+        cluster_barrier_reached(server->cluster, progress->barrier)) {
+        progress->applied = progress->running;
+        progress->position = replica_sync_soon(server->replica);
     }
-    if (asker->applied > asker->synced && replica_is_synced(server->replica, asker->position))
-        asker->synced = asker->applied;
-    if (asker->running == asker->synced && round > asker->running) {
-        asker->running = round;
-        asker->barrier = cluster_barrier(server->cluster);
+    if (progress->applied > progress->synced &&
+        replica_is_synced(server->replica, progress->position))
+        progress->synced = progress->applied;
+    if (progress->running == progress->synced && round > progress->running) {
+        progress->running = round;
+        progress->barrier = cluster_barrier(server->cluster);
     }
 }
 
-static struct pack copies_pack(const struct server *server, char at[40], uint8_t what, uint64_t run,
+static struct pack copies_pack(const struct server *server, char at[40], uint8_t kind, uint64_t run,
                                uint64_t round)
 {
     struct pack p = pack_into(at, 40);
 
-    pack_u8(&p, what);
+    pack_u8(&p, kind);
     pack_u64(&p, cluster_self(server->cluster));
     pack_u64(&p, run);
     pack_u64(&p, round);
@@ -79,10 +80,10 @@ void copies_ask(struct server *server)
     /* Poll at most once per millisecond, however many clients are waiting. */
     if (now_ms > all->asked_ms) {
         struct copies_node *self = copies_node(all, cluster_self(server->cluster));
-        const struct pack p = copies_pack(server, at, COPIES_ASK, all->run, all->round);
+        const struct pack p = copies_pack(server, at, COPIES_QUERY, all->run, all->round);
 
         all->asked_ms = now_ms;
-        asker_step(server, &self->asker, all->run, all->round);
+        progress_step(server, &self->asker, all->run, all->round);
         self->applied = self->asker.applied;
         self->synced = self->asker.synced;
         cluster_broadcast(server->cluster, BROADCAST_WAIT, (struct slice[]){packed(&p)}, 1);
@@ -95,22 +96,22 @@ int copies_heard(void *arg, struct slice payload)
     struct server *server = arg;
     struct copies *all = copies_of(server);
     struct unpack u = unpack_of(payload);
-    uint8_t what = unpack_u8(&u);
+    uint8_t kind = unpack_u8(&u);
     uint64_t id = unpack_u64(&u), run = unpack_u64(&u), round = unpack_u64(&u);
-    uint64_t synced = what == COPIES_HAVE ? unpack_u64(&u) : 0;
+    uint64_t synced = kind == COPIES_REPLY ? unpack_u64(&u) : 0;
     char at[40];
 
     if (u.bad || id == 0) return LOOM_E_INVALID;
     pthread_mutex_lock(&all->lock);
     struct copies_node *node = copies_node(all, id);
 
-    if (what == COPIES_ASK) {
-        asker_step(server, &node->asker, run, round);
-        struct pack p = copies_pack(server, at, COPIES_HAVE, run, node->asker.applied);
+    if (kind == COPIES_QUERY) {
+        progress_step(server, &node->asker, run, round);
+        struct pack p = copies_pack(server, at, COPIES_REPLY, run, node->asker.applied);
 
         pack_u64(&p, node->asker.synced);
         cluster_send(server->cluster, id, BROADCAST_WAIT, (struct slice[]){packed(&p)}, 1);
-    } else if (what == COPIES_HAVE && run == all->run) {
+    } else if (kind == COPIES_REPLY && run == all->run) {
         node->applied = round;
         node->synced = synced;
     }

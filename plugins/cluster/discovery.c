@@ -11,7 +11,7 @@
 #include "plugins/cluster/clustering.h"
 #include "plugins/wal/replica/transport/vetted.h"
 
-_Static_assert(PEERS_MAX <= VETTED_MAX, "all of them are looked at");
+_Static_assert(PEERS_MAX <= VETTED_MAX, "every discovered peer must be validated");
 
 struct vetting {
     struct vetted_peer peers[PEERS_MAX];
@@ -56,18 +56,19 @@ static size_t choose_targets(struct clustering *c, struct vetting *v, const char
                                                     : (uint16_t)(peer->port + CLUSTER_PORT_OFFSET);
         } else if (warn) {
             LOG_WARN("cluster",
-                     "discovery: '%s' at port %u has no port for peers, %u more: it is left out "
-                     "until it connects by itself",
+                     "discovery: cannot derive the peer port of '%s': its client port %u plus %u "
+                     "exceeds 65535. The node is ignored until it connects to this node",
                      peer->name, peer->port, CLUSTER_PORT_OFFSET);
         }
     }
     if (warn && n < c->peers.n)
-        LOG_WARN("cluster", "discovery: %zu peers with a name or host of more than %u bytes",
+        LOG_WARN("cluster",
+                 "discovery: %zu invalid peers ignored: their name or host is longer than %u bytes",
                  c->peers.n - n, CLUSTER_NAME_BYTES - 1);
     return n_targets;
 }
 
-static int tell_mesh(struct clustering *c, const char *self)
+static int update_bus_targets(struct clustering *c, const char *self)
 {
     struct vetting *v = mem_zalloc(MEM_OTHER, sizeof *v);
     int rc = v ? mesh_discovered(c->mesh, v->targets, choose_targets(c, v, self)) : LOOM_E_NOMEM;
@@ -89,15 +90,19 @@ static void on_peers_found(void *to, const struct loom_peer *all, size_t n)
     c->in_charge = from;
     int rc = peers_set(&c->peers, all, n);
 
-    if (rc == 0 && c->mesh != NULL) rc = tell_mesh(c, server->config->node.id);
-    if (rc != 0) LOG_WARN("discovery", "no memory for %zu peers: the last set stays in force", n);
+    if (rc == 0 && c->mesh != NULL) rc = update_bus_targets(c, server->config->node.id);
+    if (rc != 0)
+        LOG_WARN(
+            "discovery",
+            "cannot store %zu discovered peers: out of memory. The previous list is still in use",
+            n);
 }
 
-static void on_discovery_failed(void *to, int code, const char *sentence)
+static void on_discovery_failed(void *to, int code, const char *message)
 {
     (void)to;
-    LOG_WARN("discovery", "%s; the last set stays in force",
-             sentence && *sentence ? sentence : error_name(code));
+    LOG_WARN("discovery", "discovery failed: %s. The previous list of peers is still in use",
+             message && *message ? message : error_name(code));
 }
 
 static const struct plugin *plugin_of(const struct discovery *d)

@@ -6,7 +6,7 @@
 #include "plugins/cluster/topology.h"
 #include "plugins/wal/replica/check/check.h"
 
-static void replication_facts(struct facts *f)
+static void replication_statistics(struct facts *f)
 {
     if (f->info == NULL) return;
     struct topology *own = f->server->cluster != NULL ? topology_new(f->server->cluster) : NULL;
@@ -23,10 +23,11 @@ static void replication_facts(struct facts *f)
 }
 
 #define RAFT_READS                                                                                 \
-    COUNTER("loomcache_raft_reads_total",                                                          \
-            "Linearizable reads: confirmed by a majority (index), or by a lease.")
+    COUNTER(                                                                                       \
+        "loomcache_raft_reads_total",                                                              \
+        "Linearizable reads, confirmed by a majority (index) or by the leader's lease (lease).")
 
-static void view_facts(struct facts *f)
+static void view_statistics(struct facts *f)
 {
     struct cluster *cluster = f->server->cluster;
     struct cluster_view v = {0};
@@ -40,28 +41,30 @@ static void view_facts(struct facts *f)
     FACT(f, "loom_cluster_formed", v.formed);
     FACT(f, "loom_cluster_quorum", v.quorum,
          GAUGE("loomcache_cluster_quorum",
-               "1 while every Raft group has a leader that can be reached."));
+               "1 if every Raft group has a reachable leader, otherwise 0."));
     if (cluster != NULL && !v.quorum)
         facts_problem(f, cluster_is_removed(cluster) ? PROBLEM_REMOVED : PROBLEM_WAITING, "%s",
                       v.why);
     FACT(f, "loom_cluster_nodes", v.n_nodes);
     FACT(f, "loom_cluster_groups", v.n_groups);
     FACT(f, "loom_cluster_elections", v.elections,
-         COUNTER("loomcache_raft_elections_total", "Elections begun by this node."));
+         COUNTER("loomcache_raft_elections_total", "Raft elections started by this node."));
     FACT(f, "loom_cluster_forwards", v.forwards);
     FACT(f, "loom_cluster_snapshot_transfers", v.transfers,
-         COUNTER("loomcache_snapshot_transfers_total", "Snapshots sent to other nodes."));
+         COUNTER("loomcache_snapshot_transfers_total",
+                 "Snapshot transfers that this node has completed, as sender or receiver."));
     FACT(f, "loom_cluster_reads_index", v.reads_index, RAFT_READS, LABELS("way", "index"));
     FACT(f, "loom_cluster_reads_lease", v.reads_lease, RAFT_READS, LABELS("way", "lease"));
     FACT(f, "loom_cluster_uncertain", v.uncertain,
-         COUNTER("loomcache_uncertain_total",
-                 "Commands of which nobody could say whether they were carried out."));
+         COUNTER("loomcache_uncertain_total", "Commands that failed with UNCERTAIN because it is "
+                                              "unknown whether they were executed."));
     FACT(f, "loom_cluster_replies_repeated", v.replies_repeated,
-         COUNTER("loomcache_replies_repeated_total",
-                 "Commands that came again after a failover, and got the reply that was kept."));
+         COUNTER(
+             "loomcache_replies_repeated_total",
+             "Commands that were resent after a failover and were answered with the saved reply."));
 }
 
-static void peer_facts(struct facts *f)
+static void peer_statistics(struct facts *f)
 {
     if (f->metric == NULL) return;
     struct topology *own = f->server->cluster != NULL ? topology_new(f->server->cluster) : NULL;
@@ -69,29 +72,29 @@ static void peer_facts(struct facts *f)
     char number[12];
 
     FACT(f, NULL, clustering_of(f->server)->peers.n,
-         GAUGE("loomcache_peers", "Peers that discovery has found."));
+         GAUGE("loomcache_peers", "Number of peers found by the discovery plugin."));
     FACT(f, NULL, t->n_nodes, .no_sample = own == NULL,
-         GAUGE("loomcache_cluster_nodes", "Nodes of the cluster that are known here."));
+         GAUGE("loomcache_cluster_nodes", "Number of cluster nodes known to this node."));
     FACTS_EACH (f, i, t->n_groups) {
         snprintf(number, sizeof number, "%u", i);
         FACT(f, NULL, t->groups[i].leads, LABELS("group", number),
-             GAUGE("loomcache_raft_leader", "1 while this node leads the Raft group."));
+             GAUGE("loomcache_raft_leader",
+                   "1 if this node is the leader of the Raft group, otherwise 0."));
     }
     FACTS_EACH (f, i, t->n_nodes) {
         const struct cluster_node *node = &t->nodes[i];
 
         if (node->self) continue;
-        FACT(
-            f, NULL, node->lag, LABELS("peer", node->name),
-            GAUGE(
-                "loomcache_raft_replication_lag",
-                "Log entries that a peer is behind in the groups led here, in the worst of them."));
+        FACT(f, NULL, node->lag, LABELS("peer", node->name),
+             GAUGE("loomcache_raft_replication_lag", "Largest number of log entries that the peer "
+                                                     "lacks in any group led by this node."));
         FACT(f, NULL, node->breaker, LABELS("peer", node->name),
-             GAUGE("loomcache_circuit_breaker_state", "Whether commands are forwarded to a peer: "
-                                                      "0 closed (they are), 1 open, 2 half open."));
+             GAUGE("loomcache_circuit_breaker_state",
+                   "State of the circuit breaker for forwarding commands to the peer: 0 closed "
+                   "(forwarding), 1 open, 2 half open."));
         FACT(f, NULL, node->phi, LABELS("peer", node->name),
-             GAUGE("loomcache_peer_phi",
-                   "How sure this node is that a peer is gone; from 8 on it is suspected."));
+             GAUGE("loomcache_peer_phi", "Suspicion level (phi) of the failure detector for the "
+                                         "peer. At 8 or more, the peer is suspected to be down."));
         FACT(f, NULL, node->forwarded, LABELS("peer", node->name),
              COUNTER("loomcache_forwards_total", "Commands forwarded to a peer."));
     }
@@ -100,10 +103,10 @@ static void peer_facts(struct facts *f)
 
 #define DIVERGENT_GROUPS                                                                           \
     GAUGE("loomcache_check_divergent_groups",                                                      \
-          "Groups that differ here from a majority (quarantined), "                                \
-          "or that have none (disputed).")
+          "Groups in which this node's data differs from the majority (quarantined), or in which " \
+          "no majority agrees (disputed).")
 
-static void check_facts(struct facts *f)
+static void divergence_statistics(struct facts *f)
 {
     struct check_view v = {0};
 
@@ -113,22 +116,22 @@ static void check_facts(struct facts *f)
     FACT(f, NULL, v.n_disputed, DIVERGENT_GROUPS, LABELS("state", "disputed"));
     FACT(f, NULL, v.n_divergences,
          COUNTER("loomcache_check_divergences_total",
-                 "Times that this node found its copy of a group to differ."));
+                 "Times that this node's copy of a group was found to differ from other members."));
     FACT(f, NULL, v.n_reinstalls,
          COUNTER("loomcache_check_reinstalls_total",
-                 "Copies that differed and were replaced by another member's."));
+                 "Diverged copies of a group that were replaced with another member's copy."));
     FACT(f, NULL, v.n_compared,
          COUNTER("loomcache_check_entries_total",
-                 "Checksums of log entries that were found equal to another member's."));
+                 "Log entry checksums that matched the checksum of another member."));
     FACT(f, NULL, v.n_scrubs,
-         COUNTER("loomcache_check_scrubs_total",
-                 "Scrubs of a group in which a majority had the same data as this node."));
+         COUNTER("loomcache_check_scrubs_total", "Scrubs (full comparisons) of a group in which a "
+                                                 "majority had the same data as this node."));
 }
 
 const struct fact_source cluster_facts[] = {
-    {FACTS_REPLICATION, .state = replication_facts},
-    {FACTS_CLUSTER, .state = view_facts, .health = true},
-    {FACTS_CLUSTER, .state = peer_facts},
-    {FACTS_CLUSTER, .state = check_facts},
+    {FACTS_REPLICATION, .state = replication_statistics},
+    {FACTS_CLUSTER, .state = view_statistics, .health = true},
+    {FACTS_CLUSTER, .state = peer_statistics},
+    {FACTS_CLUSTER, .state = divergence_statistics},
     {0},
 };

@@ -20,10 +20,10 @@
 #define TRANSFER_MS 50 /* Interval between attempts to transfer leadership. */
 #define STOP_MS 1000   /* Time allowed at shutdown for writing queued messages. */
 /* Peers are notified of a busy script once the event loop has been blocked for this long. */
-#define STALLED_MS 30
-#define GREETER_BYTES 65536
+#define BUSY_SCRIPT_MS 30
+#define HELLO_QUEUE_BYTES 65536
 /* Maximum number of 1 ms iterations to wait at close for a pending DNS lookup. */
-#define CLOSE_TURNS 2000
+#define CLOSE_ITERATIONS 2000
 
 const struct mesh_calls mesh_calls_cluster = {.start = cluster_start,
                                               .hello = cluster_hello,
@@ -39,7 +39,7 @@ const struct mesh_calls mesh_calls_cluster = {.start = cluster_start,
 
 /* ---- logging --------------------------------------------------------------------------------- */
 
-void mesh_say(struct mesh *mesh, enum loom_log_level level, const char *format, ...)
+void mesh_say(struct mesh *bus, enum loom_log_level level, const char *format, ...)
 {
     char text[700];
     uint64_t hash, last_ms;
@@ -50,189 +50,189 @@ void mesh_say(struct mesh *mesh, enum loom_log_level level, const char *format, 
     vsnprintf(text, sizeof text, format, args);
     va_end(args);
     hash = hash_key(text, strlen(text), 0, 0);
-    for (; i < MESH_SAID_MAX && mesh->said[i].hash != hash; i++)
-        if (mesh->said[i].last_ms < mesh->said[oldest].last_ms) oldest = i;
-    if (i == MESH_SAID_MAX) mesh->said[i = oldest].last_ms = 0;
-    last_ms = mesh->said[i].last_ms;
-    mesh->said[i].hash = hash;
-    mesh->said[i].last_ms = mesh->now_ms;
-    if (last_ms == 0 || mesh->now_ms - last_ms >= MESH_SAID_MS) LOG_AT(level, "mesh", "%s", text);
+    for (; i < MESH_SAID_MAX && bus->said[i].hash != hash; i++)
+        if (bus->said[i].last_ms < bus->said[oldest].last_ms) oldest = i;
+    if (i == MESH_SAID_MAX) bus->said[i = oldest].last_ms = 0;
+    last_ms = bus->said[i].last_ms;
+    bus->said[i].hash = hash;
+    bus->said[i].last_ms = bus->now_ms;
+    if (last_ms == 0 || bus->now_ms - last_ms >= MESH_SAID_MS) LOG_AT(level, "cluster", "%s", text);
 }
 
 /* ---- from other threads ---------------------------------------------------------------------- */
 
 void mesh_wake(void *arg)
 {
-    struct mesh *mesh = arg;
+    struct mesh *bus = arg;
 
-    waker_wake(&mesh->waker);
+    waker_wake(&bus->waker);
 }
 
 static void on_queue_wake(void *arg)
 {
-    struct mesh *mesh = arg;
+    struct mesh *bus = arg;
 
-    __atomic_store_n(&mesh->queue_woken, 1, __ATOMIC_RELEASE);
-    waker_wake(&mesh->waker);
+    __atomic_store_n(&bus->queue_woken, 1, __ATOMIC_RELEASE);
+    waker_wake(&bus->waker);
 }
 
 /* on_queue_done() passes a completed request to the cluster. The submit queue's callback argument
  * is the bus. */
 static void on_queue_done(void *arg, struct request *request)
 {
-    struct mesh *mesh = arg;
+    struct mesh *bus = arg;
 
-    cluster_done(mesh->cluster, request);
+    cluster_done(bus->cluster, request);
 }
 
-int mesh_discovered(struct mesh *mesh, const struct cluster_target *all, size_t n)
+int mesh_discovered(struct mesh *bus, const struct cluster_target *all, size_t n)
 {
-    struct cluster_target *copy = mem_alloc(MEM_OTHER, (n + 1) * sizeof *copy), *was;
+    struct cluster_target *copy = mem_alloc(MEM_OTHER, (n + 1) * sizeof *copy), *previous;
 
     if (copy == NULL) return LOOM_E_NOMEM;
     if (n > 0) memcpy(copy, all, n * sizeof *copy);
-    pthread_mutex_lock(&mesh->lock);
-    was = mesh->discovered;
-    mesh->discovered = copy;
-    mesh->n_discovered = n;
-    pthread_mutex_unlock(&mesh->lock);
-    mem_free(MEM_OTHER, was);
-    mesh_wake(mesh);
+    pthread_mutex_lock(&bus->lock);
+    previous = bus->discovered;
+    bus->discovered = copy;
+    bus->n_discovered = n;
+    pthread_mutex_unlock(&bus->lock);
+    mem_free(MEM_OTHER, previous);
+    mesh_wake(bus);
     return 0;
 }
 
-uint32_t mesh_transfer(struct mesh *mesh)
+uint32_t mesh_transfer(struct mesh *bus)
 {
-    if (!mesh->running) return 0;
-    if (!__atomic_exchange_n(&mesh->transferring, 1, __ATOMIC_ACQ_REL)) mesh_wake(mesh);
-    return __atomic_load_n(&mesh->n_led, __ATOMIC_ACQUIRE);
+    if (!bus->running) return 0;
+    if (!__atomic_exchange_n(&bus->transferring, 1, __ATOMIC_ACQ_REL)) mesh_wake(bus);
+    return __atomic_load_n(&bus->n_led, __ATOMIC_ACQUIRE);
 }
 
-const struct mesh_stats *mesh_stats(const struct mesh *mesh) { return &mesh->stats; }
+const struct mesh_stats *mesh_stats(const struct mesh *bus) { return &bus->stats; }
 
-uint16_t mesh_port(const struct mesh *mesh) { return mesh->port; }
+uint16_t mesh_port(const struct mesh *bus) { return bus->port; }
 
 /* ---- one event-loop iteration ---------------------------------------------------------------- */
 
-static void hand_over_discovered(struct mesh *mesh)
+static void hand_over_discovered(struct mesh *bus)
 {
     struct cluster_target *all;
     size_t n;
 
-    pthread_mutex_lock(&mesh->lock);
-    all = mesh->discovered;
-    n = mesh->n_discovered;
-    mesh->discovered = NULL;
-    pthread_mutex_unlock(&mesh->lock);
+    pthread_mutex_lock(&bus->lock);
+    all = bus->discovered;
+    n = bus->n_discovered;
+    bus->discovered = NULL;
+    pthread_mutex_unlock(&bus->lock);
     if (all == NULL) return;
-    mesh->calls->discovered(mesh->cluster, all, n);
+    bus->calls->discovered(bus->cluster, all, n);
     mem_free(MEM_OTHER, all);
-    mesh->next_look_ms = 0;
+    bus->next_look_ms = 0;
 }
 
-static void turn_queue(struct mesh *mesh)
+static void run_queue(struct mesh *bus)
 {
-    struct server *server = mesh->settings.server;
+    struct server *server = bus->settings.server;
 
-    if (mesh->queue == NULL) return;
-    uint64_t steady_ms = clock_steady_ms(server_clock(server), uv_now(&mesh->uv));
+    if (bus->queue == NULL) return;
+    uint64_t steady_ms = clock_steady_ms(server_clock(server), uv_now(&bus->uv));
 
-    submit_queue_time(mesh->queue, steady_ms);
-    if (__atomic_exchange_n(&mesh->queue_woken, 0, __ATOMIC_ACQUIRE)) submit_queue_run(mesh->queue);
-    if (mesh->now_ms < mesh->next_tick_ms) return;
-    uint32_t budget_us = METRIC_READ(server->expire_paused) ? 0 : pace_budget_us(&mesh->pace);
+    submit_queue_time(bus->queue, steady_ms);
+    if (__atomic_exchange_n(&bus->queue_woken, 0, __ATOMIC_ACQUIRE)) submit_queue_run(bus->queue);
+    if (bus->now_ms < bus->next_tick_ms) return;
+    uint32_t budget_us = METRIC_READ(server->expire_paused) ? 0 : pace_budget_us(&bus->pace);
 
-    pace_stepped(&mesh->pace, submit_queue_tick(mesh->queue, steady_ms, budget_us));
-    timekeeping_agree(server, mesh->cluster, cluster_time_turn);
-    mesh->next_tick_ms = mesh->now_ms + (mesh->pace.behind ? PACE_BEHIND_MS : MESH_LOOK_MS);
+    pace_stepped(&bus->pace, submit_queue_tick(bus->queue, steady_ms, budget_us));
+    timekeeping_agree(server, bus->cluster, cluster_time_turn);
+    bus->next_tick_ms = bus->now_ms + (bus->pace.behind ? PACE_BEHIND_MS : MESH_LOOK_MS);
 }
 
-static void turn_transfer(struct mesh *mesh)
+static void transfer_leadership(struct mesh *bus)
 {
-    if (!__atomic_load_n(&mesh->transferring, __ATOMIC_ACQUIRE)) return;
-    if (mesh->now_ms < mesh->next_transfer_ms) return;
-    mesh->next_transfer_ms = mesh->now_ms + TRANSFER_MS;
-    __atomic_store_n(&mesh->n_led, mesh->calls->transfer_all(mesh->cluster, mesh->now_ms),
+    if (!__atomic_load_n(&bus->transferring, __ATOMIC_ACQUIRE)) return;
+    if (bus->now_ms < bus->next_transfer_ms) return;
+    bus->next_transfer_ms = bus->now_ms + TRANSFER_MS;
+    __atomic_store_n(&bus->n_led, bus->calls->transfer_all(bus->cluster, bus->now_ms),
                      __ATOMIC_RELEASE);
 }
 
-static void send_all(struct mesh *mesh)
+static void send_all(struct mesh *bus)
 {
     for (uint32_t i = 0; i < CLUSTER_NODES_MAX; i++)
-        if (mesh->links[i] != NULL) mesh_conn_send(mesh->links[i]);
+        if (bus->links[i] != NULL) mesh_conn_send(bus->links[i]);
 }
 
 /* close_handshake_timeouts() closes the connections that have not completed the handshake in
  * time. */
-static void close_late(struct mesh *mesh)
+static void close_handshake_timeouts(struct mesh *bus)
 {
-    for (struct mesh_conn *conn = LIST_FIRST(&mesh->conns); conn != NULL;
+    for (struct mesh_conn *conn = LIST_FIRST(&bus->conns); conn != NULL;
          conn = LIST_NEXT(conn, link))
-        if (conn->state == MESH_GREETING && mesh->now_ms >= conn->until_ms)
-            mesh_conn_close(conn, "no hello came");
+        if (conn->state == MESH_GREETING && bus->now_ms >= conn->until_ms)
+            mesh_conn_close(conn, "timed out waiting for the hello message");
 }
 
 /* close_silent() closes the connections that have received nothing for silence_ms. If this thread
  * was paused itself, the timeouts restart, because unread data may be waiting. */
-static void close_silent(struct mesh *mesh)
+static void close_silent(struct mesh *bus)
 {
-    bool paused = mesh->now_ms - mesh->turned_ms > 2 * MESH_LOOK_MS;
-    uint64_t silence_ms = mesh->settings.silence_ms;
+    bool paused = bus->now_ms - bus->turned_ms > 2 * MESH_LOOK_MS;
+    uint64_t silence_ms = bus->settings.silence_ms;
 
-    mesh->turned_ms = mesh->now_ms;
+    bus->turned_ms = bus->now_ms;
     for (uint32_t i = 0; silence_ms > 0 && i < CLUSTER_NODES_MAX; i++) {
-        struct mesh_conn *conn = mesh->links[i];
+        struct mesh_conn *conn = bus->links[i];
 
         if (conn == NULL) continue;
-        if (paused) conn->heard_ms = mesh->now_ms;
-        if (mesh->now_ms - conn->heard_ms >= silence_ms)
-            mesh_conn_close(conn, "nothing has come from there for too long");
+        if (paused) conn->heard_ms = bus->now_ms;
+        if (bus->now_ms - conn->heard_ms >= silence_ms)
+            mesh_conn_close(conn, "timed out: no data was received from the peer");
     }
 }
 
-static bool all_written(const struct mesh *mesh)
+static bool all_written(const struct mesh *bus)
 {
     for (uint32_t i = 0; i < CLUSTER_NODES_MAX; i++) {
-        const struct mesh_conn *conn = mesh->links[i];
+        const struct mesh_conn *conn = bus->links[i];
 
         if (conn == NULL) continue;
-        if (conn->n_writes > 0 || link_waiting(mesh->calls->out(mesh->cluster, i))) return false;
+        if (conn->n_writes > 0 || link_waiting(bus->calls->out(bus->cluster, i))) return false;
     }
     return true;
 }
 
 /* advance_shutdown() stops listening, waits for the queued messages to be written, and then closes
  * all connections. It returns true when the event loop can stop. */
-static bool turn_stop(struct mesh *mesh)
+static bool advance_shutdown(struct mesh *bus)
 {
-    if (mesh->stop_until_ms == 0) {
-        mesh->stop_until_ms = mesh->now_ms + STOP_MS;
-        mesh_listen_close(mesh);
+    if (bus->stop_until_ms == 0) {
+        bus->stop_until_ms = bus->now_ms + STOP_MS;
+        mesh_listen_close(bus);
     }
-    if (!mesh->closed_all) {
-        if (!all_written(mesh) && mesh->now_ms < mesh->stop_until_ms) return false;
-        mesh->closed_all = true;
-        mesh_dial_stop(mesh);
-        for (struct mesh_conn *conn = LIST_FIRST(&mesh->conns); conn != NULL;
+    if (!bus->closed_all) {
+        if (!all_written(bus) && bus->now_ms < bus->stop_until_ms) return false;
+        bus->closed_all = true;
+        mesh_dial_stop(bus);
+        for (struct mesh_conn *conn = LIST_FIRST(&bus->conns); conn != NULL;
              conn = LIST_NEXT(conn, link))
             mesh_conn_close(conn, NULL);
     }
-    return LIST_EMPTY(&mesh->conns);
+    return LIST_EMPTY(&bus->conns);
 }
 
 static uint64_t min_of(uint64_t a, uint64_t b) { return a < b ? a : b; }
 
 /* run_timers() does all time-based work. It returns the time when it must be called again. */
-static uint64_t look_around(struct mesh *mesh)
+static uint64_t run_timers(struct mesh *bus)
 {
-    hand_over_discovered(mesh);
-    turn_transfer(mesh);
-    close_late(mesh);
-    close_silent(mesh);
-    mesh_tls_review(mesh);
-    if (!__atomic_load_n(&mesh->stopping, __ATOMIC_ACQUIRE)) return mesh_dial_turn(mesh);
-    if (turn_stop(mesh)) uv_stop(&mesh->uv);
-    return mesh->now_ms + 10;
+    hand_over_discovered(bus);
+    transfer_leadership(bus);
+    close_handshake_timeouts(bus);
+    close_silent(bus);
+    mesh_tls_review(bus);
+    if (!__atomic_load_n(&bus->stopping, __ATOMIC_ACQUIRE)) return mesh_dial_turn(bus);
+    if (advance_shutdown(bus)) uv_stop(&bus->uv);
+    return bus->now_ms + 10;
 }
 
 static void on_timer(uv_timer_t *timer) { (void)timer; /* The timer only wakes the event loop. */ }
@@ -240,170 +240,173 @@ static void on_timer(uv_timer_t *timer) { (void)timer; /* The timer only wakes t
 /* run_iteration() runs just before the event loop polls, so that the timer that it sets limits the
  * poll. If it ran after the poll, the timer could fire before the next poll, and nothing would wake
  * the loop. */
-static void turn(void *arg)
+static void run_iteration(void *arg)
 {
-    struct mesh *mesh = arg;
+    struct mesh *bus = arg;
     uint64_t next_ms;
 
-    mesh->now_ms = clock_boot_ms();
-    turn_queue(mesh);
-    next_ms = mesh->calls->turn(mesh->cluster, mesh->now_ms);
-    send_all(mesh);
+    bus->now_ms = clock_boot_ms();
+    run_queue(bus);
+    next_ms = bus->calls->turn(bus->cluster, bus->now_ms);
+    send_all(bus);
     /* Under load there are many iterations per millisecond. Run the timers only once in each. */
-    next_ms =
-        min_of(next_ms, mesh->now_ms == mesh->turned_ms ? mesh->now_ms + 1 : look_around(mesh));
-    if (mesh->pace.behind) next_ms = min_of(next_ms, mesh->next_tick_ms);
-    next_ms = next_ms > mesh->now_ms ? min_of(next_ms - mesh->now_ms, MESH_LOOK_MS) : 1;
-    uv_timer_start(&mesh->timer, on_timer, next_ms, 0);
+    next_ms = min_of(next_ms, bus->now_ms == bus->turned_ms ? bus->now_ms + 1 : run_timers(bus));
+    if (bus->pace.behind) next_ms = min_of(next_ms, bus->next_tick_ms);
+    next_ms = next_ms > bus->now_ms ? min_of(next_ms - bus->now_ms, MESH_LOOK_MS) : 1;
+    uv_timer_start(&bus->timer, on_timer, next_ms, 0);
 }
 
 /* ---- the thread ------------------------------------------------------------------------------ */
 
 /* on_busy_script() is called while a script blocks this thread, and notifies the peers. bus->now_ms
  * is the time when the thread last left its event loop. */
-static void on_stall(void *arg, bool is_announced)
+static void on_busy_script(void *arg, bool is_announced)
 {
-    struct mesh *mesh = arg;
+    struct mesh *bus = arg;
     uint64_t now_ms = clock_boot_ms();
 
-    if (!is_announced && now_ms < mesh->now_ms + STALLED_MS) return;
-    cluster_stalled(mesh->cluster, now_ms);
-    mesh->is_stalled = true;
-    send_all(mesh);
-    mesh->is_stalled = false;
+    if (!is_announced && now_ms < bus->now_ms + BUSY_SCRIPT_MS) return;
+    cluster_stalled(bus->cluster, now_ms);
+    bus->is_stalled = true;
+    send_all(bus);
+    bus->is_stalled = false;
 }
 
 static void *run(void *arg)
 {
-    struct mesh *mesh = arg;
+    struct mesh *bus = arg;
 
     pthread_setname_np(pthread_self(), "peers");
-    mesh->now_ms = clock_boot_ms();
-    mesh->calls->start(mesh->cluster, mesh->queue, mesh->now_ms);
-    if (mesh->queue != NULL) stall_attend_with(on_stall, mesh);
-    watchdog_run(&mesh->uv);
-    __atomic_store_n(&mesh->ended, 1, __ATOMIC_RELEASE);
+    bus->now_ms = clock_boot_ms();
+    bus->calls->start(bus->cluster, bus->queue, bus->now_ms);
+    if (bus->queue != NULL) stall_attend_with(on_busy_script, bus);
+    watchdog_run(&bus->uv);
+    __atomic_store_n(&bus->ended, 1, __ATOMIC_RELEASE);
     return NULL;
 }
 
-static int init(struct mesh *mesh, struct error *error)
+static int init(struct mesh *bus, struct error *error)
 {
     int rc;
 
-    mesh->read_buffer = mem_alloc(MEM_BUFFER, MESH_READ_BYTES);
-    mesh->greeter = link_out_new(GREETER_BYTES);
-    if (mesh->read_buffer == NULL || mesh->greeter == NULL)
-        return error_set(error, LOOM_E_NOMEM, "no memory for the peers' connections");
-    random_entropy(&mesh->random, sizeof mesh->random);
-    rc = waker_open(&mesh->uv, &mesh->waker, turn, mesh, true);
+    bus->read_buffer = mem_alloc(MEM_BUFFER, MESH_READ_BYTES);
+    bus->greeter = link_out_new(HELLO_QUEUE_BYTES);
+    if (bus->read_buffer == NULL || bus->greeter == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot initialize the cluster bus: out of memory");
+    random_entropy(&bus->random, sizeof bus->random);
+    rc = waker_open(&bus->uv, &bus->waker, run_iteration, bus, true);
     if (rc != 0)
-        return error_set(error, LOOM_E_IO, "no wake-up for the peers' thread: %s", uv_strerror(rc));
-    return mesh_listen_open(mesh, error);
+        return error_set(error, LOOM_E_IO,
+                         "cannot create the wake-up handle of the cluster bus: %s",
+                         uv_strerror(rc));
+    return mesh_listen_open(bus, error);
 }
 
 int mesh_open(const struct mesh_settings *settings, struct mesh **ret, struct error *error)
 {
-    struct mesh *mesh = mem_zalloc(MEM_OTHER, sizeof *mesh);
+    struct mesh *bus = mem_zalloc(MEM_OTHER, sizeof *bus);
     int rc;
 
-    if (mesh == NULL || (rc = uv_loop_init(&mesh->uv)) != 0) {
-        mem_free(MEM_OTHER, mesh);
-        return error_set(error, LOOM_E_NOMEM, "no event loop for the peers' connections");
+    if (bus == NULL || (rc = uv_loop_init(&bus->uv)) != 0) {
+        mem_free(MEM_OTHER, bus);
+        return error_set(error, LOOM_E_NOMEM, "cannot create the event loop of the cluster bus");
     }
-    mesh->settings = *settings;
-    mesh->calls = settings->calls;
-    mesh->n_led = UINT32_MAX;
-    uv_timer_init(&mesh->uv, &mesh->timer);
-    pthread_mutex_init(&mesh->lock, NULL);
-    rc = init(mesh, error);
-    if (rc == 0) *ret = mesh;
-    else mesh_close(mesh);
+    bus->settings = *settings;
+    bus->calls = settings->calls;
+    bus->n_led = UINT32_MAX;
+    uv_timer_init(&bus->uv, &bus->timer);
+    pthread_mutex_init(&bus->lock, NULL);
+    rc = init(bus, error);
+    if (rc == 0) *ret = bus;
+    else mesh_close(bus);
     return rc;
 }
 
-int mesh_attach(struct mesh *mesh, struct cluster *cluster, struct error *error)
+int mesh_attach(struct mesh *bus, struct cluster *cluster, struct error *error)
 {
-    struct server *server = mesh->settings.server;
+    struct server *server = bus->settings.server;
     const struct submit_queue_hooks hooks = {
-        .wake = on_queue_wake, .done = on_queue_done, .arg = mesh};
+        .wake = on_queue_wake, .done = on_queue_done, .arg = bus};
     int rc;
 
-    mesh->cluster = cluster;
+    bus->cluster = cluster;
     if (server == NULL) return 0;
-    rc = executor_open(&mesh->executor, server->store, error);
+    rc = executor_open(&bus->executor, server->store, error);
     if (rc != 0) return rc;
-    mesh->executor.owner = server;
-    mesh->executor.hooks.refused = login_script_refused;
-    mesh->executor.hooks.clock_skew_s = timekeeping_skew_s;
-    mesh->queue = submit_queue_open(server->replica, &mesh->executor, &hooks, error);
-    if (mesh->queue != NULL) return 0;
-    executor_close(&mesh->executor);
+    bus->executor.owner = server;
+    bus->executor.hooks.refused = login_script_refused;
+    bus->executor.hooks.clock_skew_s = timekeeping_skew_s;
+    bus->queue = submit_queue_open(server->replica, &bus->executor, &hooks, error);
+    if (bus->queue != NULL) return 0;
+    executor_close(&bus->executor);
     return error->code;
 }
 
-int mesh_start(struct mesh *mesh, struct error *error)
+int mesh_start(struct mesh *bus, struct error *error)
 {
-    int rc = mesh_listen_start(mesh, error);
+    int rc = mesh_listen_start(bus, error);
 
-    LOOM_ASSERT(!mesh->running);
+    LOOM_ASSERT(!bus->running);
     if (rc != 0) return rc;
-    if (pthread_create(&mesh->thread, NULL, run, mesh) != 0)
-        return error_set(error, LOOM_E_IO, "cannot start the peers' thread: the limit on threads?");
-    mesh->running = true;
+    if (pthread_create(&bus->thread, NULL, run, bus) != 0)
+        return error_set(
+            error, LOOM_E_IO,
+            "cannot start the cluster bus thread. Check the limit on the number of threads");
+    bus->running = true;
     return 0;
 }
 
 /* ---- shutdown -------------------------------------------------------------------------------- */
 
-void mesh_stop(struct mesh *mesh)
+void mesh_stop(struct mesh *bus)
 {
-    __atomic_store_n(&mesh->stopping, 1, __ATOMIC_RELEASE);
-    mesh_wake(mesh);
+    __atomic_store_n(&bus->stopping, 1, __ATOMIC_RELEASE);
+    mesh_wake(bus);
 }
 
-bool mesh_ended(struct mesh *mesh)
+bool mesh_ended(struct mesh *bus)
 {
-    if (!mesh->running) return true;
-    if (!__atomic_load_n(&mesh->ended, __ATOMIC_ACQUIRE)) return false;
-    pthread_join(mesh->thread, NULL);
-    mesh->running = false;
+    if (!bus->running) return true;
+    if (!__atomic_load_n(&bus->ended, __ATOMIC_ACQUIRE)) return false;
+    pthread_join(bus->thread, NULL);
+    bus->running = false;
     return true;
 }
 
 /* close_loop() closes all handles and runs their callbacks. It returns false if a DNS lookup does
  * not finish. The bus must then not be freed, because the lookup will still write to it. */
-static bool close_loop(struct mesh *mesh)
+static bool close_loop(struct mesh *bus)
 {
-    mesh_listen_close(mesh);
-    waker_close(&mesh->waker);
-    uv_close((uv_handle_t *)&mesh->timer, NULL);
-    for (int i = 0; i < CLOSE_TURNS; i++) {
-        uv_run(&mesh->uv, UV_RUN_NOWAIT);
-        if (uv_loop_close(&mesh->uv) == 0) return true;
+    mesh_listen_close(bus);
+    waker_close(&bus->waker);
+    uv_close((uv_handle_t *)&bus->timer, NULL);
+    for (int i = 0; i < CLOSE_ITERATIONS; i++) {
+        uv_run(&bus->uv, UV_RUN_NOWAIT);
+        if (uv_loop_close(&bus->uv) == 0) return true;
         uv_sleep(1);
     }
     return false;
 }
 
-void mesh_close(struct mesh *mesh)
+void mesh_close(struct mesh *bus)
 {
-    if (mesh == NULL) return;
-    if (mesh->running) {
-        mesh_stop(mesh);
-        pthread_join(mesh->thread, NULL);
-        mesh->running = false;
+    if (bus == NULL) return;
+    if (bus->running) {
+        mesh_stop(bus);
+        pthread_join(bus->thread, NULL);
+        bus->running = false;
     }
-    if (mesh->queue != NULL) {
-        submit_queue_close(mesh->queue);
-        executor_close(&mesh->executor);
+    if (bus->queue != NULL) {
+        submit_queue_close(bus->queue);
+        executor_close(&bus->executor);
     }
-    if (!close_loop(mesh)) return;
-    waker_free(&mesh->waker);
-    mesh_dial_free(mesh);
-    mesh_writes_free(mesh);
-    link_out_free(mesh->greeter);
-    mem_free(MEM_BUFFER, mesh->read_buffer);
-    mem_free(MEM_OTHER, mesh->discovered);
-    pthread_mutex_destroy(&mesh->lock);
-    mem_free(MEM_OTHER, mesh);
+    if (!close_loop(bus)) return;
+    waker_free(&bus->waker);
+    mesh_dial_free(bus);
+    mesh_writes_free(bus);
+    link_out_free(bus->greeter);
+    mem_free(MEM_BUFFER, bus->read_buffer);
+    mem_free(MEM_OTHER, bus->discovered);
+    pthread_mutex_destroy(&bus->lock);
+    mem_free(MEM_OTHER, bus);
 }

@@ -33,16 +33,16 @@
  * supply their own. */
 struct mesh_calls {
     void (*start)(struct cluster *cluster, struct submit_queue *queue, uint64_t now_ms);
-    size_t (*hello)(struct cluster *cluster, const uint8_t nonce[16], char *at, size_t room);
-    enum cluster_meeting (*meet)(struct cluster *cluster, struct slice hello, bool dialled,
+    size_t (*hello)(struct cluster *cluster, const uint8_t nonce[16], char *at, size_t capacity);
+    enum cluster_meeting (*meet)(struct cluster *cluster, struct slice hello, bool outbound,
                                  uint64_t now_ms, uint32_t *ret_peer, struct error *error);
     void (*link_up)(struct cluster *cluster, uint32_t peer, uint64_t now_ms);
     void (*link_down)(struct cluster *cluster, uint32_t peer, uint64_t now_ms);
     struct link_out *(*out)(struct cluster *cluster, uint32_t peer);
-    int (*frame)(struct cluster *cluster, uint32_t peer, uint8_t kind, uint16_t stream,
+    int (*frame)(struct cluster *cluster, uint32_t peer, uint8_t kind, uint16_t channel,
                  struct slice payload, uint64_t now_ms, struct error *error);
     void (*discovered)(struct cluster *cluster, const struct cluster_target *all, size_t n);
-    size_t (*targets)(struct cluster *cluster, struct cluster_target *ret, size_t room);
+    size_t (*targets)(struct cluster *cluster, struct cluster_target *ret, size_t capacity);
     uint64_t (*turn)(struct cluster *cluster, uint64_t now_ms);
     uint32_t (*transfer_all)(struct cluster *cluster, uint64_t now_ms);
 };
@@ -74,33 +74,33 @@ struct mesh;
 /* bus_open() binds the listen ports but does not accept connections yet. [init]
  * Errors: LOOM_E_IO, LOOM_E_CONFIG or LOOM_E_NOMEM. */
 int mesh_open(const struct mesh_settings *settings, struct mesh **ret, struct error *error);
-uint16_t mesh_port(const struct mesh *mesh);
+uint16_t mesh_port(const struct mesh *bus);
 /* bus_wake() makes the bus thread run an iteration soon. It is the wake callback of struct
  * cluster_settings, and may be called between bus_open() and bus_close(). [any-thread] */
-void mesh_wake(void *mesh);
+void mesh_wake(void *bus);
 /* bus_attach() connects the bus to its cluster and opens the submit queue for forwarded commands.
  * [init] */
-int mesh_attach(struct mesh *mesh, struct cluster *cluster, struct error *error);
+int mesh_attach(struct mesh *bus, struct cluster *cluster, struct error *error);
 /* bus_start() starts listening and starts the bus thread, which calls cluster_start() and connects
  * to the peers. Call it after recovery has completed. [control] */
-int mesh_start(struct mesh *mesh, struct error *error);
+int mesh_start(struct mesh *bus, struct error *error);
 
 /* bus_discovered() copies the list of peers and passes it to cluster_discovered() on the bus
  * thread. It can fail with LOOM_E_NOMEM. [any-thread] */
-int mesh_discovered(struct mesh *mesh, const struct cluster_target *all, size_t n);
+int mesh_discovered(struct mesh *bus, const struct cluster_target *all, size_t n);
 /* bus_transfer() starts transferring the leadership of all groups to other nodes. It returns the
  * number of groups that this node still led at the last attempt, or UINT32_MAX before the first
  * attempt. It returns 0 if the bus is not running. [any-thread] */
-uint32_t mesh_transfer(struct mesh *mesh);
-const struct mesh_stats *mesh_stats(const struct mesh *mesh);
+uint32_t mesh_transfer(struct mesh *bus);
+const struct mesh_stats *mesh_stats(const struct mesh *bus);
 
 /* bus_stop() makes the bus thread flush the queued messages as far as possible, close all
  * connections and exit. It returns immediately. bus_ended() returns true once the thread has
  * exited, and joins it. [control] */
-void mesh_stop(struct mesh *mesh);
-bool mesh_ended(struct mesh *mesh);
+void mesh_stop(struct mesh *bus);
+bool mesh_ended(struct mesh *bus);
 /* bus_close() stops the bus if necessary and frees it. Call it after cluster_close() and before
  * replica_close(). It accepts NULL. */
-void mesh_close(struct mesh *mesh);
+void mesh_close(struct mesh *bus);
 
 #endif

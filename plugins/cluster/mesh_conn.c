@@ -17,32 +17,32 @@
 #define YOUNG_MS 1000 /* The loss of a connection younger than this is not logged as a warning. */
 #define ROUNDS_MAX 16 /* Maximum number of writes to one peer per event-loop iteration. */
 
-_Static_assert(MESH_WRITE_BYTES >= LINK_FRAME_MAX, "link_take() has room");
+_Static_assert(MESH_WRITE_BYTES >= LINK_FRAME_MAX, "link_take() needs space for a whole frame");
 
 /* ---- creating and closing -------------------------------------------------------------------- */
 
-struct mesh_conn *mesh_conn_new(struct mesh *mesh, struct mesh_dial *dial)
+struct mesh_conn *mesh_conn_new(struct mesh *bus, struct mesh_dial *dial)
 {
     struct mesh_conn *conn = mem_zalloc(MEM_CONN, sizeof *conn);
 
     if (conn != NULL) conn->in = link_in_new();
-    if (conn == NULL || conn->in == NULL || uv_tcp_init(&mesh->uv, &conn->tcp) != 0) {
+    if (conn == NULL || conn->in == NULL || uv_tcp_init(&bus->uv, &conn->tcp) != 0) {
         if (conn != NULL) link_in_free(conn->in);
         mem_free(MEM_CONN, conn);
         return NULL;
     }
-    conn->mesh = mesh;
+    conn->mesh = bus;
     conn->dial = dial;
     conn->tcp.data = conn;
-    LIST_INSERT_HEAD(&mesh->conns, conn, link);
+    LIST_INSERT_HEAD(&bus->conns, conn, link);
     conn->stranger = dial == NULL;
-    mesh->n_strangers += conn->stranger;
+    bus->n_strangers += conn->stranger;
     return conn;
 }
 
 void mesh_conn_at(const struct sockaddr *address, char at[MESH_AT_BYTES])
 {
-    if (uv_ip_name(address, at, MESH_AT_BYTES) != 0) snprintf(at, MESH_AT_BYTES, "somewhere");
+    if (uv_ip_name(address, at, MESH_AT_BYTES) != 0) snprintf(at, MESH_AT_BYTES, "unknown address");
 }
 
 static void on_closed(uv_handle_t *handle)
@@ -57,14 +57,14 @@ static void on_closed(uv_handle_t *handle)
 }
 
 /* describe_peer() formats the peer for a log line, for example "node-2 at 10.0.0.2". */
-static const char *who(const struct mesh_conn *conn, char *at, size_t room)
+static const char *describe_peer(const struct mesh_conn *conn, char *at, size_t capacity)
 {
-    if (conn->name[0] != '\0') snprintf(at, room, "%s at %s", conn->name, conn->at);
-    else snprintf(at, room, "the peer at %s", conn->at);
+    if (conn->name[0] != '\0') snprintf(at, capacity, "%s at %s", conn->name, conn->at);
+    else snprintf(at, capacity, "node at %s", conn->at);
     return at;
 }
 
-static void no_stranger(struct mesh_conn *conn)
+static void clear_unauthenticated(struct mesh_conn *conn)
 {
     conn->mesh->n_strangers -= conn->stranger;
     conn->stranger = false;
@@ -72,29 +72,29 @@ static void no_stranger(struct mesh_conn *conn)
 
 void mesh_conn_close(struct mesh_conn *conn, const char *why)
 {
-    struct mesh *mesh = conn->mesh;
+    struct mesh *bus = conn->mesh;
     bool linked = conn->state == MESH_LINKED;
     char name[CLUSTER_NAME_BYTES + MESH_AT_BYTES + 16];
 
     if (conn->state == MESH_CLOSING) return;
     conn->state = MESH_CLOSING;
-    no_stranger(conn);
-    who(conn, name, sizeof name);
+    clear_unauthenticated(conn);
+    describe_peer(conn, name, sizeof name);
     if (linked) {
-        LOOM_ASSERT(mesh->links[conn->peer] == conn);
-        mesh->links[conn->peer] = NULL;
-        METRIC_SET(mesh->stats.n_links, mesh->stats.n_links - 1);
-        mesh->calls->link_down(mesh->cluster, conn->peer, mesh->now_ms);
-        mesh->next_look_ms = 0;
+        LOOM_ASSERT(bus->links[conn->peer] == conn);
+        bus->links[conn->peer] = NULL;
+        METRIC_SET(bus->stats.n_links, bus->stats.n_links - 1);
+        bus->calls->link_down(bus->cluster, conn->peer, bus->now_ms);
+        bus->next_look_ms = 0;
     }
     /* If two nodes connect to each other simultaneously, one connection is soon closed, which is
      * normal. */
     if (why != NULL && linked)
-        mesh_say(mesh, mesh->now_ms - conn->since_ms < YOUNG_MS ? LOOM_LOG_INFO : LOOM_LOG_WARN,
-                 "the link with %s is gone: %s", name, why);
+        mesh_say(bus, bus->now_ms - conn->since_ms < YOUNG_MS ? LOOM_LOG_INFO : LOOM_LOG_WARN,
+                 "peer connection lost: %s: %s", name, why);
     else if (why != NULL) /* A close after a valid hello can also be such a duplicate. */
-        mesh_say(mesh, conn->hello != NULL ? LOOM_LOG_INFO : LOOM_LOG_WARN, "no link with %s: %s",
-                 name, why);
+        mesh_say(bus, conn->hello != NULL ? LOOM_LOG_INFO : LOOM_LOG_WARN,
+                 "peer handshake failed: %s: %s", name, why);
     if (conn->dial != NULL) mesh_dial_over(conn->dial, conn, linked ? conn->since_ms : 0);
     conn->dial = NULL;
     uv_close((uv_handle_t *)&conn->tcp, on_closed);
@@ -104,39 +104,39 @@ void mesh_conn_close(struct mesh_conn *conn, const char *why)
 
 /* accept_hello() passes the peer's hello to the cluster and, if it is accepted, makes this the
  * peer's connection. A non-zero result means that the connection must be closed. */
-static int meet(struct mesh_conn *conn, struct slice hello, struct error *error)
+static int accept_hello(struct mesh_conn *conn, struct slice hello, struct error *error)
 {
-    struct mesh *mesh = conn->mesh;
+    struct mesh *bus = conn->mesh;
     struct mesh_conn *older;
     uint32_t peer = 0;
-    bool dialled = conn->dial != NULL;
+    bool outbound = conn->dial != NULL;
     char name[CLUSTER_NAME_BYTES + MESH_AT_BYTES + 16];
 
-    switch (mesh->calls->meet(mesh->cluster, hello, dialled, mesh->now_ms, &peer, error)) {
-    case CLUSTER_MEET_REFUSED: METRIC_ADD(mesh->stats.refused, 1); return LOOM_E_INVALID;
+    switch (bus->calls->meet(bus->cluster, hello, outbound, bus->now_ms, &peer, error)) {
+    case CLUSTER_MEET_REFUSED: METRIC_ADD(bus->stats.refused, 1); return LOOM_E_INVALID;
     case CLUSTER_MEET_SECOND:
         error->text[0] = '\0'; /* An empty message closes the duplicate without a log line. */
         return LOOM_E_BUSY;
     case CLUSTER_MEET_KEEP: break;
     }
     LOOM_ASSERT(peer < CLUSTER_NODES_MAX);
-    older = mesh->links[peer];
+    older = bus->links[peer];
     if (older != NULL) mesh_conn_close(older, NULL);
-    no_stranger(conn);
+    clear_unauthenticated(conn);
     conn->state = MESH_LINKED;
     conn->peer = peer;
-    conn->since_ms = conn->heard_ms = mesh->now_ms;
-    mesh->links[peer] = conn;
-    METRIC_SET(mesh->stats.n_links, mesh->stats.n_links + 1);
-    mesh->calls->link_up(mesh->cluster, peer, mesh->now_ms);
-    mesh->next_look_ms = 0;
+    conn->since_ms = conn->heard_ms = bus->now_ms;
+    bus->links[peer] = conn;
+    METRIC_SET(bus->stats.n_links, bus->stats.n_links + 1);
+    bus->calls->link_up(bus->cluster, peer, bus->now_ms);
+    bus->next_look_ms = 0;
     /* The cluster logs the identity of the peer itself. */
-    mesh_say(mesh, LOOM_LOG_DEBUG, "linked with %s, %s", who(conn, name, sizeof name),
-             dialled ? "dialled" : "accepted");
+    mesh_say(bus, LOOM_LOG_DEBUG, "peer connection established: %s (%s)",
+             describe_peer(conn, name, sizeof name), outbound ? "outgoing" : "incoming");
     return 0;
 }
 
-static int vet_refuse(struct mesh_conn *conn, const struct error *error)
+static int refuse_unauthenticated(struct mesh_conn *conn, const struct error *error)
 {
     struct server *server = conn->mesh->settings.server;
 
@@ -150,48 +150,51 @@ static int vet_refuse(struct mesh_conn *conn, const struct error *error)
 /* validate_hello() checks and stores the hello of an incoming connection. The connection stays
  * unauthenticated until the peer has proven that it has cluster.secret, and only then is the hello
  * passed to the cluster. A non-zero result means that the connection must be closed. */
-static int vet_hello(struct mesh_conn *conn, struct slice hello, struct error *error)
+static int validate_hello(struct mesh_conn *conn, struct slice hello, struct error *error)
 {
-    if (cluster_vet(conn->mesh->cluster, hello, error) != 0) return vet_refuse(conn, error);
+    if (cluster_vet(conn->mesh->cluster, hello, error) != 0)
+        return refuse_unauthenticated(conn, error);
     conn->hello = mem_alloc(MEM_CONN, hello.bytes);
-    if (conn->hello == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for its hello");
+    if (conn->hello == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot store the hello message: out of memory");
     memcpy(conn->hello, hello.at, hello.bytes);
     conn->hello_bytes = hello.bytes;
     return 0;
 }
 
 /* validate_proof() checks the frame that follows the stored hello, which must prove the secret. */
-static int vet_proof(struct mesh_conn *conn, uint8_t kind, struct slice payload,
-                     struct error *error)
+static int validate_proof(struct mesh_conn *conn, uint8_t kind, struct slice payload,
+                          struct error *error)
 {
     struct slice hello = slice_of(conn->hello, conn->hello_bytes);
     int rc = cluster_vet_proof(conn->mesh->cluster, hello, conn->nonce, kind, payload, error) == 0
-                 ? meet(conn, hello, error)
-                 : vet_refuse(conn, error);
+                 ? accept_hello(conn, hello, error)
+                 : refuse_unauthenticated(conn, error);
 
     mem_free(MEM_CONN, conn->hello);
     conn->hello = NULL;
     return rc;
 }
 
-static int each(void *arg, uint8_t kind, uint16_t stream, struct slice payload, struct error *error)
+static int on_message(void *arg, uint8_t kind, uint16_t channel, struct slice payload,
+                      struct error *error)
 {
     struct mesh_conn *conn = arg;
-    struct mesh *mesh = conn->mesh;
+    struct mesh *bus = conn->mesh;
 
     if (conn->hello != NULL) {
-        int rc = vet_proof(conn, kind, payload, error);
+        int rc = validate_proof(conn, kind, payload, error);
 
         if (rc != 0) return rc;
     }
     if (conn->state == MESH_LINKED)
-        return mesh->calls->frame(mesh->cluster, conn->peer, kind, stream, payload, mesh->now_ms,
-                                  error);
+        return bus->calls->frame(bus->cluster, conn->peer, kind, channel, payload, bus->now_ms,
+                                 error);
     if (kind != LINK_HELLO)
-        return error_set(error, LOOM_E_CORRUPT, "it does not begin with a hello");
+        return error_set(error, LOOM_E_CORRUPT, "invalid first message: expected a hello");
     if (conn->tls != NULL && mesh_tls_admit(conn, payload, error) != 0) return error->code;
-    if (conn->stranger && mesh->settings.has_secret) return vet_hello(conn, payload, error);
-    return meet(conn, payload, error);
+    if (conn->stranger && bus->settings.has_secret) return validate_hello(conn, payload, error);
+    return accept_hello(conn, payload, error);
 }
 
 /* feed() parses received plaintext. During the handshake it passes one byte at a time, because the
@@ -201,16 +204,16 @@ static int feed(struct mesh_conn *conn, struct slice bytes, struct error *error)
     int rc = 0;
 
     while (rc == 0 && bytes.bytes > 0 && conn->state == MESH_GREETING) {
-        rc = link_feed(conn->in, slice_of(bytes.at, 1), MESH_HELLO_BYTES, each, conn, error);
+        rc = link_feed(conn->in, slice_of(bytes.at, 1), MESH_HELLO_BYTES, on_message, conn, error);
         bytes = slice_of(bytes.at + 1, bytes.bytes - 1);
     }
     if (rc != 0 || bytes.bytes == 0) return rc;
-    return link_feed(conn->in, bytes, LINK_MESSAGE_MAX, each, conn, error);
+    return link_feed(conn->in, bytes, LINK_MESSAGE_MAX, on_message, conn, error);
 }
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
-static void on_room(uv_handle_t *handle, size_t wanted, uv_buf_t *ret)
+static void on_alloc(uv_handle_t *handle, size_t wanted, uv_buf_t *ret)
 {
     struct mesh_conn *conn = handle->data;
 
@@ -218,10 +221,10 @@ static void on_room(uv_handle_t *handle, size_t wanted, uv_buf_t *ret)
     *ret = uv_buf_init(conn->mesh->read_buffer, MESH_READ_BYTES);
 }
 
-static void say_hello(struct mesh_conn *conn);
-static void send_sealed(struct mesh_conn *conn);
+static void send_hello(struct mesh_conn *conn);
+static void flush_tls(struct mesh_conn *conn);
 
-static int feed_sealed(struct mesh_conn *conn, struct slice bytes, struct error *error)
+static int feed_tls(struct mesh_conn *conn, struct slice bytes, struct error *error)
 {
     char text[TLS_RECORD_BYTES];
     ssize_t n = TLS_MORE;
@@ -229,23 +232,24 @@ static int feed_sealed(struct mesh_conn *conn, struct slice bytes, struct error 
     tls_of(conn)->feed(conn->tls, bytes);
     int rc = mesh_tls_shake(conn, error);
 
-    send_sealed(conn); /* After a failed handshake, this sends the TLS alert. */
+    flush_tls(conn); /* After a failed handshake, this sends the TLS alert. */
     if (rc != 0 || !tls_of(conn)->is_established(conn->tls)) return rc;
-    say_hello(conn);
+    send_hello(conn);
     while (rc == 0 && conn->state != MESH_CLOSING &&
            (n = tls_of(conn)->read(conn->tls, text, sizeof text)) > 0)
         rc = feed(conn, slice_of(text, (size_t)n), error);
-    return n < 0 ? error_set(error, LOOM_E_IO, "TLS: %s", tls_of(conn)->failure(conn->tls)) : rc;
+    return n < 0 ? error_set(error, LOOM_E_IO, "TLS error: %s", tls_of(conn)->failure(conn->tls))
+                 : rc;
 }
 
 static int take_bytes(struct mesh_conn *conn, struct slice bytes, struct error *error)
 {
     if (conn->tls == NULL && !conn->has_greeted) {
         if (mesh_tls_open(conn, bytes, error) != 0) return error->code;
-        if (conn->tls == NULL) say_hello(conn);
+        if (conn->tls == NULL) send_hello(conn);
     }
     if (conn->state == MESH_CLOSING) return 0;
-    return conn->tls != NULL ? feed_sealed(conn, bytes, error) : feed(conn, bytes, error);
+    return conn->tls != NULL ? feed_tls(conn, bytes, error) : feed(conn, bytes, error);
 }
 
 static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
@@ -256,7 +260,7 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
     if (n == 0 || conn->state == MESH_CLOSING) return;
     conn->mesh->now_ms = clock_boot_ms();
     if (n < 0) {
-        mesh_conn_close(conn, n == UV_EOF ? "the other side closed it" : uv_strerror((int)n));
+        mesh_conn_close(conn, n == UV_EOF ? "closed by the peer" : uv_strerror((int)n));
         return;
     }
     conn->heard_ms = conn->mesh->now_ms;
@@ -266,30 +270,30 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
-static struct mesh_write *write_get(struct mesh *mesh)
+static struct mesh_write *write_get(struct mesh *bus)
 {
-    struct mesh_write *write = mesh->writes;
+    struct mesh_write *write = bus->writes;
 
     if (write == NULL) return mem_alloc(MEM_BUFFER, sizeof *write);
-    mesh->writes = write->next;
-    mesh->n_writes--;
+    bus->writes = write->next;
+    bus->n_writes--;
     return write;
 }
 
-static void write_put(struct mesh *mesh, struct mesh_write *write)
+static void write_put(struct mesh *bus, struct mesh_write *write)
 {
-    if (mesh->n_writes == MESH_WRITES_KEPT) {
+    if (bus->n_writes == MESH_WRITES_KEPT) {
         mem_free(MEM_BUFFER, write);
         return;
     }
-    write->next = mesh->writes;
-    mesh->writes = write;
-    mesh->n_writes++;
+    write->next = bus->writes;
+    bus->writes = write;
+    bus->n_writes++;
 }
 
-void mesh_writes_free(struct mesh *mesh)
+void mesh_writes_free(struct mesh *bus)
 {
-    while (mesh->writes != NULL) mem_free(MEM_BUFFER, write_get(mesh));
+    while (bus->writes != NULL) mem_free(MEM_BUFFER, write_get(bus));
 }
 
 static void on_written(uv_write_t *req, int status)
@@ -338,46 +342,46 @@ static bool put(struct mesh_conn *conn, struct mesh_write *write, size_t n)
 static bool put_frames(struct mesh_conn *conn, struct mesh_write *write, size_t n)
 {
     if (conn->tls == NULL) return put(conn, write, n);
-    bool well = n == 0 || tls_of(conn)->write(conn->tls, write->at, n);
-    struct slice sealed = tls_of(conn)->output(conn->tls);
+    bool ok = n == 0 || tls_of(conn)->write(conn->tls, write->at, n);
+    struct slice encrypted = tls_of(conn)->output(conn->tls);
 
-    if (!well || sealed.bytes > sizeof write->at) return write_failed(conn, write, UV_EPROTO);
-    memcpy(write->at, sealed.at, sealed.bytes);
-    tls_of(conn)->sent(conn->tls, sealed.bytes);
-    return put(conn, write, sealed.bytes);
+    if (!ok || encrypted.bytes > sizeof write->at) return write_failed(conn, write, UV_EPROTO);
+    memcpy(write->at, encrypted.at, encrypted.bytes);
+    tls_of(conn)->sent(conn->tls, encrypted.bytes);
+    return put(conn, write, encrypted.bytes);
 }
 
 /* flush_tls() sends the output that TLS has generated by itself, such as handshake messages. */
-static void send_sealed(struct mesh_conn *conn)
+static void flush_tls(struct mesh_conn *conn)
 {
     if (tls_of(conn)->output(conn->tls).bytes == 0 || conn->n_writes >= MESH_WRITES_MAX) return;
     struct mesh_write *write = write_get(conn->mesh);
 
     if (write != NULL) put_frames(conn, write, 0);
-    else mesh_conn_close(conn, "no memory");
+    else mesh_conn_close(conn, "out of memory");
 }
 
 void mesh_conn_send(struct mesh_conn *conn)
 {
-    struct mesh *mesh = conn->mesh;
-    struct link_out *out = mesh->calls->out(mesh->cluster, conn->peer);
+    struct mesh *bus = conn->mesh;
+    struct link_out *out = bus->calls->out(bus->cluster, conn->peer);
 
     if (conn->write_error != 0) {
-        if (!mesh->is_stalled) mesh_conn_close(conn, uv_strerror(conn->write_error));
+        if (!bus->is_stalled) mesh_conn_close(conn, uv_strerror(conn->write_error));
         return;
     }
     for (int i = 0; conn->n_writes < MESH_WRITES_MAX && link_waiting(out); i++) {
-        struct mesh_write *write = i < ROUNDS_MAX ? write_get(mesh) : NULL;
+        struct mesh_write *write = i < ROUNDS_MAX ? write_get(bus) : NULL;
         size_t n;
 
         /* Serve the other peers first, and continue in the next iteration. */
         if (write == NULL) {
-            waker_wake(&mesh->waker);
+            waker_wake(&bus->waker);
             return;
         }
         n = link_take(out, write->at, MESH_WRITE_BYTES);
         if (n == 0) {
-            write_put(mesh, write);
+            write_put(bus, write);
             return;
         }
         if (!put_frames(conn, write, n)) return;
@@ -406,33 +410,33 @@ static void set_options(struct mesh_conn *conn)
         setsockopt(fd, options[i].level, options[i].name, &options[i].value, sizeof(int));
 }
 
-static void say_hello(struct mesh_conn *conn)
+static void send_hello(struct mesh_conn *conn)
 {
-    struct mesh *mesh = conn->mesh;
+    struct mesh *bus = conn->mesh;
     char hello[MESH_HELLO_BYTES];
 
     if (conn->has_greeted || conn->state == MESH_CLOSING) return;
     conn->has_greeted = true;
-    struct mesh_write *write = write_get(mesh);
+    struct mesh_write *write = write_get(bus);
 
     if (write == NULL) {
-        mesh_conn_close(conn, "no memory");
+        mesh_conn_close(conn, "out of memory");
         return;
     }
     random_entropy(conn->nonce, sizeof conn->nonce);
     struct slice part =
-        slice_of(hello, mesh->calls->hello(mesh->cluster, conn->nonce, hello, sizeof hello));
+        slice_of(hello, bus->calls->hello(bus->cluster, conn->nonce, hello, sizeof hello));
 
-    link_out_open(mesh->greeter);
-    link_put(mesh->greeter, LINK_HELLO, LINK_STREAM_CONTROL, &part, 1);
-    put_frames(conn, write, link_take(mesh->greeter, write->at, MESH_WRITE_BYTES));
-    link_out_shut(mesh->greeter);
+    link_out_open(bus->greeter);
+    link_put(bus->greeter, LINK_HELLO, LINK_STREAM_CONTROL, &part, 1);
+    put_frames(conn, write, link_take(bus->greeter, write->at, MESH_WRITE_BYTES));
+    link_out_shut(bus->greeter);
 }
 
 void mesh_conn_greet(struct mesh_conn *conn)
 {
     struct error error = {0};
-    int rc = uv_read_start((uv_stream_t *)&conn->tcp, on_room, on_read);
+    int rc = uv_read_start((uv_stream_t *)&conn->tcp, on_alloc, on_read);
 
     if (rc != 0) {
         mesh_conn_close(conn, uv_strerror(rc));
@@ -445,7 +449,7 @@ void mesh_conn_greet(struct mesh_conn *conn)
      * bytes. */
     if (conn->dial == NULL && mesh_tls_mode(conn->mesh) != TLS_OFF) return;
     if (conn->dial != NULL) rc = mesh_tls_open(conn, (struct slice){0}, &error);
-    if (rc == 0 && conn->tls != NULL) rc = feed_sealed(conn, (struct slice){0}, &error);
+    if (rc == 0 && conn->tls != NULL) rc = feed_tls(conn, (struct slice){0}, &error);
     if (rc != 0) mesh_conn_close(conn, error.text);
-    else if (conn->tls == NULL) say_hello(conn);
+    else if (conn->tls == NULL) send_hello(conn);
 }

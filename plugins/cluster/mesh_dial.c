@@ -9,11 +9,11 @@
 
 #define BACKOFF_MIN_MS 50
 #define BACKOFF_MAX_MS 2000
-#define BACKOFF_WANTED_MS 500 /* Maximum backoff for a cluster member. */
+#define BACKOFF_MEMBER_MS 500 /* Maximum backoff for a cluster member. */
 #define NEXT_ADDRESS_MS 250
 #define CONNECT_MS 2000
-#define YIELD_MS 500  /* Delay that lets the other side reconnect first. */
-#define LIVED_MS 2000 /* If a connection lasted this long, its loss resets the backoff. */
+#define YIELD_MS 500   /* Delay that lets the other side reconnect first. */
+#define STABLE_MS 2000 /* If a connection lasted this long, its loss resets the backoff. */
 
 /* ---- attempts -------------------------------------------------------------------------------- */
 
@@ -23,9 +23,9 @@ static bool idle(const struct mesh_dial *dial)
            dial->conn == NULL;
 }
 
-static void again_later(struct mesh_dial *dial)
+static void schedule_retry(struct mesh_dial *dial)
 {
-    uint32_t most = dial->target.wanted ? BACKOFF_WANTED_MS : BACKOFF_MAX_MS;
+    uint32_t most = dial->target.wanted ? BACKOFF_MEMBER_MS : BACKOFF_MAX_MS;
     uint32_t ms = dial->backoff_ms < most ? dial->backoff_ms : most;
 
     dial->next_ms = dial->mesh->now_ms + ms / 2 + random_below(&dial->mesh->random, ms / 2 + 1);
@@ -33,7 +33,7 @@ static void again_later(struct mesh_dial *dial)
 }
 
 /* abort_attempt() closes the connections of the current attempt that are not established yet. */
-static void give_up(struct mesh_dial *dial)
+static void abort_attempt(struct mesh_dial *dial)
 {
     dial->n_tried = dial->n_addresses;
     for (struct mesh_conn *conn = LIST_FIRST(&dial->mesh->conns); conn != NULL;
@@ -47,11 +47,11 @@ static void give_up(struct mesh_dial *dial)
 
 static void failed(struct mesh_dial *dial, const char *why)
 {
-    give_up(dial);
+    abort_attempt(dial);
     mesh_say(dial->mesh, dial->target.wanted ? LOOM_LOG_WARN : LOOM_LOG_INFO,
-             "cannot reach %s at %s port %u: %s", dial->target.name, dial->target.host,
+             "cannot connect to peer %s at %s port %u: %s", dial->target.name, dial->target.host,
              dial->target.port, why);
-    again_later(dial);
+    schedule_retry(dial);
 }
 
 static void next_address(struct mesh_dial *dial);
@@ -73,7 +73,7 @@ static void on_connect(uv_connect_t *req, int status)
     }
     conn->state = MESH_GREETING;
     dial->conn = conn;
-    give_up(dial);
+    abort_attempt(dial);
     mesh_conn_greet(conn);
 }
 
@@ -83,7 +83,7 @@ static void connect_to(struct mesh_dial *dial, const struct sockaddr *address)
     int rc;
 
     if (conn == NULL) {
-        snprintf(dial->why, sizeof dial->why, "no memory for a connection");
+        snprintf(dial->why, sizeof dial->why, "out of memory");
         return;
     }
     mesh_conn_at(address, conn->at);
@@ -121,22 +121,22 @@ static void take_addresses(struct mesh_dial *dial, const struct addrinfo *all)
 static void on_resolved(uv_getaddrinfo_t *req, int status, struct addrinfo *all)
 {
     struct mesh_dial *dial = req->data;
-    struct mesh *mesh = dial->mesh;
+    struct mesh *bus = dial->mesh;
 
-    mesh->now_ms = clock_boot_ms();
+    bus->now_ms = clock_boot_ms();
     dial->resolving = false;
     if (status == 0) take_addresses(dial, all);
     uv_freeaddrinfo(all);
-    if (!dial->listed || dial->target.linked || mesh->closed_all) {
+    if (!dial->listed || dial->target.linked || bus->closed_all) {
         dial->n_tried = dial->n_addresses;
         return;
     }
     if (status != 0 || dial->n_addresses == 0) {
-        failed(dial, status != 0 ? uv_strerror(status) : "the name has no address");
+        failed(dial, status != 0 ? uv_strerror(status) : "the host name has no address");
         return;
     }
-    snprintf(dial->why, sizeof dial->why, "no answer");
-    dial->until_ms = mesh->now_ms + CONNECT_MS;
+    snprintf(dial->why, sizeof dial->why, "timed out");
+    dial->until_ms = bus->now_ms + CONNECT_MS;
     next_address(dial);
 }
 
@@ -161,9 +161,9 @@ void mesh_dial_over(struct mesh_dial *dial, struct mesh_conn *conn, uint64_t lin
     if (dial->conn != conn) return;
     dial->conn = NULL;
     dial->without_tls = conn->tls != NULL && linked_ms == 0;
-    if (linked_ms > 0 && dial->mesh->now_ms - linked_ms >= LIVED_MS)
+    if (linked_ms > 0 && dial->mesh->now_ms - linked_ms >= STABLE_MS)
         dial->backoff_ms = BACKOFF_MIN_MS;
-    again_later(dial);
+    schedule_retry(dial);
 }
 
 /* ---- targets --------------------------------------------------------------------------------- */
@@ -173,45 +173,44 @@ static bool same(const struct cluster_target *a, const struct cluster_target *b)
     return a->port == b->port && strcmp(a->host, b->host) == 0 && strcmp(a->name, b->name) == 0;
 }
 
-static void list(struct mesh *mesh, const struct cluster_target *target)
+static void add_target(struct mesh *bus, const struct cluster_target *target)
 {
-    struct mesh_dial *dial = mesh->dials;
+    struct mesh_dial *dial = bus->dials;
 
     while (dial != NULL && !same(&dial->target, target)) dial = dial->next;
     /* The limit is doubled, because attempts for former targets may still be in progress. */
-    if (dial == NULL && mesh->n_dials < 2 * MESH_DIALS_MAX) {
+    if (dial == NULL && bus->n_dials < 2 * MESH_DIALS_MAX) {
         dial = mem_zalloc(MEM_CONN, sizeof *dial);
         if (dial == NULL) return;
-        dial->mesh = mesh;
+        dial->mesh = bus;
         dial->backoff_ms = BACKOFF_MIN_MS;
-        dial->next_ms = mesh->now_ms;
-        dial->next = mesh->dials;
-        mesh->dials = dial;
-        mesh->n_dials++;
+        dial->next_ms = bus->now_ms;
+        dial->next = bus->dials;
+        bus->dials = dial;
+        bus->n_dials++;
     }
     if (dial == NULL) return;
     /* If both sides reconnected simultaneously, one connection would be closed and its commands
      * lost. */
     if (target->dials && dial->target.linked && !target->linked)
-        dial->next_ms = mesh->now_ms + YIELD_MS;
+        dial->next_ms = bus->now_ms + YIELD_MS;
     dial->target = *target;
     dial->listed = true;
 }
 
-static void look(struct mesh *mesh)
+static void refresh_targets(struct mesh *bus)
 {
-    size_t n = mesh->calls->targets(mesh->cluster, mesh->targets, MESH_DIALS_MAX);
+    size_t n = bus->calls->targets(bus->cluster, bus->targets, MESH_DIALS_MAX);
 
-    for (struct mesh_dial *dial = mesh->dials; dial != NULL; dial = dial->next)
-        dial->listed = false;
-    for (size_t i = 0; i < n; i++) list(mesh, &mesh->targets[i]);
-    for (struct mesh_dial **at = &mesh->dials, *dial; (dial = *at) != NULL;) {
+    for (struct mesh_dial *dial = bus->dials; dial != NULL; dial = dial->next) dial->listed = false;
+    for (size_t i = 0; i < n; i++) add_target(bus, &bus->targets[i]);
+    for (struct mesh_dial **at = &bus->dials, *dial; (dial = *at) != NULL;) {
         if (dial->listed || !idle(dial)) {
             at = &dial->next;
             continue;
         }
         *at = dial->next;
-        mesh->n_dials--;
+        bus->n_dials--;
         mem_free(MEM_CONN, dial);
     }
 }
@@ -224,7 +223,7 @@ static uint64_t step(struct mesh_dial *dial)
 
     if (dial->resolving || dial->conn != NULL) return UINT64_MAX;
     /* The peer has connected to this node first. */
-    if (dial->target.linked && !idle(dial)) give_up(dial);
+    if (dial->target.linked && !idle(dial)) abort_attempt(dial);
     if (!idle(dial)) {
         if (now_ms >= dial->until_ms) failed(dial, dial->why);
         else if (dial->n_tried < dial->n_addresses && now_ms >= dial->next_address_ms)
@@ -241,15 +240,15 @@ static uint64_t step(struct mesh_dial *dial)
                : dial->until_ms;
 }
 
-uint64_t mesh_dial_turn(struct mesh *mesh)
+uint64_t mesh_dial_turn(struct mesh *bus)
 {
-    uint64_t next_ms = mesh->next_look_ms;
+    uint64_t next_ms = bus->next_look_ms;
 
-    if (mesh->now_ms >= mesh->next_look_ms) {
-        look(mesh);
-        next_ms = mesh->next_look_ms = mesh->now_ms + MESH_LOOK_MS;
+    if (bus->now_ms >= bus->next_look_ms) {
+        refresh_targets(bus);
+        next_ms = bus->next_look_ms = bus->now_ms + MESH_LOOK_MS;
     }
-    for (struct mesh_dial *dial = mesh->dials; dial != NULL; dial = dial->next) {
+    for (struct mesh_dial *dial = bus->dials; dial != NULL; dial = dial->next) {
         uint64_t ms = step(dial);
 
         if (ms < next_ms) next_ms = ms;
@@ -257,19 +256,19 @@ uint64_t mesh_dial_turn(struct mesh *mesh)
     return next_ms;
 }
 
-void mesh_dial_stop(struct mesh *mesh)
+void mesh_dial_stop(struct mesh *bus)
 {
-    for (struct mesh_dial *dial = mesh->dials; dial != NULL; dial = dial->next) {
-        give_up(dial);
+    for (struct mesh_dial *dial = bus->dials; dial != NULL; dial = dial->next) {
+        abort_attempt(dial);
         if (dial->resolving) uv_cancel((uv_req_t *)&dial->resolve);
     }
 }
 
-void mesh_dial_free(struct mesh *mesh)
+void mesh_dial_free(struct mesh *bus)
 {
-    for (struct mesh_dial *dial = mesh->dials, *next; dial != NULL; dial = next) {
+    for (struct mesh_dial *dial = bus->dials, *next; dial != NULL; dial = next) {
         next = dial->next;
         mem_free(MEM_CONN, dial);
     }
-    mesh->dials = NULL;
+    bus->dials = NULL;
 }

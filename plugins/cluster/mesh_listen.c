@@ -20,55 +20,57 @@ static uint16_t port_of(int fd)
     return ntohs(at.sin6_port);
 }
 
-static int open_one(struct mesh *mesh, struct config_address *address, bool optional,
+static int open_one(struct mesh *bus, struct config_address *address, bool optional,
                     struct error *error)
 {
     /* With port 0, the first address gets a free port, and the others use the same one. */
-    int fd = listen_on(address, mesh->port, 0);
+    int fd = listen_on(address, bus->port, 0);
 
     if (fd < 0 && (errno == EAFNOSUPPORT || errno == EADDRNOTAVAIL) && optional) return 0;
     if (fd < 0)
         return error_set(error, LOOM_E_IO, "cannot listen for peers on %s port %u: %s%s",
-                         address->text, mesh->port, strerror(errno),
+                         address->text, bus->port, strerror(errno),
                          errno == EADDRINUSE
                              ? "; stop the other program, or choose another cluster.port"
                              : "; check cluster.bind and cluster.port");
-    if (mesh->port == 0) mesh->port = port_of(fd);
-    uv_tcp_t *tcp = &mesh->listeners[mesh->n_listeners].tcp;
+    if (bus->port == 0) bus->port = port_of(fd);
+    uv_tcp_t *tcp = &bus->listeners[bus->n_listeners].tcp;
 
-    memcpy(mesh->listeners[mesh->n_listeners++].at, address->text, sizeof mesh->listeners->at);
-    uv_tcp_init(&mesh->uv, tcp);
-    tcp->data = mesh;
+    memcpy(bus->listeners[bus->n_listeners++].at, address->text, sizeof bus->listeners->at);
+    uv_tcp_init(&bus->uv, tcp);
+    tcp->data = bus;
     int rc = uv_tcp_open(tcp, fd);
 
     if (rc == 0) return 0;
     close(fd);
-    return error_set(error, LOOM_E_IO, "cannot watch a listener for peers: %s", uv_strerror(rc));
+    return error_set(error, LOOM_E_IO, "cannot add the peer listener to the event loop: %s",
+                     uv_strerror(rc));
 }
 
-int mesh_listen_open(struct mesh *mesh, struct error *error)
+int mesh_listen_open(struct mesh *bus, struct error *error)
 {
     struct config_address all[CONFIG_ADDRESSES_MAX];
-    bool optional = strcmp(mesh->settings.bind, "localhost") == 0;
-    int n = config_addresses(mesh->settings.bind, all, CONFIG_ADDRESSES_MAX, error), rc = 0;
+    bool optional = strcmp(bus->settings.bind, "localhost") == 0;
+    int n = config_addresses(bus->settings.bind, all, CONFIG_ADDRESSES_MAX, error), rc = 0;
 
     if (n < 0) return n;
-    mesh->port = mesh->settings.port;
+    bus->port = bus->settings.port;
     for (int i = 0; rc == 0 && i < n && i < SERVER_LISTENERS_MAX; i++)
-        rc = open_one(mesh, &all[i], optional, error);
-    if (rc == 0 && mesh->n_listeners == 0)
-        return error_set(error, LOOM_E_IO, "no address of cluster.bind = %s can be used",
-                         mesh->settings.bind);
+        rc = open_one(bus, &all[i], optional, error);
+    if (rc == 0 && bus->n_listeners == 0)
+        return error_set(error, LOOM_E_IO,
+                         "cannot listen for peers: no address in cluster.bind = %s is available",
+                         bus->settings.bind);
     return rc;
 }
 
 /* oldest_unauthenticated() returns the connection to close when there are too many. A real peer
  * sends its hello immediately, so the oldest connection is the least likely to be one. */
-static struct mesh_conn *oldest_stranger(const struct mesh *mesh)
+static struct mesh_conn *oldest_unauthenticated(const struct mesh *bus)
 {
     struct mesh_conn *oldest = NULL;
 
-    for (struct mesh_conn *conn = LIST_FIRST(&mesh->conns); conn != NULL;
+    for (struct mesh_conn *conn = LIST_FIRST(&bus->conns); conn != NULL;
          conn = LIST_NEXT(conn, link))
         if (conn->stranger) oldest = conn;
     return oldest;
@@ -76,42 +78,42 @@ static struct mesh_conn *oldest_stranger(const struct mesh *mesh)
 
 static void on_connection(uv_stream_t *listener, int status)
 {
-    struct mesh *mesh = listener->data;
+    struct mesh *bus = listener->data;
     struct mesh_conn *conn;
     struct sockaddr_storage from;
     int bytes = sizeof from;
 
-    mesh->now_ms = clock_boot_ms();
-    conn = status == 0 ? mesh_conn_new(mesh, NULL) : NULL;
+    bus->now_ms = clock_boot_ms();
+    conn = status == 0 ? mesh_conn_new(bus, NULL) : NULL;
     if (conn == NULL) return;
-    METRIC_ADD(mesh->stats.accepted, 1);
+    METRIC_ADD(bus->stats.accepted, 1);
     if (uv_accept(listener, (uv_stream_t *)&conn->tcp) != 0) {
         mesh_conn_close(conn, NULL);
         return;
     }
     if (uv_tcp_getpeername(&conn->tcp, (struct sockaddr *)&from, &bytes) == 0)
         mesh_conn_at((struct sockaddr *)&from, conn->at);
-    if (mesh->n_strangers > MESH_STRANGERS_MAX) {
-        METRIC_ADD(mesh->stats.refused, 1);
-        mesh_conn_close(oldest_stranger(mesh), "too many connections wait to be identified");
+    if (bus->n_strangers > MESH_STRANGERS_MAX) {
+        METRIC_ADD(bus->stats.refused, 1);
+        mesh_conn_close(oldest_unauthenticated(bus), "too many unauthenticated connections");
     }
     mesh_conn_greet(conn);
 }
 
-int mesh_listen_start(struct mesh *mesh, struct error *error)
+int mesh_listen_start(struct mesh *bus, struct error *error)
 {
-    for (uint32_t i = 0; i < mesh->n_listeners; i++) {
-        int rc = uv_listen((uv_stream_t *)&mesh->listeners[i].tcp, BACKLOG, on_connection);
+    for (uint32_t i = 0; i < bus->n_listeners; i++) {
+        int rc = uv_listen((uv_stream_t *)&bus->listeners[i].tcp, BACKLOG, on_connection);
 
         if (rc != 0)
             return error_set(error, LOOM_E_IO, "cannot listen for peers on %s port %u: %s",
-                             mesh->listeners[i].at, mesh->port, uv_strerror(rc));
+                             bus->listeners[i].at, bus->port, uv_strerror(rc));
     }
     return 0;
 }
 
-void mesh_listen_close(struct mesh *mesh)
+void mesh_listen_close(struct mesh *bus)
 {
-    while (mesh->n_listeners > 0)
-        uv_close((uv_handle_t *)&mesh->listeners[--mesh->n_listeners].tcp, NULL);
+    while (bus->n_listeners > 0)
+        uv_close((uv_handle_t *)&bus->listeners[--bus->n_listeners].tcp, NULL);
 }

@@ -147,20 +147,20 @@ struct mesh {
 };
 
 /* bus_log() writes a log line, unless the same line occurred within the last BUS_LOG_REPEAT_MS. */
-void mesh_say(struct mesh *mesh, enum loom_log_level level, const char *format, ...)
+void mesh_say(struct mesh *bus, enum loom_log_level level, const char *format, ...)
     LOOM_PRINTF(3, 4);
 
 /* ---- bus_listen.c ---------------------------------------------------------------------------- */
 
-int mesh_listen_open(struct mesh *mesh, struct error *error);  /* Binds the ports. */
-int mesh_listen_start(struct mesh *mesh, struct error *error); /* Starts accepting connections. */
-void mesh_listen_close(struct mesh *mesh);
+int mesh_listen_open(struct mesh *bus, struct error *error);  /* Binds the ports. */
+int mesh_listen_start(struct mesh *bus, struct error *error); /* Starts accepting connections. */
+void mesh_listen_close(struct mesh *bus);
 
 /* ---- bus_conn.c ------------------------------------------------------------------------------ */
 
 /* bus_conn_new() creates a connection for the attempt `dial`, or an incoming connection if `dial`
  * is NULL. It returns NULL if memory is exhausted. */
-struct mesh_conn *mesh_conn_new(struct mesh *mesh, struct mesh_dial *dial);
+struct mesh_conn *mesh_conn_new(struct mesh *bus, struct mesh_dial *dial);
 /* bus_conn_start_handshake() starts reading from a connected socket and begins the handshake. */
 void mesh_conn_greet(struct mesh_conn *conn);
 /* bus_conn_close() closes the connection and logs `why`, unless that is NULL. */
@@ -168,7 +168,7 @@ void mesh_conn_close(struct mesh_conn *conn, const char *why);
 void mesh_conn_send(struct mesh_conn *conn); /* Writes the messages queued for the peer. */
 /* bus_conn_at() formats an IP address. It omits the port, which differs for each connection. */
 void mesh_conn_at(const struct sockaddr *address, char at[MESH_AT_BYTES]);
-void mesh_writes_free(struct mesh *mesh);
+void mesh_writes_free(struct mesh *bus);
 
 /* ---- bus_tls.c ------------------------------------------------------------------------------- */
 
@@ -179,7 +179,7 @@ static inline const struct tls_api *tls_of(const struct mesh_conn *conn)
     return conn->mesh->settings.tls;
 }
 
-enum tls_mode mesh_tls_mode(const struct mesh *mesh);
+enum tls_mode mesh_tls_mode(const struct mesh *bus);
 /* bus_tls_open() creates a TLS session if the connection uses TLS. For an incoming connection,
  * `first` holds the first bytes received. A non-zero result of this or the next two functions means
  * that the connection must be closed. */
@@ -191,17 +191,17 @@ int mesh_tls_shake(struct mesh_conn *conn, struct error *error);
 int mesh_tls_admit(struct mesh_conn *conn, struct slice hello, struct error *error);
 /* bus_tls_review() closes the connections that the current settings or the revocation list no
  * longer allow. */
-void mesh_tls_review(struct mesh *mesh);
+void mesh_tls_review(struct mesh *bus);
 
 /* ---- bus_dial.c ------------------------------------------------------------------------------ */
 
 /* bus_dial_tick() starts and advances connection attempts. It returns the time when it must be
  * called again. */
-uint64_t mesh_dial_turn(struct mesh *mesh);
+uint64_t mesh_dial_turn(struct mesh *bus);
 /* bus_dial_closed() is called when an outgoing connection closes. `linked_ms` is the time when its
  * handshake completed, or 0 if it never did. */
 void mesh_dial_over(struct mesh_dial *dial, struct mesh_conn *conn, uint64_t linked_ms);
-void mesh_dial_stop(struct mesh *mesh); /* Aborts all connection attempts. */
-void mesh_dial_free(struct mesh *mesh); /* Call it after the event loop has ended. */
+void mesh_dial_stop(struct mesh *bus); /* Aborts all connection attempts. */
+void mesh_dial_free(struct mesh *bus); /* Call it after the event loop has ended. */
 
 #endif

@@ -21,30 +21,30 @@
 #define BUDGET_WINDOW_MS 200
 #define BUDGET_NS 50000000u
 
-enum tls_mode mesh_tls_mode(const struct mesh *mesh)
+enum tls_mode mesh_tls_mode(const struct mesh *bus)
 {
-    const struct tls_api *tls = mesh->settings.tls;
+    const struct tls_api *tls = bus->settings.tls;
 
-    return tls != NULL ? tls->mode(mesh->settings.certificates, TLS_FOR_PEERS) : TLS_OFF;
+    return tls != NULL ? tls->mode(bus->settings.certificates, TLS_FOR_PEERS) : TLS_OFF;
 }
 
 static int refuse_peer(struct mesh_conn *conn, const char *why, struct error *error)
 {
     METRIC_ADD(conn->mesh->stats.refused, 1);
     tls_of(conn)->refused(conn->mesh->settings.certificates, TLS_FOR_PEERS, conn->at, why);
-    return error_set(error, LOOM_E_INVALID, "TLS: %s", why);
+    return error_set(error, LOOM_E_INVALID, "TLS error: %s", why);
 }
 
 static int check_budget(struct mesh_conn *conn, struct error *error)
 {
-    struct mesh *mesh = conn->mesh;
+    struct mesh *bus = conn->mesh;
 
-    if (mesh->now_ms - mesh->handshakes_since_ms >= BUDGET_WINDOW_MS) {
-        mesh->handshakes_since_ms = mesh->now_ms;
-        mesh->handshakes_ns = 0;
+    if (bus->now_ms - bus->handshakes_since_ms >= BUDGET_WINDOW_MS) {
+        bus->handshakes_since_ms = bus->now_ms;
+        bus->handshakes_ns = 0;
     }
-    if (conn->dial != NULL || mesh->handshakes_ns < BUDGET_NS) return 0;
-    return refuse_peer(conn, "too many handshakes at once", error);
+    if (conn->dial != NULL || bus->handshakes_ns < BUDGET_NS) return 0;
+    return refuse_peer(conn, "too many concurrent handshakes", error);
 }
 
 int mesh_tls_open(struct mesh_conn *conn, struct slice first, struct error *error)
@@ -57,12 +57,15 @@ int mesh_tls_open(struct mesh_conn *conn, struct slice first, struct error *erro
         dials ? mode == TLS_EITHER && conn->dial->without_tls : !tls_of(conn)->is_opening(first);
 
     if (is_plain && mode == TLS_ON)
-        return refuse_peer(conn, "it speaks none, and this node has tls.peers = on", error);
+        return refuse_peer(conn, "the peer does not use TLS, but this node has tls.peers = on",
+                           error);
     if (is_plain) return 0;
     if (check_budget(conn, error) != 0) return error->code;
     conn->tls = tls_of(conn)->session(conn->mesh->settings.certificates, TLS_FOR_PEERS,
                                       dials ? TLS_DIALS : TLS_ACCEPTS);
-    return conn->tls != NULL ? 0 : error_set(error, LOOM_E_NOMEM, "no memory for TLS");
+    return conn->tls != NULL
+               ? 0
+               : error_set(error, LOOM_E_NOMEM, "cannot create a TLS session: out of memory");
 }
 
 int mesh_tls_shake(struct mesh_conn *conn, struct error *error)
@@ -89,10 +92,10 @@ static bool is_host_of(const char *host, const char *name)
 
 static bool is_a_target(struct mesh_conn *conn, const char *name)
 {
-    struct mesh *mesh = conn->mesh;
-    size_t n = mesh->calls->targets(mesh->cluster, mesh->targets, MESH_DIALS_MAX);
+    struct mesh *bus = conn->mesh;
+    size_t n = bus->calls->targets(bus->cluster, bus->targets, MESH_DIALS_MAX);
 
-    for (const struct cluster_target *t = mesh->targets; t < mesh->targets + n; t++) {
+    for (const struct cluster_target *t = bus->targets; t < bus->targets + n; t++) {
         bool by_host = is_host_of(t->host, name) && strspn(name, "0123456789.") < strlen(name);
 
         if (by_host && tls_of(conn)->has_own_name(conn->tls, t->host)) return true;
@@ -121,41 +124,44 @@ static bool is_a_peer_name(struct mesh_conn *conn, const char *name)
 
 int mesh_tls_admit(struct mesh_conn *conn, struct slice hello, struct error *error)
 {
-    struct mesh *mesh = conn->mesh;
+    struct mesh *bus = conn->mesh;
     char name[CLUSTER_NAME_BYTES], shown[CLUSTER_NAME_BYTES], why[400];
     bool is_own;
 
-    if (cluster_hello_name(mesh->cluster, hello, name, &is_own, error) != 0) return error->code;
+    if (cluster_hello_name(bus->cluster, hello, name, &is_own, error) != 0) return error->code;
     /* The hello has this node's own name, because discovery lists it too. The cluster refuses that
      * and logs the reason. */
     if (is_own) return 0;
     if (!tls_of(conn)->may_serve(conn->tls))
-        return refuse_peer(conn, "its certificate is for a client only, not for a node", error);
+        return refuse_peer(conn, "the peer's certificate is valid only for clients, not for nodes",
+                           error);
     if (is_a_target(conn, name) || is_a_peer_name(conn, name)) {
-        tls_of(conn)->accepted(mesh->settings.certificates, TLS_FOR_PEERS);
+        tls_of(conn)->accepted(bus->settings.certificates, TLS_FOR_PEERS);
         return 0;
     }
-    snprintf(
-        why, sizeof why,
-        tls_of(conn)->has_name(conn->tls, name)
-            ? "'%s' is not enrolled: no member, not named by discovery, not in tls.peer_names"
-            : "its certificate is not for the name '%s', nor for an enrolled host of that name",
-        option_printable(name, shown, sizeof shown));
+    snprintf(why, sizeof why,
+             tls_of(conn)->has_name(conn->tls, name)
+                 ? "node '%s' is not authorized: it is not a member, not listed by discovery and "
+                   "not in tls.peer_names"
+                 : "the peer's certificate matches neither its node name '%s' nor an authorized "
+                   "host with that name",
+             option_printable(name, shown, sizeof shown));
     return refuse_peer(conn, why, error);
 }
 
-void mesh_tls_review(struct mesh *mesh)
+void mesh_tls_review(struct mesh *bus)
 {
-    enum tls_mode mode = mesh_tls_mode(mesh);
+    enum tls_mode mode = mesh_tls_mode(bus);
     struct error error;
 
-    for (struct mesh_conn *conn = LIST_FIRST(&mesh->conns); conn != NULL;
+    for (struct mesh_conn *conn = LIST_FIRST(&bus->conns); conn != NULL;
          conn = LIST_NEXT(conn, link)) {
         if (conn->state == MESH_CLOSING || !conn->has_greeted) continue;
         if (conn->tls == NULL && mode == TLS_ON) {
-            mesh_conn_close(conn, "it has no TLS, and this node has tls.peers = on now");
+            mesh_conn_close(conn,
+                            "the connection does not use TLS, but tls.peers was changed to on");
         } else if (conn->tls != NULL &&
-                   tls_of(conn)->revoke(mesh->settings.certificates, TLS_FOR_PEERS, conn->tls,
+                   tls_of(conn)->revoke(bus->settings.certificates, TLS_FOR_PEERS, conn->tls,
                                         &conn->seen)) {
             refuse_peer(conn, "certificate revoked", &error);
             mesh_conn_close(conn, error.text);

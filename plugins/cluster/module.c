@@ -19,7 +19,8 @@
 /* Minimum for that timeout, because a busy machine can be silent for this long. */
 #define SILENT_MIN_MS 1000u
 
-_Static_assert(CLUSTER_PORT_OFFSET == 10000, "what options.c and the files say");
+_Static_assert(CLUSTER_PORT_OFFSET == 10000,
+               "options.c and the configuration files document this offset as 10000");
 
 /* ---- the announced host name ----------------------------------------------------------------- */
 
@@ -43,17 +44,17 @@ static const char *discovered_host(const struct peers *peers, const char *id)
     return NULL;
 }
 
-static void own_host(struct server *server, char *ret, size_t room)
+static void own_host(struct server *server, char *ret, size_t capacity)
 {
     const struct config *config = server->config;
     const char *host = cluster_config(config)->host;
 
     if (*host == '\0') host = discovered_host(&clustering_of(server)->peers, config->node.id);
-    if (host != NULL) snprintf(ret, room, "%s", host);
-    else if (!config_is_remote(config_cluster_bind(config))) snprintf(ret, room, "localhost");
-    else if (gethostname(ret, room) != 0 || ret[0] == '\0')
-        snprintf(ret, room, "%s", config->node.id);
-    ret[room - 1] = '\0';
+    if (host != NULL) snprintf(ret, capacity, "%s", host);
+    else if (!config_is_remote(config_cluster_bind(config))) snprintf(ret, capacity, "localhost");
+    else if (gethostname(ret, capacity) != 0 || ret[0] == '\0')
+        snprintf(ret, capacity, "%s", config->node.id);
+    ret[capacity - 1] = '\0';
 }
 
 /* ---- opening --------------------------------------------------------------------------------- */
@@ -67,11 +68,12 @@ static int check_open_peers(const struct config *config, struct error *error)
     snprintf(path, sizeof path, "%s/cluster", durable_config(config)->persistence.dir);
     if (!config_cluster_is_open(config) || config->server.allow_open || access(path, F_OK) == 0)
         return 0;
-    return error_set(error, LOOM_E_CONFIG,
-                     "other machines could join this cluster at port %u, and so read and write "
-                     "without a password: set [cluster] secret or [tls] peers = on, or [server] "
-                     "allow_open = true if that network is trusted",
-                     config_cluster_port(config));
+    return error_set(
+        error, LOOM_E_CONFIG,
+        "refused to start with an unprotected peer port: other machines could join this cluster on "
+        "port %u, and then read and write without a password. Set [cluster] secret or [tls] peers "
+        "= on, or set [server] allow_open = true if the network is trusted",
+        config_cluster_port(config));
 }
 
 static int clustering_open(struct server *server, struct error *error)
@@ -93,17 +95,17 @@ static int clustering_open(struct server *server, struct error *error)
     return mesh_open(&settings, &clustering_of(server)->mesh, error);
 }
 
-static void report_members(void *server, const char *sentence)
+static void report_members(void *server, const char *description)
 {
     audit_report(server, &(struct audit_event){AUDIT_MEMBER, .outcome = AUDIT_DONE}, "%s",
-                 sentence);
+                 description);
 }
 
 static int clustering_join(struct server *server, struct error *error)
 {
     const struct config *config = server->config;
     const struct cluster_config *own = cluster_config(config);
-    struct mesh *mesh = clustering_of(server)->mesh;
+    struct mesh *bus = clustering_of(server)->mesh;
     char host[CLUSTER_NAME_BYTES];
     struct cluster_settings settings = {.host = host,
                                         .client_port = (uint16_t)config_client_port(config),
@@ -121,29 +123,29 @@ static int clustering_join(struct server *server, struct error *error)
                                         .restart = process_restart,
                                         .secret = *own->secret != '\0' ? own->secret : NULL,
                                         .wake = mesh_wake,
-                                        .arg = mesh,
+                                        .arg = bus,
                                         .members_changed = report_members,
                                         .owner = server};
     /* Start discovery first, because it may supply this node's host name. */
     int rc = discovery_open(server, error);
 
-    if (rc != 0 || mesh == NULL) return rc;
+    if (rc != 0 || bus == NULL) return rc;
     own_host(server, host, sizeof host);
-    settings.peer_port = mesh_port(mesh);
+    settings.peer_port = mesh_port(bus);
     rc = cluster_open(server->replica, &settings, &server->cluster, error);
-    if (rc == 0) rc = mesh_attach(mesh, server->cluster, error);
+    if (rc == 0) rc = mesh_attach(bus, server->cluster, error);
     if (rc == 0)
-        LOG_INFO("cluster", "this node is %s at %s port %u for its peers, %u for clients",
+        LOG_INFO("cluster", "cluster address: node %s at %s, peer port %u, client port %u",
                  config->node.id, host, settings.peer_port, settings.client_port);
     return rc;
 }
 
 static int clustering_start(struct server *server, struct error *error)
 {
-    struct mesh *mesh = clustering_of(server)->mesh;
+    struct mesh *bus = clustering_of(server)->mesh;
 
-    if (mesh != NULL) cluster_listen(server->cluster, BROADCAST_WAIT, copies_heard, server);
-    return mesh != NULL ? mesh_start(mesh, error) : 0;
+    if (bus != NULL) cluster_listen(server->cluster, BROADCAST_WAIT, copies_heard, server);
+    return bus != NULL ? mesh_start(bus, error) : 0;
 }
 
 /* ---- stopping -------------------------------------------------------------------------------- */
@@ -152,7 +154,7 @@ static uint32_t begin_transfer(struct shutdown *s)
 {
     bool standalone = clustering_of(s->server)->mesh == NULL;
 
-    shutdown_say(s, standalone ? "this node is the only voter" : "nothing is led here");
+    shutdown_say(s, standalone ? "this node is the only voter" : "this node leads no groups");
     return TRANSFER_MS;
 }
 
@@ -160,33 +162,35 @@ static uint32_t begin_transfer(struct shutdown *s)
  * start the transfers. */
 static bool is_transferred(struct shutdown *s, bool late)
 {
-    struct mesh *mesh = clustering_of(s->server)->mesh;
-    uint32_t n = mesh != NULL ? mesh_transfer(mesh) : 0;
+    struct mesh *bus = clustering_of(s->server)->mesh;
+    uint32_t n = bus != NULL ? mesh_transfer(bus) : 0;
 
-    if (late && n == UINT32_MAX) shutdown_say(s, "nothing is known of it");
-    else if (late && n > 0) shutdown_say(s, "%u groups are still led here, the others elect", n);
+    if (late && n == UINT32_MAX) shutdown_say(s, "the cluster bus thread did not respond");
+    else if (late && n > 0)
+        shutdown_say(s, "this node still leads %u groups; the other members will elect new leaders",
+                     n);
     return n == 0;
 }
 
 static uint32_t close_peers(struct shutdown *s)
 {
-    struct mesh *mesh = clustering_of(s->server)->mesh;
+    struct mesh *bus = clustering_of(s->server)->mesh;
 
-    if (mesh == NULL) {
+    if (bus == NULL) {
         shutdown_say(s, "this node is the only voter");
         return 0;
     }
-    shutdown_say(s, "links: %u", METRIC_READ(mesh_stats(mesh)->n_links));
-    mesh_stop(mesh);
+    shutdown_say(s, "peer connections: %u", METRIC_READ(mesh_stats(bus)->n_links));
+    mesh_stop(bus);
     return CLOSE_PEERS_MS;
 }
 
 static bool peers_are_closed(struct shutdown *s, bool late)
 {
-    struct mesh *mesh = clustering_of(s->server)->mesh;
+    struct mesh *bus = clustering_of(s->server)->mesh;
 
-    if (mesh == NULL || mesh_ended(mesh)) return true;
-    if (late) shutdown_say(s, "the peers' thread does not end");
+    if (bus == NULL || mesh_ended(bus)) return true;
+    if (late) shutdown_say(s, "timed out waiting for the cluster bus thread to exit");
     s->phase_failed = late;
     return false;
 }
@@ -201,11 +205,11 @@ static const struct shutdown_phase cluster_phases[] = {
 
 static void clustering_halt(struct server *server)
 {
-    struct mesh *mesh = clustering_of(server)->mesh;
+    struct mesh *bus = clustering_of(server)->mesh;
 
-    if (mesh == NULL) return;
-    mesh_stop(mesh);
-    while (!mesh_ended(mesh)) uv_sleep(1);
+    if (bus == NULL) return;
+    mesh_stop(bus);
+    while (!mesh_ended(bus)) uv_sleep(1);
 }
 
 static void clustering_close(struct server *server)

@@ -58,9 +58,9 @@ static int check_logged_plugins(struct error *error)
     BUNDLED_EACH (entry)
         if ((entry->flags & BUNDLED_LOGGED) && bundled_is_left_out(entry))
             return error_set(error, LOOM_E_CONFIG,
-                             "[cluster] enabled = true needs the bundled plugin %s (%s), because "
-                             "all members must run the same commands. Remove %s from [plugins] "
-                             "disable and from [plugins] commands",
+                             "invalid configuration: [cluster] enabled = true needs the bundled "
+                             "plugin %s (%s), because all members must run the same commands. "
+                             "Remove %s from [plugins] disable and from [plugins] commands",
                              entry->name, entry->file, entry->name);
     return 0;
 }
@@ -73,35 +73,37 @@ static int check_cluster(const struct config *config, struct error *error)
 
     if (!own->enabled && own->n_listed > 0) {
         error_set(error, LOOM_E_CONFIG,
-                  NODES " lists the members of a cluster, but this node would be a separate "
-                        "cache: enable the cluster, or unset the variable");
+                  "invalid configuration: " NODES " lists cluster members, but cluster mode "
+                  "is disabled. Enable the cluster, or unset the variable");
         return config_blame(config, "cluster.enabled", LOOM_E_CONFIG, error);
     }
     if (!own->enabled) return 0;
     if (!config->server.persistence_enabled)
-        return error_set(error, LOOM_E_CONFIG,
-                         "[cluster] enabled = true needs [server] persistence_enabled = true: a "
-                         "node that forgets with a restart what it has acknowledged would let the "
-                         "cluster lose writes");
+        return error_set(
+            error, LOOM_E_CONFIG,
+            "invalid configuration: [cluster] enabled = true needs [server] persistence_enabled = "
+            "true. Without persistence, a node would lose acknowledged writes when it restarts");
     if (check_logged_plugins(error) != 0) return LOOM_E_CONFIG;
     if (own->heartbeat_ms > own->election_timeout_ms / 2)
         return error_set(error, LOOM_E_CONFIG,
-                         "[cluster] heartbeat = %s is more than half of election_timeout = %s: one "
-                         "that comes late would be an election",
+                         "invalid configuration: [cluster] heartbeat = %s is more than half of "
+                         "election_timeout = %s, so one late heartbeat would start an election",
                          config_find(config, "cluster.heartbeat")->text,
                          config_find(config, "cluster.election_timeout")->text);
     if (port == 0)
         return error_set(error, LOOM_E_CONFIG,
-                         "[cluster] port = 0 would be [server] port = %u and 10000, which is no "
-                         "port: set [cluster] port",
+                         "invalid configuration: the default peer port, [server] port = %u plus "
+                         "10000, is not a valid port. Set [cluster] port",
                          config->server.port);
     if (port == config_second_port(config))
-        return error_set(error, LOOM_E_CONFIG,
-                         "[cluster] port and [tls] port are both %u: change one", port);
+        return error_set(
+            error, LOOM_E_CONFIG,
+            "port conflict: [cluster] port and [tls] port are both %u. Change one of them", port);
     if (port == config->server.port || (health != NULL && port == health->value.as.whole))
-        return error_set(error, LOOM_E_CONFIG,
-                         "[cluster] port and [%s] port are both %u: change one",
-                         port == config->server.port ? "server" : "health", port);
+        return error_set(
+            error, LOOM_E_CONFIG,
+            "port conflict: [cluster] port and [%s] port are both %u. Change one of them",
+            port == config->server.port ? "server" : "health", port);
     return 0;
 }
 
@@ -120,23 +122,24 @@ static void warn_cluster(struct config *config)
     if (!own->enabled) return;
     if (own->replicas % 2 == 0)
         config_warn(config,
-                    "[cluster] replicas = %u: an even number survives no more failures than %u",
+                    "[cluster] replicas = %u is even, so a group cannot tolerate more failures "
+                    "than with %u replicas",
                     own->replicas, own->replicas - 1);
     if (own->expect < own->replicas)
         config_warn(config,
-                    "[cluster] expect = %u is less than replicas = %u: each group begins with %u "
-                    "copies, and gets more as nodes join",
+                    "[cluster] expect = %u is less than replicas = %u: each group starts with only "
+                    "%u replicas and gets more as nodes join",
                     own->expect, own->replicas, own->expect);
     if (own->expect % 2 == 0)
         config_warn(config,
-                    "[cluster] expect = %u: a cluster that begins with an even number of nodes "
-                    "survives no more failures than with %u",
+                    "[cluster] expect = %u is even, so the new cluster cannot tolerate more "
+                    "failures than with %u nodes",
                     own->expect, own->expect - 1);
     if (config_cluster_is_open(config))
         config_warn(config,
-                    "[cluster] secret is empty and bind = %.100s: whoever reaches port %u can join "
-                    "the cluster, and read and write without a password; set one unless that "
-                    "network is trusted",
+                    "unprotected peer port: [cluster] secret is empty and bind = %.100s. Anyone "
+                    "who can reach port %u can join the cluster, and read and write without a "
+                    "password. Set a secret unless the network is trusted",
                     config_cluster_bind(config), config_cluster_port(config));
 }
 
@@ -148,63 +151,71 @@ static int verify_bind_or_none(const struct option_value *value, struct error *e
 static int verify_host(const struct option_value *value, struct error *error)
 {
     if (value->as.text[strspn(value->as.text, CONFIG_ID_LETTERS ":")] == '\0') return 0;
-    return error_set(error, LOOM_E_CONFIG, "expected one name or address, without a port");
+    return error_set(error, LOOM_E_CONFIG, "expected one host name or IP address, without a port");
 }
 
 static const char *const routing_choices[] = {"forward", "redirect", NULL};
 
 #define CONFIG_VALUES struct cluster_config
 /* clang-format off */
-static const struct config_row rows[] = {
+static const struct config_row definitions[] = {
     CONFIG_ROW("cluster", "enabled", BOOL, enabled, "false", 0, 0,
-        "Whether this node is one of several; needs [server] persistence_enabled.",
+        "Runs this node as a member of a cluster. This requires [server] persistence_enabled.",
         .redis = "cluster-enabled", .get = config_get_plain),
     CONFIG_ROW("cluster", "expect", U32, expect, "3", 1, 64,
-        "Nodes that must have found each other before a new cluster begins."),
+        "This many nodes must be connected to each other before a new cluster is bootstrapped."),
     CONFIG_ROW("cluster", "replicas", U32, replicas, "3", 1, 7,
-        "Nodes that have a copy of each group; an odd number."),
+        "Each Raft group is replicated on this many nodes. Use an odd number."),
     CONFIG_ROW("cluster", "port", U32, port, "0", 0, 65535,
-        "TCP port for the other nodes; 0: 10000 more than [server] port, where they expect it."),
+        "Other nodes connect to this TCP port. 0 means [server] port plus 10000, which is the "
+        "port that other nodes try by default."),
     CONFIG_ROW("cluster", "bind", STR, bind, "", 0, 1024,
-        "Addresses of that port, as in [server] bind; empty: the same ones.",
-        .verify = verify_bind_or_none, .accepts = "nothing, or as [server] bind"),
+        "The peer port listens on these addresses, written as in [server] bind. Empty means the "
+        "same addresses as [server] bind.",
+        .verify = verify_bind_or_none, .accepts = "empty, or addresses as in [server] bind"),
     CONFIG_ROW("cluster", "host", STR, host, "", 0, 127,
-        "Name or address at which the others reach this node; empty: what discovery says of its "
-        "node.id, else the host name.",
-        .verify = verify_host, .accepts = "a name or an address"),
+        "Other nodes reach this node at this host name or address. Empty means the host that "
+        "discovery lists for node.id, or else the host name of the machine.",
+        .verify = verify_host, .accepts = "a host name or an IP address"),
     CONFIG_ROW("cluster", "routing", CHOICE, routing, "forward", 0, 0,
-        "What becomes of a command whose data are elsewhere: forward it, or redirect the client "
-        "(MOVED).",
+        "Selects how a command for a key on another node is handled: forward sends it to that "
+        "node, and redirect replies with MOVED.",
         .option.choices = routing_choices),
     CONFIG_ROW("cluster", "election_timeout", MS, election_timeout_ms, "300ms", 50, MINUTE_MS,
-        "How long a group hears nothing from its leader before it elects another; the same on "
-        "every node."),
+        "A follower starts an election after this long without a message from its leader. Use "
+        "the same value on every node."),
     CONFIG_ROW("cluster", "heartbeat", MS, heartbeat_ms, "100ms", 10, MINUTE_MS,
-        "How often a leader is heard; at most half of election_timeout."),
+        "A leader sends heartbeats at this interval. It must be at most half of election_timeout."),
     CONFIG_ROW("cluster", "wait", MS, wait_ms, "3s", 0, 10 * MINUTE_MS,
-        "How long a command waits for a leader before it is answered CLUSTERDOWN."),
+        "A command waits this long for a leader before it fails with CLUSTERDOWN. 0 means that "
+        "it does not wait."),
     CONFIG_ROW("cluster", "max_staleness", MS, max_staleness_ms, "10s", 0, DAY_MS,
-        "How old the data may be that a connection reads after READONLY."),
+        "After READONLY, a follower serves reads only if its data is at most this old."),
     CONFIG_ROW("cluster", "replace_after", MS, replace_after_ms, "0", 0, 30 * DAY_MS,
-        "Replace a member that has been unreachable for this long; 0: never by itself."),
+        "A member that is unreachable for this long is removed, and its groups move to other "
+        "nodes. 0 disables this."),
     CONFIG_ROW("cluster", "scrub_interval", MS, scrub_interval_ms, "10min", 0, 30 * DAY_MS,
-        "Compare all data among the members once in this time; 0: only when asked."),
+        "The members compare all their data (a scrub) once in this interval. 0 means only on "
+        "request."),
     CONFIG_ROW("cluster", "transfer_rate", SIZE, transfer_rate_bytes, "64MiB", 0, 1024 * TIB_BYTES,
-        "Bytes a second of snapshots that are sent to other nodes; 0: no limit.",
+        "Snapshots are sent to other nodes at no more than this many bytes per second. 0 means "
+        "no limit.",
         .verify = durable_verify_rate, .accepts = DURABLE_ACCEPTS_RATE),
     CONFIG_ROW("cluster", "lease", BOOL, lease, "false", 0, 0,
-        "Let leaders read without asking the others, trusting that clocks run at one speed."),
+        "Lets a leader serve reads without contacting a majority. This is safe only if the "
+        "clocks of all nodes run at the same rate."),
     CONFIG_ROW("cluster", "sentinel_name", STR, sentinel_name, "mymaster", 1, 127,
-        "The master's name for clients that are configured for Sentinel; on a single node too."),
+        "Clients that are configured for Redis Sentinel use this master name. It also applies "
+        "to a standalone node."),
     CONFIG_ROW("cluster", "secret", STR, secret, "", 0, 512,
-        "What every node of the cluster must know to be let in; empty: anybody is. "
-        "secret_file names a file with it.",
+        "Nodes must prove that they have this shared secret before they can connect. Empty "
+        "means that any node can join. Use secret_file to read it from a file.",
         .secret = true),
     {0},
 };
 /* clang-format on */
 
-const struct config_table cluster_options = {.rows = rows,
+const struct config_table cluster_options = {.rows = definitions,
                                              .values_bytes = sizeof(struct cluster_config),
                                              .prepare = imply_cluster,
                                              .check = check_cluster,

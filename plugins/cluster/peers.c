@@ -10,7 +10,7 @@
 #define PORT_DEFAULT 7654
 #define TEXT_MAX 255 /* Maximum length of a name or host, as in DNS. */
 #define PEER_BYTES_1_0 24u
-#define SAID_MAX 16 /* Maximum number of changes that are logged individually. */
+#define LOGGED_CHANGES_MAX 16 /* Maximum number of changes that are logged individually. */
 
 void peers_free(struct peers *peers)
 {
@@ -18,7 +18,7 @@ void peers_free(struct peers *peers)
     *peers = (struct peers){0};
 }
 
-static bool text_is_fine(const char *text)
+static bool text_is_valid(const char *text)
 {
     size_t n = text ? strnlen(text, TEXT_MAX + 1) : 0;
 
@@ -34,8 +34,8 @@ static const struct loom_peer *peer_at(const struct loom_peer *all, size_t i)
 
 static bool is_peer(const struct loom_peer *peer)
 {
-    return peer->struct_size >= PEER_BYTES_1_0 && text_is_fine(peer->name) &&
-           text_is_fine(peer->host);
+    return peer->struct_size >= PEER_BYTES_1_0 && text_is_valid(peer->name) &&
+           text_is_valid(peer->host);
 }
 
 static int by_name(const struct loom_peer *a, const struct loom_peer *b)
@@ -43,29 +43,29 @@ static int by_name(const struct loom_peer *a, const struct loom_peer *b)
     return strcmp(a->name, b->name);
 }
 
-static int by_place(const struct loom_peer *a, const struct loom_peer *b)
+static int by_address(const struct loom_peer *a, const struct loom_peer *b)
 {
     int order = strcmp(a->host, b->host);
 
     return order != 0 ? order : (int)a->port - (int)b->port;
 }
 
-static int by_name_and_place(const void *a, const void *b)
+static int by_name_and_address(const void *a, const void *b)
 {
     int order = by_name(a, b);
 
-    return order != 0 ? order : by_place(a, b);
+    return order != 0 ? order : by_address(a, b);
 }
 
 /* sort_and_deduplicate() sorts the peers and removes duplicates. One name may have several
  * addresses, as a DNS name can. */
-static void sort_and_unite(struct peers *set)
+static void sort_and_deduplicate(struct peers *set)
 {
     size_t n = 0;
 
-    qsort(set->all, set->n, sizeof set->all[0], by_name_and_place);
+    qsort(set->all, set->n, sizeof set->all[0], by_name_and_address);
     for (size_t i = 0; i < set->n; i++)
-        if (n == 0 || by_name_and_place(&set->all[n - 1], &set->all[i]) != 0)
+        if (n == 0 || by_name_and_address(&set->all[n - 1], &set->all[i]) != 0)
             set->all[n++] = set->all[i];
     set->n = n;
 }
@@ -95,7 +95,7 @@ static bool copy_peers(struct peers *set, const struct loom_peer *all, size_t n)
         texts = stpcpy(texts, from->host) + 1;
         if (peer->port == 0) peer->port = PORT_DEFAULT;
     }
-    sort_and_unite(set);
+    sort_and_deduplicate(set);
     return true;
 }
 
@@ -105,14 +105,15 @@ struct changes {
     size_t n_came, n_gone, n_moved;
 };
 
-static void say_change(const struct changes *changes, const char *what,
+static void log_change(const struct changes *changes, const char *change,
                        const struct loom_peer *peer)
 {
-    if (changes->n_came + changes->n_gone + changes->n_moved <= SAID_MAX)
-        LOG_INFO("discovery", "peer %s at %s port %u %s", peer->name, peer->host, peer->port, what);
+    if (changes->n_came + changes->n_gone + changes->n_moved <= LOGGED_CHANGES_MAX)
+        LOG_INFO("discovery", "peer %s: %s at %s port %u", change, peer->name, peer->host,
+                 peer->port);
 }
 
-static bool has_one_place(const struct peers *set, size_t i)
+static bool has_one_address(const struct peers *set, size_t i)
 {
     return (i == 0 || by_name(&set->all[i - 1], &set->all[i]) != 0) &&
            (i + 1 == set->n || by_name(&set->all[i], &set->all[i + 1]) != 0);
@@ -129,8 +130,8 @@ static int match(const struct peers *old, size_t i, const struct peers *new, siz
     if (i == old->n) return 1;
     if (k == new->n) return -1;
     order = by_name(&old->all[i], &new->all[k]);
-    if (order == 0 && !(has_one_place(old, i) && has_one_place(new, k)))
-        order = by_place(&old->all[i], &new->all[k]);
+    if (order == 0 && !(has_one_address(old, i) && has_one_address(new, k)))
+        order = by_address(&old->all[i], &new->all[k]);
     return order;
 }
 
@@ -144,15 +145,15 @@ static struct changes compare(const struct peers *old, const struct peers *new)
         int order = match(old, i, new, k);
         if (order < 0) {
             changes.n_gone++;
-            say_change(&changes, "is gone", &old->all[i++]);
+            log_change(&changes, "no longer discovered", &old->all[i++]);
         } else if (order > 0) {
             changes.n_came++;
-            say_change(&changes, "was found", &new->all[k++]);
+            log_change(&changes, "discovered", &new->all[k++]);
         } else {
             const struct loom_peer *a = &old->all[i++], *b = &new->all[k++];
-            if (by_place(a, b) == 0) continue;
+            if (by_address(a, b) == 0) continue;
             changes.n_moved++;
-            say_change(&changes, "has moved", b);
+            log_change(&changes, "address changed", b);
         }
     }
     return changes;
@@ -166,13 +167,13 @@ int peers_set(struct peers *peers, const struct loom_peer *all, size_t n)
     if (!copy_peers(&new, all, n)) return LOOM_E_NOMEM;
     if (new.n < n)
         LOG_WARN("discovery",
-                 "%zu of %zu peers were left out: no name or host, the same one "
-                 "twice, or more than %d",
+                 "invalid peers ignored: %zu of %zu are duplicates, lack a valid name or host, or "
+                 "exceed the limit of %d",
                  n - new.n, n, PEERS_MAX);
     changes = compare(peers, &new);
     if (changes.n_came + changes.n_gone + changes.n_moved > 0)
-        LOG_INFO("discovery", "%zu peers: %zu new, %zu gone, %zu moved", new.n, changes.n_came,
-                 changes.n_gone, changes.n_moved);
+        LOG_INFO("discovery", "peer list changed: %zu peers (%zu added, %zu removed, %zu moved)",
+                 new.n, changes.n_came, changes.n_gone, changes.n_moved);
     peers_free(peers);
     *peers = new;
     return 0;

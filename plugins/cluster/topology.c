@@ -17,7 +17,7 @@ static bool votes_in(const struct cluster_group *group, const struct cluster_nod
 
 /* choose_serving_node() returns the node to report to clients for a group. It prefers the leader if
  * that is reachable, then this node if it is a voter, and then any connected voter. */
-static uint64_t whom_to_ask(const struct topology *t, uint32_t group)
+static uint64_t choose_serving_node(const struct topology *t, uint32_t group)
 {
     const struct cluster_node *leader = topology_leader(t, group), *self = topology_self(t);
 
@@ -31,7 +31,8 @@ static uint64_t whom_to_ask(const struct topology *t, uint32_t group)
 
 void topology_choose(struct topology *t)
 {
-    for (uint32_t i = 0; i < t->n_groups; i++) t->asked[i] = t->view.formed ? whom_to_ask(t, i) : 0;
+    for (uint32_t i = 0; i < t->n_groups; i++)
+        t->asked[i] = t->view.formed ? choose_serving_node(t, i) : 0;
 }
 
 struct topology *topology_new(struct cluster *cluster)

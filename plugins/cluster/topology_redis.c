@@ -145,7 +145,7 @@ static void reply_address(struct reply *reply, const struct cluster_node *node)
 
 void topology_reply_slots(const struct topology *t, struct reply *reply)
 {
-    size_t place = reply_later(reply);
+    size_t header = reply_later(reply);
     struct range range;
     uint32_t at = 0;
     uint64_t n = 0;
@@ -157,7 +157,7 @@ void topology_reply_slots(const struct topology *t, struct reply *reply)
         reply_address(reply, range.leader);
         for (uint32_t i = 0; i < range.n_replicas; i++) reply_address(reply, range.replicas[i]);
     }
-    reply_array_at(reply, place, n);
+    reply_array_at(reply, header, n);
 }
 
 /* ---- CLUSTER SHARDS ------------------------------------------------------------------------ */
@@ -184,7 +184,7 @@ static void reply_shard_node(const struct topology *t, const struct cluster_node
 static void reply_shard_slots(const struct topology *t, const struct cluster_node *node,
                               struct reply *reply)
 {
-    size_t place = reply_later(reply);
+    size_t header = reply_later(reply);
     struct range range;
     uint32_t at = 0;
     uint64_t n = 0;
@@ -195,7 +195,7 @@ static void reply_shard_slots(const struct topology *t, const struct cluster_nod
         reply_int(reply, range.last);
         n += 2;
     }
-    reply_array_at(reply, place, n);
+    reply_array_at(reply, header, n);
 }
 
 static void reply_shard(const struct topology *t, const struct cluster_node *node,
@@ -205,7 +205,7 @@ static void reply_shard(const struct topology *t, const struct cluster_node *nod
     reply_text(reply, "slots");
     reply_shard_slots(t, node, reply);
     reply_text(reply, "nodes");
-    size_t place = reply_later(reply);
+    size_t header = reply_later(reply);
     uint64_t n = 1;
 
     reply_shard_node(t, node, true, reply);
@@ -214,13 +214,13 @@ static void reply_shard(const struct topology *t, const struct cluster_node *nod
         reply_shard_node(t, &t->nodes[i], false, reply);
         n++;
     }
-    reply_array_at(reply, place, n);
+    reply_array_at(reply, header, n);
 }
 
 /* Every master forms a shard, and so does every node that is in no group. */
 void topology_reply_shards(const struct topology *t, struct reply *reply)
 {
-    size_t place = reply_later(reply);
+    size_t header = reply_later(reply);
     uint64_t n = 0;
 
     for (size_t i = 0; i < t->n_nodes; i++) {
@@ -228,14 +228,14 @@ void topology_reply_shards(const struct topology *t, struct reply *reply)
         reply_shard(t, &t->nodes[i], reply);
         n++;
     }
-    reply_array_at(reply, place, n);
+    reply_array_at(reply, header, n);
 }
 
 /* ---- CLUSTER LINKS ------------------------------------------------------------------------- */
 
 void topology_reply_links(const struct topology *t, struct reply *reply)
 {
-    size_t place = reply_later(reply);
+    size_t header = reply_later(reply);
     uint64_t n = 0;
 
     for (size_t i = 0; i < t->n_nodes; i++) {
@@ -249,7 +249,7 @@ void topology_reply_links(const struct topology *t, struct reply *reply)
         reply_pair_int(reply, "send-buffer-used", 0);
         n++;
     }
-    reply_array_at(reply, place, n);
+    reply_array_at(reply, header, n);
 }
 
 /* ---- ROLE, INFO ---------------------------------------------------------------------------- */
@@ -272,7 +272,7 @@ void topology_reply_role(const struct topology *t, struct reply *reply)
     reply_array(reply, 3);
     reply_text(reply, "master");
     reply_int(reply, (int64_t)offset);
-    size_t place = reply_later(reply);
+    size_t header = reply_later(reply);
 
     for (size_t i = 0; self != NULL && i < t->n_nodes; i++) {
         if (!topology_follows(t, &t->nodes[i], self)) continue;
@@ -282,7 +282,7 @@ void topology_reply_role(const struct topology *t, struct reply *reply)
         reply_bulk_int(reply, (int64_t)offset);
         n++;
     }
-    reply_array_at(reply, place, n);
+    reply_array_at(reply, header, n);
 }
 
 static void write_replicas(const struct topology *t, const struct cluster_node *self,

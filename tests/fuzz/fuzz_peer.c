@@ -176,8 +176,7 @@ static void connect_to(struct run *run, uint32_t i)
  * leader to which we have acknowledged what our disk does not have. */
 static bool known_end(const char *why)
 {
-    static const char *const ends[] = {"a committed entry differs", "lacks committed entries",
-                                       "does not have it any more"};
+    static const char *const ends[] = {"a committed entry differs", "lacks committed entries", "no longer has entry"};
 
     for (size_t i = 0; i < sizeof ends / sizeof ends[0]; i++)
         if (strstr(why, ends[i]) != NULL) return true;

@@ -138,14 +138,14 @@ void net_send(struct sim_node *node)
         if (i != node->index) send_to(node, i);
 }
 
-struct arriving {
+struct in_flight {
     struct sim *sim;
     struct sim_node *node;
     uint32_t from, peer;
 };
 
 /* strange - a message that comes late as well as, or instead of, now. */
-static bool strange(struct arriving *a, uint8_t kind, uint16_t stream, struct slice payload)
+static bool strange(struct in_flight *a, uint8_t kind, uint16_t stream, struct slice payload)
 {
     struct sim *sim = a->sim;
     uint64_t dice;
@@ -169,7 +169,7 @@ static bool strange(struct arriving *a, uint8_t kind, uint16_t stream, struct sl
     return dice < 2 * sim->setup.faults.repeat; /* late; else twice */
 }
 
-static int deliver(struct arriving *a, uint8_t kind, uint16_t stream, struct slice payload, struct error *error)
+static int deliver(struct in_flight *a, uint8_t kind, uint16_t stream, struct slice payload, struct error *error)
 {
     const struct sim_setup *setup = &a->sim->setup;
 
@@ -180,7 +180,7 @@ static int deliver(struct arriving *a, uint8_t kind, uint16_t stream, struct sli
 
 static int on_message(void *arg, uint8_t kind, uint16_t stream, struct slice payload, struct error *error)
 {
-    struct arriving *a = arg;
+    struct in_flight *a = arg;
 
     if (a->node->broken) return 0;
     return strange(a, kind, stream, payload) ? 0 : deliver(a, kind, stream, payload, error);
@@ -211,7 +211,7 @@ void net_arrive(struct sim *sim, const struct sim_event *event)
     struct sim_conn *conn = conn_of(sim, event->node, event->other);
     struct sim_node *node = &sim->nodes[event->node];
     int side = side_of(event->node, event->other), rc;
-    struct arriving a = {sim, node, event->other, conn->peer[side]};
+    struct in_flight a = {sim, node, event->other, conn->peer[side]};
     struct error error = {0};
 
     if (!conn->open || conn->life != event->life || node->broken) {
@@ -236,7 +236,7 @@ void net_frame(struct sim *sim, const struct sim_event *event)
 {
     struct sim_conn *conn = conn_of(sim, event->node, event->other);
     struct sim_node *node = &sim->nodes[event->node];
-    struct arriving a = {sim, node, event->other, conn->peer[side_of(event->node, event->other)]};
+    struct in_flight a = {sim, node, event->other, conn->peer[side_of(event->node, event->other)]};
     struct error error = {0};
 
     if (!conn->open || conn->life != event->life || node->broken || node->paused) return;

@@ -41,7 +41,7 @@ int cluster_open(struct replica *replica, const struct cluster_settings *setting
     if (rc == 0) rc = reconciler_open(c, error);
     if (rc == 0) rc = checks_open(c, error);
     if (rc == 0) rc = installs_open(c, error);
-    if (rc == 0) rc = folder_open(c, error);
+    if (rc == 0) rc = cluster_file_open(c, error);
     if (rc != 0) {
         cluster_close(c);
         return rc;

@@ -104,7 +104,7 @@ def test_members_and_refused_peers(scene):
     for i, secret in enumerate(("hush-1", "hush-1", "hush-2")):
         cluster.start(i, audit__dir=scene.folder / f"audit-{i}", cluster__secret=secret)
     folder = scene.folder / "audit-0"
-    wait_for(folder, "strangers", "member denied 'node-3' does not know cluster.secret")
+    wait_for(folder, "strangers", "member denied peer authentication failed: 'node-3' has a different cluster.secret")
     until(lambda: re.search(r"2 members in epoch \d+; node-. .* active; node-. .* active", str(said(folder))), "both")
     with cluster.nodes[0].wire() as wire:
         wire.ask("LOOM.CLUSTER", "DRAIN", "node-2", "on")

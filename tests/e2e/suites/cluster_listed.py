@@ -40,12 +40,12 @@ def test_a_pod_gives_the_host_under_which_it_is_listed(scene):
     port = scene.port_with_peer()
     node = scene.node(server__port=port, wait=False, env={
         "LOOMCACHE_NODE_ID": "pod-1", "LOOMCACHE_NODES": f"pod-10.localhost:{port},pod-1.localhost:{port}"})
-    node.wait_log("this node is pod-1 at pod-1.localhost port")
+    node.wait_log("node pod-1 at pod-1.localhost, peer port")
     node.kill()  # an orderly stop would wait for the resolver
 
 
 def test_a_contradiction_is_refused(scene):
-    for key, words in (("cluster.enabled", "LOOMCACHE_NODES lists the members of a cluster"),
+    for key, words in (("cluster.enabled", "LOOMCACHE_NODES lists cluster members"),
                        ("server.persistence_enabled", "needs [server] persistence_enabled = true")):
         node = scene.bare("--set", f"{key}=false", env={"LOOMCACHE_NODES": "a,b,c"})
         assert node.ended() == 2 and words in node.log(), node.log()

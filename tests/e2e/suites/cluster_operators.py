@@ -64,11 +64,11 @@ def look(nodes):
 
 def refuse(scene, node):
     """Each mistake is named, with exit code 1; a wrong command line has 2."""
-    for words, sentence in ((("remove", "nobody"), "no member is called 'nobody'"),
-                            (("drain", "nobody"), "no member is called 'nobody'"),
-                            (("transfer", 0, "nobody"), "no member is called 'nobody'"),
-                            (("transfer", 99, "node-1"), "there is no group 99"),
-                            (("transfer", "x", "node-1"), "a group is a number from 0")):
+    for words, sentence in ((("remove", "nobody"), "no cluster member is named 'nobody'"),
+                            (("drain", "nobody"), "no cluster member is named 'nobody'"),
+                            (("transfer", 0, "nobody"), "no cluster member is named 'nobody'"),
+                            (("transfer", 99, "node-1"), "invalid group 99"),
+                            (("transfer", "x", "node-1"), "invalid group: expected a number from 0")):
         _, err = ctl(node, "cluster", *words, code=1)
         assert sentence in err, err
     for words in (("transfer", "0"), ("remove",), ("drain", "node-1", "maybe"), ("status", "x")):
@@ -76,7 +76,7 @@ def refuse(scene, node):
     alone = scene.node()
     for words in (("status",), ("members",), ("doctor",), ("add",), ("rebalance",), ("remove", "a")):
         _, err = ctl(alone, "cluster", *words, code=1)
-        assert "not part of a cluster" in err, err
+        assert "cluster mode is disabled" in err, err
 
 
 def transfer_and_rebalance(nodes):
@@ -84,9 +84,9 @@ def transfer_and_rebalance(nodes):
     group = before["node-1"].index("#")
     ctl(nodes[2], "cluster", "transfer", group, "node-2")
     until(lambda: picture(nodes[0])["node-2"][group] == "#", "node-2 to lead the group")
-    until(lambda: "led by another node than the one they should" in ctl(nodes[0], "cluster", "status")[0],
+    until(lambda: "groups not led by their preferred leader" in ctl(nodes[0], "cluster", "status")[0],
           "the status to say so")
-    held = [f"group {group} stays where an operator put it, away from its preferred leader: node-1"]
+    held = [f"group {group} keeps the leader chosen by an operator instead of the preferred leader: node-1"]
     until(lambda: all(plans(node) == held for node in nodes), "every node to say why")
     ctl(nodes[1], "cluster", "rebalance")
     until(lambda: picture(nodes[0]) == before, "the leader to go home")
@@ -119,9 +119,9 @@ def add(cluster):
         assert wire.ask("MSET", *(f"{word}{i}" for i in range(100) for word in "kv")) == "OK"
         outgrow_the_log(cluster.nodes[:3], wire)
         cluster.start(3)
-        line = until(lambda: re.search(r"the snapshot of group .*", status(wire)["progress"]),
+        line = until(lambda: re.search(r"snapshot transfer of group .*", status(wire)["progress"]),
                      "a snapshot on its way")[0]
-        assert re.fullmatch(r"the snapshot of group \d+ goes to node-4: [a-z ]+, \d+ % of 0.0 MiB", line), line
+        assert re.fullmatch(r"snapshot transfer of group \d+ to node-4: [a-z ]+, \d+ % of 0.0 MiB", line), line
         cluster.ready()
         until(lambda: any(node["name"] == "node-4" for node in status(wire)["nodes"]), "the fourth")
     cluster.calm()
@@ -132,7 +132,7 @@ def add(cluster):
         assert sorted(group) == ["#", ".", "o", "o"], seen
     lacks = seen["node-4"].index(".")  # nobody leads what he has not
     _, err = ctl(first, "cluster", "transfer", lacks, "node-4", code=1)
-    assert f"'node-4' does not vote in group {lacks}" in err, err
+    assert f"'node-4' is not a voter of group {lacks}" in err, err
     with cluster.nodes[3].wire() as wire:
         assert wire.ask("MGET", *(f"k{i}" for i in range(100))) == [b"v%d" % i for i in range(100)]
 
@@ -160,7 +160,7 @@ def sick(node):
     assert set(seen["node-3"]) == {"o"}, seen
     waits = r"group \d+(,\d+){3,} waits for its preferred leader, .*: node-3"
     until(lambda: any(re.fullmatch(waits, line) for line in plans(node)), "the plan to name it")
-    assert "warn  16 groups" in ctl(node, "cluster", "doctor", code=1)[0]
+    assert "warn  no fault tolerance: 16 groups" in ctl(node, "cluster", "doctor", code=1)[0]
     state = {row["name"]: row["state"] for row in rows(node, "cluster", "members")}
     assert state == {"node-1": "this node", "node-2": "up", "node-3": "unreachable"}, state
 
@@ -168,7 +168,8 @@ def sick(node):
 def dead(node):
     """One of three is no majority, though it leads some groups as far as it knows."""
     until(lambda: picture(node).get("stands") == "!" * 16, "all groups to stand still")
-    assert "bad   16 groups have no leader, or no majority" in ctl(node, "cluster", "doctor", code=1)[0]
+    report = ctl(node, "cluster", "doctor", code=1)[0]
+    assert "bad   groups unavailable: 16 groups have no reachable leader or majority" in report, report
 
 
 # ---- metrics and INFO ----
@@ -248,7 +249,8 @@ def lost_forwards_open_the_breaker(cluster, wire):
     cluster.kill(2)
     until(lambda: node.metrics()['loomcache_circuit_breaker_state{peer="node-3"}'] == 1,
           "the breaker to open")
-    assert "warn  commands are not forwarded to node-3" in ctl(node, "cluster", "doctor", code=1)[0]
+    report = ctl(node, "cluster", "doctor", code=1)[0]
+    assert "warn  circuit breaker open: commands are temporarily not forwarded to node-3" in report, report
     replies = [wire.reply() for _ in range(100)]
     assert replies == [b"v%d" % i for i in range(100)], replies
 

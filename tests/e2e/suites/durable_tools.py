@@ -157,7 +157,7 @@ def test_backup_protocol(scene):
     assert isinstance(wire.ask("LOOM.BACKUP", "BEGIN"), Refused)
     wires = [node.wire() for _ in range(5)]  # four at once
     said = [w.ask("LOOM.BACKUP", "BEGIN") for w in wires]
-    assert [isinstance(s, Refused) for s in said] == [False] * 4 + [True] and "under way" in said[4], said
+    assert [isinstance(s, Refused) for s in said] == [False] * 4 + [True] and "too many backups" in said[4], said
     wires[0].close()
     until(lambda: not isinstance(wires[4].ask("LOOM.BACKUP", "BEGIN"), Refused), "a place to become free")
 

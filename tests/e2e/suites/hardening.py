@@ -167,7 +167,7 @@ def test_a_stranger_cannot_have_one_node_answer_for_another(scene):
             heard[sock] = heard.get(sock, b"") + data
             other[sock].sendall(data)
             assert len(heard[sock]) <= 8 + int.from_bytes(heard[sock][:4], "little"), "more than a hello"
-    assert len(heard) == 2 and not any("is there" in node.log() for node in nodes)
+    assert len(heard) == 2 and not any("peer connected" in node.log() for node in nodes)
 
 
 def test_an_open_address_is_refused(scene):

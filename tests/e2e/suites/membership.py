@@ -65,7 +65,7 @@ def check_whole(cluster, n=KEYS):
 def recovers(port):
     """What loomctl says when the node goes on alone; None: ask again."""
     done = run("cluster", "recover", "--unsafe", "--yes", port=port)
-    assert done.returncode == 0 or "ask again in a few seconds" in done.stderr, done.stderr
+    assert done.returncode == 0 or "Try again in a few seconds" in done.stderr, done.stderr
     return done.stdout if done.returncode == 0 else None
 
 
@@ -87,12 +87,12 @@ def test_the_last_survivor_goes_on(scene):
     said = until(lambda: recovers(cluster.ports[0]), "the survivor to be sure that leaders are gone")
     assert "goes on alone when it is started again" in said, said
     assert last.ended() != 0
-    assert "start it again" in last.log(), last.log()[-2000:]
+    assert "Restart this node" in last.log(), last.log()[-2000:]
     cluster.start(0)
     cluster.ready()
     check(cluster.nodes[0])
     log = cluster.nodes[0].log()
-    assert "2 former members given up" in log, log
+    assert "2 former members were removed" in log, log
     fill(cluster.nodes[0], KEYS, 20)
     cluster.start(1)
     cluster.start(2)

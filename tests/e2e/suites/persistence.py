@@ -279,7 +279,7 @@ def test_stop_while_recovering(scene):
     assert time.monotonic() - began < 10
     lines = check_phases(node)
     assert health["percent"] < 75, f"it was nearly done, nothing is proven: {health}"
-    assert "recovered in" not in node.log() and "ready:" not in node.log(), "it was not given up"
+    assert "WAL replay complete" not in node.log() and "ready:" not in node.log(), "it was not given up"
     assert "nothing was written" in lines[4][1] and "never in use" in lines[6][1], lines
     node = durable(scene)
     with node.wire() as wire:

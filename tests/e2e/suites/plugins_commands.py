@@ -55,7 +55,7 @@ def test_a_rolling_upgrade_adds_a_plugin_and_then_an_epoch(scene):
         assert answer(node, "EVAL", script, 0) == "OK" and answer(cluster.nodes[2], "GET", "seen") == b"table"
     restart(2, **stack("stack_2"))
     for node in cluster.nodes:
-        node.wait_log("epoch 2 of the command plugin stack: it is in force")
+        node.wait_log("all members support epoch 2 of plugin stack")
     assert answer(node, "STACK.PUSH", "s", 3) == 6 and answer(node, "EVAL", script, 0) == "OK"
     for node in cluster.nodes:
         assert answer(node, "STACK.ALL", "s") == [6, 2, 2, 1] and answer(node, "GET", "seen") == b"number"
@@ -68,9 +68,9 @@ def test_a_node_without_a_common_epoch_is_refused(scene):
     for node in cluster.nodes:
         assert answer(node, "STACK.DEPTH", "s") == 0
     cluster.stop(2)
-    for options, why in ((stack(), "knows epochs 1 to 1 of the command plugin stack"),
-                         (stack("stack_3"), "knows epochs 3 to 3"), ({"plugins__commands": ""}, "lacks epoch 2"),
-                         ({"command_DOT_stack__shade": 1}, "other values in [command.stack]")):
+    for options, why in ((stack(), "supports epochs 1 to 1 of plugin stack"),
+                         (stack("stack_3"), "supports epochs 3 to 3"), ({"plugins__commands": ""}, "lacks epoch 2"),
+                         ({"command_DOT_stack__shade": 1}, "different values in [command.stack]")):
         cluster.start(2, **options)
         until(lambda why=why: any(why in node.log() for node in cluster.nodes), f"the sentence '{why}'", limit_s=90)
         cluster.kill(2)

@@ -61,7 +61,7 @@ def test_a_language_is_there_when_all_members_have_it(scene):
         cluster.ready().calm()
     for node in cluster.nodes:
         for name in "macro", "unruly":
-            node.wait_log(f"epoch 1 of the command plugin {name}: it is in force")
+            node.wait_log(f"all members support epoch 1 of plugin {name}")
     with cluster.nodes[1].wire() as wire:
         use(wire)
     for node in cluster.nodes:

@@ -398,7 +398,7 @@ def test_owner_missing(scene):
     owner = (durable.folder / "node").read_bytes()
     (durable.folder / "node").unlink()
     for _ in range(2):
-        refuses(durable, "node is missing", "put back")
+        refuses(durable, "missing node file", "Restore it from a copy")
     verified = tool("wal", "verify", durable.folder)
     assert verified.returncode == 1 and "node: the file is missing" in verified.stderr, verified
     (durable.folder / "node").write_bytes(owner)
@@ -414,7 +414,7 @@ def test_folder_above(scene):
     below.start()
     below.stop()
     log = Durable(scene, folder=above).start().log()
-    assert f"there are some in {above}/wal" in log, log
+    assert f"found a data directory at {above}/wal" in log, log
 
 
 def test_leftovers(scene):

@@ -121,7 +121,7 @@ def test_removed_while_down(scene):
     with node.wire() as wire:
         said = wire.ask("GET", "key")
     assert said.startswith("CLUSTERDOWN this node was removed"), said
-    until(lambda: "its disk was retired" in cluster.nodes[0].log(), "it not to be let in again", 30)
+    until(lambda: "was removed from this cluster" in cluster.nodes[0].log(), "it not to be let in again", 30)
     cluster.stop(3)
     met = cluster.nodes[0].log().count("'node-4'")
     assert met < 20, (met, cluster.nodes[0].log()[-4000:])

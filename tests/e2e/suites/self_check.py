@@ -113,7 +113,7 @@ def test_without_a_majority_nothing_is_overwritten_until_an_operator_chooses(sce
     assert "no majority agrees" in ctl(good, "cluster", "doctor", code=1)[0]
     before = copies(cluster)
     assert len(set(before)) == 3
-    assert "no member is called" in ctl(first, "cluster", "reinstall", 0, "nobody", code=1)[1]
+    assert "no cluster member is named" in ctl(first, "cluster", "reinstall", 0, "nobody", code=1)[1]
     ctl(first, "cluster", "reinstall", 0, "node-1")
     await_reinstall(first)
     await_reinstall(second)  # by itself: now there is a majority

@@ -293,7 +293,7 @@ def test_cluster(scene):
     for i in range(3):
         cluster.start(i, **own[i])
     cluster.ready()
-    cluster.nodes[0].wait_log("installed, it follows the log again")
+    cluster.nodes[0].wait_log("snapshot installed: group")
     ctl(cluster.nodes[2], "cluster", "scrub")
     for node in cluster.nodes:
         with node.wire() as wire:

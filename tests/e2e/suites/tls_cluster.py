@@ -1,5 +1,6 @@
 """TLS between nodes: who is let in, and how a running cluster gets there."""
 import contextlib
+import re
 import socket
 import ssl
 
@@ -18,7 +19,7 @@ def ask(node, *words):
 
 
 def has_met(node, name):
-    return f"'{name}' (" in node.log()
+    return f"peer connected: {name} (" in node.log()
 
 
 @lasting(120)
@@ -42,12 +43,12 @@ def test_only_an_enrolled_node_with_its_own_certificate_is_let_in(scene):
     knock("certificate has expired", ca.issue("node-3", days=-1))
     knock("certificate revoked", revoked)
     knock("self-signed certificate", Certificate(scene, "node-3"))
-    knock("is not for the name 'node-3'", ca.issue("app"))
-    knock("for a client only", ca.issue("node-3", uses=["client"]))
-    knock("it speaks none", ca.issue("node-3"), tls__peers="off")
-    knock("does not know cluster.secret", ca.issue("node-3"), cluster__secret="wrong")
-    for name, host, why in (("app", "app", "'app' is not enrolled"),
-                            ("extra-1", "*.example.com", "is not for the name 'extra-1'")):
+    knock("matches neither its node name 'node-3'", ca.issue("app"))
+    knock("valid only for clients", ca.issue("node-3", uses=["client"]))
+    knock("does not use TLS", ca.issue("node-3"), tls__peers="off")
+    knock("has a different cluster.secret", ca.issue("node-3"), cluster__secret="wrong")
+    for name, host, why in (("app", "app", "'app' is not authorized"),
+                            ("extra-1", "*.example.com", "matches neither its node name 'extra-1'")):
         knock(why, ca.issue("x", hosts=[host]), node__id=name, cluster__host=f"{name}.example.com",
               persistence__dir=scene.folder / name)
     assert sorted(cluster.status(0)["nodes"]) == ["node-1", "node-2"]
@@ -60,7 +61,8 @@ def test_only_an_enrolled_node_with_its_own_certificate_is_let_in(scene):
     until(lambda: has_met(first, "extra-2"), "a node of tls.peer_names to be let in")
     cluster.kill(2)
     replace(crl, ca.crl(second))
-    first.wait_log("is gone: TLS: certificate revoked")
+    until(lambda: re.search(r"peer connection lost: .*: TLS error: certificate revoked", first.log()),
+          "the connection to be closed")
     for i in 0, 1:
         cluster.kill(i)
 

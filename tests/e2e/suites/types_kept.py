@@ -73,7 +73,7 @@ def test_on_a_member_that_lags(scene):
     cluster.start_all()
     change(cluster.nodes[away], dice, 2000)
     until(lambda: len({digest(node) for node in cluster.nodes}) == 1, "equal data", 60)
-    assert "takes the place of its data" in cluster.nodes[away].log()
+    assert "installing snapshot: group" in cluster.nodes[away].log()
     for node in cluster.nodes:
         enough = node.metrics()[SCRUBS] + 2
         until(lambda node=node, enough=enough: node.metrics()[SCRUBS] >= enough, "two more scrubs", 60)

@@ -12,7 +12,7 @@
 
 void agreement_offer(const struct cluster *c, struct pack *p)
 {
-    struct epochs in_force = epochs_load(&c->replica->epochs);
+    struct epochs active = epochs_load(&c->replica->epochs);
     const struct epoch_set *set;
     uint32_t end = EPOCH_OWN_SET + 1;
 
@@ -22,7 +22,7 @@ void agreement_offer(const struct cluster *c, struct pack *p)
         pack_text(p, set->name);
         pack_u8(p, set->least);
         pack_u8(p, set->newest);
-        pack_u8(p, in_force.of[i]);
+        pack_u8(p, active.of[i]);
         pack_u32(p, set->options_digest);
         for (uint32_t epoch = set->least; epoch <= set->newest; epoch++)
             pack_u32(p, set->digests[epoch - set->least]);
@@ -30,13 +30,13 @@ void agreement_offer(const struct cluster *c, struct pack *p)
 }
 
 static bool unpack_set(struct unpack *u, char name[EPOCH_NAME_BYTES], struct epoch_set *ret,
-                       uint8_t *ret_in_force)
+                       uint8_t *ret_active)
 {
     unpack_text(u, name, EPOCH_NAME_BYTES);
     ret->name = name;
     ret->least = unpack_u8(u);
     ret->newest = unpack_u8(u);
-    *ret_in_force = unpack_u8(u);
+    *ret_active = unpack_u8(u);
     ret->options_digest = unpack_u32(u);
     if (ret->least == 0 || ret->newest < ret->least ||
         (uint32_t)(ret->newest - ret->least) >= EPOCH_SPAN_MAX)
@@ -48,74 +48,79 @@ static bool unpack_set(struct unpack *u, char name[EPOCH_NAME_BYTES], struct epo
 
 /* check_set() checks that the two nodes have compatible versions of a plugin. `active` is the
  * higher of the active epochs that they report. */
-static int check_set(const char *who, const struct epoch_set *ours, const struct epoch_set *theirs,
-                     uint8_t in_force, struct error *error)
+static int check_set(const char *peer_name, const struct epoch_set *local,
+                     const struct epoch_set *remote, uint8_t active, struct error *error)
 {
-    uint8_t least = ours->least > theirs->least ? ours->least : theirs->least;
-    uint8_t newest = ours->newest < theirs->newest ? ours->newest : theirs->newest;
+    uint8_t least = local->least > remote->least ? local->least : remote->least;
+    uint8_t newest = local->newest < remote->newest ? local->newest : remote->newest;
 
-    if (least > newest || (in_force != 0 && (in_force < least || in_force > newest)))
+    if (least > newest || (active != 0 && (active < least || active > newest)))
         return error_set(error, LOOM_E_INVALID,
-                         "'%s' knows epochs %u to %u of the command plugin %s, this node %u to %u, "
-                         "and %u is in force: update it one release at a time",
-                         who, theirs->least, theirs->newest, ours->name, ours->least, ours->newest,
-                         in_force);
+                         "incompatible command plugin: peer '%s' supports epochs %u to %u of "
+                         "plugin %s, this node supports %u to %u, and epoch %u is active. Upgrade "
+                         "the plugin one release at a time",
+                         peer_name, remote->least, remote->newest, local->name, local->least,
+                         local->newest, active);
     for (uint32_t epoch = least; epoch <= newest; epoch++)
-        if (ours->digests[epoch - ours->least] != theirs->digests[epoch - theirs->least])
-            return error_set(error, LOOM_E_INVALID,
-                             "'%s' has other commands or types than this node in epoch %u of the "
-                             "command plugin %s: a build that changes them needs a new epoch",
-                             who, epoch, ours->name);
-    if (ours->options_digest != theirs->options_digest)
+        if (local->digests[epoch - local->least] != remote->digests[epoch - remote->least])
+            return error_set(
+                error, LOOM_E_INVALID,
+                "command plugin mismatch: peer '%s' defines different commands or types in epoch "
+                "%u of plugin %s. A build that changes them must declare a new epoch",
+                peer_name, epoch, local->name);
+    if (local->options_digest != remote->options_digest)
         return error_set(error, LOOM_E_INVALID,
-                         "'%s' has other values in [command.%s] than this node: those that "
-                         "loomcache --describe calls cluster-wide must be the same on all nodes",
-                         who, ours->name);
+                         "plugin settings mismatch: peer '%s' has different values in "
+                         "[command.%s]. The settings that loomcache --describe marks as "
+                         "cluster-wide must be the same on all nodes",
+                         peer_name, local->name);
     return 0;
 }
 
-int agreement_meet(const struct cluster *c, const char *who, struct slice offer,
+int agreement_meet(const struct cluster *c, const char *peer_name, struct slice offer,
                    struct peer_epochs *ret, struct error *error)
 {
-    struct epochs in_force = epochs_load(&c->replica->epochs);
+    struct epochs active = epochs_load(&c->replica->epochs);
     struct unpack u = unpack_of(offer);
-    struct epoch_set theirs;
+    struct epoch_set remote;
     char name[EPOCH_NAME_BYTES];
-    uint8_t said;
+    uint8_t remote_active;
 
     *ret = (struct peer_epochs){0};
     for (uint32_t n = offer.bytes > 0 ? unpack_u8(&u) : 0; n > 0; n--) {
-        if (!unpack_set(&u, name, &theirs, &said))
-            return error_set(error, LOOM_E_INVALID, "the plugins in the hello of '%s' are damaged",
-                             who);
+        if (!unpack_set(&u, name, &remote, &remote_active))
+            return error_set(error, LOOM_E_INVALID,
+                             "invalid hello message: the plugin list from peer '%s' is malformed",
+                             peer_name);
         int i = epoch_set_find(slice_of(name, strlen(name)));
 
-        if (i < 0 && said != 0)
+        if (i < 0 && remote_active != 0)
             return error_set(error, LOOM_E_INVALID,
-                             "the cluster of '%s' uses the command plugin %s, which this node "
-                             "lacks: add it to [plugins] commands",
-                             who, name);
+                             "missing command plugin: the cluster of peer '%s' uses plugin %s, "
+                             "which this node has not loaded. Add it to [plugins] commands",
+                             peer_name, name);
         if (i < 0) continue;
-        if (check_set(who, epoch_set_at((uint32_t)i), &theirs,
-                      said > in_force.of[i] ? said : in_force.of[i], error) != 0)
+        if (check_set(peer_name, epoch_set_at((uint32_t)i), &remote,
+                      remote_active > active.of[i] ? remote_active : active.of[i], error) != 0)
             return LOOM_E_INVALID;
-        ret->newest.of[i] = theirs.newest;
-        ret->in_force.of[i] = said;
+        ret->newest.of[i] = remote.newest;
+        ret->in_force.of[i] = remote_active;
     }
-    return agreement_check(c, who, ret, error);
+    return agreement_check(c, peer_name, ret, error);
 }
 
-int agreement_check(const struct cluster *c, const char *who, const struct peer_epochs *peer,
+int agreement_check(const struct cluster *c, const char *peer_name, const struct peer_epochs *peer,
                     struct error *error)
 {
-    struct epochs in_force = epochs_load(&c->replica->epochs);
+    struct epochs active = epochs_load(&c->replica->epochs);
 
     for (uint32_t i = EPOCH_OWN_SET + 1; epoch_set_at(i) != NULL; i++)
-        if (peer->newest.of[i] < in_force.of[i])
-            return error_set(error, LOOM_E_INVALID,
-                             "'%s' lacks epoch %u of the command plugin %s, which the cluster "
-                             "uses: add it to [plugins] commands there",
-                             who, in_force.of[i], epoch_set_at(i)->name);
+        if (peer->newest.of[i] < active.of[i])
+            return error_set(
+                error, LOOM_E_INVALID,
+                "missing command plugin on peer: '%s' lacks epoch %u of plugin %s, which the "
+                "cluster uses. Add the plugin to [plugins] commands on that node",
+                peer_name, active.of[i], epoch_set_at(i)->name);
     return 0;
 }
 
@@ -153,13 +158,13 @@ static void lower_to_member(struct cluster *c, uint64_t id, struct agreement *a)
 struct agreement agreement_now(struct cluster *c, const uint8_t id[16])
 {
     struct agreement a = {PROTOCOL_NEWEST, *epochs_newest()};
-    struct epochs in_force = epochs_load(&c->replica->epochs);
+    struct epochs active = epochs_load(&c->replica->epochs);
 
     pthread_mutex_lock(&c->lock);
     if (c->members->epoch == 0) lower_to_member(c, 0, &a); /* The members are not known yet. */
     for (uint32_t i = 0; i < c->members->n; i++) lower_to_member(c, c->members->all[i].id, &a);
     pthread_mutex_unlock(&c->lock);
-    raise_epochs(&a, METRIC_READ(c->protocol), &in_force);
+    raise_epochs(&a, METRIC_READ(c->protocol), &active);
     for (uint32_t i = 0; i < c->n_peers; i++) {
         const struct peer *peer = &c->peers[i];
 

@@ -13,7 +13,7 @@
  * round waits for the next round. */
 #include "plugins/wal/replica/membership/reconciler.h"
 
-#define ASK_EVERY_MS 200u
+#define RETRY_INTERVAL_MS 200u
 
 uint64_t cluster_barrier(struct cluster *c)
 {
@@ -68,16 +68,16 @@ void barrier_heard(struct cluster *c, uint32_t i, struct unpack *u)
     b->places[i].index = index;
 }
 
-static void barrier_ask(struct cluster *c, uint32_t i, uint64_t now_ms)
+static void barrier_request(struct cluster *c, uint32_t i, uint64_t now_ms)
 {
-    struct barrier_place *place = &c->reconciler->barrier.places[i];
+    struct barrier_place *state = &c->reconciler->barrier.places[i];
     uint64_t leader = leader_of(c, i);
     struct peer *peer = peer_of_id(c, leader);
 
-    if (place->asked_ms != 0 && now_ms < place->asked_ms + ASK_EVERY_MS) return;
-    place->asked_ms = now_ms;
+    if (state->asked_ms != 0 && now_ms < state->asked_ms + RETRY_INTERVAL_MS) return;
+    state->asked_ms = now_ms;
     if (leader == c->replica->self)
-        place->index = write_barrier(cluster_group_at(c, i), &place->term);
+        state->index = write_barrier(cluster_group_at(c, i), &state->term);
     else reconcile_tell(peer, RECONCILE_BARRIER, i, &c->reconciler->barrier.running, 1);
 }
 
@@ -87,19 +87,19 @@ static void barrier_ask(struct cluster *c, uint32_t i, uint64_t now_ms)
 static bool is_past(struct cluster *c, uint32_t i)
 {
     struct group *group = cluster_group_at(c, i);
-    struct barrier_place *place = &c->reconciler->barrier.places[i];
+    struct barrier_place *state = &c->reconciler->barrier.places[i];
     bool belongs, past;
     uint64_t term;
 
     stall_lock(&group->lock);
     belongs = group->member != NULL && METRIC_READ(group->member->voters.belongs);
-    past = belongs && place->index != 0 && group->applied >= place->index;
+    past = belongs && state->index != 0 && group->applied >= state->index;
     term = belongs ? group->applied_term : 0;
     pthread_mutex_unlock(&group->lock);
     if (!belongs) return true; /* This node is not a member of the group, so it need not wait. */
-    if (past && term != place->term) *place = (struct barrier_place){0};
-    place->done = past && term == place->term;
-    return place->done;
+    if (past && term != state->term) *state = (struct barrier_place){0};
+    state->done = past && term == state->term;
+    return state->done;
 }
 
 void barrier_turn(struct cluster *c, uint64_t now_ms)
@@ -116,7 +116,7 @@ void barrier_turn(struct cluster *c, uint64_t now_ms)
     for (uint32_t i = 0; i < c->n_all; i++) {
         bool done = b->places[i].done || is_past(c, i);
 
-        if (!done && b->places[i].index == 0) barrier_ask(c, i, now_ms);
+        if (!done && b->places[i].index == 0) barrier_request(c, i, now_ms);
         n_done += done;
     }
     if (n_done == c->n_all) __atomic_store_n(&b->reached, b->running, __ATOMIC_RELEASE);

@@ -60,15 +60,15 @@ struct survey {
     bool formed, ours_formed;
 };
 
-static bool is_alike(struct cluster *c, const struct peer *peer, uint64_t now_ms)
+static bool is_compatible(struct cluster *c, const struct peer *peer, uint64_t now_ms)
 {
     uint32_t n_groups = c->replica->n_groups, replicas = c->settings.replicas;
 
     if (peer->n_groups == n_groups && peer->replicas == replicas) return true;
     if (may_warn(c, now_ms))
         LOG_WARN("cluster",
-                 "'%s' has %u groups of %u replicas, this node %u of %u: cluster.groups and "
-                 "cluster.replicas must be the same on all nodes before a cluster can form",
+                 "cannot bootstrap: peer '%s' has %u groups with %u replicas, but this node has %u "
+                 "with %u. cluster.groups and cluster.replicas must be the same on all nodes",
                  peer->name, peer->n_groups, peer->replicas, n_groups, replicas);
     return false;
 }
@@ -86,10 +86,10 @@ static struct survey survey_peers(struct cluster *c, uint64_t now_ms)
             s.ours_formed |= peer_is_ours(c, peer);
         } else if (peer->bootstrap == BOOTSTRAP_ACCEPTED) {
             s.rival |= memcmp(peer->cluster_id, c->id, 16) < 0;
-            if (founder_of(peer->cluster_id) == peer->id && is_alike(c, peer, now_ms) &&
+            if (founder_of(peer->cluster_id) == peer->id && is_compatible(c, peer, now_ms) &&
                 (s.founder == NULL || memcmp(peer->cluster_id, s.founder->cluster_id, 16) < 0))
                 s.founder = peer;
-        } else if (peer->pristine && is_alike(c, peer, now_ms)) {
+        } else if (peer->pristine && is_compatible(c, peer, now_ms)) {
             s.n_empty++;
             s.first &= strcmp(c->replica->node_id, peer->name) < 0;
         }
@@ -103,8 +103,8 @@ static bool are_enough(struct cluster *c, uint32_t n, uint64_t now_ms)
 
     if (n >= c->settings.expect && 2 * n <= n_all && may_warn(c, now_ms))
         LOG_WARN("cluster",
-                 "%u of the %u nodes that discovery names are here, all empty: they do not found a "
-                 "cluster before they are more than half",
+                 "cannot bootstrap yet: only %u of the %u discovered nodes are connected and "
+                 "empty, but more than half are required",
                  n, n_all);
     return n >= c->settings.expect && 2 * n > n_all;
 }
@@ -113,22 +113,24 @@ static bool are_enough(struct cluster *c, uint32_t n, uint64_t now_ms)
 
 /* cast_vote() records a vote for the cluster id of `bootstrap_node`. If that is NULL, this node
  * becomes the bootstrap node and votes for a new id. */
-static void cast_vote(struct cluster *c, const struct peer *founder, uint64_t now_ms)
+static void cast_vote(struct cluster *c, const struct peer *bootstrap_node, uint64_t now_ms)
 {
     struct folder next = folder_anew(c);
 
-    if (founder != NULL) memcpy(next.id, founder->cluster_id, 16);
+    if (bootstrap_node != NULL) memcpy(next.id, bootstrap_node->cluster_id, 16);
     else le_put((char *)next.id, c->replica->self, 8);
     if (!folder_change(c, FOLDER_ACCEPTED, &next)) return;
-    LOG_INFO("cluster", "a cluster is being founded by '%s'",
-             founder != NULL ? founder->name : c->replica->node_id);
+    LOG_INFO("cluster", "bootstrap started: the bootstrap node is '%s'",
+             bootstrap_node != NULL ? bootstrap_node->name : c->replica->node_id);
     c->next_warning_ms = now_ms + WARN_EVERY_MS;
 }
 
-static void take_vote_back(struct cluster *c)
+static void withdraw_vote(struct cluster *c)
 {
     if (folder_change(c, FOLDER_NOTHING, NULL))
-        LOG_INFO("cluster", "the founder has made way for another cluster: this node begins again");
+        LOG_INFO(
+            "cluster",
+            "bootstrap restarted: the bootstrap node abandoned its cluster in favor of another");
 }
 
 void bootstrap_vote_seen(struct cluster *c, struct peer *peer)
@@ -146,21 +148,22 @@ void bootstrap_released(struct cluster *c, const struct peer *peer, struct slice
 {
     if (c->folder->state == FOLDER_ACCEPTED && founder_of(c->id) == peer->id &&
         slice_equal(id, slice_of(c->id, 16)))
-        take_vote_back(c);
+        withdraw_vote(c);
 }
 
 void bootstrap_roster_heard(struct cluster *c, const struct peer *peer, uint64_t now_ms)
 {
     if (peer->bootstrap != BOOTSTRAP_FORMED && !cluster_belongs(c) && may_warn(c, now_ms))
         LOG_ERROR("cluster",
-                  "'%s' founds a cluster as an earlier release does: a first start needs one "
-                  "release on all nodes; empty its folder, and update it",
+                  "cannot bootstrap: peer '%s' uses the bootstrap procedure of an earlier release. "
+                  "All nodes must run the same release for the first start. Empty the data "
+                  "directory of that node and upgrade it",
                   peer->name);
 }
 
 /* ---- the initial single-node cluster --------------------------------------------------------- */
 
-static void first_look(struct cluster *c)
+static void inspect_raft_logs(struct cluster *c)
 {
     struct error error;
     /* sole_voter stays true if this node is the only voter of every non-empty group. */
@@ -189,11 +192,10 @@ static void first_look(struct cluster *c)
         /* If the file cannot be written, the next tick tries again. */
         c->log_known = folder_change(c, FOLDER_FORMED, &next);
     } else {
-        error_set(
-            &error, LOOM_E_CORRUPT,
-            "%s: the file cluster is missing, and its groups have other members: put the file "
-            "back, or wipe the folder: the node joins as a new one",
-            c->replica->dir);
+        error_set(&error, LOOM_E_CORRUPT,
+                  "missing cluster file: %s/cluster does not exist, but the Raft groups have other "
+                  "members. Restore the file, or empty the data directory to rejoin as a new node",
+                  c->replica->dir);
         replica_broken(c->replica, &error);
     }
 }
@@ -244,21 +246,21 @@ bool bootstrap_has_all(struct cluster *c)
 static bool may_open(struct cluster *c)
 {
     bool may = member_leads(cluster_group_at(c, c->replica->n_groups)) && bootstrap_has_all(c);
-    bool all_here = true;
+    bool all_reachable = true;
 
     pthread_mutex_lock(&c->lock);
     uint32_t n_voters = c->members->replicas < n_expected(c) ? c->members->replicas : n_expected(c);
 
     for (const struct members_node *node = c->members->all; node < c->members->all + c->members->n;
          node++)
-        all_here &= node->id == c->replica->self || peer_reachable(peer_of_id(c, node->id));
+        all_reachable &= node->id == c->replica->self || peer_reachable(peer_of_id(c, node->id));
     for (uint32_t i = 0; may && i < c->n_all; i++) {
         const struct report *report = &c->reconciler->reports[i];
         enum plan_step step = report->plan.step;
 
         may = report_is_current(c, report) && step != PLAN_WAIT_COMMIT && report->n_voters > 0 &&
               report->n_voters / 2 >= n_voters / 2 &&
-              (!all_here || step == PLAN_DONE || step >= PLAN_WAIT_NODE);
+              (!all_reachable || step == PLAN_DONE || step >= PLAN_WAIT_NODE);
     }
     pthread_mutex_unlock(&c->lock);
     return may;
@@ -270,7 +272,7 @@ static void open_cluster(struct cluster *c)
 
     id_text(c->id, id);
     if (folder_change(c, FOLDER_STARTED, NULL))
-        LOG_INFO("cluster", "the cluster %s has formed, with %u groups of %u replicas", id,
+        LOG_INFO("cluster", "cluster formed: id %s, %u groups with %u replicas each", id,
                  c->folder->n_groups, c->folder->replicas);
 }
 
@@ -281,13 +283,14 @@ void bootstrap_turn(struct cluster *c, uint64_t now_ms)
     if (!c->log_known) {
         c->listen_until_ms = now_ms + LISTEN_MS;
         if (c->folder->state != FOLDER_NOTHING) c->next_warning_ms = now_ms + WARN_EVERY_MS;
-        first_look(c);
+        inspect_raft_logs(c);
     }
-    bool founds = c->folder->state == FOLDER_ACCEPTED && founder_of(c->id) == c->replica->self;
+    bool is_bootstrap_node =
+        c->folder->state == FOLDER_ACCEPTED && founder_of(c->id) == c->replica->self;
 
     /* A node in state CLUSTER_FILE_FORMED has data or soon will, so it must not join another
      * cluster. */
-    if (!founds && c->folder->state != FOLDER_FORMED &&
+    if (!is_bootstrap_node && c->folder->state != FOLDER_FORMED &&
         (c->pristine || bootstrap_state(c) != BOOTSTRAP_NONE))
         join_turn(c, now_ms);
     if (bootstrap_state(c) == BOOTSTRAP_FORMED) return;
@@ -297,8 +300,8 @@ void bootstrap_turn(struct cluster *c, uint64_t now_ms)
         if (s.founder != NULL || (!s.busy && now_ms >= c->listen_until_ms &&
                                   are_enough(c, s.n_empty, now_ms) && s.first))
             cast_vote(c, s.founder, now_ms);
-    } else if (founds) {
-        if (s.formed || s.rival) take_vote_back(c);
+    } else if (is_bootstrap_node) {
+        if (s.formed || s.rival) withdraw_vote(c);
         else if (now_ms >= c->listen_until_ms && are_enough(c, s.n_votes, now_ms))
             folder_change(c, FOLDER_FORMED, NULL);
     } else if (c->folder->state == FOLDER_JOINED && (s.ours_formed || may_open(c))) {
@@ -306,8 +309,9 @@ void bootstrap_turn(struct cluster *c, uint64_t now_ms)
     }
     if (c->folder->state == FOLDER_FORMED) begin_groups(c);
     if (bootstrap_state(c) == BOOTSTRAP_ACCEPTED && may_warn(c, now_ms))
-        LOG_WARN("cluster",
-                 "the cluster that %016" PRIx64 " founds has not opened: it needs %u nodes of this "
-                 "release, of which %u are here; loomctl cluster status says what it waits for",
-                 founder_of(c->id), c->settings.expect, s.n_votes);
+        LOG_WARN(
+            "cluster",
+            "cannot open the cluster to clients yet: bootstrap node %016" PRIx64
+            " needs %u nodes of this release and has %u. Run loomctl cluster status for details",
+            founder_of(c->id), c->settings.expect, s.n_votes);
 }

@@ -19,35 +19,35 @@ static const char *const state_names[] = {"nothing", "accepted", "formed",
 
 /* ---- the file: as text ----------------------------------------------------------------------- */
 
-static size_t write_text(const struct cluster *c, const struct folder *folder, char *at,
-                         size_t room)
+static size_t write_text(const struct cluster *c, const struct folder *file, char *at,
+                         size_t capacity)
 {
     const struct cluster_settings *s = &c->settings;
     char id[ID_TEXT_BYTES], uuid[ID_TEXT_BYTES];
     size_t n =
-        (size_t)snprintf(at, room, "loomcache cluster 1\nstate %s\n", state_names[folder->state]);
+        (size_t)snprintf(at, capacity, "loomcache cluster 1\nstate %s\n", state_names[file->state]);
 
-    id_text(folder->id, id);
+    id_text(file->id, id);
     id_text(c->replica->uuid, uuid);
-    if (folder->state != FOLDER_NOTHING)
-        n += (size_t)snprintf(at + n, room - n,
+    if (file->state != FOLDER_NOTHING)
+        n += (size_t)snprintf(at + n, capacity - n,
                               "id %s\ngroups %u\nreplicas %u\n"
                               "member %016" PRIx64 " %s %u %u %.127s %.127s\n",
-                              id, folder->n_groups, folder->replicas, c->replica->self, uuid,
+                              id, file->n_groups, file->replicas, c->replica->self, uuid,
                               s->peer_port, s->client_port, s->host, c->replica->node_id);
-    if (folder->protocol > PROTOCOL_1)
-        n += (size_t)snprintf(at + n, room - n, "protocol %u\n", folder->protocol);
+    if (file->protocol > PROTOCOL_1)
+        n += (size_t)snprintf(at + n, capacity - n, "protocol %u\n", file->protocol);
     for (uint32_t i = EPOCH_OWN_SET + 1; epoch_set_at(i) != NULL; i++)
-        if (folder->epochs.of[i] != 0)
-            n += (size_t)snprintf(at + n, room - n, "commands %s %u\n", epoch_set_at(i)->name,
-                                  folder->epochs.of[i]);
-    if (folder->single_until > 0)
-        n += (size_t)snprintf(at + n, room - n, "single %" PRIu64 "\n", folder->single_until);
-    for (uint32_t i = group_set_next(&folder->forced, 0); i < REPLICA_GROUPS_MAX;
-         i = group_set_next(&folder->forced, i + 1))
-        n += (size_t)snprintf(at + n, room - n, "lone %u\n", i);
-    n += (size_t)snprintf(at + n, room - n, "crc %08x\n", crc32c(0, at, n));
-    LOOM_ASSERT(n < room); /* Every field has a bounded length, so the text always fits. */
+        if (file->epochs.of[i] != 0)
+            n += (size_t)snprintf(at + n, capacity - n, "commands %s %u\n", epoch_set_at(i)->name,
+                                  file->epochs.of[i]);
+    if (file->single_until > 0)
+        n += (size_t)snprintf(at + n, capacity - n, "single %" PRIu64 "\n", file->single_until);
+    for (uint32_t i = group_set_next(&file->forced, 0); i < REPLICA_GROUPS_MAX;
+         i = group_set_next(&file->forced, i + 1))
+        n += (size_t)snprintf(at + n, capacity - n, "lone %u\n", i);
+    n += (size_t)snprintf(at + n, capacity - n, "crc %08x\n", crc32c(0, at, n));
+    LOOM_ASSERT(n < capacity); /* Every field has a bounded length, so the text always fits. */
     return n;
 }
 
@@ -95,7 +95,7 @@ static bool parse_line(const char *line, struct folder *ret, uint32_t *n_members
     return strncmp(line, "refused ", 8) == 0; /* Earlier releases wrote this line. */
 }
 
-static int folder_parse(const char *dir, char *text, struct folder *ret, struct error *error)
+static int cluster_file_parse(const char *dir, char *text, struct folder *ret, struct error *error)
 {
     char *crc_line = strstr(text, "\ncrc "), *line, *next;
     unsigned crc = 0;
@@ -105,22 +105,23 @@ static int folder_parse(const char *dir, char *text, struct folder *ret, struct 
     if (crc_line == NULL || crc != crc32c(0, text, (size_t)(crc_line + 1 - text)))
         return error_set(
             error, LOOM_E_CORRUPT,
-            "%s/cluster: offset 0: its CRC does not fit: the file is damaged; put back the one "
-            "of a copy of this folder, or wipe the folder: the node joins as a new one",
+            "corrupt cluster file %s/cluster: offset 0: CRC mismatch. Restore the file from a copy "
+            "of this data directory, or empty the directory to rejoin as a new node",
             dir);
     crc_line[1] = '\0';
     line = strchr(text, '\n');
     if (line == NULL || strncmp(text, "loomcache cluster 1\n", 20) != 0)
-        return error_set(error, LOOM_E_CORRUPT,
-                         "%s/cluster: offset 0: not a cluster file this program knows", dir);
+        return error_set(
+            error, LOOM_E_CORRUPT,
+            "invalid cluster file %s/cluster: offset 0: unknown header or format version", dir);
     for (line++; *line != '\0'; line = next) {
         next = strchr(line, '\n') + 1; /* Every line ends with a newline. */
         next[-1] = '\0';
         if (!parse_line(line, ret, &n_members))
             return error_set(
                 error, LOOM_E_CORRUPT,
-                "%s/cluster: offset %td: a line that this program does not know: %.60s", dir,
-                line - text, line);
+                "invalid cluster file %s/cluster: offset %td: unknown or malformed line: %.60s",
+                dir, line - text, line);
     }
     /* An earlier release bootstrapped this cluster on several nodes. The group leaders will
      * replicate any missing data to this node. */
@@ -130,37 +131,39 @@ static int folder_parse(const char *dir, char *text, struct folder *ret, struct 
 
 /* ---- the file: on disk ----------------------------------------------------------------------- */
 
-static int folder_read(const struct replica *r, struct folder *ret, struct error *error)
+static int cluster_file_read(const struct replica *r, struct folder *ret, struct error *error)
 {
     char *text = mem_zalloc(MEM_OTHER, FILE_BYTES + 1);
     ssize_t bytes = disk_read_file(r->disk, r->dir, FILE_NAME, text, FILE_BYTES);
-    int rc = bytes >= 0 ? folder_parse(r->dir, text, ret, error) : 0;
+    int rc = bytes >= 0 ? cluster_file_parse(r->dir, text, ret, error) : 0;
 
     mem_free(MEM_OTHER, text);
     if (bytes < 0 && bytes != -ENOENT)
-        return error_set(error, LOOM_E_IO, "%s/cluster: cannot be read: %s", r->dir,
+        return error_set(error, LOOM_E_IO, "cannot read cluster file %s/cluster: %s", r->dir,
                          strerror((int)-bytes));
     if (rc == 0 && ret->state != FOLDER_NOTHING && ret->n_groups != r->n_groups)
-        return error_set(error, LOOM_E_CORRUPT,
-                         "%s: the file cluster speaks of %u groups, the file node of %u: they are "
-                         "not of the same folder",
-                         r->dir, ret->n_groups, r->n_groups);
+        return error_set(
+            error, LOOM_E_CORRUPT,
+            "inconsistent data directory %s: the file 'cluster' has %u groups, but the file 'node' "
+            "has %u. The two files come from different data directories",
+            r->dir, ret->n_groups, r->n_groups);
     return rc;
 }
 
-int folder_open(struct cluster *c, struct error *error)
+int cluster_file_open(struct cluster *c, struct error *error)
 {
     int rc;
 
     for (const char *at = c->replica->node_id; *at != '\0'; at++)
         if ((unsigned char)*at <= ' ' || *at == 0x7f)
             return error_set(error, LOOM_E_CONFIG,
-                             "node.id '%s' has blanks in it: nodes of a "
-                             "cluster must have names without",
+                             "invalid node.id '%s': the name of a cluster node must not contain "
+                             "spaces or control characters",
                              c->replica->node_id);
     c->folder = mem_zalloc(MEM_OTHER, sizeof *c->folder);
-    if (c->folder == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for the cluster");
-    rc = folder_read(c->replica, c->folder, error);
+    if (c->folder == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot load the cluster file: out of memory");
+    rc = cluster_file_read(c->replica, c->folder, error);
     if (rc == 0) folder_publish(c);
     return rc;
 }
@@ -170,20 +173,20 @@ void folder_close(struct cluster *c) { mem_free(MEM_OTHER, c->folder); }
 /* cluster_file_write() replaces the file and returns true on success. If the write fails and a
  * restart could find either version, the node shuts down, because the state that it reports to
  * peers might be wrong. */
-static bool folder_write(struct cluster *c, const struct folder *folder)
+static bool cluster_file_write(struct cluster *c, const struct folder *file)
 {
     struct replica *r = c->replica;
     char *text = mem_alloc(MEM_OTHER, FILE_BYTES);
     struct error error;
-    bool either = false;
+    bool uncertain = false;
     int rc = text != NULL ? disk_replace(r->disk, r->dir, FILE_NAME, text,
-                                         write_text(c, folder, text, FILE_BYTES), &either)
+                                         write_text(c, file, text, FILE_BYTES), &uncertain)
                           : -ENOMEM;
 
     mem_free(MEM_OTHER, text);
     if (rc == 0) return true;
-    error_set(&error, LOOM_E_IO, "%s/cluster: cannot be written: %s", r->dir, strerror(-rc));
-    if (either) replica_broken(r, &error);
+    error_set(&error, LOOM_E_IO, "cannot write cluster file %s/cluster: %s", r->dir, strerror(-rc));
+    if (uncertain) replica_broken(r, &error);
     else LOG_ERROR("cluster", "%s", error.text);
     return false;
 }
@@ -193,21 +196,21 @@ static bool folder_write(struct cluster *c, const struct folder *folder)
 void folder_publish(struct cluster *c)
 {
     static const uint8_t none[16];
-    const struct folder *folder = c->folder;
-    bool has_id = folder->state != FOLDER_NOTHING && folder->state != FOLDER_DETACHED;
-    bool open = folder->state == FOLDER_STARTED;
-    const uint8_t *id = has_id ? folder->id : none;
+    const struct folder *file = c->folder;
+    bool has_id = file->state != FOLDER_NOTHING && file->state != FOLDER_DETACHED;
+    bool open = file->state == FOLDER_STARTED;
+    const uint8_t *id = has_id ? file->id : none;
 
     /* Once this node is a member, other threads read c->id without a lock, so an unchanged id must
      * not be rewritten. */
     if (memcmp(c->id, id, 16) != 0) memcpy(c->id, id, 16);
-    METRIC_SET(c->pristine, folder->state == FOLDER_NOTHING && c->log_known);
-    __atomic_store_n(&c->protocol, folder->protocol != 0 ? folder->protocol : PROTOCOL_1,
+    METRIC_SET(c->pristine, file->state == FOLDER_NOTHING && c->log_known);
+    __atomic_store_n(&c->protocol, file->protocol != 0 ? file->protocol : PROTOCOL_1,
                      __ATOMIC_RELEASE);
     epochs_raise(&c->replica->epochs, EPOCH_OWN_SET, (uint8_t)(c->protocol - 1));
     for (uint32_t i = EPOCH_OWN_SET + 1; i < EPOCH_SETS_MAX; i++)
-        epochs_raise(&c->replica->epochs, i, folder->epochs.of[i]);
-    __atomic_store_n(&c->belongs, open || folder->state == FOLDER_JOINED, __ATOMIC_RELEASE);
+        epochs_raise(&c->replica->epochs, i, file->epochs.of[i]);
+    __atomic_store_n(&c->belongs, open || file->state == FOLDER_JOINED, __ATOMIC_RELEASE);
     __atomic_store_n(&c->formed,
                      open     ? BOOTSTRAP_FORMED
                      : has_id ? BOOTSTRAP_ACCEPTED
@@ -228,19 +231,19 @@ struct folder folder_anew(const struct cluster *c)
 
 bool folder_change(struct cluster *c, enum folder_state state, const struct folder *next)
 {
-    struct folder folder = next != NULL ? *next : *c->folder;
+    struct folder file = next != NULL ? *next : *c->folder;
 
-    folder.state = state;
+    file.state = state;
     /* Versions are activated only now. Earlier, the bootstrap node would decide for nodes that have
      * not joined yet. */
     if (state == FOLDER_STARTED) {
-        struct agreement agreed = agreement_now(c, folder.id);
+        struct agreement agreed = agreement_now(c, file.id);
 
-        folder.protocol = agreed.protocol;
-        folder.epochs = agreed.epochs;
+        file.protocol = agreed.protocol;
+        file.epochs = agreed.epochs;
     }
-    if (!folder_write(c, &folder)) return false;
-    *c->folder = folder;
+    if (!cluster_file_write(c, &file)) return false;
+    *c->folder = file;
     folder_publish(c);
     return true;
 }
@@ -268,12 +271,12 @@ void protocol_turn(struct cluster *c, uint64_t now_ms)
     }
     if (c->protocol != before.protocol)
         LOG_INFO("cluster",
-                 "all members speak version %u of the peer protocol: it is in force, and older "
-                 "releases are turned away from now on",
+                 "peer protocol upgraded: all members support version %u. Nodes with older "
+                 "releases can no longer connect",
                  c->protocol);
     for (uint32_t i = EPOCH_OWN_SET + 1; epoch_set_at(i) != NULL; i++)
         if (c->folder->epochs.of[i] != before.epochs.of[i])
             LOG_INFO("cluster",
-                     "all members know epoch %u of the command plugin %s: it is in force",
+                     "command plugin epoch activated: all members support epoch %u of plugin %s",
                      c->folder->epochs.of[i], epoch_set_at(i)->name);
 }

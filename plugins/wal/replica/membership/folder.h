@@ -43,9 +43,10 @@ struct folder {
     struct epochs epochs; /* Active epochs of the command plugins that this node has loaded. */
 };
 
-/* cluster_file_open() reads the file into c->identity_file. A missing file yields CLUSTER_FILE_NOTHING.
+/* cluster_file_open() reads the file into c->identity_file. A missing file yields
+ * CLUSTER_FILE_NOTHING.
  * Errors: LOOM_E_CORRUPT, LOOM_E_IO, LOOM_E_NOMEM, or LOOM_E_CONFIG for an invalid node.id. */
-int folder_open(struct cluster *c, struct error *error);
+int cluster_file_open(struct cluster *c, struct error *error);
 void folder_close(struct cluster *c);
 /* cluster_file_with_new_id() returns a copy of the current contents with a new random cluster id
  * and this node's number of groups. It does not write the file. */

@@ -32,11 +32,11 @@
 #include "core/base/mem.h"
 #include "core/base/sm.h"
 
-#define SAY_EVERY_MS 1000u
+#define SEND_INTERVAL_MS 1000u
 /* A group must be without a leader for this many election timeouts before recovery is allowed. */
-#define SETTLE_TIMES 10u
+#define SETTLE_ELECTIONS 10u
 /* Delay before the process exits, so that the reply reaches the operator. */
-#define ANSWER_MS 500u
+#define EXIT_DELAY_MS 500u
 #define LOG_END_BYTES (3 + CLUSTER_GROUPS_MAX * 16)
 #define LOG_END_LOADING UINT64_MAX
 
@@ -68,7 +68,8 @@ static int force_write(struct cluster *c, enum folder_state state, const struct 
                        struct error *error)
 {
     if (folder_change(c, state, next)) return 0;
-    return error_set(error, LOOM_E_IO, "%s/cluster cannot be written", c->replica->dir);
+    return error_set(error, LOOM_E_IO, "unsafe recovery failed: cannot write %s/cluster",
+                     c->replica->dir);
 }
 
 int force_new_cluster(struct cluster *c, struct error *error)
@@ -107,7 +108,7 @@ int force_command(struct cluster *c, char *at, struct error *error)
         n_others += c->members->all[i].id != c->replica->self;
     pthread_mutex_unlock(&c->lock);
     snprintf(command.text, sizeof command.text,
-             "'%s' went on alone with what it had: a new cluster, %u former members given up",
+             "forced a new single-node cluster on '%s': %u former members were removed",
              c->replica->node_id, n_others);
     LOG_WARN("cluster", "%s", command.text);
     return members_command_encode(&command, at, error);
@@ -133,7 +134,7 @@ static struct log_end log_end_of(struct group *group)
     return log_end;
 }
 
-static bool is_whole(struct cluster *c)
+static bool all_groups_have_leaders(struct cluster *c)
 {
     struct cluster_view view;
 
@@ -141,7 +142,7 @@ static bool is_whole(struct cluster *c)
     return view.quorum;
 }
 
-static void tell_log_ends(struct cluster *c)
+static void send_log_ends(struct cluster *c)
 {
     char at[LOG_END_BYTES];
     struct pack p = pack_into(at, sizeof at);
@@ -178,20 +179,20 @@ void force_heard(struct cluster *c, struct peer *peer, struct unpack *u, uint64_
 static int compare_logs(struct cluster *c, const struct peer *peer, uint32_t i, int *ret,
                         struct error *error)
 {
-    struct log_end ours = log_end_of(cluster_group_at(c, i));
+    struct log_end local = log_end_of(cluster_group_at(c, i));
 
     pthread_mutex_lock(&c->lock);
-    bool said =
+    bool reported =
         peer->log_ends_ms != 0 && METRIC_READ(c->now_ms) <= peer->log_ends_ms + RECONCILE_FRESH_MS;
-    struct log_end theirs = said ? peer->log_ends[i] : ours;
+    struct log_end remote = reported ? peer->log_ends[i] : local;
     pthread_mutex_unlock(&c->lock);
-    if (theirs.term != ours.term) *ret = theirs.term > ours.term ? 1 : -1;
-    else *ret = (theirs.index > ours.index) - (theirs.index < ours.index);
-    if (said) return 0;
-    return error_set(
-        error, LOOM_E_BUSY,
-        "'%s' is there too, and has not said yet what it has: try again in a few seconds",
-        peer->name);
+    if (remote.term != local.term) *ret = remote.term > local.term ? 1 : -1;
+    else *ret = (remote.index > local.index) - (remote.index < local.index);
+    if (reported) return 0;
+    return error_set(error, LOOM_E_BUSY,
+                     "unsafe recovery refused: surviving node '%s' has not reported its Raft logs "
+                     "yet. Try again in a few seconds",
+                     peer->name);
 }
 
 /* ---- forming a new cluster ------------------------------------------------------------------- */
@@ -206,8 +207,9 @@ static int check_groups(struct cluster *c, struct error *error)
         if (log_end_of(cluster_group_at(c, i)).index == 0 && n++ == 0) first = i;
     if (n == 0) return 0;
     return error_set(error, LOOM_E_STATE,
-                     "this node has nothing of %u groups, the first is %u: their keys would be "
-                     "gone; ask another survivor, or add --partial to go on without them",
+                     "unsafe recovery refused: this node has no data for %u groups (the first is "
+                     "group %u), so their keys would be lost. Run the command on another survivor, "
+                     "or add --partial to accept the loss",
                      n, first);
 }
 
@@ -220,10 +222,11 @@ static int check_peer(struct cluster *c, const struct peer *peer, struct error *
     for (uint32_t i = 0; i < c->n_all; i++) {
         if (compare_logs(c, peer, i, &more, error) != 0) return LOOM_E_BUSY;
         if (more > 0)
-            return error_set(error, LOOM_E_STATE,
-                             "'%s' is there too, and has more of group %u than this node: ask that "
-                             "one, or add --partial to go on with what is here",
-                             peer->name, i);
+            return error_set(
+                error, LOOM_E_STATE,
+                "unsafe recovery refused: surviving node '%s' has newer data for group %u. Run the "
+                "command on that node, or add --partial to continue with the data of this node",
+                peer->name, i);
     }
     return 0;
 }
@@ -241,16 +244,16 @@ static int check_lost(struct cluster *c, uint32_t i, const struct adapter_member
 
     if (state == MEMBER_REMOVED) return 0;
     if (state != MEMBER_LEAVING)
-        return error_set(
-            error, LOOM_E_STATE,
-            "group %u waits for '%s': if that disk is lost, start the node with an empty "
-            "folder, or have it removed (loomctl cluster remove); then ask again",
-            i, member->address);
+        return error_set(error, LOOM_E_STATE,
+                         "unsafe recovery refused: group %u is waiting for node '%s'. If its disk "
+                         "is lost, start that node with an empty data directory or remove it "
+                         "(loomctl cluster remove), then try again",
+                         i, member->address);
     registry_propose(c, &command, NULL);
-    return error_set(
-        error, LOOM_E_BUSY,
-        "group %u: the disk that '%s' had is being struck off: ask again in a few seconds", i,
-        member->address);
+    return error_set(error, LOOM_E_BUSY,
+                     "unsafe recovery refused: group %u is waiting for the lost member '%s' to be "
+                     "removed from the cluster. Try again in a few seconds",
+                     i, member->address);
 }
 
 /* check_forced_group() returns 0 if this node may become the only member of a leaderless group.
@@ -259,7 +262,7 @@ static int check_lost(struct cluster *c, uint32_t i, const struct adapter_member
 static int check_forced_group(struct cluster *c, uint32_t i, struct error *error)
 {
     struct group *group = cluster_group_at(c, i);
-    uint32_t n_voters = 0, n_here = 0;
+    uint32_t n_voters = 0, n_present = 0;
     struct adapter_config config;
     int rc = 0, more = -1;
 
@@ -269,17 +272,21 @@ static int check_forced_group(struct cluster *c, uint32_t i, struct error *error
     for (uint32_t k = 0; rc == 0 && k < config.n; k++) {
         const struct adapter_member *member = &config.members[k];
         const struct peer *peer = peer_of_id(c, member->id);
-        bool self = member->id == c->replica->self, here = peer_is_present(peer);
+        bool self = member->id == c->replica->self, present = peer_is_present(peer);
 
-        if (member->role == ADAPTER_VOTER) n_voters++, n_here += self || here;
-        if (self || (!here && member->role != ADAPTER_VOTER)) continue;
-        rc = here ? compare_logs(c, peer, i, &more, error) : check_lost(c, i, member, error);
-        if (rc == 0 && here && (more > 0 || (more == 0 && member->id < c->replica->self)))
-            rc = error_set(error, LOOM_E_STATE, "'%s' is to go on with group %u: ask that one",
+        if (member->role == ADAPTER_VOTER) n_voters++, n_present += self || present;
+        if (self || (!present && member->role != ADAPTER_VOTER)) continue;
+        rc = present ? compare_logs(c, peer, i, &more, error) : check_lost(c, i, member, error);
+        if (rc == 0 && present && (more > 0 || (more == 0 && member->id < c->replica->self)))
+            rc = error_set(error, LOOM_E_STATE,
+                           "unsafe recovery refused: node '%s' is the survivor that must recover "
+                           "group %u. Run the command on that node",
                            peer->name, i);
     }
-    if (rc == 0 && 2 * n_here > n_voters)
-        rc = error_set(error, LOOM_E_STATE, "group %u has a majority, and elects a leader soon", i);
+    if (rc == 0 && 2 * n_present > n_voters)
+        rc = error_set(
+            error, LOOM_E_STATE,
+            "unsafe recovery refused: group %u has a majority and will elect a leader soon", i);
     return rc;
 }
 
@@ -288,8 +295,8 @@ static int check_forced_group(struct cluster *c, uint32_t i, struct error *error
 static int choose_forced_groups(struct cluster *c, struct group_set *ret, struct error *error)
 {
     int rc = error_set(error, LOOM_E_STATE,
-                       "this node has nothing of the groups that have no leader: ask one that has, "
-                       "loomctl cluster status shows them");
+                       "unsafe recovery refused: this node is not a member of any group that has "
+                       "no leader. Run the command on a member (see loomctl cluster status)");
 
     *ret = (struct group_set){0};
     for (uint32_t i = 0; i < c->replica->n_groups; i++) {
@@ -306,62 +313,67 @@ static int choose_forced_groups(struct cluster *c, struct group_set *ret, struct
 
 /* election_wait_elapsed() returns true if there has been no leader for so long that none will be
  * elected. */
-static bool is_over(const struct cluster *c, uint64_t since_ms)
+static bool election_wait_elapsed(const struct cluster *c, uint64_t since_ms)
 {
     return since_ms != 0 &&
-           METRIC_READ(c->now_ms) - since_ms >= SETTLE_TIMES * c->settings.election_ms;
+           METRIC_READ(c->now_ms) - since_ms >= SETTLE_ELECTIONS * c->settings.election_ms;
 }
 
 static int check_self(struct cluster *c, struct error *error)
 {
     if (bootstrap_state(c) != BOOTSTRAP_FORMED)
-        return error_set(error, LOOM_E_STATE, "this node belongs to no cluster");
+        return error_set(error, LOOM_E_STATE,
+                         "unsafe recovery refused: this node is not in a cluster");
     if (cluster_is_removed(c))
         return error_set(error, LOOM_E_STATE,
-                         "this node was removed from the cluster: its data are old");
-    if (is_whole(c))
-        return error_set(error, LOOM_E_STATE,
-                         "every group has a leader, so no majority is lost: loomctl cluster remove "
-                         "lets a member go, and a new one may take its place");
-    if (!is_over(c, METRIC_READ(c->force.leaderless_ms)))
+                         "unsafe recovery refused: this node was removed from the cluster, so its "
+                         "data is stale");
+    if (all_groups_have_leaders(c))
         return error_set(
-            error, LOOM_E_BUSY,
-            "a leader was lost only now, and others may be elected: ask again in a few "
-            "seconds");
+            error, LOOM_E_STATE,
+            "unsafe recovery refused: every group has a leader, so no majority is lost. To replace "
+            "a member, use loomctl cluster remove and start a new node");
+    if (!election_wait_elapsed(c, METRIC_READ(c->force.leaderless_ms)))
+        return error_set(error, LOOM_E_BUSY,
+                         "unsafe recovery refused: a leader was lost only recently, and an "
+                         "election may still succeed. Try again in a few seconds");
     for (uint32_t i = 0; i < c->n_all; i++)
         if (log_end_of(cluster_group_at(c, i)).index == LOG_END_LOADING)
             return error_set(error, LOOM_E_BUSY,
-                             "this node loads a snapshot of group %u, which a restart would "
-                             "forget: ask again in a few seconds",
+                             "unsafe recovery refused: this node is installing a snapshot of group "
+                             "%u, which a restart would discard. Try again in a few seconds",
                              i);
     return 0;
 }
 
 /* check_metadata_group() returns 0 if the metadata group has lost its majority. Only then is a new
  * cluster needed. */
-static int check_registry(struct cluster *c, struct error *error)
+static int check_metadata_group(struct cluster *c, struct error *error)
 {
-    struct cluster_group registry;
+    struct cluster_group metadata;
     char missing[256] = "";
-    uint32_t n_here = 0;
+    uint32_t n_present = 0;
 
-    cluster_group(c, c->replica->n_groups, &registry);
+    cluster_group(c, c->replica->n_groups, &metadata);
     pthread_mutex_lock(&c->lock);
-    for (uint32_t i = 0; i < registry.n_voters && i < registry.n_members; i++) {
-        uint64_t id = registry.members[i];
+    for (uint32_t i = 0; i < metadata.n_voters && i < metadata.n_members; i++) {
+        uint64_t id = metadata.members[i];
         const struct members_node *node = members_find(c->members, id);
         size_t n = strlen(missing);
 
-        if (id == c->replica->self || peer_is_present(peer_of_id(c, id))) n_here++;
+        if (id == c->replica->self || peer_is_present(peer_of_id(c, id))) n_present++;
         else
-            snprintf(missing + n, sizeof missing - n, "%s'%s'", n > 0 ? ", " : "; it misses ",
-                     node != NULL ? node->name : "one that was removed");
+            snprintf(missing + n, sizeof missing - n, "%s'%s'",
+                     n > 0 ? ", " : "; unreachable voters: ",
+                     node != NULL ? node->name : "(removed node)");
     }
     pthread_mutex_unlock(&c->lock);
-    if (2 * n_here <= registry.n_voters && is_over(c, METRIC_READ(c->force.headless_ms))) return 0;
+    if (2 * n_present <= metadata.n_voters &&
+        election_wait_elapsed(c, METRIC_READ(c->force.headless_ms)))
+        return 0;
     return error_set(error, LOOM_E_BUSY,
-                     "the group that keeps the registry has no leader, and may elect one%s: ask "
-                     "again in a few seconds",
+                     "unsafe recovery refused: the metadata group has no leader but may still "
+                     "elect one%s. Try again in a few seconds",
                      missing);
 }
 
@@ -373,7 +385,7 @@ static int check_all(struct cluster *c, bool partial, struct group_set *ret, str
 
     if (rc != 0) return rc;
     if (cluster_is_led(c, c->replica->n_groups)) return choose_forced_groups(c, ret, error);
-    rc = check_registry(c, error);
+    rc = check_metadata_group(c, error);
     if (rc != 0 || partial) return rc;
     rc = check_groups(c, error);
     for (uint32_t i = 0; rc == 0 && i < cluster_n_peers(c); i++)
@@ -391,8 +403,8 @@ int cluster_recover_unsafe(struct cluster *c, bool partial, struct error *error)
     if (!__atomic_compare_exchange_n(&c->force.state, &idle, FORCE_CHECKING, false,
                                      __ATOMIC_ACQ_REL, __ATOMIC_ACQUIRE))
         return error_set(error, LOOM_E_BUSY,
-                         "somebody has asked for that just now: if the node does not end, ask "
-                         "again in a few seconds");
+                         "unsafe recovery refused: another request is in progress. If the node "
+                         "does not exit, try again in a few seconds");
     rc = check_all(c, partial, &groups, error);
     c->force.groups = groups;
     c->force.granted_ms = METRIC_READ(c->now_ms) | 1;
@@ -413,12 +425,18 @@ static bool force_save(struct cluster *c)
         LOG_ERROR("cluster", "%s", error.text);
         return false;
     }
-    if (n > 0) LOG_WARN("cluster", "an operator lets this node go on alone in %u groups", n);
-    else LOG_WARN("cluster", "an operator has given up the other members: this node goes on alone");
+    if (n > 0)
+        LOG_WARN("cluster",
+                 "unsafe recovery requested by an operator: this node will become the only member "
+                 "of %u groups",
+                 n);
+    else
+        LOG_WARN("cluster", "unsafe recovery requested by an operator: this node will form a new "
+                            "single-node cluster without the other members");
     return true;
 }
 
-static void note_gap(uint64_t *since_ms, bool led, uint64_t now_ms)
+static void track_leaderless(uint64_t *since_ms, bool led, uint64_t now_ms)
 {
     if (led) METRIC_SET(*since_ms, 0);
     else if (METRIC_READ(*since_ms) == 0) METRIC_SET(*since_ms, now_ms);
@@ -428,14 +446,15 @@ static void note_gap(uint64_t *since_ms, bool led, uint64_t now_ms)
  * sends the ends of this node's Raft logs to all peers. */
 static void watch_leaders(struct cluster *c, uint64_t now_ms)
 {
-    bool whole;
+    bool all_led;
 
     if (bootstrap_state(c) != BOOTSTRAP_FORMED || now_ms < c->force.next_tell_ms) return;
-    c->force.next_tell_ms = now_ms + SAY_EVERY_MS;
-    whole = is_whole(c);
-    note_gap(&c->force.leaderless_ms, whole, now_ms);
-    note_gap(&c->force.headless_ms, whole || cluster_is_led(c, c->replica->n_groups), now_ms);
-    if (!whole) tell_log_ends(c);
+    c->force.next_tell_ms = now_ms + SEND_INTERVAL_MS;
+    all_led = all_groups_have_leaders(c);
+    track_leaderless(&c->force.leaderless_ms, all_led, now_ms);
+    track_leaderless(&c->force.headless_ms, all_led || cluster_is_led(c, c->replica->n_groups),
+                     now_ms);
+    if (!all_led) send_log_ends(c);
 }
 
 void force_turn(struct cluster *c, uint64_t now_ms)
@@ -448,9 +467,10 @@ void force_turn(struct cluster *c, uint64_t now_ms)
         state = force_save(c) ? FORCE_SAVED : FORCE_IDLE;
         SM_MOVE(states, c->force.state, state);
     }
-    if (state != FORCE_SAVED || now_ms < c->force.granted_ms + ANSWER_MS) return;
+    if (state != FORCE_SAVED || now_ms < c->force.granted_ms + EXIT_DELAY_MS) return;
     error_set(&error, LOOM_E_STATE,
-              "%s: lost members were given up, and this node goes on alone: start it again",
+              "unsafe recovery prepared in %s: the lost members will be removed at the next start. "
+              "Restart this node",
               c->replica->dir);
     replica_broken(c->replica, &error);
 }

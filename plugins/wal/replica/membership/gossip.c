@@ -16,7 +16,7 @@
 #include "plugins/wal/replica/membership/reconciler.h"
 
 /* A removed node stays connected this long, so that it learns of its removal. */
-#define FAREWELL_MS 3000u
+#define REMOVED_GRACE_MS 3000u
 #define FLAG_STOPPING 1u
 #define FLAG_EMPTY 2u
 #define FLAG_PROTOCOL(version) (1u << (version))
@@ -24,7 +24,7 @@
 
 /* update_leaders() records the peer as the leader of the `n` groups listed in `u`. For any other
  * group that was recorded as led by this peer, the leader becomes unknown. */
-static void it_leads(struct cluster *c, const struct peer *peer, struct unpack *u, uint32_t n)
+static void update_leaders(struct cluster *c, const struct peer *peer, struct unpack *u, uint32_t n)
 {
     bool leads[CLUSTER_GROUPS_MAX] = {false};
 
@@ -42,9 +42,9 @@ static void it_leads(struct cluster *c, const struct peer *peer, struct unpack *
     pthread_mutex_unlock(&c->lock);
 }
 
-static size_t write_gossip(struct cluster *c, char *at, size_t room)
+static size_t write_gossip(struct cluster *c, char *at, size_t capacity)
 {
-    struct pack p = pack_into(at, room);
+    struct pack p = pack_into(at, capacity);
     bool leaves = METRIC_READ(c->stopping) || reconciler_drained(c);
     uint32_t flags = (leaves ? FLAG_STOPPING : 0) | (METRIC_READ(c->pristine) ? FLAG_EMPTY : 0);
     char *n_at;
@@ -95,23 +95,24 @@ static int check_belongs(struct cluster *c, struct peer *peer, uint64_t now_ms, 
     if (!cluster_belongs(c)) return 0;
     if (peer->version < c->protocol)
         return error_set(error, LOOM_E_INVALID,
-                         "'%s' speaks version %u of the peer protocol, the cluster %u: update it",
+                         "incompatible peer protocol: '%s' supports version %u, but the cluster "
+                         "requires %u. Upgrade that node",
                          peer->name, peer->version, c->protocol);
     if (agreement_check(c, peer->name, &peer->epochs, error) != 0) return LOOM_E_INVALID;
     if (peer->bootstrap == BOOTSTRAP_FORMED && !peer_is_ours(c, peer))
-        return error_set(error, LOOM_E_INVALID, "'%s' has become a member of another cluster",
-                         peer->name);
+        return error_set(error, LOOM_E_INVALID,
+                         "cluster id mismatch: peer '%s' has joined another cluster", peer->name);
     pthread_mutex_lock(&c->lock);
     state = members_state(c->members, peer->id);
     epoch = c->members->epoch;
     pthread_mutex_unlock(&c->lock);
     METRIC_SET(peer->removed, state == MEMBER_REMOVED);
     if (peer_is_ours(c, peer) && peer->members_epoch < epoch) registry_send(c, peer, now_ms);
-    if (state == MEMBER_REMOVED && now_ms - peer->linked_ms >= FAREWELL_MS &&
-        (peer->members_epoch >= epoch || now_ms - peer->linked_ms >= 3 * FAREWELL_MS))
+    if (state == MEMBER_REMOVED && now_ms - peer->linked_ms >= REMOVED_GRACE_MS &&
+        (peer->members_epoch >= epoch || now_ms - peer->linked_ms >= 3 * REMOVED_GRACE_MS))
         return error_set(error, LOOM_E_INVALID,
-                         "'%s' (%016" PRIx64 ") was removed from the cluster", peer->name,
-                         peer->id);
+                         "peer refused: '%s' (id %016" PRIx64 ") was removed from the cluster",
+                         peer->name, peer->id);
     return 0;
 }
 
@@ -127,7 +128,8 @@ int peer_gossip_heard(struct cluster *c, struct peer *peer, struct slice payload
     epoch = unpack_u64(&u);
     n = unpack_u16(&u);
     if (u.bad || bootstrap > BOOTSTRAP_FORMED || n > CLUSTER_GROUPS_MAX || unpack_left(&u) < n * 10)
-        return error_set(error, LOOM_E_INVALID, "gossip of %zu bytes is damaged", payload.bytes);
+        return error_set(error, LOOM_E_INVALID, "invalid gossip message from peer (%zu bytes)",
+                         payload.bytes);
     /* The peer's newer membership table may include this node, so retry the join now. */
     if (epoch > peer->members_epoch) c->next_join_ms = 0;
     pthread_mutex_lock(&c->lock);
@@ -143,7 +145,7 @@ int peer_gossip_heard(struct cluster *c, struct peer *peer, struct slice payload
     pthread_mutex_unlock(&c->lock);
     bootstrap_vote_seen(c, peer);
     if (cluster_belongs(c) && peer_is_ours(c, peer) && !peer->removed) {
-        it_leads(c, peer, &u, n);
+        update_leaders(c, peer, &u, n);
         if (check_report_heard(c, peer, &u, error) != 0) return LOOM_E_INVALID;
     }
     return check_belongs(c, peer, now_ms, error);

@@ -32,7 +32,7 @@
 #define FLAG_SECRET 1u
 #define FLAG_LEASE 2u
 #define FLAG_EMPTY 4u
-#define FLAG_GONE 8u
+#define FLAG_REMOVED 8u
 #define PROOF_BYTES 32u
 #define PROOF_LABEL "loomcache peer 1"
 /* A connection of this age cannot be one of two that were opened simultaneously. */
@@ -60,14 +60,14 @@ static void remember_nonce(struct cluster *c, const uint8_t nonce[16])
     memcpy(c->nonces[c->next_nonce++ % (sizeof c->nonces / sizeof c->nonces[0])], nonce, 16);
 }
 
-size_t cluster_hello(struct cluster *c, const uint8_t nonce[16], char *at, size_t room)
+size_t cluster_hello(struct cluster *c, const uint8_t nonce[16], char *at, size_t capacity)
 {
     const struct cluster_settings *s = &c->settings;
     const struct replica *r = c->replica;
     uint32_t flags = (s->secret != NULL ? FLAG_SECRET : 0) | (s->lease ? FLAG_LEASE : 0) |
                      (METRIC_READ(c->pristine) ? FLAG_EMPTY : 0) |
-                     (cluster_is_removed(c) ? FLAG_GONE : 0);
-    struct pack p = pack_into(at, room);
+                     (cluster_is_removed(c) ? FLAG_REMOVED : 0);
+    struct pack p = pack_into(at, capacity);
 
     remember_nonce(c, nonce);
     pack_bytes(&p, MAGIC, 4);
@@ -111,12 +111,13 @@ static int hello_parse(const struct cluster *c, struct slice payload, struct hel
     newest = unpack_u16(&u);
     oldest = unpack_u16(&u);
     if (u.bad || memcmp(magic, MAGIC, 4) != 0)
-        return error_set(error, LOOM_E_INVALID, "the other end is no node of loomcache");
+        return error_set(error, LOOM_E_INVALID,
+                         "invalid hello message: the remote side is not a LoomCache node");
     ret->version = newest < PROTOCOL_NEWEST ? newest : PROTOCOL_NEWEST;
     if (ret->version < METRIC_READ(c->protocol) || ret->version < oldest)
         return error_set(error, LOOM_E_INVALID,
-                         "it speaks versions %u to %u of the peer protocol, this node %u to %u: "
-                         "update one release at a time",
+                         "incompatible peer protocol: the peer supports versions %u to %u, and "
+                         "this node supports %u to %u. Upgrade one release at a time",
                          oldest, newest, METRIC_READ(c->protocol), PROTOCOL_NEWEST);
     ret->protocol = oldest;
     ret->flags = unpack_u16(&u);
@@ -142,7 +143,8 @@ static int hello_parse(const struct cluster *c, struct slice payload, struct hel
     if (!u.bad && ret->id != 0 && ret->name[0] != '\0' && ret->host[0] != '\0' &&
         ret->peer_port != 0 && ret->bootstrap <= BOOTSTRAP_FORMED)
         return 0; /* Trailing bytes are allowed, because later versions add fields at the end. */
-    return error_set(error, LOOM_E_INVALID, "its hello of %zu bytes is damaged", payload.bytes);
+    return error_set(error, LOOM_E_INVALID, "invalid hello message: it is malformed (%zu bytes)",
+                     payload.bytes);
 }
 
 int cluster_hello_name(const struct cluster *c, struct slice payload, char ret[CLUSTER_NAME_BYTES],
@@ -163,16 +165,15 @@ static int check_settings(const struct cluster *c, const struct hello *h, struct
 
     if (((h->flags & FLAG_SECRET) != 0) != (s->secret != NULL))
         return error_set(error, LOOM_E_INVALID,
-                         "'%s' has %s cluster.secret, and this node has %s: it must be the same on "
-                         "all nodes",
+                         "cluster.secret mismatch: peer '%s' has %s secret, but this node has %s. "
+                         "The setting must be the same on all nodes",
                          h->name, s->secret != NULL ? "no" : "a",
                          s->secret != NULL ? "one" : "none");
     if (h->election_ms != s->election_ms && (s->lease || (h->flags & FLAG_LEASE)))
-        return error_set(
-            error, LOOM_E_INVALID,
-            "'%s' has an election timeout of %u ms, this node one of %u ms: with reads "
-            "by lease it must be the same on all nodes",
-            h->name, h->election_ms, s->election_ms);
+        return error_set(error, LOOM_E_INVALID,
+                         "election timeout mismatch: peer '%s' uses %u ms, but this node uses %u "
+                         "ms. With cluster.lease the timeout must be the same on all nodes",
+                         h->name, h->election_ms, s->election_ms);
     return 0;
 }
 
@@ -187,18 +188,18 @@ static int check_name(struct cluster *c, const struct hello *h, struct error *er
     if (members_state(c->members, h->id) == MEMBER_REMOVED) {
         /* The node was down when it was removed. Accept it, so that it learns of its removal
          * (gossip.c). */
-        if (h->bootstrap == BOOTSTRAP_FORMED && !(h->flags & FLAG_GONE)) return 0;
+        if (h->bootstrap == BOOTSTRAP_FORMED && !(h->flags & FLAG_REMOVED)) return 0;
         return error_set(error, LOOM_E_INVALID,
-                         "'%s' (%016" PRIx64
-                         ") was removed from this cluster, its disk was retired: "
-                         "wipe its folder, and it may join as a new node",
+                         "peer refused: '%s' (id %016" PRIx64
+                         ") was removed from this cluster. Empty its data directory to let it join "
+                         "as a new node",
                          h->name, h->id);
     }
     if (peer_is_linked(holder) && named->state != MEMBER_LEAVING)
         return error_set(error, LOOM_E_INVALID,
-                         "two nodes are called '%s': %016" PRIx64
-                         " at %s, which is a member and is "
-                         "there, and %016" PRIx64 " at %s:%u; give one another name",
+                         "duplicate node name '%s': it is used by the connected member %016" PRIx64
+                         " at %s and by node %016" PRIx64
+                         " at %s:%u. Change node.id on one of them",
                          h->name, named->id, named->peer, h->id, h->host, h->peer_port);
     return 0;
 }
@@ -208,7 +209,7 @@ static int check_name(struct cluster *c, const struct hello *h, struct error *er
 static int hello_check(struct cluster *c, struct slice payload, struct hello *h,
                        struct error *error)
 {
-    char ours[ID_TEXT_BYTES], theirs[ID_TEXT_BYTES];
+    char local_id[ID_TEXT_BYTES], remote_id[ID_TEXT_BYTES];
     int rc = hello_parse(c, payload, h, error);
 
     if (rc != 0) return rc;
@@ -216,23 +217,24 @@ static int hello_check(struct cluster *c, struct slice payload, struct hello *h,
         return error_set(error, LOOM_E_INVALID,
                          memcmp(h->uuid, c->replica->uuid, 16) == 0 &&
                                  strcmp(h->name, c->replica->node_id) == 0
-                             ? "this is the node itself"
-                             : "another node has this node's id: a folder was copied");
+                             ? "peer refused: the connection leads back to this node"
+                             : "duplicate node id: another node was started from a copy of this "
+                               "node's data directory");
     if (cluster_is_removed(c)) return error_set(error, LOOM_E_INVALID, "%s", CLUSTER_REMOVED);
     if (strcmp(h->name, c->replica->node_id) == 0)
         return error_set(error, LOOM_E_INVALID,
-                         "two nodes are called '%s': this one and the one at %s:%u; give one "
-                         "another name",
+                         "duplicate node name '%s': it is used by this node and by the node at "
+                         "%s:%u. Change node.id on one of them",
                          h->name, h->host, h->peer_port);
     if (cluster_belongs(c) && h->bootstrap == BOOTSTRAP_FORMED &&
         memcmp(c->id, h->cluster_id, 16) != 0) {
-        id_text(c->id, ours);
-        id_text(h->cluster_id, theirs);
-        return error_set(
-            error, LOOM_E_INVALID,
-            "'%s' belongs to the cluster %s, this node to %s: two clusters never become "
-            "one; wipe the folder of the node that is wrong here",
-            h->name, theirs, ours);
+        id_text(c->id, local_id);
+        id_text(h->cluster_id, remote_id);
+        return error_set(error, LOOM_E_INVALID,
+                         "cluster id mismatch: peer '%s' is in cluster %s, but this node is in "
+                         "cluster %s. Clusters cannot be merged. Empty the data directory of the "
+                         "node that is in the wrong cluster",
+                         h->name, remote_id, local_id);
     }
     rc = check_settings(c, h, error);
     if (rc != 0) return rc;
@@ -253,21 +255,21 @@ int cluster_vet(struct cluster *c, struct slice payload, struct error *error)
  * peer. Both nodes must reach the same result from their local information, or both connections are
  * closed. */
 static bool new_link_wins(const struct cluster *c, const struct peer *peer, const struct hello *h,
-                          bool dialled, uint64_t now_ms)
+                          bool outbound, uint64_t now_ms)
 {
     uint64_t age_ms = now_ms - peer->connected_ms;
 
-    if (dialled == peer->dialled) {
-        if (dialled) return false; /* This node reached the same peer at two addresses. */
+    if (outbound == peer->dialled) {
+        if (outbound) return false; /* This node reached the same peer at two addresses. */
         /* The peer connected again. Either the old connection is dead, or the peer has not yet
          * identified this node on it. */
         return !h->has_us && age_ms >= YOUNG_MS;
     }
-    if (dialled == (c->replica->self < peer->id)) return !(h->has_us && age_ms >= SETTLED_MS);
+    if (outbound == (c->replica->self < peer->id)) return !(h->has_us && age_ms >= SETTLED_MS);
     return !h->has_us && age_ms >= SETTLED_MS;
 }
 
-static void hello_record(struct cluster *c, struct peer *peer, const struct hello *h, bool dialled)
+static void hello_record(struct cluster *c, struct peer *peer, const struct hello *h, bool outbound)
 {
     pthread_mutex_lock(&c->lock);
     memcpy(peer->uuid, h->uuid, 16);
@@ -284,11 +286,11 @@ static void hello_record(struct cluster *c, struct peer *peer, const struct hell
     peer->pristine = (h->flags & FLAG_EMPTY) != 0;
     peer->n_groups = h->n_groups;
     peer->replicas = h->replicas;
-    peer->dialled = dialled;
+    peer->dialled = outbound;
     pthread_mutex_unlock(&c->lock);
 }
 
-enum cluster_meeting cluster_meet(struct cluster *c, struct slice payload, bool dialled,
+enum cluster_meeting cluster_meet(struct cluster *c, struct slice payload, bool outbound,
                                   uint64_t now_ms, uint32_t *ret_peer, struct error *error)
 {
     struct hello h;
@@ -297,14 +299,15 @@ enum cluster_meeting cluster_meet(struct cluster *c, struct slice payload, bool 
     if (hello_check(c, payload, &h, error) != 0) return CLUSTER_MEET_REFUSED;
     peer = peer_place(c, h.id, now_ms);
     if (peer == NULL) {
-        error_set(error, LOOM_E_LIMIT, "'%s' is one node too many: the limit is %u", h.name,
+        error_set(error, LOOM_E_LIMIT,
+                  "peer limit exceeded: cannot accept '%s', the limit is %u nodes", h.name,
                   CLUSTER_NODES_MAX);
         return CLUSTER_MEET_REFUSED;
     }
     *ret_peer = peer->index;
-    if (peer->link != PEER_DOWN && !new_link_wins(c, peer, &h, dialled, now_ms))
+    if (peer->link != PEER_DOWN && !new_link_wins(c, peer, &h, outbound, now_ms))
         return CLUSTER_MEET_SECOND;
-    hello_record(c, peer, &h, dialled);
+    hello_record(c, peer, &h, outbound);
     return CLUSTER_MEET_KEEP;
 }
 
@@ -331,10 +334,10 @@ static bool compute_proof(const struct cluster *c, uint64_t from, uint64_t to,
 static bool is_proof(const struct cluster *c, uint64_t from, const uint8_t nonce[16],
                      struct slice message)
 {
-    uint8_t right[1 + PROOF_BYTES] = {BOOTSTRAP_SAYS_PROOF};
+    uint8_t expected[1 + PROOF_BYTES] = {BOOTSTRAP_SAYS_PROOF};
 
-    return compute_proof(c, from, c->replica->self, nonce, right + 1) &&
-           bytes_equal_secret(message, slice_of(right, sizeof right));
+    return compute_proof(c, from, c->replica->self, nonce, expected + 1) &&
+           bytes_equal_secret(message, slice_of(expected, sizeof expected));
 }
 
 void hello_prove(struct cluster *c, struct peer *peer)
@@ -359,7 +362,8 @@ int hello_proof_heard(struct cluster *c, struct peer *peer, struct slice message
         hello_accept(c, peer, now_ms);
         return 0;
     }
-    return error_set(error, LOOM_E_INVALID, "'%s' does not know cluster.secret", peer->name);
+    return error_set(error, LOOM_E_INVALID,
+                     "peer authentication failed: '%s' has a different cluster.secret", peer->name);
 }
 
 int cluster_vet_proof(struct cluster *c, struct slice hello, const uint8_t nonce[16], uint8_t kind,
@@ -369,10 +373,13 @@ int cluster_vet_proof(struct cluster *c, struct slice hello, const uint8_t nonce
 
     if (hello_parse(c, hello, &h, error) != 0) return LOOM_E_INVALID;
     if (kind != LINK_BOOTSTRAP)
-        return error_set(error, LOOM_E_INVALID, "'%s' has not proven that it knows cluster.secret",
-                         h.name);
+        return error_set(
+            error, LOOM_E_INVALID,
+            "peer authentication failed: '%s' sent another message before proving cluster.secret",
+            h.name);
     if (!is_proof(c, h.id, nonce, payload))
-        return error_set(error, LOOM_E_INVALID, "'%s' does not know cluster.secret", h.name);
+        return error_set(error, LOOM_E_INVALID,
+                         "peer authentication failed: '%s' has a different cluster.secret", h.name);
     /* Hello messages to many unauthenticated connections may have evicted the nonce from the
      * table. */
     for (size_t i = 0; i < sizeof c->nonces / sizeof c->nonces[0]; i++)
@@ -396,7 +403,7 @@ void hello_accept(struct cluster *c, struct peer *peer, uint64_t now_ms)
     pthread_mutex_unlock(&peer->forward_lock);
     METRIC_SET(peer->suspected, false);
     peer_set_link(peer, PEER_LINKED);
-    LOG_INFO("cluster", "'%s' (%016" PRIx64 ") is there, at %s:%u", peer->name, peer->id,
+    LOG_INFO("cluster", "peer connected: %s (id %016" PRIx64 ") at %s:%u", peer->name, peer->id,
              peer->host, peer->peer_port);
     log_loss_remember(c, peer);
     if (c->log_known) log_loss_say(c, peer);

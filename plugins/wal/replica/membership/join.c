@@ -14,8 +14,8 @@
 #include "plugins/wal/replica/membership/reconciler.h"
 #include "plugins/wal/replica/recovery/identity.h"
 
-#define ASK_EVERY_MS 500u
-#define SENTENCE_BYTES 400u
+#define RETRY_INTERVAL_MS 500u
+#define REASON_BYTES 400u
 
 /* ---- sending requests ------------------------------------------------------------------------ */
 
@@ -34,26 +34,27 @@ void join_pack(const struct cluster *c, struct pack *p)
 static void adopt_group_count(struct cluster *c, const struct peer *peer)
 {
     struct replica *r = c->replica;
-    uint32_t n_mine = r->n_groups;
+    uint32_t n_local = r->n_groups;
     struct error error;
 
     if (peer->n_groups > store_n_partitions(r->store)) {
         LOG_ERROR("cluster",
-                  "'%s' belongs to a cluster of %u groups: storage.partitions of this "
-                  "node must be at least that, it is %u",
+                  "cannot join the cluster of '%s': it has %u groups, but storage.partitions is "
+                  "only %u on this node. Set it to at least the number of groups",
                   peer->name, peer->n_groups, store_n_partitions(r->store));
         return;
     }
     /* Withdraw the vote first, because it records the old number of groups. */
     if (!c->pristine && !folder_change(c, FOLDER_NOTHING, NULL)) return;
     if (identity_write(r, peer->n_groups, &error) == 0) {
-        LOG_INFO("cluster", "the cluster has %u groups: this empty node starts anew with as many",
+        LOG_INFO("cluster",
+                 "restarting this empty node to adopt the cluster's number of groups (%u)",
                  peer->n_groups);
         if (c->settings.restart != NULL) c->settings.restart();
         error_set(&error, LOOM_E_CONFIG,
-                  "the cluster has %u groups, and this node's empty folder was made for %u: it has "
-                  "been adapted; start the node again",
-                  peer->n_groups, n_mine);
+                  "restart required: the cluster has %u groups, but the empty data directory was "
+                  "created for %u. The directory has been converted. Start the node again",
+                  peer->n_groups, n_local);
     }
     replica_broken(r, &error);
 }
@@ -62,7 +63,7 @@ static void adopt_group_count(struct cluster *c, const struct peer *peer)
  * open cluster. Joining an open cluster is safe even after a vote for another. The open cluster
  * formed without our vote, and the other cluster cannot open sooner because this node has left
  * it. */
-static bool may_ask(const struct cluster *c, const struct peer *peer)
+static bool is_join_target(const struct cluster *c, const struct peer *peer)
 {
     if (!peer_is_linked(peer)) return false;
     if (peer_is_ours(c, peer)) return peer->members_epoch > 0;
@@ -71,27 +72,26 @@ static bool may_ask(const struct cluster *c, const struct peer *peer)
 
 /* choose_member() returns a peer for the next join request, and rotates through the candidates. It
  * returns NULL if no peer is in a cluster, or if the peers are in different clusters. */
-static struct peer *choose_member(struct cluster *c, uint64_t turn)
+static struct peer *choose_member(struct cluster *c, uint64_t attempt)
 {
     struct peer *members[CLUSTER_NODES_MAX];
     uint32_t n = cluster_n_peers(c), n_members = 0;
 
     for (uint32_t i = 0; i < n; i++)
-        if (may_ask(c, &c->peers[i])) members[n_members++] = &c->peers[i];
+        if (is_join_target(c, &c->peers[i])) members[n_members++] = &c->peers[i];
     for (uint32_t i = 1; i < n_members; i++)
         if (memcmp(members[i]->cluster_id, members[0]->cluster_id, 16) != 0) {
             LOG_ERROR("cluster",
-                      "'%s' and '%s' belong to different clusters: this node joins "
-                      "neither",
+                      "cannot join a cluster: peers '%s' and '%s' are in different clusters",
                       members[0]->name, members[i]->name);
             return NULL;
         }
-    return n_members > 0 ? members[turn % n_members] : NULL;
+    return n_members > 0 ? members[attempt % n_members] : NULL;
 }
 
 void join_turn(struct cluster *c, uint64_t now_ms)
 {
-    struct peer *peer = choose_member(c, now_ms / ASK_EVERY_MS);
+    struct peer *peer = choose_member(c, now_ms / RETRY_INTERVAL_MS);
     const struct members *m = c->members;
     char at[2 * 256 + 32];
     struct pack p = pack_into(at, sizeof at);
@@ -108,31 +108,30 @@ void join_turn(struct cluster *c, uint64_t now_ms)
     if (!cluster_belongs(c) && next.n_groups != c->replica->n_groups) {
         adopt_group_count(c, peer);
     } else if (!known && now_ms >= c->next_join_ms) {
-        c->next_join_ms = now_ms + ASK_EVERY_MS;
+        c->next_join_ms = now_ms + RETRY_INTERVAL_MS;
         join_pack(c, &p);
         peer_tell(peer, LINK_JOIN, packed(&p));
     } else if (known && !cluster_belongs(c) &&
                folder_change(c,
                              peer->bootstrap == BOOTSTRAP_FORMED ? FOLDER_STARTED : FOLDER_JOINED,
                              &next)) {
-        LOG_INFO("cluster", "this node is a member of the cluster of '%s' now", peer->name);
+        LOG_INFO("cluster", "joined the cluster through peer '%s'", peer->name);
     }
 }
 
-void join_refused(struct cluster *c, const struct peer *peer, struct slice sentence)
+void join_refused(struct cluster *c, const struct peer *peer, struct slice reason)
 {
     if (cluster_belongs(c)) return;
-    LOG_ERROR("cluster", "'%s' does not let this node join: %.*s", peer->name,
-              (int)(sentence.bytes < SENTENCE_BYTES ? sentence.bytes : SENTENCE_BYTES),
-              sentence.at);
+    LOG_ERROR("cluster", "join request refused by '%s': %.*s", peer->name,
+              (int)(reason.bytes < REASON_BYTES ? reason.bytes : REASON_BYTES), reason.at);
 }
 
 /* ---- handling requests ----------------------------------------------------------------------- */
 
-static void say_no(struct peer *peer, const struct error *error)
+static void send_refusal(struct peer *peer, const struct error *error)
 {
-    const uint8_t what = BOOTSTRAP_SAYS_SENTENCE;
-    const struct slice parts[] = {slice_of(&what, 1), slice_of(error->text, strlen(error->text))};
+    const uint8_t kind = BOOTSTRAP_SAYS_SENTENCE;
+    const struct slice parts[] = {slice_of(&kind, 1), slice_of(error->text, strlen(error->text))};
 
     peer_send(peer, LINK_BOOTSTRAP, LINK_STREAM_CONTROL, parts, 2);
 }
@@ -150,8 +149,9 @@ static int join_decide(struct cluster *c, const struct peer *peer, struct member
     case MEMBER_UNKNOWN: break;
     case MEMBER_REMOVED:
         return error_set(error, LOOM_E_STATE,
-                         "node %016" PRIx64 " ('%s') was removed, its disk was retired: wipe its "
-                         "folder, and it joins as a new one",
+                         "node %016" PRIx64
+                         " ('%s') was removed from the cluster and cannot rejoin. Empty its data "
+                         "directory to let it join as a new node",
                          peer->id, peer->name);
     default: return 1;
     }
@@ -160,9 +160,9 @@ static int join_decide(struct cluster *c, const struct peer *peer, struct member
     holder = peer_of_id(c, named->id);
     if (named->id == c->replica->self || (peer_is_linked(holder) && named->state != MEMBER_LEAVING))
         return error_set(error, LOOM_E_STATE,
-                         "two nodes are called '%s': %016" PRIx64
-                         ", which is a member and is there, "
-                         "and %016" PRIx64 ", which wants to join; give it another name",
+                         "duplicate node name '%s': it is used by the connected member %016" PRIx64
+                         " and by the joining node %016" PRIx64
+                         ". Change node.id on the joining node",
                          peer->name, named->id, peer->id);
     ret->kind = MEMBERS_REPLACE;
     ret->old = named->id;
@@ -180,5 +180,6 @@ void join_heard(struct cluster *c, struct peer *peer, uint64_t now_ms)
     rc = join_decide(c, peer, &command, &why);
     pthread_mutex_unlock(&c->lock);
     if (rc == 1) registry_send(c, peer, now_ms);
-    else if (rc != 0 || registry_propose(c, &command, &why) == LOOM_E_INVALID) say_no(peer, &why);
+    else if (rc != 0 || registry_propose(c, &command, &why) == LOOM_E_INVALID)
+        send_refusal(peer, &why);
 }

@@ -26,7 +26,7 @@
 #include "core/base/mem.h"
 #include "plugins/wal/replica/membership/membership.h"
 
-#define HAVE_BYTES (3 + CLUSTER_GROUPS_MAX * 16)
+#define LOG_STATE_BYTES (3 + CLUSTER_GROUPS_MAX * 16)
 
 /* ---- acknowledged entries -------------------------------------------------------------------- */
 
@@ -51,7 +51,7 @@ void log_loss_remember(struct cluster *c, struct peer *peer)
 
 void log_loss_say(struct cluster *c, struct peer *peer)
 {
-    char at[HAVE_BYTES];
+    char at[LOG_STATE_BYTES];
     struct pack p = pack_into(at, sizeof at);
 
     pack_u8(&p, BOOTSTRAP_SAYS_HAVE);
@@ -73,14 +73,14 @@ void log_loss_say(struct cluster *c, struct peer *peer)
     peer_tell(peer, LINK_BOOTSTRAP, packed(&p));
 }
 
-static void log_loss_accuse(struct peer *peer, uint32_t group, uint64_t last, uint64_t index)
+static void log_loss_send_report(struct peer *peer, uint32_t group, uint64_t last, uint64_t index)
 {
     char at[16];
     struct pack p = pack_into(at, sizeof at);
 
     LOG_ERROR("cluster",
-              "'%s' has lost a part of its disk: in group %u it ends at entry %" PRIu64
-              ", and had acknowledged entry %" PRIu64,
+              "data loss detected on peer '%s': its Raft log for group %u ends at entry %" PRIu64
+              ", but it had acknowledged entry %" PRIu64,
               peer->name, group, last, index);
     pack_u8(&p, BOOTSTRAP_SAYS_LOG_LOST);
     pack_u16(&p, (uint16_t)group);
@@ -110,7 +110,7 @@ static uint64_t another_voter(struct cluster *c, struct group *group, uint64_t i
 /* reset_match_index() discards the leader's stale match index for the peer by transferring
  * leadership. If no other voter is available, it removes the peer from the group, and
  * membership_change.c adds it again. */
-static void begin_anew(struct cluster *c, const struct peer *peer, uint32_t i)
+static void reset_match_index(struct cluster *c, const struct peer *peer, uint32_t i)
 {
     struct group *group = cluster_group_at(c, i);
     const struct adapter_member member = {.id = peer->id};
@@ -133,14 +133,14 @@ static void log_loss_found(struct cluster *c, struct peer *peer, uint32_t i, uin
     pthread_mutex_unlock(&group->lock);
     if (!leads_still) return;
     if (METRIC_READ(c->replica->sync) == LOG_SYNC_ALWAYS) {
-        log_loss_accuse(peer, i, last, index);
+        log_loss_send_report(peer, i, last, index);
         return;
     }
     LOG_WARN("cluster",
-             "group %u: '%s' comes back without entries %" PRIu64 " to %" PRIu64
-             ", which persistence.sync did not wait for",
+             "unsynced entries lost on peer: group %u, node '%s', entries %" PRIu64 " to %" PRIu64
+             ". The current persistence.sync setting acknowledges entries before they are on disk",
              i, peer->name, last + 1, index);
-    begin_anew(c, peer, i);
+    reset_match_index(c, peer, i);
 }
 
 int log_loss_heard(struct cluster *c, struct peer *peer, struct unpack *u, struct error *error)
@@ -149,8 +149,10 @@ int log_loss_heard(struct cluster *c, struct peer *peer, struct unpack *u, struc
 
     if (!cluster_belongs(c) || peer->acked == NULL) return 0;
     if (n != c->n_all || unpack_left(u) < n * 16)
-        return error_set(error, LOOM_E_INVALID, "'%s' speaks of %u groups, there are %u",
-                         peer->name, n, c->n_all);
+        return error_set(
+            error, LOOM_E_INVALID,
+            "invalid log state message: peer '%s' reports %u groups, but the cluster has %u",
+            peer->name, n, c->n_all);
     for (uint32_t i = 0; i < n; i++) {
         uint64_t term = unpack_u64(u), last = unpack_u64(u);
         struct acked *acked = &peer->acked[i];
@@ -165,8 +167,8 @@ int log_loss_heard(struct cluster *c, struct peer *peer, struct unpack *u, struc
 /* is_implausible() returns true if a report of lost entries contradicts the log state that this
  * node sent when the connection began. A correct leader bases its report on that state. Without
  * this check, any peer that sends corrupt numbers could shut this node down. */
-static bool is_slander(const struct cluster *c, const struct peer *peer, uint32_t group,
-                       uint64_t index)
+static bool is_implausible(const struct cluster *c, const struct peer *peer, uint32_t group,
+                           uint64_t index)
 {
     return group >= c->n_all || (peer->acked != NULL && index <= peer->acked[group].said);
 }
@@ -179,17 +181,18 @@ int log_loss_accused(struct cluster *c, const struct peer *peer, struct unpack *
     struct error why;
 
     if (!cluster_belongs(c)) return 0;
-    if (u->bad || is_slander(c, peer, group, index))
-        return error_set(error, LOOM_E_INVALID,
-                         "'%s' says that this node has lost entry %" PRIu64
-                         " of group %u, which cannot follow from what it was told",
-                         peer->name, index, group);
-    error_set(&why, LOOM_E_CORRUPT,
-              "%s: group %u: this node has acknowledged entry %" PRIu64
-              " to '%s', and does not have it any more: an older copy of the folder was put back, "
-              "or the disk has lost what it said it had; move the folder away, and the node joins "
-              "as a new one",
-              c->replica->dir, group, index, peer->name);
+    if (u->bad || is_implausible(c, peer, group, index))
+        return error_set(
+            error, LOOM_E_INVALID,
+            "invalid data loss report: peer '%s' claims that this node lost entry %" PRIu64
+            " of group %u, which contradicts the log state that this node sent",
+            peer->name, index, group);
+    error_set(
+        &why, LOOM_E_CORRUPT,
+        "data loss detected in %s: group %u no longer has entry %" PRIu64
+        ", which this node acknowledged to '%s'. An old copy of the data directory was restored, "
+        "or the disk lost synced writes. Move the directory away to rejoin as a new node",
+        c->replica->dir, group, index, peer->name);
     replica_broken(c->replica, &why);
     return 0;
 }

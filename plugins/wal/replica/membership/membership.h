@@ -54,7 +54,7 @@ void join_turn(struct cluster *c, uint64_t now_ms);
 void join_pack(const struct cluster *c, struct pack *p); /* Writes the payload of LINK_JOIN. */
 void join_heard(struct cluster *c, struct peer *peer, uint64_t now_ms);
 /* join_refused() logs the reason given in a BOOTSTRAP_MSG_JOIN_REFUSED message. */
-void join_refused(struct cluster *c, const struct peer *peer, struct slice sentence);
+void join_refused(struct cluster *c, const struct peer *peer, struct slice reason);
 
 /* ---- log_loss.c ------------------------------------------------------------------------------ */
 
@@ -99,9 +99,9 @@ struct agreement {
  * that the peer supports all active epochs. Both checks return LOOM_E_INVALID for an incompatible
  * peer. */
 void agreement_offer(const struct cluster *c, struct pack *p);
-int agreement_meet(const struct cluster *c, const char *who, struct slice offer,
+int agreement_meet(const struct cluster *c, const char *peer_name, struct slice offer,
                    struct peer_epochs *ret, struct error *error);
-int agreement_check(const struct cluster *c, const char *who, const struct peer_epochs *peer,
+int agreement_check(const struct cluster *c, const char *peer_name, const struct peer_epochs *peer,
                     struct error *error);
 /* agreement_now() returns the newest protocol version and plugin epochs that can be activated in
  * cluster `id`. */

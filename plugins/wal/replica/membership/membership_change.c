@@ -12,7 +12,7 @@
 /* At most this many groups led by this node may be changing their members at the same time. */
 #define MOVING_MAX 2u
 #define STEADY_MS 2000u /* The preferred leader must have been able to lead for this long. */
-#define ASK_EVERY_MS 2000u
+#define QUERY_INTERVAL_MS 2000u
 /* After this many election timeouts without a message from a leader, this node may have been
  * removed from the group. */
 #define SILENT_ELECTIONS 4u
@@ -72,7 +72,7 @@ static bool is_committed(const struct group *group, const struct adapter_config 
 
 /* view_group() fills *ret with the state of the group. It returns false if this node is not the
  * leader. */
-static bool view_group(struct group *group, const struct plan_wish *wish, uint64_t now_ms,
+static bool view_group(struct group *group, const struct plan_wish *desired, uint64_t now_ms,
                        struct group_view *ret)
 {
     uint64_t self = group->replica->self;
@@ -96,9 +96,9 @@ static bool view_group(struct group *group, const struct plan_wish *wish, uint64
             view_node(group, at->id, at->role == ADAPTER_VOTER ? PLAN_VOTER : PLAN_STANDBY, now_ms,
                       ret);
         }
-        for (uint32_t i = 0; i < wish->n; i++)
-            if (plan_find(&ret->plan, wish->ids[i]) == NULL)
-                view_node(group, wish->ids[i], PLAN_OUTSIDE, now_ms, ret);
+        for (uint32_t i = 0; i < desired->n; i++)
+            if (plan_find(&ret->plan, desired->ids[i]) == NULL)
+                view_node(group, desired->ids[i], PLAN_OUTSIDE, now_ms, ret);
     }
     pthread_mutex_unlock(&group->lock);
     return leads;
@@ -143,11 +143,12 @@ static void take_step(struct group *group, const struct group_view *view, struct
     /* This log line bypasses the rate limit, because tests count it. It cannot flood the log, since
      * each step takes a Raft round trip. */
     if (rc == 0 && log_wanted(LOOM_LOG_DEBUG))
-        log_line(&(struct log_place){0}, LOOM_LOG_DEBUG, "cluster", "group %u %s: %016" PRIx64,
-                 group->index, plan_text(plan.step), plan.id);
+        log_line(&(struct log_place){0}, LOOM_LOG_DEBUG, "cluster",
+                 "reconfiguration step: group %u %s: node %016" PRIx64, group->index,
+                 plan_text(plan.step), plan.id);
     if (rc == 0) return;
     if (rc == LOOM_E_BUSY || rc == LOOM_E_STATE || rc == LOOM_E_LIMIT || rc == LOOM_E_INVALID)
-        LOG_DEBUG("cluster", "not now: %s", error.text);
+        LOG_DEBUG("cluster", "group reconfiguration postponed: %s", error.text);
     else replica_broken(c->replica, &error);
 }
 
@@ -161,12 +162,12 @@ static bool is_moving(const struct membership_change *change)
            step == PLAN_WAIT_COMMIT;
 }
 
-static struct report report_of(const struct group_view *view, const struct plan_wish *wish,
+static struct report report_of(const struct group_view *view, const struct plan_wish *desired,
                                struct plan plan, uint64_t now_ms)
 {
     struct report report = {.heard_ms = now_ms,
                             .term = view->term,
-                            .done = plan_is_placed(&view->plan, wish),
+                            .done = plan_is_placed(&view->plan, desired),
                             .plan = plan};
 
     for (uint32_t i = 0; i < view->config.n && i < RECONCILE_MEMBERS_MAX; i++) {
@@ -180,43 +181,43 @@ bool membership_turn(struct cluster *c, bool fresh, uint64_t now_ms)
 {
     struct membership_change *changes = c->reconciler->changes;
     bool rebalance = __atomic_exchange_n(&c->reconciler->rebalance, 0, __ATOMIC_RELAXED);
-    bool stopping = METRIC_READ(c->stopping), transferred = false, news = false;
+    bool stopping = METRIC_READ(c->stopping), transferred = false, changed = false;
     /* During bootstrap there is no data to copy and no client to disturb, so steps are not
      * throttled. */
-    bool hurry = bootstrap_state(c) != BOOTSTRAP_FORMED;
+    bool unthrottled = bootstrap_state(c) != BOOTSTRAP_FORMED;
     uint32_t n_moving = 0;
     struct group_view view;
 
     for (uint32_t i = 0; i < c->n_all; i++) n_moving += is_moving(&changes[i]);
     for (uint32_t i = 0; i < c->n_all; i++) {
         struct membership_change *change = &changes[i];
-        struct plan_wish wish = {.resign = stopping || reconciler_drained(c)};
+        struct plan_wish desired = {.resign = stopping || reconciler_drained(c)};
         struct plan plan = {PLAN_DONE, 0};
         const struct report before = change->report;
 
         if (rebalance) METRIC_SET(change->hold_until_ms, 0);
         if (rebalance) change->unsteady_ms = 0;
-        if (fresh && !stopping) wish.n = reconciler_wants(c, i, &wish.ids);
+        if (fresh && !stopping) desired.n = reconciler_wants(c, i, &desired.ids);
         n_moving -= is_moving(change);
         change->report = (struct report){0};
-        if (view_group(cluster_group_at(c, i), &wish, now_ms, &view)) {
-            wish.asked = __atomic_exchange_n(&change->asked, 0, __ATOMIC_RELAXED);
-            wish.held = now_ms < METRIC_READ(change->hold_until_ms);
-            view.plan.steady = hurry || now_ms - change->unsteady_ms > STEADY_MS;
-            view.plan.may_add = hurry || n_moving < MOVING_MAX;
-            view.plan.may_transfer = hurry || !transferred;
-            plan = plan_group(&view.plan, &wish);
+        if (view_group(cluster_group_at(c, i), &desired, now_ms, &view)) {
+            desired.asked = __atomic_exchange_n(&change->asked, 0, __ATOMIC_RELAXED);
+            desired.held = now_ms < METRIC_READ(change->hold_until_ms);
+            view.plan.steady = unthrottled || now_ms - change->unsteady_ms > STEADY_MS;
+            view.plan.may_add = unthrottled || n_moving < MOVING_MAX;
+            view.plan.may_transfer = unthrottled || !transferred;
+            plan = plan_group(&view.plan, &desired);
             take_step(cluster_group_at(c, i), &view, plan, now_ms);
-            change->report = report_of(&view, &wish, plan, now_ms);
+            change->report = report_of(&view, &desired, plan, now_ms);
         }
         if (plan.step != PLAN_WAIT_STEADY && plan.step != PLAN_WAIT_TURN)
             change->unsteady_ms = now_ms;
         n_moving += is_moving(change);
         transferred |= plan.step == PLAN_TRANSFER;
-        news |= plan.step != before.plan.step || plan.id != before.plan.id ||
-                change->report.term != before.term;
+        changed |= plan.step != before.plan.step || plan.id != before.plan.id ||
+                   change->report.term != before.term;
     }
-    return news;
+    return changed;
 }
 
 uint32_t cluster_transfer_all(struct cluster *c, uint64_t now_ms)
@@ -241,22 +242,21 @@ uint32_t cluster_transfer_all(struct cluster *c, uint64_t now_ms)
 
 /* is_stale_replica() returns true if this node holds data of group i, the ring does not place the
  * group here, and no leader has contacted this node for some time. */
-static bool is_remainder(struct cluster *c, uint32_t i, uint64_t now_ms)
+static bool is_stale_replica(struct cluster *c, uint32_t i, uint64_t now_ms)
 {
     struct group *group = cluster_group_at(c, i);
-    struct plan_wish wish = {0};
-    bool remainder;
+    struct plan_wish desired = {0};
+    bool stale;
 
-    wish.n = reconciler_wants(c, i, &wish.ids);
-    if (wish.n == 0 || plan_wants(&wish, c->replica->self)) return false;
+    desired.n = reconciler_wants(c, i, &desired.ids);
+    if (desired.n == 0 || plan_wants(&desired, c->replica->self)) return false;
     stall_lock(&group->lock);
-    remainder =
-        group->member != NULL && group->adapter != NULL && !member_installing(group->member) &&
-        adapter_state(group->adapter) != ADAPTER_LEADER &&
-        (group->last_index > 0 || group->applied > 0) &&
-        now_ms - group->member->staleness.heard_ms > SILENT_ELECTIONS * c->settings.election_ms;
+    stale = group->member != NULL && group->adapter != NULL && !member_installing(group->member) &&
+            adapter_state(group->adapter) != ADAPTER_LEADER &&
+            (group->last_index > 0 || group->applied > 0) &&
+            now_ms - group->member->staleness.heard_ms > SILENT_ELECTIONS * c->settings.election_ms;
     pthread_mutex_unlock(&group->lock);
-    return remainder;
+    return stale;
 }
 
 void membership_forget(struct cluster *c, uint64_t now_ms)
@@ -265,7 +265,8 @@ void membership_forget(struct cluster *c, uint64_t now_ms)
         struct membership_change *change = &c->reconciler->changes[i];
         struct peer *peer;
 
-        if (now_ms - change->asked_ms < ASK_EVERY_MS || !is_remainder(c, i, now_ms)) continue;
+        if (now_ms - change->asked_ms < QUERY_INTERVAL_MS || !is_stale_replica(c, i, now_ms))
+            continue;
         peer = peer_of_id(c, leader_of(c, i));
         if (peer == NULL) continue;
         change->asked_ms = now_ms;
@@ -289,9 +290,9 @@ void membership_gone(struct cluster *c, uint32_t i, uint64_t when_ms, uint64_t n
 
     /* If this node had been added to the group again meanwhile, the leader would have contacted
      * it. */
-    if (when_ms == 0 || change->asked_ms != when_ms || !is_remainder(c, i, now_ms)) return;
+    if (when_ms == 0 || change->asked_ms != when_ms || !is_stale_replica(c, i, now_ms)) return;
     change->asked_ms = now_ms;
     if (member_forget(c->queue, cluster_group_at(c, i), &error) == 0)
-        LOG_INFO("cluster", "group %u has moved to other nodes: its data here are dropped", i);
+        LOG_INFO("cluster", "replica deleted: group %u has moved to other nodes", i);
     else replica_broken(c->replica, &error);
 }

@@ -7,7 +7,7 @@
 #include "core/base/clock.h"
 
 /* send_to_node() delivers a LINK_RECONCILE message to node `id`, which may be this node. */
-static void operator_tell(struct cluster *c, uint64_t id, const char *at, size_t bytes)
+static void send_to_node(struct cluster *c, uint64_t id, const char *at, size_t bytes)
 {
     struct unpack u = unpack_of(slice_of(at, bytes));
 
@@ -27,7 +27,8 @@ static uint64_t node_named(struct cluster *c, const char *name, struct error *er
     node = members_named(c->members, name);
     id = node != NULL ? node->id : 0;
     pthread_mutex_unlock(&c->lock);
-    if (id == 0) error_set(error, LOOM_E_INVALID, "no member is called '%s'", name);
+    if (id == 0)
+        error_set(error, LOOM_E_INVALID, "unknown node: no cluster member is named '%s'", name);
     return id;
 }
 
@@ -43,12 +44,13 @@ int cluster_leave(struct cluster *c, const char *name, struct error *error)
         n_left += c->members->all[i].id != command.id && c->members->all[i].state != MEMBER_LEAVING;
     pthread_mutex_unlock(&c->lock);
     if (n_left == 0)
-        return error_set(error, LOOM_E_STATE, "'%s' is the last one: one node must hold the data",
+        return error_set(error, LOOM_E_STATE,
+                         "cannot remove '%s': it is the last node, and one node must hold the data",
                          name);
     rc = registry_propose(c, &command, error);
     if (rc != 0) return rc;
     command = (struct members_command){.kind = MEMBERS_AUDIT, .at_ms = clock_unix_ms()};
-    snprintf(command.text, sizeof command.text, "remove %s, asked at %s", name,
+    snprintf(command.text, sizeof command.text, "removal of %s requested on node %s", name,
              c->replica->node_id);
     registry_propose(c, &command, &(struct error){0});
     return 0;
@@ -60,19 +62,25 @@ int cluster_transfer(struct cluster *c, uint32_t group, const char *name, struct
 
     if (to == 0) return LOOM_E_INVALID;
     if (group >= c->n_all)
-        return error_set(error, LOOM_E_INVALID, "there is no group %u, the last one is %u", group,
-                         c->n_all - 1);
+        return error_set(error, LOOM_E_INVALID, "invalid group %u: the highest group number is %u",
+                         group, c->n_all - 1);
     leader = leader_of(c, group);
     if (leader == to) return 0;
-    if (leader == 0 || !node_is_present(c, leader) || !node_is_present(c, to))
-        return error_set(error, LOOM_E_STATE, "group %u has no leader, or '%s' cannot be reached",
-                         group, name);
+    if (leader == 0 || !node_is_present(c, leader))
+        return error_set(error, LOOM_E_STATE,
+                         "cannot transfer leadership of group %u: it has no reachable leader",
+                         group);
+    if (!node_is_present(c, to))
+        return error_set(
+            error, LOOM_E_STATE,
+            "cannot transfer leadership of group %u: the target node '%s' is unreachable", group,
+            name);
     char at[11] = {RECONCILE_HOLD};
 
     le_put(le_put(at + 1, group, 2), to, 8);
-    operator_tell(c, to, at, 3);
+    send_to_node(c, to, at, 3);
     at[0] = RECONCILE_TRANSFER;
-    operator_tell(c, leader, at, sizeof at);
+    send_to_node(c, leader, at, sizeof at);
     return 0;
 }
 
@@ -83,8 +91,9 @@ int cluster_drain(struct cluster *c, const char *name, bool on, struct error *er
 
     if (id == 0) return LOOM_E_INVALID;
     if (!node_is_present(c, id))
-        return error_set(error, LOOM_E_STATE, "'%s' cannot be reached", name);
-    operator_tell(c, id, at, sizeof at);
+        return error_set(error, LOOM_E_STATE,
+                         "cannot change the drain state of '%s': the node is unreachable", name);
+    send_to_node(c, id, at, sizeof at);
     return 0;
 }
 
@@ -93,8 +102,8 @@ int cluster_rebalance(struct cluster *c, struct error *error)
     const char at[1] = {RECONCILE_REBALANCE};
 
     if (bootstrap_state(c) != BOOTSTRAP_FORMED)
-        return error_set(error, LOOM_E_STATE, "there is no cluster yet");
+        return error_set(error, LOOM_E_STATE, "cannot rebalance: the cluster has not formed yet");
     peers_tell_all(c, LINK_RECONCILE, slice_of(at, sizeof at));
-    operator_tell(c, c->replica->self, at, sizeof at);
+    send_to_node(c, c->replica->self, at, sizeof at);
     return 0;
 }

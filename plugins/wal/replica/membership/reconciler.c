@@ -9,7 +9,7 @@
 #include "core/base/log.h"
 #include "core/base/mem.h"
 
-#define TURN_EVERY_MS 200u
+#define TICK_INTERVAL_MS 200u
 #define REPORT_EVERY_MS 1000u
 #define REMOVED_EVERY_MS 10000u
 #define HOLD_MS 600000u
@@ -19,7 +19,9 @@ int reconciler_open(struct cluster *c, struct error *error)
 {
     struct reconciler *s = c->reconciler = mem_zalloc(MEM_OTHER, sizeof *s);
 
-    if (s == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for the cluster's members");
+    if (s == NULL)
+        return error_set(error, LOOM_E_NOMEM,
+                         "cannot allocate the membership table: out of memory");
     c->members = &s->newest;
     c->applied_members = &s->applied;
     registry_read(c);
@@ -60,7 +62,7 @@ static bool is_fresh(struct cluster *c)
 
 /* ---- periodic work --------------------------------------------------------------------------- */
 
-static void note_report(struct cluster *c, struct unpack *u, uint64_t now_ms)
+static void receive_report(struct cluster *c, struct unpack *u, uint64_t now_ms)
 {
     uint64_t epoch = unpack_u64(u);
     uint32_t n = unpack_u16(u);
@@ -124,7 +126,7 @@ static void send_report(struct cluster *c, uint64_t now_ms)
     struct pack p = pack_into(at, REPORT_BYTES);
 
     pack_report(c, &p);
-    note_report(c, &(struct unpack){at + 1, p.at, false}, now_ms);
+    receive_report(c, &(struct unpack){at + 1, p.at, false}, now_ms);
     peers_tell_all(c, LINK_RECONCILE, packed(&p));
     mem_free(MEM_BUFFER, at);
     c->reconciler->next_report_ms = now_ms + REPORT_EVERY_MS;
@@ -144,11 +146,11 @@ static void check_file(struct cluster *c)
 
 /* log_if_removed() periodically logs that this node was removed from the cluster, so that an
  * operator can see why it serves no clients. */
-static void say_removed(struct cluster *c, uint64_t now_ms)
+static void log_if_removed(struct cluster *c, uint64_t now_ms)
 {
     if (now_ms < c->reconciler->next_removed_ms || !cluster_is_removed(c)) return;
     c->reconciler->next_removed_ms = now_ms + REMOVED_EVERY_MS;
-    LOG_ERROR("cluster", "%s: %s", c->replica->dir, CLUSTER_REMOVED);
+    LOG_ERROR("cluster", "cannot use data directory %s: %s", c->replica->dir, CLUSTER_REMOVED);
 }
 
 void reconciler_turn(struct cluster *c, uint64_t now_ms)
@@ -160,14 +162,14 @@ void reconciler_turn(struct cluster *c, uint64_t now_ms)
     registry_turn(c, now_ms);
     if (now_ms < s->next_ms) return;
     s->next_ms =
-        now_ms + (bootstrap_state(c) == BOOTSTRAP_FORMED ? TURN_EVERY_MS : RECONCILE_HURRY_MS);
+        now_ms + (bootstrap_state(c) == BOOTSTRAP_FORMED ? TICK_INTERVAL_MS : RECONCILE_HURRY_MS);
     place_groups(c);
     bool fresh = is_fresh(c);
 
     if (membership_turn(c, fresh, now_ms) || now_ms >= s->next_report_ms) send_report(c, now_ms);
     if (fresh) membership_forget(c, now_ms);
     registry_save(c, now_ms);
-    say_removed(c, now_ms);
+    log_if_removed(c, now_ms);
 }
 
 /* ---- incoming messages ----------------------------------------------------------------------- */
@@ -176,14 +178,14 @@ int reconciler_members_heard(struct cluster *c, struct peer *peer, struct slice 
                              struct error *error)
 {
     struct members *m = &c->reconciler->incoming;
-    const uint8_t *ours = cluster_belongs(c) ? c->id : peer->cluster_id;
+    const uint8_t *cluster_id = cluster_belongs(c) ? c->id : peer->cluster_id;
 
     if (peer->bootstrap == BOOTSTRAP_NONE) return 0;
     if (members_decode(payload, m, error) != 0) {
         error->code = LOOM_E_INVALID;
         return LOOM_E_INVALID;
     }
-    if (memcmp(m->cluster, ours, 16) != 0) return 0;
+    if (memcmp(m->cluster, cluster_id, 16) != 0) return 0;
     pthread_mutex_lock(&c->lock);
     if (m->epoch > c->members->epoch || memcmp(m->cluster, c->members->cluster, 16) != 0) {
         *c->members = *m;
@@ -197,7 +199,8 @@ static void set_drained(struct cluster *c, bool on)
 {
     if (METRIC_READ(c->reconciler->drained) != on)
         LOG_INFO("cluster",
-                 on ? "this node is to lead nothing" : "this node may lead groups again");
+                 on ? "draining: transferring leadership of all Raft groups to other nodes"
+                    : "drain ended: this node may lead Raft groups again");
     METRIC_SET(c->reconciler->drained, on);
     __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
 }
@@ -216,7 +219,7 @@ void reconciler_heard(struct cluster *c, struct peer *peer, struct unpack *u, ui
             members_command_decode(unpack_rest(u), &command, NULL) == 0)
             registry_propose(c, &command, NULL);
         return;
-    case RECONCILE_REPORT: note_report(c, u, now_ms); return;
+    case RECONCILE_REPORT: receive_report(c, u, now_ms); return;
     case RECONCILE_DRAIN: set_drained(c, unpack_u8(u) != 0); return;
     case RECONCILE_REBALANCE: METRIC_SET(c->reconciler->rebalance, 1); return;
     case RECONCILE_LOG_ENDS: force_heard(c, peer, u, now_ms); return;

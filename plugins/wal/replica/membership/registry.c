@@ -42,7 +42,9 @@ void registry_read(struct cluster *c)
         memcpy(&crc, at + 4, sizeof crc);
         if (memcmp(at, FILE_MAGIC, 4) != 0 || crc != crc32c(0, at + 8, (size_t)bytes - 8) ||
             members_decode(slice_of(at + 8, (size_t)bytes - 8), c->members, &error) != 0)
-            LOG_WARN("cluster", "%s/" FILE_NAME " is damaged: its members are asked for again",
+            LOG_WARN("cluster",
+                     "corrupt membership file %s/" FILE_NAME
+                     ": the members will be fetched from peers",
                      c->replica->dir);
         c->reconciler->saved_epoch = c->members->epoch;
     }
@@ -51,19 +53,19 @@ void registry_read(struct cluster *c)
 
 /* notify_members_changed() passes a description of the members to the members_changed callback,
  * split over several calls if it is long. The caller holds c->lock. */
-static void registry_tell(const struct cluster *c)
+static void notify_members_changed(const struct cluster *c)
 {
     static const char *const states[] = {"unknown", "joining", "active", "leaving", "removed"};
     const struct members *m = c->members;
-    char sentence[400];
+    char description[400];
     int n = 0;
 
     for (uint32_t i = 0; i < m->n; i++) {
-        if (n == 0) n = sprintf(sentence, "%u members in epoch %" PRIu64, m->n, m->epoch);
-        n += sprintf(sentence + n, "; %.64s (%016" PRIx64 ") at %.100s %s", m->all[i].name,
+        if (n == 0) n = sprintf(description, "%u members in epoch %" PRIu64, m->n, m->epoch);
+        n += sprintf(description + n, "; %.64s (%016" PRIx64 ") at %.100s %s", m->all[i].name,
                      m->all[i].id, m->all[i].peer, states[m->all[i].state]);
-        if (n < (int)sizeof sentence / 2 - 8 && i + 1 < m->n) continue;
-        c->settings.members_changed(c->settings.owner, sentence);
+        if (n < (int)sizeof description / 2 - 8 && i + 1 < m->n) continue;
+        c->settings.members_changed(c->settings.owner, description);
         n = 0;
     }
 }
@@ -85,7 +87,7 @@ void registry_save(struct cluster *c, uint64_t now_ms)
     if (at == NULL) return;
     pthread_mutex_lock(&c->lock);
     n = members_encode(c->members, at + 8, MEMBERS_BYTES_MAX);
-    if (c->settings.members_changed != NULL) registry_tell(c);
+    if (c->settings.members_changed != NULL) notify_members_changed(c);
     pthread_mutex_unlock(&c->lock);
     crc = crc32c(0, at + 8, n);
     memcpy(at, FILE_MAGIC, 4);
@@ -93,7 +95,7 @@ void registry_save(struct cluster *c, uint64_t now_ms)
     rc = n > 0 ? disk_replace(c->replica->disk, c->replica->dir, FILE_NAME, at, n + 8, NULL) : 0;
     if (rc == 0) s->saved_epoch = epoch;
     else
-        LOG_WARN("cluster", "%s/%s cannot be written: %s", c->replica->dir, FILE_NAME,
+        LOG_WARN("cluster", "cannot write membership file %s/%s: %s", c->replica->dir, FILE_NAME,
                  strerror(-rc));
     mem_free(MEM_BUFFER, at);
 }
@@ -190,8 +192,8 @@ int registry_propose(struct cluster *c, const struct members_command *command, s
     }
     if (sent) return 0;
     return error_set(error, LOOM_E_STATE,
-                     "the metadata group has no leader that can be reached: "
-                     "try again, or on another node");
+                     "cannot change the membership: the metadata group has no reachable leader. "
+                     "Try again, or use another node");
 }
 
 /* ---- on the leader --------------------------------------------------------------------------- */
@@ -199,21 +201,23 @@ int registry_propose(struct cluster *c, const struct members_command *command, s
 /* should_replace() returns true if the node has been disconnected from this node for longer than
  * cluster.replace_after, and enough other nodes are connected to take its groups. Only one node is
  * replaced at a time. */
-static bool is_given_up(struct cluster *c, const struct members_node *node, uint64_t now_ms)
+static bool should_replace(struct cluster *c, const struct members_node *node, uint64_t now_ms)
 {
     const struct members *m = c->applied_members;
     const struct peer *peer = peer_of_id(c, node->id);
     uint64_t since_ms = c->reconciler->watched_ms, after_ms = c->settings.replace_after_ms;
-    uint32_t n_here = 0;
+    uint32_t n_present = 0;
 
     if (peer != NULL && peer->down_ms > since_ms) since_ms = peer->down_ms;
     if (after_ms == 0 || now_ms < since_ms + after_ms) return false;
     for (uint32_t i = 0; i < m->n; i++) {
         if (m->all[i].state == MEMBER_LEAVING) return false;
-        n_here += node_is_present(c, m->all[i].id);
+        n_present += node_is_present(c, m->all[i].id);
     }
-    if (n_here < m->replicas) return false;
-    LOG_WARN("cluster", "'%s' has been away for %" PRIu64 " s: its groups move to other nodes",
+    if (n_present < m->replicas) return false;
+    LOG_WARN("cluster",
+             "node timed out: '%s' has been unreachable for %" PRIu64
+             " s. Its groups are being moved to other nodes",
              node->name, (now_ms - since_ms) / 1000);
     return true;
 }
@@ -238,7 +242,7 @@ static bool find_due(struct cluster *c, uint64_t now_ms, struct members_command 
 
     if (m->epoch == 0) {
         *ret = registry_command(c, MEMBERS_DETACH, NULL);
-        snprintf(ret->text, sizeof ret->text, "'%s' has founded the cluster", ret->name);
+        snprintf(ret->text, sizeof ret->text, "'%s' bootstrapped the cluster", ret->name);
         return true;
     }
     for (const struct members_node *node = m->all; node < m->all + m->n; node++) {
@@ -247,7 +251,7 @@ static bool find_due(struct cluster *c, uint64_t now_ms, struct members_command 
         if (present) *ret = registry_command(c, MEMBERS_ADDRESS, peer_of_id(c, node->id));
         ret->id = node->id;
         if (node->state == MEMBER_LEAVING && is_drained(c, node->id)) ret->kind = MEMBERS_REMOVE;
-        else if (!present && is_given_up(c, node, now_ms)) ret->kind = MEMBERS_LEAVE;
+        else if (!present && should_replace(c, node, now_ms)) ret->kind = MEMBERS_LEAVE;
         else if (present && node->state == MEMBER_JOINING) ret->kind = MEMBERS_ACTIVATE;
         else if (!present || (!strcmp(ret->peer, node->peer) && !strcmp(ret->client, node->client)))
             continue;

@@ -41,11 +41,11 @@ static uint32_t nodes_of(const struct cluster *c, size_t i)
 
 uint32_t targets_n_nodes(struct cluster *c)
 {
-    uint32_t here = 1, all = 0;
+    uint32_t connected = 1, all = 0;
     /* True if a name has several addresses. This node is then assumed to be among them. */
     bool service = false;
 
-    for (uint32_t i = 0; i < cluster_n_peers(c); i++) here += peer_is_linked(&c->peers[i]);
+    for (uint32_t i = 0; i < cluster_n_peers(c); i++) connected += peer_is_linked(&c->peers[i]);
     pthread_mutex_lock(&c->lock);
     for (size_t i = 0; i < c->n_discovered; i++) {
         uint32_t n = strcmp(c->discovered[i].name, c->replica->node_id) != 0 ? nodes_of(c, i) : 0;
@@ -55,7 +55,7 @@ uint32_t targets_n_nodes(struct cluster *c)
     }
     pthread_mutex_unlock(&c->lock);
     all += !service;
-    return all > here ? all : here;
+    return all > connected ? all : connected;
 }
 
 struct targets {
@@ -97,7 +97,7 @@ static void add_members(struct targets *t)
             add_target(t, m->all[i].name, host, port, true);
 }
 
-static void add_met(struct targets *t, uint64_t now_ms)
+static void add_recent_peers(struct targets *t, uint64_t now_ms)
 {
     for (uint32_t i = 0; i < t->c->n_peers; i++) {
         const struct peer *peer = &t->c->peers[i];
@@ -121,16 +121,16 @@ static bool is_connected(const struct cluster *c, const struct cluster_target *t
     return false;
 }
 
-size_t cluster_targets(struct cluster *c, struct cluster_target *ret, size_t room)
+size_t cluster_targets(struct cluster *c, struct cluster_target *ret, size_t capacity)
 {
-    struct targets t = {.c = c, .all = ret, .room = room};
+    struct targets t = {.c = c, .all = ret, .room = capacity};
 
     if (cluster_is_removed(c)) return 0;
     pthread_mutex_lock(&c->lock);
     add_members(&t);
     for (size_t i = 0; i < c->n_discovered; i++)
         add_target(&t, c->discovered[i].name, c->discovered[i].host, c->discovered[i].port, false);
-    add_met(&t, METRIC_READ(c->now_ms));
+    add_recent_peers(&t, METRIC_READ(c->now_ms));
     for (size_t i = 0; i < t.n; i++) {
         const struct members_node *node = members_named(c->members, t.all[i].name);
 

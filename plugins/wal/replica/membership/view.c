@@ -57,16 +57,14 @@ void cluster_view(struct cluster *c, struct cluster_view *ret)
     ret->quorum = ret->formed && n == 0 && !cluster_is_removed(c);
     if (!ret->formed)
         snprintf(ret->why, sizeof ret->why,
-                 "the cluster has not formed yet: %u members are "
-                 "expected to %s",
-                 c->settings.expect,
-                 bootstrap_state(c) == BOOTSTRAP_NONE ? "see each other" : "join its founder");
+                 "the cluster has not formed yet: waiting for %u nodes to %s", c->settings.expect,
+                 bootstrap_state(c) == BOOTSTRAP_NONE ? "connect to each other"
+                                                      : "join the bootstrap node");
     else if (cluster_is_removed(c)) snprintf(ret->why, sizeof ret->why, "%s", CLUSTER_REMOVED);
     else if (n > 0)
         snprintf(ret->why, sizeof ret->why,
-                 "%u of %u groups have no leader that can be reached, "
-                 "the first is %u",
-                 n, c->n_all, first);
+                 "%u of %u Raft groups have no reachable leader (the first is group %u)", n,
+                 c->n_all, first);
     if (ret->formed) id_text(c->id, ret->id_text);
     ret->epoch = metadata_epoch(c);
     ret->n_nodes = 1 + cluster_n_peers(c);
@@ -208,20 +206,20 @@ static int by_name(const void *a, const void *b)
     return strcmp(((const struct cluster_node *)a)->name, ((const struct cluster_node *)b)->name);
 }
 
-size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t room)
+size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t capacity)
 {
     uint64_t now_ms = METRIC_READ(c->now_ms);
     size_t n = 0;
 
-    if (room == 0) return 0;
-    memset(ret, 0, room * sizeof *ret);
+    if (capacity == 0) return 0;
+    memset(ret, 0, capacity * sizeof *ret);
     pthread_mutex_lock(&c->lock);
     describe_node(c->replica->self, c->replica->uuid, c->replica->node_id, c->settings.host,
                   &ret[n++]);
     ret[0].client_port = c->settings.client_port;
     ret[0].peer_port = c->settings.peer_port;
     ret[0].self = ret[0].linked = true;
-    for (uint32_t i = 0; i < c->members->n && n < room; i++)
+    for (uint32_t i = 0; i < c->members->n && n < capacity; i++)
         if (c->members->all[i].id != c->replica->self)
             describe_member(&c->members->all[i], &ret[n++]);
     /* Sort by name, because the order of joining is arbitrary. */
@@ -231,7 +229,7 @@ size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t room)
         size_t at = 0;
 
         while (at < n && ret[at].id != peer->id) at++;
-        if (peer->id == 0 || (at == n && (METRIC_READ(peer->link) == PEER_DOWN || n == room)))
+        if (peer->id == 0 || (at == n && (METRIC_READ(peer->link) == PEER_DOWN || n == capacity)))
             continue;
         describe_node(peer->id, peer->uuid, peer->name, peer->host, &ret[at]);
         ret[at].client_port = peer->client_port;
@@ -267,27 +265,30 @@ static bool has_all(const struct cluster *c, uint64_t id)
 
 int cluster_holds_all(struct cluster *c, struct error *error)
 {
-    char who[CLUSTER_NAME_BYTES + 40] = "no node holds all";
+    char advice[CLUSTER_NAME_BYTES + 40] = "no node holds all groups";
     uint32_t n = 0;
 
     if (bootstrap_state(c) != BOOTSTRAP_FORMED)
-        return error_set(error, LOOM_E_STATE, "this node belongs to no cluster yet");
+        return error_set(error, LOOM_E_STATE, "this node is not in a cluster yet");
     for (uint32_t i = 0; i < c->replica->n_groups; i++) {
         const struct member *m = cluster_group_at(c, i)->member;
 
         if (check_is_quarantined(cluster_group_at(c, i)))
             return error_set(error, LOOM_E_STATE,
-                             "group %u differs here from the other members: ask one of them", i);
+                             "group %u is quarantined on this node because its data differs from "
+                             "the other members. Use another member",
+                             i);
         n += m != NULL && METRIC_READ(m->voters.belongs);
     }
     if (n == c->replica->n_groups) return 0;
     pthread_mutex_lock(&c->lock);
     for (uint32_t i = 0; i < c->members->n; i++)
         if (has_all(c, c->members->all[i].id))
-            snprintf(who, sizeof who, "'%s' holds all: ask that one", c->members->all[i].name);
+            snprintf(advice, sizeof advice, "use node '%s', which holds all groups",
+                     c->members->all[i].name);
     pthread_mutex_unlock(&c->lock);
-    return error_set(
-        error, LOOM_E_STATE,
-        "this node holds %u of the cluster's %u groups; %s; --partial takes what is here", n,
-        c->replica->n_groups, who);
+    return error_set(error, LOOM_E_STATE,
+                     "this node holds only %u of the cluster's %u groups; %s. Add --partial to "
+                     "back up only the local groups",
+                     n, c->replica->n_groups, advice);
 }

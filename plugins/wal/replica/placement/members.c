@@ -59,17 +59,19 @@ static struct members_node *members_lookup(struct members *members, uint64_t id)
 
 static int unknown_member(const struct members *members, uint64_t id, struct error *error)
 {
-    return error_set(error, LOOM_E_STATE, "node %" PRIu64 " %s", id,
-                     was_removed(members, id) ? "was removed" : "is not a member");
+    return error_set(error, LOOM_E_STATE, "invalid node id %" PRIu64 ": the node %s", id,
+                     was_removed(members, id) ? "was removed from the cluster"
+                                              : "is not a cluster member");
 }
 
-static int do_found(struct members *members, const struct members_command *c, struct error *error)
+static int do_bootstrap(struct members *members, const struct members_command *c,
+                        struct error *error)
 {
     if (members->epoch != 0) {
         if (!memcmp(members->cluster, c->cluster, sizeof c->cluster) &&
             members->n_groups == c->n_groups && members->replicas == c->replicas)
             return 0;
-        return error_set(error, LOOM_E_STATE, "there is a cluster already");
+        return error_set(error, LOOM_E_STATE, "cannot bootstrap: a cluster already exists");
     }
     memcpy(members->cluster, c->cluster, sizeof c->cluster);
     members->n_groups = c->n_groups;
@@ -89,19 +91,22 @@ static int check_new(const struct members *members, const struct members_command
         is_on_ring(same))
         return 1;
     if (same != NULL)
-        return error_set(error, LOOM_E_STATE, "node %" PRIu64 " is a member already, as '%s'",
-                         c->id, same->name);
-    if (was_removed(members, c->id))
         return error_set(error, LOOM_E_STATE,
-                         "node %" PRIu64 " was removed; it may come back with a new id", c->id);
+                         "cannot add node %" PRIu64 ": it is already a member, named '%s'", c->id,
+                         same->name);
+    if (was_removed(members, c->id))
+        return error_set(
+            error, LOOM_E_STATE,
+            "cannot add node %" PRIu64 ": it was removed and can only rejoin with a new id", c->id);
     for (uint32_t i = 0; is_known(c->uuid) && i < members->n; i++)
         if (!memcmp(members->all[i].uuid, c->uuid, sizeof c->uuid))
             return error_set(error, LOOM_E_STATE,
-                             "node %" PRIu64 " has the disk of node %" PRIu64
-                             " ('%s'): a folder was copied",
+                             "cannot add node %" PRIu64
+                             ": its data directory is a copy of that of node %" PRIu64 " ('%s')",
                              c->id, members->all[i].id, members->all[i].name);
     if (members->n == MEMBERS_MAX)
-        return error_set(error, LOOM_E_LIMIT, "there are %d members, more are not possible",
+        return error_set(error, LOOM_E_LIMIT,
+                         "cannot add node: the cluster already has the maximum of %d members",
                          MEMBERS_MAX);
     return 0;
 }
@@ -128,8 +133,8 @@ static int do_add(struct members *members, const struct members_command *c, stru
     if (rc != 0) return rc > 0 ? 0 : rc;
     if (other != NULL)
         return error_set(error, LOOM_E_STATE,
-                         "the name '%s' is that of node %" PRIu64
-                         ": replace that one, or remove it",
+                         "cannot add node: the name '%s' belongs to node %" PRIu64
+                         ". Replace or remove that node first",
                          c->name, other->id);
     members_append(members, c, c->name);
     return 0;
@@ -138,25 +143,27 @@ static int do_add(struct members *members, const struct members_command *c, stru
 static int do_replace(struct members *members, const struct members_command *c, struct error *error)
 {
     struct members_node *old = members_lookup(members, c->old);
-    const struct members_node *heir = members_find(members, c->id);
+    const struct members_node *replacement = members_find(members, c->id);
     int rc;
 
     if (old == NULL) {
-        if (heir != NULL && is_on_ring(heir) && was_removed(members, c->old) &&
-            !memcmp(heir->uuid, c->uuid, sizeof c->uuid))
+        if (replacement != NULL && is_on_ring(replacement) && was_removed(members, c->old) &&
+            !memcmp(replacement->uuid, c->uuid, sizeof c->uuid))
             /* The command is a duplicate: it was applied, and the old node was removed since. */
             return 0;
         return unknown_member(members, c->old, error);
     }
     if (c->old == c->id)
-        return error_set(error, LOOM_E_STATE, "node %" PRIu64 " cannot replace itself", c->id);
+        return error_set(error, LOOM_E_STATE,
+                         "invalid replacement: node %" PRIu64 " cannot replace itself", c->id);
     rc = check_new(members, c, old->name, error);
     if (rc != 0) return rc > 0 ? 0 : rc;
-    heir = members_named(members, old->name);
-    if (heir != old && is_on_ring(heir))
+    replacement = members_named(members, old->name);
+    if (replacement != old && is_on_ring(replacement))
         return error_set(error, LOOM_E_STATE,
-                         "node %" PRIu64 " ('%s') was replaced by node %" PRIu64, old->id,
-                         old->name, heir->id);
+                         "cannot replace node %" PRIu64
+                         " ('%s'): it was already replaced by node %" PRIu64,
+                         old->id, old->name, replacement->id);
     old->state = MEMBER_LEAVING;
     members_append(members, c, old->name);
     return 0;
@@ -168,8 +175,9 @@ static int check_last(const struct members *members, const struct members_node *
 {
     for (uint32_t i = 0; i < members->n; i++)
         if (&members->all[i] != member && is_on_ring(&members->all[i])) return 0;
-    return error_set(error, LOOM_E_STATE, "node %" PRIu64 " ('%s') is the last one", member->id,
-                     member->name);
+    return error_set(error, LOOM_E_STATE,
+                     "cannot remove node %" PRIu64 " ('%s'): it is the last node of the cluster",
+                     member->id, member->name);
 }
 
 static int do_state(struct members *members, struct members_node *member, enum member_state state,
@@ -177,8 +185,9 @@ static int do_state(struct members *members, struct members_node *member, enum m
 {
     if (member->state == state) return 0;
     if (member->state == MEMBER_LEAVING)
-        return error_set(error, LOOM_E_STATE, "node %" PRIu64 " ('%s') is leaving", member->id,
-                         member->name);
+        return error_set(error, LOOM_E_STATE,
+                         "cannot activate node %" PRIu64 " ('%s'): it is leaving the cluster",
+                         member->id, member->name);
     if (state == MEMBER_LEAVING && check_last(members, member, error) != 0) return LOOM_E_STATE;
     member->state = state;
     members->epoch++;
@@ -197,7 +206,8 @@ static int do_remove(struct members *members, struct members_node *member, struc
 {
     if (member->state == MEMBER_ACTIVE)
         return error_set(error, LOOM_E_STATE,
-                         "node %" PRIu64 " ('%s') is active: it must leave before it is removed",
+                         "cannot remove node %" PRIu64
+                         " ('%s'): it is active and must leave the cluster first",
                          member->id, member->name);
     if (check_last(members, member, error) != 0) return LOOM_E_STATE;
     remember_removed(members, member->id);
@@ -261,9 +271,10 @@ int members_apply(struct members *members, struct slice payload, struct error *e
 
     if (rc != 0) return rc;
     if (members->epoch == 0 && c.kind != MEMBERS_FOUND && c.kind != MEMBERS_DETACH)
-        return error_set(error, LOOM_E_STATE, "there is no cluster yet");
+        return error_set(error, LOOM_E_STATE,
+                         "cannot change the membership: no cluster exists yet");
     switch (c.kind) {
-    case MEMBERS_FOUND: return do_found(members, &c, error);
+    case MEMBERS_FOUND: return do_bootstrap(members, &c, error);
     case MEMBERS_ADD: return do_add(members, &c, error);
     case MEMBERS_REPLACE: return do_replace(members, &c, error);
     case MEMBERS_AUDIT: return do_audit(members, &c);
@@ -286,7 +297,8 @@ int members_ring(const struct members *members, struct ring *ret, struct error *
     struct ring_node nodes[MEMBERS_MAX];
     uint32_t n = 0;
 
-    if (members->epoch == 0) return error_set(error, LOOM_E_STATE, "there is no cluster yet");
+    if (members->epoch == 0)
+        return error_set(error, LOOM_E_STATE, "cannot place Raft groups: no cluster exists yet");
     for (uint32_t i = 0; i < members->n; i++)
         if (is_on_ring(&members->all[i]))
             nodes[n++] = (struct ring_node){members->all[i].id, members->all[i].name};

@@ -121,7 +121,7 @@ int members_apply(struct members *members, struct slice payload, struct error *e
 
 /* members_encode() serializes the whole table. It returns the number of bytes written, or 0 if they
  * exceed `capacity`. */
-size_t members_encode(const struct members *members, void *at, size_t room);
+size_t members_encode(const struct members *members, void *at, size_t capacity);
 /* members_decode() rebuilds a table from the output of members_encode(). On failure it returns
  * LOOM_E_CORRUPT or LOOM_E_NOMEM and leaves *ret unchanged. */
 int members_decode(struct slice bytes, struct members *ret, struct error *error);

@@ -40,7 +40,7 @@ static void code_bytes(struct coder *c, void *at, size_t n)
 {
     if (c->out.start != NULL) pack_bytes(&c->out, at, n);
     else unpack_bytes(&c->in, at, n);
-    require(c, !c->in.bad, "ends too early");
+    require(c, !c->in.bad, "the data is truncated");
 }
 #define CODE(c, field) code_bytes(c, &(field), sizeof(field))
 
@@ -54,23 +54,24 @@ static void code_text(struct coder *c, char *text, enum text_kind kind)
         size_t bytes_max; /* Maximum size, including the NUL. */
         const char *why;
     } rules[] = {
-        [TEXT_NAME] = {MEMBERS_NAME_BYTES, "has a name that cannot be one"},
-        [TEXT_ADDRESS] = {MEMBERS_ADDRESS_BYTES, "has an address that cannot be one"},
-        [TEXT_ADDRESS_OR_NONE] = {MEMBERS_ADDRESS_BYTES, "has a client address that cannot be one"},
-        [TEXT_LINE] = {MEMBERS_TEXT_BYTES, "has a line with control bytes, or none"},
+        [TEXT_NAME] = {MEMBERS_NAME_BYTES, "a node name is malformed"},
+        [TEXT_ADDRESS] = {MEMBERS_ADDRESS_BYTES, "a peer address is malformed"},
+        [TEXT_ADDRESS_OR_NONE] = {MEMBERS_ADDRESS_BYTES, "a client address is malformed"},
+        [TEXT_LINE] = {MEMBERS_TEXT_BYTES,
+                       "an audit line is empty, too long or contains control bytes"},
     };
     uint16_t n = (uint16_t)strnlen(text, rules[kind].bytes_max);
 
     CODE(c, n);
-    bool fine = n < rules[kind].bytes_max && (n > 0 || kind == TEXT_ADDRESS_OR_NONE);
+    bool valid = n < rules[kind].bytes_max && (n > 0 || kind == TEXT_ADDRESS_OR_NONE);
 
-    if (fine) code_bytes(c, text, n);
-    for (size_t i = 0; fine && i < n; i++) {
+    if (valid) code_bytes(c, text, n);
+    for (size_t i = 0; valid && i < n; i++) {
         unsigned char byte = (unsigned char)text[i];
 
-        fine = kind == TEXT_LINE ? byte >= ' ' && byte != 0x7f : byte > ' ' && byte < 0x7f;
+        valid = kind == TEXT_LINE ? byte >= ' ' && byte != 0x7f : byte > ' ' && byte < 0x7f;
     }
-    require(c, fine, rules[kind].why);
+    require(c, valid, rules[kind].why);
 }
 
 static void code_format(struct coder *c)
@@ -78,15 +79,15 @@ static void code_format(struct coder *c)
     uint8_t format = FORMAT;
 
     CODE(c, format);
-    require(c, format == FORMAT, "has an unknown format");
+    require(c, format == FORMAT, "the format version is unknown");
 }
 
 static void require_geometry(struct coder *c, uint32_t n_groups, uint32_t replicas)
 {
     require(c, n_groups > 0 && n_groups <= RING_GROUPS_MAX && (n_groups & (n_groups - 1)) == 0,
-            "has a number of groups that is no power of two up to 256");
+            "the number of groups is not a power of two from 1 to 256");
     require(c, replicas > 0 && replicas <= RING_REPLICAS_MAX,
-            "has a number of replicas that is not 1 to 7");
+            "the number of replicas is not between 1 and 7");
 }
 
 /* ---- commands -------------------------------------------------------------------------------- */
@@ -111,7 +112,7 @@ static void code_command(struct coder *c, struct members_command *command)
     code_bytes(c, &command->kind, 1);
     unsigned parts = command->kind < sizeof parts_of ? parts_of[command->kind] : 0;
 
-    require(c, parts != 0, "is of an unknown kind");
+    require(c, parts != 0, "the command kind is unknown");
     if (parts & CLUSTER) {
         CODE(c, command->cluster);
         CODE(c, command->n_groups);
@@ -121,9 +122,9 @@ static void code_command(struct coder *c, struct members_command *command)
     if (parts & EPOCH) CODE(c, command->epoch);
     if (parts & OLD) CODE(c, command->old);
     if (parts & ID) CODE(c, command->id);
-    require(c, !(parts & EPOCH) || command->epoch <= EPOCH_MAX, "has an epoch that cannot be");
-    require(c, !(parts & OLD) || command->old != 0, "replaces the id 0");
-    require(c, !(parts & ID) || command->id != 0, "has the id 0");
+    require(c, !(parts & EPOCH) || command->epoch <= EPOCH_MAX, "the epoch is out of range");
+    require(c, !(parts & OLD) || command->old != 0, "the id of the replaced node is 0");
+    require(c, !(parts & ID) || command->id != 0, "the node id is 0");
     if (parts & UUID) CODE(c, command->uuid);
     if (parts & NAME) code_text(c, command->name, TEXT_NAME);
     if (parts & ADDRESSES) {
@@ -134,7 +135,7 @@ static void code_command(struct coder *c, struct members_command *command)
         CODE(c, command->at_ms);
         code_text(c, command->text, TEXT_LINE);
     }
-    require(c, unpack_left(&c->in) == 0, "has bytes after its end");
+    require(c, unpack_left(&c->in) == 0, "the data has trailing bytes");
 }
 
 int members_command_encode(const struct members_command *command, void *at, struct error *error)
@@ -143,7 +144,7 @@ int members_command_encode(const struct members_command *command, void *at, stru
 
     code_command(&c, (void *)(uintptr_t)command); /* Encoding does not modify the command. */
     if (c.why != NULL)
-        return error_set(error, LOOM_E_INVALID, "a command of the cluster %s", c.why);
+        return error_set(error, LOOM_E_INVALID, "invalid membership command: %s", c.why);
     LOOM_ASSERT(!c.out.full);
     return (int)packed(&c.out).bytes;
 }
@@ -155,7 +156,7 @@ int members_command_decode(struct slice payload, struct members_command *ret, st
     *ret = (struct members_command){0};
     code_command(&c, ret);
     if (c.why == NULL) return 0;
-    return error_set(error, LOOM_E_CORRUPT, "a command of the cluster of %zu bytes %s",
+    return error_set(error, LOOM_E_CORRUPT, "corrupt membership command (%zu bytes): %s",
                      payload.bytes, c.why);
 }
 
@@ -170,7 +171,7 @@ static void code_state(struct coder *c, struct members *m)
     CODE(c, m->epoch);
     CODE(c, m->n_joined);
     CODE(c, m->n);
-    require(c, m->n <= MEMBERS_MAX, "has too many members");
+    require(c, m->n <= MEMBERS_MAX, "it has too many members");
     for (uint32_t i = 0; i < m->n && c->why == NULL; i++) {
         CODE(c, m->all[i].id);
         CODE(c, m->all[i].joined);
@@ -181,7 +182,7 @@ static void code_state(struct coder *c, struct members *m)
         code_text(c, m->all[i].peer, TEXT_ADDRESS);
     }
     CODE(c, m->n_removed);
-    require(c, m->n_removed <= MEMBERS_REMOVED_MAX, "has too many removed ids");
+    require(c, m->n_removed <= MEMBERS_REMOVED_MAX, "it has too many removed ids");
     if (c->why == NULL) code_bytes(c, m->removed, m->n_removed * sizeof *m->removed);
     CODE(c, m->n_audits);
     for (uint64_t i = m->n_audits < MEMBERS_AUDITS_MAX ? 0 : m->n_audits - MEMBERS_AUDITS_MAX;
@@ -189,7 +190,7 @@ static void code_state(struct coder *c, struct members *m)
         CODE(c, m->audits[i % MEMBERS_AUDITS_MAX].at_ms);
         code_text(c, m->audits[i % MEMBERS_AUDITS_MAX].text, TEXT_LINE);
     }
-    require(c, unpack_left(&c->in) == 0, "has bytes after its end");
+    require(c, unpack_left(&c->in) == 0, "the data has trailing bytes");
 }
 
 /* require_state() checks that some sequence of commands could have produced the table. */
@@ -198,32 +199,32 @@ static void require_state(struct coder *c, const struct members *m)
     if (m->epoch > 0) require_geometry(c, m->n_groups, m->replicas);
     else
         require(c, m->n_groups == 0 && m->replicas == 0 && m->n_joined == 0,
-                "has a cluster before the first one");
+                "it has cluster parameters although its epoch is 0");
     for (const struct members_node *at = m->all; at < m->all + m->n; at++) {
-        require(c, at->id != 0 && members_find(m, at->id) == at, "has an id 0, or one twice");
+        require(c, at->id != 0 && members_find(m, at->id) == at, "a node id is 0 or duplicated");
         require(c, at->state >= MEMBER_JOINING && at->state <= MEMBER_LEAVING,
-                "has a member in an unknown state");
+                "a member has an unknown state");
         require(c, at->joined > (at > m->all ? at[-1].joined : 0) && at->joined <= m->n_joined,
-                "has members in a wrong order");
+                "the members are not in the order of joining");
         for (const struct members_node *before = m->all; before < at; before++)
             require(c,
                     at->state == MEMBER_LEAVING || before->state == MEMBER_LEAVING ||
                         strcmp(at->name, before->name) != 0,
-                    "has a name twice");
+                    "a node name is duplicated");
     }
     for (uint32_t i = 0; i < m->n_removed; i++) {
-        bool fine = m->removed[i] != 0 && members_find(m, m->removed[i]) == NULL;
+        bool valid = m->removed[i] != 0 && members_find(m, m->removed[i]) == NULL;
 
-        for (uint32_t k = 0; k < i; k++) fine &= m->removed[k] != m->removed[i];
-        require(c, fine, "has a removed id that is a member, or there twice");
+        for (uint32_t k = 0; k < i; k++) valid &= m->removed[k] != m->removed[i];
+        require(c, valid, "a removed id is 0, duplicated or still a member");
     }
     require(c, m->epoch > 0 || (m->n_removed == 0 && m->n_audits == 0),
-            "has members before the cluster");
+            "it has removed ids or audit lines although its epoch is 0");
 }
 
-size_t members_encode(const struct members *members, void *at, size_t room)
+size_t members_encode(const struct members *members, void *at, size_t capacity)
 {
-    struct coder c = {.out = pack_into(at, room)};
+    struct coder c = {.out = pack_into(at, capacity)};
 
     code_state(&c, (void *)(uintptr_t)members); /* Encoding does not modify the table. */
     return packed(&c.out).bytes;
@@ -234,12 +235,13 @@ int members_decode(struct slice bytes, struct members *ret, struct error *error)
     struct coder c = {.in = unpack_of(bytes)};
     struct members *m = mem_zalloc(MEM_OTHER, sizeof *m);
 
-    if (m == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for the cluster's members");
+    if (m == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot decode the membership table: out of memory");
     code_state(&c, m);
     if (c.why == NULL) require_state(&c, m);
     if (c.why == NULL) *ret = *m;
     mem_free(MEM_OTHER, m);
     if (c.why == NULL) return 0;
-    return error_set(error, LOOM_E_CORRUPT, "a list of members of %zu bytes %s", bytes.bytes,
+    return error_set(error, LOOM_E_CORRUPT, "corrupt membership table (%zu bytes): %s", bytes.bytes,
                      c.why);
 }

@@ -12,21 +12,24 @@ const char *plan_text(enum plan_step step)
     static const char *const texts[PLAN_STEPS] = {
         [PLAN_DONE] = "",
         [PLAN_ADD] = "adds a standby",
-        [PLAN_CATCH_UP] = "lets a standby catch up",
-        [PLAN_PROMOTE] = "makes a standby a voter",
+        [PLAN_CATCH_UP] = "replicates to a standby",
+        [PLAN_PROMOTE] = "promotes a standby to voter",
         [PLAN_REMOVE] = "removes a member",
-        [PLAN_TRANSFER] = "hands leadership over",
-        [PLAN_WAIT_COMMIT] = "waits until its last change is committed",
-        [PLAN_WAIT_TRANSFER] = "waits until its next leader has taken over",
+        [PLAN_TRANSFER] = "transfers leadership",
+        [PLAN_WAIT_COMMIT] = "waits for the last membership change to commit",
+        [PLAN_WAIT_TRANSFER] = "waits for the leadership transfer to complete",
         [PLAN_WAIT_CATCH_UP] = "waits for a standby to catch up",
-        [PLAN_WAIT_TURN] = "waits until other groups have moved",
-        [PLAN_WAIT_STEADY] = "waits until its preferred leader has been there for a while",
-        [PLAN_WAIT_REGISTRY] = "waits for the newest list of members",
-        [PLAN_WAIT_NODE] = "waits for a node that cannot be reached",
-        [PLAN_WAIT_MAJORITY] = "waits, since too few voters would answer after the next change",
-        [PLAN_WAIT_HEIR] = "waits for a voter that can take over",
-        [PLAN_WAIT_PREFERRED] = "waits for its preferred leader, which is away, behind or drained",
-        [PLAN_WAIT_OPERATOR] = "stays where an operator put it, away from its preferred leader",
+        [PLAN_WAIT_TURN] = "waits for other groups to finish moving",
+        [PLAN_WAIT_STEADY] = "waits for the preferred leader to be stable",
+        [PLAN_WAIT_REGISTRY] = "waits for the latest membership table",
+        [PLAN_WAIT_NODE] = "waits for an unreachable node",
+        [PLAN_WAIT_MAJORITY] =
+            "waits because the next change would leave no reachable majority of voters",
+        [PLAN_WAIT_HEIR] = "waits for a voter that can take over leadership",
+        [PLAN_WAIT_PREFERRED] =
+            "waits for the preferred leader, which is unreachable, lagging or drained",
+        [PLAN_WAIT_OPERATOR] =
+            "keeps the leader chosen by an operator instead of the preferred leader",
     };
 
     return texts[step];
@@ -39,18 +42,19 @@ const struct plan_node *plan_find(const struct plan_view *view, uint64_t id)
     return NULL;
 }
 
-bool plan_wants(const struct plan_wish *wish, uint64_t id)
+bool plan_wants(const struct plan_wish *desired, uint64_t id)
 {
-    for (uint32_t i = 0; i < wish->n; i++)
-        if (wish->ids[i] == id) return true;
+    for (uint32_t i = 0; i < desired->n; i++)
+        if (desired->ids[i] == id) return true;
     return false;
 }
 
-bool plan_is_placed(const struct plan_view *view, const struct plan_wish *wish)
+bool plan_is_placed(const struct plan_view *view, const struct plan_wish *desired)
 {
     for (uint32_t i = 0; i < view->n; i++)
-        if (view->nodes[i].role != PLAN_VOTER || !plan_wants(wish, view->nodes[i].id)) return false;
-    return view->n == wish->n;
+        if (view->nodes[i].role != PLAN_VOTER || !plan_wants(desired, view->nodes[i].id))
+            return false;
+    return view->n == desired->n;
 }
 
 /* ---- members --------------------------------------------------------------------------------- */
@@ -86,7 +90,7 @@ enum need {
     /* The node is disconnected. No voter that may return is removed before its replacement is a
      * voter. */
     NEED_RETURN,
-    NEED_REMOVE_AWAY,
+    NEED_REMOVE_UNREACHABLE,
     NEED_REMOVE,
     NEED_NOTHING
 };
@@ -96,7 +100,7 @@ static enum need need_of(const struct plan_view *view, const struct plan_node *n
     if (node->id == view->self) return NEED_NOTHING;
     if (node->role == PLAN_VOTER) {
         if (node->lost && !node->linked) return NEED_REMOVE_LOST;
-        return wanted ? NEED_NOTHING : is_live(view, node) ? NEED_REMOVE : NEED_REMOVE_AWAY;
+        return wanted ? NEED_NOTHING : is_live(view, node) ? NEED_REMOVE : NEED_REMOVE_UNREACHABLE;
     }
     if (node->catching == ADAPTER_CATCH_RUNNING) return NEED_END_CATCH_UP;
     if (!wanted) return NEED_REMOVE_STANDBY;
@@ -105,18 +109,18 @@ static enum need need_of(const struct plan_view *view, const struct plan_node *n
 
 /* plan_members() returns the next membership change. It returns PLAN_DONE if no node other than the
  * leader needs a change. */
-static struct plan plan_members(const struct plan_view *view, const struct plan_wish *wish)
+static struct plan plan_members(const struct plan_view *view, const struct plan_wish *desired)
 {
     const struct plan_node *node = NULL;
     enum need first = NEED_NOTHING;
 
     for (const struct plan_node *at = view->nodes; at < view->nodes + view->n; at++) {
-        enum need need = need_of(view, at, plan_wants(wish, at->id));
+        enum need need = need_of(view, at, plan_wants(desired, at->id));
 
         if (need < first) first = need, node = at;
     }
     if (node == NULL) return (struct plan){PLAN_DONE, 0};
-    if (!plan_wants(wish, node->id) || first == NEED_REMOVE_LOST)
+    if (!plan_wants(desired, node->id) || first == NEED_REMOVE_LOST)
         return safe_change(view, PLAN_REMOVE, node);
     if (!node->linked) return (struct plan){PLAN_WAIT_NODE, node->id};
     if (first == NEED_END_CATCH_UP) return (struct plan){PLAN_WAIT_CATCH_UP, node->id};
@@ -130,7 +134,7 @@ static struct plan plan_members(const struct plan_view *view, const struct plan_
 
 /* ---- the leader ------------------------------------------------------------------------------ */
 
-static bool is_heir(const struct plan_view *view, const struct plan_node *node)
+static bool is_transfer_target(const struct plan_view *view, const struct plan_node *node)
 {
     return node != NULL && node->id != view->self && node->role == PLAN_VOTER && node->linked;
 }
@@ -140,13 +144,15 @@ static bool is_heir(const struct plan_view *view, const struct plan_node *node)
  *
  * If no candidate is responsive, the plan is to wait. A transfer to a partitioned node would leave
  * clients unserved for an election timeout. */
-static struct plan best_heir(const struct plan_view *view, const struct plan_wish *wish)
+static struct plan best_transfer_target(const struct plan_view *view,
+                                        const struct plan_wish *desired)
 {
     struct plan plan = {PLAN_DONE, 0};
     uint64_t lag = UINT64_MAX;
 
     for (const struct plan_node *at = view->nodes; at < view->nodes + view->n; at++) {
-        if (!is_heir(view, at) || !at->willing || (wish != NULL && !plan_wants(wish, at->id)))
+        if (!is_transfer_target(view, at) || !at->willing ||
+            (desired != NULL && !plan_wants(desired, at->id)))
             continue;
         if (at->answers && at->lag < lag) {
             plan = (struct plan){PLAN_TRANSFER, at->id};
@@ -158,36 +164,39 @@ static struct plan best_heir(const struct plan_view *view, const struct plan_wis
     return plan;
 }
 
-static struct plan plan_leader(const struct plan_view *view, const struct plan_wish *wish)
+static struct plan plan_leader(const struct plan_view *view, const struct plan_wish *desired)
 {
-    const struct plan_node *node = plan_find(view, wish->ids[0]);
-    struct plan plan = {PLAN_TRANSFER, wish->ids[0]};
+    const struct plan_node *node = plan_find(view, desired->ids[0]);
+    struct plan plan = {PLAN_TRANSFER, desired->ids[0]};
 
     if (plan.id == view->self) return (struct plan){PLAN_DONE, 0};
-    if (!plan_wants(wish, view->self)) {
-        plan = best_heir(view, wish);
+    if (!plan_wants(desired, view->self)) {
+        plan = best_transfer_target(view, desired);
         if (plan.step == PLAN_DONE) plan.step = PLAN_WAIT_HEIR;
-    } else if (!is_heir(view, node) || !node->willing || !node->answers ||
+    } else if (!is_transfer_target(view, node) || !node->willing || !node->answers ||
                node->lag > PREFERRED_LAG) {
         plan.step = PLAN_WAIT_PREFERRED;
-    } else if (wish->held || !view->steady) {
-        plan.step = wish->held ? PLAN_WAIT_OPERATOR : PLAN_WAIT_STEADY;
+    } else if (desired->held || !view->steady) {
+        plan.step = desired->held ? PLAN_WAIT_OPERATOR : PLAN_WAIT_STEADY;
     }
     if (plan.step == PLAN_TRANSFER && !view->may_transfer) plan.step = PLAN_WAIT_TURN;
     return plan;
 }
 
-struct plan plan_group(const struct plan_view *view, const struct plan_wish *wish)
+struct plan plan_group(const struct plan_view *view, const struct plan_wish *desired)
 {
-    struct plan heir = wish->resign ? best_heir(view, NULL) : (struct plan){PLAN_DONE, 0}, plan;
+    struct plan transfer = desired->resign ? best_transfer_target(view, NULL)
+                                           : (struct plan){PLAN_DONE, 0},
+                plan;
 
     if (view->transferring) return (struct plan){PLAN_WAIT_TRANSFER, 0};
-    if (is_heir(view, plan_find(view, wish->asked)))
-        return (struct plan){PLAN_TRANSFER, wish->asked};
-    if (heir.step == PLAN_TRANSFER) return heir;
-    if (wish->n == 0) return heir.step != PLAN_DONE ? heir : (struct plan){PLAN_WAIT_REGISTRY, 0};
+    if (is_transfer_target(view, plan_find(view, desired->asked)))
+        return (struct plan){PLAN_TRANSFER, desired->asked};
+    if (transfer.step == PLAN_TRANSFER) return transfer;
+    if (desired->n == 0)
+        return transfer.step != PLAN_DONE ? transfer : (struct plan){PLAN_WAIT_REGISTRY, 0};
     if (view->changing) return (struct plan){PLAN_WAIT_COMMIT, 0};
-    plan = plan_members(view, wish);
+    plan = plan_members(view, desired);
     if (plan.step != PLAN_DONE) return plan;
-    return wish->resign ? (struct plan){PLAN_WAIT_HEIR, 0} : plan_leader(view, wish);
+    return desired->resign ? (struct plan){PLAN_WAIT_HEIR, 0} : plan_leader(view, desired);
 }

@@ -95,11 +95,11 @@ struct plan {
 };
 
 /* plan_group() returns the next step for the group, or the reason why it has to wait. */
-struct plan plan_group(const struct plan_view *view, const struct plan_wish *wish);
+struct plan plan_group(const struct plan_view *view, const struct plan_wish *desired);
 /* plan_is_placed() returns true if the members are exactly the desired nodes and all are voters. */
-bool plan_is_placed(const struct plan_view *view, const struct plan_wish *wish);
+bool plan_is_placed(const struct plan_view *view, const struct plan_wish *desired);
 /* plan_is_desired() returns true if node `id` is one of the desired voters. */
-bool plan_wants(const struct plan_wish *wish, uint64_t id);
+bool plan_wants(const struct plan_wish *desired, uint64_t id);
 /* Returns NULL if the node is not in the view. */
 const struct plan_node *plan_find(const struct plan_view *view, uint64_t id);
 /* plan_text() describes a step for operators, as a phrase with the group as its subject. The caller

@@ -55,7 +55,7 @@ static int by_name(const void *a, const void *b)
     return strcmp(((const struct ring_node *)a)->name, ((const struct ring_node *)b)->name);
 }
 
-static int by_place(const void *a, const void *b)
+static int by_position(const void *a, const void *b)
 {
     const struct point *x = a, *y = b;
 
@@ -77,13 +77,16 @@ static int take_nodes(struct work *w, const struct ring_node *nodes, uint32_t n,
                       struct error *error)
 {
     if (n > RING_NODES_MAX)
-        return error_set(error, LOOM_E_INVALID, "%u nodes, at most %d", n, RING_NODES_MAX);
+        return error_set(error, LOOM_E_INVALID,
+                         "invalid hash ring: %u nodes exceed the limit of %d", n, RING_NODES_MAX);
     for (uint32_t i = 0; i < n; i++) {
         if (nodes[i].id == 0 || nodes[i].name == NULL || nodes[i].name[0] == '\0')
-            return error_set(error, LOOM_E_INVALID, "a node without an id or a name");
+            return error_set(error, LOOM_E_INVALID,
+                             "invalid hash ring: a node has no id or no name");
         for (uint32_t k = 0; k < i; k++)
             if (nodes[k].id == nodes[i].id)
-                return error_set(error, LOOM_E_INVALID, "the nodes '%s' and '%s' have one id",
+                return error_set(error, LOOM_E_INVALID,
+                                 "invalid hash ring: nodes '%s' and '%s' have the same id",
                                  nodes[k].name, nodes[i].name);
         w->nodes[i] = nodes[i];
     }
@@ -91,7 +94,8 @@ static int take_nodes(struct work *w, const struct ring_node *nodes, uint32_t n,
     qsort(w->nodes, n, sizeof w->nodes[0], by_name);
     for (uint32_t i = 1; i < n; i++)
         if (!strcmp(w->nodes[i - 1].name, w->nodes[i].name))
-            return error_set(error, LOOM_E_INVALID, "two nodes are named '%s'", w->nodes[i].name);
+            return error_set(error, LOOM_E_INVALID, "invalid hash ring: two nodes are named '%s'",
+                             w->nodes[i].name);
     return 0;
 }
 
@@ -99,17 +103,19 @@ static int place_points(struct work *w, uint32_t vnodes, struct error *error)
 {
     if (vnodes == 0) vnodes = RING_VNODES;
     if (vnodes > RING_VNODES_MAX)
-        return error_set(error, LOOM_E_INVALID, "%u points of a node, at most %d", vnodes,
+        return error_set(error, LOOM_E_INVALID,
+                         "invalid hash ring: %u points per node exceed the limit of %d", vnodes,
                          RING_VNODES_MAX);
     if (w->n == 0) return 0;
     w->points = mem_alloc(MEM_OTHER, w->n * vnodes * sizeof *w->points);
-    if (w->points == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for the ring");
+    if (w->points == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot compute the hash ring: out of memory");
     for (uint32_t i = 0; i < w->n; i++) {
         uint64_t key = hash_key(w->nodes[i].name, strlen(w->nodes[i].name), 0, NODE_SEED);
         for (uint32_t k = 0; k < vnodes; k++)
             w->points[w->n_points++] = (struct point){point_of(key, k, NODE_SEED), (uint8_t)i};
     }
-    qsort(w->points, w->n_points, sizeof *w->points, by_place);
+    qsort(w->points, w->n_points, sizeof *w->points, by_position);
     return 0;
 }
 
@@ -148,7 +154,8 @@ static int measure_pairs(struct work *w, struct error *error)
 {
     struct pair *to = w->pairs = mem_alloc(MEM_OTHER, w->n_groups * w->n * sizeof *w->pairs);
 
-    if (to == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for the ring");
+    if (to == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot compute the hash ring: out of memory");
     for (uint32_t g = 0; g < w->n_groups; g++, to += w->n) {
         uint32_t n = walk_points(w, point_of(g, 0, GROUP_SEED), to, w->n);
         LOOM_ASSERT(n == w->n);
@@ -180,12 +187,12 @@ static void replace_node(struct work *w, uint32_t group, uint32_t old, uint32_t 
 /* assign_by_exchange() adds a member to a group when all remaining candidates are at the load
  * limit. Some node is below the limit, but it already holds this group. A full node holds more
  * groups than that node, so it can pass one of them to that node and take this group instead. */
-static void squeeze_in(struct work *w, uint32_t group)
+static void assign_by_exchange(struct work *w, uint32_t group)
 {
-    uint32_t roomy = 0, full = 0;
+    uint32_t underloaded = 0, full = 0;
 
-    while (w->load[roomy] >= w->cap) roomy++;
-    LOOM_ASSERT(roomy < w->n && group_has_node(w, group, roomy));
+    while (w->load[underloaded] >= w->cap) underloaded++;
+    LOOM_ASSERT(underloaded < w->n && group_has_node(w, group, underloaded));
     /* Find the nearest full node that is not in the group. */
     for (uint32_t i = 0; i < w->n_groups * w->n; i++) {
         if (w->pairs[i].group != group || group_has_node(w, group, w->pairs[i].node)) continue;
@@ -196,13 +203,13 @@ static void squeeze_in(struct work *w, uint32_t group)
     for (uint32_t i = w->n_groups * w->n; i-- > 0;) {
         const struct pair *pair = &w->pairs[i];
         if (pair->node != full || !group_has_node(w, pair->group, full) ||
-            group_has_node(w, pair->group, roomy))
+            group_has_node(w, pair->group, underloaded))
             continue;
-        replace_node(w, pair->group, full, roomy);
+        replace_node(w, pair->group, full, underloaded);
         assign_node(w, group, full);
         return;
     }
-    LOOM_ASSERT(!"a full node has a group that a roomier one has not");
+    LOOM_ASSERT(!"a full node always holds a group that a less loaded node does not");
 }
 
 /* choose_members() assigns nodes to groups, closest pairs first. This is the unique stable matching
@@ -216,7 +223,7 @@ static void choose_members(struct work *w)
             assign_node(w, pair->group, pair->node);
     }
     for (uint32_t g = 0; g < w->n_groups; g++)
-        while (w->n_of[g] < w->n_members) squeeze_in(w, g);
+        while (w->n_of[g] < w->n_members) assign_by_exchange(w, g);
 }
 
 /* ---- leaders --------------------------------------------------------------------------------- */
@@ -304,7 +311,9 @@ int ring_place(const struct ring_node *nodes, uint32_t n, const struct ring_sett
     if (rc != 0) return rc;
     if (w.n_groups == 0 || w.n_groups > RING_GROUPS_MAX || settings->replicas == 0 ||
         settings->replicas > RING_REPLICAS_MAX)
-        return error_set(error, LOOM_E_INVALID, "%u groups with %u members each: at most %d and %d",
+        return error_set(error, LOOM_E_INVALID,
+                         "invalid hash ring: %u groups with %u members each (allowed: 1 to %d "
+                         "groups, 1 to %d members)",
                          w.n_groups, settings->replicas, RING_GROUPS_MAX, RING_REPLICAS_MAX);
     w.n_members = settings->replicas < n ? settings->replicas : n;
     rc = place_points(&w, settings->vnodes, error);

@@ -41,7 +41,7 @@ struct history *history_open(struct replica *r, struct applier *applier, struct 
     struct history *h = mem_zalloc(MEM_OTHER, sizeof *h);
 
     if (h == NULL) {
-        error_set(error, LOOM_E_NOMEM, "no memory to recover");
+        error_set(error, LOOM_E_NOMEM, "recovery failed: out of memory");
         return NULL;
     }
     h->r = r;
@@ -87,12 +87,12 @@ static char *copy_payload(struct slice bytes)
     return at;
 }
 
-int history_begin(struct history *h, const struct snapshot_group *group, bool foreign,
+int history_begin(struct history *h, const struct snapshot_group *group, bool from_other_node,
                   struct error *error)
 {
     struct past *past = &h->past[group->group];
 
-    h->foreign = foreign;
+    h->foreign = from_other_node;
     past_free(past);
     past->snapshot_index = past->applied = group->index;
     past->snapshot_term = past->applied_term = group->term;
@@ -101,25 +101,26 @@ int history_begin(struct history *h, const struct snapshot_group *group, bool fo
     past->vote = group->vote;
     past->config = copy_payload(group->config);
     past->config_bytes = group->config.bytes;
-    return past->config != NULL ? 0 : error_set(error, LOOM_E_NOMEM, "no memory to recover");
+    return past->config != NULL ? 0
+                                : error_set(error, LOOM_E_NOMEM, "recovery failed: out of memory");
 }
 
 /* ---- entries --------------------------------------------------------------------------------- */
 
 static bool past_grow(struct past *past)
 {
-    uint64_t room = past->room ? past->room * 2 : 64;
-    void *entries, *positions, *bundles;
+    uint64_t capacity = past->room ? past->room * 2 : 64;
+    void *entries, *positions, *batch_positions;
 
     if (past->n < past->room) return true;
-    entries = mem_realloc(MEM_BUFFER, past->entries, room * sizeof *past->entries);
+    entries = mem_realloc(MEM_BUFFER, past->entries, capacity * sizeof *past->entries);
     if (entries != NULL) past->entries = entries;
-    positions = mem_realloc(MEM_BUFFER, past->positions, room * sizeof *past->positions);
+    positions = mem_realloc(MEM_BUFFER, past->positions, capacity * sizeof *past->positions);
     if (positions != NULL) past->positions = positions;
-    bundles = mem_realloc(MEM_BUFFER, past->bundles, room * sizeof *past->bundles);
-    if (bundles != NULL) past->bundles = bundles;
-    if (entries == NULL || positions == NULL || bundles == NULL) return false;
-    past->room = room;
+    batch_positions = mem_realloc(MEM_BUFFER, past->bundles, capacity * sizeof *past->bundles);
+    if (batch_positions != NULL) past->bundles = batch_positions;
+    if (entries == NULL || positions == NULL || batch_positions == NULL) return false;
+    past->room = capacity;
     return true;
 }
 
@@ -146,14 +147,14 @@ static int add_entry(struct history *h, const struct log_frame *frame, struct er
     past->gap = 0;
     if (frame->index <= past->applied)
         return error_set(error, LOOM_E_CORRUPT,
-                         "group %u: entry %" PRIu64
-                         " comes again, after it was said to be committed",
+                         "corrupt Raft log: group %u overwrites entry %" PRIu64
+                         ", which was already committed",
                          frame->group, frame->index);
     past_truncate(past, frame->index - past->snapshot_index - 1);
     payload = copy_payload(frame->payload);
     if (payload == NULL || !past_grow(past)) {
         mem_free(MEM_BUFFER, payload);
-        return error_set(error, LOOM_E_NOMEM, "no memory to recover");
+        return error_set(error, LOOM_E_NOMEM, "recovery failed: out of memory");
     }
     past->entries[past->n] =
         (struct adapter_entry){frame->index, frame->term, (enum adapter_type)frame->type,
@@ -175,7 +176,8 @@ static int apply_entry(struct history *h, uint16_t group, const struct adapter_e
     if (group == h->r->n_groups)
         rc = metadata_apply(h->r->cluster, entry->index, entry->payload, error);
     else rc = applier_run(h->applier, entry->payload, &stamp_ms, &n, error);
-    if (rc != 0) return error_wrap(error, "group %u, entry %" PRIu64, group, entry->index);
+    if (rc != 0)
+        return error_wrap(error, "cannot replay group %u, entry %" PRIu64, group, entry->index);
     if (stamp_ms > *ret_stamp_ms) *ret_stamp_ms = stamp_ms;
     METRIC_ADD(h->r->replayed, n);
     return 0;
@@ -355,7 +357,7 @@ static int is_restored(struct history *h, bool *ret, struct error *error)
 
 /* build_detach_frames() builds the WAL frames that make this node the only member of group i, in a
  * new term. It returns the number of frames. */
-static size_t log_detached(struct history *h, uint32_t i, struct log_frame *frames)
+static size_t build_detach_frames(struct history *h, uint32_t i, struct log_frame *frames)
 {
     struct replica *r = h->r;
     struct past *past = &h->past[i];
@@ -377,8 +379,8 @@ static size_t log_detached(struct history *h, uint32_t i, struct log_frame *fram
 
 /* append_detach_command() appends the entry that removes all other nodes from the membership table.
  * The last frame in `frames` must be the configuration entry of the metadata group. */
-static int say_removed(struct history *h, struct log_frame *frames, size_t *n, char *command,
-                       struct error *error)
+static int append_detach_command(struct history *h, struct log_frame *frames, size_t *n,
+                                 char *command, struct error *error)
 {
     int bytes = force_command(h->r->cluster, command, error);
 
@@ -408,14 +410,15 @@ static int history_detach(struct history *h, uint64_t *ret_stamp_ms, struct erro
     struct replica *r = h->r;
     char command[MEMBERS_COMMAND_BYTES];
     struct log_frame *frames = mem_zalloc(MEM_OTHER, (2 * r->n_groups + 3) * sizeof *frames);
-    int rc = frames != NULL ? commit_forced(h, ret_stamp_ms, error)
-                            : error_set(error, LOOM_E_NOMEM, "no memory to start the groups");
+    int rc = frames != NULL
+                 ? commit_forced(h, ret_stamp_ms, error)
+                 : error_set(error, LOOM_E_NOMEM, "cannot start the Raft groups: out of memory");
     size_t n = 0;
 
     for (uint32_t i = 0; rc == 0 && i <= r->n_groups; i++)
-        if (force_is_sole_voter(r->cluster, i)) n += log_detached(h, i, frames + n);
+        if (force_is_sole_voter(r->cluster, i)) n += build_detach_frames(h, i, frames + n);
     if (rc == 0 && force_is_new_cluster(r->cluster))
-        rc = say_removed(h, frames, &n, command, error);
+        rc = append_detach_command(h, frames, &n, command, error);
     if (rc == 0 && n > 0) {
         rc = replica_write_durably(r, frames, n, error);
         /* Process the written frames as if they had been read from the WAL. */
@@ -437,10 +440,11 @@ int history_start(struct history *h, uint64_t *ret_stamp_ms, struct error *error
     for (uint32_t i = 0; i <= h->r->n_groups; i++) {
         history_leave(h, (uint16_t)i);
         if (h->past[i].gap > 0)
-            return error_set(error, LOOM_E_CORRUPT,
-                             "group %u: entry %" PRIu64 " follows entry %" PRIu64
-                             ": some are missing",
-                             i, h->past[i].gap, h->past[i].snapshot_index + h->past[i].n);
+            return error_set(
+                error, LOOM_E_CORRUPT,
+                "corrupt Raft log: entries are missing in group %u, where entry %" PRIu64
+                " follows entry %" PRIu64,
+                i, h->past[i].gap, h->past[i].snapshot_index + h->past[i].n);
     }
     h->r->cluster->recovered = log_position(h->r->log);
     rc = is_restored(h, &restored, error);

@@ -20,7 +20,7 @@ void history_close(struct history *history);
 /* history_begin() sets the starting state of a group from the loaded snapshot. `from_other_node` is
  * true if another node took the snapshot, which means that the data directory was restored from a
  * backup. */
-int history_begin(struct history *history, const struct snapshot_group *group, bool foreign,
+int history_begin(struct history *history, const struct snapshot_group *group, bool from_other_node,
                   struct error *error);
 /* history_frame() processes the next WAL frame. `last` is true for the last frame of an atomic
  * batch. *ret_stamp_ms is raised to the newest timestamp that is applied. */

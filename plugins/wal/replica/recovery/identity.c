@@ -32,31 +32,32 @@ static int identity_parse(struct replica *r, const char *path, char *text, struc
 
     if (crc_line != NULL) sscanf(crc_line, "\ncrc %8x", &crc);
     if (crc_line == NULL || crc != crc32c(0, text, (size_t)(crc_line + 1 - text)))
-        return error_set(
-            error, LOOM_E_CORRUPT,
-            "%s: offset 0: its CRC does not fit: the file is damaged; put back the one "
-            "of a copy of this folder, or restore the folder from a backup",
-            path);
+        return error_set(error, LOOM_E_CORRUPT,
+                         "corrupt node file %s: offset 0: CRC mismatch. Restore the file from a "
+                         "copy of this data directory, or restore the directory from a backup",
+                         path);
     if (sscanf(text, "loomcache node %u\nuuid %32s\ngroups %u\nname %255[^\n]", &version, uuid,
                &groups, name) < 3 ||
         version != 1 || !id_parse(uuid, r->uuid) || groups == 0 || groups > REPLICA_GROUPS_MAX ||
         (groups & (groups - 1)) != 0)
-        return error_set(error, LOOM_E_CORRUPT, "%s: offset 0: not a node file this program knows",
-                         path);
+        return error_set(error, LOOM_E_CORRUPT,
+                         "invalid node file %s: offset 0: unknown format or invalid values", path);
     if (groups > store_n_partitions(r->store))
         return error_set(error, LOOM_E_CONFIG,
-                         "%s: the data lie in %u groups, so storage.partitions must be at least "
-                         "that; it is %u",
+                         "too few partitions for %s: the data has %u groups, so storage.partitions "
+                         "must be at least that, but it is %u",
                          path, groups, store_n_partitions(r->store));
     /* One group is the default, so in that case the operator probably configured nothing. */
     if (groups != r->n_groups)
         LOG_AT(r->n_groups == 1 ? LOOM_LOG_INFO : LOOM_LOG_WARN, "replica",
-               "the folder %s has %u groups (cluster.groups says %u): they are fixed "
-               "by the first start",
+               "cluster.groups ignored: data directory %s has %u groups, not the configured %u. "
+               "The number cannot change after the first start",
                r->dir, groups, r->n_groups);
     if (strcmp(name, r->node_id) != 0)
-        LOG_WARN("replica", "the folder %s was written by the node '%s'; this one is '%s'", r->dir,
-                 name, r->node_id);
+        LOG_WARN(
+            "replica",
+            "node name mismatch: data directory %s was written by node '%s', but node.id is '%s'",
+            r->dir, name, r->node_id);
     r->n_groups = groups;
     return 0;
 }
@@ -74,14 +75,14 @@ int identity_write(struct replica *r, uint32_t n_groups, struct error *error)
     n += snprintf(text + n, sizeof text - (size_t)n, "crc %08x\n", crc32c(0, text, (size_t)n));
     rc = disk_replace(r->disk, r->dir, FILE_NAME, text, (size_t)n, NULL);
     if (rc == 0) return 0;
-    return error_set(error, LOOM_E_IO, "%s/%s: cannot be written: %s", r->dir, FILE_NAME,
+    return error_set(error, LOOM_E_IO, "cannot write node file %s/%s: %s", r->dir, FILE_NAME,
                      strerror(-rc));
 }
 
 /* ---- a data directory without a node file ---------------------------------------------------- */
 
-static int read_registry(void *arg, uint16_t group, struct slice records, uint64_t n,
-                         struct error *error)
+static int read_membership_table(void *arg, uint16_t group, struct slice records, uint64_t n,
+                                 struct error *error)
 {
     (void)group;
     return n == 1 ? members_decode(records, arg, error) : LOOM_E_CORRUPT;
@@ -89,18 +90,18 @@ static int read_registry(void *arg, uint16_t group, struct slice records, uint64
 
 /* is_metadata_group() returns true if the second group of a two-group snapshot is a cluster's
  * metadata group. If that group is empty, the configured number of groups decides. */
-static bool is_registry(const struct replica *r, const struct snapshot_found *found)
+static bool is_metadata_group(const struct replica *r, const struct snapshot_found *found)
 {
     const struct snapshot_file *file = snapshot_manifest_file(found, 1);
     struct members *members;
-    bool is_one;
+    bool decoded;
 
     if (file == NULL || file->n_records == 0) return r->n_groups == 1;
     members = mem_zalloc(MEM_OTHER, sizeof *members);
-    is_one = members != NULL &&
-             snapshot_load(r->disk, r->dir, found, 1, read_registry, members, NULL) == 0;
+    decoded = members != NULL &&
+              snapshot_load(r->disk, r->dir, found, 1, read_membership_table, members, NULL) == 0;
     mem_free(MEM_OTHER, members);
-    return is_one;
+    return decoded;
 }
 
 /* data_groups() returns the number of data groups in a snapshot. The snapshot of a cluster node has
@@ -109,7 +110,7 @@ static uint32_t data_groups(const struct replica *r, const struct snapshot_found
 {
     uint32_t n = found->cut.n_groups;
 
-    return (n == 2 && is_registry(r, found)) || (n > 2 && (n & (n - 1)) != 0) ? n - 1 : n;
+    return (n == 2 && is_metadata_group(r, found)) || (n > 2 && (n & (n - 1)) != 0) ? n - 1 : n;
 }
 
 static int check_group_count(const struct replica *r, const struct snapshot_found *found,
@@ -117,13 +118,13 @@ static int check_group_count(const struct replica *r, const struct snapshot_foun
 {
     if (n == 0 || n > REPLICA_GROUPS_MAX || (n & (n - 1)) != 0)
         return error_set(error, LOOM_E_CORRUPT,
-                         "%s/%s: its data lie in %u groups, which must be a power of two, at most "
-                         "%u: this snapshot cannot be used; restore another backup",
+                         "invalid snapshot %s/%s: it has %u groups, but the number must be a power "
+                         "of two up to %u. Restore another backup",
                          r->dir, found->name, n, REPLICA_GROUPS_MAX);
     if (n > store_n_partitions(r->store))
         return error_set(error, LOOM_E_CONFIG,
-                         "%s/%s: the data lie in %u groups, so storage.partitions must be at least "
-                         "%u; it is %u",
+                         "too few partitions for snapshot %s/%s: the data has %u groups, so "
+                         "storage.partitions must be at least %u, but it is %u",
                          r->dir, found->name, n, n, store_n_partitions(r->store));
     return 0;
 }
@@ -151,7 +152,7 @@ static int groups_of_snapshot(struct replica *r, struct error *error)
 
 /* check_no_wal() fails if the directory has WAL segments but no node file. The file must have been
  * lost, and under a new identity the WAL would appear to belong to another node. */
-static int check_no_log(const struct replica *r, struct error *error)
+static int check_no_wal(const struct replica *r, struct error *error)
 {
     uint64_t *numbers = NULL;
     size_t n = 0;
@@ -160,8 +161,9 @@ static int check_no_log(const struct replica *r, struct error *error)
     mem_free(MEM_BUFFER, numbers);
     if (rc != 0 || n == 0) return rc;
     return error_set(error, LOOM_E_CORRUPT,
-                     "%s/" FILE_NAME " is missing, which says whose log this is: put back the one "
-                     "of a copy of this folder, or restore a backup into an empty one",
+                     "missing node file %s/" FILE_NAME ": it identifies the owner of the WAL. "
+                     "Restore it from a copy of this data directory, or restore a backup "
+                     "into an empty directory",
                      r->dir);
 }
 
@@ -169,7 +171,7 @@ static int check_no_log(const struct replica *r, struct error *error)
  * node file. The operator may have meant persistence.dir to be that subdirectory, for example after
  * unpacking a backup at the wrong level. Without the warning, nothing would explain the missing
  * data. */
-static int look_below(void *arg, const char *name)
+static int warn_if_data_in_subdir(void *arg, const char *name)
 {
     const struct replica *r = arg;
     char path[PATH_BYTES];
@@ -180,8 +182,8 @@ static int look_below(void *arg, const char *name)
     if (fd < 0) return 0;
     r->disk->ops->close(r->disk, fd);
     LOG_WARN("replica",
-             "this node begins without data, but there are some in %s/%s: is "
-             "persistence.dir, now %s, meant to be that folder?",
+             "starting without data, but found a data directory at %s/%s. If this node should use "
+             "it, change persistence.dir (now %s)",
              r->dir, name, r->dir);
     return 0;
 }
@@ -194,13 +196,14 @@ int identity_open(struct replica *r, struct error *error)
 
     snprintf(path, sizeof path, "%s/%s", r->dir, FILE_NAME);
     if (bytes == -ENOENT) {
-        rc = check_no_log(r, error);
+        rc = check_no_wal(r, error);
         if (rc == 0) rc = groups_of_snapshot(r, error);
         if (rc == 0) random_entropy(r->uuid, sizeof r->uuid);
         if (rc == 0) rc = identity_write(r, r->n_groups, error);
-        if (rc == 0) r->disk->ops->list(r->disk, r->dir, look_below, r);
+        if (rc == 0) r->disk->ops->list(r->disk, r->dir, warn_if_data_in_subdir, r);
     } else if (bytes < 0) {
-        rc = error_set(error, LOOM_E_IO, "%s: cannot be read: %s", path, strerror((int)-bytes));
+        rc = error_set(error, LOOM_E_IO, "cannot read node file %s: %s", path,
+                       strerror((int)-bytes));
     } else {
         text[bytes] = '\0';
         rc = identity_parse(r, path, text, error);

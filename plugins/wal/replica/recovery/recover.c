@@ -58,7 +58,7 @@ static void set_progress(struct replica *r, enum replica_phase phase, uint64_t d
 static int check_cancelled(struct replica *r, struct error *error)
 {
     if (!METRIC_READ(r->cancelled)) return 0;
-    return error_set(error, LOOM_E_CANCELLED, "recovery was given up: the node is to stop");
+    return error_set(error, LOOM_E_CANCELLED, "recovery canceled: the node is shutting down");
 }
 
 /* ---- the snapshot ---------------------------------------------------------------------------- */
@@ -72,9 +72,9 @@ struct load {
     struct error error; /* Written only by the thread that set rc. */
 };
 
-static int load_section(void *arg, struct slice piece, struct error *error)
+static int load_section(void *arg, struct slice section, struct error *error)
 {
-    return group_load_section(arg, piece, error);
+    return group_load_section(arg, section, error);
 }
 
 static int load_block(void *arg, uint16_t group, struct slice records, uint64_t n,
@@ -120,13 +120,13 @@ static int load_snapshot(struct recovery *recovery, const struct snapshot_found 
     struct load load = {.recovery = recovery, .found = found};
     pthread_t threads[LOAD_THREADS_MAX];
     long n_cpus = sysconf(_SC_NPROCESSORS_ONLN);
-    uint32_t n = 0, want = n_cpus < 1                  ? 1
-                           : n_cpus > LOAD_THREADS_MAX ? LOAD_THREADS_MAX
-                                                       : (uint32_t)n_cpus;
+    uint32_t n = 0, n_threads = n_cpus < 1                  ? 1
+                                : n_cpus > LOAD_THREADS_MAX ? LOAD_THREADS_MAX
+                                                            : (uint32_t)n_cpus;
 
     /* A simulation must be single-threaded. */
-    if (recovery->r->settings.inline_snapshots) want = 1;
-    while (n + 1 < want && pthread_create(&threads[n], NULL, load_groups, &load) == 0) n++;
+    if (recovery->r->settings.inline_snapshots) n_threads = 1;
+    while (n + 1 < n_threads && pthread_create(&threads[n], NULL, load_groups, &load) == 0) n++;
     load_groups(&load);
     for (uint32_t i = 0; i < n; i++) pthread_join(threads[i], NULL);
     if (load.rc != 0 && error != NULL) *error = load.error;
@@ -135,7 +135,7 @@ static int load_snapshot(struct recovery *recovery, const struct snapshot_found 
 
 /* is_from_other_node() returns true if another node took the snapshot. The data directory was then
  * restored from a backup, and this node has taken no snapshot since. */
-static bool is_foreign(const struct replica *r, const struct snapshot_found *found)
+static bool is_from_other_node(const struct replica *r, const struct snapshot_found *found)
 {
     return memcmp(found->cut.node_uuid, r->uuid, sizeof r->uuid) != 0;
 }
@@ -156,7 +156,7 @@ static int adopt_snapshot(struct recovery *recovery, const struct snapshot_found
                               .skip = g->index,
                               .config = g->index > 0};
         if (rc == 0 && recovery->history != NULL && g->index > 0)
-            rc = history_begin(recovery->history, g, is_foreign(r, found), error);
+            rc = history_begin(recovery->history, g, is_from_other_node(r, found), error);
     }
     recovery->position = found->cut.position;
     recovery->stamp_ms = found->cut.stamp_ms;
@@ -175,12 +175,14 @@ static int check_groups(const struct replica *r, const struct snapshot_found *fo
     uint32_t n = found->cut.n_groups;
     /* A standalone node may start from a backup of a cluster member, but not from its data
      * directory. */
-    bool metadata = (r->cluster != NULL || is_foreign(r, found)) && n == r->n_groups + 1;
+    bool metadata = (r->cluster != NULL || is_from_other_node(r, found)) && n == r->n_groups + 1;
 
     /* The groups are in ascending order, so if the last one has the right number, all do. */
     if ((n == r->n_groups || metadata) && found->cut.groups[n - 1].group == n - 1) return 0;
-    return error_set(error, LOOM_E_CORRUPT, "%s/%s: of %u groups, this folder has %u", r->dir,
-                     found->name, n, r->n_groups);
+    return error_set(
+        error, LOOM_E_CORRUPT,
+        "snapshot group count mismatch: %s/%s has %u groups, but this data directory has %u",
+        r->dir, found->name, n, r->n_groups);
 }
 
 /* try_snapshot() loads a snapshot and sets recovery->used. It also returns 0 if it skipped a
@@ -197,8 +199,8 @@ static int try_snapshot(struct recovery *recovery, const struct snapshot_found *
         rc = adopt_snapshot(recovery, found, error);
         if (rc != 0) return rc;
         recovery->used = found->cut.sequence;
-        LOG_INFO("replica", "loaded %s: %" PRIu64 " entries, %" PRIu64 " bytes", found->name,
-                 found->totals.n_records, found->totals.raw_bytes);
+        LOG_INFO("replica", "snapshot loaded: %s, %" PRIu64 " records, %" PRIu64 " bytes",
+                 found->name, found->totals.n_records, found->totals.raw_bytes);
         return 0;
     }
     if (rc != LOOM_E_CORRUPT && rc != LOOM_E_IO) return error_set(error, rc, "%s", why.text);
@@ -238,12 +240,13 @@ static int replay_entry(struct recovery *recovery, const struct log_frame *frame
     if (frame->index <= past->skip) return 0;
     if (frame->index > past->index + 1)
         return error_set(error, LOOM_E_CORRUPT,
-                         "group %u: entry %" PRIu64 " follows entry %" PRIu64 ": some are missing",
+                         "corrupt WAL: entries are missing in group %u, where entry %" PRIu64
+                         " follows entry %" PRIu64,
                          frame->group, frame->index, past->index);
     if (frame->index <= past->index)
         return error_set(error, LOOM_E_CORRUPT,
-                         "group %u: entry %" PRIu64 " comes twice: this folder was written by a "
-                         "node of a cluster",
+                         "cannot replay the WAL on a standalone node: group %u has entry %" PRIu64
+                         " twice, so a cluster node wrote this data directory",
                          frame->group, frame->index);
     applier_set_group(recovery->applier, &recovery->r->groups[frame->group], false);
     if (frame->type == ADAPTER_COMMAND)
@@ -251,7 +254,9 @@ static int replay_entry(struct recovery *recovery, const struct log_frame *frame
     /* Each group has its own timestamps, so the last entry in the WAL does not always have the
      * newest. */
     if (stamp_ms > recovery->stamp_ms) recovery->stamp_ms = stamp_ms;
-    if (rc != 0) return error_wrap(error, "group %u, entry %" PRIu64, frame->group, frame->index);
+    if (rc != 0)
+        return error_wrap(error, "cannot replay group %u, entry %" PRIu64, frame->group,
+                          frame->index);
     if (frame->type == ADAPTER_CONFIG) past->config = true;
     past->index = frame->index;
     past->term = frame->term;
@@ -269,8 +274,10 @@ static int replay_frame(void *arg, const struct log_frame *frame, uint64_t posit
 
     (void)position;
     if (frame->group >= recovery->r->n_groups + (recovery->history != NULL))
-        return error_set(error, LOOM_E_CORRUPT, "a frame of group %u, this folder has %u",
-                         frame->group, recovery->r->n_groups);
+        return error_set(
+            error, LOOM_E_CORRUPT,
+            "invalid WAL frame: it belongs to group %u, but this data directory has %u groups",
+            frame->group, recovery->r->n_groups);
     if (METRIC_READ(recovery->r->cancelled)) return check_cancelled(recovery->r, error);
     if (recovery->history != NULL)
         return history_frame(recovery->history, frame, last, &recovery->stamp_ms, error);
@@ -280,8 +287,7 @@ static int replay_frame(void *arg, const struct log_frame *frame, uint64_t posit
     case LOG_COMMIT: return 0;
     default:
         return error_set(error, LOOM_E_CORRUPT,
-                         "a frame of kind %u, which a single node does not "
-                         "write",
+                         "invalid WAL frame: a standalone node never writes frames of kind %u",
                          frame->kind);
     }
 }
@@ -313,11 +319,13 @@ static void on_space(void *arg, bool accepts, const struct error *why)
     __atomic_store_n(&r->space_news, 1, __ATOMIC_RELEASE);
     /* Replies may have been held back while the disk was full. */
     if (accepts) on_durable(arg, 0);
-    if (accepts) LOG_INFO("replica", "there is room on the disk again: changes are accepted");
-    else LOG_ERROR("replica", "changes are refused: %s", why != NULL ? why->text : "no room");
+    if (accepts) LOG_INFO("replica", "disk space available again: writes are accepted");
+    else
+        LOG_ERROR("replica", "writes are refused: %s",
+                  why != NULL ? why->text : "the disk is full");
 }
 
-static int open_log(struct recovery *recovery, struct error *error)
+static int open_wal(struct recovery *recovery, struct error *error)
 {
     struct replica *r = recovery->r;
     const struct replica_settings *s = &r->settings;
@@ -362,7 +370,7 @@ static int encode_config(struct replica *r, struct error *error)
     snprintf(config.members[0].address, ADAPTER_ADDRESS_BYTES, "%s", r->node_id);
     r->config_bytes = adapter_config_encode(&config, r->config_payload, sizeof r->config_payload);
     if (r->config_bytes == 0)
-        return error_set(error, LOOM_E_CONFIG, "node.id is too long: the limit is %u bytes",
+        return error_set(error, LOOM_E_CONFIG, "invalid node.id: it exceeds the limit of %u bytes",
                          ADAPTER_ADDRESS_BYTES - 1);
     return 0;
 }
@@ -376,7 +384,8 @@ static int start_groups(struct recovery *recovery, struct error *error)
     struct log_frame *frames = mem_zalloc(MEM_OTHER, 3 * r->n_groups * sizeof *frames);
     size_t n = 0;
 
-    if (frames == NULL) return error_set(error, LOOM_E_NOMEM, "no memory to start the groups");
+    if (frames == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot start the Raft groups: out of memory");
     for (uint16_t i = 0; i < r->n_groups; i++) {
         struct past *past = &recovery->past[i];
         struct group *group = &r->groups[i];
@@ -411,7 +420,7 @@ static int start_groups(struct recovery *recovery, struct error *error)
 
 /* quarantine_skipped() moves the skipped snapshots to the quarantine directory. Otherwise pruning
  * would count them among the snapshots to keep, and would delete the valid snapshot instead. */
-static void set_aside(struct recovery *recovery)
+static void quarantine_skipped(struct recovery *recovery)
 {
     struct replica *r = recovery->r;
     struct error error = {0};
@@ -419,13 +428,14 @@ static void set_aside(struct recovery *recovery)
 
     if (recovery->unfit.text[0] == '\0') return;
     if (remains_set_aside(r->disk, r->dir, recovery->used, &n, &recovery->sequence, &error) != 0)
-        LOG_WARN("replica", "a damaged snapshot stays in %s, move its files away: %s", r->dir,
-                 error.text);
+        LOG_WARN("replica",
+                 "cannot quarantine a corrupt snapshot in %s; move its files away manually: %s",
+                 r->dir, error.text);
     if (n == 0) return;
     pthread_mutex_lock(&r->status_lock);
     r->status.quarantined += n;
     pthread_mutex_unlock(&r->status_lock);
-    LOG_WARN("replica", "%u files of snapshots that were passed over are in %s/quarantine", n,
+    LOG_WARN("replica", "invalid snapshots quarantined: %u files were moved to %s/quarantine", n,
              r->dir);
 }
 
@@ -440,7 +450,8 @@ static void recovery_finished(struct recovery *recovery)
     r->status.recovery_ms = took_ms;
     r->status.percent = 100;
     pthread_mutex_unlock(&r->status_lock);
-    LOG_INFO("replica", "recovered in %" PRIu64 " ms: %" PRIu64 " commands of the log applied",
+    LOG_INFO("replica",
+             "WAL replay complete: recovery took %" PRIu64 " ms and applied %" PRIu64 " commands",
              took_ms, r->replayed);
 }
 
@@ -449,7 +460,7 @@ int replica_recover(struct replica *r, struct error *error)
     struct recovery *recovery = mem_zalloc(MEM_OTHER, sizeof *recovery);
     int rc;
 
-    if (recovery == NULL) return error_set(error, LOOM_E_NOMEM, "no memory to recover");
+    if (recovery == NULL) return error_set(error, LOOM_E_NOMEM, "recovery failed: out of memory");
     recovery->r = r;
     recovery->started_ns = clock_monotonic_ns();
     recovery->applier = applier_open(r->store, error);
@@ -467,14 +478,14 @@ int replica_recover(struct replica *r, struct error *error)
     if (rc == 0) {
         snapshot_sweep(r->disk, r->dir);
         replica_set_phase(r, REPLICA_REPLAYING);
-        rc = open_log(recovery, error);
+        rc = open_wal(recovery, error);
     }
     if (rc == 0)
         rc = recovery->history != NULL
                  ? history_start(recovery->history, &recovery->stamp_ms, error)
                  : start_groups(recovery, error);
     /* Do this only now that all data of the skipped snapshots has been recovered. */
-    if (rc == 0) set_aside(recovery);
+    if (rc == 0) quarantine_skipped(recovery);
     if (rc == 0) rc = snapshotter_open(r, error);
     if (rc == 0) recovery_finished(recovery);
     history_close(recovery->history);

@@ -1,4 +1,5 @@
-/* remains.c - see remains.h. */
+/* This file checks for snapshot files that cannot be used and quarantines them
+ * (unusable_snapshots.h). */
 #include "plugins/wal/replica/recovery/remains.h"
 
 #include <errno.h>
@@ -15,24 +16,27 @@
 #define MANIFEST ".manifest"
 #define PATH_BYTES 4096
 #define NAME_BYTES 64
-#define NAMES_MAX 512u       /* moved in one reading of the folder */
-#define QUARANTINE_NAMES 100 /* of the same file, set aside again and again */
+#define NAMES_MAX 512u /* Maximum number of files moved per directory listing. */
+/* Maximum number of quarantined files with the same original name. */
+#define QUARANTINE_NAMES 100
 
-static int remains_error(struct error *error, const char *path, const char *what, int rc)
+static int io_error(struct error *error, const char *path, const char *action, int rc)
 {
-    return error_set(error, LOOM_E_IO, "%s: cannot be %s: %s", path, what, strerror(-rc));
+    return error_set(error, LOOM_E_IO, "cannot %s %s: %s", action, path, strerror(-rc));
 }
 
-/* ---- may it be started? ---------------------------------------------------------------------- */
+/* ---- startup check --------------------------------------------------------------------------- */
 
-void remains_pass_over(void *why, const char *sentence)
+void remains_pass_over(void *why, const char *reason)
 {
-    LOG_WARN("replica", "snapshot passed over: %s", sentence);
-    if (((struct error *)why)->text[0] == '\0') error_set(why, LOOM_E_CORRUPT, "%s", sentence);
+    LOG_WARN("replica", "invalid snapshot skipped: %s", reason);
+    if (((struct error *)why)->text[0] == '\0') error_set(why, LOOM_E_CORRUPT, "%s", reason);
 }
 
-/* Also what an interrupted restore left, whose names end differently. */
-static int note_first(void *arg, const char *name)
+/* find_first_name() is a directory listing callback that keeps the smallest name of any snapshot
+ * file. It matches only the prefix, so it also finds the files of an interrupted restore, which
+ * have other suffixes. */
+static int find_first_name(void *arg, const char *name)
 {
     char *first = arg;
 
@@ -41,8 +45,8 @@ static int note_first(void *arg, const char *name)
     return 0;
 }
 
-/* log_is_whole - does the oldest segment hold the very first entry? */
-static int log_is_whole(struct disk *disk, const char *dir, bool *ret, struct error *error)
+/* wal_is_complete() sets *ret to true if the oldest WAL segment starts at the very first entry. */
+static int wal_is_complete(struct disk *disk, const char *dir, bool *ret, struct error *error)
 {
     struct segment segment = {0};
     uint64_t *numbers = NULL;
@@ -58,31 +62,32 @@ static int log_is_whole(struct disk *disk, const char *dir, bool *ret, struct er
 
 int remains_check(struct disk *disk, const char *dir, const struct error *why, struct error *error)
 {
-    char first[NAME_BYTES] = "", what[320];
-    bool whole;
-    int rc = disk->ops->list(disk, dir, note_first, first);
+    char first[NAME_BYTES] = "", problem[320];
+    bool complete;
+    int rc = disk->ops->list(disk, dir, find_first_name, first);
 
-    if (rc < 0) return remains_error(error, dir, "listed", rc);
+    if (rc < 0) return io_error(error, dir, "list directory", rc);
     if (first[0] == '\0') return 0;
-    rc = log_is_whole(disk, dir, &whole, error);
-    if (rc != 0 || whole) return rc;
-    if (why->text[0] != '\0') snprintf(what, sizeof what, "%.319s", why->text);
-    else snprintf(what, sizeof what, "%.200s/%s: the manifest of this file is missing", dir, first);
-    return error_set(error, LOOM_E_CORRUPT,
-                     "%s; no other snapshot can be used either, and the log does not begin with "
-                     "the first entry: put the file back from a copy, or restore a backup into an "
-                     "empty folder",
-                     what);
+    rc = wal_is_complete(disk, dir, &complete, error);
+    if (rc != 0 || complete) return rc;
+    if (why->text[0] != '\0') snprintf(problem, sizeof problem, "%.319s", why->text);
+    else snprintf(problem, sizeof problem, "snapshot file %.200s/%s has no manifest", dir, first);
+    return error_set(
+        error, LOOM_E_CORRUPT,
+        "cannot recover: %s. No other snapshot is usable, and the WAL does not start at the first "
+        "entry. Restore the file from a copy, or restore a backup into an empty directory",
+        problem);
 }
 
-/* ---- setting aside --------------------------------------------------------------------------- */
+/* ---- quarantine ------------------------------------------------------------------------------ */
 
-/* Names, gathered first: a folder is not changed while it is read. */
+/* The names of the files to move. They are collected first, because a directory must not change
+ * while it is listed. */
 struct names {
     char (*at)[NAME_BYTES];
     size_t n;
     uint64_t newer_than, newest;
-    bool manifests; /* or the files that those name */
+    bool manifests; /* True to collect manifests, false to collect the data files. */
 };
 
 static int collect_name(void *arg, const char *name)
@@ -101,7 +106,8 @@ static int collect_name(void *arg, const char *name)
     return names->n == NAMES_MAX;
 }
 
-static int move_aside(struct disk *disk, const char *dir, const char *name, struct error *error)
+static int move_to_quarantine(struct disk *disk, const char *dir, const char *name,
+                              struct error *error)
 {
     char from[PATH_BYTES], to[PATH_BYTES];
     int fd = -EEXIST, rc;
@@ -112,40 +118,42 @@ static int move_aside(struct disk *disk, const char *dir, const char *name, stru
 
         if (i > 0) snprintf(more, sizeof more, ".%d", i);
         snprintf(to, sizeof to, "%s/" SEGMENT_QUARANTINE "/%s%s", dir, name, more);
-        fd = disk->ops->open(disk, to, DISK_CREATE); /* an unused name: ours now */
+        /* Creating the file reserves an unused name. */
+        fd = disk->ops->open(disk, to, DISK_CREATE);
     }
-    if (fd < 0) return remains_error(error, to, "made", fd);
+    if (fd < 0) return io_error(error, to, "create", fd);
     disk->ops->close(disk, fd);
     rc = disk->ops->rename(disk, from, to);
     if (rc != 0) disk->ops->unlink(disk, to);
-    return rc == 0 ? 0 : remains_error(error, from, "moved to " SEGMENT_QUARANTINE, rc);
+    return rc == 0 ? 0 : io_error(error, from, "quarantine", rc);
 }
 
-static int sync_both(struct disk *disk, const char *dir, const char *aside, struct error *error)
+static int sync_both(struct disk *disk, const char *dir, const char *quarantine_dir,
+                     struct error *error)
 {
-    int rc = disk->ops->sync_dir(disk, aside);
+    int rc = disk->ops->sync_dir(disk, quarantine_dir);
 
     if (rc == 0) rc = disk->ops->sync_dir(disk, dir);
-    return rc == 0 ? 0 : remains_error(error, dir, "synced", rc);
+    return rc == 0 ? 0 : io_error(error, dir, "sync directory", rc);
 }
 
 static int move_all(struct disk *disk, const char *dir, struct names *names, uint32_t *ret_n,
                     struct error *error)
 {
-    char aside[PATH_BYTES];
+    char quarantine_dir[PATH_BYTES];
     int rc = 0;
 
-    snprintf(aside, sizeof aside, "%s/" SEGMENT_QUARANTINE, dir);
+    snprintf(quarantine_dir, sizeof quarantine_dir, "%s/" SEGMENT_QUARANTINE, dir);
     do {
         names->n = 0;
         rc = disk->ops->list(disk, dir, collect_name, names);
-        if (rc < 0) return remains_error(error, dir, "listed", rc);
+        if (rc < 0) return io_error(error, dir, "list directory", rc);
         if (names->n == 0) return 0;
-        rc = disk->ops->make_dir(disk, aside);
-        if (rc != 0) return remains_error(error, aside, "made", rc);
+        rc = disk->ops->make_dir(disk, quarantine_dir);
+        if (rc != 0) return io_error(error, quarantine_dir, "create", rc);
         for (size_t i = 0; i < names->n && rc == 0; i++, ++*ret_n)
-            rc = move_aside(disk, dir, names->at[i], error);
-        if (rc == 0) rc = sync_both(disk, dir, aside, error);
+            rc = move_to_quarantine(disk, dir, names->at[i], error);
+        if (rc == 0) rc = sync_both(disk, dir, quarantine_dir, error);
     } while (rc == 0 && names->n == NAMES_MAX);
     return rc;
 }
@@ -159,7 +167,7 @@ int remains_set_aside(struct disk *disk, const char *dir, uint64_t newer_than, u
 
     names.at = mem_alloc(MEM_OTHER, NAMES_MAX * sizeof *names.at);
     if (names.at == NULL)
-        return error_set(error, LOOM_E_NOMEM, "%s: no memory to look through it", dir);
+        return error_set(error, LOOM_E_NOMEM, "cannot list directory %s: out of memory", dir);
     rc = move_all(disk, dir, &names, &n, error);
     names.manifests = false;
     if (rc == 0) rc = move_all(disk, dir, &names, &n, error);

@@ -13,7 +13,7 @@
 
 /* unusable_snapshots_skip() logs the reason why a snapshot cannot be used. `why` is a struct error,
  * which keeps the first reason. */
-void remains_pass_over(void *why, const char *sentence);
+void remains_pass_over(void *why, const char *reason);
 /* unusable_snapshots_check() decides whether the node may start although no snapshot is usable. It
  * changes nothing on disk. `why` describes the problem with the newest snapshot, and its text is
  * empty if that is unknown.

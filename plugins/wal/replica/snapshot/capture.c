@@ -35,7 +35,7 @@ void capture_free(struct capture *t)
 
 /* record_group() records the position and the Raft configuration of one group. The caller holds the
  * group's lock. */
-static int note_group(struct capture *t, struct group *group)
+static int record_group(struct capture *t, struct group *group)
 {
     struct snapshot_group *g = &t->groups[group->index];
     uint64_t position = t->r->sequencer->position(group, g);
@@ -47,7 +47,7 @@ static int note_group(struct capture *t, struct group *group)
     return 0;
 }
 
-static int note_position(struct capture *t, bool *ret_loading)
+static int record_positions(struct capture *t, bool *ret_loading)
 {
     struct replica *r = t->r;
     int rc = 0;
@@ -57,7 +57,7 @@ static int note_position(struct capture *t, bool *ret_loading)
         struct group *group = &r->groups[i];
 
         if (group->member != NULL && group->member->data == DATA_LOADING) *ret_loading = true;
-        rc = note_group(t, group);
+        rc = record_group(t, group);
         if (group->stamp_ms > t->cut.stamp_ms) t->cut.stamp_ms = group->stamp_ms;
         t->n_entries[i] = group->n_entries;
         if (i == r->n_groups) break;
@@ -92,12 +92,12 @@ int capture_begin(struct capture *t, bool *ret_loading, struct error *error)
     uint64_t cpu_ns = clock_thread_ns(), start_ns = clock_monotonic_ns();
 
     for (uint32_t i = 0; i < n; i++) stall_lock(&r->groups[i].lock);
-    if (rc == 0) rc = note_position(t, ret_loading);
+    if (rc == 0) rc = record_positions(t, ret_loading);
     if (rc == 0 && !*ret_loading) rc = checkpoint_begin(r->store);
     for (uint32_t i = n; i > 0; i--) pthread_mutex_unlock(&r->groups[i - 1].lock);
     t->held_ns = clock_monotonic_ns() - start_ns;
     t->held_cpu_ns = clock_thread_ns() - cpu_ns;
-    if (rc != 0) return error_set(error, rc, "a snapshot could not begin: %s", error_name(rc));
+    if (rc != 0) return error_set(error, rc, "cannot start snapshot: %s", error_name(rc));
     t->checkpoint_open = !*ret_loading;
     return 0;
 }
@@ -107,7 +107,7 @@ static int write_section(struct capture *t, uint16_t group, struct slice head, s
 {
     t->records.bytes = t->records.n = 0;
     if (checkpoint_records_other(&t->records, head, body) != 0)
-        return error_set(error, LOOM_E_NOMEM, "no memory to write a snapshot");
+        return error_set(error, LOOM_E_NOMEM, "cannot write snapshot: out of memory");
     t->raw_bytes += t->records.bytes;
     return snapshot_add(t->writer, group, slice_of(t->records.at, t->records.bytes), t->records.n,
                         error);
@@ -121,7 +121,7 @@ static int write_stage(struct capture *t, uint16_t group, struct error *error)
     while (rc == 0 && t->stages[group].first != NULL) {
         t->records.bytes = t->records.n = 0;
         rc = stage_save(&t->stages[group], &cursor, &t->records);
-        if (rc != 0) return error_set(error, rc, "no memory to write a snapshot");
+        if (rc != 0) return error_set(error, rc, "cannot write snapshot: out of memory");
         rc = snapshot_add(t->writer, group, slice_of(t->records.at, t->records.bytes), t->records.n,
                           error);
     }
@@ -132,7 +132,9 @@ static int write_replies(struct capture *t, uint16_t group, struct error *error)
 {
     if (t->replies[group] == NULL) return 0;
     char *section = mem_alloc(MEM_BUFFER, REPLIES_SECTION_BYTES);
-    int rc = section != NULL ? 0 : error_set(error, LOOM_E_NOMEM, "no memory to write a snapshot");
+    int rc = section != NULL
+                 ? 0
+                 : error_set(error, LOOM_E_NOMEM, "cannot write snapshot: out of memory");
 
     for (size_t bytes; rc == 0 && (bytes = replies_save(t->replies[group], section)) > 0;)
         rc = write_section(t, group, slice_of("", 0), slice_of(section, bytes), error);

@@ -25,7 +25,7 @@ int install_heard(struct cluster *c, struct peer *peer, struct slice payload, ui
 
 /* mark_part_file() is a directory listing callback that marks the group to which a partial file
  * belongs. Marking group numbers is cheaper than storing the file names. */
-static int note_part(void *arg, const char *name)
+static int mark_part_file(void *arg, const char *name)
 {
     bool *found = arg;
     unsigned group;
@@ -43,7 +43,7 @@ static void sweep_part_files(struct installs *all)
     bool found[CLUSTER_GROUPS_MAX] = {false};
     char path[INSTALL_PATH_BYTES];
 
-    if (r->disk->ops->list(r->disk, r->dir, note_part, found) < 0) return;
+    if (r->disk->ops->list(r->disk, r->dir, mark_part_file, found) < 0) return;
     for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++) {
         if (!found[i]) continue;
         install_part_path(all, i, path);
@@ -55,7 +55,9 @@ int installs_open(struct cluster *c, struct error *error)
 {
     struct installs *all = mem_zalloc(MEM_OTHER, sizeof *all);
 
-    if (all == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for snapshots of others");
+    if (all == NULL)
+        return error_set(error, LOOM_E_NOMEM,
+                         "cannot initialize snapshot transfers: out of memory");
     all->c = c;
     pthread_mutex_init(&all->lock, NULL);
     /* Avoid reusing the transfer numbers from before a restart. */
@@ -80,9 +82,9 @@ void installs_close(struct cluster *c)
 uint64_t installs_turn(struct cluster *c, uint64_t now_ms)
 {
     uint64_t sending = sending_turn(c->installs, now_ms);
-    uint64_t arriving = arriving_turn(c->installs, now_ms);
+    uint64_t receiving = arriving_turn(c->installs, now_ms);
 
-    return sending < arriving ? sending : arriving;
+    return sending < receiving ? sending : receiving;
 }
 
 void install_peer_lost(struct cluster *c, struct peer *peer)
@@ -103,13 +105,13 @@ bool installs_wait(const struct cluster *c)
 
 /* ---- queries --------------------------------------------------------------------------------- */
 
-size_t cluster_installs(struct cluster *c, struct cluster_install *ret, size_t room)
+size_t cluster_installs(struct cluster *c, struct cluster_install *ret, size_t capacity)
 {
     struct installs *all = c->installs;
     size_t n = 0;
 
     pthread_mutex_lock(&all->lock);
-    for (const struct sending *s = all->sendings; s != NULL && n < room; s = s->next) {
+    for (const struct sending *s = all->sendings; s != NULL && n < capacity; s = s->next) {
         enum sending_state state = METRIC_READ(s->state);
 
         if (state == SENDING_DONE) continue;
@@ -120,7 +122,7 @@ size_t cluster_installs(struct cluster *c, struct cluster_install *ret, size_t r
                                             .done_bytes = METRIC_READ(s->acked),
                                             .all_bytes = METRIC_READ(s->offer.file.file_bytes)};
     }
-    for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX && n < room; i++) {
+    for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX && n < capacity; i++) {
         const struct arriving *a = all->arriving[i];
 
         if (a == NULL) continue;

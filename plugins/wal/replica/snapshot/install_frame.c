@@ -21,12 +21,12 @@ static bool send_frame(struct peer *peer, const char *head, const char *end, str
     return peer_send(peer, LINK_SNAPSHOT, LINK_STREAM_BULK, parts, rest.bytes > 0 ? 2 : 1);
 }
 
-bool install_say(struct peer *peer, enum install_what what, uint64_t transfer, uint64_t value)
+bool install_say(struct peer *peer, enum install_what kind, uint64_t transfer, uint64_t value)
 {
-    char head[INSTALL_HEAD_MAX], *at = le_put(le_put(head, what, 1), transfer, 8);
+    char head[INSTALL_HEAD_MAX], *at = le_put(le_put(head, kind, 1), transfer, 8);
 
-    if (what == INSTALL_RESUME || what == INSTALL_ACK) at = le_put(at, value, 8);
-    if (what == INSTALL_REFUSE) at = le_put(at, value, 1);
+    if (kind == INSTALL_RESUME || kind == INSTALL_ACK) at = le_put(at, value, 8);
+    if (kind == INSTALL_REFUSE) at = le_put(at, value, 1);
     return send_frame(peer, head, at, (struct slice){0});
 }
 
@@ -82,6 +82,6 @@ int install_frame_parse(struct slice payload, struct install_frame *ret, struct 
     }
     if (!u.bad && unpack_left(&u) == 0) return 0;
     return error_set(error, LOOM_E_INVALID,
-                     "a message about a snapshot (kind %u, %zu bytes) that makes no sense",
-                     (unsigned)ret->what, payload.bytes);
+                     "invalid snapshot transfer message (kind %u, %zu bytes)", (unsigned)ret->what,
+                     payload.bytes);
 }

@@ -17,9 +17,9 @@
 #include "plugins/wal/replica/snapshot/snapshotter.h"
 
 /* The first complete transfer waits at most this long for the others. */
-#define TOGETHER_MS 10000u
+#define BATCH_WAIT_MS 10000u
 #define IDLE_MS 600000u /* A partial file is deleted if no sender resumes it within this time. */
-#define AGAIN_MS 100u
+#define TICK_INTERVAL_MS 100u
 
 /* ---- accepting ------------------------------------------------------------------------------- */
 
@@ -53,7 +53,8 @@ static void restart_log(struct group *group, const struct install_offer *offer)
 
 /* begin_loading() resets the group's state to the position of the snapshot. The caller holds the
  * group's lock. */
-static void start_over(struct installs *all, struct group *group, const struct install_offer *offer)
+static void begin_loading(struct installs *all, struct group *group,
+                          const struct install_offer *offer)
 {
     struct member *m = group->member;
 
@@ -87,7 +88,7 @@ static bool offer_to_engine(struct group *group, struct arriving *a, uint64_t no
     return update.install;
 }
 
-static void arriving_accept(struct installs *all, struct arriving *a, uint64_t now_ms)
+static void receiving_accept(struct installs *all, struct arriving *a, uint64_t now_ms)
 {
     struct group *group = cluster_group_at(all->c, a->offer.file.group);
     enum install_why why = 0;
@@ -101,12 +102,11 @@ static void arriving_accept(struct installs *all, struct arriving *a, uint64_t n
     else if (adapter_term(group->adapter) > a->offer.term) why = INSTALL_STALE;
     else if (!offer_to_engine(group, a, now_ms)) why = INSTALL_NOT_NEEDED;
     if (why == 0) {
-        start_over(all, group, &a->offer);
+        begin_loading(all, group, &a->offer);
         arriving_set(a, ARRIVING_CLEAR, now_ms);
         a->next_partition = 0;
         LOG_INFO("replica",
-                 "group %u: the snapshot up to entry %" PRIu64 " takes the place of its "
-                 "data",
+                 "installing snapshot: group %u, up to entry %" PRIu64 ", replacing the local data",
                  group->index, a->offer.last_index);
     }
     member_advance(all->c->queue, group);
@@ -120,13 +120,13 @@ static void arriving_accept(struct installs *all, struct arriving *a, uint64_t n
 
 /* ---- loading --------------------------------------------------------------------------------- */
 
-static int load_section(void *arg, struct slice piece, struct error *error)
+static int load_section(void *arg, struct slice section, struct error *error)
 {
     struct group *group = arg;
     int rc;
 
     stall_lock(&group->lock);
-    rc = group_load_section(group, piece, error);
+    rc = group_load_section(group, section, error);
     pthread_mutex_unlock(&group->lock);
     return rc;
 }
@@ -177,8 +177,8 @@ static void load_step(struct installs *all, struct arriving *a, uint64_t now_ms)
     /* The group is now only partly loaded, so the node must stop. A restart recovers the old
      * data. */
     if (rc != 0) {
-        error_set(&error, why.code, "group %u: the snapshot of its leader could not be loaded: %s",
-                  group->index, why.text);
+        error_set(&error, why.code, "cannot load received snapshot of group %u: %s", group->index,
+                  why.text);
         replica_broken(group->replica, &error);
     }
     cluster_wake(all->c);
@@ -220,7 +220,7 @@ struct tally {
     uint64_t first_ready_ms;
 };
 
-static void arriving_tally(struct installs *all, struct tally *ret)
+static void receiving_tally(struct installs *all, struct tally *ret)
 {
     *ret = (struct tally){.first_ready_ms = UINT64_MAX};
     for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++) {
@@ -237,7 +237,7 @@ static void arriving_tally(struct installs *all, struct tally *ret)
     }
 }
 
-static void arriving_step(struct installs *all, struct arriving *a, uint64_t now_ms)
+static void receiving_step(struct installs *all, struct arriving *a, uint64_t now_ms)
 {
     switch (a->state) {
     case ARRIVING_CHECK: arriving_check(all, a, now_ms); break;
@@ -245,7 +245,8 @@ static void arriving_step(struct installs *all, struct arriving *a, uint64_t now
     case ARRIVING_LOAD: load_step(all, a, now_ms); break;
     case ARRIVING_LOADED:
         if (!__atomic_load_n(&a->installed, __ATOMIC_ACQUIRE)) break;
-        LOG_INFO("replica", "group %u: installed, it follows the log again", a->offer.file.group);
+        LOG_INFO("replica", "snapshot installed: group %u continues with log replication",
+                 a->offer.file.group);
         install_say(a->peer, INSTALL_INSTALLED, a->transfer, 0);
         arriving_drop(all, a);
         break;
@@ -262,13 +263,13 @@ static void arriving_step(struct installs *all, struct arriving *a, uint64_t now
 static void accept_all(struct installs *all, const struct tally *tally, uint64_t now_ms)
 {
     if (tally->n_ready == 0 || tally->n_loading + tally->n_loaded > 0 ||
-        (tally->n_coming > 0 && now_ms < tally->first_ready_ms + TOGETHER_MS) ||
+        (tally->n_coming > 0 && now_ms < tally->first_ready_ms + BATCH_WAIT_MS) ||
         !snapshotter_idle(all->c->replica) || METRIC_READ(all->c->replica->stopping))
         return;
     for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++)
         if (all->arriving[i] != NULL && all->arriving[i]->state == ARRIVING_READY &&
             all->arriving[i]->peer != NULL)
-            arriving_accept(all, all->arriving[i], now_ms);
+            receiving_accept(all, all->arriving[i], now_ms);
     cluster_wake(all->c);
 }
 
@@ -276,12 +277,12 @@ uint64_t arriving_turn(struct installs *all, uint64_t now_ms)
 {
     struct tally tally;
 
-    arriving_tally(all, &tally);
+    receiving_tally(all, &tally);
     if (tally.n == 0) return UINT64_MAX;
     for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++)
-        if (all->arriving[i] != NULL) arriving_step(all, all->arriving[i], now_ms);
-    arriving_tally(all, &tally);
+        if (all->arriving[i] != NULL) receiving_step(all, all->arriving[i], now_ms);
+    receiving_tally(all, &tally);
     accept_all(all, &tally, now_ms);
     if (tally.n_loading == 0 && tally.n_loaded > 0) snapshotter_want(all->c->replica);
-    return now_ms + AGAIN_MS;
+    return now_ms + TICK_INTERVAL_MS;
 }

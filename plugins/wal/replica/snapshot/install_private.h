@@ -3,7 +3,7 @@
  * If a member needs entries that the leader's log no longer holds, the leader sends it a snapshot
  * of the group. It sends the group's file from its own latest snapshot, exactly as it is on disk.
  *
- *   leader                                      lagging member
+ *   leader                                       lagging member
  *   BEGIN   describes the file and its index ->  creates a partial file, or finds an existing one
  *                                            <-  RESUME from this offset (or REFUSE)
  *   CHUNK   at most four are unacknowledged  ->  appends it to the partial file
@@ -88,7 +88,7 @@ struct install_frame { /* A decoded message. The slices point into the received 
 int install_frame_parse(struct slice payload, struct install_frame *ret, struct error *error);
 /* install_send_control() sends a message other than BEGIN and CHUNK. `value` is the offset for
  * RESUME and ACK, and the reason for REFUSE. It returns false if the message was dropped. */
-bool install_say(struct peer *peer, enum install_what what, uint64_t transfer, uint64_t value);
+bool install_say(struct peer *peer, enum install_what kind, uint64_t transfer, uint64_t value);
 bool install_say_begin(struct peer *peer, uint64_t transfer, const struct install_offer *offer);
 bool install_say_chunk(struct peer *peer, uint64_t transfer, uint64_t offset, struct slice bytes);
 

@@ -63,7 +63,7 @@ const struct sm_state arriving_states[] = {
     [ARRIVING_READY] = {"ready", SM_TO(ARRIVING_CLEAR)},
     [ARRIVING_CLEAR] = {"clearing", SM_TO(ARRIVING_LOAD)},
     [ARRIVING_LOAD] = {"loading", SM_TO(ARRIVING_LOADED)},
-    [ARRIVING_LOADED] = {"waiting for a snapshot", 0},
+    [ARRIVING_LOADED] = {"saving locally", 0},
 };
 
 void arriving_set(struct arriving *a, enum arriving_state state, uint64_t now_ms)
@@ -99,8 +99,8 @@ struct adapter_message arriving_message(const struct install_offer *offer, uint6
 /* reply_up_to_date() handles a snapshot that contains only entries that this node has already
  * committed. The Raft engine refuses it and replies with its own position, which the leader needs.
  * The caller holds the group's lock. */
-static void answer_at_once(struct group *group, const struct peer *peer,
-                           const struct install_offer *offer, uint64_t now_ms)
+static void reply_up_to_date(struct group *group, const struct peer *peer,
+                             const struct install_offer *offer, uint64_t now_ms)
 {
     const struct adapter_message message = arriving_message(offer, peer->id);
     struct adapter_update update;
@@ -109,8 +109,8 @@ static void answer_at_once(struct group *group, const struct peer *peer,
 
     if (rc == 0 && update.install)
         rc = error_set(&error, LOOM_E_CORRUPT,
-                       "group %u: the engine takes a snapshot up to entry %" PRIu64
-                       " and has committed up to %" PRIu64,
+                       "inconsistent Raft state: group %u accepted a snapshot up to entry %" PRIu64
+                       " although it has committed up to entry %" PRIu64,
                        group->index, offer->last_index, adapter_commit(group->adapter));
     if (rc == LOOM_E_INVALID) LOG_WARN("replica", "%s", error.text);
     else if (rc != 0) replica_broken(group->replica, &error);
@@ -127,8 +127,8 @@ enum install_why arriving_unfit_for_repair(const struct group *group,
 
 /* check_offer() returns 0 if this node should receive the snapshot, or else the reason to refuse
  * it. */
-static enum install_why why_unwanted(struct installs *all, const struct peer *peer,
-                                     const struct install_offer *offer, uint64_t now_ms)
+static enum install_why check_offer(struct installs *all, const struct peer *peer,
+                                    const struct install_offer *offer, uint64_t now_ms)
 {
     struct replica *r = all->c->replica;
     struct group *group = cluster_group_at(all->c, offer->file.group);
@@ -144,7 +144,7 @@ static enum install_why why_unwanted(struct installs *all, const struct peer *pe
         why = INSTALL_STALE;
     } else if (offer->last_index <= adapter_commit(group->adapter)) {
         why = INSTALL_NOT_NEEDED;
-        answer_at_once(group, peer, offer, now_ms);
+        reply_up_to_date(group, peer, offer, now_ms);
     }
     pthread_mutex_unlock(&group->lock);
     if (why != 0) return why;
@@ -162,8 +162,8 @@ void install_part_path(const struct installs *all, uint32_t group, char ret[INST
 
 /* receiving_begin() starts a transfer into a new partial file. It returns 0, or the reason to
  * refuse the snapshot. */
-static enum install_why arriving_begin(struct installs *all, struct peer *peer,
-                                       const struct install_frame *frame, uint64_t now_ms)
+static enum install_why receiving_begin(struct installs *all, struct peer *peer,
+                                        const struct install_frame *frame, uint64_t now_ms)
 {
     struct disk *disk = all->c->replica->disk;
     struct arriving *a = mem_zalloc(MEM_OTHER, sizeof *a);
@@ -181,7 +181,8 @@ static enum install_why arriving_begin(struct installs *all, struct peer *peer,
     (void)disk->ops->unlink(disk, a->path);
     a->fd = disk->ops->open(disk, a->path, DISK_CREATE);
     if (a->fd < 0) {
-        LOG_WARN("replica", "%s: cannot be made: %s", a->path, strerror(-a->fd));
+        LOG_WARN("replica", "cannot create snapshot transfer file %s: %s", a->path,
+                 strerror(-a->fd));
         mem_free(MEM_OTHER, a);
         return INSTALL_NO_SPACE;
     }
@@ -190,7 +191,8 @@ static enum install_why arriving_begin(struct installs *all, struct peer *peer,
     all->arriving[group] = a;
     pthread_mutex_unlock(&all->lock);
     LOG_INFO("replica",
-             "group %u: a snapshot up to entry %" PRIu64 ", %" PRIu64 " bytes, comes from %s",
+             "receiving snapshot: group %u, up to entry %" PRIu64 ", %" PRIu64
+             " bytes, from node %s",
              group, a->offer.last_index, a->offer.file.file_bytes, peer->name);
     install_say(peer, INSTALL_RESUME, a->transfer, 0);
     return 0;
@@ -198,8 +200,8 @@ static enum install_why arriving_begin(struct installs *all, struct peer *peer,
 
 /* receiving_resume() continues a transfer when the same file is offered again, on a new connection
  * or with a newer term. */
-static void arriving_resume(struct arriving *a, struct peer *peer,
-                            const struct install_frame *frame, uint64_t now_ms)
+static void receiving_resume(struct arriving *a, struct peer *peer,
+                             const struct install_frame *frame, uint64_t now_ms)
 {
     if (frame->offer.term > a->offer.term) a->offer.term = frame->offer.term;
     a->peer = peer;
@@ -217,24 +219,24 @@ static void on_begin(struct installs *all, struct peer *peer, const struct insta
     enum install_why why;
 
     if (a != NULL && same_file(&a->offer, &frame->offer)) {
-        arriving_resume(a, peer, frame, now_ms);
+        receiving_resume(a, peer, frame, now_ms);
         return;
     }
     if (a != NULL && a->state >= ARRIVING_CLEAR) why = INSTALL_LATER;
     else if (a != NULL && frame->offer.term < a->offer.term) why = INSTALL_STALE;
-    else why = why_unwanted(all, peer, &frame->offer, now_ms);
+    else why = check_offer(all, peer, &frame->offer, now_ms);
     if (why == 0) {
         /* The existing transfer is from an older leader or of an older snapshot. */
         if (a != NULL) arriving_drop(all, a);
-        why = arriving_begin(all, peer, frame, now_ms);
+        why = receiving_begin(all, peer, frame, now_ms);
     }
     if (why != 0) install_say(peer, INSTALL_REFUSE, frame->transfer, why);
 }
 
 /* ---- incoming messages ----------------------------------------------------------------------- */
 
-static struct arriving *arriving_find(struct installs *all, const struct peer *peer,
-                                      uint64_t transfer)
+static struct arriving *receiving_find(struct installs *all, const struct peer *peer,
+                                       uint64_t transfer)
 {
     for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++)
         if (all->arriving[i] != NULL && all->arriving[i]->peer == peer &&
@@ -253,18 +255,19 @@ static int on_chunk(struct installs *all, struct arriving *a, const struct insta
     /* Ignore a chunk from an earlier attempt. */
     if (a->state != ARRIVING_CHUNKS || frame->offset != a->got) return 0;
     if (frame->bytes.bytes > left)
-        return error_set(error, LOOM_E_INVALID, "%s sends more of a snapshot than it announced",
+        return error_set(error, LOOM_E_INVALID,
+                         "invalid snapshot chunk: peer %s sent more data than it announced",
                          a->peer->name);
     if (crc32c(0, frame->bytes.at, frame->bytes.bytes) != frame->crc) {
         LOG_WARN("replica",
-                 "group %u: a piece of a snapshot from %s is damaged, at offset %" PRIu64,
+                 "corrupt snapshot chunk: group %u, from node %s, CRC mismatch at offset %" PRIu64,
                  a->offer.file.group, a->peer->name, frame->offset);
         arriving_refuse(all, a, INSTALL_DAMAGED);
         return 0;
     }
     rc = disk_write_all(disk, a->fd, a->got, frame->bytes.at, frame->bytes.bytes);
     if (rc != 0) {
-        LOG_WARN("replica", "%s: cannot be written: %s", a->path, strerror(-rc));
+        LOG_WARN("replica", "cannot write snapshot transfer file %s: %s", a->path, strerror(-rc));
         arriving_refuse(all, a, INSTALL_NO_SPACE);
         return 0;
     }
@@ -276,7 +279,7 @@ static int on_chunk(struct installs *all, struct arriving *a, const struct insta
 
 static void refuse_damaged(struct installs *all, struct arriving *a, const struct error *error)
 {
-    LOG_WARN("replica", "group %u: the snapshot that came is of no use: %s", a->offer.file.group,
+    LOG_WARN("replica", "invalid snapshot received for group %u: %s", a->offer.file.group,
              error->text);
     arriving_refuse(all, a, INSTALL_DAMAGED);
 }
@@ -308,12 +311,13 @@ int arriving_heard(struct installs *all, struct peer *peer, const struct install
 
     if (frame->what == INSTALL_BEGIN) {
         if (frame->offer.file.group >= all->c->n_all)
-            return error_set(error, LOOM_E_INVALID, "%s has a group %u, which there is not",
+            return error_set(error, LOOM_E_INVALID,
+                             "invalid snapshot offer: peer %s named group %u, which does not exist",
                              peer->name, frame->offer.file.group);
         on_begin(all, peer, frame, now_ms);
         return 0;
     }
-    a = arriving_find(all, peer, frame->transfer);
+    a = receiving_find(all, peer, frame->transfer);
     if (a == NULL) return 0; /* The transfer was refused or aborted. */
     if (frame->what == INSTALL_CHUNK) return on_chunk(all, a, frame, now_ms, error);
     on_end(all, a, now_ms);

@@ -15,17 +15,17 @@
 #include "plugins/wal/replica/snapshot/snapshotter.h"
 
 /* A request expires after this time. The Raft engine renews it with every heartbeat. */
-#define WANTED_MS 30000u
+#define REQUEST_EXPIRY_MS 30000u
 #define SILENCE_MS 30000u /* Timeout for a reply from the receiver. */
 #define CHECK_MS 600000u  /* Timeout while the receiver verifies or loads the file. */
-#define AGAIN_MS 1000u
+#define RETRY_MS 1000u
 /* Retry delay after a full disk. It is short, because the group may be unable to commit without
  * that member. */
-#define FULL_AGAIN_MS 2000u
+#define DISK_FULL_RETRY_MS 2000u
 #define KEEP_MS 30000u /* Time for which the entries after an installed snapshot are retained. */
 #define LEASE_MS 60000u
-#define CHUNKS_A_TURN 8u
-#define LOOK_MS 50u
+#define CHUNKS_PER_TICK 8u
+#define POLL_MS 50u
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
@@ -103,12 +103,12 @@ const struct sm_state sending_states[] = {
     [SENDING_QUEUED] = {"queued", SM_TO(SENDING_BEGUN) | SM_TO(SENDING_QUEUED)},
     [SENDING_BEGUN] = {"announced", SM_TO(SENDING_CHUNKS) | TO_AN_END},
     [SENDING_CHUNKS] = {"sending", SM_TO(SENDING_ENDED) | TO_AN_END},
-    [SENDING_ENDED] = {"checked there", TO_AN_END},
-    [SENDING_TAKEN] = {"loaded there", TO_AN_END},
+    [SENDING_ENDED] = {"peer verifying", TO_AN_END},
+    [SENDING_TAKEN] = {"peer loading", TO_AN_END},
     [SENDING_DONE] = {"done", SM_TO(SENDING_QUEUED)},
 };
 
-static bool is_under_way(const struct sending *s)
+static bool is_in_progress(const struct sending *s)
 {
     return s->state >= SENDING_BEGUN && s->state <= SENDING_ENDED;
 }
@@ -116,7 +116,7 @@ static bool is_under_way(const struct sending *s)
 static void set_state(struct sending *s, enum sending_state state, uint64_t now_ms)
 {
     SM_MOVE(sending_states, s->state, state);
-    LOOM_ASSERT(is_under_way(s) == (s->fd >= 0));
+    LOOM_ASSERT(is_in_progress(s) == (s->fd >= 0));
     s->touched_ms = now_ms;
 }
 
@@ -131,7 +131,8 @@ static void close_file(struct installs *all, struct sending *s)
 }
 
 /* abort_transfer() stops the transfer. It is retried after `pause_ms` if it is still requested. */
-static void give_up(struct installs *all, struct sending *s, uint64_t now_ms, uint64_t pause_ms)
+static void abort_transfer(struct installs *all, struct sending *s, uint64_t now_ms,
+                           uint64_t pause_ms)
 {
     close_file(all, s);
     pthread_mutex_lock(&all->lock);
@@ -141,7 +142,7 @@ static void give_up(struct installs *all, struct sending *s, uint64_t now_ms, ui
     s->not_before_ms = now_ms + pause_ms;
 }
 
-static void sending_forget(struct installs *all, struct sending *s)
+static void sending_free(struct installs *all, struct sending *s)
 {
     struct sending **at = &all->sendings;
 
@@ -155,14 +156,14 @@ static void sending_forget(struct installs *all, struct sending *s)
 
 void sending_free_all(struct installs *all)
 {
-    while (all->sendings != NULL) sending_forget(all, all->sendings);
+    while (all->sendings != NULL) sending_free(all, all->sendings);
 }
 
 void sending_lost(struct installs *all, const struct peer *peer, uint64_t now_ms)
 {
     for (struct sending *s = sending_first(all); s != NULL; s = s->next)
         if (s->peer == peer && s->state != SENDING_QUEUED && s->state != SENDING_DONE)
-            give_up(all, s, now_ms, 0);
+            abort_transfer(all, s, now_ms, 0);
 }
 
 /* ---- choosing the file ----------------------------------------------------------------------- */
@@ -188,7 +189,7 @@ static const struct snapshot_found *choose_snapshot(const struct snapshot_found 
 }
 
 /* make_offer() fills in the offer from the chosen snapshot and assigns a new transfer number. */
-static void take_offer(struct installs *all, struct sending *s, const struct snapshot_found *found,
+static void make_offer(struct installs *all, struct sending *s, const struct snapshot_found *found,
                        const struct snapshot_group *g)
 {
     memcpy(s->config, g->config.at, g->config.bytes);
@@ -220,7 +221,7 @@ static int open_file(struct installs *all, struct sending *s, struct error *erro
     s->fd = r->disk->ops->open(r->disk, path, DISK_READ);
     if (s->fd >= 0) return 0;
     replica_snapshot_unpin(r, pin_owner(s));
-    return error_set(error, LOOM_E_IO, "%s: cannot open: %s", path, strerror(-s->fd));
+    return error_set(error, LOOM_E_IO, "cannot open snapshot file %s: %s", path, strerror(-s->fd));
 }
 
 static int sending_prepare(struct installs *all, struct sending *s, struct error *error)
@@ -233,7 +234,8 @@ static int sending_prepare(struct installs *all, struct sending *s, struct error
     size_t n = 0;
     int rc;
 
-    if (found == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for manifests");
+    if (found == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot list snapshots: out of memory");
     pthread_mutex_lock(&all->lock);
     index = s->wanted_index;
     pthread_mutex_unlock(&all->lock);
@@ -241,11 +243,11 @@ static int sending_prepare(struct installs *all, struct sending *s, struct error
     chosen = rc == 0 ? choose_snapshot(found, n, s, index, &g) : NULL;
     if (rc == 0 && chosen == NULL)
         rc = error_set(error, LOOM_E_STATE,
-                       "group %u: there is no snapshot up to entry %" PRIu64 " to be sent to %s: "
-                       "one is taken now",
+                       "cannot send snapshot yet: group %u has no snapshot up to entry %" PRIu64
+                       " for node %s. A new snapshot is being taken",
                        s->group, index, s->peer->name);
     if (chosen != NULL) {
-        take_offer(all, s, chosen, g);
+        make_offer(all, s, chosen, g);
         rc = open_file(all, s, error);
     }
     for (size_t i = 0; i < n; i++) snapshot_forget(&found[i]);
@@ -257,7 +259,7 @@ static int sending_prepare(struct installs *all, struct sending *s, struct error
 static bool is_busy(struct installs *all, const struct peer *peer)
 {
     for (const struct sending *s = sending_first(all); s != NULL; s = s->next)
-        if (s->peer == peer && is_under_way(s)) return true;
+        if (s->peer == peer && is_in_progress(s)) return true;
     return false;
 }
 
@@ -267,14 +269,15 @@ static void sending_begin(struct installs *all, struct sending *s, uint64_t now_
 
     if (sending_prepare(all, s, &error) != 0) {
         LOG_WARN("replica", "%s", error.text);
-        give_up(all, s, now_ms, AGAIN_MS);
+        abort_transfer(all, s, now_ms, RETRY_MS);
     } else if (!install_say_begin(s->peer, s->transfer, &s->offer)) {
-        give_up(all, s, now_ms, AGAIN_MS);
+        abort_transfer(all, s, now_ms, RETRY_MS);
     } else {
         s->pinned_ms = now_ms;
         set_state(s, SENDING_BEGUN, now_ms);
         LOG_INFO("replica",
-                 "group %u: a snapshot up to entry %" PRIu64 ", %" PRIu64 " bytes, goes to %s",
+                 "sending snapshot: group %u, up to entry %" PRIu64 ", %" PRIu64
+                 " bytes, to node %s",
                  s->group, s->offer.last_index, s->offer.file.file_bytes, s->peer->name);
     }
 }
@@ -317,14 +320,14 @@ static bool send_chunk(struct installs *all, struct sending *s, uint64_t now_ms)
         return false;
     n = disk_read_all(r->disk, s->fd, s->sent, all->chunk, bytes);
     if (n != (ssize_t)bytes) {
-        LOG_ERROR("replica",
-                  "group %u: the snapshot for %s cannot be read at offset %" PRIu64 ": %s",
-                  s->group, s->peer->name, s->sent, n < 0 ? strerror((int)-n) : "it ends there");
-        give_up(all, s, now_ms, FULL_AGAIN_MS);
+        LOG_ERROR(
+            "replica", "cannot read snapshot of group %u for node %s at offset %" PRIu64 ": %s",
+            s->group, s->peer->name, s->sent, n < 0 ? strerror((int)-n) : "unexpected end of file");
+        abort_transfer(all, s, now_ms, DISK_FULL_RETRY_MS);
         return false;
     }
     if (!install_say_chunk(s->peer, s->transfer, s->sent, slice_of(all->chunk, bytes))) {
-        give_up(all, s, now_ms, AGAIN_MS);
+        abort_transfer(all, s, now_ms, RETRY_MS);
         return false;
     }
     METRIC_SET(s->sent, s->sent + bytes);
@@ -340,37 +343,38 @@ static void send_chunks(struct installs *all, struct sending *s, uint64_t now_ms
         snapshotter_pin(all->c->replica, pin_owner(s), s->offer.file.sequence, LEASE_MS);
         s->pinned_ms = now_ms;
     }
-    while (n < CHUNKS_A_TURN && send_chunk(all, s, now_ms)) n++;
+    while (n < CHUNKS_PER_TICK && send_chunk(all, s, now_ms)) n++;
     if (n > 0) cluster_wake(all->c);
     if (s->state != SENDING_CHUNKS || s->sent < s->offer.file.file_bytes) return;
     if (install_say(s->peer, INSTALL_END, s->transfer, 0)) set_state(s, SENDING_ENDED, now_ms);
-    else give_up(all, s, now_ms, AGAIN_MS);
+    else abort_transfer(all, s, now_ms, RETRY_MS);
 }
 
 /* ---- replies of the receiver ----------------------------------------------------------------- */
 
-static int makes_no_sense(const struct sending *s, struct error *error)
+static int invalid_offset(const struct sending *s, struct error *error)
 {
-    return error_set(error, LOOM_E_INVALID,
-                     "%s has more of a snapshot of group %u than it was sent", s->peer->name,
-                     s->group);
+    return error_set(
+        error, LOOM_E_INVALID,
+        "invalid snapshot acknowledgment: peer %s reports more bytes of group %u than were sent",
+        s->peer->name, s->group);
 }
 
 static void on_refusal(struct installs *all, struct sending *s, enum install_why why,
                        uint64_t now_ms)
 {
     static const char *const reasons[] = {"",
-                                          "it is busy with another one",
-                                          "it has all of that",
-                                          "it knows of a newer term",
+                                          "it is busy with another snapshot",
+                                          "it already has these entries",
+                                          "it has a newer term",
                                           "its disk is full",
-                                          "what it got is damaged"};
-    uint64_t pause_ms = why == INSTALL_NO_SPACE ? FULL_AGAIN_MS : AGAIN_MS;
+                                          "the data that it received is corrupt"};
+    uint64_t pause_ms = why == INSTALL_NO_SPACE ? DISK_FULL_RETRY_MS : RETRY_MS;
 
     if (why > INSTALL_LATER && why <= INSTALL_DAMAGED)
-        LOG_INFO("replica", "group %u: %s does not take the snapshot: %s", s->group, s->peer->name,
+        LOG_INFO("replica", "snapshot refused: group %u, by node %s: %s", s->group, s->peer->name,
                  reasons[why]);
-    give_up(all, s, now_ms, pause_ms);
+    abort_transfer(all, s, now_ms, pause_ms);
 }
 
 static void on_installed(struct installs *all, struct sending *s, uint64_t now_ms)
@@ -378,8 +382,10 @@ static void on_installed(struct installs *all, struct sending *s, uint64_t now_m
     close_file(all, s);
     set_state(s, SENDING_DONE, now_ms);
     __atomic_fetch_add(&all->c->n_transfers, 1, __ATOMIC_RELAXED);
-    LOG_INFO("replica", "group %u: %s has installed the snapshot up to entry %" PRIu64, s->group,
-             s->peer->name, s->offer.last_index);
+    LOG_INFO("replica",
+             "snapshot transfer complete: group %u, node %s has installed the snapshot up to entry "
+             "%" PRIu64,
+             s->group, s->peer->name, s->offer.last_index);
 }
 
 int sending_heard(struct installs *all, struct peer *peer, const struct install_frame *frame,
@@ -394,13 +400,13 @@ int sending_heard(struct installs *all, struct peer *peer, const struct install_
     switch (frame->what) {
     case INSTALL_RESUME:
         if (s->state != SENDING_BEGUN) return 0;
-        if (frame->offset > s->offer.file.file_bytes) return makes_no_sense(s, error);
+        if (frame->offset > s->offer.file.file_bytes) return invalid_offset(s, error);
         METRIC_SET(s->sent, frame->offset);
         METRIC_SET(s->acked, frame->offset);
         set_state(s, SENDING_CHUNKS, now_ms);
         break;
     case INSTALL_ACK:
-        if (frame->offset > s->sent) return makes_no_sense(s, error);
+        if (frame->offset > s->sent) return invalid_offset(s, error);
         if (frame->offset > s->acked) METRIC_SET(s->acked, frame->offset);
         break;
     case INSTALL_REFUSE: on_refusal(all, s, frame->why, now_ms); break;
@@ -427,12 +433,12 @@ static bool sending_step(struct installs *all, struct sending *s, uint64_t now_m
     wanted_ms = s->wanted_ms;
     pthread_mutex_unlock(&all->lock);
     stall_lock(&group->lock);
-    wanted = now_ms < wanted_ms + WANTED_MS && check_may_send_snapshot(group, s->peer);
+    wanted = now_ms < wanted_ms + REQUEST_EXPIRY_MS && check_may_send_snapshot(group, s->peer);
     pthread_mutex_unlock(&group->lock);
     if (s->state == SENDING_DONE) {
         if (now_ms < s->touched_ms + KEEP_MS / 6 || wanted_ms <= s->touched_ms + KEEP_MS / 6)
             return now_ms < s->touched_ms + KEEP_MS;
-        give_up(all, s, now_ms, 0); /* The peer needs another snapshot. */
+        abort_transfer(all, s, now_ms, 0); /* The peer needs another snapshot. */
     }
     if (s->state == SENDING_QUEUED) {
         if (wanted && now_ms >= s->not_before_ms && peer_is_linked(s->peer) &&
@@ -441,9 +447,10 @@ static bool sending_step(struct installs *all, struct sending *s, uint64_t now_m
         return wanted;
     }
     if ((!wanted && s->state != SENDING_TAKEN) || now_ms > s->touched_ms + silence_ms) {
-        LOG_INFO("replica", "group %u: the snapshot for %s is given up: %s", s->group,
-                 s->peer->name, wanted ? "no answer" : "it is not wanted any more");
-        give_up(all, s, now_ms, AGAIN_MS);
+        LOG_INFO("replica", "snapshot transfer aborted: group %u, to node %s: %s", s->group,
+                 s->peer->name,
+                 wanted ? "timed out waiting for a reply" : "the snapshot is no longer needed");
+        abort_transfer(all, s, now_ms, RETRY_MS);
     } else if (s->state == SENDING_CHUNKS) {
         send_chunks(all, s, now_ms);
     }
@@ -458,13 +465,13 @@ uint64_t sending_turn(struct installs *all, uint64_t now_ms)
     for (struct sending *s = sending_first(all), *next; s != NULL; s = next) {
         next = s->next;
         if (!sending_step(all, s, now_ms)) {
-            sending_forget(all, s);
+            sending_free(all, s);
             continue;
         }
-        uint64_t wait = s->state == SENDING_CHUNKS ? bucket_wait_ms(all) : AGAIN_MS / 4;
+        uint64_t wait = s->state == SENDING_CHUNKS ? bucket_wait_ms(all) : RETRY_MS / 4;
 
         /* An acknowledgment normally wakes the thread sooner. */
-        if (s->state == SENDING_CHUNKS && wait == 0) wait = LOOK_MS;
+        if (s->state == SENDING_CHUNKS && wait == 0) wait = POLL_MS;
         if (now_ms + wait < again_ms) again_ms = now_ms + wait;
     }
     return again_ms;

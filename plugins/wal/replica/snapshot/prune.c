@@ -13,7 +13,7 @@ uint64_t prune_leave_bytes(const struct replica *r)
 
 /* is_low_on_space() returns true if the next snapshot may need the disk space of the old snapshots.
  * It assumes that the next one can be twice as large as the newest. */
-static bool is_tight(const struct replica *r, const struct snapshot_found *newest)
+static bool is_low_on_space(const struct replica *r, const struct snapshot_found *newest)
 {
     int64_t n_free = r->disk->ops->free_bytes(r->disk, r->dir);
 
@@ -33,7 +33,7 @@ bool prune_old(struct replica *r, bool (*is_pinned)(void *arg, uint64_t sequence
         bool fresh = found[i - 1].taken_ms + r->settings.retain_ms > now_ms;
 
         if (is_pinned(arg, found[i].cut.sequence)) continue;
-        if (fresh && i + 1 < SNAPSHOT_FOUND_MAX && !is_tight(r, &found[0])) spare = true;
+        if (fresh && i + 1 < SNAPSHOT_FOUND_MAX && !is_low_on_space(r, &found[0])) spare = true;
         else snapshot_delete(r->disk, r->dir, &found[i]);
     }
     for (size_t i = 0; i < n && i < KEPT; i++)

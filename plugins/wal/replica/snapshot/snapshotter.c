@@ -23,7 +23,7 @@
 
 #define STEP_BYTES (256u << 10)
 #define STEP_BUDGET_US 100
-#define BREATH_NS 50000
+#define YIELD_NS 50000
 #define LOADING_MS 20
 #define FLUSH_TIMEOUT_MS 60000
 
@@ -68,9 +68,9 @@ static struct timespec after_ms(uint64_t ms)
     return until;
 }
 
-static int given_up(struct error *error)
+static int canceled_by_shutdown(struct error *error)
 {
-    return error_set(error, LOOM_E_CANCELLED, "the snapshot was given up: the node stops");
+    return error_set(error, LOOM_E_CANCELLED, "snapshot canceled: the node is shutting down");
 }
 
 /* wait_ms() sleeps for `ms`, or until the snapshotter is stopped. */
@@ -118,9 +118,10 @@ static int snapshotter_begin(struct capture *t, struct error *error)
 
     /* An aborted checkpoint leaves marks in the store. Clear them in small steps. */
     while (!checkpoint_tidy(r->store, STEP_BUDGET_US, clock_unix_ms()))
-        if (METRIC_READ(t->s->stop)) return given_up(error);
+        if (METRIC_READ(t->s->stop)) return canceled_by_shutdown(error);
     while ((rc = capture_begin(t, &loading, error)) == 0 && loading) {
-        if (r->settings.inline_snapshots || METRIC_READ(t->s->stop)) return given_up(error);
+        if (r->settings.inline_snapshots || METRIC_READ(t->s->stop))
+            return canceled_by_shutdown(error);
         wait_ms(t->s, LOADING_MS);
     }
     if (rc != 0) return rc;
@@ -158,10 +159,10 @@ static void show_progress(struct capture *t)
  * likely. */
 static void yield_briefly(struct capture *t)
 {
-    const struct timespec a_little = {.tv_nsec = BREATH_NS};
+    const struct timespec duration = {.tv_nsec = YIELD_NS};
 
     if (!t->r->settings.inline_snapshots && !checkpoint_full(t->r->store))
-        nanosleep(&a_little, NULL);
+        nanosleep(&duration, NULL);
 }
 
 /* limit_rate() sleeps to keep the write rate below snapshot.rate. The limit is ignored if the
@@ -197,9 +198,10 @@ static int write_step(struct capture *t, uint32_t partition, struct error *error
     more =
         checkpoint_step(r->store, partition, &t->records, STEP_BYTES, budget_us, clock_unix_ms());
     if (more < 0)
-        return error_set(error, more, "the snapshot was given up: %s",
-                         more == LOOM_E_CANCELLED ? "the data were cleared meanwhile"
-                                                  : error_name(more));
+        return error_set(error, more, "snapshot aborted: %s",
+                         more == LOOM_E_CANCELLED
+                             ? "the data was cleared while it was being written"
+                             : error_name(more));
     t->raw_bytes += t->records.bytes;
     if (t->records.n > 0)
         rc = snapshot_add(t->writer, group, slice_of(t->records.at, t->records.bytes), t->records.n,
@@ -220,7 +222,7 @@ static int write_all(struct capture *t, struct error *error)
             if (rc == 0) done[i] = true, n_left--;
             yield_briefly(t);
             limit_rate(t);
-            if (METRIC_READ(t->s->stop)) return given_up(error);
+            if (METRIC_READ(t->s->stop)) return canceled_by_shutdown(error);
         }
         show_progress(t);
     }
@@ -252,7 +254,8 @@ static void report_result(struct capture *t, const struct snapshot_totals *total
     pthread_mutex_unlock(&r->status_lock);
     if (rc == 0)
         LOG_INFO("replica",
-                 "snapshot %" PRIu64 ": %" PRIu64 " entries, %" PRIu64 " bytes in %" PRIu64 " ms",
+                 "snapshot complete: number %" PRIu64 ", %" PRIu64 " records, %" PRIu64
+                 " bytes in %" PRIu64 " ms",
                  t->cut.sequence, totals->n_records, totals->disk_bytes, took_ms);
     else if (rc == LOOM_E_CANCELLED) LOG_INFO("replica", "%s", error->text);
     else LOG_ERROR("replica", "snapshot failed: %s", error->text);
@@ -262,7 +265,7 @@ static void report_result(struct capture *t, const struct snapshot_totals *total
  * on timeout. A standalone node with persistence.sync = always applies only durable entries, so it
  * skips the flush. The flush would also wait for later entries, which may themselves be waiting for
  * the disk space that this snapshot frees. */
-static bool log_reached(const struct capture *t)
+static bool wal_reached_checkpoint(const struct capture *t)
 {
     const struct replica *r = t->r;
 
@@ -284,8 +287,8 @@ static int snapshotter_take(struct snapshotter *s, struct error *error)
     snapshotter_prune(s); /* The new snapshot may need the disk space of old snapshots. */
     rc = snapshotter_begin(t, error);
     if (rc == 0) rc = write_all(t, error);
-    if (rc == 0 && !log_reached(t))
-        rc = error_set(error, LOOM_E_TIMEOUT, "the log did not reach the disk");
+    if (rc == 0 && !wal_reached_checkpoint(t))
+        rc = error_set(error, LOOM_E_TIMEOUT, "timed out waiting for the WAL to be synced to disk");
     if (t->checkpoint_open) checkpoint_end(r->store);
     if (rc == 0) rc = snapshot_commit(t->writer, &totals, error);
     else if (t->writer != NULL) snapshot_abort(t->writer);
@@ -310,7 +313,7 @@ static int snapshotter_take(struct snapshotter *s, struct error *error)
 
 /* take_requested() takes the requested snapshot. The caller holds s->lock, which is released while
  * the snapshot is written. */
-static int take_wanted(struct snapshotter *s)
+static int take_requested(struct snapshotter *s)
 {
     struct error error = {0};
     int rc;
@@ -338,7 +341,7 @@ static void *snapshotter_main(void *arg)
     pthread_setname_np(pthread_self(), "snapshot");
     pthread_mutex_lock(&s->lock);
     while (!s->stop) {
-        if (s->state == SNAPSHOT_WANTED) take_wanted(s);
+        if (s->state == SNAPSHOT_WANTED) take_requested(s);
         else pthread_cond_wait(&s->changed, &s->lock);
     }
     pthread_mutex_unlock(&s->lock);
@@ -353,7 +356,7 @@ bool replica_snapshot_step(struct replica *r)
     if (s == NULL || (r->cluster != NULL && installs_load(r->cluster))) return false;
     LOOM_ASSERT(r->settings.inline_snapshots);
     pthread_mutex_lock(&s->lock);
-    if (s->state == SNAPSHOT_WANTED && !s->stop) taken = take_wanted(s) == 0;
+    if (s->state == SNAPSHOT_WANTED && !s->stop) taken = take_requested(s) == 0;
     pthread_mutex_unlock(&s->lock);
     return taken;
 }
@@ -363,7 +366,8 @@ int snapshotter_open(struct replica *r, struct error *error)
     struct snapshotter *s = mem_zalloc(MEM_OTHER, sizeof *s);
     pthread_condattr_t monotonic;
 
-    if (s == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for the snapshot thread");
+    if (s == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot start the snapshot thread: out of memory");
     s->r = r;
     pthread_mutex_init(&s->lock, NULL);
     pthread_condattr_init(&monotonic);
@@ -383,7 +387,7 @@ int snapshotter_open(struct replica *r, struct error *error)
 
 /* report_not_started() records a failure for a requested snapshot that shutdown prevented from
  * starting. */
-static void never_begun(struct replica *r)
+static void report_not_started(struct replica *r)
 {
     pthread_mutex_lock(&r->status_lock);
     r->status.snapshot_running = r->status.snapshot_last_ok = false;
@@ -405,7 +409,7 @@ void snapshotter_close(struct replica *r)
      * later. */
     r->snapshotter_ended = s;
     __atomic_store_n(&r->snapshotter, NULL, __ATOMIC_RELEASE);
-    if (METRIC_READ(s->state) == SNAPSHOT_WANTED) never_begun(r);
+    if (METRIC_READ(s->state) == SNAPSHOT_WANTED) report_not_started(r);
 }
 
 void snapshotter_free(struct replica *r)
@@ -423,7 +427,7 @@ void snapshotter_free(struct replica *r)
 /* set_requested() requests a snapshot. The caller holds s->lock, and no snapshot is being written.
  * The status shows the snapshot as running immediately. Otherwise the requesting client could
  * mistake the time before it starts for its completion. */
-static void set_wanted(struct snapshotter *s)
+static void set_requested(struct snapshotter *s)
 {
     struct replica *r = s->r;
 
@@ -439,7 +443,7 @@ static void set_wanted(struct snapshotter *s)
 /* snapshot_pays_off() returns true if replaying the WAL since the last checkpoint would cost more
  * than writing all data again. Small commands occupy twice as many bytes in the WAL as in a
  * snapshot, but do not take twice the time. The caller holds s->lock. */
-static bool worth_it(struct snapshotter *s, uint64_t last_bytes, uint64_t last_records)
+static bool snapshot_pays_off(struct snapshotter *s, uint64_t last_bytes, uint64_t last_records)
 {
     uint64_t bytes = log_position(s->r->log) - s->log_bytes_at_last;
     uint64_t n = METRIC_READ(s->r->applied) - s->applied_at_last;
@@ -471,8 +475,8 @@ void snapshotter_due(struct replica *r)
     /* On a full disk, take a snapshot only if that can free some space. */
     if (s->state == SNAPSHOT_IDLE && retry_due(&s->retry, clock_boot_ms()) &&
         (full ? s->spare || log_position(r->log) - log_oldest(r->log) > r->settings.segment_bytes
-              : worth_it(s, last_bytes, last_records)))
-        set_wanted(s);
+              : snapshot_pays_off(s, last_bytes, last_records)))
+        set_requested(s);
     pthread_mutex_unlock(&s->lock);
 }
 
@@ -481,7 +485,8 @@ int replica_snapshot_start(struct replica *r, struct error *error)
     struct snapshotter *s = __atomic_load_n(&r->snapshotter, __ATOMIC_ACQUIRE);
     bool busy;
 
-    if (s == NULL) return error_set(error, LOOM_E_BUSY, "the node is not ready yet");
+    if (s == NULL)
+        return error_set(error, LOOM_E_BUSY, "cannot start snapshot: the node is not ready yet");
     pthread_mutex_lock(&s->lock);
     /* Use the status, because SNAPSHOT_RUNNING lasts slightly longer. A client that has seen a
      * snapshot complete must be able to request the next. */
@@ -491,7 +496,7 @@ int replica_snapshot_start(struct replica *r, struct error *error)
     if (!busy) {
         /* Reset the backoff, because the operator may have freed disk space. */
         s->retry = (struct retry){0};
-        set_wanted(s);
+        set_requested(s);
     }
     pthread_mutex_unlock(&s->lock);
     return busy ? error_set(error, LOOM_E_BUSY, "Background save already in progress") : 0;
@@ -505,7 +510,7 @@ bool snapshotter_want(struct replica *r)
     if (s == NULL) return false;
     pthread_mutex_lock(&s->lock);
     if (s->state == SNAPSHOT_IDLE && !s->stop && retry_due(&s->retry, clock_boot_ms())) {
-        set_wanted(s);
+        set_requested(s);
         begun = true;
     }
     pthread_mutex_unlock(&s->lock);
@@ -530,13 +535,15 @@ int replica_snapshot_wait(struct replica *r, uint64_t timeout_ms, struct error *
     struct timespec until;
     int rc = 0;
 
-    if (s == NULL) return error_set(error, LOOM_E_BUSY, "the node is not ready yet");
+    if (s == NULL)
+        return error_set(error, LOOM_E_BUSY, "cannot wait for snapshot: the node is not ready yet");
     if (r->settings.inline_snapshots) replica_snapshot_step(r);
     until = after_ms(timeout_ms);
     pthread_mutex_lock(&s->lock);
     while (rc == 0 && !s->stop && s->state != SNAPSHOT_IDLE)
         rc = pthread_cond_timedwait(&s->changed, &s->lock, &until);
-    if (rc != 0) rc = error_set(error, LOOM_E_TIMEOUT, "the snapshot is not finished yet");
+    if (rc != 0)
+        rc = error_set(error, LOOM_E_TIMEOUT, "timed out waiting for the snapshot to finish");
     else if (s->result.code != 0) {
         *error = s->result;
         rc = error->code;
@@ -554,13 +561,16 @@ int replica_snapshot_pin(struct replica *r, uint64_t owner, uint64_t sequence, u
     uint64_t now_ms = clock_boot_ms();
     int rc = 0;
 
-    if (s == NULL) return error_set(error, LOOM_E_BUSY, "the node is not ready yet");
+    if (s == NULL)
+        return error_set(error, LOOM_E_BUSY, "cannot pin snapshot: the node is not ready yet");
     pthread_mutex_lock(&s->lock);
     if (sequence == 0) sequence = s->newest;
     else if (pins_of(&s->pins, owner, now_ms) != sequence) sequence = 0;
-    if (sequence == 0) rc = error_set(error, LOOM_E_INVALID, "the snapshot is not there any more");
+    if (sequence == 0)
+        rc = error_set(error, LOOM_E_INVALID, "cannot pin snapshot: it is no longer available");
     else if (pins_hold(&s->pins, owner, sequence, now_ms + lease_ms, now_ms) != 0)
-        rc = error_set(error, LOOM_E_LIMIT, "too many backups are under way");
+        rc =
+            error_set(error, LOOM_E_LIMIT, "cannot pin snapshot: too many backups are in progress");
     else *ret_sequence = sequence;
     pthread_mutex_unlock(&s->lock);
     return rc;

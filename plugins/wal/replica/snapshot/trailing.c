@@ -15,7 +15,7 @@
 /* An idle group prevents the WAL from being released while it retains old entries for its members.
  * Its leader therefore appends a no-op entry when the WAL has grown by TRAILING_BYTES. A follower
  * stops waiting for that entry when the WAL has grown by IDLE_FACTOR times as much. */
-#define IDLE_TIMES 16
+#define IDLE_FACTOR 16
 
 static uint64_t trailing_bytes(const struct replica *r)
 {
@@ -86,7 +86,7 @@ static void propose_noop(struct group *group, uint64_t index)
         if (member_submit_barrier(group, slice_of(NULL, 0)) == 0) return;
         member_advance(NULL, group);
         log_sync_soon(r->log);
-    } else if (idle > IDLE_TIMES * trailing_bytes(r)) {
+    } else if (idle > IDLE_FACTOR * trailing_bytes(r)) {
         cache_release(cache, index + 1);
     }
 }

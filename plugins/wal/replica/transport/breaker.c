@@ -6,7 +6,7 @@
 #define RECOVERY_MS 1000u      /* Initial delay before the first probe. */
 #define RECOVERY_MAX_MS 30000u /* Upper limit for the doubled delay. */
 
-static bool is_over(const struct breaker *breaker, uint64_t now_ms)
+static bool recovery_elapsed(const struct breaker *breaker, uint64_t now_ms)
 {
     return now_ms > breaker->since_ms && now_ms - breaker->since_ms >= breaker->recovery_ms;
 }
@@ -23,12 +23,12 @@ bool breaker_allows(struct breaker *breaker, uint64_t now_ms)
     switch (breaker->state) {
     case BREAKER_CLOSED: return true;
     case BREAKER_OPEN:
-        if (!is_over(breaker, now_ms)) return false;
+        if (!recovery_elapsed(breaker, now_ms)) return false;
         breaker_enter(breaker, BREAKER_HALF_OPEN, now_ms);
         break;
     case BREAKER_HALF_OPEN:
         if (breaker->n_successes + breaker->n_probes < PROBES) break;
-        if (!is_over(breaker, now_ms)) return false;
+        if (!recovery_elapsed(breaker, now_ms)) return false;
         breaker->n_probes = 0; /* Treat the probes in flight as lost. */
         break;
     }

@@ -12,16 +12,16 @@
 
 static void detector_learn(struct detector *detector, uint64_t interval_ms)
 {
-    uint32_t *place = &detector->intervals_ms[detector->next];
+    uint32_t *slot = &detector->intervals_ms[detector->next];
     uint64_t new = interval_ms < INTERVAL_MAX_MS ? interval_ms : INTERVAL_MAX_MS;
 
     if (detector->n == DETECTOR_WINDOW) {
-        detector->sum -= *place;
-        detector->sum_squares -= (uint64_t)*place * *place;
+        detector->sum -= *slot;
+        detector->sum_squares -= (uint64_t)*slot * *slot;
     } else {
         detector->n++;
     }
-    *place = (uint32_t)new;
+    *slot = (uint32_t)new;
     detector->sum += new;
     detector->sum_squares += new *new;
     detector->next = (detector->next + 1) % DETECTOR_WINDOW;

@@ -19,7 +19,7 @@
 /* A larger buffer is freed when it becomes empty. */
 #define BUFFER_KEEP_BYTES (UINT64_C(4) << 20)
 #define BUFFER_MIN_BYTES (UINT64_C(16) << 10)
-#define NO_STREAM LINK_STREAMS_MAX
+#define NO_CHANNEL LINK_STREAMS_MAX
 
 struct buffer {
     char *at;
@@ -34,7 +34,7 @@ struct message {
     char payload[];
 };
 
-struct stream {
+struct channel {
     struct message *head, *tail; /* Queued messages. The channel is active if head is not NULL. */
     uint64_t after;              /* Value that n_taken must reach before this channel may send. */
     uint16_t next;               /* Next channel in the round-robin list. */
@@ -52,7 +52,7 @@ struct link_out {
     uint64_t n_gathered;    /* Total number of bytes appended to `gathering`. */
     struct buffer gathering;
     struct ring ring, bulk;
-    struct stream streams[LINK_STREAMS_MAX];
+    struct channel streams[LINK_STREAMS_MAX];
     /* Only the owner thread uses the following members. */
     struct buffer draining;
     uint64_t n_taken; /* Number of the n_gathered bytes that have been taken. */
@@ -67,7 +67,7 @@ struct link_out *link_out_new(uint64_t high_bytes)
     if (out == NULL) return NULL;
     pthread_mutex_init(&out->lock, NULL);
     out->high_bytes = high_bytes;
-    out->ring = out->bulk = (struct ring){NO_STREAM, NO_STREAM};
+    out->ring = out->bulk = (struct ring){NO_CHANNEL, NO_CHANNEL};
     return out;
 }
 
@@ -88,7 +88,7 @@ static void link_out_clear(struct link_out *out)
             mem_free(MEM_BUFFER, m);
         }
     memset(out->streams, 0, sizeof out->streams);
-    out->ring = out->bulk = (struct ring){NO_STREAM, NO_STREAM};
+    out->ring = out->bulk = (struct ring){NO_CHANNEL, NO_CHANNEL};
     out->n_gathered = out->n_taken = 0;
     __atomic_store_n(&out->waiting_bytes, 0, __ATOMIC_RELAXED);
 }
@@ -124,7 +124,7 @@ bool link_out_full(const struct link_out *out) { return link_out_bytes(out) > ou
 
 /* ---- queueing -------------------------------------------------------------------------------- */
 
-static bool is_bulk(uint16_t stream) { return stream >= LINK_STREAM_BULK; }
+static bool is_bulk(uint16_t channel) { return channel >= LINK_STREAM_BULK; }
 
 bool link_accepts(const struct link_out *out, uint8_t kind)
 {
@@ -136,15 +136,15 @@ bool link_accepts(const struct link_out *out, uint8_t kind)
 
 static bool buffer_reserve(struct buffer *buffer, size_t bytes)
 {
-    size_t room = buffer->room ? buffer->room : BUFFER_MIN_BYTES;
+    size_t capacity = buffer->room ? buffer->room : BUFFER_MIN_BYTES;
     char *at;
 
     if (buffer->room - buffer->tail >= bytes) return true;
-    while (room - buffer->tail < bytes) room *= 2;
-    at = mem_realloc(MEM_BUFFER, buffer->at, room);
+    while (capacity - buffer->tail < bytes) capacity *= 2;
+    at = mem_realloc(MEM_BUFFER, buffer->at, capacity);
     if (at == NULL) return false;
     buffer->at = at;
-    buffer->room = room;
+    buffer->room = capacity;
     return true;
 }
 
@@ -159,13 +159,13 @@ static void copy_parts(char *to, const struct slice *parts, size_t n_parts)
 /* put_small() appends a small message to the gathering buffer as one frame. It returns false and
  * does nothing if the channel is active. Otherwise it returns true and sets *ret to true if the
  * message was queued, or to false if it was dropped. */
-static bool put_small(struct link_out *out, uint16_t stream, const char *head, size_t bytes,
+static bool put_small(struct link_out *out, uint16_t channel, const char *head, size_t bytes,
                       const struct slice *parts, size_t n_parts, bool *ret)
 {
     bool active;
 
     pthread_mutex_lock(&out->lock);
-    active = out->streams[stream].head != NULL;
+    active = out->streams[channel].head != NULL;
     if (!active) {
         *ret = link_accepts(out, (uint8_t)head[LINK_REST_AT]) &&
                buffer_reserve(&out->gathering, LINK_HEAD_BYTES + bytes);
@@ -187,8 +187,8 @@ static void ring_push(struct link_out *out, uint16_t id)
 {
     struct ring *ring = is_bulk(id) ? &out->bulk : &out->ring;
 
-    out->streams[id].next = NO_STREAM;
-    if (ring->tail == NO_STREAM) ring->head = id;
+    out->streams[id].next = NO_CHANNEL;
+    if (ring->tail == NO_CHANNEL) ring->head = id;
     else out->streams[ring->tail].next = id;
     ring->tail = id;
 }
@@ -198,58 +198,59 @@ static uint16_t ring_pop(struct link_out *out, struct ring *ring)
     uint16_t id = ring->head;
 
     ring->head = out->streams[id].next;
-    if (ring->head == NO_STREAM) ring->tail = NO_STREAM;
+    if (ring->head == NO_CHANNEL) ring->tail = NO_CHANNEL;
     return id;
 }
 
 static bool put_message(struct link_out *out, uint16_t id, struct message *message)
 {
-    struct stream *stream = &out->streams[id];
-    bool good;
+    struct channel *channel = &out->streams[id];
+    bool queued;
 
     pthread_mutex_lock(&out->lock);
-    good = link_accepts(out, message->kind);
-    if (good) {
-        if (stream->head == NULL) {
-            stream->head = message;
-            stream->after = out->n_gathered;
+    queued = link_accepts(out, message->kind);
+    if (queued) {
+        if (channel->head == NULL) {
+            channel->head = message;
+            channel->after = out->n_gathered;
             ring_push(out, id);
         } else {
-            stream->tail->next = message;
+            channel->tail->next = message;
         }
-        stream->tail = message;
+        channel->tail = message;
         __atomic_fetch_add(&out->waiting_bytes, LINK_HEAD_BYTES + message->bytes, __ATOMIC_RELAXED);
     }
     pthread_mutex_unlock(&out->lock);
-    return good;
+    return queued;
 }
 
-bool link_put(struct link_out *out, uint8_t kind, uint16_t stream, const struct slice *parts,
+bool link_put(struct link_out *out, uint8_t kind, uint16_t channel, const struct slice *parts,
               size_t n_parts)
 {
     struct message *message;
     size_t bytes = 0;
-    bool good;
+    bool queued;
 
-    LOOM_ASSERT(kind > 0 && kind < LINK_KINDS && stream < LINK_STREAMS_MAX);
+    LOOM_ASSERT(kind > 0 && kind < LINK_KINDS && channel < LINK_STREAMS_MAX);
     for (size_t i = 0; i < n_parts; i++) bytes += parts[i].bytes;
     if (bytes > LINK_MESSAGE_MAX || !link_accepts(out, kind)) return false;
-    if (bytes < LINK_PACK_MIN && !is_bulk(stream)) {
+    if (bytes < LINK_PACK_MIN && !is_bulk(channel)) {
         struct link_head head = {
-            .bytes = LINK_REST_MIN + (uint32_t)bytes, .kind = kind, .stream = stream};
+            .bytes = LINK_REST_MIN + (uint32_t)bytes, .kind = kind, .stream = channel};
 
         head.crc = crc32c(0, &head.kind, LINK_REST_MIN);
         for (size_t i = 0; i < n_parts; i++)
             head.crc = crc32c(head.crc, parts[i].at, parts[i].bytes);
-        if (put_small(out, stream, (const char *)&head, bytes, parts, n_parts, &good)) return good;
+        if (put_small(out, channel, (const char *)&head, bytes, parts, n_parts, &queued))
+            return queued;
     }
     message = mem_alloc(MEM_BUFFER, sizeof *message + bytes);
     if (message == NULL) return false;
     *message = (struct message){.bytes = bytes, .kind = kind};
     copy_parts(message->payload, parts, n_parts);
-    good = put_message(out, stream, message);
-    if (!good) mem_free(MEM_BUFFER, message);
-    return good;
+    queued = put_message(out, channel, message);
+    if (!queued) mem_free(MEM_BUFFER, message);
+    return queued;
 }
 
 /* ---- building frames ------------------------------------------------------------------------- */
@@ -293,11 +294,12 @@ static size_t take_small(struct link_out *out, char *to)
 
 /* compress_chunk() writes the chunk's u32 length and its LZ4 block to `to`. It returns their size,
  * or 0 if compression saves less than one eighth. */
-static size_t compress_piece(struct slice piece, char *to)
+static size_t compress_chunk(struct slice chunk, char *to)
 {
-    uint32_t raw_bytes = (uint32_t)piece.bytes;
-    size_t room = piece.bytes - piece.bytes / 8 - sizeof raw_bytes;
-    int packed = LZ4_compress_default(piece.at, to + sizeof raw_bytes, (int)piece.bytes, (int)room);
+    uint32_t raw_bytes = (uint32_t)chunk.bytes;
+    size_t capacity = chunk.bytes - chunk.bytes / 8 - sizeof raw_bytes;
+    int packed =
+        LZ4_compress_default(chunk.at, to + sizeof raw_bytes, (int)chunk.bytes, (int)capacity);
 
     if (packed <= 0) return 0;
     memcpy(to, &raw_bytes, sizeof raw_bytes);
@@ -306,14 +308,14 @@ static size_t compress_piece(struct slice piece, char *to)
 
 /* write_chunk() writes the next frame of a message to `to`. It returns the size of the frame, which
  * is at most LINK_FRAME_MAX. */
-static size_t piece_put(struct message *message, uint16_t stream, char *to)
+static size_t write_chunk(struct message *message, uint16_t channel, char *to)
 {
-    struct slice piece = slice_of(message->payload + message->sent, message->bytes - message->sent);
-    struct link_head head = {.kind = message->kind, .stream = stream};
+    struct slice chunk = slice_of(message->payload + message->sent, message->bytes - message->sent);
+    struct link_head head = {.kind = message->kind, .stream = channel};
     size_t at = sizeof head, packed = 0;
 
-    if (piece.bytes > LINK_PIECE_BYTES) {
-        piece.bytes = LINK_PIECE_BYTES;
+    if (chunk.bytes > LINK_PIECE_BYTES) {
+        chunk.bytes = LINK_PIECE_BYTES;
         head.flags |= LINK_MORE;
         if (message->sent == 0) {
             uint32_t total = (uint32_t)message->bytes;
@@ -324,14 +326,14 @@ static size_t piece_put(struct message *message, uint16_t stream, char *to)
         }
     }
     /* The bulk channels carry snapshots, which are already compressed. */
-    if (piece.bytes >= LINK_PACK_MIN && !message->plain && !is_bulk(stream)) {
-        packed = compress_piece(piece, to + at);
+    if (chunk.bytes >= LINK_PACK_MIN && !message->plain && !is_bulk(channel)) {
+        packed = compress_chunk(chunk, to + at);
         if (packed > 0) head.flags |= LINK_PACKED;
         else message->plain = true;
     }
-    if (packed == 0 && piece.bytes > 0) memcpy(to + at, piece.at, piece.bytes);
-    at += packed > 0 ? packed : piece.bytes;
-    message->sent += piece.bytes;
+    if (packed == 0 && chunk.bytes > 0) memcpy(to + at, chunk.at, chunk.bytes);
+    at += packed > 0 ? packed : chunk.bytes;
+    message->sent += chunk.bytes;
     head.bytes = (uint32_t)(at - LINK_REST_AT);
     memcpy(to, &head, sizeof head);
     head.crc = crc32c(0, to + LINK_REST_AT, head.bytes);
@@ -341,16 +343,16 @@ static size_t piece_put(struct message *message, uint16_t stream, char *to)
 
 /* next_channel() removes the next channel from its round-robin list and returns it, or NO_CHANNEL.
  * The channel stays active. A bulk channel is chosen only if nothing else is queued. */
-static uint16_t stream_next(struct link_out *out)
+static uint16_t next_channel(struct link_out *out)
 {
-    uint16_t id = NO_STREAM;
+    uint16_t id = NO_CHANNEL;
     bool small = out->draining.head < out->draining.tail;
 
     pthread_mutex_lock(&out->lock);
     small = small || out->gathering.tail > 0;
-    if (out->ring.head != NO_STREAM) {
+    if (out->ring.head != NO_CHANNEL) {
         if (out->streams[out->ring.head].after <= out->n_taken) id = ring_pop(out, &out->ring);
-    } else if (out->bulk.head != NO_STREAM && !small) {
+    } else if (out->bulk.head != NO_CHANNEL && !small) {
         id = ring_pop(out, &out->bulk);
     }
     pthread_mutex_unlock(&out->lock);
@@ -359,12 +361,12 @@ static uint16_t stream_next(struct link_out *out)
 
 /* message_done() frees the first message of a channel after its last chunk was taken. It returns
  * the next message, or NULL. */
-static struct message *message_done(struct link_out *out, struct stream *stream)
+static struct message *message_done(struct link_out *out, struct channel *channel)
 {
-    struct message *done = stream->head, *next;
+    struct message *done = channel->head, *next;
 
     pthread_mutex_lock(&out->lock);
-    next = stream->head = done->next;
+    next = channel->head = done->next;
     pthread_mutex_unlock(&out->lock);
     __atomic_fetch_sub(&out->waiting_bytes, LINK_HEAD_BYTES + done->bytes, __ATOMIC_RELAXED);
     mem_free(MEM_BUFFER, done);
@@ -373,19 +375,19 @@ static struct message *message_done(struct link_out *out, struct stream *stream)
 
 /* take_chunks() serves the next active channel. It writes one chunk, or several messages that
  * together fit into LINK_FRAME_MAX bytes. */
-static size_t take_pieces(struct link_out *out, char *to)
+static size_t take_chunks(struct link_out *out, char *to)
 {
-    uint16_t id = stream_next(out);
-    struct stream *stream;
+    uint16_t id = next_channel(out);
+    struct channel *channel;
     struct message *message;
     size_t bytes = 0;
 
-    if (id == NO_STREAM) return 0;
-    stream = &out->streams[id];
-    message = stream->head;
+    if (id == NO_CHANNEL) return 0;
+    channel = &out->streams[id];
+    message = channel->head;
     do {
-        bytes += piece_put(message, id, to + bytes);
-        if (message->sent == message->bytes) message = message_done(out, stream);
+        bytes += write_chunk(message, id, to + bytes);
+        if (message->sent == message->bytes) message = message_done(out, channel);
     } while (message != NULL && message->sent == 0 &&
              bytes + LINK_HEAD_BYTES + message->bytes <= LINK_FRAME_MAX);
     if (message == NULL) return bytes;
@@ -395,16 +397,16 @@ static size_t take_pieces(struct link_out *out, char *to)
     return bytes;
 }
 
-size_t link_take(struct link_out *out, char *to, size_t room)
+size_t link_take(struct link_out *out, char *to, size_t capacity)
 {
     size_t bytes = 0, taken;
 
-    LOOM_ASSERT(room >= LINK_FRAME_MAX);
-    while (room - bytes >= LINK_FRAME_MAX && link_waiting(out)) {
-        taken = out->pieces_next ? take_pieces(out, to + bytes) : take_small(out, to + bytes);
+    LOOM_ASSERT(capacity >= LINK_FRAME_MAX);
+    while (capacity - bytes >= LINK_FRAME_MAX && link_waiting(out)) {
+        taken = out->pieces_next ? take_chunks(out, to + bytes) : take_small(out, to + bytes);
         out->pieces_next = !out->pieces_next;
         if (taken == 0)
-            taken = out->pieces_next ? take_pieces(out, to + bytes) : take_small(out, to + bytes);
+            taken = out->pieces_next ? take_chunks(out, to + bytes) : take_small(out, to + bytes);
         if (taken == 0) break;
         bytes += taken;
     }

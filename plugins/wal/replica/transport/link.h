@@ -93,14 +93,14 @@ void link_out_shut(struct link_out *out);
 /* link_put() copies the concatenated `parts` into the queue as one message. It drops the message
  * and returns false if the queue is disconnected, memory is exhausted, the message is too large, or
  * more than LINK_QUEUE_FACTOR times the high watermark is already queued. [any-thread] */
-bool link_put(struct link_out *out, uint8_t kind, uint16_t stream, const struct slice *parts,
+bool link_put(struct link_out *out, uint8_t kind, uint16_t channel, const struct slice *parts,
               size_t n_parts);
 /* link_accepts() returns true if the queue is connected and has space for a message of this kind.
  * [any-thread] */
 bool link_accepts(const struct link_out *out, uint8_t kind);
 /* link_take() moves whole frames from the queue to `to`, for writing to the socket. `capacity` must
  * be at least LINK_FRAME_MAX. It returns the number of bytes, or 0 if nothing is queued. [owner] */
-size_t link_take(struct link_out *out, char *to, size_t room);
+size_t link_take(struct link_out *out, char *to, size_t capacity);
 bool link_waiting(const struct link_out *out); /* True if anything is queued. [any-thread] */
 /* link_out_full() returns true above the high watermark. Senders that can wait should then do so.
  * [any-thread] */
@@ -122,7 +122,7 @@ void link_in_free(struct link_in *in);
  * connection. LOOM_E_LIMIT for a message larger than `limit_bytes`, which is small before the
  * handshake. LOOM_E_NOMEM. After any error the caller must close the connection. */
 int link_feed(struct link_in *in, struct slice bytes, uint64_t limit_bytes,
-              int (*each)(void *arg, uint8_t kind, uint16_t stream, struct slice payload,
+              int (*each)(void *arg, uint8_t kind, uint16_t channel, struct slice payload,
                           struct error *error),
               void *arg, struct error *error);
 

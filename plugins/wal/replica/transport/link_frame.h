@@ -4,7 +4,8 @@
 
 #include "plugins/wal/replica/transport/link.h"
 
-_Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "frames are copied as they are");
+_Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__,
+               "frame headers are copied without byte swapping");
 
 enum { LINK_MORE = 1, LINK_PACKED = 2, LINK_FIRST = 4, LINK_FLAGS = 7 };
 
@@ -13,7 +14,8 @@ struct link_head {
     uint8_t kind, flags;
     uint16_t stream;
 };
-_Static_assert(sizeof(struct link_head) == LINK_HEAD_BYTES, "a frame's head has no holes");
+_Static_assert(sizeof(struct link_head) == LINK_HEAD_BYTES,
+               "the frame header must have no padding");
 
 #define LINK_REST_AT 8u /* Offset of the body in a frame. */
 #define LINK_REST_MIN (LINK_HEAD_BYTES - LINK_REST_AT)

@@ -38,7 +38,7 @@ struct link_in {
 struct feed {
     struct link_in *in;
     uint64_t limit_bytes;
-    int (*each)(void *arg, uint8_t kind, uint16_t stream, struct slice payload,
+    int (*each)(void *arg, uint8_t kind, uint16_t channel, struct slice payload,
                 struct error *error);
     void *arg;
     struct error *error;
@@ -55,22 +55,23 @@ void link_in_free(struct link_in *in)
     mem_free(MEM_BUFFER, in);
 }
 
-static int link_corrupt(const struct feed *feed, const char *what)
+static int link_corrupt(const struct feed *feed, const char *reason)
 {
-    return error_set(feed->error, LOOM_E_CORRUPT, "%s, in the frame at byte %" PRIu64, what,
+    return error_set(feed->error, LOOM_E_CORRUPT,
+                     "corrupt frame from peer: %s (at byte %" PRIu64 " of the connection)", reason,
                      feed->in->offset);
 }
 
 static int no_memory(const struct feed *feed, uint64_t bytes)
 {
-    return error_set(feed->error, LOOM_E_NOMEM, "no memory for a message of %" PRIu64 " bytes",
-                     bytes);
+    return error_set(feed->error, LOOM_E_NOMEM,
+                     "cannot receive peer message of %" PRIu64 " bytes: out of memory", bytes);
 }
 
 static int too_large(const struct feed *feed, uint64_t bytes)
 {
     return error_set(feed->error, LOOM_E_LIMIT,
-                     "a message of %" PRIu64 " bytes, at most %" PRIu64 " are taken here", bytes,
+                     "peer message size limit exceeded: %" PRIu64 " bytes, limit %" PRIu64, bytes,
                      feed->limit_bytes);
 }
 
@@ -82,15 +83,17 @@ static int partial_begin(const struct feed *feed, struct partial *partial, uint8
     struct link_in *in = feed->in;
     uint32_t total;
 
-    if (partial->total_bytes > 0) return link_corrupt(feed, "a message begins within another");
-    if (payload->bytes < sizeof total) return link_corrupt(feed, "a frame is too short");
+    if (partial->total_bytes > 0)
+        return link_corrupt(feed, "a message starts before the previous one is complete");
+    if (payload->bytes < sizeof total) return link_corrupt(feed, "the frame is too short");
     memcpy(&total, payload->at, sizeof total);
     *payload = slice_of(payload->at + sizeof total, payload->bytes - sizeof total);
-    if (total <= LINK_PIECE_BYTES) return link_corrupt(feed, "pieces of a message that needs none");
+    if (total <= LINK_PIECE_BYTES)
+        return link_corrupt(feed, "a small message is split into chunks");
     if (total > feed->limit_bytes) return too_large(feed, total);
     if (in->partial_bytes + total > LINK_PARTS_MAX)
         return error_set(feed->error, LOOM_E_LIMIT,
-                         "%" PRIu64 " bytes of messages are half arrived",
+                         "limit on partly received peer messages exceeded: %" PRIu64 " bytes",
                          in->partial_bytes + total);
     in->partial_bytes += total;
     *partial = (struct partial){.total_bytes = total, .kind = kind};
@@ -99,28 +102,28 @@ static int partial_begin(const struct feed *feed, struct partial *partial, uint8
 
 /* partial_reserve() grows the message buffer for `bytes` more bytes and returns the position to
  * write them at. It returns NULL if memory is exhausted. */
-static char *partial_room(struct partial *partial, uint32_t bytes)
+static char *partial_reserve(struct partial *partial, uint32_t bytes)
 {
-    uint64_t room = partial->room ? partial->room * UINT64_C(2) : GROWS_FROM_BYTES;
+    uint64_t capacity = partial->room ? partial->room * UINT64_C(2) : GROWS_FROM_BYTES;
     char *at;
 
     if (partial->room - partial->bytes >= bytes) return partial->at + partial->bytes;
-    if (room > partial->total_bytes) room = partial->total_bytes;
-    at = mem_realloc(MEM_BUFFER, partial->at, room);
+    if (capacity > partial->total_bytes) capacity = partial->total_bytes;
+    at = mem_realloc(MEM_BUFFER, partial->at, capacity);
     if (at == NULL) return NULL;
     partial->at = at;
-    partial->room = (uint32_t)room;
+    partial->room = (uint32_t)capacity;
     return at + partial->bytes;
 }
 
-static int partial_end(const struct feed *feed, struct partial *partial, uint16_t stream)
+static int partial_end(const struct feed *feed, struct partial *partial, uint16_t channel)
 {
     struct partial whole = *partial;
     int rc;
 
     *partial = (struct partial){0};
     feed->in->partial_bytes -= whole.total_bytes;
-    rc = feed->each(feed->arg, whole.kind, stream, slice_of(whole.at, whole.bytes), feed->error);
+    rc = feed->each(feed->arg, whole.kind, channel, slice_of(whole.at, whole.bytes), feed->error);
     mem_free(MEM_BUFFER, whole.at);
     return rc;
 }
@@ -129,7 +132,7 @@ static int partial_end(const struct feed *feed, struct partial *partial, uint16_
 
 /* decompress_chunk() decompresses into `to`, or into the connection's own buffer if `to` is
  * NULL. */
-static int decompress_piece(const struct feed *feed, struct slice packed, char *to,
+static int decompress_chunk(const struct feed *feed, struct slice packed, char *to,
                             struct slice *ret)
 {
     struct link_in *in = feed->in;
@@ -143,7 +146,7 @@ static int decompress_piece(const struct feed *feed, struct slice packed, char *
     }
     if (LZ4_decompress_safe(packed.at + sizeof bytes, to, (int)(packed.bytes - sizeof bytes),
                             (int)bytes) != (int)bytes)
-        return link_corrupt(feed, "a block that cannot be unpacked");
+        return link_corrupt(feed, "LZ4 decompression failed");
     *ret = slice_of(to, bytes);
     return 0;
 }
@@ -160,7 +163,7 @@ static uint32_t unpacked_bytes(const struct link_head *head, struct slice payloa
     return bytes;
 }
 
-static int receive_piece(const struct feed *feed, const struct link_head *head,
+static int receive_chunk(const struct feed *feed, const struct link_head *head,
                          struct slice payload)
 {
     struct partial *partial = &feed->in->partials[head->stream];
@@ -175,14 +178,14 @@ static int receive_piece(const struct feed *feed, const struct link_head *head,
     }
     bytes = unpacked_bytes(head, payload);
     if (partial->total_bytes == 0 || partial->kind != head->kind)
-        return link_corrupt(feed, "a piece without its message");
+        return link_corrupt(feed, "a chunk belongs to no message");
     if (bytes == 0 || bytes > LINK_PIECE_BYTES || bytes > partial->total_bytes - partial->bytes ||
         more == (bytes == partial->total_bytes - partial->bytes))
-        return link_corrupt(feed, "a piece that does not fit its message");
-    to = partial_room(partial, bytes);
+        return link_corrupt(feed, "a chunk does not match the length of its message");
+    to = partial_reserve(partial, bytes);
     if (to == NULL) return no_memory(feed, partial->total_bytes);
     if (head->flags & LINK_PACKED) {
-        rc = decompress_piece(feed, payload, to, &payload);
+        rc = decompress_chunk(feed, payload, to, &payload);
         if (rc) return rc;
     } else {
         memcpy(to, payload.at, bytes);
@@ -198,16 +201,16 @@ static int receive_whole(const struct feed *feed, const struct link_head *head,
     int rc;
 
     if (bytes > LINK_PIECE_BYTES || (bytes == 0 && (head->flags & LINK_PACKED)))
-        return link_corrupt(feed, "a payload of an impossible length");
+        return link_corrupt(feed, "the payload length is invalid");
     if (bytes > feed->limit_bytes) return too_large(feed, bytes);
     if (head->flags & LINK_PACKED) {
-        rc = decompress_piece(feed, payload, NULL, &payload);
+        rc = decompress_chunk(feed, payload, NULL, &payload);
         if (rc) return rc;
     }
-    struct slice lent = loan_begin(payload);
+    struct slice borrowed = loan_begin(payload);
 
-    rc = feed->each(feed->arg, head->kind, head->stream, lent, feed->error);
-    loan_return(lent, payload);
+    rc = feed->each(feed->arg, head->kind, head->stream, borrowed, feed->error);
+    loan_return(borrowed, payload);
     return rc;
 }
 
@@ -220,13 +223,13 @@ static int receive_frame(const struct feed *feed, struct slice bytes)
 
     memcpy(&head, bytes.at, sizeof head);
     if (crc32c(0, bytes.at + LINK_REST_AT, head.bytes) != head.crc)
-        return link_corrupt(feed, "a checksum does not fit");
+        return link_corrupt(feed, "checksum mismatch");
     if (head.kind == 0 || head.kind >= LINK_KINDS || head.stream >= LINK_STREAMS_MAX ||
         (head.flags & ~LINK_FLAGS) != 0)
-        return link_corrupt(feed, "an unknown kind of message");
+        return link_corrupt(feed, "unknown message kind, channel or flags");
     if ((head.flags & (LINK_FIRST | LINK_MORE)) != 0 ||
         feed->in->partials[head.stream].total_bytes > 0)
-        rc = receive_piece(feed, &head, payload);
+        rc = receive_chunk(feed, &head, payload);
     else rc = receive_whole(feed, &head, payload);
     feed->in->offset += bytes.bytes;
     return rc;
@@ -238,15 +241,16 @@ static int receive_frame(const struct feed *feed, struct slice bytes)
  * At least four bytes must be readable. */
 static int frame_size(const struct feed *feed, const char *at, size_t *ret)
 {
-    uint32_t rest;
+    uint32_t body_bytes;
 
-    memcpy(&rest, at, sizeof rest);
-    if (rest < LINK_REST_MIN || rest > LINK_REST_MAX)
-        return link_corrupt(feed, "this is not the peers' protocol");
-    if (rest > LINK_REST_MIN + LENGTHS_BYTES &&
-        rest - LINK_REST_MIN - LENGTHS_BYTES > feed->limit_bytes)
-        return too_large(feed, rest - LINK_REST_MIN);
-    *ret = LINK_REST_AT + rest;
+    memcpy(&body_bytes, at, sizeof body_bytes);
+    if (body_bytes < LINK_REST_MIN || body_bytes > LINK_REST_MAX)
+        return link_corrupt(
+            feed, "invalid frame length; the sender may not be using the cluster bus protocol");
+    if (body_bytes > LINK_REST_MIN + LENGTHS_BYTES &&
+        body_bytes - LINK_REST_MIN - LENGTHS_BYTES > feed->limit_bytes)
+        return too_large(feed, body_bytes - LINK_REST_MIN);
+    *ret = LINK_REST_AT + body_bytes;
     return 0;
 }
 
@@ -289,7 +293,7 @@ static int continue_partial(const struct feed *feed, struct slice *bytes)
 }
 
 int link_feed(struct link_in *in, struct slice bytes, uint64_t limit_bytes,
-              int (*each)(void *arg, uint8_t kind, uint16_t stream, struct slice payload,
+              int (*each)(void *arg, uint8_t kind, uint16_t channel, struct slice payload,
                           struct error *error),
               void *arg, struct error *error)
 {

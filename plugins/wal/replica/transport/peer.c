@@ -79,10 +79,10 @@ struct link_out *cluster_out(struct cluster *c, uint32_t i)
     return i < cluster_n_peers(c) ? c->peers[i].out : NULL;
 }
 
-bool peer_send(struct peer *peer, uint8_t kind, uint16_t stream, const struct slice *parts,
+bool peer_send(struct peer *peer, uint8_t kind, uint16_t channel, const struct slice *parts,
                size_t n_parts)
 {
-    return peer_is_linked(peer) && link_put(peer->out, kind, stream, parts, n_parts);
+    return peer_is_linked(peer) && link_put(peer->out, kind, channel, parts, n_parts);
 }
 
 bool peer_tell(struct peer *peer, enum link_kind kind, struct slice message)
@@ -155,25 +155,25 @@ uint64_t leader_of(struct cluster *c, uint32_t group) { return leader_now(c, gro
 void leader_heard(struct cluster *c, uint32_t group, uint64_t term, uint64_t id)
 {
     struct leader_hint *hint = &c->leaders[group];
-    bool news = false;
+    bool changed = false;
 
     pthread_mutex_lock(&c->lock);
     if (term > hint->term || (term == hint->term && id != 0 && id != hint->id)) {
-        news = id != 0 && id != hint->id;
+        changed = id != 0 && id != hint->id;
         *hint = (struct leader_hint){term, id};
     }
     pthread_mutex_unlock(&c->lock);
-    if (news) cluster_wake(c); /* Commands may be waiting for a leader. */
+    if (changed) cluster_wake(c); /* Commands may be waiting for a leader. */
 }
 
 /* ---- addresses ------------------------------------------------------------------------------- */
 
-void peer_address(const char *host, uint16_t port, char *ret, size_t room)
+void peer_address(const char *host, uint16_t port, char *ret, size_t capacity)
 {
-    snprintf(ret, room, strchr(host, ':') != NULL ? "[%s]:%u" : "%s:%u", host, port);
+    snprintf(ret, capacity, strchr(host, ':') != NULL ? "[%s]:%u" : "%s:%u", host, port);
 }
 
-bool peer_address_split(const char *address, char *ret_host, size_t room, uint16_t *ret_port)
+bool peer_address_split(const char *address, char *ret_host, size_t capacity, uint16_t *ret_port)
 {
     const char *colon = strrchr(address, ':');
     uint64_t port;
@@ -184,7 +184,7 @@ bool peer_address_split(const char *address, char *ret_host, size_t room, uint16
         return false;
     n = (size_t)(colon - address);
     if (n >= 2 && address[0] == '[' && address[n - 1] == ']') address++, n -= 2;
-    if (n == 0 || n >= room) return false;
+    if (n == 0 || n >= capacity) return false;
     memcpy(ret_host, address, n);
     ret_host[n] = '\0';
     *ret_port = (uint16_t)port;

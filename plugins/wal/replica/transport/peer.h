@@ -101,7 +101,7 @@ void peers_close_all(struct cluster *c);
 struct peer *peer_of_id(struct cluster *c, uint64_t id);
 /* peer_send() queues one message for the peer. It returns false if the message was dropped or
  * `peer` is NULL. [any-thread] */
-bool peer_send(struct peer *peer, uint8_t kind, uint16_t stream, const struct slice *parts,
+bool peer_send(struct peer *peer, uint8_t kind, uint16_t channel, const struct slice *parts,
                size_t n_parts);
 /* peer_send_control() is peer_send() for a short message. It uses the read channel for LINK_ECHO
  * and LINK_READ, and the control channel for other kinds. */
@@ -128,7 +128,7 @@ bool peer_admits(const struct peer *peer, uint8_t kind);
 struct peer *peer_place(struct cluster *c, uint64_t id, uint64_t now_ms);
 /* peer_address() formats "host:port" or "[IPv6]:port", the form that the membership table stores.
  * peer_address_split() parses that form and returns false if the address is invalid. */
-void peer_address(const char *host, uint16_t port, char *ret, size_t room);
-bool peer_address_split(const char *address, char *ret_host, size_t room, uint16_t *ret_port);
+void peer_address(const char *host, uint16_t port, char *ret, size_t capacity);
+bool peer_address_split(const char *address, char *ret_host, size_t capacity, uint16_t *ret_port);
 
 #endif

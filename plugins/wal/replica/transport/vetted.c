@@ -11,10 +11,11 @@
 #include "core/base/error.h"
 
 #define NAME_MAX_BYTES 253
-#define NAME_ROOM (NAME_MAX_BYTES + 8) /* Buffer size for a name with a port. */
+#define NAME_BUFFER_BYTES (NAME_MAX_BYTES + 8) /* Buffer size for a name with a port. */
 #define SHOWN_BYTES 72
 #define DIGITS "0123456789"
-#define SAME_ADDRESS "peer '%s' is at %s port %u, where '%s' is"
+#define SAME_ADDRESS                                                                               \
+    "duplicate peer address: '%s' is at %s port %u, which is also the address of '%s'"
 
 /* ---- names and hosts ------------------------------------------------------------------------- */
 
@@ -25,7 +26,7 @@ static bool is_letter(char c)
 
 /* check_labels() returns NULL if the text is a valid sequence of dot-separated DNS labels.
  * Otherwise it describes the problem. */
-static const char *labels_why(const char *text, size_t bytes)
+static const char *check_labels(const char *text, size_t bytes)
 {
     size_t label = 0;
 
@@ -40,7 +41,7 @@ static const char *labels_why(const char *text, size_t bytes)
         } else {
             if (text[i] == '-' && label == 0) return "has a label that begins with '-'";
             if (text[i] != '-' && !is_letter(text[i]))
-                return "has bytes other than letters, digits, '-', '_' and '.'";
+                return "contains characters other than letters, digits, '-', '_' and '.'";
             label++;
         }
     }
@@ -63,11 +64,12 @@ const char *vetted_host_why(const char *host)
     if (is_address(host, AF_INET) || is_address(host, AF_INET6)) return NULL;
     /* A trailing dot marks an absolute name, which bypasses the DNS search list. */
     if (bytes > 1 && host[bytes - 1] == '.') bytes--;
-    why = labels_why(host, bytes);
+    why = check_labels(host, bytes);
     if (why != NULL) return why;
     for (last = bytes; last > 0 && host[last - 1] != '.';) last--;
-    return strspn(host + last, DIGITS) >= bytes - last ? "is no address, and no name ends in digits"
-                                                       : NULL;
+    return strspn(host + last, DIGITS) >= bytes - last
+               ? "is not a valid IP address, and a host name cannot end in a numeric label"
+               : NULL;
 }
 
 /* cut_port() removes a trailing ":port" from the text. It returns NULL, or a description of the
@@ -79,32 +81,33 @@ static const char *cut_port(char *text)
 
     if (colon == NULL) return NULL;
     if (!bytes_to_u64(slice_of(colon + 1, strlen(colon + 1)), &port) || port < 1 || port > 65535)
-        return "ends in something that is no port";
+        return "ends in an invalid port number";
     *colon = '\0';
     return NULL;
 }
 
 const char *vetted_name_why(const char *name)
 {
-    size_t bytes = name ? strnlen(name, NAME_ROOM) : 0;
-    char text[NAME_ROOM];
+    size_t bytes = name ? strnlen(name, NAME_BUFFER_BYTES) : 0;
+    char text[NAME_BUFFER_BYTES];
     const char *why;
 
     if (bytes == 0) return "is empty";
-    if (bytes == NAME_ROOM) return "is longer than 253 bytes";
+    if (bytes == NAME_BUFFER_BYTES) return "is longer than 253 bytes";
     memcpy(text, name, bytes + 1);
     if (is_address(text, AF_INET6)) return NULL;
     if (text[0] == '[') {
         char *end = strchr(text, ']');
-        if (end == NULL || (end[1] != ':' && end[1] != '\0')) return "has a bracket that is open";
+        if (end == NULL || (end[1] != ':' && end[1] != '\0'))
+            return "has a '[' without a matching ']' at the end of the address";
         why = cut_port(end);
         *end = '\0';
         if (why == NULL && !is_address(text + 1, AF_INET6))
-            why = "has something in brackets that is no IPv6 address";
+            why = "has an invalid IPv6 address in brackets";
         return why;
     }
     why = cut_port(text);
-    return why ? why : labels_why(text, strlen(text));
+    return why ? why : check_labels(text, strlen(text));
 }
 
 /* ---- the list -------------------------------------------------------------------------------- */
@@ -121,13 +124,13 @@ static const char *printable_text(const char *text, char ret[SHOWN_BYTES])
     return ret;
 }
 
-static void judge_peer(struct vetted *ret, enum vetted_verdict verdict, const char *format, ...)
+static void set_status(struct vetted *ret, enum vetted_verdict status, const char *format, ...)
     LOOM_PRINTF(3, 4);
-static void judge_peer(struct vetted *ret, enum vetted_verdict verdict, const char *format, ...)
+static void set_status(struct vetted *ret, enum vetted_verdict status, const char *format, ...)
 {
     va_list args;
 
-    ret->verdict = verdict;
+    ret->verdict = status;
     va_start(args, format);
     vsnprintf(ret->text, sizeof ret->text, format, args);
     va_end(args);
@@ -143,17 +146,17 @@ static void check_one(const struct vetted_peer *peer, const char *self, struct v
     printable_text(peer->name, name);
     printable_text(peer->host, host);
     if (why != NULL) {
-        judge_peer(ret, VETTED_BAD_NAME, "peer '%s' at '%s': its name %s", name, host, why);
+        set_status(ret, VETTED_BAD_NAME, "invalid peer '%s' at '%s': its name %s", name, host, why);
     } else if ((why = vetted_host_why(peer->host)) != NULL) {
-        judge_peer(ret, VETTED_BAD_HOST, "peer '%s': its host '%s' %s", name, host, why);
+        set_status(ret, VETTED_BAD_HOST, "invalid peer '%s': its host '%s' %s", name, host, why);
     } else if (peer->port == 0) {
-        judge_peer(ret, VETTED_BAD_PORT, "peer '%s' at '%s': port 0 is none", name, host);
+        set_status(ret, VETTED_BAD_PORT, "invalid peer '%s' at '%s': its port is 0", name, host);
     } else if (self != NULL && !strcmp(peer->name, self)) {
         ret->verdict = VETTED_SELF;
     }
 }
 
-static bool same_place(const struct vetted_peer *a, const struct vetted_peer *b)
+static bool same_address(const struct vetted_peer *a, const struct vetted_peer *b)
 {
     return a->port == b->port && !strcasecmp(a->host, b->host);
 }
@@ -166,41 +169,43 @@ static void check_pair(const struct vetted_peer *a, struct vetted *ret_a,
     bool same_name = !strcmp(a->name, b->name);
     char first[SHOWN_BYTES], second[SHOWN_BYTES], host[SHOWN_BYTES];
 
-    if (same_place(a, b)) {
+    if (same_address(a, b)) {
         if (same_name)
-            judge_peer(ret_b, VETTED_REPEATED, "peer '%s' is there twice",
+            set_status(ret_b, VETTED_REPEATED, "duplicate peer: '%s' is listed twice",
                        printable_text(b->name, second));
         else if (ret_b->verdict == VETTED_SELF)
-            judge_peer(ret_a, VETTED_SAME_ADDRESS, SAME_ADDRESS, printable_text(a->name, first),
+            set_status(ret_a, VETTED_SAME_ADDRESS, SAME_ADDRESS, printable_text(a->name, first),
                        printable_text(a->host, host), a->port, printable_text(b->name, second));
         else
-            judge_peer(ret_b, VETTED_SAME_ADDRESS, SAME_ADDRESS, printable_text(b->name, second),
+            set_status(ret_b, VETTED_SAME_ADDRESS, SAME_ADDRESS, printable_text(b->name, second),
                        printable_text(b->host, host), b->port, printable_text(a->name, first));
     } else if (same_name) {
-        judge_peer(ret_b, VETTED_PLACE,
-                   "peer '%s' is at %s port %u and elsewhere: the name does not say who is there",
+        set_status(ret_b, VETTED_PLACE,
+                   "ambiguous peer name: '%s' has several addresses, including %s port %u, so it "
+                   "cannot identify one node",
                    printable_text(b->name, second), printable_text(b->host, host), b->port);
         if (ret_a->verdict == VETTED_FINE)
-            judge_peer(
-                ret_a, VETTED_PLACE,
-                "peer '%s' is at %s port %u and elsewhere: the name does not say who is there",
-                printable_text(a->name, second), printable_text(a->host, host), a->port);
+            set_status(ret_a, VETTED_PLACE,
+                       "ambiguous peer name: '%s' has several addresses, including %s port %u, so "
+                       "it cannot identify one node",
+                       printable_text(a->name, second), printable_text(a->host, host), a->port);
     }
 }
 
 size_t vetted_check(const struct vetted_peer *peers, size_t n, const char *self, struct vetted *ret)
 {
-    size_t n_fit = 0;
+    size_t n_usable = 0;
 
     for (size_t i = 0; i < n; i++) {
         if (i >= VETTED_MAX) {
-            judge_peer(&ret[i], VETTED_TOO_MANY, "one peer more than %d", VETTED_MAX);
+            set_status(&ret[i], VETTED_TOO_MANY,
+                       "peer limit exceeded: peers after the first %d are ignored", VETTED_MAX);
             continue;
         }
         check_one(&peers[i], self, &ret[i]);
         for (size_t k = 0; k < i && ret[i].verdict <= VETTED_SELF; k++)
             if (ret[k].verdict <= VETTED_SELF) check_pair(&peers[k], &ret[k], &peers[i], &ret[i]);
     }
-    for (size_t i = 0; i < n; i++) n_fit += ret[i].verdict <= VETTED_SELF;
-    return n_fit;
+    for (size_t i = 0; i < n; i++) n_usable += ret[i].verdict <= VETTED_SELF;
+    return n_usable;
 }

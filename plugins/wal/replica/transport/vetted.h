@@ -56,9 +56,9 @@ struct vetted {
 size_t vetted_check(const struct vetted_peer *peers, size_t n, const char *self,
                     struct vetted *ret);
 /* peer_check_is_usable() returns true if this node should connect to a peer with this status. */
-static inline bool vetted_is_used(enum vetted_verdict verdict)
+static inline bool vetted_is_used(enum vetted_verdict status)
 {
-    return verdict == VETTED_FINE || verdict == VETTED_PLACE;
+    return status == VETTED_FINE || status == VETTED_PLACE;
 }
 
 /* peer_check_name() and peer_check_host() return NULL if the string is valid. Otherwise they return

@@ -247,16 +247,16 @@ static const struct {
      "[cluster] groups = 32 is more than [storage] partitions = 8: a group is one or more whole "
      "partitions"},
     {"[cluster]\nenabled = yes\n",
-     "[cluster] enabled = true needs [server] persistence_enabled = true: a node that forgets with "
-     "a restart what it has acknowledged would let the cluster lose writes"},
+     "invalid configuration: [cluster] enabled = true needs [server] persistence_enabled = true. Without "
+     "persistence, a node would lose acknowledged writes when it restarts"},
     {"[server]\npersistence_enabled = yes\n[cluster]\nenabled = yes\nheartbeat = 151ms\n",
-     "[cluster] heartbeat = 151ms is more than half of election_timeout = 300ms: one that comes "
-     "late would be an election"},
+     "invalid configuration: [cluster] heartbeat = 151ms is more than half of election_timeout = 300ms, so one "
+     "late heartbeat would start an election"},
     {"[server]\npersistence_enabled = yes\nport = 60000\n[cluster]\nenabled = yes\n",
-     "[cluster] port = 0 would be [server] port = 60000 and 10000, which is no port: set [cluster] "
-     "port"},
+     "invalid configuration: the default peer port, [server] port = 60000 plus 10000, is not a valid port. Set "
+     "[cluster] port"},
     {"[server]\npersistence_enabled = yes\n[cluster]\nenabled = yes\nport = 8080\n",
-     "[cluster] port and [health] port are both 8080: change one"},
+     "port conflict: [cluster] port and [health] port are both 8080. Change one of them"},
     {"[cluster]\nexpect = 0\n", "%s:2: [cluster] expect = 0: expected a whole number from 1 to 64"},
     {"[cluster]\nelection_timeout = 49ms\n",
      "%s:2: [cluster] election_timeout = 49ms: expected a time from 50ms to 1min, such as 300ms"},
@@ -599,9 +599,9 @@ Test(config, what_is_odd_of_a_cluster_is_said)
         const char *file, *want;
     } cases[] = {
         {"expect = 1\n", "[cluster] expect = 1 is less than replicas = 3"},
-        {"expect = 4\n", "[cluster] expect = 4: a cluster that begins with an even number"},
-        {"replicas = 2\n", "[cluster] replicas = 2: an even number survives no more failures than 1"},
-        {"bind = *\n", "[cluster] secret is empty and bind = *: whoever reaches port 17654"},
+        {"expect = 4\n", "[cluster] expect = 4 is even, so the new cluster cannot tolerate"},
+        {"replicas = 2\n", "[cluster] replicas = 2 is even, so a group cannot tolerate more failures than with 1"},
+        {"bind = *\n", "[cluster] secret is empty and bind = *. Anyone who can reach port 17654"},
     };
 
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {

@@ -301,10 +301,8 @@ Test(cmd_cluster, without_a_cluster)
               {"CLUSTER KEYSLOT", "-ERR wrong number of arguments for 'cluster|keyslot' command\r\n"},
               {"CLUSTER NOSUCH", "-ERR unknown subcommand 'NOSUCH'. Try CLUSTER HELP.\r\n"},
               {"CLUSTER INFO x", "-ERR wrong number of arguments for 'cluster|info' command\r\n"},
-              {"LOOM.CLUSTER STATUS", "-ERR this node is not part of a cluster: cluster.enabled = no"
-                                      "\r\n"},
-              {"LOOM.CLUSTER REMOVE x", "-ERR this node is not part of a cluster: cluster.enabled = "
-                                        "no\r\n"});
+              {"LOOM.CLUSTER STATUS", "-ERR cluster mode is disabled on this node (cluster.enabled = no)\r\n"},
+              {"LOOM.CLUSTER REMOVE x", "-ERR cluster mode is disabled on this node (cluster.enabled = no)\r\n"});
     cr_expect_not_null(strstr(cmd_body(&kit, "INFO cluster"), "cluster_enabled:0"));
     cr_expect_not_null(strstr(cmd_say(&kit, "HELLO"), "$10\r\nstandalone\r\n"));
     cmd_kit_close(&kit);

@@ -34,7 +34,7 @@ Test(nonsense, who_is_accused_of_what_it_never_said_does_not_stop)
         pack_u16(&p, (uint16_t)group);
         pack_u64(&p, group == 0 ? 0 : 1000000);
         cr_assert_eq(hear(&kit, LINK_BOOTSTRAP, LINK_STREAM_CONTROL, packed(&p), &error), LOOM_E_INVALID);
-        cr_assert_not_null(strstr(error.text, "cannot follow from what it was told"), "%s", error.text);
+        cr_assert_not_null(strstr(error.text, "contradicts the log state that this node sent"), "%s", error.text);
         cr_assert_not(kit.nodes[0].dead, "%s", kit.nodes[0].fatal);
     }
     kit_close(&kit);
@@ -84,7 +84,7 @@ Test(nonsense, an_entry_that_nobody_can_apply_does_not_get_into_the_log)
     entry_is_refused(&kit, group, nothing, sizeof nothing - 1, "'NOPE'");
     entry_is_refused(&kit, group, half, sizeof half - 1, "over the end");
     entry_is_refused(&kit, group, key, sizeof key - 1, "impossible key");
-    entry_is_refused(&kit, 4, "\1\77", 2, "command of the cluster");
+    entry_is_refused(&kit, 4, "\1\77", 2, "corrupt membership command");
     cr_assert(kit_set(&kit, "key", "value"));
     kit_close(&kit);
 }

@@ -158,7 +158,7 @@ Test(bootstrap, a_write_that_may_have_happened_ends_the_node)
     disk_sim_fail(kit.nodes[0].disk, SIM_SYNC_DIR, 1, 1, -EIO);
     cr_assert_not(folder_change(kit.nodes[0].cluster, FOLDER_STARTED, NULL));
     cr_assert(kit.nodes[0].dead);
-    cr_assert(strstr(kit.nodes[0].fatal, "/cluster: cannot be written") != NULL, "%s", kit.nodes[0].fatal);
+    cr_assert(strstr(kit.nodes[0].fatal, "cannot write cluster file") != NULL, "%s", kit.nodes[0].fatal);
     kit_close(&kit);
 }
 
@@ -463,7 +463,7 @@ Test(bootstrap, two_clusters_never_become_one)
     kit_run(&kit, 5000);
     kit_isolate(&kit, 3, false);
     kit_run(&kit, 2000);
-    cr_assert(strstr(kit.refused, "two clusters never become one") != NULL, "%s", kit.refused);
+    cr_assert(strstr(kit.refused, "Clusters cannot be merged") != NULL, "%s", kit.refused);
     cr_assert_eq(kit.nodes[3].cluster->members->n, 1);
     cr_assert_eq(kit.nodes[0].cluster->members->n, 3);
     kit_close(&kit);
@@ -478,7 +478,7 @@ Test(bootstrap, an_empty_node_adopts_the_number_of_groups)
     kit_start_all(&kit);
     kit_run(&kit, 5000);
     cr_assert(kit.nodes[3].dead);
-    cr_assert(strstr(kit.nodes[3].fatal, "start the node again") != NULL, "%s", kit.nodes[3].fatal);
+    cr_assert(strstr(kit.nodes[3].fatal, "Start the node again") != NULL, "%s", kit.nodes[3].fatal);
     kit_stop(&kit, 3);
     kit_start(&kit, 3);
     kit_until(&kit, kit_settled, 60000);
@@ -528,7 +528,7 @@ Test(bootstrap, a_damaged_file_is_named)
     for (size_t i = 0; i + 1 < bytes; i++) { /* the last one ends the line */
         at[i] ^= 1;
         folder_close(kit.nodes[0].cluster);
-        cr_assert_eq(folder_open(kit.nodes[0].cluster, &error), LOOM_E_CORRUPT, "byte %zu", i);
+        cr_assert_eq(cluster_file_open(kit.nodes[0].cluster, &error), LOOM_E_CORRUPT, "byte %zu", i);
         cr_assert_not_null(strstr(error.text, path), "%s", error.text);
         at[i] ^= 1;
     }
@@ -574,7 +574,7 @@ Test(bootstrap, a_disk_that_has_lost_something_is_found_out)
     kit_open(&kit, 3, three);
     victim = put_back_an_old_disk(&kit);
     cr_assert(kit.nodes[victim].dead);
-    cr_assert(strstr(kit.nodes[victim].fatal, "move the folder away") != NULL, "%s", kit.nodes[victim].fatal);
+    cr_assert(strstr(kit.nodes[victim].fatal, "Move the directory away") != NULL, "%s", kit.nodes[victim].fatal);
     kit_stop(&kit, victim);
     kit_wipe(&kit, victim);
     kit_start(&kit, victim);

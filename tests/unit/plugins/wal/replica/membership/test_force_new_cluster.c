@@ -60,7 +60,7 @@ static void survivor(struct kit *kit)
     cr_assert_eq(cluster_recover_unsafe(kit->nodes[0].cluster, false, &error), LOOM_E_BUSY);
     kit_run(kit, 2000);
     cr_assert(kit->nodes[0].dead);
-    cr_assert(strstr(kit->nodes[0].fatal, "start it again") != NULL, "%s", kit->nodes[0].fatal);
+    cr_assert(strstr(kit->nodes[0].fatal, "Restart this node") != NULL, "%s", kit->nodes[0].fatal);
     kit_stop(kit, 0);
 }
 
@@ -75,7 +75,7 @@ Test(force_new_cluster, a_survivor_goes_on_and_new_nodes_join)
     check_keys(&kit, 0, N_KEYS);
     m = kit.nodes[0].cluster->members;
     cr_assert_eq(m->n, 1);
-    cr_assert(strstr(m->audits[1].text, "2 former members given up") != NULL, "%s", m->audits[1].text);
+    cr_assert(strstr(m->audits[1].text, "2 former members were removed") != NULL, "%s", m->audits[1].text);
     set_keys(&kit, N_KEYS, N_KEYS + 5);
     kit_start_all(&kit);
     kit_until(&kit, kit_settled, 60000);
@@ -125,7 +125,7 @@ Test(force_new_cluster, two_halves_never_become_one)
     kit_start(&kit, 0);
     kit_isolate(&kit, 0, false);
     kit_run(&kit, 5000);
-    cr_assert(strstr(kit.refused, "two clusters never become one") != NULL, "%s", kit.refused);
+    cr_assert(strstr(kit.refused, "Clusters cannot be merged") != NULL, "%s", kit.refused);
     cr_assert_eq(kit.nodes[0].cluster->members->n, 1);
     cr_assert_eq(kit.nodes[1].cluster->members->n, 3);
     kit_close(&kit);
@@ -154,14 +154,14 @@ Test(force_new_cluster, the_survivor_that_has_most)
     kit_run(&kit, 6000);
     loads(&kit, 1, true); /* a restart would forget it, so nobody may count on it */
     cr_assert_eq(cluster_recover_unsafe(kit.nodes[1].cluster, false, &error), LOOM_E_BUSY);
-    cr_assert(strstr(error.text, "loads a snapshot of group 0") != NULL, "%s", error.text);
+    cr_assert(strstr(error.text, "is installing a snapshot of group 0") != NULL, "%s", error.text);
     cr_assert_eq(cluster_recover_unsafe(kit.nodes[0].cluster, true, &error), 0, "%s", error.text);
     kit.nodes[0].cluster->force.state = FORCE_IDLE;
     cr_assert_eq(cluster_recover_unsafe(kit.nodes[0].cluster, false, &error), LOOM_E_BUSY);
-    cr_assert(strstr(error.text, "'node-b' is there too, and has not said") != NULL, "%s", error.text);
+    cr_assert(strstr(error.text, "'node-b' has not reported") != NULL, "%s", error.text);
     loads(&kit, 1, false);
     cr_assert_eq(cluster_recover_unsafe(kit.nodes[0].cluster, false, &error), LOOM_E_STATE);
-    cr_assert(strstr(error.text, "'node-b' is there too, and has more") != NULL, "%s", error.text);
+    cr_assert(strstr(error.text, "'node-b' has newer data") != NULL, "%s", error.text);
     cr_assert_eq(cluster_recover_unsafe(kit.nodes[1].cluster, false, &error), 0, "%s", error.text);
     kit_run(&kit, 1000);
     kit_stop(&kit, 1);
@@ -206,7 +206,7 @@ static void force(struct kit *kit)
         for (uint32_t i = 0; i < 5; i++) {
             struct error error;
 
-            kit_run(kit, 500); /* "ask again in a few seconds" */
+            kit_run(kit, 500); /* "Try again in a few seconds" */
             if (!kit->nodes[i].up || cluster_recover_unsafe(kit->nodes[i].cluster, false, &error) != 0) continue;
             n_forced++;
             kit_run(kit, 1000);
@@ -303,7 +303,7 @@ Test(force_new_cluster, an_election_of_the_registry_is_waited_for)
     kit_crash(&kit, leader);
     kit_run(&kit, 10);
     cr_assert_eq(cluster_recover_unsafe(kit.nodes[other].cluster, true, &error), LOOM_E_BUSY, "%s", error.text);
-    cr_assert(strstr(error.text, "the registry has no leader") != NULL, "%s", error.text);
+    cr_assert(strstr(error.text, "the metadata group has no leader") != NULL, "%s", error.text);
     cr_assert(strstr(error.text, kit.nodes[leader].name) != NULL, "%s", error.text);
     kit_close(&kit);
 }
@@ -395,7 +395,7 @@ Test(force_new_cluster, a_backup_of_a_member_founds_a_cluster)
     cr_assert_eq(kit.nodes[3].cluster->members->n, 3);
     kit_start(&kit, 0);
     kit_run(&kit, 1000);
-    cr_assert(strstr(kit.refused, "two clusters never become one") != NULL, "%s", kit.refused);
+    cr_assert(strstr(kit.refused, "Clusters cannot be merged") != NULL, "%s", kit.refused);
     kit_close(&kit);
 }
 

@@ -67,7 +67,7 @@ Test(reconciler, the_last_one_cannot_go)
     open_settled(&kit, 1, 0);
     cr_assert_eq(cluster_leave(kit.nodes[0].cluster, "node-a", &error), LOOM_E_STATE);
     cr_assert_eq(cluster_leave(kit.nodes[0].cluster, "node-x", &error), LOOM_E_INVALID);
-    cr_assert_str_eq(error.text, "no member is called 'node-x'");
+    cr_assert_str_eq(error.text, "unknown node: no cluster member is named 'node-x'");
     kit_close(&kit);
 }
 

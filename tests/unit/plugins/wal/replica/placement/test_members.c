@@ -93,9 +93,9 @@ Test(members, roster)
     cr_assert_eq(members.cluster[2], 3);
     done(found(), 0);
     wrong.n_groups = 32;
-    refused(wrong, LOOM_E_STATE, "there is a cluster already");
+    refused(wrong, LOOM_E_STATE, "cannot bootstrap: a cluster already exists");
     memset(&members, 0, sizeof members);
-    refused(add(1, "a"), LOOM_E_STATE, "there is no cluster yet");
+    refused(add(1, "a"), LOOM_E_STATE, "cannot change the membership: no cluster exists yet");
     cr_assert_eq(members_ring(&members, &(struct ring){0}, &error), LOOM_E_STATE);
 }
 
@@ -130,23 +130,26 @@ Test(members, refusals)
     done(add(1, "a"), 1);
     done(add(1, "a"), 0);
     done(add(2, "b"), 1);
-    refused(add(1, "x"), LOOM_E_STATE, "node 1 is a member already, as 'a'");
-    refused(add(3, "a"), LOOM_E_STATE, "the name 'a' is that of node 1: replace that one, or remove it");
+    refused(add(1, "x"), LOOM_E_STATE, "cannot add node 1: it is already a member, named 'a'");
+    refused(add(3, "a"), LOOM_E_STATE,
+            "cannot add node: the name 'a' belongs to node 1. Replace or remove that node first");
     copy.uuid[0] = 2;
-    refused(copy, LOOM_E_STATE, "node 9 has the disk of node 2 ('b'): a folder was copied");
-    refused(command(MEMBERS_ACTIVATE, 7), LOOM_E_STATE, "node 7 is not a member");
-    refused(command(MEMBERS_LEAVE, 7), LOOM_E_STATE, "node 7 is not a member");
-    refused(command(MEMBERS_REMOVE, 7), LOOM_E_STATE, "node 7 is not a member");
+    refused(copy, LOOM_E_STATE, "cannot add node 9: its data directory is a copy of that of node 2 ('b')");
+    refused(command(MEMBERS_ACTIVATE, 7), LOOM_E_STATE, "invalid node id 7: the node is not a cluster member");
+    refused(command(MEMBERS_LEAVE, 7), LOOM_E_STATE, "invalid node id 7: the node is not a cluster member");
+    refused(command(MEMBERS_REMOVE, 7), LOOM_E_STATE, "invalid node id 7: the node is not a cluster member");
     done(command(MEMBERS_ACTIVATE, 2), 1);
-    refused(command(MEMBERS_REMOVE, 2), LOOM_E_STATE, "node 2 ('b') is active: it must leave before it is removed");
+    refused(command(MEMBERS_REMOVE, 2), LOOM_E_STATE,
+            "cannot remove node 2 ('b'): it is active and must leave the cluster first");
     done(command(MEMBERS_LEAVE, 2), 1);
-    refused(command(MEMBERS_ACTIVATE, 2), LOOM_E_STATE, "node 2 ('b') is leaving");
-    refused(add(4, "b"), LOOM_E_STATE, "the name 'b' is that of node 2: replace that one, or remove it");
-    refused(command(MEMBERS_LEAVE, 1), LOOM_E_STATE, "node 1 ('a') is the last one");
-    refused(command(MEMBERS_REMOVE, 1), LOOM_E_STATE, "node 1 ('a') is the last one");
+    refused(command(MEMBERS_ACTIVATE, 2), LOOM_E_STATE, "cannot activate node 2 ('b'): it is leaving the cluster");
+    refused(add(4, "b"), LOOM_E_STATE,
+            "cannot add node: the name 'b' belongs to node 2. Replace or remove that node first");
+    refused(command(MEMBERS_LEAVE, 1), LOOM_E_STATE, "cannot remove node 1 ('a'): it is the last node of the cluster");
+    refused(command(MEMBERS_REMOVE, 1), LOOM_E_STATE, "cannot remove node 1 ('a'): it is the last node of the cluster");
     done(command(MEMBERS_REMOVE, 2), 1);
-    refused(add(2, "b"), LOOM_E_STATE, "node 2 was removed; it may come back with a new id");
-    refused(command(MEMBERS_LEAVE, 2), LOOM_E_STATE, "node 2 was removed");
+    refused(add(2, "b"), LOOM_E_STATE, "cannot add node 2: it was removed and can only rejoin with a new id");
+    refused(command(MEMBERS_LEAVE, 2), LOOM_E_STATE, "invalid node id 2: the node was removed from the cluster");
 }
 
 Test(members, addresses)
@@ -162,7 +165,7 @@ Test(members, addresses)
     cr_assert_str_eq(members_find(&members, 1)->peer, "elsewhere:1");
     cr_assert_str_eq(members_find(&members, 1)->client, "");
     c.id = 5;
-    refused(c, LOOM_E_STATE, "node 5 is not a member");
+    refused(c, LOOM_E_STATE, "invalid node id 5: the node is not a cluster member");
 }
 
 Test(members, replacement)
@@ -174,17 +177,17 @@ Test(members, replacement)
     cr_assert_eq(members_state(&members, 3), MEMBER_JOINING);
     cr_assert_eq(members_named(&members, "a")->id, 3, "of two the one that stays");
     done(replace(1, 3), 0);
-    refused(replace(1, 4), LOOM_E_STATE, "node 1 ('a') was replaced by node 3");
-    refused(replace(7, 4), LOOM_E_STATE, "node 7 is not a member");
-    refused(replace(2, 2), LOOM_E_STATE, "node 2 cannot replace itself");
-    refused(replace(2, 1), LOOM_E_STATE, "node 1 is a member already, as 'a'");
+    refused(replace(1, 4), LOOM_E_STATE, "cannot replace node 1 ('a'): it was already replaced by node 3");
+    refused(replace(7, 4), LOOM_E_STATE, "invalid node id 7: the node is not a cluster member");
+    refused(replace(2, 2), LOOM_E_STATE, "invalid replacement: node 2 cannot replace itself");
+    refused(replace(2, 1), LOOM_E_STATE, "cannot add node 1: it is already a member, named 'a'");
     done(replace(3, 4), 1);
     cr_assert_eq(members_named(&members, "a")->id, 4, "the heir is replaced, too");
     done(command(MEMBERS_REMOVE, 1), 1);
-    refused(replace(2, 1), LOOM_E_STATE, "node 1 was removed; it may come back with a new id");
+    refused(replace(2, 1), LOOM_E_STATE, "cannot add node 1: it was removed and can only rejoin with a new id");
     done(command(MEMBERS_REMOVE, 3), 1);
     done(replace(3, 4), 0);
-    refused(replace(3, 5), LOOM_E_STATE, "node 3 was removed");
+    refused(replace(3, 5), LOOM_E_STATE, "invalid node id 3: the node was removed from the cluster");
     done(command(MEMBERS_LEAVE, 2), 1);
     done(replace(2, 8), 1);
     cr_assert_eq(members_state(&members, 8), MEMBER_JOINING, "one that leaves has an heir as well");
@@ -221,7 +224,7 @@ Test(members, one_goes_on_alone)
     cr_assert_eq(members.n_audits, 1);
     cr_assert_str_eq(members.audits[0].text, "the others are lost");
     done(alone(1, 77, 90), 0); /* said again after a crash */
-    refused(add(2, "b"), LOOM_E_STATE, "node 2 was removed; it may come back with a new id");
+    refused(add(2, "b"), LOOM_E_STATE, "cannot add node 2: it was removed and can only rejoin with a new id");
     done(add(4, "b"), 1);
     cr_assert_eq(apply(alone(2, 78, 0)), 0, "%s", error.text);
     cr_assert_eq(members_state(&members, 2), MEMBER_JOINING, "its own removal does not count");
@@ -238,8 +241,8 @@ Test(members, bounded)
         snprintf(name, sizeof name, "n%lu", id);
         done(add(id, name), 1);
     }
-    refused(add(100, "x"), LOOM_E_LIMIT, "there are 64 members, more are not possible");
-    refused(replace(1, 100), LOOM_E_LIMIT, "there are 64 members, more are not possible");
+    refused(add(100, "x"), LOOM_E_LIMIT, "cannot add node: the cluster already has the maximum of 64 members");
+    refused(replace(1, 100), LOOM_E_LIMIT, "cannot add node: the cluster already has the maximum of 64 members");
     done(command(MEMBERS_LEAVE, 1), 1);
     done(command(MEMBERS_REMOVE, 1), 1);
     for (uint64_t id = 1000; id < 1000 + MEMBERS_REMOVED_MAX; id++) {

@@ -108,32 +108,32 @@ Test(members_code, what_never_gets_into_the_log)
     struct members_command c = {.kind = MEMBERS_ADD, .id = 1, .name = "a", .peer = "b:1"}, d;
 
     d = c, d.id = 0;
-    never(d, "a command of the cluster has the id 0");
+    never(d, "invalid membership command: the node id is 0");
     d = c, d.kind = (enum members_kind)10;
-    never(d, "a command of the cluster is of an unknown kind");
+    never(d, "invalid membership command: the command kind is unknown");
     d = c, d.kind = (enum members_kind)0;
-    never(d, "a command of the cluster is of an unknown kind");
+    never(d, "invalid membership command: the command kind is unknown");
     d = c, d.name[0] = '\0';
-    never(d, "a command of the cluster has a name that cannot be one");
+    never(d, "invalid membership command: a node name is malformed");
     d = c, strcpy(d.name, "a b");
-    never(d, "a command of the cluster has a name that cannot be one");
+    never(d, "invalid membership command: a node name is malformed");
     d = c, memset(d.name, 'a', sizeof d.name);
-    never(d, "a command of the cluster has a name that cannot be one");
+    never(d, "invalid membership command: a node name is malformed");
     d = c, d.peer[0] = '\0';
-    never(d, "a command of the cluster has an address that cannot be one");
+    never(d, "invalid membership command: a peer address is malformed");
     d = c, strcpy(d.client, "\x7f");
-    never(d, "a command of the cluster has a client address that cannot be one");
+    never(d, "invalid membership command: a client address is malformed");
     d = c, d.kind = MEMBERS_DETACH, d.n_groups = 16, d.replicas = 3, d.text[0] = 'x';
     d.epoch = UINT64_MAX;
-    never(d, "a command of the cluster has an epoch that cannot be");
+    never(d, "invalid membership command: the epoch is out of range");
     d = c, d.kind = MEMBERS_REPLACE;
-    never(d, "a command of the cluster replaces the id 0");
+    never(d, "invalid membership command: the id of the replaced node is 0");
     d = (struct members_command){.kind = MEMBERS_AUDIT, .text = "a\nb"};
-    never(d, "a command of the cluster has a line with control bytes, or none");
+    never(d, "invalid membership command: an audit line is empty, too long or contains control bytes");
     d = (struct members_command){.kind = MEMBERS_FOUND, .n_groups = 12, .replicas = 3};
-    never(d, "a command of the cluster has a number of groups that is no power of two up to 256");
+    never(d, "invalid membership command: the number of groups is not a power of two from 1 to 256");
     d = (struct members_command){.kind = MEMBERS_FOUND, .n_groups = 16, .replicas = 8};
-    never(d, "a command of the cluster has a number of replicas that is not 1 to 7");
+    never(d, "invalid membership command: the number of replicas is not between 1 and 7");
 }
 
 Test(members_code, damaged_commands_are_read_or_refused)
@@ -220,7 +220,7 @@ static void not_a_state(const char *words)
     size_t size = members_encode(&members, bytes, sizeof bytes);
     char expected[200];
 
-    snprintf(expected, sizeof expected, "a list of members of %zu bytes %s", size, words);
+    snprintf(expected, sizeof expected, "corrupt membership table (%zu bytes): %s", size, words);
     cr_assert_eq(members_decode(slice_of(bytes, size), &other, &error), LOOM_E_CORRUPT);
     cr_assert_str_eq(error.text, expected);
 }
@@ -242,25 +242,25 @@ Test(members_code, what_no_log_makes)
         cr_assert_eq(members_apply(&good, slice_of(payload, (size_t)n), &error), 0);
     }
     members = good, members.n_groups = 15;
-    not_a_state("has a number of groups that is no power of two up to 256");
+    not_a_state("the number of groups is not a power of two from 1 to 256");
     members = good, members.all[1].id = 1;
-    not_a_state("has an id 0, or one twice");
+    not_a_state("a node id is 0 or duplicated");
     members = good, members.all[1].joined = 1;
-    not_a_state("has members in a wrong order");
+    not_a_state("the members are not in the order of joining");
     members = good, members.all[1].joined = 4;
-    not_a_state("has members in a wrong order");
+    not_a_state("the members are not in the order of joining");
     members = good, members.all[0].state = MEMBER_REMOVED;
-    not_a_state("has a member in an unknown state");
+    not_a_state("a member has an unknown state");
     members = good, strcpy(members.all[1].name, "a");
-    not_a_state("has a name twice");
+    not_a_state("a node name is duplicated");
     members.all[0].state = MEMBER_LEAVING;
     cr_assert_eq(members_decode(slice_of(bytes, members_encode(&members, bytes, sizeof bytes)), &other, &error), 0);
     members = good, members.removed[0] = 2;
-    not_a_state("has a removed id that is a member, or there twice");
+    not_a_state("a removed id is 0, duplicated or still a member");
     members = good, members.epoch = 0;
-    not_a_state("has a cluster before the first one");
+    not_a_state("it has cluster parameters although its epoch is 0");
     members.n_groups = members.replicas = 0, members.n_joined = 0;
-    not_a_state("has members in a wrong order");
+    not_a_state("the members are not in the order of joining");
 }
 
 Test(members_code, no_cluster_yet)

@@ -214,10 +214,10 @@ Test(ring, says_what_it_cannot_place)
     struct error error = {0};
 
     cr_assert_eq(ring_place(two, 2, &settings, &before, &error), LOOM_E_INVALID);
-    cr_assert_str_eq(error.text, "two nodes are named 'a'");
+    cr_assert_str_eq(error.text, "invalid hash ring: two nodes are named 'a'");
     two[1] = (struct ring_node){1, "b"};
     cr_assert_eq(ring_place(two, 2, &settings, &before, &error), LOOM_E_INVALID);
-    cr_assert_str_eq(error.text, "the nodes 'a' and 'b' have one id");
+    cr_assert_str_eq(error.text, "invalid hash ring: nodes 'a' and 'b' have the same id");
     two[1] = (struct ring_node){2, ""};
     cr_assert_eq(ring_place(two, 2, &settings, &before, &error), LOOM_E_INVALID);
     two[1] = (struct ring_node){0, "b"};

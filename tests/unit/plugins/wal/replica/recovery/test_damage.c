@@ -24,7 +24,7 @@ TestSuite(replica_damage, .init = quiet, .fini = scratch_close, .timeout = 280);
 /* Behind the last frame lie zeros, thousands of them: one in so many is enough. */
 #define ZEROS_STEP 61
 
-struct folder {
+struct data_dir {
     struct disk_sim *sim;
     uint64_t whole;       /* the picture of what it holds */
     uint64_t before_last; /* and without the last command */
@@ -49,7 +49,7 @@ static void say_all(struct node *node, const char *const *lines, size_t n)
 #define SAY_ALL(node, lines) say_all(node, lines, sizeof(lines) / sizeof *(lines))
 
 /* Two snapshots, and a log that goes on after the newer one. */
-static void make_folder(struct folder *ret, bool killed)
+static void make_folder(struct data_dir *ret, bool killed)
 {
     struct disk_sim *sim = disk_sim_new();
     struct node node;
@@ -77,7 +77,7 @@ struct outcomes {
     uint64_t exact, refused, cut;
 };
 
-static void start_spoilt(const struct folder *folder, struct disk_sim *spoilt, const char *path, const char *what,
+static void start_spoilt(const struct data_dir *folder, struct disk_sim *spoilt, const char *path, const char *what,
                          bool may_capture, struct outcomes *ret)
 {
     struct node node;
@@ -111,7 +111,7 @@ static size_t frames_end(const char *at, size_t bytes)
     return bytes;
 }
 
-static void flip_file(const struct folder *folder, const char *path, bool may_capture, struct outcomes *ret)
+static void flip_file(const struct data_dir *folder, const char *path, bool may_capture, struct outcomes *ret)
 {
     size_t bytes = 0, used;
     const char *data = disk_sim_data(folder->sim, path, &bytes);
@@ -128,7 +128,7 @@ static void flip_file(const struct folder *folder, const char *path, bool may_ca
     }
 }
 
-static void flip_all(const struct folder *folder, const char *part, bool may_capture, struct outcomes *ret)
+static void flip_all(const struct data_dir *folder, const char *part, bool may_capture, struct outcomes *ret)
 {
     for (size_t i = 0; disk_sim_find(folder->sim, part, i) != NULL; i++) {
         char path[512];
@@ -143,7 +143,7 @@ static void flip_all(const struct folder *folder, const char *part, bool may_cap
 /* The file that says who we are has a CRC: a spoilt one is refused. */
 Test(replica_damage, every_byte_of_the_node_file)
 {
-    struct folder folder;
+    struct data_dir folder;
     struct outcomes all = {0};
 
     make_folder(&folder, false);
@@ -155,7 +155,7 @@ Test(replica_damage, every_byte_of_the_node_file)
 /* A spoilt snapshot is passed over, the older one and the log say the same; never is one refused. */
 Test(replica_damage, every_byte_of_the_snapshots)
 {
-    struct folder folder;
+    struct data_dir folder;
     struct outcomes all = {0};
 
     make_folder(&folder, false);
@@ -168,7 +168,7 @@ Test(replica_damage, every_byte_of_the_snapshots)
 
 Test(replica_damage, every_byte_of_a_log_that_was_closed)
 {
-    struct folder folder;
+    struct data_dir folder;
     struct outcomes all = {0};
 
     make_folder(&folder, false);
@@ -180,7 +180,7 @@ Test(replica_damage, every_byte_of_a_log_that_was_closed)
 /* Only the last write may go: nothing on the disk says that it was ever finished. */
 Test(replica_damage, every_byte_of_a_log_that_was_not)
 {
-    struct folder folder;
+    struct data_dir folder;
     struct outcomes all = {0};
 
     make_folder(&folder, true);
@@ -193,7 +193,7 @@ Test(replica_damage, every_byte_of_a_log_that_was_not)
 /* Both snapshots spoilt: the log that still begins at its first entry says it all. */
 Test(replica_damage, both_snapshots)
 {
-    struct folder folder;
+    struct data_dir folder;
     struct outcomes all = {0};
     const char *path;
 

@@ -303,7 +303,7 @@ Test(recover, a_snapshot_alone_without_its_manifest)
     open_restored(16);
     remove_file(disk_sim_find(kit.sim, ".manifest", 0));
     cr_assert_eq(replica_kit_start(&kit), LOOM_E_CORRUPT, "%s", kit.error.text);
-    cr_assert(strstr(kit.error.text, "g000.snap: the manifest of this file is missing") != NULL, "%s", kit.error.text);
+    cr_assert(strstr(kit.error.text, "g000.snap has no manifest") != NULL, "%s", kit.error.text);
     cr_assert_not_null(disk_sim_find(kit.sim, "g015.snap", 0), "nothing was swept away");
     cr_assert_null(disk_sim_find(kit.sim, "/node", 0));
     replica_kit_free(&kit);
@@ -316,7 +316,7 @@ Test(recover, a_snapshot_alone_of_more_groups_than_partitions)
     kit.setup.n_partitions = kit.settings.n_groups = 8;
     cr_assert_eq(replica_kit_start(&kit), LOOM_E_CONFIG, "%s", kit.error.text);
     cr_assert(strstr(kit.error.text, ".manifest") != NULL &&
-                  strstr(kit.error.text, "storage.partitions must be at least 16; it is 8") != NULL,
+                  strstr(kit.error.text, "storage.partitions must be at least 16, but it is 8") != NULL,
               "%s", kit.error.text);
     cr_assert_null(disk_sim_find(kit.sim, "/node", 0), "nothing has been written");
     cr_assert_null(disk_sim_find(kit.sim, ".dat", 0));

@@ -49,7 +49,7 @@ static void no_wake(void *arg) { (void)arg; }
 /* belong - the folder is that of a member. */
 static void belong(struct cluster *c, struct error *error)
 {
-    cr_assert_eq(folder_open(c, error), 0, "%s", error->text);
+    cr_assert_eq(cluster_file_open(c, error), 0, "%s", error->text);
     c->folder->state = FOLDER_STARTED;
     folder_publish(c);
 }

@@ -103,7 +103,7 @@ Test(peer, damaged_and_foreign_hellos_are_refused)
     at[4] = at[6] = 0;
     cr_assert_eq(cluster_meet(kit.nodes[0].cluster, slice_of(at, bytes), true, 1, &peer, &error), CLUSTER_MEET_REFUSED);
     cr_assert_eq(meet(&kit, 0, 0, true, &peer), CLUSTER_MEET_REFUSED);
-    cr_assert_str_eq(kit.refused, "this is the node itself");
+    cr_assert_str_eq(kit.refused, "peer refused: the connection leads back to this node");
     kit_close(&kit);
 }
 
@@ -158,7 +158,7 @@ Test(peer, two_nodes_of_one_name_are_refused)
     snprintf(kit.nodes[1].name, sizeof kit.nodes[1].name, "%s", kit.nodes[0].name);
     kit_start_all(&kit);
     kit_run(&kit, 1000);
-    cr_assert(strstr(kit.refused, "two nodes are called 'node-a'") != NULL, "%s", kit.refused);
+    cr_assert(strstr(kit.refused, "duplicate node name 'node-a'") != NULL, "%s", kit.refused);
     kit_close(&kit);
 }
 
@@ -195,7 +195,7 @@ Test(peer, another_secret_does_not)
     kit.nodes[1].secret = "battery staple";
     kit_start_all(&kit);
     cr_assert_not(kit_becomes(&kit, all_linked, 2000));
-    cr_assert(strstr(kit.refused, "does not know cluster.secret") != NULL, "%s", kit.refused);
+    cr_assert(strstr(kit.refused, "has a different cluster.secret") != NULL, "%s", kit.refused);
     kit_stop(&kit, 1);
     kit.nodes[1].secret = NULL;
     kit_start(&kit, 1);

@@ -93,13 +93,14 @@ Test(vetted, a_sentence_for_each_problem)
         const char *text;
     } expected[] = {
         {VETTED_FINE, ""},
-        {VETTED_BAD_NAME, "peer 'a?[2J' at 'host': its name has bytes other than letters, digits, "
+        {VETTED_BAD_NAME, "invalid peer 'a?[2J' at 'host': its name contains characters other than letters, digits, "
                           "'-', '_' and '.'"},
-        {VETTED_BAD_HOST, "peer 'b': its host '10.0.0.300' is no address, and no name ends in digits"},
-        {VETTED_BAD_PORT, "peer 'c' at 'host': port 0 is none"},
-        {VETTED_SAME_ADDRESS, "peer 'd' is at HOST port 7654, where 'a' is"},
-        {VETTED_REPEATED, "peer 'a' is there twice"},
-        {VETTED_BAD_NAME, "peer '' at '': its name is empty"},
+        {VETTED_BAD_HOST, "invalid peer 'b': its host '10.0.0.300' is not a valid IP address, and a host name "
+                          "cannot end in a numeric label"},
+        {VETTED_BAD_PORT, "invalid peer 'c' at 'host': its port is 0"},
+        {VETTED_SAME_ADDRESS, "duplicate peer address: 'd' is at HOST port 7654, which is also the address of 'a'"},
+        {VETTED_REPEATED, "duplicate peer: 'a' is listed twice"},
+        {VETTED_BAD_NAME, "invalid peer '' at '': its name is empty"},
     };
     struct vetted ret[7];
 
@@ -125,8 +126,8 @@ Test(vetted, one_name_at_several_addresses)
         cr_assert_eq(ret[i].verdict, VETTED_PLACE);
         cr_assert(vetted_is_used(ret[i].verdict));
     }
-    cr_assert_str_eq(ret[0].text, "peer 'svc' is at 10.0.0.1 port 7654 and elsewhere: the name "
-                                  "does not say who is there");
+    cr_assert_str_eq(ret[0].text, "ambiguous peer name: 'svc' has several addresses, including 10.0.0.1 port 7654, "
+                                  "so it cannot identify one node");
     cr_assert_eq(ret[3].verdict, VETTED_REPEATED);
     cr_assert_eq(ret[4].verdict, VETTED_FINE);
 }
