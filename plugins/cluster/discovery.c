@@ -1,4 +1,5 @@
-/* discovery.c - the discovery plugin, and which of the peers that it finds the mesh is to dial. */
+/* This file runs the discovery plugin and selects which of the discovered peers the cluster bus
+ * connects to. */
 #include <stdio.h>
 #include <string.h>
 
@@ -10,7 +11,7 @@
 #include "plugins/cluster/clustering.h"
 #include "plugins/wal/replica/transport/vetted.h"
 
-_Static_assert(PEERS_MAX <= VETTED_MAX, "all of them are looked at");
+_Static_assert(PEERS_MAX <= VETTED_MAX, "every discovered peer must be validated");
 
 struct vetting {
     struct vetted_peer peers[PEERS_MAX];
@@ -19,8 +20,9 @@ struct vetting {
     struct cluster_target targets[PEERS_MAX];
 };
 
-/* Returns how many targets there are.  Says what is wrong with the other peers, unless the same was
- * said of the last set. */
+/* choose_targets() validates the discovered peers, stores the usable peers in v->targets and
+ * returns their number. It logs the problems with the others, unless they are the same as for the
+ * previous list. */
 static size_t choose_targets(struct clustering *c, struct vetting *v, const char *self)
 {
     size_t n = 0, n_targets = 0;
@@ -54,18 +56,19 @@ static size_t choose_targets(struct clustering *c, struct vetting *v, const char
                                                     : (uint16_t)(peer->port + CLUSTER_PORT_OFFSET);
         } else if (warn) {
             LOG_WARN("cluster",
-                     "discovery: '%s' at port %u has no port for peers, %u more: it is left out "
-                     "until it connects by itself",
+                     "discovery: cannot derive the peer port of '%s': its client port %u plus %u "
+                     "exceeds 65535. The node is ignored until it connects to this node",
                      peer->name, peer->port, CLUSTER_PORT_OFFSET);
         }
     }
     if (warn && n < c->peers.n)
-        LOG_WARN("cluster", "discovery: %zu peers with a name or host of more than %u bytes",
+        LOG_WARN("cluster",
+                 "discovery: %zu invalid peers ignored: their name or host is longer than %u bytes",
                  c->peers.n - n, CLUSTER_NAME_BYTES - 1);
     return n_targets;
 }
 
-static int tell_mesh(struct clustering *c, const char *self)
+static int update_bus_targets(struct clustering *c, const char *self)
 {
     struct vetting *v = mem_zalloc(MEM_OTHER, sizeof *v);
     int rc = v ? mesh_discovered(c->mesh, v->targets, choose_targets(c, v, self)) : LOOM_E_NOMEM;
@@ -82,19 +85,24 @@ static void on_peers_found(void *to, const struct loom_peer *all, size_t n)
 
     if (from != c->in_charge && !from->is_new) return;
     if (from->is_new && c->in_charge != NULL) METRIC_SET(server->plugins_changed, true);
-    from->is_new = false; /* the other one ends at the next look, not from within this one */
+    /* The old instance is closed later by discovery_swap(), not from within this callback. */
+    from->is_new = false;
     c->in_charge = from;
     int rc = peers_set(&c->peers, all, n);
 
-    if (rc == 0 && c->mesh != NULL) rc = tell_mesh(c, server->config->node.id);
-    if (rc != 0) LOG_WARN("discovery", "no memory for %zu peers: the last set stays in force", n);
+    if (rc == 0 && c->mesh != NULL) rc = update_bus_targets(c, server->config->node.id);
+    if (rc != 0)
+        LOG_WARN(
+            "discovery",
+            "cannot store %zu discovered peers: out of memory. The previous list is still in use",
+            n);
 }
 
-static void on_discovery_failed(void *to, int code, const char *sentence)
+static void on_discovery_failed(void *to, int code, const char *message)
 {
     (void)to;
-    LOG_WARN("discovery", "%s; the last set stays in force",
-             sentence && *sentence ? sentence : error_name(code));
+    LOG_WARN("discovery", "discovery failed: %s. The previous list of peers is still in use",
+             message && *message ? message : error_name(code));
 }
 
 static const struct plugin *plugin_of(const struct discovery *d)
@@ -150,7 +158,8 @@ void discovery_swap(struct server *server)
     host_services_close(&other->services);
     if (plugin_of(old) == wanted && !host_services_is_stale(&old->services)) return;
     if (start_discovery(server, other, wanted, &error) == 0) return;
-    old->services.digest = host_services_digest(&old->services); /* or it is tried for ever */
+    /* Accept the current settings as applied, or the swap would be retried forever. */
+    old->services.digest = host_services_digest(&old->services);
     plugins_take_back(server, "discovery.plugin", plugin_of(old)->name, &error);
 }
 

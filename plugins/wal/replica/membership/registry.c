@@ -1,8 +1,8 @@
-/* registry.c - changes of the registry (metadata.h): what the metadata group's leader proposes; and
- * the file `members`, from which a restart knows which nodes to look for.
+/* This file proposes changes to the membership table (metadata.h) on the leader of the metadata
+ * group. It also maintains the file `members`, from which a restarted node learns which nodes to
+ * connect to.
  *
- *   LINK_MEMBERS  the registry, as members_encode() writes it
- */
+ *   LINK_MEMBERS  the membership table, as members_encode() writes it */
 #include "plugins/wal/replica/membership/reconciler.h"
 
 #include <inttypes.h>
@@ -18,9 +18,11 @@
 #define FILE_MAGIC "LMEM"
 #define FILE_BYTES (MEMBERS_BYTES_MAX + 8)
 #define SAVE_EVERY_MS 1000u
-#define MEMBERS_EVERY_MS 1000u /* the registry to one peer; during a first start: at once */
+/* Minimum interval for sending the table to one peer. It does not apply during bootstrap. */
+#define MEMBERS_EVERY_MS 1000u
 #define PROPOSE_EVERY_MS 20u
-#define REFUSED_PAUSE_MS 1000u /* what was proposed has changed nothing: do not fill the log */
+/* Pause after a proposal that changed nothing, so that retries do not fill the Raft log. */
+#define REFUSED_PAUSE_MS 1000u
 
 static struct group *metadata_group(const struct cluster *c)
 {
@@ -40,32 +42,36 @@ void registry_read(struct cluster *c)
         memcpy(&crc, at + 4, sizeof crc);
         if (memcmp(at, FILE_MAGIC, 4) != 0 || crc != crc32c(0, at + 8, (size_t)bytes - 8) ||
             members_decode(slice_of(at + 8, (size_t)bytes - 8), c->members, &error) != 0)
-            LOG_WARN("cluster", "%s/" FILE_NAME " is damaged: its members are asked for again",
+            LOG_WARN("cluster",
+                     "corrupt membership file %s/" FILE_NAME
+                     ": the members will be fetched from peers",
                      c->replica->dir);
         c->reconciler->saved_epoch = c->members->epoch;
     }
     mem_free(MEM_BUFFER, at);
 }
 
-/* registry_tell - c->lock is held. */
-static void registry_tell(const struct cluster *c)
+/* notify_members_changed() passes a description of the members to the members_changed callback,
+ * split over several calls if it is long. The caller holds c->lock. */
+static void notify_members_changed(const struct cluster *c)
 {
     static const char *const states[] = {"unknown", "joining", "active", "leaving", "removed"};
     const struct members *m = c->members;
-    char sentence[400];
+    char description[400];
     int n = 0;
 
     for (uint32_t i = 0; i < m->n; i++) {
-        if (n == 0) n = sprintf(sentence, "%u members in epoch %" PRIu64, m->n, m->epoch);
-        n += sprintf(sentence + n, "; %.64s (%016" PRIx64 ") at %.100s %s", m->all[i].name,
+        if (n == 0) n = sprintf(description, "%u members in epoch %" PRIu64, m->n, m->epoch);
+        n += sprintf(description + n, "; %.64s (%016" PRIx64 ") at %.100s %s", m->all[i].name,
                      m->all[i].id, m->all[i].peer, states[m->all[i].state]);
-        if (n < (int)sizeof sentence / 2 - 8 && i + 1 < m->n) continue;
-        c->settings.members_changed(c->settings.owner, sentence);
+        if (n < (int)sizeof description / 2 - 8 && i + 1 < m->n) continue;
+        c->settings.members_changed(c->settings.owner, description);
         n = 0;
     }
 }
 
-/* registry_save - it may be lost: then others are asked, or the log. */
+/* membership_table_save() is best effort. If the file is lost, the table is obtained from peers or
+ * from the Raft log. */
 void registry_save(struct cluster *c, uint64_t now_ms)
 {
     struct reconciler *s = c->reconciler;
@@ -81,7 +87,7 @@ void registry_save(struct cluster *c, uint64_t now_ms)
     if (at == NULL) return;
     pthread_mutex_lock(&c->lock);
     n = members_encode(c->members, at + 8, MEMBERS_BYTES_MAX);
-    if (c->settings.members_changed != NULL) registry_tell(c);
+    if (c->settings.members_changed != NULL) notify_members_changed(c);
     pthread_mutex_unlock(&c->lock);
     crc = crc32c(0, at + 8, n);
     memcpy(at, FILE_MAGIC, 4);
@@ -89,7 +95,7 @@ void registry_save(struct cluster *c, uint64_t now_ms)
     rc = n > 0 ? disk_replace(c->replica->disk, c->replica->dir, FILE_NAME, at, n + 8, NULL) : 0;
     if (rc == 0) s->saved_epoch = epoch;
     else
-        LOG_WARN("cluster", "%s/%s cannot be written: %s", c->replica->dir, FILE_NAME,
+        LOG_WARN("cluster", "cannot write membership file %s/%s: %s", c->replica->dir, FILE_NAME,
                  strerror(-rc));
     mem_free(MEM_BUFFER, at);
 }
@@ -136,7 +142,8 @@ struct members_command registry_command(const struct cluster *c, enum members_ki
     return command;
 }
 
-/* propose_here - LOOM_E_STATE: we do not lead it. */
+/* propose_here() appends the command to the log of the metadata group. It returns LOOM_E_STATE if
+ * this node is not the leader. */
 static int propose_here(struct cluster *c, struct slice command)
 {
     struct group *group = metadata_group(c);
@@ -145,14 +152,16 @@ static int propose_here(struct cluster *c, struct slice command)
     stall_lock(&group->lock);
     if (group->member != NULL && member_leads(group)) {
         rc = member_submit(group, command, NULL);
-        __atomic_store_n(&group->waiting, 1, __ATOMIC_RELEASE); /* the next turn looks after it */
+        /* The next event-loop iteration processes the new entry. */
+        __atomic_store_n(&group->waiting, 1, __ATOMIC_RELEASE);
     }
     pthread_mutex_unlock(&group->lock);
     if (rc == 0) cluster_wake(c);
     return rc;
 }
 
-/* may_propose - c->lock is held: may others have this, now? */
+/* may_propose() returns true if the leader should accept this command from a peer or an operator
+ * now. The caller holds c->lock. */
 static bool may_propose(struct cluster *c, const struct members_command *command)
 {
     const struct members *m = c->applied_members;
@@ -183,35 +192,38 @@ int registry_propose(struct cluster *c, const struct members_command *command, s
     }
     if (sent) return 0;
     return error_set(error, LOOM_E_STATE,
-                     "the metadata group has no leader that can be reached: "
-                     "try again, or on another node");
+                     "cannot change the membership: the metadata group has no reachable leader. "
+                     "Try again, or use another node");
 }
 
-/* ---- the leader's part ----------------------------------------------------------------------- */
+/* ---- on the leader --------------------------------------------------------------------------- */
 
-/* is_given_up - it has been away for too long, as seen from here, and another node can take its
- * groups.  One at a time. */
-static bool is_given_up(struct cluster *c, const struct members_node *node, uint64_t now_ms)
+/* should_replace() returns true if the node has been disconnected from this node for longer than
+ * cluster.replace_after, and enough other nodes are connected to take its groups. Only one node is
+ * replaced at a time. */
+static bool should_replace(struct cluster *c, const struct members_node *node, uint64_t now_ms)
 {
     const struct members *m = c->applied_members;
     const struct peer *peer = peer_of_id(c, node->id);
     uint64_t since_ms = c->reconciler->watched_ms, after_ms = c->settings.replace_after_ms;
-    uint32_t n_here = 0;
+    uint32_t n_present = 0;
 
     if (peer != NULL && peer->down_ms > since_ms) since_ms = peer->down_ms;
     if (after_ms == 0 || now_ms < since_ms + after_ms) return false;
     for (uint32_t i = 0; i < m->n; i++) {
         if (m->all[i].state == MEMBER_LEAVING) return false;
-        n_here += node_is_present(c, m->all[i].id);
+        n_present += node_is_present(c, m->all[i].id);
     }
-    if (n_here < m->replicas) return false;
-    LOG_WARN("cluster", "'%s' has been away for %" PRIu64 " s: its groups move to other nodes",
+    if (n_present < m->replicas) return false;
+    LOG_WARN("cluster",
+             "node timed out: '%s' has been unreachable for %" PRIu64
+             " s. Its groups are being moved to other nodes",
              node->name, (now_ms - since_ms) / 1000);
     return true;
 }
 
-/* is_drained - no group has it as a member: every group's leader has said so lately, and knew that
- * it is to leave. */
+/* is_drained() returns true if node `id` is no longer a member of any group. This requires a recent
+ * report from every leader, based on the membership table in which the node is LEAVING. */
 static bool is_drained(const struct cluster *c, uint64_t id)
 {
     for (uint32_t i = 0; i < c->n_all; i++) {
@@ -222,14 +234,15 @@ static bool is_drained(const struct cluster *c, uint64_t id)
     return true;
 }
 
-/* find_due - c->lock is held.  false: the registry says what is so. */
+/* find_due() stores the next required membership command in *ret. It returns false if the table is
+ * up to date. The caller holds c->lock. */
 static bool find_due(struct cluster *c, uint64_t now_ms, struct members_command *ret)
 {
     const struct members *m = c->applied_members;
 
     if (m->epoch == 0) {
         *ret = registry_command(c, MEMBERS_DETACH, NULL);
-        snprintf(ret->text, sizeof ret->text, "'%s' has founded the cluster", ret->name);
+        snprintf(ret->text, sizeof ret->text, "'%s' bootstrapped the cluster", ret->name);
         return true;
     }
     for (const struct members_node *node = m->all; node < m->all + m->n; node++) {
@@ -238,7 +251,7 @@ static bool find_due(struct cluster *c, uint64_t now_ms, struct members_command 
         if (present) *ret = registry_command(c, MEMBERS_ADDRESS, peer_of_id(c, node->id));
         ret->id = node->id;
         if (node->state == MEMBER_LEAVING && is_drained(c, node->id)) ret->kind = MEMBERS_REMOVE;
-        else if (!present && is_given_up(c, node, now_ms)) ret->kind = MEMBERS_LEAVE;
+        else if (!present && should_replace(c, node, now_ms)) ret->kind = MEMBERS_LEAVE;
         else if (present && node->state == MEMBER_JOINING) ret->kind = MEMBERS_ACTIVATE;
         else if (!present || (!strcmp(ret->peer, node->peer) && !strcmp(ret->client, node->client)))
             continue;
@@ -247,7 +260,8 @@ static bool find_due(struct cluster *c, uint64_t now_ms, struct members_command 
     return false;
 }
 
-/* is_quiet - the metadata group is led here, and everything proposed is applied. */
+/* is_quiet() returns true if this node leads the metadata group and has applied all of its
+ * entries. */
 static bool is_quiet(struct group *group)
 {
     bool quiet;

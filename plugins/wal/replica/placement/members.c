@@ -1,10 +1,10 @@
-/* members.c - see members.h. */
+/* This file implements the lookups and commands of the membership table (members.h). */
 #include "plugins/wal/replica/placement/members.h"
 
 #include <inttypes.h>
 #include <string.h>
 
-/* ---- looking --------------------------------------------------------------------------------- */
+/* ---- queries --------------------------------------------------------------------------------- */
 
 static bool is_on_ring(const struct members_node *member)
 {
@@ -22,7 +22,8 @@ const struct members_node *members_named(const struct members *members, const ch
 {
     const struct members_node *found = NULL;
 
-    for (uint32_t i = 0; i < members->n; i++) /* an heir comes after whom it replaces */
+    /* The last match wins, because a replacement node comes after the node that it replaces. */
+    for (uint32_t i = 0; i < members->n; i++)
         if (!strcmp(members->all[i].name, name)) found = &members->all[i];
     return found;
 }
@@ -58,17 +59,19 @@ static struct members_node *members_lookup(struct members *members, uint64_t id)
 
 static int unknown_member(const struct members *members, uint64_t id, struct error *error)
 {
-    return error_set(error, LOOM_E_STATE, "node %" PRIu64 " %s", id,
-                     was_removed(members, id) ? "was removed" : "is not a member");
+    return error_set(error, LOOM_E_STATE, "invalid node id %" PRIu64 ": the node %s", id,
+                     was_removed(members, id) ? "was removed from the cluster"
+                                              : "is not a cluster member");
 }
 
-static int do_found(struct members *members, const struct members_command *c, struct error *error)
+static int do_bootstrap(struct members *members, const struct members_command *c,
+                        struct error *error)
 {
     if (members->epoch != 0) {
         if (!memcmp(members->cluster, c->cluster, sizeof c->cluster) &&
             members->n_groups == c->n_groups && members->replicas == c->replicas)
             return 0;
-        return error_set(error, LOOM_E_STATE, "there is a cluster already");
+        return error_set(error, LOOM_E_STATE, "cannot bootstrap: a cluster already exists");
     }
     memcpy(members->cluster, c->cluster, sizeof c->cluster);
     members->n_groups = c->n_groups;
@@ -77,7 +80,8 @@ static int do_found(struct members *members, const struct members_command *c, st
     return 0;
 }
 
-/* May a node come with this id and disk?  1: it is there already, just so. */
+/* check_new() checks whether a node with the id and UUID in `c` may be added. It returns 0 if so, 1
+ * if exactly this node is already a member, or a negative error code. */
 static int check_new(const struct members *members, const struct members_command *c,
                      const char *name, struct error *error)
 {
@@ -87,19 +91,22 @@ static int check_new(const struct members *members, const struct members_command
         is_on_ring(same))
         return 1;
     if (same != NULL)
-        return error_set(error, LOOM_E_STATE, "node %" PRIu64 " is a member already, as '%s'",
-                         c->id, same->name);
-    if (was_removed(members, c->id))
         return error_set(error, LOOM_E_STATE,
-                         "node %" PRIu64 " was removed; it may come back with a new id", c->id);
+                         "cannot add node %" PRIu64 ": it is already a member, named '%s'", c->id,
+                         same->name);
+    if (was_removed(members, c->id))
+        return error_set(
+            error, LOOM_E_STATE,
+            "cannot add node %" PRIu64 ": it was removed and can only rejoin with a new id", c->id);
     for (uint32_t i = 0; is_known(c->uuid) && i < members->n; i++)
         if (!memcmp(members->all[i].uuid, c->uuid, sizeof c->uuid))
             return error_set(error, LOOM_E_STATE,
-                             "node %" PRIu64 " has the disk of node %" PRIu64
-                             " ('%s'): a folder was copied",
+                             "cannot add node %" PRIu64
+                             ": its data directory is a copy of that of node %" PRIu64 " ('%s')",
                              c->id, members->all[i].id, members->all[i].name);
     if (members->n == MEMBERS_MAX)
-        return error_set(error, LOOM_E_LIMIT, "there are %d members, more are not possible",
+        return error_set(error, LOOM_E_LIMIT,
+                         "cannot add node: the cluster already has the maximum of %d members",
                          MEMBERS_MAX);
     return 0;
 }
@@ -112,7 +119,7 @@ static void members_append(struct members *members, const struct members_command
     *member =
         (struct members_node){.id = c->id, .joined = ++members->n_joined, .state = MEMBER_JOINING};
     memcpy(member->uuid, c->uuid, sizeof member->uuid);
-    strcpy(member->name, name); /* every length was checked by the decoder */
+    strcpy(member->name, name); /* The decoder has checked every length. */
     strcpy(member->client, c->client);
     strcpy(member->peer, c->peer);
     members->epoch++;
@@ -126,8 +133,8 @@ static int do_add(struct members *members, const struct members_command *c, stru
     if (rc != 0) return rc > 0 ? 0 : rc;
     if (other != NULL)
         return error_set(error, LOOM_E_STATE,
-                         "the name '%s' is that of node %" PRIu64
-                         ": replace that one, or remove it",
+                         "cannot add node: the name '%s' belongs to node %" PRIu64
+                         ". Replace or remove that node first",
                          c->name, other->id);
     members_append(members, c, c->name);
     return 0;
@@ -136,37 +143,41 @@ static int do_add(struct members *members, const struct members_command *c, stru
 static int do_replace(struct members *members, const struct members_command *c, struct error *error)
 {
     struct members_node *old = members_lookup(members, c->old);
-    const struct members_node *heir = members_find(members, c->id);
+    const struct members_node *replacement = members_find(members, c->id);
     int rc;
 
     if (old == NULL) {
-        if (heir != NULL && is_on_ring(heir) && was_removed(members, c->old) &&
-            !memcmp(heir->uuid, c->uuid, sizeof c->uuid))
-            return 0; /* said again, after it was done and the old one has gone */
+        if (replacement != NULL && is_on_ring(replacement) && was_removed(members, c->old) &&
+            !memcmp(replacement->uuid, c->uuid, sizeof c->uuid))
+            /* The command is a duplicate: it was applied, and the old node was removed since. */
+            return 0;
         return unknown_member(members, c->old, error);
     }
     if (c->old == c->id)
-        return error_set(error, LOOM_E_STATE, "node %" PRIu64 " cannot replace itself", c->id);
+        return error_set(error, LOOM_E_STATE,
+                         "invalid replacement: node %" PRIu64 " cannot replace itself", c->id);
     rc = check_new(members, c, old->name, error);
     if (rc != 0) return rc > 0 ? 0 : rc;
-    heir = members_named(members, old->name);
-    if (heir != old && is_on_ring(heir))
+    replacement = members_named(members, old->name);
+    if (replacement != old && is_on_ring(replacement))
         return error_set(error, LOOM_E_STATE,
-                         "node %" PRIu64 " ('%s') was replaced by node %" PRIu64, old->id,
-                         old->name, heir->id);
+                         "cannot replace node %" PRIu64
+                         " ('%s'): it was already replaced by node %" PRIu64,
+                         old->id, old->name, replacement->id);
     old->state = MEMBER_LEAVING;
     members_append(members, c, old->name);
     return 0;
 }
 
-/* One node must be left to hold the data. */
+/* check_last() refuses to take the last node off the ring, because one node must hold the data. */
 static int check_last(const struct members *members, const struct members_node *member,
                       struct error *error)
 {
     for (uint32_t i = 0; i < members->n; i++)
         if (&members->all[i] != member && is_on_ring(&members->all[i])) return 0;
-    return error_set(error, LOOM_E_STATE, "node %" PRIu64 " ('%s') is the last one", member->id,
-                     member->name);
+    return error_set(error, LOOM_E_STATE,
+                     "cannot remove node %" PRIu64 " ('%s'): it is the last node of the cluster",
+                     member->id, member->name);
 }
 
 static int do_state(struct members *members, struct members_node *member, enum member_state state,
@@ -174,8 +185,9 @@ static int do_state(struct members *members, struct members_node *member, enum m
 {
     if (member->state == state) return 0;
     if (member->state == MEMBER_LEAVING)
-        return error_set(error, LOOM_E_STATE, "node %" PRIu64 " ('%s') is leaving", member->id,
-                         member->name);
+        return error_set(error, LOOM_E_STATE,
+                         "cannot activate node %" PRIu64 " ('%s'): it is leaving the cluster",
+                         member->id, member->name);
     if (state == MEMBER_LEAVING && check_last(members, member, error) != 0) return LOOM_E_STATE;
     member->state = state;
     members->epoch++;
@@ -194,7 +206,8 @@ static int do_remove(struct members *members, struct members_node *member, struc
 {
     if (member->state == MEMBER_ACTIVE)
         return error_set(error, LOOM_E_STATE,
-                         "node %" PRIu64 " ('%s') is active: it must leave before it is removed",
+                         "cannot remove node %" PRIu64
+                         " ('%s'): it is active and must leave the cluster first",
                          member->id, member->name);
     if (check_last(members, member, error) != 0) return LOOM_E_STATE;
     remember_removed(members, member->id);
@@ -233,7 +246,8 @@ static void forget_removed(struct members *members, uint64_t id)
     members->n_removed = n;
 }
 
-/* do_detach - the others' ids must not come back: they may have disks with another past. */
+/* do_detach() makes node c->id the only member of a new cluster. The other ids are recorded as
+ * removed, because the Raft logs on their disks may have diverged. */
 static int do_detach(struct members *members, const struct members_command *c)
 {
     if (members->epoch > 0 && !memcmp(members->cluster, c->cluster, sizeof c->cluster)) return 0;
@@ -257,14 +271,15 @@ int members_apply(struct members *members, struct slice payload, struct error *e
 
     if (rc != 0) return rc;
     if (members->epoch == 0 && c.kind != MEMBERS_FOUND && c.kind != MEMBERS_DETACH)
-        return error_set(error, LOOM_E_STATE, "there is no cluster yet");
+        return error_set(error, LOOM_E_STATE,
+                         "cannot change the membership: no cluster exists yet");
     switch (c.kind) {
-    case MEMBERS_FOUND: return do_found(members, &c, error);
+    case MEMBERS_FOUND: return do_bootstrap(members, &c, error);
     case MEMBERS_ADD: return do_add(members, &c, error);
     case MEMBERS_REPLACE: return do_replace(members, &c, error);
     case MEMBERS_AUDIT: return do_audit(members, &c);
     case MEMBERS_DETACH: return do_detach(members, &c);
-    default: break; /* the others are about a member */
+    default: break; /* The remaining commands refer to an existing member. */
     }
     struct members_node *member = members_lookup(members, c.id);
 
@@ -282,7 +297,8 @@ int members_ring(const struct members *members, struct ring *ret, struct error *
     struct ring_node nodes[MEMBERS_MAX];
     uint32_t n = 0;
 
-    if (members->epoch == 0) return error_set(error, LOOM_E_STATE, "there is no cluster yet");
+    if (members->epoch == 0)
+        return error_set(error, LOOM_E_STATE, "cannot place Raft groups: no cluster exists yet");
     for (uint32_t i = 0; i < members->n; i++)
         if (is_on_ring(&members->all[i]))
             nodes[n++] = (struct ring_node){members->all[i].id, members->all[i].name};

@@ -1,4 +1,4 @@
-/* install_frame.c - the messages of install_private.h as bytes. */
+/* This file encodes and decodes the snapshot transfer messages (install_private.h). */
 #include "core/base/crc32c.h"
 #include "plugins/wal/replica/snapshot/install_private.h"
 
@@ -21,12 +21,12 @@ static bool send_frame(struct peer *peer, const char *head, const char *end, str
     return peer_send(peer, LINK_SNAPSHOT, LINK_STREAM_BULK, parts, rest.bytes > 0 ? 2 : 1);
 }
 
-bool install_say(struct peer *peer, enum install_what what, uint64_t transfer, uint64_t value)
+bool install_say(struct peer *peer, enum install_what kind, uint64_t transfer, uint64_t value)
 {
-    char head[INSTALL_HEAD_MAX], *at = le_put(le_put(head, what, 1), transfer, 8);
+    char head[INSTALL_HEAD_MAX], *at = le_put(le_put(head, kind, 1), transfer, 8);
 
-    if (what == INSTALL_RESUME || what == INSTALL_ACK) at = le_put(at, value, 8);
-    if (what == INSTALL_REFUSE) at = le_put(at, value, 1);
+    if (kind == INSTALL_RESUME || kind == INSTALL_ACK) at = le_put(at, value, 8);
+    if (kind == INSTALL_REFUSE) at = le_put(at, value, 1);
     return send_frame(peer, head, at, (struct slice){0});
 }
 
@@ -58,7 +58,8 @@ int install_frame_parse(struct slice payload, struct install_frame *ret, struct 
     *ret = (struct install_frame){.what = (enum install_what)unpack_u8(&u)};
     ret->transfer = unpack_u64(&u);
     switch (ret->what) {
-    case INSTALL_BEGIN: /* what cannot be is refused here; whether it is true, the file will tell */
+    /* Reject impossible values here. The rest is verified against the received file. */
+    case INSTALL_BEGIN:
         if (unpack_u8(&u) != FORMAT) u.bad = true;
         unpack_fields(&u, offer_layout, offer);
         offer->config = unpack_slice(&u, offer->config.bytes);
@@ -81,6 +82,6 @@ int install_frame_parse(struct slice payload, struct install_frame *ret, struct 
     }
     if (!u.bad && unpack_left(&u) == 0) return 0;
     return error_set(error, LOOM_E_INVALID,
-                     "a message about a snapshot (kind %u, %zu bytes) that makes no sense",
-                     (unsigned)ret->what, payload.bytes);
+                     "invalid snapshot transfer message (kind %u, %zu bytes)", (unsigned)ret->what,
+                     payload.bytes);
 }

@@ -1,16 +1,12 @@
-/* install_load.c - a snapshot that has come takes the place of a group's data: see
- * install_private.h.
+/* This file replaces the data of a group with a received snapshot (install_private.h).
  *
- *   READY -> CLEAR -> LOAD -> LOADED -> gone
- *   |        '- the group is being installed -'
- *   '- not before no snapshot of this node is under way
+ * A transfer passes through the states READY, CLEAR, LOAD and LOADED, and is then freed. It leaves
+ * READY only when no local snapshot is in progress. From CLEAR on, the group counts as installing.
  *
- * Each group that is loaded makes a checkpoint of this node useless that was begun before, and
- * needs one that begins after.  So those that are complete wait for each other a little, and go
- * together.
+ * Loading a group invalidates any local checkpoint that began earlier, and requires a new one
+ * afterwards. Complete transfers therefore wait briefly for each other and are loaded together.
  *
- * Steps are short: the cluster's thread has heartbeats to send.
- */
+ * The work is done in short steps, because the cluster thread must also send heartbeats. */
 #include "plugins/wal/replica/snapshot/install_private.h"
 
 #include <inttypes.h>
@@ -20,9 +16,10 @@
 #include "plugins/wal/replica/check/check.h"
 #include "plugins/wal/replica/snapshot/snapshotter.h"
 
-#define TOGETHER_MS 10000u /* the first that is complete waits so long for the others */
-#define IDLE_MS 600000u    /* a part file that no sender goes on with */
-#define AGAIN_MS 100u
+/* The first complete transfer waits at most this long for the others. */
+#define BATCH_WAIT_MS 10000u
+#define IDLE_MS 600000u /* A partial file is deleted if no sender resumes it within this time. */
+#define TICK_INTERVAL_MS 100u
 
 /* ---- accepting ------------------------------------------------------------------------------- */
 
@@ -34,11 +31,12 @@ static void member_set_data(struct member *m, enum member_data data)
         [DATA_UNSAVED] = {"unsaved", SM_TO(DATA_LIVE)},
     };
 
-    LOOM_ASSERT(!m->leads); /* only live data are served */
+    LOOM_ASSERT(!m->leads); /* A node must not lead a group while its data is being replaced. */
     SM_MOVE(states, m->data, data);
 }
 
-/* restart_log - group locked: its log begins after the snapshot. */
+/* restart_log() resets the group's Raft log, so that it begins after the snapshot. The caller holds
+ * the group's lock. */
 static void restart_log(struct group *group, const struct install_offer *offer)
 {
     struct log_frame reset = {.kind = LOG_RESET,
@@ -53,8 +51,10 @@ static void restart_log(struct group *group, const struct install_offer *offer)
     group->member->hinted = offer->last_index;
 }
 
-/* start_over - group locked: its state is the snapshot's from now on. */
-static void start_over(struct installs *all, struct group *group, const struct install_offer *offer)
+/* begin_loading() resets the group's state to the position of the snapshot. The caller holds the
+ * group's lock. */
+static void begin_loading(struct installs *all, struct group *group,
+                          const struct install_offer *offer)
 {
     struct member *m = group->member;
 
@@ -70,7 +70,8 @@ static void start_over(struct installs *all, struct group *group, const struct i
     __atomic_fetch_add(&all->n_waiting, 1, __ATOMIC_RELAXED);
 }
 
-/* offer_to_engine - group locked.  true: the engine takes it. */
+/* offer_to_engine() passes the snapshot to the Raft engine and returns true if the engine accepts
+ * it. The caller holds the group's lock. */
 static bool offer_to_engine(struct group *group, struct arriving *a, uint64_t now_ms)
 {
     const struct adapter_message message = arriving_message(&a->offer, a->peer_id);
@@ -87,32 +88,31 @@ static bool offer_to_engine(struct group *group, struct arriving *a, uint64_t no
     return update.install;
 }
 
-static void arriving_accept(struct installs *all, struct arriving *a, uint64_t now_ms)
+static void receiving_accept(struct installs *all, struct arriving *a, uint64_t now_ms)
 {
     struct group *group = cluster_group_at(all->c, a->offer.file.group);
     enum install_why why = 0;
 
     stall_lock(&group->lock);
-    /* A repair may leave the index as it is: a checkpoint of the old data must not count as the
-     * new. */
+    /* A repair may leave the applied index unchanged. No local snapshot may be running, or its
+     * checkpoint of the old data could be mistaken for the repaired data. */
     if (a->offer.term == INSTALL_TERM_REPAIR)
         why = snapshotter_idle(group->replica) ? arriving_unfit_for_repair(group, &a->offer)
                                                : INSTALL_LATER;
     else if (adapter_term(group->adapter) > a->offer.term) why = INSTALL_STALE;
     else if (!offer_to_engine(group, a, now_ms)) why = INSTALL_NOT_NEEDED;
     if (why == 0) {
-        start_over(all, group, &a->offer);
+        begin_loading(all, group, &a->offer);
         arriving_set(a, ARRIVING_CLEAR, now_ms);
         a->next_partition = 0;
         LOG_INFO("replica",
-                 "group %u: the snapshot up to entry %" PRIu64 " takes the place of its "
-                 "data",
+                 "installing snapshot: group %u, up to entry %" PRIu64 ", replacing the local data",
                  group->index, a->offer.last_index);
     }
     member_advance(all->c->queue, group);
     pthread_mutex_unlock(&group->lock);
     if (why == 0) return;
-    /* Its leader may be elected again: then only the term is new, and the file is here. */
+    /* Keep the file after a stale term. If the sender is elected again, it offers the same file. */
     if (why == INSTALL_STALE) install_say(a->peer, INSTALL_REFUSE, a->transfer, why);
     else arriving_refuse(all, a, why);
     if (why == INSTALL_STALE) a->peer = NULL;
@@ -120,13 +120,13 @@ static void arriving_accept(struct installs *all, struct arriving *a, uint64_t n
 
 /* ---- loading --------------------------------------------------------------------------------- */
 
-static int load_section(void *arg, struct slice piece, struct error *error)
+static int load_section(void *arg, struct slice section, struct error *error)
 {
     struct group *group = arg;
     int rc;
 
     stall_lock(&group->lock);
-    rc = group_load_section(group, piece, error);
+    rc = group_load_section(group, section, error);
     pthread_mutex_unlock(&group->lock);
     return rc;
 }
@@ -155,7 +155,7 @@ static void load_finish(struct installs *all, struct arriving *a, uint64_t now_m
     __atomic_fetch_sub(&all->n_loading, 1, __ATOMIC_RELAXED);
 }
 
-/* load_step - a partition of the old data is cleared, or some blocks of the new are loaded. */
+/* load_step() clears one partition of the old data, or loads a few blocks of the new data. */
 static void load_step(struct installs *all, struct arriving *a, uint64_t now_ms)
 {
     struct group *group = cluster_group_at(all->c, a->offer.file.group);
@@ -174,15 +174,17 @@ static void load_step(struct installs *all, struct arriving *a, uint64_t now_ms)
                                   &a->reader, &why);
         if (rc == 0) arriving_set(a, ARRIVING_LOAD, now_ms);
     }
-    if (rc != 0) { /* no way back: the group has half of its data.  A restart finds the old ones */
-        error_set(&error, why.code, "group %u: the snapshot of its leader could not be loaded: %s",
-                  group->index, why.text);
+    /* The group is now only partly loaded, so the node must stop. A restart recovers the old
+     * data. */
+    if (rc != 0) {
+        error_set(&error, why.code, "cannot load received snapshot of group %u: %s", group->index,
+                  why.text);
         replica_broken(group->replica, &error);
     }
     cluster_wake(all->c);
 }
 
-/* ---- durable --------------------------------------------------------------------------------- */
+/* ---- completing the installation ------------------------------------------------------------- */
 
 void install_snapshot_done(struct cluster *c, struct group *group, uint64_t index)
 {
@@ -202,20 +204,23 @@ void install_snapshot_done(struct cluster *c, struct group *group, uint64_t inde
     if (!repair) member_handle_ready(group, &update);
     check_replaced(group);
     member_advance(NULL, group);
-    __atomic_store_n(&a->installed, 1, __ATOMIC_RELEASE); /* the cluster's thread may free it now */
+    /* After this store, the cluster thread may free `a`. */
+    __atomic_store_n(&a->installed, 1, __ATOMIC_RELEASE);
     __atomic_fetch_sub(&c->installs->n_waiting, 1, __ATOMIC_RELAXED);
     __atomic_fetch_add(&c->n_transfers, 1, __ATOMIC_RELAXED);
     cluster_wake(c);
 }
 
-/* ---- the turn -------------------------------------------------------------------------------- */
+/* ---- periodic work --------------------------------------------------------------------------- */
 
 struct tally {
-    uint32_t n, n_coming, n_ready, n_loading, n_loaded; /* whose senders are there, the first two */
+    /* Number of transfers, in total and by state. n_coming and n_ready count only transfers with a
+     * connected sender. */
+    uint32_t n, n_coming, n_ready, n_loading, n_loaded;
     uint64_t first_ready_ms;
 };
 
-static void arriving_tally(struct installs *all, struct tally *ret)
+static void receiving_tally(struct installs *all, struct tally *ret)
 {
     *ret = (struct tally){.first_ready_ms = UINT64_MAX};
     for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++) {
@@ -232,7 +237,7 @@ static void arriving_tally(struct installs *all, struct tally *ret)
     }
 }
 
-static void arriving_step(struct installs *all, struct arriving *a, uint64_t now_ms)
+static void receiving_step(struct installs *all, struct arriving *a, uint64_t now_ms)
 {
     switch (a->state) {
     case ARRIVING_CHECK: arriving_check(all, a, now_ms); break;
@@ -240,27 +245,31 @@ static void arriving_step(struct installs *all, struct arriving *a, uint64_t now
     case ARRIVING_LOAD: load_step(all, a, now_ms); break;
     case ARRIVING_LOADED:
         if (!__atomic_load_n(&a->installed, __ATOMIC_ACQUIRE)) break;
-        LOG_INFO("replica", "group %u: installed, it follows the log again", a->offer.file.group);
+        LOG_INFO("replica", "snapshot installed: group %u continues with log replication",
+                 a->offer.file.group);
         install_say(a->peer, INSTALL_INSTALLED, a->transfer, 0);
         arriving_drop(all, a);
         break;
-    default: /* one that is ready and whose sender is there waits for this node's snapshots */
+    /* A complete transfer with a connected sender never times out, because it is waiting for this
+     * node. */
+    default:
         if (now_ms > a->touched_ms + IDLE_MS && (a->state == ARRIVING_CHUNKS || a->peer == NULL))
             arriving_drop(all, a);
     }
 }
 
-/* accept_all - those that are complete, unless some are about to be. */
+/* accept_all() starts loading all complete transfers, unless it is better to wait for others that
+ * are still being received. */
 static void accept_all(struct installs *all, const struct tally *tally, uint64_t now_ms)
 {
     if (tally->n_ready == 0 || tally->n_loading + tally->n_loaded > 0 ||
-        (tally->n_coming > 0 && now_ms < tally->first_ready_ms + TOGETHER_MS) ||
+        (tally->n_coming > 0 && now_ms < tally->first_ready_ms + BATCH_WAIT_MS) ||
         !snapshotter_idle(all->c->replica) || METRIC_READ(all->c->replica->stopping))
         return;
     for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++)
         if (all->arriving[i] != NULL && all->arriving[i]->state == ARRIVING_READY &&
             all->arriving[i]->peer != NULL)
-            arriving_accept(all, all->arriving[i], now_ms);
+            receiving_accept(all, all->arriving[i], now_ms);
     cluster_wake(all->c);
 }
 
@@ -268,12 +277,12 @@ uint64_t arriving_turn(struct installs *all, uint64_t now_ms)
 {
     struct tally tally;
 
-    arriving_tally(all, &tally);
+    receiving_tally(all, &tally);
     if (tally.n == 0) return UINT64_MAX;
     for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++)
-        if (all->arriving[i] != NULL) arriving_step(all, all->arriving[i], now_ms);
-    arriving_tally(all, &tally);
+        if (all->arriving[i] != NULL) receiving_step(all, all->arriving[i], now_ms);
+    receiving_tally(all, &tally);
     accept_all(all, &tally, now_ms);
     if (tally.n_loading == 0 && tally.n_loaded > 0) snapshotter_want(all->c->replica);
-    return now_ms + AGAIN_MS;
+    return now_ms + TICK_INTERVAL_MS;
 }

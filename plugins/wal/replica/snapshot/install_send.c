@@ -1,9 +1,8 @@
-/* install_send.c - snapshots for members of groups that this node leads: see install_private.h.
+/* This file sends snapshots to members of the groups that this node leads (install_private.h).
  *
- * install_wanted() may be called by any thread that holds a group's lock, and only notes it down.
- * Everything else happens in the cluster's turn, in steps of a chunk.  One at a time goes to each
- * peer, the others wait.
- */
+ * install_request_send() may be called by any thread that holds a group's lock, and only records
+ * the request. The cluster thread does all other work, one chunk at a time. Each peer receives one
+ * snapshot at a time, and other transfers to it wait. */
 #include "plugins/wal/replica/snapshot/install_private.h"
 
 #include <inttypes.h>
@@ -15,19 +14,23 @@
 #include "plugins/wal/replica/check/check.h"
 #include "plugins/wal/replica/snapshot/snapshotter.h"
 
-#define WANTED_MS 30000u  /* the engine says it with each heartbeat; then it wants it no more */
-#define SILENCE_MS 30000u /* of the other side, while it is its turn */
-#define CHECK_MS 600000u  /* it checks all of it, or loads it */
-#define AGAIN_MS 1000u
-#define FULL_AGAIN_MS 2000u /* short: without that member the group may commit nothing */
-#define KEEP_MS 30000u      /* entries behind a snapshot that has been installed */
+/* A request expires after this time. The Raft engine renews it with every heartbeat. */
+#define REQUEST_EXPIRY_MS 30000u
+#define SILENCE_MS 30000u /* Timeout for a reply from the receiver. */
+#define CHECK_MS 600000u  /* Timeout while the receiver verifies or loads the file. */
+#define RETRY_MS 1000u
+/* Retry delay after a full disk. It is short, because the group may be unable to commit without
+ * that member. */
+#define DISK_FULL_RETRY_MS 2000u
+#define KEEP_MS 30000u /* Time for which the entries after an installed snapshot are retained. */
 #define LEASE_MS 60000u
-#define CHUNKS_A_TURN 8u
-#define LOOK_MS 50u
+#define CHUNKS_PER_TICK 8u
+#define POLL_MS 50u
 
-/* ---- what is wanted -------------------------------------------------------------------------- */
+/* ---- requests -------------------------------------------------------------------------------- */
 
-/* sending_find - lock is held. */
+/* sending_find() returns the transfer of this group to this peer, or NULL. The caller holds
+ * all->lock. */
 static struct sending *sending_find(struct installs *all, const struct peer *peer, uint32_t group)
 {
     struct sending *s = all->sendings;
@@ -55,7 +58,8 @@ void install_wanted(struct cluster *c, struct group *group, const struct adapter
             __atomic_store_n(&all->sendings, s, __ATOMIC_RELEASE);
         }
     }
-    /* A member that lags behind the log needs what the engine wants, which repairs it as well. */
+    /* A request of the Raft engine has a higher term and so overrides a repair request. A lagging
+     * member needs that snapshot, which also repairs it. */
     if (s != NULL && (message->term >= s->wanted_term ||
                       clock_boot_ms() > s->wanted_ms + 10 * (uint64_t)c->settings.election_ms)) {
         s->wanted_ms = clock_boot_ms();
@@ -74,13 +78,15 @@ uint64_t install_keeps(struct cluster *c, uint32_t group)
     if (all == NULL) return from;
     pthread_mutex_lock(&all->lock);
     for (const struct sending *s = all->sendings; s != NULL; s = s->next)
-        /* The snapshot's last one, too: what follows is sent with its term. */
+        /* The last entry of the snapshot is kept too, because the next AppendEntries needs its
+         * term. */
         if (s->group == group && s->kept_index != 0 && s->kept_index < from) from = s->kept_index;
     pthread_mutex_unlock(&all->lock);
     return from;
 }
 
-/* sending_first - for the cluster's thread, which alone takes any out. */
+/* sending_first() reads the head of the list without the lock. Only the cluster thread may call it,
+ * because only that thread removes transfers. */
 static struct sending *sending_first(struct installs *all)
 {
     return __atomic_load_n(&all->sendings, __ATOMIC_ACQUIRE);
@@ -90,18 +96,19 @@ static struct sending *sending_first(struct installs *all)
 
 static uint64_t pin_owner(const struct sending *s) { return s->transfer | UINT64_C(1) << 63; }
 
-/* Once it is announced it may be given up at any time, or the other side may have all of it. */
+/* These transitions are allowed at any time after BEGIN. The transfer may be aborted, or the
+ * receiver may already have the whole file. */
 #define TO_AN_END (SM_TO(SENDING_QUEUED) | SM_TO(SENDING_TAKEN) | SM_TO(SENDING_DONE))
 const struct sm_state sending_states[] = {
     [SENDING_QUEUED] = {"queued", SM_TO(SENDING_BEGUN) | SM_TO(SENDING_QUEUED)},
     [SENDING_BEGUN] = {"announced", SM_TO(SENDING_CHUNKS) | TO_AN_END},
     [SENDING_CHUNKS] = {"sending", SM_TO(SENDING_ENDED) | TO_AN_END},
-    [SENDING_ENDED] = {"checked there", TO_AN_END},
-    [SENDING_TAKEN] = {"loaded there", TO_AN_END},
+    [SENDING_ENDED] = {"peer verifying", TO_AN_END},
+    [SENDING_TAKEN] = {"peer loading", TO_AN_END},
     [SENDING_DONE] = {"done", SM_TO(SENDING_QUEUED)},
 };
 
-static bool is_under_way(const struct sending *s)
+static bool is_in_progress(const struct sending *s)
 {
     return s->state >= SENDING_BEGUN && s->state <= SENDING_ENDED;
 }
@@ -109,7 +116,7 @@ static bool is_under_way(const struct sending *s)
 static void set_state(struct sending *s, enum sending_state state, uint64_t now_ms)
 {
     SM_MOVE(sending_states, s->state, state);
-    LOOM_ASSERT(is_under_way(s) == (s->fd >= 0));
+    LOOM_ASSERT(is_in_progress(s) == (s->fd >= 0));
     s->touched_ms = now_ms;
 }
 
@@ -123,8 +130,9 @@ static void close_file(struct installs *all, struct sending *s)
     replica_snapshot_unpin(r, pin_owner(s));
 }
 
-/* give_up - and again later, if it is still wanted then. */
-static void give_up(struct installs *all, struct sending *s, uint64_t now_ms, uint64_t pause_ms)
+/* abort_transfer() stops the transfer. It is retried after `pause_ms` if it is still requested. */
+static void abort_transfer(struct installs *all, struct sending *s, uint64_t now_ms,
+                           uint64_t pause_ms)
 {
     close_file(all, s);
     pthread_mutex_lock(&all->lock);
@@ -134,7 +142,7 @@ static void give_up(struct installs *all, struct sending *s, uint64_t now_ms, ui
     s->not_before_ms = now_ms + pause_ms;
 }
 
-static void sending_forget(struct installs *all, struct sending *s)
+static void sending_free(struct installs *all, struct sending *s)
 {
     struct sending **at = &all->sendings;
 
@@ -148,20 +156,21 @@ static void sending_forget(struct installs *all, struct sending *s)
 
 void sending_free_all(struct installs *all)
 {
-    while (all->sendings != NULL) sending_forget(all, all->sendings);
+    while (all->sendings != NULL) sending_free(all, all->sendings);
 }
 
 void sending_lost(struct installs *all, const struct peer *peer, uint64_t now_ms)
 {
     for (struct sending *s = sending_first(all); s != NULL; s = s->next)
         if (s->peer == peer && s->state != SENDING_QUEUED && s->state != SENDING_DONE)
-            give_up(all, s, now_ms, 0);
+            abort_transfer(all, s, now_ms, 0);
 }
 
-/* ---- which file ------------------------------------------------------------------------------ */
+/* ---- choosing the file ----------------------------------------------------------------------- */
 
-/* choose_snapshot - the newest whole snapshot in which the group stands where the engine says, or
- * later: what a snapshot holds is committed, so the engine takes that as well.  NULL: none. */
+/* choose_snapshot() returns the newest snapshot that contains the group up to `index` or later, or
+ * NULL if none does. A later index is acceptable to the Raft engine, because a snapshot holds only
+ * committed entries. */
 static const struct snapshot_found *choose_snapshot(const struct snapshot_found *found, size_t n,
                                                     const struct sending *s, uint64_t index,
                                                     const struct snapshot_group **ret)
@@ -179,8 +188,8 @@ static const struct snapshot_found *choose_snapshot(const struct snapshot_found 
     return NULL;
 }
 
-/* take_offer - of this snapshot. */
-static void take_offer(struct installs *all, struct sending *s, const struct snapshot_found *found,
+/* make_offer() fills in the offer from the chosen snapshot and assigns a new transfer number. */
+static void make_offer(struct installs *all, struct sending *s, const struct snapshot_found *found,
                        const struct snapshot_group *g)
 {
     memcpy(s->config, g->config.at, g->config.bytes);
@@ -199,7 +208,8 @@ static void take_offer(struct installs *all, struct sending *s, const struct sna
     pthread_mutex_unlock(&all->lock);
 }
 
-/* open_file - once it is open it may be deleted: what is open stays. */
+/* open_file() pins and opens the snapshot file. An open file stays readable even if it is
+ * deleted. */
 static int open_file(struct installs *all, struct sending *s, struct error *error)
 {
     struct replica *r = all->c->replica;
@@ -211,7 +221,7 @@ static int open_file(struct installs *all, struct sending *s, struct error *erro
     s->fd = r->disk->ops->open(r->disk, path, DISK_READ);
     if (s->fd >= 0) return 0;
     replica_snapshot_unpin(r, pin_owner(s));
-    return error_set(error, LOOM_E_IO, "%s: cannot open: %s", path, strerror(-s->fd));
+    return error_set(error, LOOM_E_IO, "cannot open snapshot file %s: %s", path, strerror(-s->fd));
 }
 
 static int sending_prepare(struct installs *all, struct sending *s, struct error *error)
@@ -224,7 +234,8 @@ static int sending_prepare(struct installs *all, struct sending *s, struct error
     size_t n = 0;
     int rc;
 
-    if (found == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for manifests");
+    if (found == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot list snapshots: out of memory");
     pthread_mutex_lock(&all->lock);
     index = s->wanted_index;
     pthread_mutex_unlock(&all->lock);
@@ -232,11 +243,11 @@ static int sending_prepare(struct installs *all, struct sending *s, struct error
     chosen = rc == 0 ? choose_snapshot(found, n, s, index, &g) : NULL;
     if (rc == 0 && chosen == NULL)
         rc = error_set(error, LOOM_E_STATE,
-                       "group %u: there is no snapshot up to entry %" PRIu64 " to be sent to %s: "
-                       "one is taken now",
+                       "cannot send snapshot yet: group %u has no snapshot up to entry %" PRIu64
+                       " for node %s. A new snapshot is being taken",
                        s->group, index, s->peer->name);
     if (chosen != NULL) {
-        take_offer(all, s, chosen, g);
+        make_offer(all, s, chosen, g);
         rc = open_file(all, s, error);
     }
     for (size_t i = 0; i < n; i++) snapshot_forget(&found[i]);
@@ -248,7 +259,7 @@ static int sending_prepare(struct installs *all, struct sending *s, struct error
 static bool is_busy(struct installs *all, const struct peer *peer)
 {
     for (const struct sending *s = sending_first(all); s != NULL; s = s->next)
-        if (s->peer == peer && is_under_way(s)) return true;
+        if (s->peer == peer && is_in_progress(s)) return true;
     return false;
 }
 
@@ -258,21 +269,23 @@ static void sending_begin(struct installs *all, struct sending *s, uint64_t now_
 
     if (sending_prepare(all, s, &error) != 0) {
         LOG_WARN("replica", "%s", error.text);
-        give_up(all, s, now_ms, AGAIN_MS);
+        abort_transfer(all, s, now_ms, RETRY_MS);
     } else if (!install_say_begin(s->peer, s->transfer, &s->offer)) {
-        give_up(all, s, now_ms, AGAIN_MS);
+        abort_transfer(all, s, now_ms, RETRY_MS);
     } else {
         s->pinned_ms = now_ms;
         set_state(s, SENDING_BEGUN, now_ms);
         LOG_INFO("replica",
-                 "group %u: a snapshot up to entry %" PRIu64 ", %" PRIu64 " bytes, goes to %s",
+                 "sending snapshot: group %u, up to entry %" PRIu64 ", %" PRIu64
+                 " bytes, to node %s",
                  s->group, s->offer.last_index, s->offer.file.file_bytes, s->peer->name);
     }
 }
 
 /* ---- sending --------------------------------------------------------------------------------- */
 
-/* bucket_refill - the bucket holds a quarter of a second's bytes, but a chunk at least. */
+/* bucket_refill() refills the token bucket of the rate limit. The bucket holds the bytes for a
+ * quarter of a second, but at least one chunk. */
 static void bucket_refill(struct installs *all, uint64_t now_ms)
 {
     uint64_t rate = all->c->settings.transfer_rate_bytes, most = rate / 4;
@@ -285,7 +298,7 @@ static void bucket_refill(struct installs *all, uint64_t now_ms)
     if (rate == 0 || all->tokens > (int64_t)most) all->tokens = (int64_t)most;
 }
 
-/* bucket_wait_ms - until there may be something sent again. */
+/* bucket_wait_ms() returns the time until the rate limit allows sending again. */
 static uint64_t bucket_wait_ms(const struct installs *all)
 {
     uint64_t rate = all->c->settings.transfer_rate_bytes;
@@ -294,7 +307,7 @@ static uint64_t bucket_wait_ms(const struct installs *all)
     return (uint64_t)(-all->tokens) * 1000 / rate + 1;
 }
 
-/* send_chunk - false: not now. */
+/* send_chunk() sends the next chunk. It returns false if no chunk can be sent now. */
 static bool send_chunk(struct installs *all, struct sending *s, uint64_t now_ms)
 {
     struct replica *r = all->c->replica;
@@ -307,14 +320,14 @@ static bool send_chunk(struct installs *all, struct sending *s, uint64_t now_ms)
         return false;
     n = disk_read_all(r->disk, s->fd, s->sent, all->chunk, bytes);
     if (n != (ssize_t)bytes) {
-        LOG_ERROR("replica",
-                  "group %u: the snapshot for %s cannot be read at offset %" PRIu64 ": %s",
-                  s->group, s->peer->name, s->sent, n < 0 ? strerror((int)-n) : "it ends there");
-        give_up(all, s, now_ms, FULL_AGAIN_MS);
+        LOG_ERROR(
+            "replica", "cannot read snapshot of group %u for node %s at offset %" PRIu64 ": %s",
+            s->group, s->peer->name, s->sent, n < 0 ? strerror((int)-n) : "unexpected end of file");
+        abort_transfer(all, s, now_ms, DISK_FULL_RETRY_MS);
         return false;
     }
     if (!install_say_chunk(s->peer, s->transfer, s->sent, slice_of(all->chunk, bytes))) {
-        give_up(all, s, now_ms, AGAIN_MS);
+        abort_transfer(all, s, now_ms, RETRY_MS);
         return false;
     }
     METRIC_SET(s->sent, s->sent + bytes);
@@ -330,37 +343,38 @@ static void send_chunks(struct installs *all, struct sending *s, uint64_t now_ms
         snapshotter_pin(all->c->replica, pin_owner(s), s->offer.file.sequence, LEASE_MS);
         s->pinned_ms = now_ms;
     }
-    while (n < CHUNKS_A_TURN && send_chunk(all, s, now_ms)) n++;
+    while (n < CHUNKS_PER_TICK && send_chunk(all, s, now_ms)) n++;
     if (n > 0) cluster_wake(all->c);
     if (s->state != SENDING_CHUNKS || s->sent < s->offer.file.file_bytes) return;
     if (install_say(s->peer, INSTALL_END, s->transfer, 0)) set_state(s, SENDING_ENDED, now_ms);
-    else give_up(all, s, now_ms, AGAIN_MS);
+    else abort_transfer(all, s, now_ms, RETRY_MS);
 }
 
-/* ---- what the other side says ---------------------------------------------------------------- */
+/* ---- replies of the receiver ----------------------------------------------------------------- */
 
-static int makes_no_sense(const struct sending *s, struct error *error)
+static int invalid_offset(const struct sending *s, struct error *error)
 {
-    return error_set(error, LOOM_E_INVALID,
-                     "%s has more of a snapshot of group %u than it was sent", s->peer->name,
-                     s->group);
+    return error_set(
+        error, LOOM_E_INVALID,
+        "invalid snapshot acknowledgment: peer %s reports more bytes of group %u than were sent",
+        s->peer->name, s->group);
 }
 
 static void on_refusal(struct installs *all, struct sending *s, enum install_why why,
                        uint64_t now_ms)
 {
     static const char *const reasons[] = {"",
-                                          "it is busy with another one",
-                                          "it has all of that",
-                                          "it knows of a newer term",
+                                          "it is busy with another snapshot",
+                                          "it already has these entries",
+                                          "it has a newer term",
                                           "its disk is full",
-                                          "what it got is damaged"};
-    uint64_t pause_ms = why == INSTALL_NO_SPACE ? FULL_AGAIN_MS : AGAIN_MS;
+                                          "the data that it received is corrupt"};
+    uint64_t pause_ms = why == INSTALL_NO_SPACE ? DISK_FULL_RETRY_MS : RETRY_MS;
 
     if (why > INSTALL_LATER && why <= INSTALL_DAMAGED)
-        LOG_INFO("replica", "group %u: %s does not take the snapshot: %s", s->group, s->peer->name,
+        LOG_INFO("replica", "snapshot refused: group %u, by node %s: %s", s->group, s->peer->name,
                  reasons[why]);
-    give_up(all, s, now_ms, pause_ms);
+    abort_transfer(all, s, now_ms, pause_ms);
 }
 
 static void on_installed(struct installs *all, struct sending *s, uint64_t now_ms)
@@ -368,8 +382,10 @@ static void on_installed(struct installs *all, struct sending *s, uint64_t now_m
     close_file(all, s);
     set_state(s, SENDING_DONE, now_ms);
     __atomic_fetch_add(&all->c->n_transfers, 1, __ATOMIC_RELAXED);
-    LOG_INFO("replica", "group %u: %s has installed the snapshot up to entry %" PRIu64, s->group,
-             s->peer->name, s->offer.last_index);
+    LOG_INFO("replica",
+             "snapshot transfer complete: group %u, node %s has installed the snapshot up to entry "
+             "%" PRIu64,
+             s->group, s->peer->name, s->offer.last_index);
 }
 
 int sending_heard(struct installs *all, struct peer *peer, const struct install_frame *frame,
@@ -378,18 +394,19 @@ int sending_heard(struct installs *all, struct peer *peer, const struct install_
     struct sending *s = sending_first(all);
 
     while (s != NULL && (s->peer != peer || s->transfer != frame->transfer)) s = s->next;
-    if (s == NULL || s->state == SENDING_QUEUED || s->state == SENDING_DONE) return 0; /* late */
+    /* Ignore a reply to a transfer that has ended. */
+    if (s == NULL || s->state == SENDING_QUEUED || s->state == SENDING_DONE) return 0;
     s->touched_ms = now_ms;
     switch (frame->what) {
     case INSTALL_RESUME:
         if (s->state != SENDING_BEGUN) return 0;
-        if (frame->offset > s->offer.file.file_bytes) return makes_no_sense(s, error);
+        if (frame->offset > s->offer.file.file_bytes) return invalid_offset(s, error);
         METRIC_SET(s->sent, frame->offset);
         METRIC_SET(s->acked, frame->offset);
         set_state(s, SENDING_CHUNKS, now_ms);
         break;
     case INSTALL_ACK:
-        if (frame->offset > s->sent) return makes_no_sense(s, error);
+        if (frame->offset > s->sent) return invalid_offset(s, error);
         if (frame->offset > s->acked) METRIC_SET(s->acked, frame->offset);
         break;
     case INSTALL_REFUSE: on_refusal(all, s, frame->why, now_ms); break;
@@ -403,9 +420,9 @@ int sending_heard(struct installs *all, struct peer *peer, const struct install_
     return 0;
 }
 
-/* ---- the turn -------------------------------------------------------------------------------- */
+/* ---- periodic work --------------------------------------------------------------------------- */
 
-/* sending_step - false: there is nothing more to be done about it. */
+/* sending_step() advances one transfer. It returns false if the transfer can be freed. */
 static bool sending_step(struct installs *all, struct sending *s, uint64_t now_ms)
 {
     struct group *group = cluster_group_at(all->c, s->group);
@@ -416,12 +433,12 @@ static bool sending_step(struct installs *all, struct sending *s, uint64_t now_m
     wanted_ms = s->wanted_ms;
     pthread_mutex_unlock(&all->lock);
     stall_lock(&group->lock);
-    wanted = now_ms < wanted_ms + WANTED_MS && check_may_send_snapshot(group, s->peer);
+    wanted = now_ms < wanted_ms + REQUEST_EXPIRY_MS && check_may_send_snapshot(group, s->peer);
     pthread_mutex_unlock(&group->lock);
     if (s->state == SENDING_DONE) {
         if (now_ms < s->touched_ms + KEEP_MS / 6 || wanted_ms <= s->touched_ms + KEEP_MS / 6)
             return now_ms < s->touched_ms + KEEP_MS;
-        give_up(all, s, now_ms, 0); /* it lags behind again */
+        abort_transfer(all, s, now_ms, 0); /* The peer needs another snapshot. */
     }
     if (s->state == SENDING_QUEUED) {
         if (wanted && now_ms >= s->not_before_ms && peer_is_linked(s->peer) &&
@@ -430,9 +447,10 @@ static bool sending_step(struct installs *all, struct sending *s, uint64_t now_m
         return wanted;
     }
     if ((!wanted && s->state != SENDING_TAKEN) || now_ms > s->touched_ms + silence_ms) {
-        LOG_INFO("replica", "group %u: the snapshot for %s is given up: %s", s->group,
-                 s->peer->name, wanted ? "no answer" : "it is not wanted any more");
-        give_up(all, s, now_ms, AGAIN_MS);
+        LOG_INFO("replica", "snapshot transfer aborted: group %u, to node %s: %s", s->group,
+                 s->peer->name,
+                 wanted ? "timed out waiting for a reply" : "the snapshot is no longer needed");
+        abort_transfer(all, s, now_ms, RETRY_MS);
     } else if (s->state == SENDING_CHUNKS) {
         send_chunks(all, s, now_ms);
     }
@@ -447,12 +465,13 @@ uint64_t sending_turn(struct installs *all, uint64_t now_ms)
     for (struct sending *s = sending_first(all), *next; s != NULL; s = next) {
         next = s->next;
         if (!sending_step(all, s, now_ms)) {
-            sending_forget(all, s);
+            sending_free(all, s);
             continue;
         }
-        uint64_t wait = s->state == SENDING_CHUNKS ? bucket_wait_ms(all) : AGAIN_MS / 4;
+        uint64_t wait = s->state == SENDING_CHUNKS ? bucket_wait_ms(all) : RETRY_MS / 4;
 
-        if (s->state == SENDING_CHUNKS && wait == 0) wait = LOOK_MS; /* at acknowledgements */
+        /* An acknowledgment normally wakes the thread sooner. */
+        if (s->state == SENDING_CHUNKS && wait == 0) wait = POLL_MS;
         if (now_ms + wait < again_ms) again_ms = now_ms + wait;
     }
     return again_ms;
