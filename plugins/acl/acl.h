@@ -1,4 +1,6 @@
-/* acl.h - the module's state, and what its files have of each other.  README.md has the whole. */
+/* This header defines the state of the ACL plugin and declares the functions that its files share.
+ * README.md describes the design. Functions run on the control thread unless a comment names
+ * another thread. */
 #ifndef PLUGINS_ACL_ACL_H
 #define PLUGINS_ACL_ACL_H
 
@@ -7,133 +9,198 @@
 #include "plugins/acl/directory.h"
 #include "plugins/acl/throttle.h"
 
-/* Versions of the users that a log keeps.  0: it has none, and none need be asked for. */
-#define VERSION_ANNOUNCED 1u /* it has none yet, but every node must ask from now on */
+/* The replicated ACL state (the users stored in the WAL or Raft log) has a version. Version 0 means
+ * that the log stores no users and that nodes do not need to poll for them. */
+/* The log stores no users yet, but from this version on every node must poll for them. */
+#define VERSION_ANNOUNCED 1u
+/* The first version that contains users. */
 #define VERSION_FIRST 2u
-#define ACL_EPOCH 3 /* of its commands: a script that names one is told the same on every replica */
+/* The epoch (epoch.h) that introduced these commands. A script that calls one of them therefore
+ * gets the same result on every replica. */
+#define ACL_EPOCH 3
 #define FOR_EVER UINT64_MAX
 #define USERS_UNCONFIRMED                                                                          \
     "CLUSTERDOWN this node cannot confirm its users with a majority: it serves those of [users]"
 
-/* All times are clock_monotonic_ns(). */
+/* All times in this header come from clock_monotonic_ns(). */
 
-/* ---- change.c: SETUSER, DELUSER, LOAD or SAVE, from its arrival to its reply ----------------- */
+/* ---- update.c: ACL updates ------------------------------------------------------------------- */
 
 enum change_kind { CHANGE_SETUSER, CHANGE_DELUSER, CHANGE_LOAD, CHANGE_SAVE };
 
+/* An ACL update is one ACL SETUSER, DELUSER, LOAD or SAVE command, from its arrival to its
+ * reply. */
 struct change {
     struct change *next;
     enum change_kind kind;
     struct loop *loop;
-    struct promise *request; /* its client's, on that loop */
+    struct promise *request; /* The client's pending reply, which belongs to `loop`. */
+    /* Name and address of the client, for the audit log. */
     char user[USER_NAME_MAX + 1], from[64];
-    uint64_t began_ns;  /* when its turn came; 0: not yet */
-    uint64_t version;   /* that has it, once there is one */
-    uint64_t spread_ns; /* from then on no node can serve by an older one */
+    uint64_t began_ns;  /* Time when processing began; 0 while the update is queued. */
+    uint64_t version;   /* Version of the ACL state that includes this update, once known. */
+    uint64_t spread_ns; /* After this time, no node can still be using an older version. */
     int64_t n_deleted;
-    struct error error; /* code 0: none; else the reply, with its code */
+    struct error error; /* The error reply, including its prefix; code 0 means success. */
+    /* Size of this allocation in bytes, including the copied arguments. */
     size_t bytes;
     uint32_t n_words;
-    struct slice words[]; /* copies of the arguments behind the subcommand */
+    struct slice words[]; /* Copies of the arguments that follow the subcommand. */
 };
 
-/* change_new - NULL: no memory.  [the client's thread] */
+/* acl_update_new() creates an update from the arguments of the call. It returns NULL if memory is
+ * exhausted.
+ * Thread: the client's I/O thread. */
 struct change *change_new(const struct call *call, enum change_kind kind);
+/* acl_update_free() erases the update, which may contain passwords, and frees it. It accepts
+ * NULL. */
 void change_free(struct change *change);
-/* change_make - the common users as they would be, as a log's text; *ret_differs: from what they
- * are.  Files are read and written.  false: its error is set.  [control], with edit_lock held. */
+/* acl_update_compute() computes the shared users (user_table.h) that result from the update, and
+ * serializes them into *ret in the format of the replicated ACL state. *ret_differs is true if they
+ * differ from the current shared users. New users get `created_version`. LOAD reads the ACL file,
+ * and SAVE writes it.
+ * Returns: false on failure, with update->error set.
+ * Thread: the control thread, with edit_lock held. */
 bool change_make(struct change *change, struct directory *d, uint64_t born, struct text *ret,
                  bool *ret_differs);
-/* change_end - its client's thread replies, and frees it.  false: no memory; again later. */
+/* acl_update_finish() passes the update to the client's I/O thread, which sends the reply and frees
+ * the update. It returns false if memory is exhausted; the caller must then retry later. */
 bool change_end(struct change *change);
 
-/* ---- ledger.c: this node's copy of what the log keeps, and for how long it may rely on it ---- */
+/* ---- acl_state.c and cmd_loom_users.c: the replicated ACL state ------------------------------ */
 
 struct acl;
 
-struct errand { /* a command of the node's own, which the first I/O thread submits */
+/* An internal LOOM.USERS request of this node. The first I/O thread submits it. */
+struct errand {
     struct acl *acl;
     enum {
         ERRAND_IDLE,
         ERRAND_SENT,
         ERRAND_DONE
-    } state;                 /* atomic; while SENT all is that thread's */
-    uint64_t sent_ns, print; /* the ledger's, then */
+    } state; /* Atomic. While the state is SENT, the first I/O thread owns the whole request. */
+    /* Time when the request was sent, and the fingerprint of the ACL state at that time. */
+    uint64_t sent_ns, print;
     uint32_t argc;
     struct slice argv[6];
+    /* Storage for the numeric arguments in argv. */
     char numbers[3][24];
+    /* The reply, encoded as RESP. It is empty if memory was exhausted. */
     struct text said;
 };
 
-struct ledger {              /* [control], but for what is marked */
-    uint64_t version, print; /* the former: METRIC_READ() */
+/* This node's copy of the replicated ACL state. The node may use the copy only while it holds a
+ * lease, which each successful read from the cluster renews. Only the control thread accesses the
+ * members that are not marked otherwise. */
+struct ledger {
+    /* Version and fingerprint of the copy. Other threads read the version with METRIC_READ(). */
+    uint64_t version, print;
+    /* The users, serialized by users_write(). */
     struct text text;
-    struct text proposed; /* what the write under way makes of it */
+    struct text proposed; /* The serialized users that the write in progress will store. */
     uint64_t proposed_version;
     struct errand read, write;
-    const char *folder;         /* NULL: the node has no log */
-    bool is_marked;             /* the folder says that the log has users */
-    bool has_asked;             /* and that this node has once read that it had none */
-    uint64_t doubted_ns;        /* not 0: a read that is sent after this is needed */
-    uint64_t lease_ns, wait_ns; /* cluster.election_timeout, cluster.wait */
-    uint64_t sure_until_ns;     /* atomic: no newer version has been answered for before */
-    uint64_t unsure_ns;         /* atomic: since a read was last answered; see ledger_tick() */
-    bool is_provisional;        /* atomic: the node has never been told, and goes by its files */
+    const char *folder; /* The data directory, or NULL if the node has no WAL. */
+    /* True if the marker file `users` exists in the data directory, which records that the log
+     * stores users. */
+    bool is_marked;
+    /* True if the marker file `users-asked` exists, which records that this node once read from the
+     * cluster that the log stored no users. */
+    bool has_asked;
+    /* If not 0, the copy may be stale until a read sent after this time succeeds. */
+    uint64_t doubted_ns;
+    uint64_t lease_ns, wait_ns; /* The settings cluster.election_timeout and cluster.wait. */
+    /* Atomic. End of the lease. No newer version is acknowledged to a client before this time. */
+    uint64_t sure_until_ns;
+    /* Atomic. Time spent without a valid lease since the last successful read; see
+     * acl_state_tick(). */
+    uint64_t unsure_ns;
+    /* Atomic. True if the node has never confirmed the ACL state and uses the users from its own
+     * files in the meantime. */
+    bool is_provisional;
 };
 
-/* ledger_open - before clients are accepted.  ledger_load - the data are there. */
+/* acl_state_open() reads the settings and the marker files before clients are accepted.
+ * acl_state_load() loads the users from the store after recovery is complete. */
 int ledger_open(struct acl *acl, struct error *error);
 int ledger_load(struct acl *acl, struct error *error);
 void ledger_close(struct ledger *ledger);
-/* ledger_step - take the answer to a read, and send the next.  true: one has renewed the lease. */
+/* acl_state_step() processes the reply to a finished read and sends the next read if one is due. It
+ * returns true if a read has renewed the lease. */
 bool ledger_step(struct acl *acl, uint64_t now_ns);
-/* ledger_tick - counts only time in which the node could have asked: what has stood still, or run
- * scripts, is not cut off for that.  [the first I/O thread] */
+/* acl_state_tick() adds every_ms to unconfirmed_ns while the lease is expired. It thereby counts
+ * only time in which the node could have sent a read. A node that was paused, or busy with scripts,
+ * does not refuse clients because of that time.
+ * Thread: the first I/O thread. */
 void ledger_tick(struct server *server, uint64_t every_ms);
-/* ledger_propose - the next version; text is moved.  With edit_lock held. */
+/* acl_state_propose() proposes `text` as the next version and takes ownership of its contents. The
+ * caller must hold edit_lock. */
 void ledger_propose(struct acl *acl, struct text *text, uint64_t now_ns);
-/* ledger_outcome - of that, once.  0: it is *ret_version; LOOM_E_BUSY: not known yet;
- * LOOM_E_CANCELLED: another change came first; else the error is the client's reply. */
+/* acl_state_take_result() returns the result of the last proposal. A final result is returned only
+ * once.
+ * Returns: 0 if the proposal was committed as *ret_version, LOOM_E_BUSY if the result is not known
+ * yet, or LOOM_E_CANCELLED if another update was committed first. For any other code, `error` holds
+ * the reply for the client. */
 int ledger_outcome(struct acl *acl, uint64_t *ret_version, struct error *error);
+/* acl_state_has_lease() returns true if the lease is valid at now_ns. Any thread may call it. */
 static inline bool ledger_is_sure(const struct ledger *ledger, uint64_t now_ns)
 {
     return now_ns < __atomic_load_n(&ledger->sure_until_ns, __ATOMIC_ACQUIRE);
 }
 
-/* cmd_ledger.c: the log's two commands.  ledger_print - of a version with its text; 0 of none. */
+/* The table of LOOM.USERS, with which nodes read and write the replicated ACL state. */
 extern const struct command command_rows_ledger[];
+/* acl_state_fingerprint() returns a hash of a version and its serialized users, or 0 for version
+ * 0. */
 uint64_t ledger_print(uint64_t version, struct slice text);
+/* acl_state_reply() writes the reply of LOOM.USERS GET. The caller must hold the lock of partition
+ * 0. */
 void ledger_reply(const struct store *store, uint64_t print, struct reply *reply);
 
-/* ---- keeper.c: takes changes in turn, and answers when they are in force everywhere ---------- */
+/* ---- update_queue.c: the ACL update queue ---------------------------------------------------- */
 
+/* The update queue processes ACL updates one at a time. It replies to each update when the update
+ * is active on every node. */
 struct keeper {
-    pthread_mutex_t lock; /* a leaf; for what follows, up to the timer */
+    /* A leaf lock. It protects the following members, up to and including `wake`. */
+    pthread_mutex_t lock;
     bool is_open;
+    /* Updates that wait to be processed, in order of arrival. */
     struct change *arrived, **arrived_end;
+    /* Number of updates that have not been answered yet. */
     uint32_t n_changes;
+    /* The latest version that each other node has announced, and when it was received. */
     struct node_version {
         uint64_t id, version, heard_ns;
     } nodes[CLUSTER_NODES_MAX];
     uv_async_t wake;
     uv_timer_t timer;
+    /* The update being processed, and the list of updates that wait until all nodes have them. */
     struct change *current, *spreading;
-    bool is_writing; /* for the current one */
-    /* Generations of the directory: asked for (atomic); by loop: posted for, done (atomic). */
+    bool is_writing; /* True while the write for the current update is in progress. */
+    /* A sweep rechecks the connections of one I/O thread; see auth_sweep(). These members hold
+     * generations of the user table: the requested generation (atomic) and, for each I/O thread,
+     * the last posted and the last completed (atomic) sweep. */
     uint32_t sweep_for, posted[SERVER_LOOPS_MAX], swept[SERVER_LOOPS_MAX];
-    uint64_t told_version; /* to the other nodes */
-    bool is_outdated;      /* atomic: a newer version exists, and this node cannot get it */
+    uint64_t told_version; /* The version that this node last broadcast to the other nodes. */
+    bool is_outdated; /* Atomic. True if a newer version exists and this node cannot fetch it. */
 };
 
 void keeper_open(struct acl *acl);
-void keeper_close(struct acl *acl); /* changes that are under way are answered with an error */
-void keeper_wake(struct acl *acl);  /* [any-thread] */
-void keeper_take(struct call *call, enum change_kind kind); /* the reply comes later */
+/* update_queue_close() answers all unfinished updates with an error. */
+void keeper_close(struct acl *acl);
+/* update_queue_wake() makes the control thread process the queue. Any thread may call it. */
+void keeper_wake(struct acl *acl);
+/* update_queue_submit() queues the call as an update, whose reply is sent later. It runs on the
+ * client's I/O thread. */
+void keeper_take(struct call *call, enum change_kind kind);
 
-/* ---- guard.c --------------------------------------------------------------------------------- */
+/* ---- auth.c: authentication and authorization ------------------------------------------------ */
 
 extern const struct login_ops guard_ops;
-/* guard_sweep - hold each of its connections against the users as they are now.  [that loop] */
+/* auth_sweep() rechecks every connection of the loop against the current users. It closes
+ * connections whose user was deleted and subscribers that lost a permission in use.
+ * Thread: the I/O thread of that loop. */
 void guard_sweep(struct acl *acl, struct loop *loop);
 
 /* ---- module.c -------------------------------------------------------------------------------- */
@@ -146,7 +213,8 @@ struct acl {
     struct denials denials;
     struct throttle throttle;
 };
-struct acl *acl_of(const struct server *server); /* [any-thread] */
+/* acl_of() returns the plugin's state. Any thread may call it. */
+struct acl *acl_of(const struct server *server);
 extern const struct command command_rows_acl[];
 
 #endif

@@ -1,4 +1,4 @@
-/* category.c - see category.h. */
+/* This file derives the ACL categories and key permissions of a command from its definition. */
 #include "plugins/acl/category.h"
 
 #include <stdlib.h>
@@ -62,14 +62,15 @@ static uint32_t bits_of_row(const struct command *row)
     if (row->flags & COMMAND_ADMIN) bits |= BIT(ADMIN) | BIT(DANGEROUS);
     if (row->flags & COMMAND_BLOCKS) bits |= BIT(BLOCKING);
     if (row->door != NULL && (row->flags & COMMAND_SCRIPT)) bits |= BIT(SCRIPTING);
-    if (row->children != NULL) bits = BIT(SLOW); /* each subcommand has its own */
+    if (row->children != NULL) bits = BIT(SLOW); /* Each subcommand has its own categories. */
     if (row->acl.categories & (BIT(FAST) | BIT(SLOW))) bits &= ~(uint32_t)(BIT(FAST) | BIT(SLOW));
     return (bits | row->acl.categories) & ~row->excluded_categories;
 }
 
 uint32_t category_bits(const struct command *row)
 {
-    static uint32_t known[COMMANDS_MAX]; /* Zero means unknown: a command is @fast or @slow. */
+    /* Cached results. Zero means not computed yet, because every command is in @fast or @slow. */
+    static uint32_t known[COMMANDS_MAX];
     size_t i = command_index(row);
     bool is_kept = command_at(i) == row;
     uint32_t bits = is_kept ? METRIC_READ(known[i]) : 0;
@@ -97,7 +98,8 @@ static bool has_read_write_option(const struct command *row, uint32_t argc,
     return false;
 }
 
-/* key_needs - the permissions that key i needs.  access is that of its group of keys. */
+/* key_needs() returns the permissions that the command's key number i needs. `access` is the access
+ * mode of the key group that contains the key. */
 static unsigned key_needs(const struct command *row, uint32_t i, uint8_t access)
 {
     switch ((enum loom_key_use)(i == 0 ? row->acl.first_key : row->acl.other_keys)) {
@@ -110,7 +112,8 @@ static unsigned key_needs(const struct command *row, uint32_t i, uint8_t access)
     return access == LOOM_KEY_READ ? KEY_READ : access == LOOM_KEY_UPDATE ? KEY_BOTH : KEY_WRITE;
 }
 
-/* sort_next_option - as SORT itself steps: a pattern may be called "store". */
+/* sort_next_option() returns the index of the SORT option after argv[i]. It skips option values as
+ * SORT does, because a pattern may itself be the word "store". */
 static uint32_t sort_next_option(const struct slice *argv, uint32_t i)
 {
     if (slice_is(argv[i], "limit")) return i + 3;
@@ -128,7 +131,8 @@ uint32_t category_key_pattern(const struct command *row, uint32_t argc, const st
     return 0;
 }
 
-/* migrate_first_key - all arguments from there on are keys; 3: that one alone is. */
+/* migrate_first_key() returns the index of the first key of MIGRATE. With the KEYS option, all
+ * arguments from that index on are keys. The result 3 means that argv[3] is the only key. */
 static uint32_t migrate_first_key(uint32_t argc, const struct slice *argv)
 {
     for (uint32_t i = 6; i < argc && argv[3].bytes == 0; i++) {
@@ -143,7 +147,9 @@ uint32_t category_refused_key(const struct command *row, uint32_t argc, const st
                               const void *arg)
 {
     const struct loom_keys *groups = row->door != NULL ? row->door->keys : row->key_groups;
-    struct command by_groups = *row; /* a door's plain range may have several uses */
+    /* Always use the key groups of a plugin API command: a single range of keys may combine several
+     * access modes. */
+    struct command by_groups = *row;
     struct key_places places;
 
     if (row->shape == SHAPE_KEYS_OPTION) {

@@ -1,12 +1,13 @@
-/* category.h - what the rights of users (rights.h) need to know of a row: the categories that it
- * is in, and what it does to each of its keys.
+/* This header provides the properties of a command that permission checks (permissions.h) need: its
+ * ACL categories and the kind of access that it makes to each of its keys.
  *
- * A table entry declares both (struct loom_acl).  The defaults follow from its group, flags and
- * keys.  Every replica authorizes a script's commands by these values, so changing one changes the
- * meaning of a log (epoch.h).  tests/fixtures/acl-permissions.txt records them.
+ * A command definition declares both (struct loom_acl). The defaults follow from its group, flags
+ * and keys. Every replica authorizes a script's commands by these values, so changing one changes
+ * how existing log entries are applied (epoch.h). tests/fixtures/acl-permissions.txt records the
+ * values.
  *
- * Thread: [any-thread].  Cost: a load for a command, a search of the groups for a subcommand.
- */
+ * Thread: any.
+ * Cost: one memory load for a command, and a search of the group names for a subcommand. */
 #ifndef PLUGINS_ACL_CATEGORY_H
 #define PLUGINS_ACL_CATEGORY_H
 
@@ -16,20 +17,26 @@
 enum category { CATEGORIES = 21 };
 LOOM_STATIC_ASSERT(LOOM_CATEGORY_SCRIPTING == 1 << (CATEGORIES - 1), "each category has a name");
 
-const char *category_name(enum category category); /* with its @ */
-enum category category_find(struct slice name);    /* without it, in any case; CATEGORIES: none */
+/* category_name() returns the name of a category, including the leading '@'. */
+const char *category_name(enum category category);
+/* category_find() looks up a name without the '@', ignoring case. It returns CATEGORIES if the name
+ * is unknown. */
+enum category category_find(struct slice name);
+/* category_bits() returns the command's categories as a mask of enum loom_category. */
 uint32_t category_bits(const struct command *row);
 
-/* Neither: it learns only whether the key exists, or its size; either right will do. */
+/* The permissions that a command needs on a key. The value 0 means that the command reveals only
+ * the existence or size of the key, so either permission is sufficient. */
 enum key_need { KEY_READ = 1, KEY_WRITE = 2, KEY_BOTH = 3 };
 
-/* category_refused_key - the first argument that is a key and that allows() refuses; 0: none.  The
- * arguments fit the row's arity. */
+/* category_refused_key() calls allows() for each key of a command, with the enum key_need bits for
+ * that key. It returns the index in argv of the first refused key, or 0 if all keys are allowed.
+ * The arguments must match the command's arity. */
 uint32_t category_refused_key(const struct command *row, uint32_t argc, const struct slice *argv,
                               bool (*allows)(const void *arg, struct slice key, unsigned needs),
                               const void *arg);
-/* category_key_pattern - of SORT: the first BY or GET that reads keys which it does not name;
- * 0: none. */
+/* category_key_pattern() returns the index in argv of the first BY or GET option of SORT that reads
+ * keys through a pattern. It returns 0 if no such option exists or the command is not like SORT. */
 uint32_t category_key_pattern(const struct command *row, uint32_t argc, const struct slice *argv);
 
 #endif

@@ -1,4 +1,5 @@
-/* change.c - what ACL SETUSER, DELUSER, LOAD and SAVE make of the common users; see acl.h. */
+/* This file computes the effect of ACL SETUSER, DELUSER, LOAD and SAVE on the shared users
+ * (user_table.h), and sends their replies. */
 #include <stdio.h>
 #include <string.h>
 
@@ -41,7 +42,7 @@ void change_free(struct change *change)
     mem_free(MEM_CONN, change);
 }
 
-/* ---- making it ------------------------------------------------------------------------------- */
+/* ---- computing the new users ----------------------------------------------------------------- */
 
 static int check_not_own(const struct directory *d, struct slice name, struct error *error)
 {
@@ -81,7 +82,8 @@ static int make_deluser(struct change *change, const struct directory *d, struct
     return 0;
 }
 
-/* make_save - without those that [users] hides: the next start would refuse such a file. */
+/* make_save() writes the ACL file. It omits users that a user in [users] overrides, because the
+ * next start would reject a file with such duplicates. */
 static int make_save(struct change *change, const struct directory *d, const struct users *users)
 {
     struct users saved = {0};
@@ -138,9 +140,10 @@ bool change_make(struct change *change, struct directory *d, uint64_t born, stru
     return rc == 0;
 }
 
-/* ---- its end --------------------------------------------------------------------------------- */
+/* ---- replying -------------------------------------------------------------------------------- */
 
-/* change_report - names, but no rules; nor what is no name: it may be a misplaced password. */
+/* acl_update_audit() records the update in the audit log. It logs user names but never rules. It
+ * logs no names for a failed update, because an invalid name may be a misplaced password. */
 static void change_report(const struct change *change, struct server *server)
 {
     static const char *const names[] = {"SETUSER", "DELUSER", "LOAD", "SAVE"};

@@ -1,4 +1,5 @@
-/* cmd_acl.c - ACL.  What changes users, or their file, is the keeper's to do. */
+/* This file implements the ACL command. Subcommands that modify users or the ACL file are passed to
+ * the update queue (update_queue.c). */
 
 #include "core/base/random.h"
 #include "core/command/call.h"
@@ -13,7 +14,7 @@ static struct directory *directory_of(const struct call *call)
     return &acl_of(server_of(call))->directory;
 }
 
-/* ---- changes --------------------------------------------------------------------------------- */
+/* ---- subcommands that modify users ----------------------------------------------------------- */
 
 static void take_change(struct call *call, enum change_kind kind)
 {
@@ -33,7 +34,7 @@ static void run_deluser(struct call *call) { take_change(call, CHANGE_DELUSER); 
 static void run_load(struct call *call) { take_change(call, CHANGE_LOAD); }
 static void run_save(struct call *call) { take_change(call, CHANGE_SAVE); }
 
-/* ---- looking --------------------------------------------------------------------------------- */
+/* ---- read-only subcommands ------------------------------------------------------------------- */
 
 static void run_whoami(struct call *call)
 {
@@ -65,7 +66,8 @@ static void reply_users(struct call *call, bool with_rules)
 static void run_users(struct call *call) { reply_users(call, false); }
 static void run_list(struct call *call) { reply_users(call, true); }
 
-/* reply_part - a pair of a map; text is scratch. */
+/* reply_part() writes one name and value of a map reply. write() formats the value, using `text` as
+ * a scratch buffer. */
 static void reply_part(struct reply *reply, const char *name, const struct selector *selector,
                        void (*write)(const struct selector *selector, struct text *to),
                        struct text *text)
@@ -112,7 +114,8 @@ static void run_getuser(struct call *call)
         reply_selector(reply, &user->rights->selectors[i], &text);
         reply_part(reply, "databases", &user->rights->selectors[i], selector_write_dbs, &text);
     }
-    /* Last, unlike Valkey 9.1: node-redis finds the selectors by their place. */
+    /* Unlike in Valkey 9.1, "databases" comes last, because node-redis finds "selectors" by its
+     * position in the reply. */
     reply_part(reply, "databases", user->rights->selectors, selector_write_dbs, &text);
     if (text.failed) {
         reply_rewind(reply, before);
@@ -213,12 +216,12 @@ static void run_genpass(struct call *call)
     reply_bulk(call->reply, digits, n);
 }
 
-/* ---- the table ------------------------------------------------------------------------------- */
+/* ---- command table --------------------------------------------------------------------------- */
 
 #define ROW(name_, run_, arity_, flags_, syntax_, summary_)                                        \
     CMD_ROW("acl|" name_, run_, arity_, COMMAND_NO_SCRIPT | (flags_), "server", "6.0.0", syntax_,  \
             summary_, .epoch = ACL_EPOCH)
-/* Of those that every epoch has. */
+/* BASE_SUBCOMMAND defines a subcommand that exists in every epoch (epoch.h). */
 #define FIRST_ROW(name, run, arity, flags, syntax, summary)                                        \
     CMD_ROW("acl|" name, run, arity, COMMAND_NO_SCRIPT | (flags), "server", "6.0.0", syntax,       \
             summary)

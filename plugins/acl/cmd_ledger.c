@@ -1,9 +1,10 @@
-/* cmd_ledger.c - LOOM.USERS: how the log keeps the users, in the catalog of the first Raft group.
+/* This file implements LOOM.USERS, which stores the ACL users in the replicated metadata of the
+ * first Raft group.
  *
- * To the log they are a text with a version.  A node works out a change where the command arrives,
- * and proposes to replace a piece of the text that it knows.  So no rule is parsed where an entry
- * is applied, and no password gets there.  Nodes send these commands; clients are refused.
- */
+ * The users are stored as an opaque text with a version. The node that receives an ACL command
+ * computes the new text and proposes to replace one range of the text that it last read. Applying a
+ * log entry therefore parses no rules, and no plaintext password enters the log. Only nodes send
+ * these commands; clients are refused. */
 
 #include "core/command/normalize.h"
 #include "core/server/cmd_rows.h"
@@ -30,7 +31,8 @@ static struct kept kept_in(const struct store *store)
     return (struct kept){kept.version, item->hash + kept.version, item->body};
 }
 
-/* A line with the version, and the text; 0 for one who has that. */
+/* The reply is the integer 0 if the caller's fingerprint is current. Otherwise it is a bulk string
+ * with the version on its first line, followed by the serialized users. */
 void ledger_reply(const struct store *store, uint64_t print, struct reply *reply)
 {
     const struct kept kept = kept_in(store);
@@ -64,6 +66,8 @@ static void run_ledger_get(struct call *call)
     if (parse_numbers(call, 1, &print)) ledger_reply(call->store, print, call->reply);
 }
 
+/* run_users_set() replaces a byte range of the stored text and increments the version. It replies 1
+ * on success, and 0 if the fingerprint is outdated or the range or resulting size is invalid. */
 static void run_ledger_set(struct call *call)
 {
     enum { PRINT, OFFSET, BYTES };
@@ -100,7 +104,8 @@ static void run_refused(struct call *call)
     call_error(call, "LOOM.USERS is for the nodes themselves: use ACL");
 }
 
-/* ledger_arrives - a node's own does not come by here. */
+/* refuse_client_call() is the normalize hook, which replaces a client's call with an error. The
+ * node's own internal requests bypass this hook. */
 static int ledger_arrives(struct call *call, struct normalized *n)
 {
     static const struct command refused =

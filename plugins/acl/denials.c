@@ -1,4 +1,4 @@
-/* denials.c - see denials.h. */
+/* This file implements the list of denied commands and logins that ACL LOG returns. */
 #include "plugins/acl/denials.h"
 
 #include <stdio.h>
@@ -8,7 +8,7 @@
 #include "core/base/metric.h"
 
 #define ALIKE_MS 60000u
-#define ALIKE_AMONG 10u /* of the newest entries */
+#define ALIKE_AMONG 10u /* Number of newest entries that are searched for an identical denial. */
 
 struct denial_entry {
     TAILQ_ENTRY(denial_entry) link;

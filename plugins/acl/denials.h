@@ -1,7 +1,7 @@
-/* denials.h - ACL LOG: the newest refusals at this node; like ones within a minute are one entry.
+/* This header declares the list that ACL LOG returns, which holds the most recent denied commands and
+ * logins on this node. Identical denials within a minute are merged into one entry.
  *
- * Thread: [any-thread]; its lock is a leaf.  Zeroed is empty.
- */
+ * Thread: any. The lock is a leaf lock. A zeroed struct denials is an empty list. */
 #ifndef PLUGINS_ACL_DENIALS_H
 #define PLUGINS_ACL_DENIALS_H
 
@@ -19,24 +19,32 @@ enum denial_reason {
     DENIED_REASONS
 };
 
-struct denial { /* all is borrowed, and cut to a bound */
+/* One denied command or login. The strings are borrowed; denials_add() copies and truncates
+ * them. */
+struct denial {
     enum denial_reason reason;
-    const char *context; /* static: "toplevel", "multi", "lua" */
+    const char *context; /* A static string: "toplevel", "multi" or "lua". */
+    /* The denied command, key, channel or database, and the user's name. */
     struct slice object, user;
+    /* Description of the client, as in CLIENT LIST. */
     const char *client;
 };
 
 struct denials {
     pthread_mutex_t lock;
-    TAILQ_HEAD(denial_list, denial_entry) entries; /* the newest first; made when n is 0 */
-    uint32_t n, n_max;                             /* the latter is atomic */
+    /* The entries, newest first. The list head is initialized on insertion when n is 0. */
+    TAILQ_HEAD(denial_list, denial_entry) entries;
+    uint32_t n, n_max; /* Current and maximum number of entries; n_max is atomic. */
     uint64_t next_id;
-    uint64_t counts[DENIED_REASONS]; /* METRIC_READ() */
+    /* Number of denials for each reason. Read with METRIC_READ(). */
+    uint64_t counts[DENIED_REASONS];
 };
 
 const char *denial_reason_name(enum denial_reason reason);
-/* denials_add - without memory it is only counted. */
+/* denials_add() counts a denial and adds it to the list. If memory is exhausted, it only counts
+ * it. */
 void denials_add(struct denials *denials, const struct denial *denial);
+/* denials_reply() writes the reply of ACL LOG with at most n_max entries, newest first. */
 void denials_reply(struct denials *denials, int64_t n_max, struct reply *reply);
 void denials_clear(struct denials *denials);
 

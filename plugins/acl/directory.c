@@ -1,11 +1,12 @@
-/* directory.c - see directory.h. */
+/* This file implements the table of users that are active on this node. */
 #include "plugins/acl/directory.h"
 
 #include <string.h>
 
 #include "core/server/audit.h"
 
-/* directory_look - one of its locks is held. */
+/* user_table_lookup() returns a borrowed user, or NULL. The caller must hold `lock` or
+ * edit_lock. */
 static struct user *directory_look(struct directory *d, struct slice name, bool *ret_is_own)
 {
     struct user *user = users_find(&d->own, name);
@@ -13,11 +14,13 @@ static struct user *directory_look(struct directory *d, struct slice name, bool 
     if (ret_is_own != NULL) *ret_is_own = user != NULL;
     if (user == NULL) user = users_find(directory_common(d), name);
     if (!slice_equal(name, USER_DEFAULT)) return user;
-    /* The log's may have been opened at a node, or at a time, where that was harmless. */
+    /* The replicated default user may have been made passwordless on a node, or at a time, where
+     * that was safe. An exposed node uses its built-in default user instead. */
     return user == NULL || (d->is_exposed && user_is_open(user)) ? d->builtin : user;
 }
 
-/* directory_publish - lets go of the lock, under which something was replaced. */
+/* user_table_publish() announces that users were replaced, by incrementing the generation. It
+ * releases `lock`, which the caller must hold. */
 static void directory_publish(struct directory *d)
 {
     __atomic_store_n(&d->server->password_wanted,
@@ -94,7 +97,8 @@ int directory_keep(struct directory *d, const struct slice *text)
 
 /* ---- server.requirepass ---------------------------------------------------------------------- */
 
-/* with_password - old with that one alone; NULL: a default user that may do everything. */
+/* with_password() creates a copy of `old` that has server.requirepass as its only password. If old
+ * is NULL, it creates a default user with all permissions. */
 static int with_password(const struct directory *d, const struct user *old, struct user **ret,
                          struct error *error)
 {
@@ -134,7 +138,8 @@ int directory_set_password(struct directory *d, struct error *error)
         rc = error_set(error, LOOM_E_CONFIG,
                        "the default user is kept in the log: use ACL SETUSER default");
     if (rc == 0) rc = with_password(d, NULL, &builtin, error);
-    /* Without an error to fill in, a CONFIG SET is taken back: the passwords of before with it. */
+    /* A NULL error means that CONFIG SET is being rolled back, so restore the previous
+     * passwords. */
     if (error == NULL) changed = user_hold(d->replaced);
     else if (rc == 0 && common != NULL) rc = with_password(d, common, &changed, error);
     if (rc == 0) rc = directory_check_open(d, changed, error);
@@ -199,7 +204,7 @@ static bool is_the_same(const struct user *a, const struct user *b)
     return a->born == b->born && slice_equal(a->line, b->line);
 }
 
-/* report_own - what a SIGHUP has made of [users]. */
+/* audit_local_changes() records in the audit log how a reload (SIGHUP) has changed [users]. */
 static void report_own(const struct directory *d, const struct users *were)
 {
     const struct audit_event event = {AUDIT_USER, .outcome = AUDIT_DONE};
@@ -228,21 +233,23 @@ int directory_set_own(struct directory *d, const struct ini *sources, struct err
     pthread_mutex_lock(&d->edit_lock);
     const struct user *user = users_find(&own, USER_DEFAULT);
 
-    if (user == NULL && users_find(&d->own, USER_DEFAULT) != NULL) /* that one comes to light */
+    /* Removing the local default user makes the shared default user active. */
+    if (user == NULL && users_find(&d->own, USER_DEFAULT) != NULL)
         user = users_find(directory_common(d), USER_DEFAULT);
     if (rc == 0) rc = directory_check_open(d, user, error);
     if (rc == 0) {
         pthread_mutex_lock(&d->lock);
         users_swap(&d->own, &own);
         directory_publish(d);
-        if (sources != config_sources(d->server->config)) report_own(d, &own); /* not the start */
+        /* Only reloads are audited, not the initial load. */
+        if (sources != config_sources(d->server->config)) report_own(d, &own);
     }
     pthread_mutex_unlock(&d->edit_lock);
     users_free(&own);
     return rc;
 }
 
-/* ---- the node's life ------------------------------------------------------------------------- */
+/* ---- startup and shutdown -------------------------------------------------------------------- */
 
 int directory_open(struct directory *d, struct server *server, struct error *error)
 {

@@ -1,11 +1,11 @@
-/* directory.h - the users that are in force at this node.  A name is looked for in this order:
+/* The user table holds the users that are active on this node. A name is looked up in this order:
  *
- *   own      [users] of this node's configuration; no command changes them
- *   common   those of the ACL file; from the first change by a command on, those that were kept
- *   default  may do everything, with server.requirepass as its password
+ *   local    Users in [users] of this node's configuration. Commands cannot modify them.
+ *   shared   Users in the ACL file or, once a command has modified users, the replicated users.
+ *   default  The built-in user with all permissions and server.requirepass as its password.
  *
- * Thread: [any-thread].  Its locks are leaves, but for the configuration's, which comes before.
- */
+ * Thread: any. The locks are taken in the order: configuration lock, edit_lock, lock. No other lock
+ * is taken while they are held. */
 #ifndef PLUGINS_ACL_DIRECTORY_H
 #define PLUGINS_ACL_DIRECTORY_H
 
@@ -13,48 +13,65 @@
 #include "core/server/server.h"
 #include "plugins/acl/users.h"
 
-#define DIRECTORY_OWN_BORN 1u /* that of no other user */
+/* The created_version of all local users. No other user has this value. */
+#define DIRECTORY_OWN_BORN 1u
 
 struct directory {
     struct server *server;
-    const char *path;          /* of the ACL file; "": none */
-    bool is_exposed;           /* other machines reach the node, and server.allow_open is not set */
-    bool all_channels;         /* atomic: acl.pubsub_default */
-    pthread_mutex_t edit_lock; /* from reading what is below to replacing it; before the next */
-    pthread_mutex_t lock;      /* for replacing, and for looking without the other */
+    const char *path;  /* Path of the ACL file, or "" if none is configured. */
+    bool is_exposed;   /* True if other machines can connect and server.allow_open is not set. */
+    bool all_channels; /* Atomic. True if acl.pubsub_default is allchannels. */
+    /* Held for a whole read-modify-write of the users below. It is taken before `lock`. */
+    pthread_mutex_t edit_lock;
+    /* Held while users are replaced, and while they are read without edit_lock. */
+    pthread_mutex_t lock;
     struct users own, filed, kept;
+    /* True if `replicated` supersedes `from_file`. */
     bool has_kept;
     struct user *builtin;
-    struct user *replaced; /* the common default user before the last change of requirepass */
-    uint32_t generation;   /* atomic: grows with each change */
+    /* The shared default user as it was before the last change of requirepass, kept for
+     * rollback. */
+    struct user *replaced;
+    uint32_t generation; /* Atomic. Incremented whenever the users change. */
 };
 
-/* directory_open - reads the configuration and the ACL file.  directory_close - in any case. */
+/* user_table_open() loads the users from the configuration and the ACL file. Call
+ * user_table_close() even if it fails. */
 int directory_open(struct directory *d, struct server *server, struct error *error);
 void directory_close(struct directory *d);
 
-/* directory_find - held; NULL: there is none.  ret_is_own may be NULL. */
+/* user_table_find() returns a new reference to the user, or NULL if the user does not exist. If
+ * ret_is_local is not NULL, it receives true for a user from [users]. */
 struct user *directory_find(struct directory *d, struct slice name, bool *ret_is_own);
-int directory_list(struct directory *d, struct users *ret); /* all, to be freed; LOOM_E_NOMEM */
-/* directory_keeps_closed - has a command said that the default user is not open to all? */
+/* user_table_list() adds all users to *ret, which the caller must free. It returns 0 or
+ * LOOM_E_NOMEM. */
+int directory_list(struct directory *d, struct users *ret);
+/* user_table_default_is_restricted() returns true if the replicated users contain a default user
+ * that is disabled or needs a password. */
 bool directory_keeps_closed(struct directory *d);
 
-/* With edit_lock held: */
+/* The next four functions require edit_lock to be held. */
 static inline struct users *directory_common(struct directory *d)
 {
     return d->has_kept ? &d->kept : &d->filed;
 }
-unsigned directory_options(const struct directory *d); /* enum rights_option */
-/* directory_check_open - LOOM_E_CONFIG: with this default user any machine would get in. */
+/* user_table_options() returns the enum permissions_option bits for new users. */
+unsigned directory_options(const struct directory *d);
+/* user_table_check_open() returns LOOM_E_CONFIG if `user`, as the default user, would let other
+ * machines connect without a password. */
 int directory_check_open(const struct directory *d, const struct user *user, struct error *error);
-/* directory_keep - the common users are those of this text from now on; NULL: the file's again.
- * LOOM_E_INVALID, LOOM_E_NOMEM: nothing has changed. */
+/* user_table_set_replicated() replaces the shared users with the users serialized in `text`. If
+ * text is NULL, the users of the ACL file become active again.
+ * Errors: LOOM_E_INVALID or LOOM_E_NOMEM, in which case the table is unchanged. */
 int directory_keep(struct directory *d, const struct slice *text);
 
-/* With the configuration's lock held: server.requirepass, or [users], may have changed. */
+/* These two functions apply a new value of server.requirepass and a new [users] section. The caller
+ * must hold the configuration lock. If `error` is NULL, user_table_set_password() rolls back its
+ * previous call. */
 int directory_set_password(struct directory *d, struct error *error);
 int directory_set_own(struct directory *d, const struct ini *sources, struct error *error);
-/* directory_check_entry - one of [users], before the commands of plugins are known. */
+/* user_table_check_entry() validates one entry of [users]. It accepts unknown command names,
+ * because it runs before plugins have registered their commands. */
 int directory_check_entry(const struct ini_entry *entry, struct error *error);
 
 #endif

@@ -1,8 +1,10 @@
-/* guard.c - who a connection is, and whether it may run a command: core/server/login.h.
+/* This file authenticates connections and authorizes their commands. It implements the interface in
+ * core/server/login.h.
  *
- * A connection of a user who may do everything is not judged again until the node's lease ends, or
- * a sweep has been here.  Thread: the connection's.
- */
+ * A connection whose user has all permissions is not checked again until the node's lease on the
+ * ACL state (acl.h) expires or auth_sweep() resets it.
+ *
+ * Thread: the connection's I/O thread. */
 #include <stdio.h>
 #include <string.h>
 
@@ -20,7 +22,8 @@
 
 /* ---- a connection's user --------------------------------------------------------------------- */
 
-/* conn_become - user is held, and now the connection's; NULL: none. */
+/* conn_set_user() sets the connection's user and takes over the caller's reference. A NULL user
+ * clears it. */
 static void conn_become(struct conn *conn, struct user *user)
 {
     struct user *was = conn->login.user;
@@ -34,7 +37,8 @@ static void conn_become(struct conn *conn, struct user *user)
     user_drop(was);
 }
 
-/* conn_follow - its user as that is now.  false: it has been deleted. */
+/* conn_refresh_user() updates the connection to the current definition of its user. It returns
+ * false if that user has been deleted. */
 static bool conn_follow(struct acl *acl, struct conn *conn)
 {
     uint32_t generation = __atomic_load_n(&acl->directory.generation, __ATOMIC_ACQUIRE);
@@ -62,7 +66,9 @@ static void guard_end(struct conn *conn)
     conn->login.print = 0;
 }
 
-/* conn_is_mistaken - it was let in, with or without a login, before the node knew better. */
+/* conn_login_is_stale() returns true if the connection was admitted, with or without a login, while
+ * the node's users were unconfirmed, and the current users would not have admitted it in the same
+ * way. */
 static bool conn_is_mistaken(struct acl *acl, const struct conn *conn)
 {
     const struct conn_login *login = &conn->login;
@@ -93,12 +99,15 @@ void guard_sweep(struct acl *acl, struct loop *loop)
 
         next = LIST_NEXT(conn, link);
         if (conn->login.is_unnamed && conn->filter != NULL) filter_of(conn)->log_in(conn);
-        if (conn->login.user == NULL) continue; /* it is judged in any case, or it is the node's */
+        /* A connection without a user is checked at its next command anyway, or it is an internal
+         * connection. */
+        if (conn->login.user == NULL) continue;
         conn->session.unjudged_until_ns = 0;
         if (conn_follow(acl, conn) &&
             (session->subscriber == NULL || subscriber_may_stay(acl, conn)))
             continue;
-        /* It may be the one that has asked for this, and is owed the reply. */
+        /* This connection may have sent the ACL update itself, so let it receive its pending
+         * replies before it closes. */
         if (conn_has_requests(conn) && conn->blocked == NULL && session->subscriber == NULL)
             conn_finish(conn);
         else conn_close(conn, "its user, or a right that it was using, is gone");
@@ -115,7 +124,8 @@ static void guard_record(const struct call *call, struct denial denial)
                                 .user = denial.user};
     char client[CLIENT_BYTES];
 
-    if (call->detached) { /* a script out of the log, perhaps of another node's client */
+    /* The script runs from a log entry, and its client may be on another node. */
+    if (call->detached) {
         snprintf(client, sizeof client, "cmd=%s user=%.*s", call->command->name,
                  CMD_SHOWN(denial.user, USER_NAME_MAX));
     } else {
@@ -153,7 +163,8 @@ static bool is_exec(const struct call *call)
     return session_in_multi(call->session) && strcmp(call->command->name, "exec") == 0;
 }
 
-/* guard_holds - an error must not overtake the replies that are under way. */
+/* auth_hold_if_pending() holds the call, and returns true, if earlier replies are still pending. An
+ * error reply must not overtake them. */
 static bool guard_holds(struct call *call)
 {
     if (call->session->waiting == SESSION_CLEAR) return false;
@@ -174,7 +185,9 @@ static enum execute_way guard_refuse(struct call *call, const char *error)
     return EXECUTE_TAKEN;
 }
 
-/* guard_postpones - one that EXEC runs cannot wait; a blocked one is tried again by itself. */
+/* auth_postpone() arranges for the call to be retried later and returns true if that is possible. A
+ * command that EXEC runs cannot wait. A blocked command is retried by the blocking mechanism
+ * instead. */
 static bool guard_postpones(struct call *call)
 {
     struct conn *conn = conn_of(call->session);
@@ -183,7 +196,8 @@ static bool guard_postpones(struct call *call)
            requests_postpone(call);
 }
 
-/* guard_wait - the node does not know whether its users are the log's. */
+/* auth_wait_for_lease() handles a call while the node cannot confirm that its users are current. It
+ * postpones the call for up to cluster.wait and then refuses it. */
 static enum execute_way guard_wait(struct acl *acl, struct call *call)
 {
     if (!METRIC_READ(acl->server->serving))
@@ -195,8 +209,9 @@ static enum execute_way guard_wait(struct acl *acl, struct call *call)
 
 /* ---- commands -------------------------------------------------------------------------------- */
 
-/* goes_by_files - a node that is not sure, and has never been told of other users.  Once it has a
- * cluster to ask, what is about data or messages waits for the answer. */
+/* may_use_file_users() returns true if a node without a lease may authorize by the users in its own
+ * files. That requires that the node has never learned of replicated users. Once the node can query
+ * a cluster, commands that access data or pub/sub wait for the result instead. */
 static bool goes_by_files(const struct acl *acl, bool is_about_data)
 {
     const struct cluster *cluster = acl->server->cluster;
@@ -220,7 +235,8 @@ static uint8_t db_after(const struct command *row, const struct slice *argv, uin
     return chosen >= 0 && chosen < STORE_DBS ? (uint8_t)chosen : db;
 }
 
-/* judge_queue - EXEC: the rights may have changed since its commands were queued. */
+/* authorize_queued() checks the queued commands again at EXEC, because the permissions may have
+ * changed since they were queued. */
 static enum execute_way judge_queue(struct call *call)
 {
     static const char *const reasons[] = {
@@ -269,7 +285,9 @@ static enum execute_way judge_rights(struct call *call)
     return guard_refuse(call, error);
 }
 
-/* judge_stranger - it is none of the users after all. */
+/* refuse_unauthenticated() replies NOAUTH and marks the connection as unauthenticated, because its
+ * login is no longer valid. If `closes` is true, or the connection is a subscriber, it is closed
+ * after the reply. */
 static enum execute_way judge_stranger(struct call *call, bool closes)
 {
     struct conn *conn = conn_of(call->session);
@@ -282,7 +300,8 @@ static enum execute_way judge_stranger(struct call *call, bool closes)
     return EXECUTE_TAKEN;
 }
 
-/* Whether the node is sure is read before its users: they are replaced before it is. */
+/* auth_authorize() is the executor's hook that authorizes a command. It reads the lease before the
+ * users, because the control thread replaces the users before it renews the lease. */
 static enum execute_way guard_judge(struct call *call)
 {
     struct conn *conn = conn_of(call->session);
@@ -300,7 +319,7 @@ static enum execute_way guard_judge(struct call *call)
         if (until_ns != METRIC_READ(acl->ledger.sure_until_ns)) return guard_judge(call);
         enum execute_way way = guard_wait(acl, call);
 
-        conn->session.attended = false; /* no module has been shown it */
+        conn->session.attended = false; /* No module has intercepted this call yet. */
         return way;
     }
     if (conn->session.rights != NULL) return judge_rights(call);
@@ -324,7 +343,9 @@ static bool guard_permits(const struct call *call)
 
 /* ---- logins ---------------------------------------------------------------------------------- */
 
-/* conn_admit - user is held, and given away.  false: the audit record cannot take it. */
+/* conn_log_in() logs the connection in as `user` and takes over the caller's reference. `method`
+ * names the credential for the audit log. It returns false if the audit log cannot accept the
+ * event. */
 static bool conn_admit(struct conn *conn, struct user *user, bool is_sure, const char *how)
 {
     const struct audit_event event = {AUDIT_LOGIN, AUDIT_ACCEPTED, &conn->session,
@@ -336,7 +357,8 @@ static bool conn_admit(struct conn *conn, struct user *user, bool is_sure, const
         return false;
     }
     conn_become(conn, user);
-    conn->login.generation = 0; /* that of no directory: its next command looks again */
+    /* No user table has generation 0, so the next command looks up the user again. */
+    conn->login.generation = 0;
     conn->login.is_proved = is_sure;
     conn->login.is_unnamed = false;
     conn->login.print = user_login_print(user);
@@ -357,7 +379,8 @@ static bool guard_as(struct conn *conn, struct slice name)
     return false;
 }
 
-/* attempt_may_begin - false: it is answered, or comes again. */
+/* attempt_may_begin() applies login throttling. If it returns false, the call has been answered
+ * with an error or postponed. */
 static bool attempt_may_begin(struct acl *acl, struct call *call, struct slice name, uint64_t key)
 {
     const struct audit_event event = {AUDIT_LOGIN, AUDIT_DENIED, call->session, .user = name};

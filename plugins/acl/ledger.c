@@ -1,8 +1,9 @@
-/* ledger.c - this node's copy of the users that the log keeps; see acl.h and README.md.
+/* This file maintains this node's copy of the replicated ACL state. See acl.h and README.md.
  *
- * In a cluster it is read again three times in an election timeout, like any key: what a read says
- * was so at some moment after it was sent.  The node relies on it for one timeout from the sending.
- */
+ * In a cluster, the node reads the state three times per election timeout. The read is
+ * linearizable, like the read of a key, so its result was current at some moment after the read was
+ * sent. The node relies on the result for one election timeout from the time of sending. This
+ * period is the lease. */
 #include <errno.h>
 #include <inttypes.h>
 #include <limits.h>
@@ -20,7 +21,7 @@
 #define READS_PER_LEASE 3u
 #define MS 1000000u
 
-/* ---- errands --------------------------------------------------------------------------------- */
+/* ---- internal requests ----------------------------------------------------------------------- */
 
 static void errand_end(struct errand *errand)
 {
@@ -75,7 +76,8 @@ static void errand_send(struct errand *errand)
     if (loop_post(errand->acl->server->loops[0], errand_submit, errand) != 0) errand_end(errand);
 }
 
-/* errand_take - is it done?  Then it is idle again, and what it was told may be read. */
+/* acl_request_take() returns true if the request has finished. It then marks the request as idle,
+ * and the caller may read the reply. */
 static bool errand_take(struct errand *errand)
 {
     if (__atomic_load_n(&errand->state, __ATOMIC_ACQUIRE) != ERRAND_DONE) return false;
@@ -85,8 +87,9 @@ static bool errand_take(struct errand *errand)
 
 /* ---- versions -------------------------------------------------------------------------------- */
 
-/* ledger_mark - a node that starts must know, before it has read its log or reached another node,
- * whether its files are all there is to say about users. */
+/* update_users_marker() creates or removes the marker file that records that the log stores users.
+ * A starting node needs this information before it has replayed its log or reached another node, to
+ * decide whether the users in its own files are authoritative. */
 static int ledger_mark(struct ledger *ledger, bool has_users)
 {
     static const char text[] = "The log in this folder keeps users.\n";
@@ -102,8 +105,10 @@ static int ledger_mark(struct ledger *ledger, bool has_users)
     return rc;
 }
 
-/* ledger_note_asked - this member has read that the log has no users: a first change needs its
- * mark now.  One that has joined later and not read yet has no mark either, and knows nothing. */
+/* write_asked_marker() records that this member has read from the cluster that the log stores no
+ * users. From now on, the first ACL update cannot proceed until this member has written its `users`
+ * marker. The file distinguishes this member from one that joined later and has not read yet, which
+ * also lacks the `users` marker. */
 static void ledger_note_asked(struct ledger *ledger)
 {
     static const char text[] = "This node has asked its cluster for users.\n";
@@ -113,7 +118,8 @@ static void ledger_note_asked(struct ledger *ledger)
         disk_replace(disk_real(), ledger->folder, ASKED_FILE, text, sizeof text - 1, NULL) == 0;
 }
 
-/* ledger_adopt - with edit_lock held. */
+/* acl_state_install() makes the given version and serialized users active on this node. The caller
+ * must hold edit_lock. */
 static int ledger_adopt(struct acl *acl, uint64_t version, struct slice text)
 {
     struct ledger *ledger = &acl->ledger;
@@ -136,7 +142,8 @@ static int ledger_adopt(struct acl *acl, uint64_t version, struct slice text)
     return 0;
 }
 
-/* ledger_trust - the copy was the log's, or newer, at some moment after this. */
+/* acl_state_renew_lease() renews the lease. The caller guarantees that the local copy was current
+ * at some moment after since_ns. */
 static void ledger_trust(struct acl *acl, uint64_t since_ns)
 {
     struct ledger *ledger = &acl->ledger;
@@ -144,7 +151,8 @@ static void ledger_trust(struct acl *acl, uint64_t since_ns)
     uint64_t until_ns = is_leased ? since_ns + ledger->lease_ns : FOR_EVER;
     uint64_t was_ns = ledger->sure_until_ns;
 
-    ledger_mark(ledger, ledger->version != 0); /* until it is, other nodes are told nothing */
+    /* Until the marker file is written, this node does not announce its version to other nodes. */
+    ledger_mark(ledger, ledger->version != 0);
     if (was_ns != FOR_EVER && was_ns > until_ns) return;
     METRIC_SET(ledger->unsure_ns, 0);
     __atomic_store_n(&ledger->sure_until_ns, until_ns, __ATOMIC_RELEASE);
@@ -152,7 +160,8 @@ static void ledger_trust(struct acl *acl, uint64_t since_ns)
     if (was_ns <= clock_monotonic_ns()) requests_wake(acl->server);
 }
 
-/* ledger_hear - what a read was told.  false: nothing that can be used. */
+/* acl_state_apply_reply() processes the reply to a LOOM.USERS GET. It returns false if the reply is
+ * an error or cannot be used. */
 static bool ledger_hear(struct acl *acl, const struct errand *read)
 {
     struct slice rest = text_bytes(&read->said);
@@ -162,8 +171,9 @@ static bool ledger_hear(struct acl *acl, const struct errand *read)
     if (rest.bytes == 0 || rest.at[0] != '$') return false;
     ini_take_line(&rest);
     if (!bytes_to_u64(ini_take_line(&rest), &version) || rest.bytes < 2) return false;
-    /* A write of this node's has overtaken it.  Else it holds even if it is older: the operator
-     * has gone on with a copy of the group that lacked something. */
+    /* Ignore the reply if a write by this node has overtaken the read. Otherwise accept it even if
+     * its version is older, which happens when an operator has continued the cluster from a replica
+     * that lacked the latest entries. */
     if (read->print != acl->ledger.print && version <= acl->ledger.version) return true;
     pthread_mutex_lock(&acl->directory.edit_lock);
     int rc = ledger_adopt(acl, version, slice_of(rest.at, rest.bytes - 2));
@@ -172,7 +182,8 @@ static bool ledger_hear(struct acl *acl, const struct errand *read)
     return rc == 0;
 }
 
-/* ledger_read_here - what this node has applied. */
+/* acl_state_read_local() reads the ACL state from the local store, without contacting other nodes.
+ * It returns false on failure. */
 static bool ledger_read_here(struct acl *acl)
 {
     struct partition *first = store_partition(acl->server->store, 0);
@@ -235,7 +246,7 @@ void ledger_tick(struct server *server, uint64_t every_ms)
         __atomic_fetch_add(&ledger->unsure_ns, every_ms * MS, __ATOMIC_RELAXED);
 }
 
-/* ---- changes --------------------------------------------------------------------------------- */
+/* ---- updates --------------------------------------------------------------------------------- */
 
 void ledger_propose(struct acl *acl, struct text *text, uint64_t now_ns)
 {
@@ -249,7 +260,8 @@ void ledger_propose(struct acl *acl, struct text *text, uint64_t now_ns)
     *text = (struct text){0};
     errand_begin(acl, write, "set", now_ns);
     ledger->proposed_version = ledger->version + 1;
-    if (ledger->folder == NULL) { /* there is no log to ask */
+    /* An in-memory node has no log, so it applies the update directly. */
+    if (ledger->folder == NULL) {
         if (ledger->version == 0) ledger->proposed_version = VERSION_FIRST;
         if (ledger_adopt(acl, ledger->proposed_version, new) == 0) text_add(&write->said, ":1\r\n");
         errand_end(write);
@@ -280,7 +292,8 @@ int ledger_outcome(struct acl *acl, uint64_t *ret_version, struct error *error)
         return error_set(error, LOOM_E_STATE, "%.*s", (int)said.bytes - 3, said.at + 1);
     }
     *ret_version = ledger->proposed_version;
-    if (write->print != ledger->print) return 0; /* it has been taken over already */
+    /* A read has already installed this version or a later one. */
+    if (write->print != ledger->print) return 0;
     pthread_mutex_lock(&acl->directory.edit_lock);
     int rc = ledger_adopt(acl, ledger->proposed_version, text_bytes(&ledger->proposed));
 
@@ -290,7 +303,7 @@ int ledger_outcome(struct acl *acl, uint64_t *ret_version, struct error *error)
     return 0;
 }
 
-/* ---- the node's life ------------------------------------------------------------------------- */
+/* ---- startup and shutdown -------------------------------------------------------------------- */
 
 static uint64_t setting_ns(const struct config *config, const char *name)
 {
@@ -320,7 +333,8 @@ int ledger_open(struct acl *acl, struct error *error)
     return 0;
 }
 
-/* warn_of_unread - an operator who has edited the file would take it to be in force. */
+/* warn_if_file_ignored() warns if the ACL file differs from the replicated users. An operator who
+ * has edited the file would otherwise assume that it is active. */
 static void warn_of_unread(struct directory *d)
 {
     pthread_mutex_lock(&d->edit_lock);
@@ -347,7 +361,8 @@ int ledger_load(struct acl *acl, struct error *error)
     warn_of_unread(&acl->directory);
     bool has_users = ledger->is_marked || ledger->version != 0;
 
-    /* A member without the mark: the log can have no users, for it would have had to agree. */
+    /* If a member has the `users-asked` marker but no `users` marker, the log cannot contain users.
+     * The first ACL update would have needed this member to write the `users` marker. */
     if (cluster == NULL || (!has_users && ledger->has_asked &&
                             acl->server->broadcast->carries(cluster, BROADCAST_USERS)))
         ledger_trust(acl, 0);

@@ -1,4 +1,5 @@
-/* module.c - what the module "acl" hands to the server. */
+/* This file defines the module "acl": its settings, its statistics, and its startup and shutdown
+ * hooks. */
 #include "core/server/module.h"
 
 #include "core/base/log.h"
@@ -14,7 +15,8 @@ struct acl *acl_of(const struct server *server) { return module_state(server, &a
 
 struct acl_config {
     const char *file;
-    uint32_t pubsub_default, log_max, login_delay_ms; /* live */
+    /* These settings can be changed at run time. */
+    uint32_t pubsub_default, log_max, login_delay_ms;
 };
 
 static const struct acl_config *acl_config(const struct config *config)
@@ -63,7 +65,7 @@ static const struct config_row acl_settings[] = {
 };
 /* clang-format on */
 
-/* ---- the node's life ------------------------------------------------------------------------- */
+/* ---- startup and shutdown -------------------------------------------------------------------- */
 
 static int acl_prepare(struct server *server, struct error *error)
 {
@@ -78,14 +80,15 @@ static int acl_prepare(struct server *server, struct error *error)
     return directory_open(&acl->directory, server, error);
 }
 
-/* Log and cluster are open by now, and no client has been accepted. */
+/* acl_load() runs after the WAL and the cluster have been opened and before any client is
+ * accepted. */
 static int acl_load(struct server *server, struct error *error)
 {
     keeper_open(acl_of(server));
     return ledger_open(acl_of(server), error);
 }
 
-/* warn_of_default - what the operator may take for granted, and is not so. */
+/* warn_of_default() warns if the default user is not the one that the operator probably expects. */
 static void warn_of_default(struct directory *d, const struct config *config)
 {
     struct user *user = directory_find(d, USER_DEFAULT, NULL);

@@ -1,4 +1,4 @@
-/* password.c - see password.h. */
+/* This file hashes passwords with SHA-256 from libcrypto. */
 #include "plugins/acl/password.h"
 
 #include <openssl/sha.h>

@@ -1,4 +1,4 @@
-/* rights.c - from words to rights; see rights.h. */
+/* This file parses ACL rules into permissions. */
 #include "plugins/acl/rights.h"
 
 #include <string.h>
@@ -11,7 +11,7 @@
 static const char syntax_error[] = "Syntax error";
 static const char unknown_name[] = "Unknown command or category name in ACL";
 
-/* One word that is being applied to one selector. */
+/* The context for applying one rule to one selector. */
 struct edit {
     struct selector *selector;
     unsigned options;
@@ -31,7 +31,8 @@ static struct slice slice_from(struct slice s, size_t offset)
 
 static bool is_blank(char c) { return c == ' ' || (c >= '\t' && c <= '\r'); }
 
-/* is_plain_word - it reads back as one from a line. */
+/* is_plain_word() returns true if the word is within the length limit and would be read back as a
+ * single word from a line of rules. */
 static bool is_plain_word(struct slice word)
 {
     for (size_t i = 0; i < word.bytes; i++)
@@ -124,7 +125,8 @@ static const char *unknown_command_error(void)
     return unknown_name;
 }
 
-/* rule_fault - why this name, of a command or "command|argument", means nothing; NULL: it does. */
+/* rule_error() validates a name of the form "command" or "command|argument". It returns an error
+ * message, or NULL if the name is valid. */
 static const char *rule_fault(struct slice name, bool allows)
 {
     const char *bar = memrchr(name.at, '|', name.bytes);
@@ -144,11 +146,12 @@ static const char *rule_fault(struct slice name, bool allows)
     if (command_child(row, tail) != NULL) return NULL;
     if (!allows) return unknown_name;
     if (tail.bytes == 0) return syntax_error;
-    /* DEBUG has no subcommands in Valkey: any first argument may be named. */
+    /* In Valkey, DEBUG has no subcommands, so a rule may name any first argument. */
     return row->children == NULL || strcmp(row->name, "debug") == 0 ? NULL : unknown_name;
 }
 
-/* rule_covers - a later rule on a command leaves nothing of one on its subcommand. */
+/* rule_covers() returns true if the later rule makes the earlier rule redundant. That is the case
+ * if both name the same command, or if the earlier rule names a subcommand of the later one. */
 static bool rule_covers(struct slice later, struct slice earlier)
 {
     if (earlier.bytes > later.bytes && earlier.at[later.bytes] == '|') earlier.bytes = later.bytes;
@@ -271,7 +274,8 @@ int rights_change(struct rights *rights, struct slice word, unsigned options, co
         return edit_refused(&edit, "A user has at most 256 selectors");
     edit.selector = selector_add(rights, options);
     if (edit.selector == NULL) return LOOM_E_NOMEM;
-    /* A word that ends with a parenthesis would end the selector when it is read again. */
+    /* Reject a rule that ends with ')', because it would end the selector when the rules are parsed
+     * again. */
     for (struct slice rest = slice_of(word.at + 1, word.bytes - 2);
          rc == 0 && next_plain_word(&rest, &word);)
         rc = word.at[word.bytes - 1] == ')' ? edit_refused(&edit, syntax_error)
@@ -279,7 +283,7 @@ int rights_change(struct rights *rights, struct slice word, unsigned options, co
     return rc;
 }
 
-/* ---- the whole ------------------------------------------------------------------------------- */
+/* ---- allocation and parsing ------------------------------------------------------------------ */
 
 static struct rights *rights_with_room(unsigned options, size_t text_bytes)
 {

@@ -1,28 +1,32 @@
-/* rights.h - what one user may do, in the words of ACL SETUSER; and whether a call is within it.
+/* This header defines the permissions of one user, expressed as the rules of ACL SETUSER, and
+ * checks commands against them.
  *
- *   rights -> selector, selector ...   a call must be allowed as a whole by one of them
- *             selector: rules on commands in their order, keys, channels, databases
+ * Permissions consist of one or more selectors. A selector has an ordered list of command rules,
+ * key patterns, channel patterns and a set of databases. A command is allowed if a single selector
+ * allows all of it.
  *
- * Users and their passwords are in user.h.  Other plugins use this header too, because a log
- * entry carries the rights of a script's caller as text (record.h), and every replica judges the
+ * Users and their passwords are in user.h. Other plugins use this header too, because a log entry
+ * carries the permissions of a script's caller as text (record.h). Every replica authorizes the
  * script's commands by that text alone.
  *
- * Thread: those of rights_parse() never change, and any thread may use, hold and drop them.
- * Cost of a check: a load for the command, and a match with each pattern for each key.
- */
+ * Thread: permissions from permissions_parse() are immutable, and any thread may use, hold and drop
+ * them.
+ * Cost: a check needs one memory load for the command, and one match per key and pattern. */
 #ifndef PLUGINS_ACL_RIGHTS_H
 #define PLUGINS_ACL_RIGHTS_H
 
 #include "plugins/acl/category.h"
 
 #define RIGHTS_ALL_DBS UINT32_MAX
-#define RIGHTS_WORD_MAX 1024u /* bytes of a pattern or a rule */
+#define RIGHTS_WORD_MAX 1024u /* Maximum length of a pattern or rule in bytes. */
 
 struct rights_word {
-    struct slice text; /* a pattern; or "get", "config|set", "select|0", "@read", in any case */
-    uint8_t needs;     /* of a key's pattern: enum key_need */
-    uint8_t category;  /* of a rule: enum category; CATEGORIES: it names a command */
-    bool allows;       /* likewise */
+    /* A pattern, or a case-insensitive name such as "get", "config|set", "select|0" or "@read". */
+    struct slice text;
+    uint8_t needs; /* For a key pattern, the access that it grants (enum key_need). */
+    /* For a command rule, its enum category, or CATEGORIES if the rule names a command. */
+    uint8_t category;
+    bool allows; /* For a command rule, true if it allows (+) and false if it denies (-). */
 };
 struct rights_list {
     struct rights_word *all;
@@ -31,69 +35,90 @@ struct rights_list {
 
 struct selector {
     struct rights_list rules, keys, channels;
-    bool all_commands; /* before the rules */
+    bool all_commands; /* True if all commands are allowed before `rules` are applied. */
     bool all_keys, all_channels;
-    uint32_t dbs;                   /* a bit each */
-    uint8_t verdicts[COMMANDS_MAX]; /* atomic: of the rules by command_index(), as far as asked */
+    uint32_t dbs; /* Bit mask of the allowed databases. */
+    /* Atomic. Cached result of the command rules for each command_index(), filled on first use. */
+    uint8_t verdicts[COMMANDS_MAX];
 };
 
 struct rights {
-    uint32_t refs; /* atomic */
+    uint32_t refs; /* Atomic reference count. */
     uint32_t n_selectors;
-    struct selector *selectors; /* the first is the user's own, the others stand in parentheses */
-    struct slice name, text;    /* the user's name; that, a blank and the rules */
+    /* The first selector is the root selector. The others are written in parentheses. */
+    struct selector *selectors;
+    /* The user's name, and the full text: the name, a space and the rules. */
+    struct slice name, text;
 };
 
-/* ---- making them ----------------------------------------------------------------------------- */
+/* ---- creating permissions -------------------------------------------------------------------- */
 
 enum rights_option {
-    RIGHTS_ALL_CHANNELS = 1, /* what a new selector begins with */
-    RIGHTS_ANY_NAME = 2,     /* commands need not exist */
-    RIGHTS_AS_WRITTEN = 4 /* the same; and no word repeats an earlier one: it is not looked for */
+    RIGHTS_ALL_CHANNELS = 1, /* A new selector starts with access to all channels. */
+    RIGHTS_ANY_NAME = 2,     /* Rules may name commands that do not exist. */
+    /* The rules were serialized by this plugin. Command names are not validated, and duplicate
+     * rules are not searched for. */
+    RIGHTS_AS_WRITTEN = 4
 };
 
-/* rights_new - to nothing, in all databases.  NULL: no memory. */
+/* permissions_new() creates permissions that allow all databases but no commands or keys. `options`
+ * is a mask of enum permissions_option. It returns NULL if memory is exhausted. */
 struct rights *rights_new(unsigned options);
-/* rights_change - by one word, or one whole selector; they borrow it.  LOOM_E_NOMEM;
- * LOOM_E_INVALID, with Valkey's sentence. */
+/* permissions_apply_rule() applies one rule, or one whole selector in parentheses. The permissions
+ * borrow the bytes of `word`, which must outlive them.
+ * Errors: LOOM_E_NOMEM, or LOOM_E_INVALID with Valkey's error text in *ret_reason. */
 int rights_change(struct rights *rights, struct slice word, unsigned options, const char **ret_why);
-/* rights_next_word - off the front of words with blanks between them; a selector counts as one.
- * false: there are no more. */
+/* permissions_next_word() removes the next whitespace-separated rule from the front of *rest and
+ * stores it in *ret. A selector in parentheses counts as one rule. It returns false if no rule is
+ * left. */
 bool rights_next_word(struct slice *rest, struct slice *ret);
-/* rights_parse - a name and rules, as in ACL LIST; copied.  LOOM_E_NOMEM, LOOM_E_INVALID. */
+/* permissions_parse() parses a user name followed by rules in the format of ACL LIST. It copies the
+ * text and returns a new reference in *ret.
+ * Errors: LOOM_E_NOMEM or LOOM_E_INVALID. */
 int rights_parse(struct slice text, struct rights **ret);
-struct rights *rights_hold(struct rights *rights); /* NULL is fine, here and below */
+/* permissions_hold() adds a reference and permissions_drop() releases one. Both accept NULL. */
+struct rights *rights_hold(struct rights *rights);
 void rights_drop(struct rights *rights);
 
-/* ---- judging: rights_check.c ----------------------------------------------------------------- */
+/* ---- authorization: permissions_check.c ------------------------------------------------------ */
 
-/* Of the refusals of several selectors the one that came furthest is told. */
+/* The reasons for denying a command, in the order in which they are checked. If several selectors
+ * deny a command, the latest reason in this order is reported. */
 enum refusal_kind {
     REFUSED_DATABASE,
     REFUSED_COMMAND,
     REFUSED_KEY,
-    REFUSED_PATTERN, /* of SORT, without the right to read all keys */
+    REFUSED_PATTERN, /* SORT uses a BY or GET pattern, and the user may not read all keys. */
     REFUSED_CHANNEL
 };
 struct refusal {
     enum refusal_kind kind;
+    /* Index in argv of the denied argument; 0 refers to the command itself. */
     uint32_t argument;
-    struct slice object; /* an argument, or a row's name */
+    struct slice object; /* The denied argument, or the name of the command. */
 };
 
-/* rights_allow - this row with these arguments, which fit its arity, in this database? */
+/* permissions_allow() returns true if the command may run with these arguments in database `db`.
+ * Otherwise it stores the reason in *ret. The arguments must match the command's arity. */
 bool rights_allow(const struct rights *rights, const struct command *row, uint32_t argc,
                   const struct slice *argv, uint8_t db, struct refusal *ret);
-/* rights_allow_channel - a pattern must be one of theirs, to the letter. */
+/* permissions_allow_channel() returns true if any selector allows the channel. A subscription
+ * pattern must be identical to one of the user's channel patterns. */
 bool rights_allow_channel(const struct rights *rights, struct slice name, bool is_pattern);
+/* permissions_allow_all() returns true if one selector allows every command, key, channel and
+ * database. */
 bool rights_allow_all(const struct rights *rights);
 
 #define REFUSAL_TEXT_BYTES 512
-/* refusal_text - without an error's code.  names_it: the key, channel or database too. */
+/* refusal_text() formats the error message for a denial into `ret` and returns it. The message has
+ * no error code such as NOPERM. If is_verbose is true, it names the denied key, channel or
+ * database. */
 const char *refusal_text(const struct refusal *refusal, const struct rights *rights, bool names_it,
                          char ret[REFUSAL_TEXT_BYTES]);
 
-/* rights_travel - does it run commands that are judged where it is applied? */
+/* permissions_are_forwarded() returns true if the command runs a script. The script's commands are
+ * authorized on the node that executes it, so the caller's permissions must accompany the
+ * request. */
 bool rights_travel(const struct command *row);
 
 #endif

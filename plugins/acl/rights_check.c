@@ -1,4 +1,4 @@
-/* rights_check.c - whether a call is within a user's rights; see rights.h. */
+/* This file checks whether a user's permissions allow a command. */
 #include "plugins/acl/rights.h"
 
 #include <stdio.h>
@@ -9,6 +9,7 @@
 
 enum { VERDICT_UNKNOWN, VERDICT_ALLOWED, VERDICT_REFUSED };
 
+/* The command that is being authorized. */
 struct question {
     const struct command *row;
     uint32_t argc;
@@ -60,7 +61,8 @@ static bool selector_allows_command(struct selector *s, const struct question *q
 
 /* ---- databases ------------------------------------------------------------------------------- */
 
-/* selector_allows_db - what is no database's number is the command's to refuse. */
+/* selector_allows_db() checks the database number in the given argument. An invalid number passes,
+ * so that the command itself reports the error. */
 static bool selector_allows_db(const struct selector *s, const struct question *q,
                                uint32_t argument, struct refusal *ret)
 {
@@ -147,7 +149,7 @@ static bool selector_allows_channels(const struct selector *s, const struct ques
     return true;
 }
 
-/* ---- the whole ------------------------------------------------------------------------------- */
+/* ---- complete checks ------------------------------------------------------------------------- */
 
 static bool selector_allows(struct selector *s, const struct question *q, struct refusal *ret)
 {
@@ -158,7 +160,7 @@ static bool selector_allows(struct selector *s, const struct question *q, struct
     const struct question carried = {command_resolve(q->argc - 2, q->argv + 2), q->argc - 2,
                                      q->argv + 2, q->db};
 
-    /* What is no command, or is LOOM.ONCE again, is not carried out. */
+    /* An unknown wrapped command or a nested LOOM.ONCE is never executed, so it needs no check. */
     return carried.row == NULL || carried.row == q->row || selector_allows(s, &carried, ret);
 }
 

@@ -1,4 +1,4 @@
-/* throttle.c - see throttle.h. */
+/* This file implements login throttling with a set-associative table of failure counters. */
 #include "plugins/acl/throttle.h"
 
 #include <netinet/in.h>
@@ -6,7 +6,9 @@
 #include "core/base/hash.h"
 #include "core/base/metric.h"
 
-#define COUNTED_MS 50u /* less than between two questions of one attempt */
+/* Interval in which waiting attempts are counted. It is shorter than the retry interval, so no
+ * attempt is counted twice. */
+#define COUNTED_MS 50u
 
 uint64_t throttle_key(const struct throttle *t, const struct sockaddr_storage *from,
                       struct slice user)
@@ -21,7 +23,7 @@ uint64_t throttle_key(const struct throttle *t, const struct sockaddr_storage *f
     return hash_key(user.at, user.bytes, 0, hash_key(address.at, address.bytes, 0, t->seed));
 }
 
-/* throttle_place - the key's, or else the one to take for it. */
+/* throttle_find_entry() returns the entry for the key or, if none exists, the entry to replace. */
 static struct throttle_place *throttle_place(struct throttle *t, uint64_t key)
 {
     struct throttle_place *set = t->places[key % THROTTLE_SETS], *least = set;

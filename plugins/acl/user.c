@@ -1,4 +1,4 @@
-/* user.c - see user.h. */
+/* This file creates ACL users from rules, and converts users to and from their line in ACL LIST. */
 #include "plugins/acl/user.h"
 
 #include <ctype.h>
@@ -36,7 +36,7 @@ uint64_t user_login_print(const struct user *user)
            1;
 }
 
-/* ---- as words -------------------------------------------------------------------------------- */
+/* ---- formatting selectors -------------------------------------------------------------------- */
 
 static void write_word(struct text *to, bool is_first, const char *prefix, struct slice word)
 {
@@ -57,7 +57,9 @@ void selector_write_commands(const struct selector *selector, struct text *to)
     }
 }
 
-/* keys_are_all - "~*" must stand alone, and %R~* with %W~* would be written so. */
+/* keys_are_all() returns true if the selector grants full access to all keys. That includes %R~*
+ * combined with %W~*, which is written as "~*". No other key pattern may be written next to
+ * "~*". */
 static bool keys_are_all(const struct selector *selector)
 {
     for (uint32_t i = 0; i < selector->keys.n; i++)
@@ -93,7 +95,8 @@ void selector_write_dbs(const struct selector *selector, struct text *to)
             if (selector->dbs >> db & 1) text_add(to, "%s%u", n++ == 0 ? "db=" : ",", db);
 }
 
-/* selector_write - without "alldbs", which Redis and older Valkeys would not read. */
+/* selector_write() appends the rules of a selector. It omits "alldbs", which Redis and older
+ * versions of Valkey cannot parse. */
 static void selector_write(const struct selector *selector, struct text *to)
 {
     selector_write_keys(selector, to);
@@ -108,11 +111,12 @@ static void selector_write(const struct selector *selector, struct text *to)
     selector_write_commands(selector, to);
 }
 
-/* ---- changing -------------------------------------------------------------------------------- */
+/* ---- applying rules -------------------------------------------------------------------------- */
 
+/* A mutable copy of a user, to which rules are applied. */
 struct draft {
     bool is_on, needs_no_password, skips_sanitizing;
-    struct text hashes; /* one behind the other */
+    struct text hashes; /* The password hashes, concatenated without separators. */
     struct rights *rights;
     unsigned options;
 };
@@ -185,7 +189,8 @@ static void draft_write(const struct draft *draft, struct slice name, struct tex
     }
 }
 
-/* shown_bytes - of a word in an error: up to where a password may begin. */
+/* shown_bytes() returns how many bytes of a rule an error message may quote. It stops where a
+ * password may begin, and then sets *ret_more to "***". */
 static int shown_bytes(struct slice word, const char **ret_more)
 {
     size_t n = 0;
@@ -220,7 +225,8 @@ static bool ends_selector(struct slice word)
     return word.bytes > 0 && word.at[word.bytes - 1] == ')';
 }
 
-/* draft_rules - joined: all words with a blank behind each, since a selector may be several. */
+/* draft_rules() applies all rules to the draft. `joined` holds all the words, each followed by a
+ * space, because one selector may span several words. */
 static int draft_rules(struct draft *draft, const struct user_rules *rules, const char *joined,
                        struct error *error)
 {
@@ -318,9 +324,10 @@ int user_declare(const struct user_rules *rules, struct slice text, struct user 
     return rc;
 }
 
-/* ---- from its line --------------------------------------------------------------------------- */
+/* ---- parsing a user's line ------------------------------------------------------------------- */
 
-/* parse_head - what stands between name and rights, off the front of rest. */
+/* parse_head() parses the flags and password hashes between the name and the permissions, and
+ * removes them from the front of *rest. It returns false if they are malformed. */
 static bool parse_head(struct user *user, struct slice *rest)
 {
     user->is_on = slice_take(rest, " on");

@@ -1,10 +1,11 @@
-/* user.h - one user: a name, a switch, the SHA-256 of each password, and rights.
+/* This header defines one ACL user: a name, an enabled flag, the SHA-256 of each password, and
+ * permissions.
  *
- * A user is its line, as ACL LIST shows it behind the word "user", and never changes: rules make a
- * new one.  No password is kept, and none is put into an error.
+ * A user is fully described by its line in ACL LIST, without the leading word "user". A user is
+ * immutable, so applying rules creates a new one. Plaintext passwords are never stored and never
+ * appear in error messages.
  *
- * Thread: [any-thread].
- */
+ * Thread: any. */
 #ifndef PLUGINS_ACL_USER_H
 #define PLUGINS_ACL_USER_H
 
@@ -17,14 +18,15 @@
 #define USER_DEFAULT ((struct slice){"default", 7})
 
 struct user {
-    uint32_t refs; /* atomic */
-    /* Which of all users that ever had the name: connections of an earlier one are closed. */
+    uint32_t refs; /* Atomic reference count. */
+    /* Version of the ACL state that created the user. It distinguishes the user from a deleted user
+     * of the same name, so that the connections of the deleted user are closed. */
     uint64_t born;
     bool is_on, needs_no_password, skips_sanitizing;
     uint32_t n_hashes;
-    const char *hashes; /* in the line: user_hash_at() */
+    const char *hashes; /* The first password hash inside `line`. Use user_hash_at(). */
     struct rights *rights;
-    struct rights *limits; /* the same; NULL if they allow everything */
+    struct rights *limits; /* The same as `permissions`, or NULL if they allow everything. */
     struct slice line;
     char name[];
 };
@@ -34,7 +36,7 @@ static inline struct slice user_hash_at(const struct user *user, uint32_t i)
 {
     return slice_of(user->hashes + i * (LOGIN_HASH_BYTES + 2), LOGIN_HASH_BYTES);
 }
-/* user_is_open - does it let in a connection that gives no password? */
+/* user_is_open() returns true if a connection can log in as this user without a password. */
 static inline bool user_is_open(const struct user *user)
 {
     return user->is_on && user->needs_no_password;
@@ -42,31 +44,40 @@ static inline bool user_is_open(const struct user *user)
 
 struct user_rules {
     struct slice name;
-    const struct slice *words; /* as the arguments of ACL SETUSER */
+    const struct slice *words; /* The rules, split like the arguments of ACL SETUSER. */
     uint32_t n_words;
-    unsigned options; /* enum rights_option */
-    uint64_t born;    /* of a new one */
-    bool is_quiet; /* the error is for a log: it says which word is wrong, and does not show it */
+    unsigned options; /* Mask of enum permissions_option. */
+    uint64_t born;    /* The created_version to assign if the user is new. */
+    /* True if errors may be logged. They then identify an invalid rule by its number and do not
+     * quote it. */
+    bool is_quiet;
 };
-/* user_change - what the rules make of old; NULL: of a user that is off and may do nothing.
- * LOOM_E_INVALID, with Valkey's sentence; LOOM_E_NOMEM. */
+/* user_apply_rules() applies the rules to a copy of `old` and returns a new reference in *ret. If
+ * old is NULL, it starts from a disabled user without permissions.
+ * Errors: LOOM_E_INVALID with Valkey's error text, or LOOM_E_NOMEM. */
 int user_change(const struct user *old, const struct user_rules *rules, struct user **ret,
                 struct error *error);
-/* user_declare - a new one, by words with blanks between them in place of rules->words. */
+/* user_declare() creates a new user like user_apply_rules(). It takes the rules from the
+ * whitespace-separated `text` instead of rules->words. */
 int user_declare(const struct user_rules *rules, struct slice text, struct user **ret,
                  struct error *error);
-/* user_parse - from a line that was a user's.  LOOM_E_INVALID, LOOM_E_NOMEM. */
+/* user_parse() recreates a user from the `line` member of an earlier user, and returns a new
+ * reference in *ret.
+ * Errors: LOOM_E_INVALID or LOOM_E_NOMEM. */
 int user_parse(struct slice line, uint64_t born, struct user **ret);
-struct user *user_hold(struct user *user); /* NULL is fine, here and below */
+/* user_hold() adds a reference and user_drop() releases one. Both accept NULL. */
+struct user *user_hold(struct user *user);
 void user_drop(struct user *user);
 
-/* user_takes - is it on, and the password one of its own?  No sooner said of a near miss. */
+/* user_accepts_password() returns true if the user is enabled and accepts the password. Hashes are
+ * compared in constant time. For a NULL user it returns false. */
 bool user_takes(const struct user *user, struct slice password);
 
-/* user_login_print - of all that decides a login; not 0. */
+/* user_login_fingerprint() returns a non-zero hash of the properties that decide a login: the
+ * enabled flag, the nopass flag and the password hashes. */
 uint64_t user_login_print(const struct user *user);
 
-/* The parts of a selector, as ACL GETUSER shows them; appended. */
+/* These functions append one part of a selector to `to`, in the format of ACL GETUSER. */
 void selector_write_commands(const struct selector *selector, struct text *to);
 void selector_write_keys(const struct selector *selector, struct text *to);
 void selector_write_channels(const struct selector *selector, struct text *to);

@@ -1,4 +1,4 @@
-/* users.c - see users.h. */
+/* This file implements sorted sets of users, their replicated text format, and the ACL file. */
 #include "plugins/acl/users.h"
 
 #include <errno.h>
@@ -11,7 +11,7 @@
 #include "core/base/mem.h"
 #include "core/plugin/ini.h"
 
-/* users_place - where the name is, or would be. */
+/* users_lower_bound() returns the index at which the name is stored or would be inserted. */
 static uint32_t users_place(const struct users *users, struct slice name)
 {
     uint32_t low = 0, high = users->n;
@@ -79,7 +79,7 @@ void users_free(struct users *users)
     *users = (struct users){0};
 }
 
-/* ---- the log's text -------------------------------------------------------------------------- */
+/* ---- replicated format ----------------------------------------------------------------------- */
 
 void users_write(const struct users *users, struct text *to)
 {
@@ -90,7 +90,8 @@ void users_write(const struct users *users, struct text *to)
     }
 }
 
-/* cut_word - off the front of a line, with the blanks behind it. */
+/* cut_word() removes the first word and the whitespace after it from *line, and returns the
+ * word. */
 static struct slice cut_word(struct slice *line)
 {
     struct slice word = slice_of(line->at, 0);
@@ -121,9 +122,10 @@ int users_read(struct slice text, const struct users *known, struct users *ret)
     return rc;
 }
 
-/* ---- the file -------------------------------------------------------------------------------- */
+/* ---- ACL file -------------------------------------------------------------------------------- */
 
-#define FILE_MAX (2 * USERS_TEXT_MAX) /* whatever was saved can be loaded */
+/* The limit is large enough to load any file that ACL SAVE writes. */
+#define FILE_MAX (2 * USERS_TEXT_MAX)
 
 static int load_line(const struct users_file *file, struct slice line, struct users *users,
                      struct error *error)
@@ -153,7 +155,8 @@ static int load_line(const struct users_file *file, struct slice line, struct us
     return rc;
 }
 
-/* read_whole - up to one byte more than a file may have; its bytes, or -errno. */
+/* read_whole() reads up to FILE_MAX + 1 bytes, so that the caller can detect an oversized file. It
+ * returns the number of bytes read, or -errno. */
 static ssize_t read_whole(const char *path, char *to)
 {
     int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
