@@ -20,7 +20,8 @@
 #define ACL_EPOCH 3
 #define FOR_EVER UINT64_MAX
 #define USERS_UNCONFIRMED                                                                          \
-    "CLUSTERDOWN this node cannot confirm its users with a majority: it serves those of [users]"
+    "CLUSTERDOWN cannot confirm the ACL users with a majority of the cluster: only users defined " \
+    "in [users] are served"
 
 /* All times in this header come from clock_monotonic_ns(). */
 
@@ -54,18 +55,18 @@ struct change {
 struct change *change_new(const struct call *call, enum change_kind kind);
 /* acl_update_free() erases the update, which may contain passwords, and frees it. It accepts
  * NULL. */
-void change_free(struct change *change);
+void change_free(struct change *update);
 /* acl_update_compute() computes the shared users (user_table.h) that result from the update, and
  * serializes them into *ret in the format of the replicated ACL state. *ret_differs is true if they
  * differ from the current shared users. New users get `created_version`. LOAD reads the ACL file,
  * and SAVE writes it.
  * Returns: false on failure, with update->error set.
  * Thread: the control thread, with edit_lock held. */
-bool change_make(struct change *change, struct directory *d, uint64_t born, struct text *ret,
-                 bool *ret_differs);
+bool change_make(struct change *update, struct directory *table, uint64_t created_version,
+                 struct text *ret, bool *ret_differs);
 /* acl_update_finish() passes the update to the client's I/O thread, which sends the reply and frees
  * the update. It returns false if memory is exhausted; the caller must then retry later. */
-bool change_end(struct change *change);
+bool change_end(struct change *update);
 
 /* ---- acl_state.c and cmd_loom_users.c: the replicated ACL state ------------------------------ */
 
@@ -124,7 +125,7 @@ struct ledger {
  * acl_state_load() loads the users from the store after recovery is complete. */
 int ledger_open(struct acl *acl, struct error *error);
 int ledger_load(struct acl *acl, struct error *error);
-void ledger_close(struct ledger *ledger);
+void ledger_close(struct ledger *state);
 /* acl_state_step() processes the reply to a finished read and sends the next read if one is due. It
  * returns true if a read has renewed the lease. */
 bool ledger_step(struct acl *acl, uint64_t now_ns);
@@ -143,9 +144,9 @@ void ledger_propose(struct acl *acl, struct text *text, uint64_t now_ns);
  * the reply for the client. */
 int ledger_outcome(struct acl *acl, uint64_t *ret_version, struct error *error);
 /* acl_state_has_lease() returns true if the lease is valid at now_ns. Any thread may call it. */
-static inline bool ledger_is_sure(const struct ledger *ledger, uint64_t now_ns)
+static inline bool ledger_is_sure(const struct ledger *state, uint64_t now_ns)
 {
-    return now_ns < __atomic_load_n(&ledger->sure_until_ns, __ATOMIC_ACQUIRE);
+    return now_ns < __atomic_load_n(&state->sure_until_ns, __ATOMIC_ACQUIRE);
 }
 
 /* The table of LOOM.USERS, with which nodes read and write the replicated ACL state. */
@@ -155,7 +156,7 @@ extern const struct command command_rows_ledger[];
 uint64_t ledger_print(uint64_t version, struct slice text);
 /* acl_state_reply() writes the reply of LOOM.USERS GET. The caller must hold the lock of partition
  * 0. */
-void ledger_reply(const struct store *store, uint64_t print, struct reply *reply);
+void ledger_reply(const struct store *store, uint64_t fingerprint, struct reply *reply);
 
 /* ---- update_queue.c: the ACL update queue ---------------------------------------------------- */
 

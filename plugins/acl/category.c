@@ -27,7 +27,7 @@ enum category category_find(struct slice name)
 
 /* ---- categories ------------------------------------------------------------------------------ */
 
-static uint32_t bits_of_group(const struct command *row)
+static uint32_t bits_of_group(const struct command *def)
 {
     static const struct {
         const char *group;
@@ -49,46 +49,46 @@ static uint32_t bits_of_group(const struct command *row)
                   {"transactions", BIT(TRANSACTION)}};
 
     for (size_t i = 0; i < COUNT(groups); i++)
-        if (strcmp(row->group, groups[i].group) == 0) return groups[i].bit;
-    return row->flags & (COMMAND_READ | COMMAND_WRITE) ? BIT(KEYSPACE) : 0;
+        if (strcmp(def->group, groups[i].group) == 0) return groups[i].bit;
+    return def->flags & (COMMAND_READ | COMMAND_WRITE) ? BIT(KEYSPACE) : 0;
 }
 
-static uint32_t bits_of_row(const struct command *row)
+static uint32_t bits_of_definition(const struct command *def)
 {
-    uint32_t bits = bits_of_group(row) | (row->flags & COMMAND_FAST ? BIT(FAST) : BIT(SLOW));
+    uint32_t bits = bits_of_group(def) | (def->flags & COMMAND_FAST ? BIT(FAST) : BIT(SLOW));
 
-    if (row->flags & COMMAND_READ) bits |= BIT(READ);
-    if (row->flags & COMMAND_WRITE) bits |= BIT(WRITE);
-    if (row->flags & COMMAND_ADMIN) bits |= BIT(ADMIN) | BIT(DANGEROUS);
-    if (row->flags & COMMAND_BLOCKS) bits |= BIT(BLOCKING);
-    if (row->door != NULL && (row->flags & COMMAND_SCRIPT)) bits |= BIT(SCRIPTING);
-    if (row->children != NULL) bits = BIT(SLOW); /* Each subcommand has its own categories. */
-    if (row->acl.categories & (BIT(FAST) | BIT(SLOW))) bits &= ~(uint32_t)(BIT(FAST) | BIT(SLOW));
-    return (bits | row->acl.categories) & ~row->excluded_categories;
+    if (def->flags & COMMAND_READ) bits |= BIT(READ);
+    if (def->flags & COMMAND_WRITE) bits |= BIT(WRITE);
+    if (def->flags & COMMAND_ADMIN) bits |= BIT(ADMIN) | BIT(DANGEROUS);
+    if (def->flags & COMMAND_BLOCKS) bits |= BIT(BLOCKING);
+    if (def->door != NULL && (def->flags & COMMAND_SCRIPT)) bits |= BIT(SCRIPTING);
+    if (def->children != NULL) bits = BIT(SLOW); /* Each subcommand has its own categories. */
+    if (def->acl.categories & (BIT(FAST) | BIT(SLOW))) bits &= ~(uint32_t)(BIT(FAST) | BIT(SLOW));
+    return (bits | def->acl.categories) & ~def->excluded_categories;
 }
 
-uint32_t category_bits(const struct command *row)
+uint32_t category_bits(const struct command *def)
 {
     /* Cached results. Zero means not computed yet, because every command is in @fast or @slow. */
-    static uint32_t known[COMMANDS_MAX];
-    size_t i = command_index(row);
-    bool is_kept = command_at(i) == row;
-    uint32_t bits = is_kept ? METRIC_READ(known[i]) : 0;
+    static uint32_t cache[COMMANDS_MAX];
+    size_t i = command_index(def);
+    bool is_cacheable = command_at(i) == def;
+    uint32_t bits = is_cacheable ? METRIC_READ(cache[i]) : 0;
 
     if (bits != 0) return bits;
-    bits = bits_of_row(row);
-    if (is_kept) METRIC_SET(known[i], bits);
+    bits = bits_of_definition(def);
+    if (is_cacheable) METRIC_SET(cache[i], bits);
     return bits;
 }
 
 /* ---- keys ------------------------------------------------------------------------------------ */
 
-static bool has_read_write_option(const struct command *row, uint32_t argc,
+static bool has_read_write_option(const struct command *def, uint32_t argc,
                                   const struct slice *argv)
 {
-    uint32_t first_option = (uint32_t)abs(row->arity);
+    uint32_t first_option = (uint32_t)abs(def->arity);
 
-    for (const char *at = row->acl.read_write_options; at != NULL && *at != '\0';) {
+    for (const char *at = def->acl.read_write_options; at != NULL && *at != '\0';) {
         struct slice option = slice_of(at, strcspn(at, " "));
 
         for (uint32_t i = first_option; option.bytes > 0 && i < argc; i++)
@@ -100,9 +100,9 @@ static bool has_read_write_option(const struct command *row, uint32_t argc,
 
 /* key_needs() returns the permissions that the command's key number i needs. `access` is the access
  * mode of the key group that contains the key. */
-static unsigned key_needs(const struct command *row, uint32_t i, uint8_t access)
+static unsigned key_needs(const struct command *def, uint32_t i, uint8_t access)
 {
-    switch ((enum loom_key_use)(i == 0 ? row->acl.first_key : row->acl.other_keys)) {
+    switch ((enum loom_key_use)(i == 0 ? def->acl.first_key : def->acl.other_keys)) {
     case LOOM_USE_METADATA: return 0;
     case LOOM_USE_READ: return KEY_READ;
     case LOOM_USE_WRITE: return KEY_WRITE;
@@ -121,9 +121,9 @@ static uint32_t sort_next_option(const struct slice *argv, uint32_t i)
            (slice_is(argv[i], "by") || slice_is(argv[i], "get") || slice_is(argv[i], "store"));
 }
 
-uint32_t category_key_pattern(const struct command *row, uint32_t argc, const struct slice *argv)
+uint32_t category_key_pattern(const struct command *def, uint32_t argc, const struct slice *argv)
 {
-    if (row->shape != SHAPE_KEY_PATTERNS) return 0;
+    if (def->shape != SHAPE_KEY_PATTERNS) return 0;
     for (uint32_t i = 2; i + 1 < argc; i = sort_next_option(argv, i))
         if (slice_is(argv[i], "get") || (slice_is(argv[i], "by") && argv[i + 1].bytes > 0 &&
                                          memchr(argv[i + 1].at, '*', argv[i + 1].bytes) != NULL))
@@ -142,41 +142,41 @@ static uint32_t migrate_first_key(uint32_t argc, const struct slice *argv)
     return 3;
 }
 
-uint32_t category_refused_key(const struct command *row, uint32_t argc, const struct slice *argv,
+uint32_t category_refused_key(const struct command *def, uint32_t argc, const struct slice *argv,
                               bool (*allows)(const void *arg, struct slice key, unsigned needs),
                               const void *arg)
 {
-    const struct loom_keys *groups = row->door != NULL ? row->door->keys : row->key_groups;
+    const struct loom_keys *groups = def->door != NULL ? def->door->keys : def->key_groups;
     /* Always use the key groups of a plugin API command: a single range of keys may combine several
      * access modes. */
-    struct command by_groups = *row;
-    struct key_places places;
+    struct command by_groups = *def;
+    struct key_places positions;
 
-    if (row->shape == SHAPE_KEYS_OPTION) {
+    if (def->shape == SHAPE_KEYS_OPTION) {
         uint32_t first = migrate_first_key(argc, argv);
 
         for (uint32_t i = first; i < (first == 3 ? 4 : argc); i++)
             if (!allows(arg, argv[i], KEY_BOTH)) return i;
         return 0;
     }
-    if (row->shape == SHAPE_KEY_PATTERNS) {
+    if (def->shape == SHAPE_KEY_PATTERNS) {
         if (!allows(arg, argv[1], KEY_READ)) return 1;
         for (uint32_t i = 2; i + 1 < argc; i = sort_next_option(argv, i))
             if (slice_is(argv[i], "store") && !allows(arg, argv[i + 1], KEY_WRITE)) return i + 1;
         return 0;
     }
-    bool needs_both = has_read_write_option(row, argc, argv);
+    bool needs_both = has_read_write_option(def, argc, argv);
 
     by_groups.key_groups = groups;
-    command_key_places(&by_groups, argc, argv, &places);
+    command_key_places(&by_groups, argc, argv, &positions);
     for (uint32_t run = 0, i = 0; run < LOOM_KEY_GROUPS; run++) {
-        uint8_t plain = row->flags & COMMAND_WRITE ? LOOM_KEY_UPDATE : LOOM_KEY_READ;
+        uint8_t plain = def->flags & COMMAND_WRITE ? LOOM_KEY_UPDATE : LOOM_KEY_READ;
         uint8_t access = groups != NULL ? groups[run].access : plain;
 
-        for (uint32_t k = 0; k < places.runs[run].n; k++, i++) {
-            uint32_t at = places.runs[run].first + k * places.step;
+        for (uint32_t k = 0; k < positions.runs[run].n; k++, i++) {
+            uint32_t at = positions.runs[run].first + k * positions.step;
 
-            if (!allows(arg, argv[at], needs_both ? KEY_BOTH : key_needs(row, i, access)))
+            if (!allows(arg, argv[at], needs_both ? KEY_BOTH : key_needs(def, i, access)))
                 return at;
         }
     }

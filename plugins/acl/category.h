@@ -23,7 +23,7 @@ const char *category_name(enum category category);
  * is unknown. */
 enum category category_find(struct slice name);
 /* category_bits() returns the command's categories as a mask of enum loom_category. */
-uint32_t category_bits(const struct command *row);
+uint32_t category_bits(const struct command *def);
 
 /* The permissions that a command needs on a key. The value 0 means that the command reveals only
  * the existence or size of the key, so either permission is sufficient. */
@@ -32,11 +32,11 @@ enum key_need { KEY_READ = 1, KEY_WRITE = 2, KEY_BOTH = 3 };
 /* category_refused_key() calls allows() for each key of a command, with the enum key_need bits for
  * that key. It returns the index in argv of the first refused key, or 0 if all keys are allowed.
  * The arguments must match the command's arity. */
-uint32_t category_refused_key(const struct command *row, uint32_t argc, const struct slice *argv,
+uint32_t category_refused_key(const struct command *def, uint32_t argc, const struct slice *argv,
                               bool (*allows)(const void *arg, struct slice key, unsigned needs),
                               const void *arg);
 /* category_key_pattern() returns the index in argv of the first BY or GET option of SORT that reads
  * keys through a pattern. It returns 0 if no such option exists or the command is not like SORT. */
-uint32_t category_key_pattern(const struct command *row, uint32_t argc, const struct slice *argv);
+uint32_t category_key_pattern(const struct command *def, uint32_t argc, const struct slice *argv);
 
 #endif

@@ -9,133 +9,137 @@
 #include "core/server/conn_requests.h"
 #include "plugins/acl/acl.h"
 
-#define FIRST_WORD 2u
+#define FIRST_ARG 2u
 
 struct change *change_new(const struct call *call, enum change_kind kind)
 {
     struct conn *conn = conn_of(call->session);
-    uint32_t n = call->argc - FIRST_WORD;
+    uint32_t n = call->argc - FIRST_ARG;
     size_t bytes = sizeof(struct change) + n * sizeof(struct slice);
 
-    for (uint32_t i = 0; i < n; i++) bytes += call->argv[FIRST_WORD + i].bytes;
-    struct change *change = mem_zalloc(MEM_CONN, bytes);
+    for (uint32_t i = 0; i < n; i++) bytes += call->argv[FIRST_ARG + i].bytes;
+    struct change *update = mem_zalloc(MEM_CONN, bytes);
 
-    if (change == NULL) return NULL;
-    change->kind = kind;
-    change->loop = conn->loop;
-    change->bytes = bytes;
-    snprintf(change->user, sizeof change->user, "%s", login_name(conn));
-    conn_peer(conn, change->from, sizeof change->from);
-    for (char *at = (char *)(change->words + n); change->n_words < n; change->n_words++) {
-        struct slice word = call->argv[FIRST_WORD + change->n_words];
+    if (update == NULL) return NULL;
+    update->kind = kind;
+    update->loop = conn->loop;
+    update->bytes = bytes;
+    snprintf(update->user, sizeof update->user, "%s", login_name(conn));
+    conn_peer(conn, update->from, sizeof update->from);
+    for (char *at = (char *)(update->words + n); update->n_words < n; update->n_words++) {
+        struct slice word = call->argv[FIRST_ARG + update->n_words];
 
         if (word.bytes > 0) memcpy(at, word.at, word.bytes);
-        change->words[change->n_words] = slice_of(at, word.bytes);
+        update->words[update->n_words] = slice_of(at, word.bytes);
         at += word.bytes;
     }
-    return change;
+    return update;
 }
 
-void change_free(struct change *change)
+void change_free(struct change *update)
 {
-    if (change != NULL) explicit_bzero(change, change->bytes);
-    mem_free(MEM_CONN, change);
+    if (update != NULL) explicit_bzero(update, update->bytes);
+    mem_free(MEM_CONN, update);
 }
 
 /* ---- computing the new users ----------------------------------------------------------------- */
 
-static int check_not_own(const struct directory *d, struct slice name, struct error *error)
+static int check_not_local(const struct directory *table, struct slice name, struct error *error)
 {
-    if (users_find(&d->own, name) == NULL) return 0;
-    return error_set(
-        error, LOOM_E_INVALID,
-        "User '%.*s' is defined in [users] of this node's configuration: change it there",
-        CMD_SHOWN(name, USER_NAME_MAX));
+    if (users_find(&table->own, name) == NULL) return 0;
+    return error_set(error, LOOM_E_INVALID,
+                     "User '%.*s' is defined in [users] of this node's configuration and cannot be "
+                     "changed by a command: edit the configuration file",
+                     CMD_SHOWN(name, USER_NAME_MAX));
 }
 
-static int make_setuser(struct change *change, const struct directory *d, uint64_t born,
-                        struct users *users)
+static int make_setuser(struct change *update, const struct directory *table,
+                        uint64_t created_version, struct users *users)
 {
-    const struct user_rules rules = {change->words[0], change->words + 1, change->n_words - 1,
-                                     directory_options(d), .born = born};
+    const struct user_rules rules = {update->words[0], update->words + 1, update->n_words - 1,
+                                     directory_options(table), .born = created_version};
     const struct user *old = users_find(users, rules.name);
     struct user *user = NULL;
-    int rc = check_not_own(d, rules.name, &change->error);
+    int rc = check_not_local(table, rules.name, &update->error);
 
-    if (old == NULL && slice_equal(rules.name, USER_DEFAULT)) old = d->builtin;
-    if (rc == 0) rc = user_change(old, &rules, &user, &change->error);
+    if (old == NULL && slice_equal(rules.name, USER_DEFAULT)) old = table->builtin;
+    if (rc == 0) rc = user_change(old, &rules, &user, &update->error);
     if (rc == 0) rc = users_put(users, user);
     user_drop(user);
     return rc;
 }
 
-static int make_deluser(struct change *change, const struct directory *d, struct users *users)
+static int make_deluser(struct change *update, const struct directory *table, struct users *users)
 {
-    change->n_deleted = 0;
-    for (uint32_t i = 0; i < change->n_words; i++) {
-        if (slice_equal(change->words[i], USER_DEFAULT))
-            return error_set(&change->error, LOOM_E_INVALID,
+    update->n_deleted = 0;
+    for (uint32_t i = 0; i < update->n_words; i++) {
+        if (slice_equal(update->words[i], USER_DEFAULT))
+            return error_set(&update->error, LOOM_E_INVALID,
                              "The 'default' user cannot be removed");
-        if (check_not_own(d, change->words[i], &change->error) != 0) return LOOM_E_INVALID;
-        change->n_deleted += users_remove(users, change->words[i]);
+        if (check_not_local(table, update->words[i], &update->error) != 0) return LOOM_E_INVALID;
+        update->n_deleted += users_remove(users, update->words[i]);
     }
     return 0;
 }
 
 /* make_save() writes the ACL file. It omits users that a user in [users] overrides, because the
  * next start would reject a file with such duplicates. */
-static int make_save(struct change *change, const struct directory *d, const struct users *users)
+static int make_save(struct change *update, const struct directory *table,
+                     const struct users *users)
 {
     struct users saved = {0};
     int rc = users_put_all(&saved, users);
 
-    for (uint32_t i = 0; i < d->own.n; i++) users_remove(&saved, user_name(d->own.all[i]));
-    if (rc == 0) rc = users_save(&saved, d->path, &change->error);
+    for (uint32_t i = 0; i < table->own.n; i++) users_remove(&saved, user_name(table->own.all[i]));
+    if (rc == 0) rc = users_save(&saved, table->path, &update->error);
     users_free(&saved);
     return rc;
 }
 
-static int make_users(struct change *change, struct directory *d, uint64_t born, struct users *ret)
+static int make_users(struct change *update, struct directory *table, uint64_t created_version,
+                      struct users *ret)
 {
-    const struct users *common = directory_common(d);
+    const struct users *shared = directory_common(table);
 
-    if (change->kind == CHANGE_LOAD)
-        return users_load(
-            &(struct users_file){d->path, directory_options(d), common, &d->own, born}, ret,
-            &change->error);
-    if (users_put_all(ret, common) != 0) return LOOM_E_NOMEM;
-    if (change->kind == CHANGE_SETUSER) return make_setuser(change, d, born, ret);
-    if (change->kind == CHANGE_DELUSER) return make_deluser(change, d, ret);
-    return make_save(change, d, ret);
+    if (update->kind == CHANGE_LOAD)
+        return users_load(&(struct users_file){table->path, directory_options(table), shared,
+                                               &table->own, created_version},
+                          ret, &update->error);
+    if (users_put_all(ret, shared) != 0) return LOOM_E_NOMEM;
+    if (update->kind == CHANGE_SETUSER) return make_setuser(update, table, created_version, ret);
+    if (update->kind == CHANGE_DELUSER) return make_deluser(update, table, ret);
+    return make_save(update, table, ret);
 }
 
-bool change_make(struct change *change, struct directory *d, uint64_t born, struct text *ret,
-                 bool *ret_differs)
+bool change_make(struct change *update, struct directory *table, uint64_t created_version,
+                 struct text *ret, bool *ret_differs)
 {
-    const struct user *was = users_find(directory_common(d), USER_DEFAULT);
-    struct error *error = &change->error;
+    const struct user *old_default = users_find(directory_common(table), USER_DEFAULT);
+    struct error *error = &update->error;
     struct users users = {0};
     struct text old = {0};
-    int rc = make_users(change, d, born, &users);
-    const struct user *is = users_find(&users, USER_DEFAULT);
+    int rc = make_users(update, table, created_version, &users);
+    const struct user *new_default = users_find(&users, USER_DEFAULT);
 
-    if (rc == 0 && is != was) rc = directory_check_open(d, is, error);
+    if (rc == 0 && new_default != old_default) rc = directory_check_open(table, new_default, error);
     users_write(&users, ret);
-    users_write(directory_common(d), &old);
+    users_write(directory_common(table), &old);
     *ret_differs = !slice_equal(text_bytes(&old), text_bytes(ret));
     if (rc == 0 && (ret->failed || old.failed)) rc = LOOM_E_NOMEM;
     if (rc == 0 && ret->used > USERS_TEXT_MAX && ret->used > old.used)
-        rc = error_set(error, LOOM_E_LIMIT, "the rules of all users are at most %u bytes",
-                       USERS_TEXT_MAX);
+        rc = error_set(
+            error, LOOM_E_LIMIT,
+            "ACL size limit exceeded: the rules of all users together can be at most %u bytes",
+            USERS_TEXT_MAX);
     users_free(&users);
     text_free(&old);
     if (rc == LOOM_E_NOMEM) {
         error_set(error, rc, REQUEST_NO_MEMORY);
     } else if (rc != 0) {
-        const struct error why = *error;
+        const struct error cause = *error;
 
-        error_set(error, rc, "ERR %.440s%s", why.text,
-                  change->kind == CHANGE_LOAD ? "; no user was changed" : "");
+        error_set(error, rc, "ERR %.440s%s", cause.text,
+                  update->kind == CHANGE_LOAD ? "; no user was changed" : "");
     }
     return rc == 0;
 }
@@ -144,37 +148,37 @@ bool change_make(struct change *change, struct directory *d, uint64_t born, stru
 
 /* acl_update_audit() records the update in the audit log. It logs user names but never rules. It
  * logs no names for a failed update, because an invalid name may be a misplaced password. */
-static void change_report(const struct change *change, struct server *server)
+static void acl_update_audit(const struct change *update, struct server *server)
 {
     static const char *const names[] = {"SETUSER", "DELUSER", "LOAD", "SAVE"};
     const struct audit_event event = {AUDIT_USER,
-                                      change->error.code == 0 ? AUDIT_DONE : AUDIT_FAILED,
-                                      .user = slice_of_text(change->user), .from = change->from};
-    uint32_t n = change->error.code != 0 ? 0 : change->kind == CHANGE_SETUSER ? 1 : change->n_words;
-    char whom[AUDIT_WHAT_BYTES] = "";
+                                      update->error.code == 0 ? AUDIT_DONE : AUDIT_FAILED,
+                                      .user = slice_of_text(update->user), .from = update->from};
+    uint32_t n = update->error.code != 0 ? 0 : update->kind == CHANGE_SETUSER ? 1 : update->n_words;
+    char user_names[AUDIT_WHAT_BYTES] = "";
     size_t used = 0;
 
-    for (uint32_t i = 0; i < n && used < sizeof whom; i++)
-        used += (size_t)snprintf(whom + used, sizeof whom - used, " %.*s",
-                                 CMD_SHOWN(change->words[i], USER_NAME_MAX));
-    audit_report(server, &event, "ACL %s%s", names[change->kind], whom);
+    for (uint32_t i = 0; i < n && used < sizeof user_names; i++)
+        used += (size_t)snprintf(user_names + used, sizeof user_names - used, " %.*s",
+                                 CMD_SHOWN(update->words[i], USER_NAME_MAX));
+    audit_report(server, &event, "ACL %s%s", names[update->kind], user_names);
 }
 
-static void change_answer(struct loop *loop, void *arg)
+static void acl_update_reply(struct loop *loop, void *arg)
 {
-    struct change *change = arg;
+    struct change *update = arg;
     struct reply reply = {0};
 
     reply_begin(&reply, 2, 0);
-    if (change->error.code != 0) reply_error(&reply, "%s", change->error.text);
-    else if (change->kind == CHANGE_DELUSER) reply_int(&reply, change->n_deleted);
+    if (update->error.code != 0) reply_error(&reply, "%s", update->error.text);
+    else if (update->kind == CHANGE_DELUSER) reply_int(&reply, update->n_deleted);
     else reply_ok(&reply);
-    change_report(change, loop->server);
-    requests_answer(change->request, loop, &reply);
-    change_free(change);
+    acl_update_audit(update, loop->server);
+    requests_answer(update->request, loop, &reply);
+    change_free(update);
 }
 
-bool change_end(struct change *change)
+bool change_end(struct change *update)
 {
-    return loop_post(change->loop, change_answer, change) == 0;
+    return loop_post(update->loop, acl_update_reply, update) == 0;
 }

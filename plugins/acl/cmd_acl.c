@@ -9,30 +9,30 @@
 #define GENPASS_BITS 256
 #define GENPASS_BITS_MAX 4096
 
-static struct directory *directory_of(const struct call *call)
+static struct directory *user_table_of(const struct call *call)
 {
     return &acl_of(server_of(call))->directory;
 }
 
 /* ---- subcommands that modify users ----------------------------------------------------------- */
 
-static void take_change(struct call *call, enum change_kind kind)
+static void submit_update(struct call *call, enum change_kind kind)
 {
     size_t bytes = 0;
 
     for (uint32_t i = 0; i < call->argc; i++) bytes += call->argv[i].bytes + 1;
     if (bytes > 2 * USER_LINE_MAX)
-        call_error(call, "a change of users is at most %u bytes", 2 * USER_LINE_MAX);
-    else if (kind >= CHANGE_LOAD && *directory_of(call)->path == '\0')
-        call_error(call,
-                   "This instance is not configured to use an ACL file. Name one as acl.file.");
+        call_error(call, "ACL command too long: the limit is %u bytes", 2 * USER_LINE_MAX);
+    else if (kind >= CHANGE_LOAD && *user_table_of(call)->path == '\0')
+        call_error(call, "This instance is not configured to use an ACL file. Set acl.file in the "
+                         "configuration.");
     else keeper_take(call, kind);
 }
 
-static void run_setuser(struct call *call) { take_change(call, CHANGE_SETUSER); }
-static void run_deluser(struct call *call) { take_change(call, CHANGE_DELUSER); }
-static void run_load(struct call *call) { take_change(call, CHANGE_LOAD); }
-static void run_save(struct call *call) { take_change(call, CHANGE_SAVE); }
+static void run_setuser(struct call *call) { submit_update(call, CHANGE_SETUSER); }
+static void run_deluser(struct call *call) { submit_update(call, CHANGE_DELUSER); }
+static void run_load(struct call *call) { submit_update(call, CHANGE_LOAD); }
+static void run_save(struct call *call) { submit_update(call, CHANGE_SAVE); }
 
 /* ---- read-only subcommands ------------------------------------------------------------------- */
 
@@ -44,7 +44,7 @@ static void run_whoami(struct call *call)
 static void reply_users(struct call *call, bool with_rules)
 {
     struct users users = {0};
-    int rc = directory_list(directory_of(call), &users);
+    int rc = directory_list(user_table_of(call), &users);
 
     if (rc != 0) call_failed(call, rc);
     else reply_array(call->reply, users.n);
@@ -87,7 +87,7 @@ static void reply_selector(struct reply *reply, const struct selector *selector,
 
 static void run_getuser(struct call *call)
 {
-    struct user *user = directory_find(directory_of(call), call->argv[2], NULL);
+    struct user *user = directory_find(user_table_of(call), call->argv[2], NULL);
     struct reply *reply = call->reply;
     size_t before = reply->bytes;
     struct text text = {0};
@@ -127,31 +127,32 @@ static void run_getuser(struct call *call)
 
 static void run_dryrun(struct call *call)
 {
-    struct user *user = directory_find(directory_of(call), call->argv[2], NULL);
+    struct user *user = directory_find(user_table_of(call), call->argv[2], NULL);
     const struct slice *argv = call->argv + 3;
-    const struct command *row = command_find(argv[0]);
+    const struct command *def = command_find(argv[0]);
     uint32_t argc = call->argc - 3;
     char text[REFUSAL_TEXT_BYTES];
     struct refusal refusal;
 
-    if (row != NULL && row->children != NULL && argc > 1) row = command_child(row, argv[1]);
+    if (def != NULL && def->children != NULL && argc > 1) def = command_child(def, argv[1]);
     if (user == NULL) call_error(call, "User '%.*s' not found", CMD_SHOWN(call->argv[2], 128));
-    else if (row == NULL) call_error(call, "Command '%.*s' not found", CMD_SHOWN(argv[0], 128));
-    else if (!command_takes(row, argc))
-        call_error(call, "wrong number of arguments for '%s' command", row->name);
-    else if (rights_allow(user->rights, row, argc, argv, call->session->db, &refusal))
+    else if (def == NULL) call_error(call, "Command '%.*s' not found", CMD_SHOWN(argv[0], 128));
+    else if (!command_takes(def, argc))
+        call_error(call, "wrong number of arguments for '%s' command", def->name);
+    else if (rights_allow(user->rights, def, argc, argv, call->session->db, &refusal))
         reply_ok(call->reply);
     else reply_text(call->reply, refusal_text(&refusal, user->rights, true, text));
     user_drop(user);
 }
 
-static uint64_t cat_row(struct reply *reply, const struct command *row, enum category category)
+static uint64_t reply_category_commands(struct reply *reply, const struct command *def,
+                                        enum category category)
 {
-    uint64_t n = category_bits(row) >> category & 1;
+    uint64_t n = category_bits(def) >> category & 1;
 
-    if (n > 0) reply_text(reply, row->name);
-    for (const struct command *child = row->children; child != NULL && child->name != NULL; child++)
-        n += cat_row(reply, child, category);
+    if (n > 0) reply_text(reply, def->name);
+    for (const struct command *child = def->children; child != NULL && child->name != NULL; child++)
+        n += reply_category_commands(reply, child, category);
     return n;
 }
 
@@ -168,12 +169,12 @@ static void run_cat(struct call *call)
     } else if (category == CATEGORIES) {
         call_error(call, "Unknown category '%.*s'", CMD_SHOWN(call->argv[2], 128));
     } else {
-        size_t place = reply_later(call->reply);
+        size_t header_offset = reply_later(call->reply);
         uint64_t n = 0;
 
         for (size_t i = 0; i < command_count(); i++)
-            n += cat_row(call->reply, command_at(i), category);
-        reply_array_at(call->reply, place, n);
+            n += reply_category_commands(call->reply, command_at(i), category);
+        reply_array_at(call->reply, header_offset, n);
     }
 }
 
@@ -218,40 +219,46 @@ static void run_genpass(struct call *call)
 
 /* ---- command table --------------------------------------------------------------------------- */
 
-#define ROW(name_, run_, arity_, flags_, syntax_, summary_)                                        \
+#define SUBCOMMAND(name_, run_, arity_, flags_, syntax_, summary_)                                 \
     CMD_ROW("acl|" name_, run_, arity_, COMMAND_NO_SCRIPT | (flags_), "server", "6.0.0", syntax_,  \
             summary_, .epoch = ACL_EPOCH)
 /* BASE_SUBCOMMAND defines a subcommand that exists in every epoch (epoch.h). */
-#define FIRST_ROW(name, run, arity, flags, syntax, summary)                                        \
+#define BASE_SUBCOMMAND(name, run, arity, flags, syntax, summary)                                  \
     CMD_ROW("acl|" name, run, arity, COMMAND_NO_SCRIPT | (flags), "server", "6.0.0", syntax,       \
             summary)
-#define LOOKS (COMMAND_ADMIN | COMMAND_LOADING)
-#define CHANGES (COMMAND_ADMIN | COMMAND_NO_MULTI)
+#define INSPECT_FLAGS (COMMAND_ADMIN | COMMAND_LOADING)
+#define UPDATE_FLAGS (COMMAND_ADMIN | COMMAND_NO_MULTI)
 
-static const struct command acl_rows[] = {
-    FIRST_ROW("cat", run_cat, -2, COMMAND_LOADING, "[category]",
-              "Replies the categories of commands, or the commands of one."),
-    ROW("deluser", run_deluser, -3, CHANGES, "username [username ...]",
-        "Deletes users, and closes their connections at every node."),
-    ROW("dryrun", run_dryrun, -4, LOOKS | COMMAND_NO_SLOWLOG, "username command [arg [arg ...]]",
-        "Tells whether a user may run a command, without running it."),
-    ROW("genpass", run_genpass, -2, COMMAND_LOADING, "[bits]", "Replies a random password."),
-    ROW("getuser", run_getuser, 3, LOOKS, "username", "Replies the rules of a user."),
-    FIRST_ROW("help", cmd_help, 2, COMMAND_LOADING, "", "Lists the subcommands."),
-    ROW("list", run_list, 2, LOOKS, "",
-        "Replies all users with their rules, as lines of an ACL file."),
-    ROW("load", run_load, 2, CHANGES, "",
-        "Replaces the users, at every node, with those of this node's ACL file."),
-    ROW("log", run_log, -2, LOOKS, "[count | RESET]", "Replies what this node has refused lately."),
-    ROW("save", run_save, 2, CHANGES, "", "Writes the users into this node's ACL file."),
-    ROW("setuser", run_setuser, -3, CHANGES | COMMAND_NO_SLOWLOG, "username [rule [rule ...]]",
-        "Creates or changes a user; that is in force at every node when it answers."),
-    FIRST_ROW("users", run_users, 2, LOOKS, "", "Replies the names of all users."),
-    FIRST_ROW("whoami", run_whoami, 2, COMMAND_LOADING, "", "Replies the connection's user."),
+static const struct command acl_subcommands[] = {
+    BASE_SUBCOMMAND("cat", run_cat, -2, COMMAND_LOADING, "[category]",
+                    "Lists the ACL categories, or the commands in one category."),
+    SUBCOMMAND("deluser", run_deluser, -3, UPDATE_FLAGS, "username [username ...]",
+               "Deletes users and closes their connections on every node."),
+    SUBCOMMAND("dryrun", run_dryrun, -4, INSPECT_FLAGS | COMMAND_NO_SLOWLOG,
+               "username command [arg [arg ...]]",
+               "Checks whether a user may run a command, without running it."),
+    SUBCOMMAND("genpass", run_genpass, -2, COMMAND_LOADING, "[bits]", "Returns a random password."),
+    SUBCOMMAND("getuser", run_getuser, 3, INSPECT_FLAGS, "username",
+               "Returns the ACL rules of a user."),
+    BASE_SUBCOMMAND("help", cmd_help, 2, COMMAND_LOADING, "", "Lists the subcommands."),
+    SUBCOMMAND("list", run_list, 2, INSPECT_FLAGS, "",
+               "Lists all users and their rules in the format of an ACL file."),
+    SUBCOMMAND("load", run_load, 2, UPDATE_FLAGS, "",
+               "Replaces the users on every node with the users in this node's ACL file."),
+    SUBCOMMAND("log", run_log, -2, INSPECT_FLAGS, "[count | RESET]",
+               "Lists the commands and logins that this node recently denied."),
+    SUBCOMMAND("save", run_save, 2, UPDATE_FLAGS, "", "Saves the users to this node's ACL file."),
+    SUBCOMMAND("setuser", run_setuser, -3, UPDATE_FLAGS | COMMAND_NO_SLOWLOG,
+               "username [rule [rule ...]]",
+               "Creates or modifies a user, and replies when the update is active on every node."),
+    BASE_SUBCOMMAND("users", run_users, 2, INSPECT_FLAGS, "", "Lists the names of all users."),
+    BASE_SUBCOMMAND("whoami", run_whoami, 2, COMMAND_LOADING, "",
+                    "Returns the user name of the current connection."),
     CMD_END,
 };
 
 const struct command command_rows_acl[] = {
-    CMD_CONTAINER("acl", acl_rows, "server", "6.0.0", "Who may do what."),
+    CMD_CONTAINER("acl", acl_subcommands, "server", "6.0.0",
+                  "Manages users and their permissions."),
     CMD_END,
 };

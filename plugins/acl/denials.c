@@ -7,8 +7,9 @@
 #include "core/base/mem.h"
 #include "core/base/metric.h"
 
-#define ALIKE_MS 60000u
-#define ALIKE_AMONG 10u /* Number of newest entries that are searched for an identical denial. */
+#define MERGE_WINDOW_MS 60000u
+#define MERGE_SEARCH_MAX                                                                           \
+    10u /* Number of newest entries that are searched for an identical denial. */
 
 struct denial_entry {
     TAILQ_ENTRY(denial_entry) link;
@@ -26,20 +27,20 @@ const char *denial_reason_name(enum denial_reason reason)
     return names[reason];
 }
 
-static size_t copy_cut(char *to, size_t room, struct slice from)
+static size_t copy_truncated(char *to, size_t capacity, struct slice from)
 {
-    size_t bytes = from.bytes < room ? from.bytes : room;
+    size_t bytes = from.bytes < capacity ? from.bytes : capacity;
 
     if (bytes > 0) memcpy(to, from.at, bytes);
     return bytes;
 }
 
-static bool entries_are_alike(const struct denial_entry *old, const struct denial_entry *new)
+static bool entries_can_merge(const struct denial_entry *old, const struct denial_entry *new)
 {
     return old->reason == new->reason &&strcmp(old->context, new->context) == 0 &&
-           new->created_ms <=
-               old->updated_ms + ALIKE_MS &&slice_equal(slice_of(old->object, old->object_bytes),
-                                                        slice_of(new->object, new->object_bytes)) &&
+           new->created_ms <= old->updated_ms + MERGE_WINDOW_MS &&slice_equal(
+                                                    slice_of(old->object, old->object_bytes),
+                                                    slice_of(new->object, new->object_bytes)) &&
            slice_equal(slice_of(old->user, old->user_bytes), slice_of(new->user, new->user_bytes));
 }
 
@@ -60,8 +61,8 @@ static void denials_insert(struct denials *denials, struct denial_entry *entry)
     if (denials->n == 0) TAILQ_INIT(&denials->entries);
     struct denial_entry *old = TAILQ_FIRST(&denials->entries);
 
-    for (uint32_t n = 1; old != NULL && !entries_are_alike(old, entry); n++)
-        old = n < ALIKE_AMONG ? TAILQ_NEXT(old, link) : NULL;
+    for (uint32_t n = 1; old != NULL && !entries_can_merge(old, entry); n++)
+        old = n < MERGE_SEARCH_MAX ? TAILQ_NEXT(old, link) : NULL;
     entry->id = old != NULL ? old->id : denials->next_id++;
     if (old != NULL) {
         entry->count += old->count;
@@ -82,8 +83,8 @@ void denials_add(struct denials *denials, const struct denial *denial)
         entry->created_ms = entry->updated_ms = clock_unix_ms();
         entry->reason = denial->reason;
         entry->context = denial->context;
-        entry->object_bytes = copy_cut(entry->object, sizeof entry->object, denial->object);
-        entry->user_bytes = copy_cut(entry->user, sizeof entry->user, denial->user);
+        entry->object_bytes = copy_truncated(entry->object, sizeof entry->object, denial->object);
+        entry->user_bytes = copy_truncated(entry->user, sizeof entry->user, denial->user);
         snprintf(entry->client, sizeof entry->client, "%s", denial->client);
     }
     pthread_mutex_lock(&denials->lock);

@@ -7,91 +7,94 @@
 
 /* user_table_lookup() returns a borrowed user, or NULL. The caller must hold `lock` or
  * edit_lock. */
-static struct user *directory_look(struct directory *d, struct slice name, bool *ret_is_own)
+static struct user *user_table_lookup(struct directory *table, struct slice name,
+                                      bool *ret_is_local)
 {
-    struct user *user = users_find(&d->own, name);
+    struct user *user = users_find(&table->own, name);
 
-    if (ret_is_own != NULL) *ret_is_own = user != NULL;
-    if (user == NULL) user = users_find(directory_common(d), name);
+    if (ret_is_local != NULL) *ret_is_local = user != NULL;
+    if (user == NULL) user = users_find(directory_common(table), name);
     if (!slice_equal(name, USER_DEFAULT)) return user;
     /* The replicated default user may have been made passwordless on a node, or at a time, where
      * that was safe. An exposed node uses its built-in default user instead. */
-    return user == NULL || (d->is_exposed && user_is_open(user)) ? d->builtin : user;
+    return user == NULL || (table->is_exposed && user_is_open(user)) ? table->builtin : user;
 }
 
 /* user_table_publish() announces that users were replaced, by incrementing the generation. It
  * releases `lock`, which the caller must hold. */
-static void directory_publish(struct directory *d)
+static void directory_publish(struct directory *table)
 {
-    __atomic_store_n(&d->server->password_wanted,
-                     !user_is_open(directory_look(d, USER_DEFAULT, NULL)), __ATOMIC_RELEASE);
-    __atomic_fetch_add(&d->generation, 1, __ATOMIC_RELEASE);
-    pthread_mutex_unlock(&d->lock);
+    __atomic_store_n(&table->server->password_wanted,
+                     !user_is_open(user_table_lookup(table, USER_DEFAULT, NULL)), __ATOMIC_RELEASE);
+    __atomic_fetch_add(&table->generation, 1, __ATOMIC_RELEASE);
+    pthread_mutex_unlock(&table->lock);
 }
 
 static void users_swap(struct users *a, struct users *b)
 {
-    struct users was = *a;
+    struct users previous = *a;
 
     *a = *b;
-    *b = was;
+    *b = previous;
 }
 
-struct user *directory_find(struct directory *d, struct slice name, bool *ret_is_own)
+struct user *directory_find(struct directory *table, struct slice name, bool *ret_is_local)
 {
-    pthread_mutex_lock(&d->lock);
-    struct user *user = user_hold(directory_look(d, name, ret_is_own));
+    pthread_mutex_lock(&table->lock);
+    struct user *user = user_hold(user_table_lookup(table, name, ret_is_local));
 
-    pthread_mutex_unlock(&d->lock);
+    pthread_mutex_unlock(&table->lock);
     return user;
 }
 
-int directory_list(struct directory *d, struct users *ret)
+int directory_list(struct directory *table, struct users *ret)
 {
-    pthread_mutex_lock(&d->lock);
-    int rc = users_put(ret, d->builtin);
+    pthread_mutex_lock(&table->lock);
+    int rc = users_put(ret, table->builtin);
 
-    if (rc == 0) rc = users_put_all(ret, directory_common(d));
-    if (rc == 0) rc = users_put_all(ret, &d->own);
-    pthread_mutex_unlock(&d->lock);
+    if (rc == 0) rc = users_put_all(ret, directory_common(table));
+    if (rc == 0) rc = users_put_all(ret, &table->own);
+    pthread_mutex_unlock(&table->lock);
     return rc;
 }
 
-bool directory_keeps_closed(struct directory *d)
+bool directory_keeps_closed(struct directory *table)
 {
-    pthread_mutex_lock(&d->lock);
-    const struct user *user = users_find(&d->kept, USER_DEFAULT);
+    pthread_mutex_lock(&table->lock);
+    const struct user *user = users_find(&table->kept, USER_DEFAULT);
     bool is_closed = user != NULL && !user_is_open(user);
 
-    pthread_mutex_unlock(&d->lock);
+    pthread_mutex_unlock(&table->lock);
     return is_closed;
 }
 
-unsigned directory_options(const struct directory *d)
+unsigned directory_options(const struct directory *table)
 {
-    return METRIC_READ(d->all_channels) ? RIGHTS_ALL_CHANNELS : 0;
+    return METRIC_READ(table->all_channels) ? RIGHTS_ALL_CHANNELS : 0;
 }
 
-int directory_check_open(const struct directory *d, const struct user *user, struct error *error)
+int directory_check_open(const struct directory *table, const struct user *user,
+                         struct error *error)
 {
-    if (!d->is_exposed || user == NULL || !user_is_open(user)) return 0;
-    return error_set(error, LOOM_E_CONFIG,
-                     "the default user would let other machines in without a password: give it "
-                     "one, switch it off, or set server.allow_open = true");
+    if (!table->is_exposed || user == NULL || !user_is_open(user)) return 0;
+    return error_set(
+        error, LOOM_E_CONFIG,
+        "insecure default user refused: other machines could connect without a password. Give the "
+        "default user a password, disable it, or set server.allow_open = true");
 }
 
-int directory_keep(struct directory *d, const struct slice *text)
+int directory_keep(struct directory *table, const struct slice *text)
 {
-    struct users kept = {0};
-    int rc = text != NULL ? users_read(*text, directory_common(d), &kept) : 0;
+    struct users replicated = {0};
+    int rc = text != NULL ? users_read(*text, directory_common(table), &replicated) : 0;
 
     if (rc == 0) {
-        pthread_mutex_lock(&d->lock);
-        users_swap(&d->kept, &kept);
-        d->has_kept = text != NULL;
-        directory_publish(d);
+        pthread_mutex_lock(&table->lock);
+        users_swap(&table->kept, &replicated);
+        table->has_kept = text != NULL;
+        directory_publish(table);
     }
-    users_free(&kept);
+    users_free(&replicated);
     return rc;
 }
 
@@ -99,10 +102,10 @@ int directory_keep(struct directory *d, const struct slice *text)
 
 /* with_password() creates a copy of `old` that has server.requirepass as its only password. If old
  * is NULL, it creates a default user with all permissions. */
-static int with_password(const struct directory *d, const struct user *old, struct user **ret,
+static int with_password(const struct directory *table, const struct user *old, struct user **ret,
                          struct error *error)
 {
-    const char *password = d->server->config->server.requirepass;
+    const char *password = table->server->config->server.requirepass;
     const size_t prefix_bytes = strlen(LOGIN_HASH_PREFIX);
     char word[OPTION_TEXT_MAX + 1] = "nopass";
 
@@ -110,12 +113,13 @@ static int with_password(const struct directory *d, const struct user *old, stru
         strlen(password) == prefix_bytes + LOGIN_HASH_BYTES)
         snprintf(word, sizeof word, "#%s", password + prefix_bytes);
     else if (*password != '\0') snprintf(word, sizeof word, ">%s", password);
-    const struct slice words[] = {slice_of_text("resetpass"),
-                                  slice_of_text(word),
-                                  slice_of_text(*password == '\0' && d->is_exposed ? "off" : "on"),
-                                  slice_of_text("~*"),
-                                  slice_of_text("&*"),
-                                  slice_of_text("+@all")};
+    const struct slice words[] = {
+        slice_of_text("resetpass"),
+        slice_of_text(word),
+        slice_of_text(*password == '\0' && table->is_exposed ? "off" : "on"),
+        slice_of_text("~*"),
+        slice_of_text("&*"),
+        slice_of_text("+@all")};
     const struct user_rules rules = {USER_DEFAULT, words, old != NULL ? 2 : 6, .is_quiet = true};
     int rc = user_change(old, &rules, ret, error);
 
@@ -123,38 +127,40 @@ static int with_password(const struct directory *d, const struct user *old, stru
     return rc;
 }
 
-int directory_set_password(struct directory *d, struct error *error)
+int directory_set_password(struct directory *table, struct error *error)
 {
-    struct user *builtin = NULL, *changed = NULL, *was;
+    struct user *builtin = NULL, *changed = NULL, *previous;
     int rc = 0;
 
-    pthread_mutex_lock(&d->edit_lock);
-    struct user *common = users_find(directory_common(d), USER_DEFAULT);
+    pthread_mutex_lock(&table->edit_lock);
+    struct user *shared = users_find(directory_common(table), USER_DEFAULT);
 
-    if (users_find(&d->own, USER_DEFAULT) != NULL)
+    if (users_find(&table->own, USER_DEFAULT) != NULL)
         rc = error_set(error, LOOM_E_CONFIG,
-                       "the default user is defined in [users]: change it there");
-    else if (common != NULL && d->has_kept && d->server->log != NULL)
+                       "cannot set server.requirepass: the default user is defined in [users]. "
+                       "Change its password there");
+    else if (shared != NULL && table->has_kept && table->server->log != NULL)
         rc = error_set(error, LOOM_E_CONFIG,
-                       "the default user is kept in the log: use ACL SETUSER default");
-    if (rc == 0) rc = with_password(d, NULL, &builtin, error);
+                       "cannot set server.requirepass: the default user is managed by ACL "
+                       "commands. Use ACL SETUSER default");
+    if (rc == 0) rc = with_password(table, NULL, &builtin, error);
     /* A NULL error means that CONFIG SET is being rolled back, so restore the previous
      * passwords. */
-    if (error == NULL) changed = user_hold(d->replaced);
-    else if (rc == 0 && common != NULL) rc = with_password(d, common, &changed, error);
-    if (rc == 0) rc = directory_check_open(d, changed, error);
-    user_drop(d->replaced);
-    d->replaced = rc == 0 ? user_hold(common) : NULL;
+    if (error == NULL) changed = user_hold(table->replaced);
+    else if (rc == 0 && shared != NULL) rc = with_password(table, shared, &changed, error);
+    if (rc == 0) rc = directory_check_open(table, changed, error);
+    user_drop(table->replaced);
+    table->replaced = rc == 0 ? user_hold(shared) : NULL;
     if (rc == 0) {
-        pthread_mutex_lock(&d->lock);
-        if (changed != NULL && users_put(directory_common(d), changed) != 0)
-            rc = error_set(error, LOOM_E_NOMEM, "no memory for a password");
-        was = d->builtin;
-        d->builtin = builtin;
-        builtin = was;
-        directory_publish(d);
+        pthread_mutex_lock(&table->lock);
+        if (changed != NULL && users_put(directory_common(table), changed) != 0)
+            rc = error_set(error, LOOM_E_NOMEM, "cannot set the password: out of memory");
+        previous = table->builtin;
+        table->builtin = builtin;
+        builtin = previous;
+        directory_publish(table);
     }
-    pthread_mutex_unlock(&d->edit_lock);
+    pthread_mutex_unlock(&table->edit_lock);
     user_drop(builtin);
     user_drop(changed);
     return rc;
@@ -180,8 +186,8 @@ int directory_check_entry(const struct ini_entry *entry, struct error *error)
     return rc;
 }
 
-static int read_own(const struct directory *d, const struct ini *sources, struct users *ret,
-                    struct error *error)
+static int read_local_users(const struct directory *table, const struct ini *sources,
+                            struct users *ret, struct error *error)
 {
     int rc = 0;
 
@@ -191,90 +197,93 @@ static int read_own(const struct directory *d, const struct ini *sources, struct
 
         if (strcmp(at->section, "users") != 0 || ini_find(sources, "users", at->key) != at)
             continue;
-        rc = declare_entry(at, directory_options(d), &user, error);
-        if (rc == 0 && users_put(ret, user) != 0) rc = error_set(error, LOOM_E_NOMEM, "no memory");
+        rc = declare_entry(at, directory_options(table), &user, error);
+        if (rc == 0 && users_put(ret, user) != 0)
+            rc = error_set(error, LOOM_E_NOMEM, "cannot add the user: out of memory");
         if (rc != 0) option_wrap(error, at->place, at->section, at->key, "***");
         user_drop(user);
     }
     return rc;
 }
 
-static bool is_the_same(const struct user *a, const struct user *b)
+static bool is_same_user(const struct user *a, const struct user *b)
 {
     return a->born == b->born && slice_equal(a->line, b->line);
 }
 
 /* audit_local_changes() records in the audit log how a reload (SIGHUP) has changed [users]. */
-static void report_own(const struct directory *d, const struct users *were)
+static void audit_local_changes(const struct directory *table, const struct users *old_users)
 {
     const struct audit_event event = {AUDIT_USER, .outcome = AUDIT_DONE};
 
-    for (uint32_t i = 0; i < d->own.n; i++) {
-        struct slice name = user_name(d->own.all[i]);
-        struct user *was = users_find(were, name);
+    for (uint32_t i = 0; i < table->own.n; i++) {
+        struct slice name = user_name(table->own.all[i]);
+        struct user *previous = users_find(old_users, name);
 
-        if (was == NULL || !is_the_same(was, d->own.all[i]))
-            audit_report(d->server, &event, "[users] %.*s is %s", (int)name.bytes, name.at,
-                         was == NULL ? "new" : "changed");
+        if (previous == NULL || !is_same_user(previous, table->own.all[i]))
+            audit_report(table->server, &event, "[users] %.*s is %s", (int)name.bytes, name.at,
+                         previous == NULL ? "new" : "changed");
     }
-    for (uint32_t i = 0; i < were->n; i++) {
-        struct slice name = user_name(were->all[i]);
+    for (uint32_t i = 0; i < old_users->n; i++) {
+        struct slice name = user_name(old_users->all[i]);
 
-        if (users_find(&d->own, name) == NULL)
-            audit_report(d->server, &event, "[users] %.*s is gone", (int)name.bytes, name.at);
+        if (users_find(&table->own, name) == NULL)
+            audit_report(table->server, &event, "[users] %.*s was removed", (int)name.bytes,
+                         name.at);
     }
 }
 
-int directory_set_own(struct directory *d, const struct ini *sources, struct error *error)
+int directory_set_own(struct directory *table, const struct ini *sources, struct error *error)
 {
-    struct users own = {0};
-    int rc = sources->n > 0 ? read_own(d, sources, &own, error) : 0;
+    struct users local = {0};
+    int rc = sources->n > 0 ? read_local_users(table, sources, &local, error) : 0;
 
-    pthread_mutex_lock(&d->edit_lock);
-    const struct user *user = users_find(&own, USER_DEFAULT);
+    pthread_mutex_lock(&table->edit_lock);
+    const struct user *user = users_find(&local, USER_DEFAULT);
 
     /* Removing the local default user makes the shared default user active. */
-    if (user == NULL && users_find(&d->own, USER_DEFAULT) != NULL)
-        user = users_find(directory_common(d), USER_DEFAULT);
-    if (rc == 0) rc = directory_check_open(d, user, error);
+    if (user == NULL && users_find(&table->own, USER_DEFAULT) != NULL)
+        user = users_find(directory_common(table), USER_DEFAULT);
+    if (rc == 0) rc = directory_check_open(table, user, error);
     if (rc == 0) {
-        pthread_mutex_lock(&d->lock);
-        users_swap(&d->own, &own);
-        directory_publish(d);
+        pthread_mutex_lock(&table->lock);
+        users_swap(&table->own, &local);
+        directory_publish(table);
         /* Only reloads are audited, not the initial load. */
-        if (sources != config_sources(d->server->config)) report_own(d, &own);
+        if (sources != config_sources(table->server->config)) audit_local_changes(table, &local);
     }
-    pthread_mutex_unlock(&d->edit_lock);
-    users_free(&own);
+    pthread_mutex_unlock(&table->edit_lock);
+    users_free(&local);
     return rc;
 }
 
 /* ---- startup and shutdown -------------------------------------------------------------------- */
 
-int directory_open(struct directory *d, struct server *server, struct error *error)
+int directory_open(struct directory *table, struct server *server, struct error *error)
 {
     const struct config *config = server->config;
 
-    d->server = server;
-    d->is_exposed = config_is_remote(config->server.bind) && !config->server.allow_open;
-    int rc = with_password(d, NULL, &d->builtin, error);
+    table->server = server;
+    table->is_exposed = config_is_remote(config->server.bind) && !config->server.allow_open;
+    int rc = with_password(table, NULL, &table->builtin, error);
 
-    if (rc == 0) rc = directory_set_own(d, config_sources(config), error);
-    if (rc != 0 || *d->path == '\0') return rc;
-    rc = users_load(&(struct users_file){d->path, directory_options(d), &d->kept, .own = &d->own},
-                    &d->filed, error);
-    if (rc == 0) rc = directory_check_open(d, users_find(&d->filed, USER_DEFAULT), error);
-    pthread_mutex_lock(&d->lock);
-    directory_publish(d);
+    if (rc == 0) rc = directory_set_own(table, config_sources(config), error);
+    if (rc != 0 || *table->path == '\0') return rc;
+    rc = users_load(&(struct users_file){table->path, directory_options(table), &table->kept,
+                                         .own = &table->own},
+                    &table->filed, error);
+    if (rc == 0) rc = directory_check_open(table, users_find(&table->filed, USER_DEFAULT), error);
+    pthread_mutex_lock(&table->lock);
+    directory_publish(table);
     return rc;
 }
 
-void directory_close(struct directory *d)
+void directory_close(struct directory *table)
 {
-    users_free(&d->own);
-    users_free(&d->filed);
-    users_free(&d->kept);
-    user_drop(d->builtin);
-    user_drop(d->replaced);
-    d->builtin = d->replaced = NULL;
+    users_free(&table->own);
+    users_free(&table->filed);
+    users_free(&table->kept);
+    user_drop(table->builtin);
+    user_drop(table->replaced);
+    table->builtin = table->replaced = NULL;
 }

@@ -37,39 +37,40 @@ struct directory {
 
 /* user_table_open() loads the users from the configuration and the ACL file. Call
  * user_table_close() even if it fails. */
-int directory_open(struct directory *d, struct server *server, struct error *error);
-void directory_close(struct directory *d);
+int directory_open(struct directory *table, struct server *server, struct error *error);
+void directory_close(struct directory *table);
 
 /* user_table_find() returns a new reference to the user, or NULL if the user does not exist. If
  * ret_is_local is not NULL, it receives true for a user from [users]. */
-struct user *directory_find(struct directory *d, struct slice name, bool *ret_is_own);
+struct user *directory_find(struct directory *table, struct slice name, bool *ret_is_local);
 /* user_table_list() adds all users to *ret, which the caller must free. It returns 0 or
  * LOOM_E_NOMEM. */
-int directory_list(struct directory *d, struct users *ret);
+int directory_list(struct directory *table, struct users *ret);
 /* user_table_default_is_restricted() returns true if the replicated users contain a default user
  * that is disabled or needs a password. */
-bool directory_keeps_closed(struct directory *d);
+bool directory_keeps_closed(struct directory *table);
 
 /* The next four functions require edit_lock to be held. */
-static inline struct users *directory_common(struct directory *d)
+static inline struct users *directory_common(struct directory *table)
 {
-    return d->has_kept ? &d->kept : &d->filed;
+    return table->has_kept ? &table->kept : &table->filed;
 }
 /* user_table_options() returns the enum permissions_option bits for new users. */
-unsigned directory_options(const struct directory *d);
+unsigned directory_options(const struct directory *table);
 /* user_table_check_open() returns LOOM_E_CONFIG if `user`, as the default user, would let other
  * machines connect without a password. */
-int directory_check_open(const struct directory *d, const struct user *user, struct error *error);
+int directory_check_open(const struct directory *table, const struct user *user,
+                         struct error *error);
 /* user_table_set_replicated() replaces the shared users with the users serialized in `text`. If
  * text is NULL, the users of the ACL file become active again.
  * Errors: LOOM_E_INVALID or LOOM_E_NOMEM, in which case the table is unchanged. */
-int directory_keep(struct directory *d, const struct slice *text);
+int directory_keep(struct directory *table, const struct slice *text);
 
 /* These two functions apply a new value of server.requirepass and a new [users] section. The caller
  * must hold the configuration lock. If `error` is NULL, user_table_set_password() rolls back its
  * previous call. */
-int directory_set_password(struct directory *d, struct error *error);
-int directory_set_own(struct directory *d, const struct ini *sources, struct error *error);
+int directory_set_password(struct directory *table, struct error *error);
+int directory_set_own(struct directory *table, const struct ini *sources, struct error *error);
 /* user_table_check_entry() validates one entry of [users]. It accepts unknown command names,
  * because it runs before plugins have registered their commands. */
 int directory_check_entry(const struct ini_entry *entry, struct error *error);

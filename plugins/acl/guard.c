@@ -24,9 +24,9 @@
 
 /* conn_set_user() sets the connection's user and takes over the caller's reference. A NULL user
  * clears it. */
-static void conn_become(struct conn *conn, struct user *user)
+static void conn_set_user(struct conn *conn, struct user *user)
 {
-    struct user *was = conn->login.user;
+    struct user *previous = conn->login.user;
 
     pthread_mutex_lock(&conn->loop->conns_lock);
     conn->login.user = user;
@@ -34,34 +34,34 @@ static void conn_become(struct conn *conn, struct user *user)
     pthread_mutex_unlock(&conn->loop->conns_lock);
     conn->session.rights = user != NULL ? user->limits : NULL;
     conn->session.unjudged_until_ns = 0;
-    user_drop(was);
+    user_drop(previous);
 }
 
 /* conn_refresh_user() updates the connection to the current definition of its user. It returns
  * false if that user has been deleted. */
-static bool conn_follow(struct acl *acl, struct conn *conn)
+static bool conn_refresh_user(struct acl *acl, struct conn *conn)
 {
     uint32_t generation = __atomic_load_n(&acl->directory.generation, __ATOMIC_ACQUIRE);
     struct conn_login *login = &conn->login;
 
     if (login->user != NULL && login->generation == generation) return true;
-    bool is_own;
+    bool is_local;
     struct user *user = directory_find(
-        &acl->directory, login->user != NULL ? user_name(login->user) : USER_DEFAULT, &is_own);
+        &acl->directory, login->user != NULL ? user_name(login->user) : USER_DEFAULT, &is_local);
 
     if (user == NULL || (login->user != NULL && user->born != login->user->born)) {
         user_drop(user);
         return false;
     }
-    conn_become(conn, user);
+    conn_set_user(conn, user);
     login->generation = generation;
-    login->is_own = is_own;
+    login->is_own = is_local;
     return true;
 }
 
-static void guard_end(struct conn *conn)
+static void auth_end(struct conn *conn)
 {
-    conn_become(conn, NULL);
+    conn_set_user(conn, NULL);
     conn->login.is_proved = conn->login.is_unnamed = false;
     conn->login.print = 0;
 }
@@ -69,7 +69,7 @@ static void guard_end(struct conn *conn)
 /* conn_login_is_stale() returns true if the connection was admitted, with or without a login, while
  * the node's users were unconfirmed, and the current users would not have admitted it in the same
  * way. */
-static bool conn_is_mistaken(struct acl *acl, const struct conn *conn)
+static bool conn_login_is_stale(struct acl *acl, const struct conn *conn)
 {
     const struct conn_login *login = &conn->login;
 
@@ -81,7 +81,7 @@ static bool conn_is_mistaken(struct acl *acl, const struct conn *conn)
 
 static bool subscriber_may_stay(struct acl *acl, struct conn *conn)
 {
-    if (conn_is_mistaken(acl, conn) ||
+    if (conn_login_is_stale(acl, conn) ||
         (!conn->login.is_own && METRIC_READ(acl->keeper.is_outdated) &&
          (session_is_subscribed(&conn->session) || conn->session.monitors)))
         return false;
@@ -103,20 +103,20 @@ void guard_sweep(struct acl *acl, struct loop *loop)
          * connection. */
         if (conn->login.user == NULL) continue;
         conn->session.unjudged_until_ns = 0;
-        if (conn_follow(acl, conn) &&
+        if (conn_refresh_user(acl, conn) &&
             (session->subscriber == NULL || subscriber_may_stay(acl, conn)))
             continue;
         /* This connection may have sent the ACL update itself, so let it receive its pending
          * replies before it closes. */
         if (conn_has_requests(conn) && conn->blocked == NULL && session->subscriber == NULL)
             conn_finish(conn);
-        else conn_close(conn, "its user, or a right that it was using, is gone");
+        else conn_close(conn, "its ACL user was deleted or its access was revoked");
     }
 }
 
 /* ---- refusals -------------------------------------------------------------------------------- */
 
-static void guard_record(const struct call *call, struct denial denial)
+static void record_denial(const struct call *call, struct denial denial)
 {
     struct server *server = server_of(call);
     struct audit_event event = {denial.reason == DENIED_AUTH ? AUDIT_LOGIN : AUDIT_ACCESS,
@@ -149,11 +149,11 @@ static void record_refusal(const struct call *call, const struct refusal *refusa
                                                  [REFUSED_PATTERN] = DENIED_KEY,
                                                  [REFUSED_CHANNEL] = DENIED_CHANNEL};
 
-    guard_record(call, (struct denial){reasons[refusal->kind], context, refusal->object,
-                                       .user = call->session->rights->name});
+    record_denial(call, (struct denial){reasons[refusal->kind], context, refusal->object,
+                                        .user = call->session->rights->name});
 }
 
-static void guard_script_refused(const struct call *script, const struct refusal *refusal)
+static void auth_script_refused(const struct call *script, const struct refusal *refusal)
 {
     record_refusal(script, refusal, "lua");
 }
@@ -165,7 +165,7 @@ static bool is_exec(const struct call *call)
 
 /* auth_hold_if_pending() holds the call, and returns true, if earlier replies are still pending. An
  * error reply must not overtake them. */
-static bool guard_holds(struct call *call)
+static bool auth_hold_if_pending(struct call *call)
 {
     if (call->session->waiting == SESSION_CLEAR) return false;
     call->session->reply_skip_next = call->silent && !call->session->reply_off;
@@ -173,9 +173,9 @@ static bool guard_holds(struct call *call)
     return true;
 }
 
-static enum execute_way guard_refuse(struct call *call, const char *error)
+static enum execute_way auth_refuse(struct call *call, const char *error)
 {
-    if (guard_holds(call)) return EXECUTE_HOLD;
+    if (auth_hold_if_pending(call)) return EXECUTE_HOLD;
     if (!is_exec(call)) {
         reply_error(call->reply, "%s", error);
         return EXECUTE_TAKEN;
@@ -188,7 +188,7 @@ static enum execute_way guard_refuse(struct call *call, const char *error)
 /* auth_postpone() arranges for the call to be retried later and returns true if that is possible. A
  * command that EXEC runs cannot wait. A blocked command is retried by the blocking mechanism
  * instead. */
-static bool guard_postpones(struct call *call)
+static bool auth_postpone(struct call *call)
 {
     struct conn *conn = conn_of(call->session);
 
@@ -198,13 +198,13 @@ static bool guard_postpones(struct call *call)
 
 /* auth_wait_for_lease() handles a call while the node cannot confirm that its users are current. It
  * postpones the call for up to cluster.wait and then refuses it. */
-static enum execute_way guard_wait(struct acl *acl, struct call *call)
+static enum execute_way auth_wait_for_lease(struct acl *acl, struct call *call)
 {
     if (!METRIC_READ(acl->server->serving))
-        return guard_refuse(call, "LOADING LoomCache is loading the dataset in memory");
-    if (METRIC_READ(acl->ledger.unsure_ns) < acl->ledger.wait_ns && guard_postpones(call))
+        return auth_refuse(call, "LOADING LoomCache is loading the dataset in memory");
+    if (METRIC_READ(acl->ledger.unsure_ns) < acl->ledger.wait_ns && auth_postpone(call))
         return EXECUTE_HOLD;
-    return guard_refuse(call, USERS_UNCONFIRMED);
+    return auth_refuse(call, USERS_UNCONFIRMED);
 }
 
 /* ---- commands -------------------------------------------------------------------------------- */
@@ -212,32 +212,32 @@ static enum execute_way guard_wait(struct acl *acl, struct call *call)
 /* may_use_file_users() returns true if a node without a lease may authorize by the users in its own
  * files. That requires that the node has never learned of replicated users. Once the node can query
  * a cluster, commands that access data or pub/sub wait for the result instead. */
-static bool goes_by_files(const struct acl *acl, bool is_about_data)
+static bool may_use_file_users(const struct acl *acl, bool needs_data)
 {
     const struct cluster *cluster = acl->server->cluster;
 
     if (!__atomic_load_n(&acl->ledger.is_provisional, __ATOMIC_ACQUIRE)) return false;
-    return !is_about_data || cluster == NULL || !METRIC_READ(acl->server->serving) ||
+    return !needs_data || cluster == NULL || !METRIC_READ(acl->server->serving) ||
            !acl->server->broadcast->carries(cluster, BROADCAST_USERS);
 }
 
-static bool is_about_data(const struct call *call)
+static bool accesses_data(const struct call *call)
 {
     return (call->command->flags & COMMAND_ROUTED) || is_exec(call) ||
            (category_bits(call->command) & LOOM_CATEGORY_PUBSUB);
 }
 
-static uint8_t db_after(const struct command *row, const struct slice *argv, uint8_t db)
+static uint8_t db_after(const struct command *def, const struct slice *argv, uint8_t db)
 {
     int64_t chosen;
 
-    if (row->shape != SHAPE_CHOOSES_DB || !bytes_to_i64(argv[1], &chosen)) return db;
+    if (def->shape != SHAPE_CHOOSES_DB || !bytes_to_i64(argv[1], &chosen)) return db;
     return chosen >= 0 && chosen < STORE_DBS ? (uint8_t)chosen : db;
 }
 
 /* authorize_queued() checks the queued commands again at EXEC, because the permissions may have
  * changed since they were queued. */
-static enum execute_way judge_queue(struct call *call)
+static enum execute_way authorize_queued(struct call *call)
 {
     static const char *const reasons[] = {
         [REFUSED_DATABASE] = "no permission to access the database",
@@ -261,12 +261,12 @@ static enum execute_way judge_queue(struct call *call)
                  "NOPERM ACLs rules changed between the moment the transaction was accumulated and "
                  "the EXEC call. This command is no longer allowed for the following reason: %s",
                  reasons[refusal.kind]);
-        if (transaction_answer(t, q, error) != 0) return guard_refuse(call, REQUEST_NO_MEMORY);
+        if (transaction_answer(t, q, error) != 0) return auth_refuse(call, REQUEST_NO_MEMORY);
     }
     return EXECUTE_NOW;
 }
 
-static enum execute_way judge_rights(struct call *call)
+static enum execute_way authorize_permissions(struct call *call)
 {
     struct session *session = call->session;
     struct transaction *t = session_in_multi(session) ? session->transaction : NULL;
@@ -276,24 +276,24 @@ static enum execute_way judge_rights(struct call *call)
 
     if (rights_allow(session->rights, call->command, call->argc, call->argv, db, &refusal)) {
         if (t != NULL) t->selected = (uint8_t)(db_after(call->command, call->argv, db) + 1);
-        return t != NULL && is_exec(call) ? judge_queue(call) : EXECUTE_NOW;
+        return t != NULL && is_exec(call) ? authorize_queued(call) : EXECUTE_NOW;
     }
-    if (guard_holds(call)) return EXECUTE_HOLD;
+    if (auth_hold_if_pending(call)) return EXECUTE_HOLD;
     record_refusal(call, &refusal, t != NULL ? "multi" : "toplevel");
     snprintf(error, sizeof error, "%s %s", refusal.kind == REFUSED_PATTERN ? "ERR" : "NOPERM",
              refusal_text(&refusal, session->rights, false, text));
-    return guard_refuse(call, error);
+    return auth_refuse(call, error);
 }
 
 /* refuse_unauthenticated() replies NOAUTH and marks the connection as unauthenticated, because its
  * login is no longer valid. If `closes` is true, or the connection is a subscriber, it is closed
  * after the reply. */
-static enum execute_way judge_stranger(struct call *call, bool closes)
+static enum execute_way refuse_unauthenticated(struct call *call, bool closes)
 {
     struct conn *conn = conn_of(call->session);
 
-    if (guard_holds(call)) return EXECUTE_HOLD;
-    guard_refuse(call, "NOAUTH Authentication required.");
+    if (auth_hold_if_pending(call)) return EXECUTE_HOLD;
+    auth_refuse(call, "NOAUTH Authentication required.");
     conn->session.authenticated = false;
     conn->session.close_after_reply |= closes || conn->session.subscriber != NULL;
     if (!conn->stranger.listed) stranger_add(conn);
@@ -302,7 +302,7 @@ static enum execute_way judge_stranger(struct call *call, bool closes)
 
 /* auth_authorize() is the executor's hook that authorizes a command. It reads the lease before the
  * users, because the control thread replaces the users before it renews the lease. */
-static enum execute_way guard_judge(struct call *call)
+static enum execute_way auth_authorize(struct call *call)
 {
     struct conn *conn = conn_of(call->session);
     struct acl *acl = acl_of(conn->loop->server);
@@ -310,32 +310,32 @@ static enum execute_way guard_judge(struct call *call)
 
     if (conn->login.is_trusted) conn->session.unjudged_until_ns = FOR_EVER;
     if (conn->login.is_trusted || (call->command->flags & COMMAND_NO_AUTH)) return EXECUTE_NOW;
-    if (!conn_follow(acl, conn)) return judge_stranger(call, true);
+    if (!conn_refresh_user(acl, conn)) return refuse_unauthenticated(call, true);
     if (conn->login.is_own) until_ns = FOR_EVER;
     if (until_ns == FOR_EVER || clock_monotonic_ns() < until_ns) {
-        if (conn_is_mistaken(acl, conn)) return judge_stranger(call, false);
+        if (conn_login_is_stale(acl, conn)) return refuse_unauthenticated(call, false);
         conn->login.is_proved = true;
-    } else if (!goes_by_files(acl, is_about_data(call))) {
-        if (until_ns != METRIC_READ(acl->ledger.sure_until_ns)) return guard_judge(call);
-        enum execute_way way = guard_wait(acl, call);
+    } else if (!may_use_file_users(acl, accesses_data(call))) {
+        if (until_ns != METRIC_READ(acl->ledger.sure_until_ns)) return auth_authorize(call);
+        enum execute_way way = auth_wait_for_lease(acl, call);
 
         conn->session.attended = false; /* No module has intercepted this call yet. */
         return way;
     }
-    if (conn->session.rights != NULL) return judge_rights(call);
+    if (conn->session.rights != NULL) return authorize_permissions(call);
     conn->session.unjudged_until_ns = until_ns;
     return EXECUTE_NOW;
 }
 
-static bool guard_permits(const struct call *call)
+static bool auth_permits(const struct call *call)
 {
     struct conn *conn = conn_of(call->session);
     struct acl *acl = acl_of(conn->loop->server);
-    bool is_sure = ledger_is_sure(&acl->ledger, clock_monotonic_ns());
+    bool has_lease = ledger_is_sure(&acl->ledger, clock_monotonic_ns());
 
     if (conn->login.is_trusted) return true;
-    if (!conn_follow(acl, conn) || conn_is_mistaken(acl, conn)) return false;
-    if (!is_sure && !conn->login.is_own && !goes_by_files(acl, false)) return false;
+    if (!conn_refresh_user(acl, conn) || conn_login_is_stale(acl, conn)) return false;
+    if (!has_lease && !conn->login.is_own && !may_use_file_users(acl, false)) return false;
     return conn->session.rights == NULL ||
            rights_allow(conn->session.rights, call->command, call->argc, call->argv,
                         conn->session.db, &(struct refusal){0});
@@ -346,20 +346,20 @@ static bool guard_permits(const struct call *call)
 /* conn_log_in() logs the connection in as `user` and takes over the caller's reference. `method`
  * names the credential for the audit log. It returns false if the audit log cannot accept the
  * event. */
-static bool conn_admit(struct conn *conn, struct user *user, bool is_sure, const char *how)
+static bool conn_log_in(struct conn *conn, struct user *user, bool has_lease, const char *method)
 {
     const struct audit_event event = {AUDIT_LOGIN, AUDIT_ACCEPTED, &conn->session,
                                       .user = user_name(user)};
     struct acl *acl = acl_of(conn->loop->server);
 
-    if (!audit_report(acl->server, &event, "by %s", how)) {
+    if (!audit_report(acl->server, &event, "by %s", method)) {
         user_drop(user);
         return false;
     }
-    conn_become(conn, user);
+    conn_set_user(conn, user);
     /* No user table has generation 0, so the next command looks up the user again. */
     conn->login.generation = 0;
-    conn->login.is_proved = is_sure;
+    conn->login.is_proved = has_lease;
     conn->login.is_unnamed = false;
     conn->login.print = user_login_print(user);
     conn->session.authenticated = true;
@@ -367,15 +367,15 @@ static bool conn_admit(struct conn *conn, struct user *user, bool is_sure, const
     return true;
 }
 
-static bool guard_as(struct conn *conn, struct slice name)
+static bool auth_by_certificate(struct conn *conn, struct slice name)
 {
     struct acl *acl = acl_of(conn->loop->server);
-    bool is_sure = ledger_is_sure(&acl->ledger, clock_monotonic_ns());
+    bool has_lease = ledger_is_sure(&acl->ledger, clock_monotonic_ns());
     struct user *user = directory_find(&acl->directory, name, NULL);
 
-    if (user != NULL && user->is_on) return conn_admit(conn, user, is_sure, "certificate");
+    if (user != NULL && user->is_on) return conn_log_in(conn, user, has_lease, "certificate");
     user_drop(user);
-    conn->login.is_unnamed = !is_sure;
+    conn->login.is_unnamed = !has_lease;
     return false;
 }
 
@@ -387,41 +387,41 @@ static bool attempt_may_begin(struct acl *acl, struct call *call, struct slice n
     enum throttle_answer answer = throttle_ask(&acl->throttle, key, clock_boot_ms());
 
     if (answer == THROTTLE_TRY) return true;
-    if (answer == THROTTLE_WAIT && guard_postpones(call)) return false;
-    audit_report(acl->server, &event, "not tried: too many have failed");
-    reply_error(call->reply, "TRYAGAIN too many logins from this address have failed");
+    if (answer == THROTTLE_WAIT && auth_postpone(call)) return false;
+    audit_report(acl->server, &event, "login throttled: too many failed attempts");
+    reply_error(call->reply, "TRYAGAIN login refused: too many failed logins from this address");
     return false;
 }
 
-static bool guard_by_password(struct call *call, struct slice name, struct slice password)
+static bool auth_by_password(struct call *call, struct slice name, struct slice password)
 {
     struct conn *conn = conn_of(call->session);
     struct acl *acl = acl_of(conn->loop->server);
-    bool is_sure = ledger_is_sure(&acl->ledger, clock_monotonic_ns()), is_own;
-    struct user *user = directory_find(&acl->directory, name, &is_own);
+    bool has_lease = ledger_is_sure(&acl->ledger, clock_monotonic_ns()), is_local;
+    struct user *user = directory_find(&acl->directory, name, &is_local);
     struct sockaddr_storage from = {0};
 
     getpeername(conn->fd, (struct sockaddr *)&from, &(socklen_t){sizeof from});
     uint64_t key = throttle_key(&acl->throttle, &from, user != NULL ? name : slice_of("", 0));
 
-    if (!is_sure && !is_own && !goes_by_files(acl, user == NULL)) {
-        guard_wait(acl, call);
+    if (!has_lease && !is_local && !may_use_file_users(acl, user == NULL)) {
+        auth_wait_for_lease(acl, call);
     } else if (attempt_may_begin(acl, call, name, key)) {
         if (user_takes(user, password)) {
-            if (conn_admit(conn, user, is_sure, "password")) return true;
+            if (conn_log_in(conn, user, has_lease, "password")) return true;
             reply_error(call->reply, AUDIT_REFUSAL);
             return false;
         }
         throttle_count_failure(&acl->throttle, key, clock_boot_ms());
-        guard_record(call, (struct denial){DENIED_AUTH, call->locked ? "multi" : "toplevel",
-                                           slice_of_text("AUTH"), .user = name});
+        record_denial(call, (struct denial){DENIED_AUTH, call->locked ? "multi" : "toplevel",
+                                            slice_of_text("AUTH"), .user = name});
         reply_error(call->reply, "WRONGPASS invalid username-password pair or user is disabled.");
     }
     user_drop(user);
     return false;
 }
 
-static bool guard_exists(struct server *server, struct slice name)
+static bool auth_user_exists(struct server *server, struct slice name)
 {
     struct user *user = directory_find(&acl_of(server)->directory, name, NULL);
 
@@ -429,7 +429,7 @@ static bool guard_exists(struct server *server, struct slice name)
     return user != NULL;
 }
 
-static int guard_set_password(struct server *server, struct error *error)
+static int auth_set_password(struct server *server, struct error *error)
 {
     int rc = directory_set_password(&acl_of(server)->directory, error);
 
@@ -437,11 +437,11 @@ static int guard_set_password(struct server *server, struct error *error)
     return rc;
 }
 
-const struct login_ops guard_ops = {.as = guard_as,
-                                    .by_password = guard_by_password,
-                                    .judge = guard_judge,
-                                    .permits = guard_permits,
-                                    .script_refused = guard_script_refused,
-                                    .end = guard_end,
-                                    .exists = guard_exists,
-                                    .set_password = guard_set_password};
+const struct login_ops guard_ops = {.as = auth_by_certificate,
+                                    .by_password = auth_by_password,
+                                    .judge = auth_authorize,
+                                    .permits = auth_permits,
+                                    .script_refused = auth_script_refused,
+                                    .end = auth_end,
+                                    .exists = auth_user_exists,
+                                    .set_password = auth_set_password};

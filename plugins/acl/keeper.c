@@ -1,24 +1,30 @@
-/* keeper.c - changes of the users, one after the other, on the control thread; see acl.h.
+/* The update queue processes ACL updates one at a time on the control thread. An update passes
+ * through these stages:
  *
- *   arrived -> current: made, proposed, again if another came first -> spreading -> answered
+ *   arrived -> current -> propagating -> answered
  *
- * A change spreads until this node's connections have been held against it, and every other node
- * has said the same of its own, or cannot be relying on an older version any more.
+ * The current update is computed and proposed. That is repeated if another update is committed
+ * first. The update then propagates until two conditions hold. This node has rechecked its
+ * connections against the new users. Every other node has reported the same, or its lease on the
+ * older version has expired.
  *
- *   BROADCAST_USERS   u64 the sender's id | u64 the version that is in force there
- */
+ * Nodes report their version with this message:
+ *
+ *   BROADCAST_USERS   u64 id of the sender | u64 version that is active on the sender */
 #include <sched.h>
 
 #include "core/base/pack.h"
 #include "core/server/conn_requests.h"
 #include "plugins/acl/acl.h"
 
-#define CHANGES_MAX 1024u
+#define UPDATES_MAX 1024u
 #define STEP_MS 20u
-#define PATIENCE_NS UINT64_C(1000000000) /* of a change, beyond cluster.wait */
+/* Time that an update may wait in addition to cluster.wait. */
+#define EXTRA_WAIT_NS UINT64_C(1000000000)
 
-static const char needs_all[] = "TRYAGAIN the first change of users needs every member of the "
-                                "cluster, and room in its data folder";
+static const char needs_all_members[] =
+    "TRYAGAIN cannot confirm the first ACL update with every cluster member: check that all "
+    "members are reachable and have free space in their data directory";
 
 void keeper_wake(struct acl *acl)
 {
@@ -29,29 +35,32 @@ void keeper_wake(struct acl *acl)
 
 void keeper_take(struct call *call, enum change_kind kind)
 {
-    struct keeper *keeper = &acl_of(server_of(call))->keeper;
-    struct change *change = change_new(call, kind);
+    struct keeper *queue = &acl_of(server_of(call))->keeper;
+    struct change *update = change_new(call, kind);
 
-    pthread_mutex_lock(&keeper->lock);
-    if (!keeper->is_open || keeper->n_changes >= CHANGES_MAX) {
-        reply_error(call->reply, "TRYAGAIN the node takes no more changes of users now");
-    } else if (change == NULL || (change->request = requests_defer(call)) == NULL) {
+    pthread_mutex_lock(&queue->lock);
+    if (!queue->is_open) {
+        reply_error(call->reply, "TRYAGAIN ACL update refused: the node is shutting down");
+    } else if (queue->n_changes >= UPDATES_MAX) {
+        reply_error(call->reply,
+                    "TRYAGAIN ACL update refused: too many updates are pending on this node");
+    } else if (update == NULL || (update->request = requests_defer(call)) == NULL) {
         call_failed(call, LOOM_E_NOMEM);
     } else {
         call->session->waiting = SESSION_HELD;
-        *keeper->arrived_end = change;
-        keeper->arrived_end = &change->next;
-        keeper->n_changes++;
-        uv_async_send(&keeper->wake);
-        change = NULL;
+        *queue->arrived_end = update;
+        queue->arrived_end = &update->next;
+        queue->n_changes++;
+        uv_async_send(&queue->wake);
+        update = NULL;
     }
-    pthread_mutex_unlock(&keeper->lock);
-    change_free(change);
+    pthread_mutex_unlock(&queue->lock);
+    change_free(update);
 }
 
 /* ---- this node's connections ----------------------------------------------------------------- */
 
-static void keeper_sweep(struct loop *loop, void *arg)
+static void update_queue_sweep(struct loop *loop, void *arg)
 {
     struct acl *acl = arg;
     uint32_t generation = __atomic_load_n(&acl->keeper.sweep_for, __ATOMIC_ACQUIRE);
@@ -61,47 +70,50 @@ static void keeper_sweep(struct loop *loop, void *arg)
     keeper_wake(acl);
 }
 
-/* keeper_has_swept - has every I/O thread, since the last change?  The others are asked to. */
-static bool keeper_has_swept(struct acl *acl)
+/* update_queue_has_swept() returns true if every I/O thread has rechecked its connections since the
+ * users last changed. It posts a sweep to each thread that has not. */
+static bool update_queue_has_swept(struct acl *acl)
 {
     uint32_t generation = __atomic_load_n(&acl->directory.generation, __ATOMIC_ACQUIRE);
-    struct keeper *keeper = &acl->keeper;
+    struct keeper *queue = &acl->keeper;
     bool all = true;
 
-    __atomic_store_n(&keeper->sweep_for, generation, __ATOMIC_RELEASE);
+    __atomic_store_n(&queue->sweep_for, generation, __ATOMIC_RELEASE);
     for (uint32_t i = 0; i < acl->server->n_loops; i++) {
-        if (keeper->posted[i] != generation &&
-            loop_post(acl->server->loops[i], keeper_sweep, acl) == 0)
-            keeper->posted[i] = generation;
-        all &= __atomic_load_n(&keeper->swept[i], __ATOMIC_ACQUIRE) == generation;
+        if (queue->posted[i] != generation &&
+            loop_post(acl->server->loops[i], update_queue_sweep, acl) == 0)
+            queue->posted[i] = generation;
+        all &= __atomic_load_n(&queue->swept[i], __ATOMIC_ACQUIRE) == generation;
     }
     return all;
 }
 
 /* ---- the other nodes ------------------------------------------------------------------------- */
 
-static int keeper_heard(void *arg, struct slice payload)
+/* on_version_received() records the version that another node has broadcast. It reuses that node's
+ * slot, or else the least recently updated slot. */
+static int on_version_received(void *arg, struct slice payload)
 {
-    struct keeper *keeper = &((struct acl *)arg)->keeper;
+    struct keeper *queue = &((struct acl *)arg)->keeper;
     struct unpack u = unpack_of(payload);
-    struct node_version heard = {.id = unpack_u64(&u), .heard_ns = clock_monotonic_ns()};
-    struct node_version *place = keeper->nodes;
+    struct node_version received = {.id = unpack_u64(&u), .heard_ns = clock_monotonic_ns()};
+    struct node_version *slot = queue->nodes;
 
-    heard.version = unpack_u64(&u);
+    received.version = unpack_u64(&u);
     if (u.bad) return LOOM_E_INVALID;
-    pthread_mutex_lock(&keeper->lock);
-    for (struct node_version *at = place; at < keeper->nodes + CLUSTER_NODES_MAX; at++)
-        if (place->id != heard.id && (at->id == heard.id || at->heard_ns < place->heard_ns))
-            place = at;
-    if (keeper->is_open && (place->version != heard.version || place->id != heard.id ||
-                            heard.version != METRIC_READ(((struct acl *)arg)->ledger.version)))
-        uv_async_send(&keeper->wake);
-    *place = heard;
-    pthread_mutex_unlock(&keeper->lock);
+    pthread_mutex_lock(&queue->lock);
+    for (struct node_version *at = slot; at < queue->nodes + CLUSTER_NODES_MAX; at++)
+        if (slot->id != received.id && (at->id == received.id || at->heard_ns < slot->heard_ns))
+            slot = at;
+    if (queue->is_open && (slot->version != received.version || slot->id != received.id ||
+                           received.version != METRIC_READ(((struct acl *)arg)->ledger.version)))
+        uv_async_send(&queue->wake);
+    *slot = received;
+    pthread_mutex_unlock(&queue->lock);
     return 0;
 }
 
-static void keeper_tell(struct acl *acl)
+static void broadcast_version(struct acl *acl)
 {
     char at[16];
     struct pack p = pack_into(at, sizeof at);
@@ -113,31 +125,33 @@ static void keeper_tell(struct acl *acl)
     acl->keeper.told_version = acl->ledger.version;
 }
 
-/* keeper_listen - a node that has a newer version is a reason to read. */
-static void keeper_listen(struct acl *acl, uint64_t now_ns)
+/* check_peer_versions() requests a new read of the ACL state if another node has announced a newer
+ * version. */
+static void check_peer_versions(struct acl *acl, uint64_t now_ns)
 {
-    struct keeper *keeper = &acl->keeper;
-    struct ledger *ledger = &acl->ledger;
-    bool knows_newer = false;
+    struct keeper *queue = &acl->keeper;
+    struct ledger *state = &acl->ledger;
+    bool has_newer_peer = false;
 
-    pthread_mutex_lock(&keeper->lock);
-    for (const struct node_version *at = keeper->nodes; at < keeper->nodes + CLUSTER_NODES_MAX;
-         at++)
-        if (at->version > ledger->version && at->heard_ns + 2 * ledger->lease_ns > now_ns) {
-            knows_newer = true;
-            if (at->heard_ns > ledger->read.sent_ns && ledger->doubted_ns == 0)
-                ledger->doubted_ns = now_ns;
+    pthread_mutex_lock(&queue->lock);
+    for (const struct node_version *at = queue->nodes; at < queue->nodes + CLUSTER_NODES_MAX; at++)
+        if (at->version > state->version && at->heard_ns + 2 * state->lease_ns > now_ns) {
+            has_newer_peer = true;
+            if (at->heard_ns > state->read.sent_ns && state->doubted_ns == 0)
+                state->doubted_ns = now_ns;
         }
-    pthread_mutex_unlock(&keeper->lock);
-    /* Messages come from that node, and for subscribers there is no command that could wait. */
-    bool is_outdated = knows_newer && !ledger_is_sure(ledger, now_ns);
+    pthread_mutex_unlock(&queue->lock);
+    /* An outdated node must disconnect its subscribers. They still receive messages from the other
+     * node, and they send no command that could be postponed. */
+    bool is_outdated = has_newer_peer && !ledger_is_sure(state, now_ns);
 
-    if (is_outdated && !keeper->is_outdated)
-        __atomic_fetch_add(&acl->directory.generation, 1, __ATOMIC_RELEASE); /* for a sweep */
-    METRIC_SET(keeper->is_outdated, is_outdated);
+    if (is_outdated && !queue->is_outdated) /* The new generation triggers a sweep. */
+        __atomic_fetch_add(&acl->directory.generation, 1, __ATOMIC_RELEASE);
+    METRIC_SET(queue->is_outdated, is_outdated);
 }
 
-/* others_have - has each said so since then, be it a member or one that was heard lately? */
+/* others_have() returns true if every other node has announced at least `version` since since_ns.
+ * It considers all members, and any other node that has sent an announcement recently. */
 static bool others_have(struct acl *acl, uint64_t version, uint64_t since_ns)
 {
     struct broadcast_node members[CLUSTER_NODES_MAX];
@@ -169,185 +183,192 @@ static bool others_are_linked(struct acl *acl)
     return n == 0;
 }
 
-/* ---- changes --------------------------------------------------------------------------------- */
+/* ---- processing updates ---------------------------------------------------------------------- */
 
-/* current_spread - it has its version, or its error. */
-static void current_spread(struct acl *acl, uint64_t now_ns)
+/* current_start_propagation() moves the current update, which has been committed or has failed, to
+ * the `propagating` list. The deadline is 1.25 leases, to allow for clock drift. */
+static void current_start_propagation(struct acl *acl, uint64_t now_ns)
 {
-    struct keeper *keeper = &acl->keeper;
-    struct change *change = keeper->current;
+    struct keeper *queue = &acl->keeper;
+    struct change *update = queue->current;
 
-    change->spread_ns = now_ns + acl->ledger.lease_ns + acl->ledger.lease_ns / 4;
-    change->next = keeper->spreading;
-    keeper->spreading = change;
-    keeper->current = NULL;
+    update->spread_ns = now_ns + acl->ledger.lease_ns + acl->ledger.lease_ns / 4;
+    update->next = queue->spreading;
+    queue->spreading = update;
+    queue->current = NULL;
 }
 
-/* current_obstacle - why no change can be made now, as an error; NULL: one can. */
-static const char *current_obstacle(struct acl *acl, const struct change *change, uint64_t now_ns)
+/* current_obstacle() returns an error reply that explains why no update can be made now, or NULL if
+ * one can. */
+static const char *current_obstacle(struct acl *acl, const struct change *update, uint64_t now_ns)
 {
-    const struct ledger *ledger = &acl->ledger;
+    const struct ledger *state = &acl->ledger;
     const struct cluster *cluster = acl->server->cluster;
 
     if (cluster != NULL && !acl->server->broadcast->carries(cluster, BROADCAST_USERS))
         return COMMAND_TOO_NEW;
-    if (!ledger_is_sure(ledger, now_ns) || ledger->doubted_ns != 0) return USERS_UNCONFIRMED;
-    if (ledger->version != VERSION_ANNOUNCED || change->kind == CHANGE_SAVE) return NULL;
-    return ledger->is_marked && others_have(acl, VERSION_ANNOUNCED, change->began_ns) ? NULL
-                                                                                      : needs_all;
+    if (!ledger_is_sure(state, now_ns) || state->doubted_ns != 0) return USERS_UNCONFIRMED;
+    if (state->version != VERSION_ANNOUNCED || update->kind == CHANGE_SAVE) return NULL;
+    return state->is_marked && others_have(acl, VERSION_ANNOUNCED, update->began_ns)
+               ? NULL
+               : needs_all_members;
 }
 
-static void current_propose(struct acl *acl, struct change *change, uint64_t now_ns)
+static void current_propose(struct acl *acl, struct change *update, uint64_t now_ns)
 {
-    struct ledger *ledger = &acl->ledger;
-    bool announces = ledger->folder != NULL && ledger->version == 0, differs;
-    uint64_t born = ledger->version < VERSION_FIRST ? VERSION_FIRST : ledger->version + 1;
+    struct ledger *state = &acl->ledger;
+    bool announces = state->folder != NULL && state->version == 0, differs;
+    uint64_t created_version = state->version < VERSION_FIRST ? VERSION_FIRST : state->version + 1;
     bool may_announce = !announces || others_are_linked(acl);
     struct text text = {0};
 
     pthread_mutex_lock(&acl->directory.edit_lock);
-    if (change_make(change, &acl->directory, born, &text, &differs)) {
-        /* The files of other nodes may say something else. */
-        differs |= change->kind == CHANGE_LOAD && acl->server->cluster != NULL &&
-                   ledger->version < VERSION_FIRST;
-        if (differs && !may_announce) error_set(&change->error, LOOM_E_STATE, needs_all);
+    if (change_make(update, &acl->directory, created_version, &text, &differs)) {
+        /* Replicate an ACL LOAD even if it changes nothing here, because the ACL files of other
+         * nodes may differ. */
+        differs |= update->kind == CHANGE_LOAD && acl->server->cluster != NULL &&
+                   state->version < VERSION_FIRST;
+        if (differs && !may_announce) error_set(&update->error, LOOM_E_STATE, needs_all_members);
         if (announces) text_free(&text);
         acl->keeper.is_writing = differs && may_announce;
     }
     if (acl->keeper.is_writing) ledger_propose(acl, &text, now_ns);
     pthread_mutex_unlock(&acl->directory.edit_lock);
     text_free(&text);
-    change->version = ledger->version;
+    update->version = state->version;
 }
 
-/* current_step - true: it is over, and the next one's turn has come. */
+/* current_step() advances the current update. It returns true if the update has been committed or
+ * has failed, so that the next update can begin. */
 static bool current_step(struct acl *acl, uint64_t now_ns)
 {
-    struct keeper *keeper = &acl->keeper;
-    struct change *change = keeper->current;
+    struct keeper *queue = &acl->keeper;
+    struct change *update = queue->current;
 
-    if (change->began_ns == 0) change->began_ns = now_ns;
-    if (keeper->is_writing) {
-        int rc = ledger_outcome(acl, &change->version, &change->error);
+    if (update->began_ns == 0) update->began_ns = now_ns;
+    if (queue->is_writing) {
+        int rc = ledger_outcome(acl, &update->version, &update->error);
 
         if (rc == LOOM_E_BUSY) return false;
-        keeper->is_writing = false;
-        if (rc != LOOM_E_CANCELLED && (rc != 0 || change->version != VERSION_ANNOUNCED))
+        queue->is_writing = false;
+        if (rc != LOOM_E_CANCELLED && (rc != 0 || update->version != VERSION_ANNOUNCED))
             return true;
-        change->began_ns = rc == 0 ? now_ns : change->began_ns;
+        update->began_ns = rc == 0 ? now_ns : update->began_ns;
     }
-    const char *obstacle = current_obstacle(acl, change, now_ns);
+    const char *obstacle = current_obstacle(acl, update, now_ns);
 
-    if (obstacle == NULL) current_propose(acl, change, now_ns);
-    else if (now_ns < change->began_ns + acl->ledger.wait_ns + PATIENCE_NS) return false;
-    else error_set(&change->error, LOOM_E_STATE, "%s", obstacle);
-    return !keeper->is_writing;
+    if (obstacle == NULL) current_propose(acl, update, now_ns);
+    else if (now_ns < update->began_ns + acl->ledger.wait_ns + EXTRA_WAIT_NS) return false;
+    else error_set(&update->error, LOOM_E_STATE, "%s", obstacle);
+    return !queue->is_writing;
 }
 
-static bool keeper_next(struct keeper *keeper)
+static bool update_queue_next(struct keeper *queue)
 {
-    pthread_mutex_lock(&keeper->lock);
-    if (keeper->current == NULL && keeper->arrived != NULL) {
-        keeper->current = keeper->arrived;
-        keeper->arrived = keeper->current->next;
-        if (keeper->arrived == NULL) keeper->arrived_end = &keeper->arrived;
+    pthread_mutex_lock(&queue->lock);
+    if (queue->current == NULL && queue->arrived != NULL) {
+        queue->current = queue->arrived;
+        queue->arrived = queue->current->next;
+        if (queue->arrived == NULL) queue->arrived_end = &queue->arrived;
     }
-    pthread_mutex_unlock(&keeper->lock);
-    return keeper->current != NULL;
+    pthread_mutex_unlock(&queue->lock);
+    return queue->current != NULL;
 }
 
-static bool has_spread(struct acl *acl, const struct change *change, bool has_swept,
-                       uint64_t now_ns)
+static bool has_propagated(struct acl *acl, const struct change *update, bool has_swept,
+                           uint64_t now_ns)
 {
-    if (change->error.code != 0 || change->kind == CHANGE_SAVE) return true;
+    if (update->error.code != 0 || update->kind == CHANGE_SAVE) return true;
     if (!has_swept) return false;
-    if (acl->server->cluster == NULL) return acl->ledger.version >= change->version;
-    return change->version == 0 || now_ns >= change->spread_ns ||
-           (acl->ledger.version >= change->version &&
-            others_have(acl, change->version, change->began_ns));
+    if (acl->server->cluster == NULL) return acl->ledger.version >= update->version;
+    return update->version == 0 || now_ns >= update->spread_ns ||
+           (acl->ledger.version >= update->version &&
+            others_have(acl, update->version, update->began_ns));
 }
 
-static void keeper_answer(struct acl *acl, bool has_swept, uint64_t now_ns)
+static void update_queue_reply(struct acl *acl, bool has_swept, uint64_t now_ns)
 {
-    struct keeper *keeper = &acl->keeper;
+    struct keeper *queue = &acl->keeper;
 
-    for (struct change **at = &keeper->spreading, *change; (change = *at) != NULL;) {
-        struct change *next = change->next;
+    for (struct change **at = &queue->spreading, *update; (update = *at) != NULL;) {
+        struct change *next = update->next;
 
-        if (!has_spread(acl, change, has_swept, now_ns) || !change_end(change)) {
-            at = &change->next;
+        if (!has_propagated(acl, update, has_swept, now_ns) || !change_end(update)) {
+            at = &update->next;
             continue;
         }
         *at = next;
-        pthread_mutex_lock(&keeper->lock);
-        keeper->n_changes--;
-        pthread_mutex_unlock(&keeper->lock);
+        pthread_mutex_lock(&queue->lock);
+        queue->n_changes--;
+        pthread_mutex_unlock(&queue->lock);
     }
 }
 
-static void on_keeper_timer(uv_timer_t *timer);
+static void on_queue_timer(uv_timer_t *timer);
 
-static void keeper_step(struct acl *acl)
+static void update_queue_step(struct acl *acl)
 {
-    struct keeper *keeper = &acl->keeper;
-    const struct ledger *ledger = &acl->ledger;
+    struct keeper *queue = &acl->keeper;
+    const struct ledger *state = &acl->ledger;
     bool is_renewed = false;
 
     if (METRIC_READ(acl->server->serving)) {
-        keeper_listen(acl, clock_monotonic_ns());
+        check_peer_versions(acl, clock_monotonic_ns());
         is_renewed = ledger_step(acl, clock_monotonic_ns());
-        while (keeper_next(keeper) && current_step(acl, clock_monotonic_ns()))
-            current_spread(acl, clock_monotonic_ns());
+        while (update_queue_next(queue) && current_step(acl, clock_monotonic_ns()))
+            current_start_propagation(acl, clock_monotonic_ns());
     }
-    bool has_swept = keeper_has_swept(acl);
+    bool has_swept = update_queue_has_swept(acl);
 
-    if (acl->server->cluster != NULL && has_swept && ledger->version != 0 && ledger->is_marked &&
-        (is_renewed || keeper->told_version != ledger->version))
-        keeper_tell(acl);
-    keeper_answer(acl, has_swept, clock_monotonic_ns());
-    if (keeper->current == NULL && keeper->spreading == NULL && has_swept &&
-        ledger->sure_until_ns == FOR_EVER && ledger->doubted_ns == 0 &&
+    if (acl->server->cluster != NULL && has_swept && state->version != 0 && state->is_marked &&
+        (is_renewed || queue->told_version != state->version))
+        broadcast_version(acl);
+    update_queue_reply(acl, has_swept, clock_monotonic_ns());
+    if (queue->current == NULL && queue->spreading == NULL && has_swept &&
+        state->sure_until_ns == FOR_EVER && state->doubted_ns == 0 &&
         METRIC_READ(acl->server->serving))
         return;
-    uint64_t ms = ledger->lease_ns / 10000000; /* a tenth of it */
+    uint64_t ms = state->lease_ns / 10000000; /* A tenth of the lease, in milliseconds. */
 
-    uv_timer_start(&keeper->timer, on_keeper_timer, ms != 0 && ms < STEP_MS ? ms : STEP_MS, 0);
+    uv_timer_start(&queue->timer, on_queue_timer, ms != 0 && ms < STEP_MS ? ms : STEP_MS, 0);
 }
 
-static void on_keeper_timer(uv_timer_t *timer) { keeper_step(timer->data); }
-static void on_keeper_wake(uv_async_t *wake) { keeper_step(wake->data); }
+static void on_queue_timer(uv_timer_t *timer) { update_queue_step(timer->data); }
+static void on_queue_wake(uv_async_t *wake) { update_queue_step(wake->data); }
 
-/* ---- the node's life ------------------------------------------------------------------------- */
+/* ---- startup and shutdown -------------------------------------------------------------------- */
 
 void keeper_open(struct acl *acl)
 {
-    struct keeper *keeper = &acl->keeper;
+    struct keeper *queue = &acl->keeper;
 
-    uv_async_init(&acl->server->uv, &keeper->wake, on_keeper_wake);
-    uv_timer_init(&acl->server->uv, &keeper->timer);
-    keeper->wake.data = keeper->timer.data = acl;
-    keeper->arrived_end = &keeper->arrived;
-    keeper->is_open = true;
+    uv_async_init(&acl->server->uv, &queue->wake, on_queue_wake);
+    uv_timer_init(&acl->server->uv, &queue->timer);
+    queue->wake.data = queue->timer.data = acl;
+    queue->arrived_end = &queue->arrived;
+    queue->is_open = true;
     if (acl->server->cluster != NULL)
-        acl->server->broadcast->listen(acl->server->cluster, BROADCAST_USERS, keeper_heard, acl);
+        acl->server->broadcast->listen(acl->server->cluster, BROADCAST_USERS, on_version_received,
+                                       acl);
 }
 
 void keeper_close(struct acl *acl)
 {
-    struct keeper *keeper = &acl->keeper;
+    struct keeper *queue = &acl->keeper;
 
-    if (keeper->wake.data == NULL) return;
-    pthread_mutex_lock(&keeper->lock);
-    keeper->is_open = false;
-    pthread_mutex_unlock(&keeper->lock);
-    uv_close((uv_handle_t *)&keeper->wake, NULL);
-    uv_close((uv_handle_t *)&keeper->timer, NULL);
-    while (keeper_next(keeper)) current_spread(acl, 0);
-    for (struct change *change = keeper->spreading, *next; change != NULL; change = next) {
-        next = change->next;
-        error_set(&change->error, LOOM_E_CANCELLED,
-                  "UNCERTAIN the node stops: the change may have been made");
-        while (!change_end(change)) sched_yield();
+    if (queue->wake.data == NULL) return;
+    pthread_mutex_lock(&queue->lock);
+    queue->is_open = false;
+    pthread_mutex_unlock(&queue->lock);
+    uv_close((uv_handle_t *)&queue->wake, NULL);
+    uv_close((uv_handle_t *)&queue->timer, NULL);
+    while (update_queue_next(queue)) current_start_propagation(acl, 0);
+    for (struct change *update = queue->spreading, *next; update != NULL; update = next) {
+        next = update->next;
+        error_set(
+            &update->error, LOOM_E_CANCELLED,
+            "UNCERTAIN the node is shutting down: the ACL update may or may not have been applied");
+        while (!change_end(update)) sched_yield();
     }
-    keeper->spreading = NULL;
+    queue->spreading = NULL;
 }

@@ -26,13 +26,13 @@ static const struct acl_config *acl_config(const struct config *config)
 
 static int acl_apply(struct server *server, struct error *error)
 {
-    const struct acl_config *own = acl_config(server->config);
+    const struct acl_config *settings = acl_config(server->config);
     struct acl *acl = acl_of(server);
 
     (void)error;
-    METRIC_SET(acl->directory.all_channels, own->pubsub_default != 0);
-    METRIC_SET(acl->denials.n_max, own->log_max);
-    METRIC_SET(acl->throttle.delay_ms, own->login_delay_ms);
+    METRIC_SET(acl->directory.all_channels, settings->pubsub_default != 0);
+    METRIC_SET(acl->denials.n_max, settings->log_max);
+    METRIC_SET(acl->throttle.delay_ms, settings->login_delay_ms);
     return 0;
 }
 
@@ -41,7 +41,7 @@ static int acl_reloaded(struct server *server, const struct ini *sources, struct
     int rc = directory_set_own(&acl_of(server)->directory, sources, error);
 
     keeper_wake(acl_of(server));
-    return rc != 0 ? error_wrap(error, "[users] is not applied") : 0;
+    return rc != 0 ? error_wrap(error, "cannot reload [users]") : 0;
 }
 
 static const char *const pubsub_choices[] = {"resetchannels", "allchannels", NULL};
@@ -50,16 +50,15 @@ static const char *const pubsub_choices[] = {"resetchannels", "allchannels", NUL
 /* clang-format off */
 static const struct config_row acl_settings[] = {
     CONFIG_ROW("acl", "file", STR, file, "", 0, 1024,
-        "An ACL file, as Redis has it. Users of this node alone stand in a section [users], as "
-        "name = rules.",
+        "The path of an ACL file in the Redis format. Empty means that no file is used. Users that exist only on this node can instead be defined in a [users] section, as name = rules.",
         .redis = "aclfile"),
     CONFIG_ROW("acl", "pubsub_default", CHOICE, pubsub_default, "resetchannels", 0, 0,
-        "The channels that a new user may use: none, or all.",
+        "The pub/sub channels that a new user may access: none (resetchannels) or all (allchannels).",
         .option.choices = pubsub_choices, .apply = acl_apply, .redis = "acl-pubsub-default"),
     CONFIG_ROW("acl", "log_max", U32, log_max, "128", 0, 100000,
-        "Entries of ACL LOG.", .apply = acl_apply, .redis = "acllog-max-len"),
+        "The maximum number of entries that ACL LOG keeps. 0 keeps no entries.", .apply = acl_apply, .redis = "acllog-max-len"),
     CONFIG_ROW("acl", "login_delay", MS, login_delay_ms, "100ms", 0, 10000,
-        "After 16 wrong passwords for a user, an address gets one more try in so long. 0: at once.",
+        "After 16 wrong passwords for one user, a client address gets only one further attempt per this interval. 0 disables login throttling.",
         .apply = acl_apply),
     {0},
 };
@@ -89,17 +88,18 @@ static int acl_load(struct server *server, struct error *error)
 }
 
 /* warn_of_default() warns if the default user is not the one that the operator probably expects. */
-static void warn_of_default(struct directory *d, const struct config *config)
+static void warn_of_default(struct directory *table, const struct config *config)
 {
-    struct user *user = directory_find(d, USER_DEFAULT, NULL);
+    struct user *user = directory_find(table, USER_DEFAULT, NULL);
 
-    pthread_mutex_lock(&d->edit_lock);
-    if (user != d->builtin && *config->server.requirepass != '\0')
-        LOG_WARN("acl", "server.requirepass has no effect: the default user is defined elsewhere");
-    if (user == d->builtin && users_find(directory_common(d), USER_DEFAULT) != NULL)
-        LOG_WARN("acl", "the log's default user needs no password, and this node's address is "
-                        "open: it goes by server.requirepass instead");
-    pthread_mutex_unlock(&d->edit_lock);
+    pthread_mutex_lock(&table->edit_lock);
+    if (user != table->builtin && *config->server.requirepass != '\0')
+        LOG_WARN("acl", "server.requirepass is ignored: the default user is defined in [users], in "
+                        "the ACL file or by ACL SETUSER. Set the password there");
+    if (user == table->builtin && users_find(directory_common(table), USER_DEFAULT) != NULL)
+        LOG_WARN("acl", "replicated default user ignored: it has no password and other machines "
+                        "can connect to this node. This node uses server.requirepass instead");
+    pthread_mutex_unlock(&table->edit_lock);
     user_drop(user);
 }
 
@@ -126,31 +126,40 @@ static void acl_close(struct server *server)
     denials_clear(&acl->denials);
 }
 
-static void acl_facts(struct facts *f)
+static void acl_statistics(struct facts *f)
 {
     const struct acl *acl = acl_of(f->server);
     const uint64_t *counts = acl->denials.counts;
 
     FACT(f, "acl_access_denied_auth", METRIC_READ(counts[DENIED_AUTH]),
-         COUNTER("loomcache_acl_denied_logins_total", "Logins with a wrong password or name."));
+         COUNTER("loomcache_acl_denied_logins_total",
+                 "Number of logins denied because of a wrong user name or password."));
     FACT(f, "acl_access_denied_cmd", METRIC_READ(counts[DENIED_COMMAND]),
-         COUNTER("loomcache_acl_denied_commands_total", "Commands that their user may not run."));
+         COUNTER("loomcache_acl_denied_commands_total",
+                 "Number of commands denied because the user may not run the command."));
     FACT(f, "acl_access_denied_key", METRIC_READ(counts[DENIED_KEY]),
-         COUNTER("loomcache_acl_denied_keys_total", "Commands refused for a key."));
+         COUNTER("loomcache_acl_denied_keys_total",
+                 "Number of commands denied because the user may not access a key."));
     FACT(f, "acl_access_denied_channel", METRIC_READ(counts[DENIED_CHANNEL]),
-         COUNTER("loomcache_acl_denied_channels_total", "Commands refused for a channel."));
+         COUNTER("loomcache_acl_denied_channels_total",
+                 "Number of commands denied because the user may not access a channel."));
     FACT(f, "acl_access_denied_db", METRIC_READ(counts[DENIED_DB]),
-         COUNTER("loomcache_acl_denied_databases_total", "Commands refused for a database."));
+         COUNTER("loomcache_acl_denied_databases_total",
+                 "Number of commands denied because the user may not access a database."));
     FACT(f, "acl_login_waits", METRIC_READ(acl->throttle.n_waits),
          COUNTER("loomcache_acl_login_waits_total",
-                 "Times that a login was put off, since others from its address had failed."));
+                 "Number of times a login was delayed because of "
+                 "earlier failed logins from the same address."));
     FACT(f, "acl_login_refusals", METRIC_READ(acl->throttle.n_refusals),
          COUNTER("loomcache_acl_login_refusals_total",
-                 "Logins that were not tried, since too many from their address waited."));
+                 "Number of logins refused unchecked because too many logins from the same address "
+                 "were waiting."));
     FACT(f, "acl_users_version", METRIC_READ(acl->ledger.version),
-         GAUGE("loomcache_acl_users_version", "Of the users that commands have made; 0: none."));
+         GAUGE("loomcache_acl_users_version", "Version of the ACL users created by ACL commands, "
+                                              "or 0 if no command has modified users."));
     FACT(f, "acl_users_confirmed", ledger_is_sure(&acl->ledger, clock_monotonic_ns()),
-         GAUGE("loomcache_acl_users_confirmed", "1: the node knows its users to be the log's."));
+         GAUGE("loomcache_acl_users_confirmed",
+               "1 if this node has confirmed that its ACL users are current, otherwise 0."));
 }
 
 const struct module acl_module = {
@@ -161,7 +170,7 @@ const struct module acl_module = {
                                      .open_section = "users", .check_entry = directory_check_entry,
                                      .reloaded = acl_reloaded},
     .commands = (const struct command *const[]){command_rows_acl, command_rows_ledger, NULL},
-    .facts = (const struct fact_source[]){{.section = FACTS_STATS, .state = acl_facts}, {0}},
+    .facts = (const struct fact_source[]){{.section = FACTS_STATS, .state = acl_statistics}, {0}},
     .start = {[MODULE_PREPARE] = acl_prepare, [MODULE_LOAD] = acl_load, [MODULE_SERVE] = acl_serve},
     .tick = ledger_tick,
     .hash_password = password_hash,

@@ -18,9 +18,9 @@ struct edit {
     const char **why;
 };
 
-static int edit_refused(const struct edit *edit, const char *why)
+static int edit_refused(const struct edit *edit, const char *reason)
 {
-    *edit->why = why;
+    *edit->why = reason;
     return LOOM_E_INVALID;
 }
 
@@ -43,12 +43,12 @@ static bool is_plain_word(struct slice word)
 static int list_append(struct rights_list *list, struct rights_word word)
 {
     if (list->n == list->room) {
-        uint32_t room = list->room != 0 ? 2 * list->room : 4;
-        void *to = mem_realloc(MEM_OTHER, list->all, room * sizeof *list->all);
+        uint32_t capacity = list->room != 0 ? 2 * list->room : 4;
+        void *to = mem_realloc(MEM_OTHER, list->all, capacity * sizeof *list->all);
 
         if (to == NULL) return LOOM_E_NOMEM;
         list->all = to;
-        list->room = room;
+        list->room = capacity;
     }
     list->all[list->n++] = word;
     return 0;
@@ -127,27 +127,27 @@ static const char *unknown_command_error(void)
 
 /* rule_error() validates a name of the form "command" or "command|argument". It returns an error
  * message, or NULL if the name is valid. */
-static const char *rule_fault(struct slice name, bool allows)
+static const char *rule_error(struct slice name, bool allows)
 {
     const char *bar = memrchr(name.at, '|', name.bytes);
     struct slice head = slice_of(name.at, bar != NULL ? (size_t)(bar - name.at) : name.bytes);
     const char *first_bar = memchr(head.at, '|', head.bytes);
-    const struct command *row =
+    const struct command *def =
         command_find(first_bar != NULL ? slice_of(head.at, (size_t)(first_bar - head.at)) : head);
 
-    if (row == NULL) return unknown_command_error();
+    if (def == NULL) return unknown_command_error();
     if (bar == NULL) return NULL;
     if (first_bar != NULL)
-        return allows && command_child(row, slice_from(head, (size_t)(first_bar - head.at) + 1))
+        return allows && command_child(def, slice_from(head, (size_t)(first_bar - head.at) + 1))
                    ? "Allowing first-arg of a subcommand is not supported"
                    : unknown_name;
     struct slice tail = slice_from(name, head.bytes + 1);
 
-    if (command_child(row, tail) != NULL) return NULL;
+    if (command_child(def, tail) != NULL) return NULL;
     if (!allows) return unknown_name;
     if (tail.bytes == 0) return syntax_error;
     /* In Valkey, DEBUG has no subcommands, so a rule may name any first argument. */
-    return row->children == NULL || strcmp(row->name, "debug") == 0 ? NULL : unknown_name;
+    return def->children == NULL || strcmp(def->name, "debug") == 0 ? NULL : unknown_name;
 }
 
 /* rule_covers() returns true if the later rule makes the earlier rule redundant. That is the case
@@ -162,16 +162,16 @@ static int edit_commands(const struct edit *edit, struct slice word)
 {
     struct rights_list *rules = &edit->selector->rules;
     struct rights_word rule = {slice_from(word, 1), .category = CATEGORIES, word.at[0] == '+'};
-    const char *fault = NULL;
+    const char *message = NULL;
     uint32_t n = 0;
 
     if (rule.text.bytes > 0 && rule.text.at[0] == '@') {
         rule.category = (uint8_t)category_find(slice_from(rule.text, 1));
-        if (rule.category == CATEGORIES) fault = unknown_name;
+        if (rule.category == CATEGORIES) message = unknown_name;
     } else if (!(edit->options & (RIGHTS_ANY_NAME | RIGHTS_AS_WRITTEN))) {
-        fault = rule_fault(rule.text, rule.allows);
+        message = rule_error(rule.text, rule.allows);
     }
-    if (fault != NULL) return edit_refused(edit, fault);
+    if (message != NULL) return edit_refused(edit, message);
     if (edit->options & RIGHTS_AS_WRITTEN) return list_append(rules, rule);
     for (uint32_t i = 0; i < rules->n; i++)
         if (!rule_covers(rule.text, rules->all[i].text)) rules->all[n++] = rules->all[i];
@@ -214,22 +214,22 @@ static int edit_selector(const struct edit *edit, struct slice word)
     return 0;
 }
 
-static struct selector *selector_add(struct rights *rights, unsigned options)
+static struct selector *selector_add(struct rights *permissions, unsigned options)
 {
-    struct selector *all =
-        mem_realloc(MEM_OTHER, rights->selectors, (rights->n_selectors + 1) * sizeof *all);
+    struct selector *all = mem_realloc(MEM_OTHER, permissions->selectors,
+                                       (permissions->n_selectors + 1) * sizeof *all);
 
     if (all == NULL) return NULL;
-    rights->selectors = all;
-    all[rights->n_selectors] =
+    permissions->selectors = all;
+    all[permissions->n_selectors] =
         (struct selector){.all_channels = options & RIGHTS_ALL_CHANNELS, .dbs = RIGHTS_ALL_DBS};
-    return &all[rights->n_selectors++];
+    return &all[permissions->n_selectors++];
 }
 
-static void selectors_cut(struct rights *rights, uint32_t n)
+static void selectors_truncate(struct rights *permissions, uint32_t n)
 {
-    while (rights->n_selectors > n) {
-        struct selector *s = &rights->selectors[--rights->n_selectors];
+    while (permissions->n_selectors > n) {
+        struct selector *s = &permissions->selectors[--permissions->n_selectors];
 
         mem_free(MEM_OTHER, s->rules.all);
         mem_free(MEM_OTHER, s->keys.all);
@@ -259,20 +259,21 @@ bool rights_next_word(struct slice *rest, struct slice *ret)
     return true;
 }
 
-int rights_change(struct rights *rights, struct slice word, unsigned options, const char **ret_why)
+int rights_change(struct rights *permissions, struct slice word, unsigned options,
+                  const char **ret_reason)
 {
-    struct edit edit = {rights->selectors, options, ret_why};
+    struct edit edit = {permissions->selectors, options, ret_reason};
     int rc = 0;
 
     if (slice_is(word, "clearselectors")) {
-        selectors_cut(rights, 1);
+        selectors_truncate(permissions, 1);
         return 0;
     }
     if (word.bytes < 2 || word.at[0] != '(' || word.at[word.bytes - 1] != ')')
         return edit_selector(&edit, word);
-    if (rights->n_selectors > SELECTORS_MAX)
-        return edit_refused(&edit, "A user has at most 256 selectors");
-    edit.selector = selector_add(rights, options);
+    if (permissions->n_selectors > SELECTORS_MAX)
+        return edit_refused(&edit, "Too many selectors: a user can have at most 256");
+    edit.selector = selector_add(permissions, options);
     if (edit.selector == NULL) return LOOM_E_NOMEM;
     /* Reject a rule that ends with ')', because it would end the selector when the rules are parsed
      * again. */
@@ -285,47 +286,48 @@ int rights_change(struct rights *rights, struct slice word, unsigned options, co
 
 /* ---- allocation and parsing ------------------------------------------------------------------ */
 
-static struct rights *rights_with_room(unsigned options, size_t text_bytes)
+static struct rights *permissions_alloc(unsigned options, size_t text_bytes)
 {
-    struct rights *rights = mem_zalloc(MEM_OTHER, sizeof *rights + text_bytes);
+    struct rights *permissions = mem_zalloc(MEM_OTHER, sizeof *permissions + text_bytes);
 
-    if (rights == NULL) return NULL;
-    rights->refs = 1;
-    if (selector_add(rights, options) != NULL) return rights;
-    mem_free(MEM_OTHER, rights);
+    if (permissions == NULL) return NULL;
+    permissions->refs = 1;
+    if (selector_add(permissions, options) != NULL) return permissions;
+    mem_free(MEM_OTHER, permissions);
     return NULL;
 }
 
-struct rights *rights_new(unsigned options) { return rights_with_room(options, 0); }
+struct rights *rights_new(unsigned options) { return permissions_alloc(options, 0); }
 
 int rights_parse(struct slice text, struct rights **ret)
 {
-    struct rights *rights = rights_with_room(0, text.bytes);
+    struct rights *permissions = permissions_alloc(0, text.bytes);
     struct slice rest, word;
-    const char *why;
+    const char *reason;
 
-    if (rights == NULL) return LOOM_E_NOMEM;
-    if (text.bytes > 0) memcpy(rights + 1, text.at, text.bytes);
-    rest = rights->text = slice_of(rights + 1, text.bytes);
-    int rc = next_plain_word(&rest, &rights->name) ? 0 : LOOM_E_INVALID;
+    if (permissions == NULL) return LOOM_E_NOMEM;
+    if (text.bytes > 0) memcpy(permissions + 1, text.at, text.bytes);
+    rest = permissions->text = slice_of(permissions + 1, text.bytes);
+    int rc = next_plain_word(&rest, &permissions->name) ? 0 : LOOM_E_INVALID;
 
     while (rc == 0 && rights_next_word(&rest, &word))
-        rc = rights_change(rights, word, RIGHTS_AS_WRITTEN, &why);
-    if (rc == 0) *ret = rights;
-    else rights_drop(rights);
+        rc = rights_change(permissions, word, RIGHTS_AS_WRITTEN, &reason);
+    if (rc == 0) *ret = permissions;
+    else rights_drop(permissions);
     return rc;
 }
 
-struct rights *rights_hold(struct rights *rights)
+struct rights *rights_hold(struct rights *permissions)
 {
-    if (rights != NULL) __atomic_fetch_add(&rights->refs, 1, __ATOMIC_RELAXED);
-    return rights;
+    if (permissions != NULL) __atomic_fetch_add(&permissions->refs, 1, __ATOMIC_RELAXED);
+    return permissions;
 }
 
-void rights_drop(struct rights *rights)
+void rights_drop(struct rights *permissions)
 {
-    if (rights == NULL || __atomic_sub_fetch(&rights->refs, 1, __ATOMIC_ACQ_REL) > 0) return;
-    selectors_cut(rights, 0);
-    mem_free(MEM_OTHER, rights->selectors);
-    mem_free(MEM_OTHER, rights);
+    if (permissions == NULL || __atomic_sub_fetch(&permissions->refs, 1, __ATOMIC_ACQ_REL) > 0)
+        return;
+    selectors_truncate(permissions, 0);
+    mem_free(MEM_OTHER, permissions->selectors);
+    mem_free(MEM_OTHER, permissions);
 }

@@ -67,7 +67,8 @@ struct rights *rights_new(unsigned options);
 /* permissions_apply_rule() applies one rule, or one whole selector in parentheses. The permissions
  * borrow the bytes of `word`, which must outlive them.
  * Errors: LOOM_E_NOMEM, or LOOM_E_INVALID with Valkey's error text in *ret_reason. */
-int rights_change(struct rights *rights, struct slice word, unsigned options, const char **ret_why);
+int rights_change(struct rights *permissions, struct slice word, unsigned options,
+                  const char **ret_reason);
 /* permissions_next_word() removes the next whitespace-separated rule from the front of *rest and
  * stores it in *ret. A selector in parentheses counts as one rule. It returns false if no rule is
  * left. */
@@ -77,8 +78,8 @@ bool rights_next_word(struct slice *rest, struct slice *ret);
  * Errors: LOOM_E_NOMEM or LOOM_E_INVALID. */
 int rights_parse(struct slice text, struct rights **ret);
 /* permissions_hold() adds a reference and permissions_drop() releases one. Both accept NULL. */
-struct rights *rights_hold(struct rights *rights);
-void rights_drop(struct rights *rights);
+struct rights *rights_hold(struct rights *permissions);
+void rights_drop(struct rights *permissions);
 
 /* ---- authorization: permissions_check.c ------------------------------------------------------ */
 
@@ -100,25 +101,25 @@ struct refusal {
 
 /* permissions_allow() returns true if the command may run with these arguments in database `db`.
  * Otherwise it stores the reason in *ret. The arguments must match the command's arity. */
-bool rights_allow(const struct rights *rights, const struct command *row, uint32_t argc,
+bool rights_allow(const struct rights *permissions, const struct command *def, uint32_t argc,
                   const struct slice *argv, uint8_t db, struct refusal *ret);
 /* permissions_allow_channel() returns true if any selector allows the channel. A subscription
  * pattern must be identical to one of the user's channel patterns. */
-bool rights_allow_channel(const struct rights *rights, struct slice name, bool is_pattern);
+bool rights_allow_channel(const struct rights *permissions, struct slice name, bool is_pattern);
 /* permissions_allow_all() returns true if one selector allows every command, key, channel and
  * database. */
-bool rights_allow_all(const struct rights *rights);
+bool rights_allow_all(const struct rights *permissions);
 
 #define REFUSAL_TEXT_BYTES 512
 /* refusal_text() formats the error message for a denial into `ret` and returns it. The message has
  * no error code such as NOPERM. If is_verbose is true, it names the denied key, channel or
  * database. */
-const char *refusal_text(const struct refusal *refusal, const struct rights *rights, bool names_it,
-                         char ret[REFUSAL_TEXT_BYTES]);
+const char *refusal_text(const struct refusal *refusal, const struct rights *permissions,
+                         bool is_verbose, char ret[REFUSAL_TEXT_BYTES]);
 
 /* permissions_are_forwarded() returns true if the command runs a script. The script's commands are
  * authorized on the node that executes it, so the caller's permissions must accompany the
  * request. */
-bool rights_travel(const struct command *row);
+bool rights_travel(const struct command *def);
 
 #endif

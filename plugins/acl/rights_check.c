@@ -7,36 +7,36 @@
 #include "core/base/glob.h"
 #include "core/base/metric.h"
 
-enum { VERDICT_UNKNOWN, VERDICT_ALLOWED, VERDICT_REFUSED };
+enum { RESULT_UNKNOWN, RESULT_ALLOWED, RESULT_REFUSED };
 
 /* The command that is being authorized. */
-struct question {
+struct access_query {
     const struct command *row;
     uint32_t argc;
     const struct slice *argv;
     uint8_t db;
 };
 
-static bool refuse_argument(const struct question *q, enum refusal_kind kind, uint32_t argument,
-                            struct refusal *ret)
+static bool refuse_argument(const struct access_query *query, enum refusal_kind kind,
+                            uint32_t argument, struct refusal *ret)
 {
-    struct slice name = slice_of(q->row->name, strlen(q->row->name));
+    struct slice name = slice_of(query->row->name, strlen(query->row->name));
 
-    *ret = (struct refusal){kind, argument, kind == REFUSED_COMMAND ? name : q->argv[argument]};
+    *ret = (struct refusal){kind, argument, kind == REFUSED_COMMAND ? name : query->argv[argument]};
     return false;
 }
 
 /* ---- commands -------------------------------------------------------------------------------- */
 
-static bool selector_allows_command(struct selector *s, const struct question *q)
+static bool selector_allows_command(struct selector *s, const struct access_query *query)
 {
-    size_t index = command_index(q->row);
-    bool is_lasting = command_at(index) == q->row, allows = s->all_commands;
-    uint8_t verdict = is_lasting ? METRIC_READ(s->verdicts[index]) : VERDICT_UNKNOWN;
+    size_t index = command_index(query->row);
+    bool is_cacheable = command_at(index) == query->row, allows = s->all_commands;
+    uint8_t result = is_cacheable ? METRIC_READ(s->verdicts[index]) : RESULT_UNKNOWN;
 
-    if (verdict != VERDICT_UNKNOWN) return verdict == VERDICT_ALLOWED;
+    if (result != RESULT_UNKNOWN) return result == RESULT_ALLOWED;
     const char *name = command_at(index)->name;
-    uint32_t categories = category_bits(q->row);
+    uint32_t categories = category_bits(query->row);
     size_t bytes = strlen(name);
 
     for (uint32_t i = 0; i < s->rules.n; i++) {
@@ -51,11 +51,12 @@ static bool selector_allows_command(struct selector *s, const struct question *q
                    slice_is(slice_of(text.at, bytes), name)) {
             struct slice first = slice_of(text.at + bytes + 1, text.bytes - bytes - 1);
 
-            is_lasting = false;
-            if (q->argc > 1 && slice_compare_nocase(first, q->argv[1]) == 0) allows = rule->allows;
+            is_cacheable = false;
+            if (query->argc > 1 && slice_compare_nocase(first, query->argv[1]) == 0)
+                allows = rule->allows;
         }
     }
-    if (is_lasting) METRIC_SET(s->verdicts[index], allows ? VERDICT_ALLOWED : VERDICT_REFUSED);
+    if (is_cacheable) METRIC_SET(s->verdicts[index], allows ? RESULT_ALLOWED : RESULT_REFUSED);
     return allows;
 }
 
@@ -63,37 +64,42 @@ static bool selector_allows_command(struct selector *s, const struct question *q
 
 /* selector_allows_db() checks the database number in the given argument. An invalid number passes,
  * so that the command itself reports the error. */
-static bool selector_allows_db(const struct selector *s, const struct question *q,
+static bool selector_allows_db(const struct selector *s, const struct access_query *query,
                                uint32_t argument, struct refusal *ret)
 {
     int64_t db;
 
-    if (!bytes_to_i64(q->argv[argument], &db) || db < 0 || db >= STORE_DBS || (s->dbs >> db & 1))
+    if (!bytes_to_i64(query->argv[argument], &db) || db < 0 || db >= STORE_DBS ||
+        (s->dbs >> db & 1))
         return true;
-    return refuse_argument(q, REFUSED_DATABASE, argument, ret);
+    return refuse_argument(query, REFUSED_DATABASE, argument, ret);
 }
 
-static bool selector_allows_dbs(const struct selector *s, const struct question *q,
+static bool selector_allows_dbs(const struct selector *s, const struct access_query *query,
                                 struct refusal *ret)
 {
-    const uint32_t of_data = LOOM_CATEGORY_KEYSPACE | LOOM_CATEGORY_READ | LOOM_CATEGORY_WRITE;
+    const uint32_t data_categories =
+        LOOM_CATEGORY_KEYSPACE | LOOM_CATEGORY_READ | LOOM_CATEGORY_WRITE;
 
     if (s->dbs == RIGHTS_ALL_DBS) return true;
-    switch (q->row->shape) {
-    case SHAPE_CHOOSES_DB: return selector_allows_db(s, q, 1, ret);
-    case SHAPE_TWO_DBS: return selector_allows_db(s, q, 1, ret) && selector_allows_db(s, q, 2, ret);
-    case SHAPE_ALL_DBS: return refuse_argument(q, REFUSED_DATABASE, 0, ret);
+    switch (query->row->shape) {
+    case SHAPE_CHOOSES_DB: return selector_allows_db(s, query, 1, ret);
+    case SHAPE_TWO_DBS:
+        return selector_allows_db(s, query, 1, ret) && selector_allows_db(s, query, 2, ret);
+    case SHAPE_ALL_DBS: return refuse_argument(query, REFUSED_DATABASE, 0, ret);
     case SHAPE_TARGET_DB:
-        if (!selector_allows_db(s, q, 2, ret)) return false;
+        if (!selector_allows_db(s, query, 2, ret)) return false;
         break;
     case SHAPE_DB_OPTION:
-        for (uint32_t i = 3; i + 1 < q->argc; i++)
-            if (slice_is(q->argv[i], "db") && !selector_allows_db(s, q, i + 1, ret)) return false;
+        for (uint32_t i = 3; i + 1 < query->argc; i++)
+            if (slice_is(query->argv[i], "db") && !selector_allows_db(s, query, i + 1, ret))
+                return false;
         break;
     default:
-        if (q->row->first_key == 0 && !(category_bits(q->row) & of_data)) return true;
+        if (query->row->first_key == 0 && !(category_bits(query->row) & data_categories))
+            return true;
     }
-    return (s->dbs >> q->db & 1) || refuse_argument(q, REFUSED_DATABASE, 0, ret);
+    return (s->dbs >> query->db & 1) || refuse_argument(query, REFUSED_DATABASE, 0, ret);
 }
 
 /* ---- keys and channels ----------------------------------------------------------------------- */
@@ -115,66 +121,68 @@ static bool selector_reads_all(const struct selector *s)
     return false;
 }
 
-static bool selector_allows_keys(const struct selector *s, const struct question *q,
+static bool selector_allows_keys(const struct selector *s, const struct access_query *query,
                                  struct refusal *ret)
 {
     if (s->all_keys) return true;
-    uint32_t at = category_refused_key(q->row, q->argc, q->argv, selector_allows_key, s);
+    uint32_t at =
+        category_refused_key(query->row, query->argc, query->argv, selector_allows_key, s);
 
-    if (at != 0) return refuse_argument(q, REFUSED_KEY, at, ret);
-    at = category_key_pattern(q->row, q->argc, q->argv);
-    return at == 0 || selector_reads_all(s) || refuse_argument(q, REFUSED_PATTERN, at, ret);
+    if (at != 0) return refuse_argument(query, REFUSED_KEY, at, ret);
+    at = category_key_pattern(query->row, query->argc, query->argv);
+    return at == 0 || selector_reads_all(s) || refuse_argument(query, REFUSED_PATTERN, at, ret);
 }
 
 static bool selector_allows_channel(const struct selector *s, struct slice name, bool is_pattern)
 {
     for (uint32_t i = 0; i < s->channels.n; i++) {
-        struct slice own = s->channels.all[i].text;
+        struct slice allowed = s->channels.all[i].text;
 
-        if (is_pattern ? slice_equal(own, name) : glob_match_once(own, name)) return true;
+        if (is_pattern ? slice_equal(allowed, name) : glob_match_once(allowed, name)) return true;
     }
     return s->all_channels;
 }
 
-static bool selector_allows_channels(const struct selector *s, const struct question *q,
+static bool selector_allows_channels(const struct selector *s, const struct access_query *query,
                                      struct refusal *ret)
 {
-    enum command_shape shape = q->row->shape;
+    enum command_shape shape = query->row->shape;
     bool all = shape == SHAPE_CHANNELS || shape == SHAPE_CHANNEL_PATTERNS;
-    uint32_t end = all ? q->argc : shape == SHAPE_CHANNEL ? 2 : 0;
+    uint32_t end = all ? query->argc : shape == SHAPE_CHANNEL ? 2 : 0;
 
     for (uint32_t i = 1; i < end; i++)
-        if (!selector_allows_channel(s, q->argv[i], shape == SHAPE_CHANNEL_PATTERNS))
-            return refuse_argument(q, REFUSED_CHANNEL, i, ret);
+        if (!selector_allows_channel(s, query->argv[i], shape == SHAPE_CHANNEL_PATTERNS))
+            return refuse_argument(query, REFUSED_CHANNEL, i, ret);
     return true;
 }
 
 /* ---- complete checks ------------------------------------------------------------------------- */
 
-static bool selector_allows(struct selector *s, const struct question *q, struct refusal *ret)
+static bool selector_allows(struct selector *s, const struct access_query *query,
+                            struct refusal *ret)
 {
-    if (!selector_allows_dbs(s, q, ret)) return false;
-    if (!selector_allows_command(s, q)) return refuse_argument(q, REFUSED_COMMAND, 0, ret);
-    if (q->row->shape != SHAPE_WRAPPER)
-        return selector_allows_keys(s, q, ret) && selector_allows_channels(s, q, ret);
-    const struct question carried = {command_resolve(q->argc - 2, q->argv + 2), q->argc - 2,
-                                     q->argv + 2, q->db};
+    if (!selector_allows_dbs(s, query, ret)) return false;
+    if (!selector_allows_command(s, query)) return refuse_argument(query, REFUSED_COMMAND, 0, ret);
+    if (query->row->shape != SHAPE_WRAPPER)
+        return selector_allows_keys(s, query, ret) && selector_allows_channels(s, query, ret);
+    const struct access_query wrapped = {command_resolve(query->argc - 2, query->argv + 2),
+                                         query->argc - 2, query->argv + 2, query->db};
 
     /* An unknown wrapped command or a nested LOOM.ONCE is never executed, so it needs no check. */
-    return carried.row == NULL || carried.row == q->row || selector_allows(s, &carried, ret);
+    return wrapped.row == NULL || wrapped.row == query->row || selector_allows(s, &wrapped, ret);
 }
 
-bool rights_allow(const struct rights *rights, const struct command *row, uint32_t argc,
+bool rights_allow(const struct rights *permissions, const struct command *def, uint32_t argc,
                   const struct slice *argv, uint8_t db, struct refusal *ret)
 {
-    struct question q = {row, argc, argv, db};
+    struct access_query query = {def, argc, argv, db};
     struct refusal refusal;
 
-    if (row->flags & COMMAND_NO_AUTH) return true;
-    if (row->authorized_as != NULL)
-        q.row = command_find(slice_of(row->authorized_as, strlen(row->authorized_as)));
-    for (uint32_t i = 0; i < rights->n_selectors; i++) {
-        if (selector_allows(&rights->selectors[i], &q, &refusal)) return true;
+    if (def->flags & COMMAND_NO_AUTH) return true;
+    if (def->authorized_as != NULL)
+        query.row = command_find(slice_of(def->authorized_as, strlen(def->authorized_as)));
+    for (uint32_t i = 0; i < permissions->n_selectors; i++) {
+        if (selector_allows(&permissions->selectors[i], &query, &refusal)) return true;
         if (i == 0 || refusal.kind > ret->kind ||
             (refusal.kind == ret->kind && refusal.argument > ret->argument))
             *ret = refusal;
@@ -182,17 +190,17 @@ bool rights_allow(const struct rights *rights, const struct command *row, uint32
     return false;
 }
 
-bool rights_allow_channel(const struct rights *rights, struct slice name, bool is_pattern)
+bool rights_allow_channel(const struct rights *permissions, struct slice name, bool is_pattern)
 {
-    for (uint32_t i = 0; i < rights->n_selectors; i++)
-        if (selector_allows_channel(&rights->selectors[i], name, is_pattern)) return true;
+    for (uint32_t i = 0; i < permissions->n_selectors; i++)
+        if (selector_allows_channel(&permissions->selectors[i], name, is_pattern)) return true;
     return false;
 }
 
-bool rights_allow_all(const struct rights *rights)
+bool rights_allow_all(const struct rights *permissions)
 {
-    for (uint32_t i = 0; i < rights->n_selectors; i++) {
-        const struct selector *s = &rights->selectors[i];
+    for (uint32_t i = 0; i < permissions->n_selectors; i++) {
+        const struct selector *s = &permissions->selectors[i];
         bool all = s->all_commands && s->all_keys && s->all_channels && s->dbs == RIGHTS_ALL_DBS;
 
         for (uint32_t k = 0; all && k < s->rules.n; k++) all = s->rules.all[k].allows;
@@ -201,8 +209,8 @@ bool rights_allow_all(const struct rights *rights)
     return false;
 }
 
-const char *refusal_text(const struct refusal *refusal, const struct rights *rights, bool names_it,
-                         char ret[REFUSAL_TEXT_BYTES])
+const char *refusal_text(const struct refusal *refusal, const struct rights *permissions,
+                         bool is_verbose, char ret[REFUSAL_TEXT_BYTES])
 {
     static const char *const forms[][3] = {
         [REFUSED_DATABASE] = {"access database ", "", "database"},
@@ -210,13 +218,13 @@ const char *refusal_text(const struct refusal *refusal, const struct rights *rig
         [REFUSED_KEY] = {"access the '", "' key", "a key"},
         [REFUSED_CHANNEL] = {"access the '", "' channel", "a channel"}};
     const char *const *form = forms[refusal->kind];
-    struct slice user = rights->name, object = refusal->object;
+    struct slice user = permissions->name, object = refusal->object;
 
     if (refusal->kind == REFUSED_PATTERN)
         snprintf(ret, REFUSAL_TEXT_BYTES,
                  "%s option of SORT denied due to insufficient ACL permissions.",
                  slice_is(object, "by") ? "BY" : "GET");
-    else if (!names_it && form[2] != NULL)
+    else if (!is_verbose && form[2] != NULL)
         snprintf(ret, REFUSAL_TEXT_BYTES, "No permissions to access %s", form[2]);
     else
         snprintf(ret, REFUSAL_TEXT_BYTES, "User %.*s has no permissions to %s%.*s%s",
@@ -224,8 +232,8 @@ const char *refusal_text(const struct refusal *refusal, const struct rights *rig
     return ret;
 }
 
-bool rights_travel(const struct command *row)
+bool rights_travel(const struct command *def)
 {
-    return (row->flags & COMMAND_SCRIPT) && row->first_key > 0 &&
-           (category_bits(row) & LOOM_CATEGORY_SCRIPTING);
+    return (def->flags & COMMAND_SCRIPT) && def->first_key > 0 &&
+           (category_bits(def) & LOOM_CATEGORY_SCRIPTING);
 }

@@ -24,7 +24,7 @@ uint64_t throttle_key(const struct throttle *t, const struct sockaddr_storage *f
 }
 
 /* throttle_find_entry() returns the entry for the key or, if none exists, the entry to replace. */
-static struct throttle_place *throttle_place(struct throttle *t, uint64_t key)
+static struct throttle_place *throttle_find_entry(struct throttle *t, uint64_t key)
 {
     struct throttle_place *set = t->places[key % THROTTLE_SETS], *least = set;
 
@@ -41,13 +41,13 @@ enum throttle_answer throttle_ask(struct throttle *t, uint64_t key, uint64_t now
     enum throttle_answer answer = THROTTLE_TRY;
 
     pthread_mutex_lock(&t->lock);
-    struct throttle_place *place = throttle_place(t, key);
+    struct throttle_place *entry = throttle_find_entry(t, key);
 
-    if (delay_ms != 0 && place->key == key &&
-        place->forgiven_ms > now_ms + (THROTTLE_BURST - 1) * delay_ms) {
-        if (now_ms >= place->counted_ms + COUNTED_MS) place->n_waiting = 0;
-        if (place->n_waiting == 0) place->counted_ms = now_ms;
-        answer = place->n_waiting++ < THROTTLE_WAITING_MAX ? THROTTLE_WAIT : THROTTLE_REFUSE;
+    if (delay_ms != 0 && entry->key == key &&
+        entry->forgiven_ms > now_ms + (THROTTLE_BURST - 1) * delay_ms) {
+        if (now_ms >= entry->counted_ms + COUNTED_MS) entry->n_waiting = 0;
+        if (entry->n_waiting == 0) entry->counted_ms = now_ms;
+        answer = entry->n_waiting++ < THROTTLE_WAITING_MAX ? THROTTLE_WAIT : THROTTLE_REFUSE;
         METRIC_ADD(t->n_waits, answer == THROTTLE_WAIT);
         METRIC_ADD(t->n_refusals, answer == THROTTLE_REFUSE);
     }
@@ -58,10 +58,10 @@ enum throttle_answer throttle_ask(struct throttle *t, uint64_t key, uint64_t now
 void throttle_count_failure(struct throttle *t, uint64_t key, uint64_t now_ms)
 {
     pthread_mutex_lock(&t->lock);
-    struct throttle_place *place = throttle_place(t, key);
+    struct throttle_place *entry = throttle_find_entry(t, key);
 
-    if (place->key != key || place->forgiven_ms < now_ms)
-        *place = (struct throttle_place){.key = key, .forgiven_ms = now_ms};
-    place->forgiven_ms += METRIC_READ(t->delay_ms);
+    if (entry->key != key || entry->forgiven_ms < now_ms)
+        *entry = (struct throttle_place){.key = key, .forgiven_ms = now_ms};
+    entry->forgiven_ms += METRIC_READ(t->delay_ms);
     pthread_mutex_unlock(&t->lock);
 }

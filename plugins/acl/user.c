@@ -121,15 +121,15 @@ struct draft {
     unsigned options;
 };
 
-static int draft_password(struct draft *draft, struct slice word, const char **ret_why)
+static int draft_password(struct draft *draft, struct slice word, const char **ret_reason)
 {
     struct slice rest = slice_of(word.at + 1, word.bytes - 1);
     struct text *all = &draft->hashes;
     char hash[LOGIN_HASH_BYTES];
     size_t at = 0;
 
-    *ret_why = "The password hash must be exactly 64 characters and contain only lowercase "
-               "hexadecimal characters";
+    *ret_reason = "The password hash must be exactly 64 characters and contain only lowercase "
+                  "hexadecimal characters";
     if (word.at[0] == '>' || word.at[0] == '<') {
         if (!password_hash(rest, hash)) return LOOM_E_NOMEM;
     } else {
@@ -142,24 +142,24 @@ static int draft_password(struct draft *draft, struct slice word, const char **r
         draft->needs_no_password = false;
         return all->failed ? LOOM_E_NOMEM : 0;
     }
-    *ret_why = "The password you are trying to remove from the user does not exist";
+    *ret_reason = "The password you are trying to remove from the user does not exist";
     if (at == all->used) return LOOM_E_INVALID;
     all->used -= sizeof hash;
     memmove(all->at + at, all->at + at + sizeof hash, all->used - at);
     return 0;
 }
 
-static int draft_word(struct draft *draft, struct slice word, const char **ret_why)
+static int draft_word(struct draft *draft, struct slice word, const char **ret_reason)
 {
-    bool is;
+    bool is_set;
 
-    if ((is = slice_is(word, "on")) || slice_is(word, "off")) {
-        draft->is_on = is;
-    } else if ((is = slice_is(word, "skip-sanitize-payload")) ||
+    if ((is_set = slice_is(word, "on")) || slice_is(word, "off")) {
+        draft->is_on = is_set;
+    } else if ((is_set = slice_is(word, "skip-sanitize-payload")) ||
                slice_is(word, "sanitize-payload")) {
-        draft->skips_sanitizing = is;
-    } else if ((is = slice_is(word, "nopass")) || slice_is(word, "resetpass")) {
-        draft->needs_no_password = is;
+        draft->skips_sanitizing = is_set;
+    } else if ((is_set = slice_is(word, "nopass")) || slice_is(word, "resetpass")) {
+        draft->needs_no_password = is_set;
         draft->hashes.used = 0;
     } else if (slice_is(word, "reset")) {
         rights_drop(draft->rights);
@@ -168,9 +168,9 @@ static int draft_word(struct draft *draft, struct slice word, const char **ret_w
         draft->rights = rights_new(draft->options);
         if (draft->rights == NULL) return LOOM_E_NOMEM;
     } else if (word.bytes > 0 && memchr("><#!", word.at[0], 4) != NULL) {
-        return draft_password(draft, word, ret_why);
+        return draft_password(draft, word, ret_reason);
     } else {
-        return rights_change(draft->rights, word, draft->options, ret_why);
+        return rights_change(draft->rights, word, draft->options, ret_reason);
     }
     return 0;
 }
@@ -204,20 +204,20 @@ static int shown_bytes(struct slice word, const char **ret_more)
 }
 
 static int rules_refused(const struct user_rules *rules, uint32_t i, struct slice word,
-                         const char *why, struct error *error)
+                         const char *reason, struct error *error)
 {
     const char *more;
     int bytes = shown_bytes(word, &more);
 
     if (rules->is_quiet)
         return error_set(error, LOOM_E_INVALID, "rule %u: %s", i + 1,
-                         why != NULL ? why : "Unmatched parenthesis in acl selector");
-    if (why == NULL)
+                         reason != NULL ? reason : "Unmatched parenthesis in acl selector");
+    if (reason == NULL)
         return error_set(error, LOOM_E_INVALID,
                          "Unmatched parenthesis in acl selector starting at '%.*s%s'.", bytes,
                          word.at, more);
     return error_set(error, LOOM_E_INVALID, "Error in ACL SETUSER modifier '%.*s%s': %s", bytes,
-                     word.at, more, why);
+                     word.at, more, reason);
 }
 
 static bool ends_selector(struct slice word)
@@ -232,7 +232,7 @@ static int draft_rules(struct draft *draft, const struct user_rules *rules, cons
 {
     for (uint32_t i = 0; i < rules->n_words; i++) {
         struct slice word = slice_of(joined, rules->words[i].bytes);
-        const char *why = NULL;
+        const char *reason = NULL;
         uint32_t first = i;
 
         while (word.bytes > 0 && word.at[0] == '(' && !ends_selector(rules->words[i])) {
@@ -241,9 +241,10 @@ static int draft_rules(struct draft *draft, const struct user_rules *rules, cons
             word.bytes += 1 + rules->words[i].bytes;
         }
         joined += word.bytes + 1;
-        int rc = draft_word(draft, word, &why);
+        int rc = draft_word(draft, word, &reason);
 
-        if (rc != 0) return rc == LOOM_E_NOMEM ? rc : rules_refused(rules, first, word, why, error);
+        if (rc != 0)
+            return rc == LOOM_E_NOMEM ? rc : rules_refused(rules, first, word, reason, error);
     }
     return 0;
 }
@@ -257,24 +258,26 @@ static int rules_check(const struct user_rules *rules, struct error *error)
             return error_set(error, LOOM_E_INVALID,
                              "Usernames can't contain spaces or null characters");
     if (rules->name.bytes == 0 || rules->name.bytes > USER_NAME_MAX)
-        return error_set(error, LOOM_E_INVALID, "a user's name has 1 to %u bytes", USER_NAME_MAX);
+        return error_set(error, LOOM_E_INVALID,
+                         "invalid user name: the length must be 1 to %u bytes", USER_NAME_MAX);
     for (uint32_t i = 0; i < rules->n_words; i++) bytes += rules->words[i].bytes + 1;
     if (bytes <= USER_LINE_MAX) return 0;
-    return error_set(error, LOOM_E_INVALID, "a user's rules are at most %u bytes", USER_LINE_MAX);
+    return error_set(error, LOOM_E_INVALID, "ACL rules too long: the limit is %u bytes per user",
+                     USER_LINE_MAX);
 }
 
 static int draft_begin(struct draft *draft, const struct user *old, unsigned options)
 {
     size_t skipped = old != NULL ? user_name(old).bytes : 0;
     struct slice rest = slice_of("", 0), word;
-    const char *why;
+    const char *reason;
     int rc = 0;
 
     draft->options = old != NULL ? RIGHTS_AS_WRITTEN : options;
     draft->rights = rights_new(draft->options);
     if (draft->rights == NULL) return LOOM_E_NOMEM;
     if (old != NULL) rest = slice_of(old->line.at + skipped, old->line.bytes - skipped);
-    while (rc == 0 && rights_next_word(&rest, &word)) rc = draft_word(draft, word, &why);
+    while (rc == 0 && rights_next_word(&rest, &word)) rc = draft_word(draft, word, &reason);
     draft->options = options;
     return rc;
 }
@@ -282,7 +285,9 @@ static int draft_begin(struct draft *draft, const struct user *old, unsigned opt
 int user_change(const struct user *old, const struct user_rules *rules, struct user **ret,
                 struct error *error)
 {
-    uint64_t born = slice_equal(rules->name, USER_DEFAULT) ? 0 : old ? old->born : rules->born;
+    uint64_t created_version = slice_equal(rules->name, USER_DEFAULT) ? 0
+                               : old                                  ? old->born
+                                                                      : rules->born;
     struct text joined = {0}, line = {0};
     struct draft draft = {0};
     int rc = rules_check(rules, error);
@@ -295,30 +300,34 @@ int user_change(const struct user *old, const struct user_rules *rules, struct u
     if (rc == 0) rc = draft_rules(&draft, rules, joined.at, error);
     if (rc == 0) draft_write(&draft, rules->name, &line);
     if (rc == 0 && line.used > USER_LINE_MAX)
-        rc = error_set(error, LOOM_E_INVALID, "a user's rules are at most %u bytes", USER_LINE_MAX);
-    if (rc == 0) rc = line.failed ? LOOM_E_NOMEM : user_parse(text_bytes(&line), born, ret);
+        rc = error_set(error, LOOM_E_INVALID, "ACL rules too long: the limit is %u bytes per user",
+                       USER_LINE_MAX);
+    if (rc == 0)
+        rc = line.failed ? LOOM_E_NOMEM : user_parse(text_bytes(&line), created_version, ret);
     if (joined.at != NULL) explicit_bzero(joined.at, joined.used);
     rights_drop(draft.rights);
     text_free(&draft.hashes);
     text_free(&joined);
     text_free(&line);
-    return rc == LOOM_E_NOMEM ? error_set(error, rc, "no memory for a user") : rc;
+    return rc == LOOM_E_NOMEM ? error_set(error, rc, "cannot create the ACL user: out of memory")
+                              : rc;
 }
 
 int user_declare(const struct user_rules *rules, struct slice text, struct user **ret,
                  struct error *error)
 {
-    struct user_rules own = *rules;
+    struct user_rules split_rules = *rules;
     struct slice word;
 
-    own.n_words = 0;
-    for (struct slice rest = text; rights_next_word(&rest, &word);) own.n_words++;
-    struct slice *words = mem_alloc(MEM_CONFIG, (own.n_words + 1) * sizeof *words);
+    split_rules.n_words = 0;
+    for (struct slice rest = text; rights_next_word(&rest, &word);) split_rules.n_words++;
+    struct slice *words = mem_alloc(MEM_CONFIG, (split_rules.n_words + 1) * sizeof *words);
 
-    if (words == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for a user");
-    for (uint32_t i = 0; i < own.n_words; i++) rights_next_word(&text, &words[i]);
-    own.words = words;
-    int rc = user_change(NULL, &own, ret, error);
+    if (words == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot create the ACL user: out of memory");
+    for (uint32_t i = 0; i < split_rules.n_words; i++) rights_next_word(&text, &words[i]);
+    split_rules.words = words;
+    int rc = user_change(NULL, &split_rules, ret, error);
 
     mem_free(MEM_CONFIG, words);
     return rc;
@@ -343,7 +352,7 @@ static bool parse_head(struct user *user, struct slice *rest)
     return rest->bytes > 0 && rest->at[0] == ' ';
 }
 
-int user_parse(struct slice line, uint64_t born, struct user **ret)
+int user_parse(struct slice line, uint64_t created_version, struct user **ret)
 {
     size_t name_bytes = 0;
 
@@ -355,7 +364,7 @@ int user_parse(struct slice line, uint64_t born, struct user **ret)
 
     if (user == NULL) return LOOM_E_NOMEM;
     user->refs = 1;
-    user->born = born;
+    user->born = created_version;
     memcpy(user->name, line.at, name_bytes);
     user->line = slice_of(memcpy(user->name + name_bytes + 1, line.at, line.bytes), line.bytes);
     struct slice rest = slice_of(user->line.at + name_bytes, line.bytes - name_bytes);

@@ -64,7 +64,7 @@ int user_declare(const struct user_rules *rules, struct slice text, struct user 
 /* user_parse() recreates a user from the `line` member of an earlier user, and returns a new
  * reference in *ret.
  * Errors: LOOM_E_INVALID or LOOM_E_NOMEM. */
-int user_parse(struct slice line, uint64_t born, struct user **ret);
+int user_parse(struct slice line, uint64_t created_version, struct user **ret);
 /* user_hold() adds a reference and user_drop() releases one. Both accept NULL. */
 struct user *user_hold(struct user *user);
 void user_drop(struct user *user);

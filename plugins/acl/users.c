@@ -12,17 +12,17 @@
 #include "core/plugin/ini.h"
 
 /* users_lower_bound() returns the index at which the name is stored or would be inserted. */
-static uint32_t users_place(const struct users *users, struct slice name)
+static uint32_t users_lower_bound(const struct users *users, struct slice name)
 {
     uint32_t low = 0, high = users->n;
 
     while (low < high) {
         uint32_t middle = low + (high - low) / 2;
-        struct slice there = user_name(users->all[middle]);
-        size_t bytes = there.bytes < name.bytes ? there.bytes : name.bytes;
-        int order = bytes > 0 ? memcmp(there.at, name.at, bytes) : 0;
+        struct slice candidate = user_name(users->all[middle]);
+        size_t bytes = candidate.bytes < name.bytes ? candidate.bytes : name.bytes;
+        int order = bytes > 0 ? memcmp(candidate.at, name.at, bytes) : 0;
 
-        if (order < 0 || (order == 0 && there.bytes < name.bytes)) low = middle + 1;
+        if (order < 0 || (order == 0 && candidate.bytes < name.bytes)) low = middle + 1;
         else high = middle;
     }
     return low;
@@ -30,7 +30,7 @@ static uint32_t users_place(const struct users *users, struct slice name)
 
 struct user *users_find(const struct users *users, struct slice name)
 {
-    uint32_t at = users_place(users, name);
+    uint32_t at = users_lower_bound(users, name);
 
     return at < users->n && slice_equal(user_name(users->all[at]), name) ? users->all[at] : NULL;
 }
@@ -38,16 +38,16 @@ struct user *users_find(const struct users *users, struct slice name)
 int users_put(struct users *users, struct user *user)
 {
     if (users->n == users->room) {
-        uint32_t room = users->room != 0 ? 2 * users->room : 8;
-        void *to = mem_realloc(MEM_CONFIG, users->all, room * sizeof(struct user *));
+        uint32_t capacity = users->room != 0 ? 2 * users->room : 8;
+        void *to = mem_realloc(MEM_CONFIG, users->all, capacity * sizeof(struct user *));
 
         if (to == NULL) return LOOM_E_NOMEM;
         users->all = to;
-        users->room = room;
+        users->room = capacity;
     }
     user_hold(user);
     users_remove(users, user_name(user));
-    uint32_t at = users_place(users, user_name(user));
+    uint32_t at = users_lower_bound(users, user_name(user));
 
     memmove(users->all + at + 1, users->all + at, (users->n++ - at) * sizeof(struct user *));
     users->all[at] = user;
@@ -64,7 +64,7 @@ int users_put_all(struct users *users, const struct users *from)
 
 bool users_remove(struct users *users, struct slice name)
 {
-    uint32_t at = users_place(users, name);
+    uint32_t at = users_lower_bound(users, name);
 
     if (at == users->n || !slice_equal(user_name(users->all[at]), name)) return false;
     user_drop(users->all[at]);
@@ -109,13 +109,14 @@ int users_read(struct slice text, const struct users *known, struct users *ret)
 
     while (rc == 0 && text.bytes > 0) {
         struct slice line = ini_take_line(&text);
-        uint64_t born;
+        uint64_t created_version;
 
-        if (!bytes_to_u64(cut_word(&line), &born)) return LOOM_E_INVALID;
+        if (!bytes_to_u64(cut_word(&line), &created_version)) return LOOM_E_INVALID;
         struct user *user = users_find(known, cut_word(&(struct slice){line.at, line.bytes}));
 
-        if (user != NULL && user->born == born && slice_equal(user->line, line)) user_hold(user);
-        else if ((rc = user_parse(line, born, &user)) != 0) return rc;
+        if (user != NULL && user->born == created_version && slice_equal(user->line, line))
+            user_hold(user);
+        else if ((rc = user_parse(line, created_version, &user)) != 0) return rc;
         rc = users_put(ret, user);
         user_drop(user);
     }
@@ -148,9 +149,12 @@ static int load_line(const struct users_file *file, struct slice line, struct us
     if (users_find(users, rules.name) != NULL)
         rc = error_set(error, LOOM_E_INVALID, "Duplicate user '%s' found", user->name);
     else if (users_find(file->own, rules.name) != NULL)
-        rc =
-            error_set(error, LOOM_E_INVALID, "Duplicate user '%s': [users] has it too", user->name);
-    else if (users_put(users, user) != 0) rc = error_set(error, LOOM_E_NOMEM, "no memory");
+        rc = error_set(
+            error, LOOM_E_INVALID,
+            "Duplicate user '%s': it is also defined in [users]. Remove one of the definitions",
+            user->name);
+    else if (users_put(users, user) != 0)
+        rc = error_set(error, LOOM_E_NOMEM, "cannot add the user: out of memory");
     user_drop(user);
     return rc;
 }
