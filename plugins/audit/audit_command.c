@@ -1,8 +1,7 @@
-/* audit_command.c - administrative commands, before they run; see audit_command.h.
+/* This file reports administrative commands to the audit log before they run.
  *
- * What is shown of a command is listed here.  One that is not listed is recorded by its name alone
- * if its row says that it is administrative: an argument may be a secret.
- */
+ * The table below lists how many arguments of each command are recorded. An unlisted command with
+ * the flag COMMAND_ADMIN is recorded by its name alone, because an argument may be a secret. */
 #include "plugins/audit/audit_command.h"
 
 #include <stdio.h>
@@ -11,14 +10,18 @@
 #include "core/server/audit.h"
 #include "core/server/conn.h"
 
+/* Maximum number of bytes that are recorded of one argument. */
 #define WORD_BYTES 100u
 #define ALL UINT8_MAX
-#define UNRECORDED AUDIT_KINDS /* it only reads, and monitoring asks it all the time */
+/* Marks commands that are not recorded, mostly read-only commands that monitoring tools call
+ * constantly. */
+#define UNRECORDED AUDIT_KINDS
 
 static const struct treatment {
-    const char *name; /* ends in '|': all its subcommands; the first that fits holds */
+    /* A name that ends in '|' matches all subcommands. The first matching entry applies. */
+    const char *name;
     enum audit_kind kind;
-    uint8_t n_shown; /* of the arguments behind the name */
+    uint8_t n_shown; /* Number of arguments after the command name that are recorded. */
 } treatments[] = {
     {"acl|getuser", UNRECORDED, 0},
     {"acl|list", UNRECORDED, 0},
@@ -32,7 +35,7 @@ static const struct treatment {
     {"client|no-evict", UNRECORDED, 0},
     {"client|", AUDIT_COMMAND, ALL},
     {"config|get", UNRECORDED, 0},
-    {"config|", AUDIT_CONFIG, 0}, /* each change is an event of its own: server.c */
+    {"config|", AUDIT_CONFIG, 0}, /* server.c reports each changed setting as a separate event. */
     {"flushall", AUDIT_COMMAND, 0},
     {"flushdb", AUDIT_COMMAND, 0},
     {"swapdb", AUDIT_COMMAND, ALL},
@@ -50,7 +53,7 @@ static const struct treatment {
     {"plugin|swap", AUDIT_PLUGIN, 2},
     {"plugin|info", UNRECORDED, 0},
     {"plugin|list", UNRECORDED, 0},
-    {"loom.backup|begin", UNRECORDED, 0}, /* it reports itself */
+    {"loom.backup|begin", UNRECORDED, 0}, /* This command reports its own audit event. */
     {"loom.backup|read", UNRECORDED, 0},
     {"loom.backup|", AUDIT_BACKUP, ALL},
     {"save", AUDIT_BACKUP, 0},
@@ -80,6 +83,7 @@ static struct treatment treatment_of(const struct command *command)
     return (struct treatment){.kind = command->flags & COMMAND_ADMIN ? AUDIT_COMMAND : UNRECORDED};
 }
 
+/* is_ordinary() returns true for commands that applications routinely use, such as SCRIPT FLUSH. */
 static bool is_ordinary(const struct command *command)
 {
     return !(command->flags & COMMAND_ADMIN) && strcmp(command->group, "scripting") == 0;
@@ -115,7 +119,7 @@ bool audit_command_admit(struct call *call, bool again)
     return false;
 }
 
-/* The code alone: the rest of an error may repeat an argument. */
+/* Only the error code is recorded, because the rest of the message may repeat a secret argument. */
 void audit_command_failed(const struct call *call, struct slice error)
 {
     struct audit_event event = {treatment_of(call->command).kind, AUDIT_FAILED,

@@ -1,4 +1,4 @@
-/* chain.c - lines and the names of files; see chain.h. */
+/* This file formats and parses the lines and file names of the audit log. */
 #include "plugins/audit/chain.h"
 
 #include <dirent.h>
@@ -13,7 +13,8 @@
 
 #define TIME_BYTES 24u
 #define SEQ_DIGITS 16
-#define MEMBER_BYTES (sizeof ",\"prev\":\"\"" - 1 + CHAIN_SEAL_BYTES) /* of each of the last two */
+/* Length of each of the last two JSON members of a line. */
+#define MEMBER_BYTES (sizeof ",\"prev\":\"\"" - 1 + CHAIN_SEAL_BYTES)
 
 const char *chain_name(enum chain chain)
 {
@@ -59,7 +60,7 @@ size_t chain_append(enum chain chain, const char *key, struct chain_head *head, 
                                 *key != '\0' ? "hmac" : "hash", next.seal);
 }
 
-/* ---- taking a line apart --------------------------------------------------------------------- */
+/* ---- parsing a line -------------------------------------------------------------------------- */
 
 static bool take_bytes(struct slice *rest, size_t n)
 {
@@ -134,7 +135,8 @@ char *chain_path(const char *dir, enum chain chain, uint64_t seq, char ret[PATH_
     return ret;
 }
 
-/* seq_of_file - 0: not a file of this chain. */
+/* seq_of_file() returns the first seq encoded in a file name, or 0 if the file does not belong to
+ * this chain. */
 static uint64_t seq_of_file(enum chain chain, const char *name)
 {
     struct slice rest = slice_of_text(name);

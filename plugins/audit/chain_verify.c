@@ -1,4 +1,4 @@
-/* chain_verify.c - reading a chain from its oldest line to its last; see chain.h. */
+/* This file verifies a hash chain of the audit log from its oldest line to its newest. */
 #include <errno.h>
 #include <inttypes.h>
 #include <string.h>

@@ -1,4 +1,4 @@
-/* entry.c - see entry.h. */
+/* This file copies audit events and formats them as JSON. */
 #include "plugins/audit/entry.h"
 
 #include <inttypes.h>
@@ -6,7 +6,8 @@
 
 #include "core/base/json.h"
 
-#define NODE_ID_BYTES 64u /* none of which needs an escape */
+/* Maximum length of a node id. Its characters never need JSON escapes. */
+#define NODE_ID_BYTES 64u
 
 _Static_assert(JSON_ESCAPE_BYTES * sizeof(struct entry) + NODE_ID_BYTES + 160 <= CHAIN_BODY_BYTES,
                "all fits");

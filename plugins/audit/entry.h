@@ -1,4 +1,5 @@
-/* entry.h - an event that owns its bytes, and its form in a line.  [any-thread] */
+/* This header defines a self-contained copy of an audit event and its JSON form. Any thread may
+ * call these functions. */
 #ifndef PLUGINS_AUDIT_ENTRY_H
 #define PLUGINS_AUDIT_ENTRY_H
 
@@ -6,17 +7,19 @@
 #include "plugins/audit/chain.h"
 
 struct entry {
-    uint64_t unix_ms, client_id; /* 0: no client */
+    /* Time of the event, and the client's id, which is 0 if no client is involved. */
+    uint64_t unix_ms, client_id;
     enum audit_kind kind;
     enum audit_outcome outcome;
     uint32_t user_bytes;
     char user[64], from[64], what[AUDIT_WHAT_BYTES];
 };
 
-/* entry_fill - of an event as a module is told it; what is too long is cut. */
+/* entry_fill() copies an event, as passed to the module's `audited` hook, into `entry`. Strings
+ * that are too long are truncated. */
 void entry_fill(struct entry *entry, const struct audit_event *event);
-/* entry_format - members of a JSON object, all ASCII: any other byte is written as \u00XX.  Returns
- * the length. */
+/* entry_format() writes the entry as members of a JSON object and returns the length. The output is
+ * ASCII, and any other byte is written as \u00XX. */
 size_t entry_format(const struct entry *entry, const char *node_id, char ret[CHAIN_BODY_BYTES]);
 
 #endif

@@ -1,4 +1,5 @@
-/* module.c - what the module "audit" hands to the server: [audit], its facts, the events' slot. */
+/* This file defines the module "audit": the [audit] settings, its statistics, and the hook that
+ * receives audit events. */
 #include <string.h>
 #include <unistd.h>
 
@@ -18,7 +19,7 @@ struct audit_config {
 };
 
 struct auditing {
-    struct recorder *recorder; /* NULL: no record is kept */
+    struct recorder *recorder; /* NULL if audit.dir is empty and no audit log is written. */
     bool is_required;
 };
 
@@ -42,7 +43,7 @@ static int check_audit(const struct config *config, struct error *error)
     return 0;
 }
 
-/* None is live: a client that is recorded must not be able to end that. */
+/* No setting can be changed at run time, so that an audited client cannot disable auditing. */
 #define CONFIG_VALUES struct audit_config
 /* clang-format off */
 static const struct config_row rows[] = {
@@ -108,7 +109,7 @@ static void auditing_close(struct server *server)
     recorder_close(recorder);
 }
 
-/* ---- facts ----------------------------------------------------------------------------------- */
+/* ---- statistics ------------------------------------------------------------------------------ */
 
 static void auditing_facts(struct facts *f)
 {

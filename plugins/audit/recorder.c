@@ -1,4 +1,4 @@
-/* recorder.c - see recorder.h. */
+/* This file implements the queues and the writer thread of the audit log. */
 #include "plugins/audit/recorder.h"
 
 #include <errno.h>
@@ -13,31 +13,36 @@
 #include "core/base/mem.h"
 #include "plugins/audit/entry.h"
 
-#define AGAIN_MS 1000u /* a disk that has refused; a line about drops */
+/* Interval between retries of a failed write, and between two reports of dropped events. */
+#define AGAIN_MS 1000u
 #define ADDRESS_SLOTS 1024u
 
 enum verdict { VERDICT_OPEN, VERDICT_DURABLE, VERDICT_REFUSED };
 
 struct queue {
-    struct entry entries[RECORDER_QUEUE];   /* from n_taken to n_added they are the thread's */
-    enum verdict *verdicts[RECORDER_QUEUE]; /* of the thread that waits for it; or NULL */
+    /* A ring buffer. The writer thread owns the entries from n_taken up to n_added. */
+    struct entry entries[RECORDER_QUEUE];
+    /* For each entry, where to store the result for a waiting thread, or NULL. */
+    enum verdict *verdicts[RECORDER_QUEUE];
     uint64_t n_added, n_taken;
-    uint64_t n_unsaid; /* drops that no line tells of yet */
+    /* Number of dropped events that have not been reported in the audit log yet. */
+    uint64_t n_unsaid;
     uint64_t say_at_ms, retry_at_ms;
-    uint64_t second; /* in which the following refusals were let in */
+    /* The second (of the monotonic clock) in which the following two counters count denials. */
+    uint64_t second;
     uint32_t n_refusals;
     uint8_t n_refusals_from[ADDRESS_SLOTS];
     struct error failure;
-    struct trail trail; /* the thread's alone */
+    struct trail trail; /* Only the writer thread uses this member. */
 };
 
 struct recorder {
     struct trail_settings settings;
     const char *node_id;
-    int dir_fd; /* locked */
+    int dir_fd; /* The audit directory, locked with flock(). */
     pthread_t thread;
     bool running;
-    pthread_mutex_t lock; /* of what follows */
+    pthread_mutex_t lock; /* Protects the following members. */
     pthread_cond_t work, decided;
     bool stopping;
     struct recorder_status status;
@@ -46,7 +51,8 @@ struct recorder {
 
 static uint64_t monotonic_ms(void) { return clock_monotonic_ns() / 1000000; }
 
-/* wait_until - false: the time has come. */
+/* wait_until() waits on the condition until the monotonic time `ms`. It returns false on
+ * timeout. */
 static bool wait_until(struct recorder *r, pthread_cond_t *condition, uint64_t ms)
 {
     const struct timespec until = {(time_t)(ms / 1000), (long)(ms % 1000) * 1000000};
@@ -56,7 +62,8 @@ static bool wait_until(struct recorder *r, pthread_cond_t *condition, uint64_t m
 
 /* ---- reporting ------------------------------------------------------------------------------- */
 
-/* is_flood - by address, so that one who floods does not hide the others. */
+/* is_flood() counts a denial and returns true if it exceeds the rate limit. The limit is applied
+ * per address too, so that a flood from one address does not hide the denials of others. */
 static bool is_flood(struct queue *queue, const char *from)
 {
     const char *port = strrchr(from, ':');
@@ -149,7 +156,8 @@ static void gather_note(const struct recorder *r, struct trail *trail, const cha
     gather_entry(r, trail, &entry);
 }
 
-/* write_entries - without the lock; *end comes back as the end of those that had room. */
+/* write_entries() writes one batch of entries, up to *end, and runs without the lock. It lowers
+ * *end if not all entries fit in the batch. */
 static int write_entries(const struct recorder *r, struct queue *queue, uint64_t *end,
                          uint64_t n_dropped, bool sync, struct error *error)
 {
@@ -184,7 +192,8 @@ static void tell_verdicts(struct recorder *r, struct queue *queue, uint64_t end,
     pthread_cond_broadcast(&r->decided);
 }
 
-/* write_queue - one batch.  The lock is held, but not meanwhile.  false: the disk has refused. */
+/* write_queue() writes one batch and returns false if the write failed. The caller holds the lock,
+ * which is released during the I/O. */
 static bool write_queue(struct recorder *r, enum chain chain)
 {
     struct queue *queue = &r->queues[chain];
@@ -213,7 +222,8 @@ static bool write_queue(struct recorder *r, enum chain chain)
     return true;
 }
 
-/* due_ms - when the queue wants its next batch; UINT64_MAX: it has nothing. */
+/* due_ms() returns the monotonic time at which the queue's next batch is due, or UINT64_MAX if the
+ * queue has nothing to write. */
 static uint64_t due_ms(const struct queue *queue)
 {
     if (queue->n_added > queue->n_taken) return queue->retry_at_ms;

@@ -1,4 +1,4 @@
-/* trail.c - see trail.h. */
+/* This file appends to and rotates the files of one hash chain of the audit log. */
 #include "plugins/audit/trail.h"
 
 #include <errno.h>
@@ -40,8 +40,9 @@ static int open_file(struct trail *trail, uint64_t seq, int flags, struct error 
 
 /* ---- finding the end ------------------------------------------------------------------------- */
 
-/* read_last_line - into trail->head; the batch serves as its buffer.  A last line that is not sound
- * is not built upon, since with a key that would vouch for it: the chain breaks there, for good. */
+/* read_last_line() loads the last line of the file into writer->head, using the batch as a read
+ * buffer. If that line is invalid, the chain is not continued from it, because the next signed line
+ * would make it look authentic. The chain then stays broken at that point permanently. */
 static int read_last_line(struct trail *trail, uint64_t seq_of_file, struct error *error)
 {
     size_t n = trail->file_bytes < 2 * CHAIN_LINE_BYTES ? trail->file_bytes : 2 * CHAIN_LINE_BYTES;
@@ -69,12 +70,14 @@ static int read_last_line(struct trail *trail, uint64_t seq_of_file, struct erro
         return 0;
     snprintf(trail->finding, sizeof trail->finding,
              "the chain begins anew: its last line is damaged, or has another key");
-    trail->head = (struct chain_head){.seq = seq_of_file + trail->file_bytes}; /* beyond all */
+    /* Skip past every seq that the damaged file can contain. */
+    trail->head = (struct chain_head){.seq = seq_of_file + trail->file_bytes};
     trail_close(trail);
     return 0;
 }
 
-/* trail_resume - the file stays closed if the next line is to begin a new one. */
+/* chain_writer_resume() locates the end of the chain and opens its last file. It leaves the file
+ * closed if the next line must begin a new file. */
 static int trail_resume(struct trail *trail, struct error *error)
 {
     uint64_t *files = NULL;
@@ -83,7 +86,7 @@ static int trail_resume(struct trail *trail, struct error *error)
     size_t i = n;
 
     trail->head = (struct chain_head){0};
-    while (rc == 0 && i > 0 && trail->head.seq == 0) { /* past files without a line */
+    while (rc == 0 && i > 0 && trail->head.seq == 0) { /* Skip files that contain no line. */
         rc = open_file(trail, files[--i], 0, error);
         if (rc == 0) rc = read_last_line(trail, files[i], error);
     }
@@ -94,7 +97,8 @@ static int trail_resume(struct trail *trail, struct error *error)
 
 /* ---- rotation -------------------------------------------------------------------------------- */
 
-/* trail_rotate - old files go only when a line that says so is durable: remove_old(). */
+/* chain_writer_rotate() starts a new file. remove_old() deletes old files later, once a line that
+ * records their removal (in "first") is on disk. */
 static int trail_rotate(struct trail *trail, struct error *error)
 {
     uint32_t n_keep = trail->settings->n_keep;
@@ -113,7 +117,8 @@ static int trail_rotate(struct trail *trail, struct error *error)
     return rc;
 }
 
-/* What fails here is done after the next rotation. */
+/* remove_old() deletes the oldest files beyond audit.keep. Failures are ignored, because the next
+ * rotation tries again. */
 static void remove_old(const struct trail *trail)
 {
     const char *dir = trail->settings->dir;
@@ -133,7 +138,8 @@ static void remove_old(const struct trail *trail)
 
 /* ---- a batch --------------------------------------------------------------------------------- */
 
-/* is_unlinked - lines would go into a file that cannot be opened. */
+/* is_unlinked() returns true if the open file has been deleted, so that lines written to it would
+ * be lost. */
 static bool is_unlinked(int fd)
 {
     struct stat st;
@@ -143,7 +149,8 @@ static bool is_unlinked(int fd)
 
 int trail_begin(struct trail *trail, struct error *error)
 {
-    bool is_gone = trail->fd >= 0 && is_unlinked(trail->fd); /* the head stays: a gap shows */
+    /* The head is kept if the file was deleted, so that verification detects the gap. */
+    bool is_gone = trail->fd >= 0 && is_unlinked(trail->fd);
     int rc = trail->fd < 0 ? trail_resume(trail, error) : 0;
 
     if (is_gone) snprintf(trail->finding, sizeof trail->finding, "the file in use was removed");
@@ -181,7 +188,8 @@ int trail_write(struct trail *trail, bool sync, struct error *error)
     if (rc == 0 && (sync || trail->is_new_file) && fdatasync(trail->fd) != 0) rc = -errno;
     if (rc != 0) {
 
-        /* If not, what has been written comes twice: better than not at all. */
+        /* If the truncation fails too, the retry duplicates some lines, which is better than losing
+         * them. */
         if (ftruncate(trail->fd, (off_t)trail->file_bytes) == 0) errno = -rc;
         return trail_fail(trail, "written", error);
     }

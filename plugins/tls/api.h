@@ -1,9 +1,9 @@
-/* api.h - how other plugins use TLS without linking to this plugin or to OpenSSL.
+/* This header lets other plugins use TLS without linking to this plugin or to OpenSSL.
  *
- * server->tls points to the table from MODULE_OPEN on, and is NULL if the plugin is disabled.
- * Call only through the table: the headers below are included for their types and constants.  They
- * and certificates.h document each function, its thread and who owns its result.
- */
+ * server->tls points to the function table from MODULE_OPEN on, and is NULL if the plugin is
+ * disabled. Call the functions only through the table. The headers below are included for their
+ * types and constants. They and certificates.h document each function, its thread and the ownership
+ * of its result. */
 #ifndef PLUGINS_TLS_API_H
 #define PLUGINS_TLS_API_H
 
@@ -12,14 +12,15 @@
 
 #define CERTIFICATES_NAMES_BYTES 1025
 
-/* The connections that a port accepts.  Only server.port can be closed, which accepts none. */
+/* The kinds of connection that a port accepts: plaintext, either, TLS, or none. Only server.port
+ * can be TLS_CLOSED. */
 enum tls_mode { TLS_OFF = 0, TLS_EITHER, TLS_ON, TLS_CLOSED };
 enum tls_use { TLS_FOR_CLIENTS, TLS_FOR_PEERS, TLS_FOR_HTTP, TLS_USES };
 
-struct certificates; /* server->certificates */
+struct certificates; /* The instance is server->certificates. */
 
 struct tls_api {
-    /* certificates_NAME() of certificates.h */
+    /* Each member NAME points to certificates_NAME() of certificates.h. */
     enum tls_mode (*mode)(const struct certificates *all, enum tls_use use);
     struct tls_session *(*session)(struct certificates *all, enum tls_use use, enum tls_role role);
     struct tls_context *(*for_migrate)(struct certificates *all);
@@ -29,7 +30,7 @@ struct tls_api {
     void (*accepted)(struct certificates *all, enum tls_use use);
     void (*refused)(struct certificates *all, enum tls_use use, const char *from, const char *why);
 
-    /* tls_NAME() of session.h */
+    /* Each member NAME points to tls_NAME() of session.h. */
     bool (*is_opening)(struct slice bytes);
     void (*session_close)(struct tls_session *session);
     void (*feed)(struct tls_session *session, struct slice bytes);
@@ -46,7 +47,8 @@ struct tls_api {
     bool (*has_own_name)(const struct tls_session *session, const char *name);
     bool (*may_serve)(const struct tls_session *session);
 
-    /* tls_NAME() of context.h and relay.h; these work without a server. */
+    /* Each member NAME points to tls_NAME() of context.h or relay.h. These functions do not need a
+     * running server. */
     int (*context_open)(const struct tls_settings *settings, struct tls_context **ret,
                         struct error *error);
     void (*context_release)(struct tls_context *context);
@@ -55,8 +57,8 @@ struct tls_api {
     void (*relay_close)(struct tls_relay *relay);
 };
 
-/* tls_configured_mode - the value of "tls.peers" or "tls.http", or TLS_OFF if the plugin is
- * disabled.  Call it during the start or with the configuration's lock held. */
+/* tls_configured_mode() returns the value of the setting "tls.peers" or "tls.http", or TLS_OFF if
+ * the plugin is disabled. Call it during startup or with the configuration lock held. */
 static inline enum tls_mode tls_configured_mode(const struct config *config, const char *name)
 {
     const struct config_key *key = config_find(config, name);

@@ -1,4 +1,5 @@
-/* certificates.c - see certificates.h.  Loading is serialised by the configuration's lock. */
+/* This file loads, reloads and monitors the node's TLS certificates. The configuration lock
+ * serializes all loading. */
 #include "plugins/tls/certificates.h"
 
 #include <string.h>
@@ -10,7 +11,9 @@
 #include "core/server/audit.h"
 
 #define LOOK_MS 1000
-#define RETRY_LOOKS 10 /* after a failure, though no file has changed: time has */
+/* A failed reload is retried after this many polls even if no file has changed, because a
+ * certificate may have become valid. */
+#define RETRY_LOOKS 10
 #define DAY_S 86400
 
 enum context_of { OF_NODE, OF_PEERS, CONTEXTS };
@@ -21,28 +24,33 @@ static const char *const file_names[CONTEXTS][TLS_FILES] = {
     {"cert_file", "ca_file", "crl_file"}, {"peer_cert_file", "peer_ca_file", "crl_file"}};
 
 struct certificates {
-    uv_timer_t timer; /* first: it is freed with it */
+    /* Must be the first member, because the timer's close callback frees this struct. */
+    uv_timer_t timer;
     struct server *server;
-    pthread_mutex_t lock; /* of the next three; no other is taken under it */
+    pthread_mutex_t lock; /* A leaf lock that protects the next three members. */
     struct tls_context *contexts[CONTEXTS];
     char peer_names[CERTIFICATES_NAMES_BYTES];
-    struct error failure; /* of the last reload that the files' change has caused */
+    struct error failure; /* The error of the last reload if it failed; code 0 otherwise. */
 
-    /* Atomic: */
+    /* The following members are atomic. */
     uint32_t modes[TLS_USES], auth_clients, logs_in, migrates;
-    uint32_t generation;                   /* of the contexts */
-    int64_t expiry_s[CONTEXTS][TLS_FILES]; /* 0: no such file, or it is another one's too */
+    uint32_t generation; /* Incremented whenever the contexts are replaced. */
+    /* Unix time at which each file expires; 0 if the file is not configured or the peer context
+     * shares it with the node context. */
+    int64_t expiry_s[CONTEXTS][TLS_FILES];
     uint64_t n_reloads, n_failed_reloads, n_accepted[TLS_USES], n_refused[TLS_USES];
 
-    /* Under the configuration's lock: */
-    uint64_t fingerprint; /* of the files when they were last read */
+    /* The configuration lock protects the following members. */
+    uint64_t fingerprint; /* Result of fingerprint_files() when the files were last read. */
     uint32_t n_looks;
     enum urgency said[CONTEXTS][TLS_FILES];
 };
 
 /* ---- loading --------------------------------------------------------------------------------- */
 
-/* stat() follows links, so the exchange of a folder's link, as Kubernetes does it, shows too. */
+/* fingerprint_files() hashes the inode, size and ctime of all configured files. stat() follows
+ * symbolic links, so it also detects the swap of a directory link with which Kubernetes updates a
+ * secret. */
 static uint64_t fingerprint_files(const struct tls_config *own)
 {
     const char *const files[] = {own->cert_file,   own->key_file,       own->ca_file,
@@ -66,7 +74,8 @@ static void release_contexts(struct tls_context *contexts[CONTEXTS])
     for (int i = 0; i < CONTEXTS; i++) tls_context_release(contexts[i]);
 }
 
-/* The caller releases them, also after a failure. */
+/* open_contexts() loads the node and peer contexts into `ret`. The caller must release them, even
+ * after a failure. */
 static int open_contexts(const struct tls_config *own, struct tls_context *ret[CONTEXTS],
                          struct error *error)
 {
@@ -111,7 +120,8 @@ static int load_contexts(struct certificates *all, struct error *error)
     const struct tls_config *own = tls_config(all->server->config);
     struct tls_context *fresh[CONTEXTS] = {NULL}, *former[CONTEXTS];
 
-    all->fingerprint = fingerprint_files(own); /* first: what changes meanwhile is read again */
+    /* Take the fingerprint first, so that a file that changes during loading is loaded again. */
+    all->fingerprint = fingerprint_files(own);
     int rc = open_contexts(own, fresh, error);
 
     for (int i = 0; i < CONTEXTS && rc == 0; i++)
@@ -161,7 +171,8 @@ static void report_reload(struct certificates *all, const struct error *error)
                  "the former certificates stay: %s", error->text);
 }
 
-/* note_failure - the files that the settings name are not those in use.  false: it was known. */
+/* note_failure() logs and stores the error of a failed reload. It returns false, and does nothing,
+ * if the same error was already stored. */
 static bool note_failure(struct certificates *all, const struct error *error)
 {
     if (strcmp(error->text, all->failure.text) == 0) return false;
@@ -172,7 +183,7 @@ static bool note_failure(struct certificates *all, const struct error *error)
     return true;
 }
 
-/* Without an error to fill in, a refused change is being taken back. */
+/* If `error` is NULL, the call rolls back a rejected CONFIG SET. */
 int certificates_apply_files(struct server *server, struct error *error)
 {
     struct error why = {0};
@@ -188,7 +199,8 @@ int certificates_apply_modes(struct server *server, struct error *error)
 {
     struct certificates *all = server->certificates;
 
-    /* Files that the same change names come first: no port is switched on without them. */
+    /* If the same CONFIG SET names new files, load them first, so that no port enables TLS without
+     * them. */
     if (all->fingerprint != fingerprint_files(tls_config(server->config)))
         return certificates_apply_files(server, error);
     publish_modes(all);
@@ -206,7 +218,9 @@ int certificates_check(const struct config *config, struct error *error)
 
 /* ---- expiry ---------------------------------------------------------------------------------- */
 
-/* A revocation list is made for days or weeks: of that only the last day is worth a word. */
+/* check_expiry() returns how soon a file expires and, unless that is URGENCY_NONE, writes a warning
+ * to `ret`. A revocation list is valid for only days or weeks, so it causes a warning only on its
+ * last day. */
 static enum urgency judge_expiry(int64_t expiry_s, int context, enum tls_file file, char *ret,
                                  size_t room)
 {
@@ -374,7 +388,7 @@ void certificates_refused(struct certificates *all, enum tls_use use, const char
                  "TLS for %s: %s", use_names[use], why);
 }
 
-/* ---- facts ----------------------------------------------------------------------------------- */
+/* ---- statistics ------------------------------------------------------------------------------ */
 
 static void expiry_facts(struct facts *f, const struct certificates *all)
 {

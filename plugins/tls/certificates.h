@@ -1,12 +1,13 @@
-/* certificates.h - the node's TLS as [tls] has it now: its contexts, and what each port takes.
+/* This header provides the node's active TLS configuration: the contexts loaded from [tls] and the
+ * TLS mode of each port.
  *
- * The files are read at the start, by CONFIG SET, on SIGHUP, and when a look at them, once a
- * second, finds one changed.  All are taken or none: what does not load, does not match, or is not
- * valid yet or any more leaves the former ones in charge, is a problem in /health, and is tried
- * again.  Connections keep the context that they began with.
+ * The certificate files are loaded at startup, by CONFIG SET, on SIGHUP, and when a check once per
+ * second finds that one has changed. A reload is atomic. If a file fails to load, a key does not
+ * match, or a certificate is outside its validity period, the previous certificates stay in use.
+ * /health then reports a problem, and the reload is retried. A connection keeps the context with
+ * which it started.
  *
- * Thread: [any-thread], but for what is marked.
- */
+ * Thread: any, unless a comment names one. */
 #ifndef PLUGINS_TLS_CERTIFICATES_H
 #define PLUGINS_TLS_CERTIFICATES_H
 
@@ -14,37 +15,46 @@
 #include "plugins/tls/config_tls.h"
 #include "plugins/tls/session.h"
 
-/* certificates_open - LOOM_E_CONFIG, LOOM_E_NOMEM; close it all the same.
- * certificates_close - when no other thread runs; the loop's next turn frees it.  [control] */
+/* certificates_open() loads the files and creates server->certificates. It returns 0, LOOM_E_CONFIG
+ * or LOOM_E_NOMEM. Call certificates_close() even after a failure, once no other thread is running.
+ * The memory is freed in the next event-loop iteration.
+ * Thread: the control thread. */
 int certificates_open(struct server *server, struct error *error);
 void certificates_close(struct server *server);
-/* certificates_check - would the files load?  For --check-config. */
+/* certificates_check() tests whether the configured files can be loaded. --check-config uses it. */
 int certificates_check(const struct config *config, struct error *error);
-/* certificates_reload - now, changed or not; the outcome goes to the log.  [control] */
+/* certificates_reload() reloads the files even if they are unchanged, and logs the result. It runs
+ * on the control thread. */
 void certificates_reload(struct server *server);
-/* Setters: config_table.h. */
+/* These are the `apply` callbacks of the [tls] settings; see config_table.h. */
 int certificates_apply_files(struct server *server, struct error *error);
 int certificates_apply_modes(struct server *server, struct error *error);
 
 enum tls_mode certificates_mode(const struct certificates *all, enum tls_use use);
-/* certificates_session - for one connection of that use.  NULL: no memory, or no certificate. */
+/* certificates_session() creates a session for one connection, which the caller must close. It
+ * returns NULL if memory is exhausted or no certificate is configured. */
 struct tls_session *certificates_session(struct certificates *all, enum tls_use use,
                                          enum tls_role role);
-/* certificates_for_migrate - the caller releases it.  NULL: tls.migrate is not set. */
+/* certificates_for_migrate() returns the context for MIGRATE, which the caller must release. It
+ * returns NULL if tls.migrate is not set. */
 struct tls_context *certificates_for_migrate(struct certificates *all);
-/* certificates_log_in - is tls.auth_clients_user set?  certificates_peer_names - a copy. */
+/* certificates_login_enabled() returns true if tls.auth_clients_user is set.
+ * certificates_peer_names() copies the value of tls.peer_names to `ret`. */
 bool certificates_log_in(const struct certificates *all);
 void certificates_peer_names(struct certificates *all, char ret[CERTIFICATES_NAMES_BYTES]);
-/* certificates_revoke - has a reload revoked the other side of an established session?  *seen
- * begins as 0; while there has been no reload since it was last asked, it costs a load. */
+/* certificates_is_revoked() returns true if a reload has revoked the peer certificate of an
+ * established session. The caller keeps *generation for each session, starting at 0. If no reload
+ * has happened since the last call, the function returns false after a single memory load. */
 bool certificates_revoke(struct certificates *all, enum tls_use use,
                          const struct tls_session *session, uint32_t *seen);
-/* certificates_accepted, certificates_refused - count a handshake; the latter is audited. */
+/* certificates_accepted() and certificates_refused() count a successful and a failed handshake. The
+ * latter also reports an audit event with the peer address `from`. */
 void certificates_accepted(struct certificates *all, enum tls_use use);
 void certificates_refused(struct certificates *all, enum tls_use use, const char *from,
                           const char *why);
 
-/* certificates_facts - expiry, reloads, handshakes; and their problems. */
+/* certificates_statistics() reports expiry times, reload and handshake counters, and related health
+ * warnings. */
 void certificates_facts(struct facts *facts);
 
 #endif

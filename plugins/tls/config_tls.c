@@ -1,4 +1,5 @@
-/* config_tls.c - [tls]: what must fit together, Redis' spelling, and the rows. */
+/* This file defines the [tls] settings, checks that they are consistent, and translates Redis'
+ * `port` and `tls-port`. */
 #include "plugins/tls/config_tls.h"
 
 #include <string.h>
@@ -114,8 +115,9 @@ static void get_tls_port(const struct config *config, const struct config_key *k
     snprintf(ret, OPTION_TEXT_MAX, "%u", is_shared ? config->server.port : own->port);
 }
 
-/* 0, or the number of server.port: that takes the one kind no more, or again.  Any other value is
- * left as it is, to be refused. */
+/* translate_port() converts a CONFIG SET of Redis' `port` or `tls-port` into a change of
+ * tls.clients. The value 0 disables that kind of connection (plaintext or TLS) on server.port, and
+ * the number of server.port enables it. Any other value is left unchanged and is rejected later. */
 static void switch_kind(const char *value, bool of_tls, struct config_translation *ret)
 {
     const struct config *config = ret->config;
@@ -160,7 +162,7 @@ static int prepare_ports(struct config *config, char *const *environment, struct
     return 0;
 }
 
-/* --- the rows --------------------------------------------------------------------------------- */
+/* --- settings --------------------------------------------------------------------------------- */
 
 #define LOADED .apply = certificates_apply_files, .with_section = true
 #define CHOSEN .apply = certificates_apply_modes, .with_section = true
@@ -232,7 +234,8 @@ static const struct config_row rows[] = {
         "Cipher suites of TLS 1.3; empty: OpenSSL's.",
         .redis = "tls-ciphersuites", LOADED),
     CONFIG_ROW("tls", "groups", STR, groups, "", 0, 256,
-        "Groups for the key exchange; empty: " TLS_GROUPS ", and X25519MLKEM768 where OpenSSL "
+        "Groups for the key exchange; empty: " TLS_GROUPS
+        ", and X25519MLKEM768 where OpenSSL "
         "has it.",
         LOADED),
     CONFIG_ROW("tls", "prefer_server_ciphers", BOOL, prefer_server_ciphers, "false", 0, 0,

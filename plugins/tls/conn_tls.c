@@ -1,4 +1,4 @@
-/* conn_tls.c - see conn_tls.h. */
+/* This file implements TLS for client connections, including the scheduling of handshakes. */
 #include "plugins/tls/conn_tls.h"
 
 #include <errno.h>
@@ -12,37 +12,54 @@
 #include "core/server/login.h"
 #include "plugins/tls/certificates.h"
 
-/* With the record that an earlier read has begun, the plaintext of one read fits one room. */
+/* The size of a socket read. Its plaintext, plus one record left incomplete by the previous read,
+ * must fit in the loop's read buffer. */
 #define READ_BYTES (LOOP_READ_BYTES - TLS_RECORD_BYTES - 1024)
 #define PEEK_BYTES 16384u
 #define SEAL_PIECES 16
-#define SEAL_ROUNDS 16 /* direct writes of one turn */
+/* Maximum number of encrypt-and-send steps in one call of conn_tls_write(). */
+#define SEAL_ROUNDS 16
 #define SLICE_NS 1000000u
-#define REST_MAX_MS 8u /* a step that seems longer has waited for a processor, or served commands */
+/* Maximum pause between handshake time slices. A slice that appears longer was waiting for a CPU or
+ * was serving commands. */
+#define REST_MAX_MS 8u
+/* Time for which an unauthenticated session is safe from being closed to admit another. */
 #define GRACE_MS 1000u
+/* Queueing delay above which the newest handshakes are served first. */
 #define BACKLOG_MS 1000u
-#define STRANGERS_MIN 128u /* of one thread */
-#define REFUSED_MAX 8u     /* likewise */
+#define STRANGERS_MIN 128u /* Lower bound on one thread's limit of unauthenticated sessions. */
+/* Maximum number of refused connections per thread that are kept open to receive their error
+ * message. */
+#define REFUSED_MAX 8u
 
 struct conn_filter {
     struct conn *conn;
-    struct tls_session *session; /* NULL: its first byte has not been looked at */
+    /* NULL until the first bytes from the client have been processed. */
+    struct tls_session *session;
     TAILQ_ENTRY(conn_filter) in_queue, in_strangers;
-    uint64_t queued_ms, answered_ms; /* the latter: its ClientHello; 0: not yet */
-    const char *last_words;          /* not NULL: it has no place, and is to be told so */
-    struct reply *peeked;  /* plaintext of the socket's first peeked_bytes, not served yet */
-    uint32_t peeked_bytes; /* the session has had them; left there, they make the loop read */
-    uint32_t seen;         /* certificates_revoke() */
+    /* Time when the connection was queued, and time when its ClientHello was answered (0 until
+     * then). */
+    uint64_t queued_ms, answered_ms;
+    /* If not NULL, the connection is refused. It receives this error reply and is then closed. */
+    const char *last_words;
+    /* Unprocessed plaintext that was decrypted from the first peeked_bytes in the socket. */
+    struct reply *peeked;
+    /* Number of bytes that were fed to the session with MSG_PEEK. They stay in the socket, so that
+     * the event loop reports it as readable. */
+    uint32_t peeked_bytes;
+    uint32_t seen; /* State for certificates_is_revoked(). */
     bool is_queued, is_stranger, may_be_plain, is_established;
 };
 
 TAILQ_HEAD(conn_tls_list, conn_filter);
 
 struct loop_filter {
-    uv_timer_t timer;               /* first: it is freed with it */
-    struct conn_tls_list queues[2]; /* those that are to begin; those that have */
+    /* Must be the first member, because the timer's close callback frees this struct. */
+    uv_timer_t timer;
+    /* Handshakes waiting to start (index 0) and handshakes in progress (index 1). */
+    struct conn_tls_list queues[2];
     struct conn_tls_list strangers;
-    bool begun_next; /* the queues take turns */
+    bool begun_next; /* Index of the queue served last. The two queues alternate. */
     uint32_t n_strangers, n_refused;
     uint64_t spent_ns, rest_until_ms;
     char input[READ_BYTES];
@@ -50,13 +67,15 @@ struct loop_filter {
 
 /* ---- opening and closing --------------------------------------------------------------------- */
 
-/* Sockets of the machine itself (AF_UNIX) never have TLS. */
+/* mode_of_socket() returns the TLS mode of the port that accepted `fd`. Unix domain sockets never
+ * use TLS. */
 static enum tls_mode mode_of_socket(const struct server *server, int fd)
 {
     if (server->certificates == NULL) return TLS_OFF;
     enum tls_mode mode = certificates_mode(server->certificates, TLS_FOR_CLIENTS);
     uint32_t own_port = config_second_port(server->config);
-    struct sockaddr_in6 at = {0}; /* family and port are where IPv4 has them */
+    /* The family and port have the same offsets as in sockaddr_in. */
+    struct sockaddr_in6 at = {0};
     socklen_t bytes = sizeof at;
 
     if (mode == TLS_OFF && own_port == 0) return TLS_OFF;
@@ -96,6 +115,8 @@ static bool conn_tls_may_come(const struct server *server, int fd)
     return mode_of_socket(server, fd) >= TLS_ON;
 }
 
+/* conn_tls_refuse() takes over a socket that the server cannot admit, so that the error reply can
+ * be sent after the handshake. It returns false if the caller must close the socket. */
 static bool conn_tls_refuse(struct loop *loop, int fd, const char *last_words)
 {
     enum tls_mode mode = mode_of_socket(loop->server, fd);
@@ -106,12 +127,13 @@ static bool conn_tls_refuse(struct loop *loop, int fd, const char *last_words)
     loop_count_client(loop, 1);
     struct conn *conn = conn_open(loop, fd);
 
-    if (conn == NULL) return true; /* failed, and closed */
-    if (conn->filter == NULL) {    /* the mode has changed */
+    if (conn == NULL) return true; /* conn_open() has closed the socket. */
+    if (conn->filter == NULL) {    /* The port's TLS mode has changed in the meantime. */
         conn_close(conn, "it has no place");
         return true;
     }
-    stranger_remove(conn); /* it has no place to make way with */
+    /* This connection holds no client slot, so closing it would not free one for another client. */
+    stranger_remove(conn);
     conn->filter->last_words = last_words;
     loop->filter->n_refused++;
     return true;
@@ -139,7 +161,8 @@ static void conn_tls_end(struct conn *conn)
 
     if (t->session == NULL || conn->output != NULL) return;
     tls_end(t->session);
-    tls_send(t->session, conn->fd); /* or the alert of a failure */
+    /* This sends close_notify or, after a failure, the pending alert. */
+    tls_send(t->session, conn->fd);
 }
 
 static void conn_tls_close(struct conn *conn)
@@ -198,7 +221,8 @@ static void conn_tls_sweep(struct conn *conn, uint64_t quiet_ms)
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
-/* Returns how much of the reply, from the offset on, is encrypted; 0: the session has failed. */
+/* encrypt_chunk() encrypts part of the reply, starting at `offset`. It returns the number of
+ * plaintext bytes consumed, or 0 if the session has failed. */
 static size_t seal_piece(struct conn_filter *t, const struct reply *reply, size_t offset)
 {
     struct iovec pieces[SEAL_PIECES];
@@ -252,7 +276,8 @@ static bool conn_tls_seal(struct conn *conn, struct reply *plain, struct reply *
     }
     struct slice output = tls_output(t->session);
 
-    /* A copy: while libuv writes, reading may add to the session's output and move it. */
+    /* Copy the output, because a read during libuv's write may extend and move the session's
+     * buffer. */
     reply_begin(sealed, 2, 0);
     reply_raw(sealed, output.at, output.bytes);
     tls_sent(t->session, output.bytes);
@@ -268,7 +293,8 @@ static bool conn_tls_say(struct conn *conn, struct slice bytes)
            !conn_tls_is_behind(conn);
 }
 
-/* What the session has to say of its own accord: its side of the handshake, an alert. */
+/* send_protocol_output() sends data that the TLS session itself has produced, such as handshake
+ * messages and alerts. */
 static void send_own_output(struct conn *conn)
 {
     if (conn->closing == CONN_CLOSED || conn->output != NULL || !conn_tls_is_behind(conn)) return;
@@ -293,7 +319,9 @@ static ssize_t read_plaintext(struct conn_filter *t, char *at, size_t room)
     return (ssize_t)n + (more > 0 ? more : 0);
 }
 
-/* All that was fed goes to the connection, even if that pauses meanwhile: the input is borrowed. */
+/* deliver_plaintext() passes all decrypted input to the connection, even if the connection pauses
+ * reading meanwhile. It cannot leave any for later, because the session only borrows the input
+ * buffer. */
 static void deliver_plaintext(struct conn *conn)
 {
     struct conn_filter *t = conn->filter;
@@ -307,7 +335,8 @@ static void deliver_plaintext(struct conn *conn)
         if (n <= 0) break;
         conn_received(conn, n, &room);
         if (!conn->queued) continue;
-        n = tls_read(t->session, room.base, 0); /* that was all: is it the end? */
+        /* All input is consumed. A zero-length read checks whether the session has ended. */
+        n = tls_read(t->session, room.base, 0);
         break;
     }
     tls_feed(t->session, (struct slice){0});
@@ -339,7 +368,8 @@ static void on_cipher_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffe
     t->peeked_bytes -= (uint32_t)known;
     tls_feed(t->session, slice_of(buffer->base + known, (size_t)n - known));
     deliver_plaintext(conn);
-    if (n == READ_BYTES && conn->queued) conn_serve_turn(conn->loop); /* libuv reads on at once */
+    /* After a full buffer, libuv reads again immediately, so serve the queued commands first. */
+    if (n == READ_BYTES && conn->queued) conn_serve_turn(conn->loop);
 }
 
 static struct slice conn_tls_peek(struct conn *conn)
@@ -370,13 +400,15 @@ static bool conn_tls_consume(struct conn *conn, size_t bytes)
     if (t->peeked == NULL) return true;
     if (t->peeked->failed) {
         forget_peeked(t);
-        conn->closing = CONN_FINISHING; /* what follows the gap is not read as commands */
+        /* Input was lost, so the bytes that follow must not be parsed as commands. */
+        conn->closing = CONN_FINISHING;
         return false;
     }
     if (bytes > 0) reply_cut(t->peeked, bytes);
     if (reply_waiting(t->peeked) > 0) return true;
     forget_peeked(t);
-    if (tls_read(t->session, dropped, 0) != TLS_MORE) return true; /* the loop is to see the end */
+    /* Leave the bytes in the socket, so that the event loop notices the end of the session. */
+    if (tls_read(t->session, dropped, 0) != TLS_MORE) return true;
     ssize_t n = recv(conn->fd, dropped, t->peeked_bytes, MSG_DONTWAIT);
 
     if (n > 0) t->peeked_bytes -= (uint32_t)n;
@@ -385,7 +417,8 @@ static bool conn_tls_consume(struct conn *conn, size_t bytes)
 
 /* ---- the handshake --------------------------------------------------------------------------- */
 
-/* A name that matches no user leaves the connection unchanged: it may still send AUTH. */
+/* conn_tls_log_in() logs the client in under its certificate's common name, if that is enabled. If
+ * the name matches no user, the connection is unchanged and may still send AUTH. */
 static void conn_tls_log_in(struct conn *conn)
 {
     char name[TLS_NAME_BYTES];
@@ -410,7 +443,8 @@ static void begin_serving_session(struct conn *conn)
     conn_tls_log_in(conn);
     conn_resume_reading(conn);
     deliver_plaintext(conn);
-    if (conn->queued) conn_serve_turn(conn->loop); /* the loop would sleep before its turn ends */
+    /* Serve queued commands now, because the event loop would otherwise sleep first. */
+    if (conn->queued) conn_serve_turn(conn->loop);
 }
 
 static bool open_session(struct conn_filter *t)
@@ -425,7 +459,8 @@ static bool open_session(struct conn_filter *t)
     return true;
 }
 
-/* Only a whole ClientHello earns a session its time: half of one costs a stranger nothing. */
+/* start_grace_period() protects the session for GRACE_MS once its ClientHello has been answered. An
+ * incomplete ClientHello gets no protection, because it costs an attacker nothing. */
 static void note_answer(struct conn_filter *t)
 {
     struct loop *loop = t->conn->loop;
@@ -465,7 +500,8 @@ static void step_handshake(struct conn_filter *t)
     }
 }
 
-/* make_room_for_session - false: all strangers are too young to be closed. */
+/* reserve_session_slot() closes the oldest unauthenticated session if the thread is at its limit.
+ * It returns false if all such sessions are still in their grace period. */
 static bool make_room_for_session(struct loop *loop)
 {
     struct loop_filter *all = loop->filter;
@@ -480,7 +516,8 @@ static bool make_room_for_session(struct loop *loop)
     return true;
 }
 
-/* In a queue that is too long for all to be served in time the newest has the best chance. */
+/* choose_handshake() returns the oldest handshake in the queue. Under overload it returns the
+ * newest, which is the most likely to finish before its client times out. */
 static struct conn_filter *choose_handshake(struct loop *loop, struct conn_tls_list *queue)
 {
     struct conn_filter *oldest = TAILQ_FIRST(queue);
@@ -525,7 +562,9 @@ static void on_handshakes_due(uv_timer_t *timer)
         wait_for_handshakes(loop, 1);
 }
 
-/* On a port that takes both.  true: the connection goes on without TLS, or is closed. */
+/* try_plaintext() inspects the first bytes on a port where TLS is optional. It returns true if the
+ * client sent plaintext, in which case the connection continues without the filter or has been
+ * closed. */
 static bool turn_plain(struct conn *conn)
 {
     const char *last_words = conn->filter->last_words;
@@ -547,7 +586,8 @@ static bool turn_plain(struct conn *conn)
     return true;
 }
 
-/* No room: libuv says that the socket is readable, and leaves the bytes there. */
+/* on_alloc_nothing() returns an empty buffer. libuv then reports that the socket is readable
+ * without reading from it. */
 static void on_no_room(uv_handle_t *handle, size_t suggested, uv_buf_t *ret)
 {
     (void)handle, (void)suggested;

@@ -1,19 +1,22 @@
-/* conn_tls.h - TLS between a client's socket and its connection (conn.h).
+/* This header declares the connection filter that adds TLS between a client's socket and its
+ * connection (conn.h).
  *
- * Such a connection reads by callbacks of its own: one read of ciphertext, all of whose whole
- * records are decrypted to where plaintext would have been read.  Replies stay plaintext, and blobs
- * uncopied, until the socket wants them: at most CONN_TLS_SEAL_BYTES are encrypted ahead.
+ * A TLS connection has its own libuv read callbacks. Each reads ciphertext once and decrypts all
+ * complete records into the connection's normal input buffer. Replies stay in plaintext, and blobs
+ * are not copied, until the socket is writable. At most CONN_TLS_ENCRYPT_BYTES are encrypted in
+ * advance.
  *
- * Handshakes are dear and any host can ask for one, so a thread
- *   - lets them wait in a queue, their bytes in the kernel; those that have begun have one of
- *     their own.  When one has waited for a second the newest go first;
- *   - rests from them for as long as they took, after each millisecond of them;
- *   - holds its share of CONN_TLS_STRANGERS_MAX sessions that have not logged in: for one more the
- *     oldest is closed, once it has had a second; before it, any with half a ClientHello;
- *   - closes a connection whose handshake takes longer than CONN_TLS_HANDSHAKE_MS.
+ * Handshakes are expensive and any host can start one, so each I/O thread limits them:
  *
- * Thread: the connection's loop.
- */
+ * - Handshakes wait in a queue while their input stays in the kernel. Handshakes in progress have a
+ *   separate queue. Once the oldest entry has waited for a second, the newest are served first.
+ * - After each millisecond spent on handshakes, the thread pauses them for an equal time.
+ * - The thread holds at most its share of CONN_TLS_UNAUTHENTICATED_MAX unauthenticated sessions. To
+ *   admit another, it closes a session with an incomplete ClientHello, or else the oldest session
+ *   once that is a second old.
+ * - A connection is closed if its handshake takes longer than CONN_TLS_HANDSHAKE_MS.
+ *
+ * Thread: the connection's I/O thread. */
 #ifndef PLUGINS_TLS_CONN_TLS_H
 #define PLUGINS_TLS_CONN_TLS_H
 
@@ -23,7 +26,8 @@
 #define CONN_TLS_STRANGERS_MAX 1024u
 #define CONN_TLS_HANDSHAKE_MS 10000u
 
-/* Where TLS is optional, a connection loses its filter if its first byte is plaintext. */
+/* On a port where TLS is optional, the filter removes itself from a connection that starts with
+ * plaintext. */
 extern const struct conn_filter_ops conn_tls_filter;
 
 #endif

@@ -1,4 +1,4 @@
-/* context.c - see context.h. */
+/* This file creates OpenSSL contexts from certificate, key and revocation list files. */
 #include <errno.h>
 #include <fcntl.h>
 #include <openssl/err.h>
@@ -11,9 +11,10 @@
 #include "core/base/mem.h"
 #include "plugins/tls/context_private.h"
 
-#define SECURITY_LEVEL 2 /* 112 bits: no RSA under 2048 bits, no SHA-1 */
+/* Requires 112 bits of security, which excludes RSA keys under 2048 bits and SHA-1. */
+#define SECURITY_LEVEL 2
 #define CHAIN_DEPTH_MAX 8
-#define CHAIN_BYTES_MAX 32768 /* of the other side's */
+#define CHAIN_BYTES_MAX 32768 /* Maximum size of the peer's certificate chain. */
 
 static bool is_given(const char *text) { return text != NULL && *text != '\0'; }
 
@@ -33,7 +34,8 @@ static int refuse_file(const char *file, const char *expected, struct error *err
                      tls_take_reason());
 }
 
-/* NULL: error says why.  A pipe would keep the thread waiting. */
+/* open_file() opens a regular file, or returns NULL and sets `error`. Other file types are
+ * rejected, because reading a pipe could block the thread. */
 static BIO *open_file(const char *file, struct error *error)
 {
     int fd = open(file, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
@@ -54,7 +56,8 @@ static BIO *open_file(const char *file, struct error *error)
     return NULL;
 }
 
-/* Without this function OpenSSL would ask at the terminal. */
+/* give_password() is OpenSSL's password callback. Without it, OpenSSL would prompt on the
+ * terminal. */
 static int give_password(char *at, int room, int writing, void *password)
 {
     int n = snprintf(at, (size_t)room, "%s", password != NULL ? (const char *)password : "");
@@ -63,7 +66,8 @@ static int give_password(char *at, int room, int writing, void *password)
     return n > 0 && n < room ? n : -1;
 }
 
-/* Reading stops at the first thing that is not wanted: was that the end of the file? */
+/* is_read_to_end() returns true if the last PEM read stopped at the end of the file rather than at
+ * invalid data. */
 static bool is_read_to_end(void)
 {
     if (ERR_GET_REASON(ERR_peek_last_error()) != PEM_R_NO_START_LINE) return false;
@@ -161,12 +165,13 @@ static int set_protocol(SSL_CTX *ssl, const struct tls_settings *s, struct error
     if (s->prefer_own_ciphers) SSL_CTX_set_options(ssl, SSL_OP_CIPHER_SERVER_PREFERENCE);
     SSL_CTX_set_session_cache_mode(ssl, SSL_SESS_CACHE_OFF);
     SSL_CTX_set_num_tickets(ssl, 0);
-    /* An idle connection holds no buffers.  The own chain is the file's: building it anew for each
-     * handshake would cost a signature's check. */
+    /* Release the buffers of idle connections. Send the certificate chain exactly as it is in the
+     * file, because rebuilding it would cost a signature check in each handshake. */
     SSL_CTX_set_mode(ssl, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN);
     SSL_CTX_set_verify_depth(ssl, CHAIN_DEPTH_MAX);
     SSL_CTX_set_max_cert_list(ssl, CHAIN_BYTES_MAX);
-    /* The file of authorities may hold an intermediate one, to believe no more than that. */
+    /* Allow an intermediate CA as the trust anchor, so that the CA file need not include its
+     * root. */
     X509_STORE_set_flags(SSL_CTX_get_cert_store(ssl), X509_V_FLAG_PARTIAL_CHAIN);
     if (SSL_CTX_set_cipher_list(ssl, ciphers) != 1)
         return refuse_file(ciphers, "ciphers of TLS 1.2, as `openssl ciphers` takes them", error);
@@ -174,7 +179,7 @@ static int set_protocol(SSL_CTX *ssl, const struct tls_settings *s, struct error
         return refuse_file(s->ciphersuites, "cipher suites of TLS 1.3, with colons between", error);
     if (is_given(s->groups) && SSL_CTX_set1_groups_list(ssl, s->groups) != 1)
         return refuse_file(s->groups, "groups like X25519, with colons between", error);
-    /* With neither, as under FIPS, OpenSSL's own stay. */
+    /* If OpenSSL rejects both lists, as it may in FIPS mode, its default groups stay in effect. */
     if (!is_given(s->groups) && SSL_CTX_set1_groups_list(ssl, "X25519MLKEM768:" TLS_GROUPS) != 1)
         SSL_CTX_set1_groups_list(ssl, TLS_GROUPS);
     ERR_clear_error();

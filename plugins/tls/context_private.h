@@ -1,4 +1,4 @@
-/* context_private.h - what sessions know of a context. */
+/* This header defines the internals of a TLS context, which context.c shares with session.c. */
 #ifndef PLUGINS_TLS_CONTEXT_PRIVATE_H
 #define PLUGINS_TLS_CONTEXT_PRIVATE_H
 
@@ -7,13 +7,14 @@
 #include "plugins/tls/context.h"
 
 struct tls_context {
-    uint32_t n_holders; /* atomic */
+    uint32_t n_holders; /* Atomic reference count. */
     SSL_CTX *ssl;
     STACK_OF(X509_CRL) * crls;
     int64_t expiry_s[TLS_FILES];
 };
 
-/* tls_take_reason - the first of this thread's errors in OpenSSL, which are forgotten; static. */
+/* tls_take_reason() returns a static string that describes the oldest error in this thread's
+ * OpenSSL error queue. It clears the queue. */
 const char *tls_take_reason(void);
 
 #endif

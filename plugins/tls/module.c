@@ -1,4 +1,4 @@
-/* module.c - the tables that the TLS plugin hands to the server and to other plugins. */
+/* This file defines the module "tls" and the function table that it offers to other plugins. */
 #include "core/server/module.h"
 #include "plugins/tls/certificates.h"
 #include "plugins/tls/conn_tls.h"

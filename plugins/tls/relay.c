@@ -1,4 +1,5 @@
-/* relay.c - see relay.h.  Each direction holds one read, and reads again when that has left. */
+/* This file implements the TLS relay thread. Each direction buffers the data of one read, and reads
+ * again only after that data has been sent. */
 #include "plugins/tls/relay.h"
 
 #include <errno.h>
@@ -20,14 +21,15 @@ struct tls_relay {
     int far_fd, near_fd;
     pthread_t thread;
     bool runs;
-    const char *failure; /* atomic */
-    size_t start, bytes; /* of plain */
+    const char *failure; /* Atomic. The TLS error, or NULL. */
+    size_t start, bytes; /* Offsets of the start and the end of the unsent data in `plain`. */
     char input[READ_BYTES], plain[READ_BYTES + TLS_RECORD_BYTES];
 };
 
 static bool is_passing(ssize_t n) { return n < 0 && (errno == EAGAIN || errno == EINTR); }
 
-/* This and the next two return false when the connection is over. */
+/* decrypt_fed(), forward_inbound() and forward_outbound() return false when the connection has
+ * ended. */
 static bool decrypt_fed(struct tls_relay *r)
 {
     ssize_t n = tls_read(r->session, r->plain, sizeof r->plain);
@@ -64,7 +66,8 @@ static bool carry_outward(struct tls_relay *r)
         if (n <= 0) return is_passing(n);
         if (!tls_write(r->session, text, (size_t)n)) return r->bytes > 0 || decrypt_fed(r);
     }
-    /* A far side that takes nothing more may still have something to say: its alert. */
+    /* Discard the output and keep reading if the send fails, because the server may have sent an
+     * alert that explains why. */
     if (tls_send(r->session, r->far_fd) != 0) tls_sent(r->session, tls_output(r->session).bytes);
     return true;
 }
@@ -79,7 +82,8 @@ static void *relay_main(void *arg)
             {r->far_fd, (short)((delivers ? 0 : POLLIN) | (sends ? POLLOUT : 0)), 0},
             {r->near_fd, (short)((sends ? 0 : POLLIN) | (delivers ? POLLOUT : 0)), 0}};
 
-        if (ends[0].events == 0) ends[0].fd = -1; /* its end would be told again and again */
+        /* Exclude the socket, or poll() would report its hangup in a busy loop. */
+        if (ends[0].events == 0) ends[0].fd = -1;
         if (poll(ends, 2, -1) < 0 && errno != EINTR) break;
         open = !(ends[1].revents & POLLHUP) && carry_inward(r) && carry_outward(r);
     }
@@ -89,7 +93,7 @@ static void *relay_main(void *arg)
     return NULL;
 }
 
-/* NULL: done; else why not. */
+/* run_handshake() returns NULL on success, or a description of the failure. */
 static const char *shake_hands(struct tls_relay *r, int limit_ms)
 {
     const uint64_t end_ms = clock_monotonic_ns() / 1000000 + (uint64_t)limit_ms;
@@ -111,7 +115,8 @@ static const char *shake_hands(struct tls_relay *r, int limit_ms)
     }
 }
 
-/* Signals are for the caller's thread, whose waiting they are to end. */
+/* start_thread() starts the relay thread with all signals blocked. Signals must reach the caller's
+ * thread, so that they interrupt its blocking calls. */
 static bool start_thread(struct tls_relay *r)
 {
     sigset_t all, former;

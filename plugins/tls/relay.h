@@ -1,9 +1,10 @@
-/* relay.h - TLS for code that knows only a socket: it gets one end of a pair, and a thread carries
- * plaintext from the other end through a session to the real socket, and back.
+/* A relay provides TLS to code that can only use a plain socket. The caller gets one end of a
+ * socket pair. A thread copies data in both directions between the other end and the real socket,
+ * through a TLS session.
  *
- * For tools (hiredis before 1.0 has no TLS) and MIGRATE: it costs a thread and two copies.
- * The pair ends when the connection does, and the connection when the pair does.
- */
+ * The tools use relays because hiredis before 1.0 has no TLS, and MIGRATE uses them too. A relay
+ * costs one thread and two copies of the data. Closing either the socket pair or the connection
+ * closes the other. */
 #ifndef PLUGINS_TLS_RELAY_H
 #define PLUGINS_TLS_RELAY_H
 
@@ -11,14 +12,18 @@
 
 struct tls_relay;
 
-/* tls_relay_open - dials TLS on a connected socket, which is the relay's from here on, also after a
- * failure.  host: what the certificate must be for; NULL: it is not looked at.  Waits for the
- * handshake, limit_ms at most.  *ret_fd is the caller's, and blocks.  LOOM_E_IO, LOOM_E_NOMEM. */
+/* tls_relay_open() performs a client handshake on the connected socket `fd`, waiting for at most
+ * limit_ms. The relay owns fd afterwards, even on failure. The server's certificate must match
+ * `host`; if host is NULL, the certificate is not verified. *ret_fd receives a blocking plaintext
+ * socket, which the caller must close.
+ * Errors: LOOM_E_IO or LOOM_E_NOMEM. */
 int tls_relay_open(struct tls_context *context, int fd, const char *host, int limit_ms,
                    struct tls_relay **ret, int *ret_fd, struct error *error);
-/* tls_relay_failure - why TLS has ended the connection; NULL: it has not.  [any-thread] */
+/* tls_relay_failure() returns the TLS error that ended the connection, or NULL if none has
+ * occurred. Any thread may call it. */
 const char *tls_relay_failure(const struct tls_relay *relay);
-/* tls_relay_close - what has not been carried yet is lost.  NULL is fine. */
+/* tls_relay_close() stops and frees the relay. Data that has not been forwarded yet is lost. It
+ * accepts NULL. */
 void tls_relay_close(struct tls_relay *relay);
 
 #endif

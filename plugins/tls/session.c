@@ -1,4 +1,5 @@
-/* session.c - see session.h.  OpenSSL sees a BIO that reads what was fed and writes the output. */
+/* This file implements TLS sessions. OpenSSL uses a custom BIO that reads the input from tls_feed()
+ * and appends to the session's output buffer. */
 #include "plugins/tls/session.h"
 
 #include <errno.h>
@@ -11,32 +12,38 @@
 #include "core/base/mem.h"
 #include "plugins/tls/context_private.h"
 
-#define SMALL_BYTES 1024 /* of output that needs no allocation: most replies */
+/* Size of the inline output buffer, which holds most replies without an allocation. */
+#define SMALL_BYTES 1024
 #define HELLO_BYTES_MAX 16384u
-#define PROVOKED_BYTES 4096u /* of output that reading has caused, and that is not sent */
+/* Limit on unsent output that is caused by reading, such as alerts. */
+#define PROVOKED_BYTES 4096u
 
 struct tls_session {
     SSL *ssl;
     struct tls_context *context;
     struct slice input;
-    const char *failure; /* NULL: it is well */
-    char *output;        /* small, or of the heap */
+    const char *failure; /* Description of the failure, or NULL if the session has not failed. */
+    char *output;        /* Points to `small` or to heap memory. */
     size_t start, bytes, room;
     size_t handshake_bytes, provoked_bytes;
-    uint8_t head[SSL3_RT_HEADER_LENGTH + SSL3_HM_HEADER_LENGTH]; /* of a record of the handshake */
-    uint32_t n_of_record;                                        /* of its bytes have come */
+    /* The first bytes of the current handshake record. */
+    uint8_t head[SSL3_RT_HEADER_LENGTH + SSL3_HM_HEADER_LENGTH];
+    uint32_t n_of_record; /* Number of bytes of that record received so far. */
     bool established, verifies;
-    bool starved;       /* OpenSSL has asked for more than was fed */
-    bool has_plaintext; /* OpenSSL may have some that did not fit */
+    bool starved; /* True if OpenSSL tried to read more input than was available. */
+    /* True if OpenSSL may hold plaintext that did not fit in the last read. */
+    bool has_plaintext;
     bool ended, said_end;
     char small[SMALL_BYTES];
 };
 
 /* ---- the BIO --------------------------------------------------------------------------------- */
 
-/* OpenSSL takes as much memory as a ClientHello announces, up to 170 KiB for nine bytes, and has no
- * setting for that.  So the record that begins one (the second, after a HelloRetryRequest) must
- * hold its whole header, and a modest length. */
+/* is_within_limits() checks handshake input before OpenSSL sees it. OpenSSL allocates as much
+ * memory as a ClientHello header declares, up to 170 KiB for nine bytes of input, and has no
+ * setting to limit that. A record that begins a ClientHello (including the second one, after a
+ * HelloRetryRequest) must therefore contain the whole header and declare at most
+ * HELLO_BYTES_MAX. */
 static bool is_modest(struct tls_session *s, const char *at, size_t n)
 {
     OSSL_HANDSHAKE_STATE state = SSL_get_state(s->ssl);
@@ -118,7 +125,7 @@ static long bio_control(BIO *bio, int command, long number, void *arg)
     return command == BIO_CTRL_FLUSH;
 }
 
-static BIO_METHOD *bio_method; /* for the life of the process */
+static BIO_METHOD *bio_method; /* Created once and never freed. */
 
 static void bio_method_make(void)
 {
@@ -210,7 +217,8 @@ enum tls_result tls_handshake(struct tls_session *s)
     int rc = SSL_do_handshake(s->ssl);
 
     if (rc != 1) return SSL_get_error(s->ssl, rc) == SSL_ERROR_WANT_READ ? TLS_MORE : fail(s);
-    if (tls_is_revoked(s, s->context)) { /* OpenSSL has asked about the lowest one only */
+    /* OpenSSL has checked only the leaf certificate for revocation. */
+    if (tls_is_revoked(s, s->context)) {
         s->failure = "certificate revoked";
         return fail(s);
     }
@@ -220,8 +228,8 @@ enum tls_result tls_handshake(struct tls_session *s)
 
 bool tls_is_established(const struct tls_session *s) { return s->established; }
 
-/* OpenSSL is not called just to hear that it has nothing, and its queue of errors is not looked at
- * while all goes well: either costs as much as a small record. */
+/* tls_read() avoids calling OpenSSL when no data is available, and inspects OpenSSL's error queue
+ * only after a failure. Each of these costs as much as processing a small record. */
 ssize_t tls_read(struct tls_session *s, char *at, size_t room)
 {
     enum tls_result result = tls_handshake(s);
@@ -295,7 +303,7 @@ const char *tls_failure(const struct tls_session *s)
     return s->failure != NULL ? s->failure : "the other side has ended it";
 }
 
-/* ---- the other side's certificate ------------------------------------------------------------ */
+/* ---- the peer's certificate ------------------------------------------------------------------ */
 
 static X509 *verified_certificate(const struct tls_session *s)
 {
@@ -323,7 +331,7 @@ static bool bears_name(const struct tls_session *s, const char *name, unsigned f
 {
     X509 *x = verified_certificate(s);
 
-    /* To OpenSSL a name that begins with a dot means all that end so. */
+    /* OpenSSL would treat a name with a leading dot as matching every subdomain. */
     return x != NULL && *name != '\0' && *name != '.' &&
            X509_check_host(x, name, 0, flags | X509_CHECK_FLAG_ALWAYS_CHECK_SUBJECT, NULL) == 1;
 }

@@ -1,18 +1,19 @@
-/* session.h - TLS on one connection, as a filter of bytes: its owner reads the socket and waits.
+/* A session implements TLS for one connection as a filter of bytes. Its owner reads the socket and
+ * waits for readiness.
  *
  *     socket -> tls_feed() -> tls_read() -> plaintext -> tls_write() -> tls_output() -> socket
  *
- * What is fed is borrowed until tls_handshake() or tls_read() returns TLS_MORE; the part of a
- * record that has come stays in the session.  So one read of the socket serves any number of
- * records, and once TLS_MORE is said nothing is left that the socket's readiness would not tell.
- * Every call may leave output, also one that fails (the alert).
+ * The session borrows the input of tls_feed() until tls_handshake() or tls_read() returns TLS_MORE.
+ * An incomplete record is buffered in the session. One socket read can therefore supply any number
+ * of records. After TLS_MORE, no more data can be read until the socket becomes readable. Every
+ * call may produce output, including a failing call, which produces an alert.
  *
- * Bounds: a handshake takes TLS_HANDSHAKE_BYTES_MAX; afterwards the other side can cause 4 KiB of
- * output that it does not read.  An idle session is about 20 KiB, one in its handshake 100 KiB at
- * most.  A handshake costs a server about a millisecond, several with RSA or P-384.
+ * A handshake may use at most TLS_HANDSHAKE_BYTES_MAX of input. Afterwards, the peer can trigger at
+ * most 4 KiB of protocol output that it does not read.
  *
- * Thread: [owner].
- */
+ * Cost: an idle session uses about 20 KiB, and a session in its handshake at most 100 KiB. A
+ * handshake costs a server about one millisecond, or several with RSA or P-384.
+ * Thread: only the thread that owns the session. */
 #ifndef PLUGINS_TLS_SESSION_H
 #define PLUGINS_TLS_SESSION_H
 
@@ -21,63 +22,78 @@
 #include "core/base/bytes.h"
 #include "plugins/tls/context.h"
 
-#define TLS_RECORD_BYTES 16384u /* of plaintext: so much more can be read than has just been fed */
+/* Maximum plaintext size of a record. tls_read() can return this much more than was just fed. */
+#define TLS_RECORD_BYTES 16384u
 #define TLS_HANDSHAKE_BYTES_MAX 65536u
 #define TLS_NAME_BYTES 256
 
 enum tls_role { TLS_ACCEPTS, TLS_DIALS };
-/* The other side's certificate.  One that is shown must be good, unless it is ignored. */
+/* The policy for the peer's certificate. With TLS_OPTIONAL, a certificate that is presented must be
+ * valid. */
 enum tls_verify { TLS_IGNORE, TLS_OPTIONAL, TLS_REQUIRE };
 enum tls_result {
     TLS_DONE = 1,
-    TLS_MORE = 0,   /* all that was fed is used up */
-    TLS_ENDED = -1, /* the other side has said that nothing follows */
-    TLS_FAILED = -2 /* for good: tls_failure() */
+    TLS_MORE = 0,   /* All input has been consumed, and more is needed. */
+    TLS_ENDED = -1, /* The peer has sent close_notify. */
+    TLS_FAILED = -2 /* The session has failed permanently; see tls_failure(). */
 };
 
 struct tls_session;
 
-/* tls_is_opening - could these first bytes of a connection, at least one, be a ClientHello? */
+/* tls_is_client_hello() returns true if the first bytes of a connection could begin a ClientHello.
+ * `bytes` must not be empty. */
 bool tls_is_opening(struct slice bytes);
 
-/* tls_session_open - NULL: no memory.  tls_session_close - NULL is fine; says nothing. */
+/* tls_session_open() creates a session, or returns NULL if memory is exhausted. tls_session_close()
+ * frees a session without sending close_notify, and accepts NULL. */
 struct tls_session *tls_session_open(struct tls_context *context, enum tls_role role,
                                      enum tls_verify verify);
 void tls_session_close(struct tls_session *session);
-/* tls_expect_host - before dialling: the certificate must be for this name or address. */
+/* tls_expect_host() requires the server's certificate to match this host name or IP address. Call
+ * it before the handshake. It returns false if the name is invalid. */
 bool tls_expect_host(struct tls_session *session, const char *host);
 
+/* tls_feed() supplies ciphertext from the socket. It replaces any earlier input. */
 void tls_feed(struct tls_session *session, struct slice bytes);
-/* tls_handshake - as far as it goes.  After TLS_DONE some of what was fed may be left to read. */
+/* tls_handshake() advances the handshake as far as the input allows. After TLS_DONE, some input may
+ * remain for tls_read(). */
 enum tls_result tls_handshake(struct tls_session *session);
 bool tls_is_established(const struct tls_session *session);
-/* tls_read - how many bytes, as many as fit; or TLS_MORE, TLS_ENDED, TLS_FAILED.  It does the
- * handshake first, if that is not done. */
+/* tls_read() decrypts up to `capacity` bytes. It first completes the handshake if necessary.
+ * Returns: the number of bytes, or TLS_MORE, TLS_ENDED or TLS_FAILED. */
 ssize_t tls_read(struct tls_session *session, char *at, size_t room);
-/* tls_write - all of it goes to the output.  false: the session has failed. */
+/* tls_write() encrypts all the bytes into the output buffer. It returns false if the session has
+ * failed. */
 bool tls_write(struct tls_session *session, const void *at, size_t bytes);
-/* tls_end - say that nothing follows; once, and only on a session that is well. */
+/* tls_end() adds close_notify to the output. It does nothing if it was called before, or if the
+ * session is not established or has failed. */
 void tls_end(struct tls_session *session);
 
-/* tls_output - what waits to be sent; good until the next call.  tls_sent - its first n bytes. */
+/* tls_output() returns the ciphertext that waits to be sent. It is valid until the next call on the
+ * session. tls_sent() removes its first n bytes. */
 struct slice tls_output(const struct tls_session *session);
 void tls_sent(struct tls_session *session, size_t n);
-/* tls_send - one send() of the output that does not wait.  0, also if some is left; or an errno. */
+/* tls_send() makes one non-blocking send() of the output. It returns 0, even if output remains, or
+ * an errno value. */
 int tls_send(struct tls_session *session, int fd);
-/* tls_failure - why it failed, in OpenSSL's words: "certificate has expired"; static. */
+/* tls_failure() returns a static description of the failure, usually from OpenSSL, such as
+ * "certificate has expired". */
 const char *tls_failure(const struct tls_session *session);
 
-/* ---- the other side's certificate, once it has been verified; without one all say false ------ */
+/* ---- the peer's certificate ------------------------------------------------------------------ */
 
-/* tls_common_name - its only one, if that is text that fits. */
+/* tls_common_name() copies the certificate's common name to `ret`. It returns false unless the
+ * certificate has exactly one common name that fits and contains no NUL. Like the next three
+ * functions, it also returns false if the peer has no verified certificate. */
 bool tls_common_name(const struct tls_session *session, char ret[TLS_NAME_BYTES]);
-/* tls_has_name - as a DNS name or its common name; a wildcard stands for one whole label.
- * tls_has_own_name - not by a wildcard. */
+/* tls_has_name() returns true if `name` matches a DNS name or the common name of the certificate. A
+ * wildcard matches one whole label. tls_has_exact_name() does the same without wildcards. */
 bool tls_has_name(const struct tls_session *session, const char *name);
 bool tls_has_own_name(const struct tls_session *session, const char *name);
-/* tls_may_serve - it is good for a server, too. */
+/* tls_may_serve() returns true if the certificate is also valid for use as a server certificate. */
 bool tls_may_serve(const struct tls_session *session);
-/* tls_is_revoked - it, or an authority above it, is in a list of this (newer) context. */
+/* tls_is_revoked() returns true if the certificate, or a CA in its chain, is in a revocation list
+ * of `context`. That context may be newer than the session's own. */
 bool tls_is_revoked(const struct tls_session *session, const struct tls_context *context);
 
 #endif
