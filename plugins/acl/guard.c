@@ -110,7 +110,7 @@ void guard_sweep(struct acl *acl, struct loop *loop)
          * replies before it closes. */
         if (conn_has_requests(conn) && conn->blocked == NULL && session->subscriber == NULL)
             conn_finish(conn);
-        else conn_close(conn, "its ACL user was deleted or its access was revoked");
+        else conn_close(conn, "the client's ACL user was deleted or its access was revoked");
     }
 }
 

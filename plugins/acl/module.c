@@ -50,16 +50,20 @@ static const char *const pubsub_choices[] = {"resetchannels", "allchannels", NUL
 /* clang-format off */
 static const struct config_row acl_settings[] = {
     CONFIG_ROW("acl", "file", STR, file, "", 0, 1024,
-        "The path of an ACL file in the Redis format. Empty means that no file is used. Users that exist only on this node can instead be defined in a [users] section, as name = rules.",
+        "The path of an ACL file in the Redis format. Empty means that no file is used. Users "
+        "that exist only on this node can instead be defined in a [users] section, as name = "
+        "rules.",
         .redis = "aclfile"),
     CONFIG_ROW("acl", "pubsub_default", CHOICE, pubsub_default, "resetchannels", 0, 0,
-        "The pub/sub channels that a new user may access: none (resetchannels) or all (allchannels).",
+        "The pub/sub channels that a new user may access: none (resetchannels) or all "
+        "(allchannels).",
         .option.choices = pubsub_choices, .apply = acl_apply, .redis = "acl-pubsub-default"),
     CONFIG_ROW("acl", "log_max", U32, log_max, "128", 0, 100000,
         "The maximum number of entries that ACL LOG keeps. 0 keeps no entries.",
         .apply = acl_apply, .redis = "acllog-max-len"),
     CONFIG_ROW("acl", "login_delay", MS, login_delay_ms, "100ms", 0, 10000,
-        "After 16 wrong passwords for one user, a client address gets only one further attempt per this interval. 0 disables login throttling.",
+        "After 16 wrong passwords for one user, a client address gets only one further attempt "
+        "per this interval. 0 disables login throttling.",
         .apply = acl_apply),
     {0},
 };

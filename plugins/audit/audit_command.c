@@ -11,18 +11,18 @@
 #include "core/server/conn.h"
 
 /* Maximum number of bytes that are recorded of one argument. */
-#define WORD_BYTES 100u
+#define ARG_BYTES_MAX 100u
 #define ALL UINT8_MAX
 /* Marks commands that are not recorded, mostly read-only commands that monitoring tools call
  * constantly. */
 #define UNRECORDED AUDIT_KINDS
 
-static const struct treatment {
+static const struct audit_policy {
     /* A name that ends in '|' matches all subcommands. The first matching entry applies. */
     const char *name;
     enum audit_kind kind;
     uint8_t n_shown; /* Number of arguments after the command name that are recorded. */
-} treatments[] = {
+} policies[] = {
     {"acl|getuser", UNRECORDED, 0},
     {"acl|list", UNRECORDED, 0},
     {"acl|users", UNRECORDED, 0},
@@ -68,19 +68,21 @@ static const struct treatment {
     {"shutdown", AUDIT_NODE, ALL},
 };
 
-static struct treatment treatment_of(const struct command *command)
+static struct audit_policy policy_of(const struct command *command)
 {
     const char *child = strchr(command->name, '|');
 
-    if (child != NULL && strcmp(child, "|help") == 0) return (struct treatment){.kind = UNRECORDED};
-    for (size_t i = 0; i < sizeof treatments / sizeof *treatments; i++) {
-        size_t n = strlen(treatments[i].name);
+    if (child != NULL && strcmp(child, "|help") == 0)
+        return (struct audit_policy){.kind = UNRECORDED};
+    for (size_t i = 0; i < sizeof policies / sizeof *policies; i++) {
+        size_t n = strlen(policies[i].name);
 
-        if (strncmp(command->name, treatments[i].name, n) == 0 &&
+        if (strncmp(command->name, policies[i].name, n) == 0 &&
             (command->name[n] == '\0' || command->name[n - 1] == '|'))
-            return treatments[i];
+            return policies[i];
     }
-    return (struct treatment){.kind = command->flags & COMMAND_ADMIN ? AUDIT_COMMAND : UNRECORDED};
+    return (struct audit_policy){.kind =
+                                     command->flags & COMMAND_ADMIN ? AUDIT_COMMAND : UNRECORDED};
 }
 
 /* is_ordinary() returns true for commands that applications routinely use, such as SCRIPT FLUSH. */
@@ -96,7 +98,7 @@ static void describe_call(const struct call *call, uint32_t n_shown, char ret[AU
                      session_in_multi(call->session) ? "in MULTI: " : "", call->command->name);
 
     for (uint32_t i = first; i < call->argc && i - first < n_shown && n < AUDIT_WHAT_BYTES; i++) {
-        size_t bytes = call->argv[i].bytes < WORD_BYTES ? call->argv[i].bytes : WORD_BYTES;
+        size_t bytes = call->argv[i].bytes < ARG_BYTES_MAX ? call->argv[i].bytes : ARG_BYTES_MAX;
 
         n += snprintf(ret + n, AUDIT_WHAT_BYTES - (size_t)n, " %.*s", (int)bytes, call->argv[i].at);
     }
@@ -104,17 +106,17 @@ static void describe_call(const struct call *call, uint32_t n_shown, char ret[AU
         snprintf(ret + n, AUDIT_WHAT_BYTES - (size_t)n, " of database %u", call->session->db);
 }
 
-bool audit_command_admit(struct call *call, bool again)
+bool audit_command_admit(struct call *call, bool is_retry)
 {
     struct server *server = server_of(call);
-    struct treatment treatment = treatment_of(call->command);
-    struct audit_event event = {treatment.kind, AUDIT_ACCEPTED, .session = call->session,
+    struct audit_policy policy = policy_of(call->command);
+    struct audit_event event = {policy.kind, AUDIT_ACCEPTED, .session = call->session,
                                 .is_ordinary = is_ordinary(call->command)};
-    char what[AUDIT_WHAT_BYTES];
+    char description[AUDIT_WHAT_BYTES];
 
-    if (again || treatment.kind == UNRECORDED) return true;
-    describe_call(call, treatment.n_shown, what);
-    if (audit_report(server, &event, "%s", what)) return true;
+    if (is_retry || policy.kind == UNRECORDED) return true;
+    describe_call(call, policy.n_shown, description);
+    if (audit_report(server, &event, "%s", description)) return true;
     reply_error(call->reply, AUDIT_REFUSAL);
     return false;
 }
@@ -122,7 +124,7 @@ bool audit_command_admit(struct call *call, bool again)
 /* Only the error code is recorded, because the rest of the message may repeat a secret argument. */
 void audit_command_failed(const struct call *call, struct slice error)
 {
-    struct audit_event event = {treatment_of(call->command).kind, AUDIT_FAILED,
+    struct audit_event event = {policy_of(call->command).kind, AUDIT_FAILED,
                                 .session = call->session,
                                 .is_ordinary = is_ordinary(call->command)};
     int n = 0;

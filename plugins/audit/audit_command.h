@@ -11,7 +11,7 @@
 /* audit_command_admit() reports a command before it runs. is_retry is true if the call is a retry,
  * which is not reported a second time. If audit.required is set and the command cannot be recorded,
  * it replies with an error and returns false. */
-bool audit_command_admit(struct call *call, bool again);
+bool audit_command_admit(struct call *call, bool is_retry);
 /* audit_command_failed() reports that a command ended with the given error reply. */
 void audit_command_failed(const struct call *call, struct slice error);
 

@@ -23,7 +23,7 @@ const char *chain_name(enum chain chain)
     return names[chain];
 }
 
-static bool compute_seal(const char *key, struct slice text, char ret[CHAIN_SEAL_BYTES + 1])
+static bool compute_digest(const char *key, struct slice text, char ret[CHAIN_SEAL_BYTES + 1])
 {
     const uint8_t *bytes = (const uint8_t *)text.at;
     uint8_t sum[CHAIN_SEAL_BYTES / 2];
@@ -41,20 +41,20 @@ size_t chain_append(enum chain chain, const char *key, struct chain_head *head, 
 {
     struct chain_head next = {head->seq + 1, head->first != 0 ? head->first : head->seq + 1, ""};
     time_t seconds = (time_t)(unix_ms / 1000);
-    char when[32] = "", prev[CHAIN_SEAL_BYTES + 1] = "";
+    char timestamp[32] = "", prev[CHAIN_SEAL_BYTES + 1] = "";
     struct tm parts;
 
     LOOM_ASSERT(body.bytes <= CHAIN_BODY_BYTES);
-    if (gmtime_r(&seconds, &parts) != NULL) strftime(when, sizeof when, "%FT%T", &parts);
+    if (gmtime_r(&seconds, &parts) != NULL) strftime(timestamp, sizeof timestamp, "%FT%T", &parts);
     if (*head->seal != '\0') memcpy(prev, head->seal, CHAIN_SEAL_BYTES);
     else memset(prev, '0', CHAIN_SEAL_BYTES);
     size_t n = (size_t)snprintf(at, CHAIN_LINE_BYTES,
                                 "{\"time\":\"%19.19s.%03uZ\",\"chain\":\"%s\",\"seq\":%" PRIu64
                                 ",\"first\":%" PRIu64 ",%.*s,\"prev\":\"%s\"",
-                                when, (unsigned)(unix_ms % 1000), chain_name(chain), next.seq,
+                                timestamp, (unsigned)(unix_ms % 1000), chain_name(chain), next.seq,
                                 next.first, (int)body.bytes, body.at, prev);
 
-    if (!compute_seal(key, slice_of(at, n), next.seal)) return 0;
+    if (!compute_digest(key, slice_of(at, n), next.seal)) return 0;
     *head = next;
     return n + (size_t)snprintf(at + n, CHAIN_LINE_BYTES - n, ",\"%s\":\"%s\"}\n",
                                 *key != '\0' ? "hmac" : "hash", next.seal);
@@ -78,7 +78,7 @@ static bool take_seq(struct slice *rest, uint64_t *ret)
            take_bytes(rest, n);
 }
 
-static bool take_seal(struct slice *rest, const char *before, char ret[CHAIN_SEAL_BYTES + 1])
+static bool take_digest(struct slice *rest, const char *before, char ret[CHAIN_SEAL_BYTES + 1])
 {
     if (!slice_take(rest, before) || rest->bytes < CHAIN_SEAL_BYTES) return false;
     memcpy(ret, rest->at, CHAIN_SEAL_BYTES);
@@ -89,7 +89,7 @@ static bool take_seal(struct slice *rest, const char *before, char ret[CHAIN_SEA
 int chain_parse(enum chain chain, const char *key, struct slice line, struct chain_head *ret,
                 char ret_prev[CHAIN_SEAL_BYTES + 1], struct error *error)
 {
-    char right[CHAIN_SEAL_BYTES + 1];
+    char expected[CHAIN_SEAL_BYTES + 1];
     struct chain_head head = {0};
     struct slice rest = line;
     bool is_line = slice_take(&rest, "{\"time\":\"") && take_bytes(&rest, TIME_BYTES) &&
@@ -98,23 +98,29 @@ int chain_parse(enum chain chain, const char *key, struct slice line, struct cha
                    slice_take(&rest, ",\"first\":") && take_seq(&rest, &head.first) &&
                    rest.bytes > 2 * MEMBER_BYTES &&
                    take_bytes(&rest, rest.bytes - 2 * MEMBER_BYTES - 1) &&
-                   take_seal(&rest, ",\"prev\":\"", ret_prev);
-    struct slice sealed = slice_of(line.at, line.bytes - rest.bytes);
+                   take_digest(&rest, ",\"prev\":\"", ret_prev);
+    struct slice hashed = slice_of(line.at, line.bytes - rest.bytes);
     bool is_keyed = is_line && memcmp(rest.at, ",\"hmac", 6) == 0;
 
-    if (!is_line || !take_seal(&rest, is_keyed ? ",\"hmac\":\"" : ",\"hash\":\"", head.seal) ||
+    if (!is_line || !take_digest(&rest, is_keyed ? ",\"hmac\":\"" : ",\"hash\":\"", head.seal) ||
         !slice_take(&rest, "}"))
-        return error_set(error, LOOM_E_CORRUPT, "this is no line of the chain %s",
+        return error_set(error, LOOM_E_CORRUPT,
+                         "invalid audit log line: it does not have the format of chain %s",
                          chain_name(chain));
     if (is_keyed && *key == '\0')
-        return error_set(error, LOOM_E_CONFIG, "it is sealed with audit.key, and none is given");
+        return error_set(
+            error, LOOM_E_CONFIG,
+            "cannot verify audit log line: it is signed with audit.key, but no key was given");
     if (!is_keyed && *key != '\0')
-        return error_set(error, LOOM_E_CORRUPT, "it is sealed without a key: anybody can do that");
-    if (!compute_seal(key, sealed, right))
-        return error_set(error, LOOM_E_NOMEM, "SHA-256 cannot be computed");
-    if (memcmp(right, head.seal, CHAIN_SEAL_BYTES) != 0)
-        return error_set(error, LOOM_E_CORRUPT, "it was edited%s: its seal does not fit",
-                         is_keyed ? ", or this is another key" : "");
+        return error_set(error, LOOM_E_CORRUPT,
+                         "audit log line is not signed: a key was given, but the line has only a "
+                         "plain hash, which anyone can forge");
+    if (!compute_digest(key, hashed, expected))
+        return error_set(error, LOOM_E_NOMEM, "cannot compute SHA-256");
+    if (memcmp(expected, head.seal, CHAIN_SEAL_BYTES) != 0)
+        return error_set(error, LOOM_E_CORRUPT,
+                         "audit log digest mismatch: the line was modified%s",
+                         is_keyed ? ", or the key is wrong" : "");
     *ret = head;
     return 0;
 }
@@ -154,7 +160,8 @@ int chain_list(const char *dir, enum chain chain, uint64_t **ret, size_t *ret_n,
     int n = scandir(dir, &entries, NULL, alphasort);
 
     if (n < 0)
-        return error_set(error, LOOM_E_IO, "%.300s: cannot be read: %s", dir, strerror(errno));
+        return error_set(error, LOOM_E_IO, "cannot read audit log directory %.300s: %s", dir,
+                         strerror(errno));
     uint64_t *all = mem_alloc(MEM_OTHER, ((size_t)n + 1) * sizeof *all);
 
     *ret_n = 0;
@@ -166,5 +173,7 @@ int chain_list(const char *dir, enum chain chain, uint64_t **ret, size_t *ret_n,
     }
     free(entries);
     *ret = all;
-    return all != NULL ? 0 : error_set(error, LOOM_E_NOMEM, "no memory for a list of files");
+    return all != NULL
+               ? 0
+               : error_set(error, LOOM_E_NOMEM, "cannot list audit log files: out of memory");
 }

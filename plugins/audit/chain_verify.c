@@ -15,14 +15,17 @@ static int verify_line(struct chain_reader *reader, struct slice line, struct er
     if (rc != 0) return rc;
     if (reader->oldest != 0 && head.seq != reader->head.seq + 1)
         return error_set(error, LOOM_E_CORRUPT,
-                         "seq %" PRIu64 " follows %" PRIu64 ": lines were removed, added or moved",
+                         "audit log sequence broken: seq %" PRIu64 " follows %" PRIu64
+                         ", so lines were removed, added or reordered",
                          head.seq, reader->head.seq);
     if (reader->oldest != 0 && strcmp(prev, reader->head.seal) != 0)
         return error_set(error, LOOM_E_CORRUPT,
-                         "it was written after another line than the one that stands before it");
+                         "audit log hash chain broken: the \"prev\" field does not match the "
+                         "digest of the preceding line");
     if (head.seq == reader->anchor.seq && strcmp(head.seal, reader->anchor.seal) != 0)
         return error_set(error, LOOM_E_CORRUPT,
-                         "the anchor has another seal: the chain was rewritten here or before");
+                         "audit log anchor mismatch: the digest differs from the anchor, so this "
+                         "line or an earlier one was rewritten");
     if (reader->oldest == 0) reader->oldest = head.seq;
     reader->head = head;
     return 0;
@@ -36,12 +39,14 @@ int chain_read(struct chain_reader *reader, const char *name, FILE *file, struct
     int rc = 0;
 
     if (reader->torn_bytes != 0)
-        return error_set(error, LOOM_E_CORRUPT, "%.300s: the file before it ends within a line",
-                         name);
+        return error_set(
+            error, LOOM_E_CORRUPT,
+            "audit log file truncated: the file before %.300s ends in the middle of a line", name);
     reader->n_files++;
     for (int c; rc == 0 && (c = getc_unlocked(file)) != EOF;) {
         if (c != '\n' && n == sizeof line - 1) {
-            rc = error_set(error, LOOM_E_CORRUPT, "it is longer than any line that is written");
+            rc = error_set(error, LOOM_E_CORRUPT,
+                           "invalid audit log line: the maximum line length is exceeded");
         } else if (c != '\n') {
             line[n++] = (char)c;
         } else if ((rc = verify_line(reader, slice_of(line, n), error)) == 0) {
@@ -50,7 +55,7 @@ int chain_read(struct chain_reader *reader, const char *name, FILE *file, struct
         }
     }
     if (rc == 0 && ferror(file))
-        rc = error_set(error, LOOM_E_IO, "cannot be read: %s", strerror(errno));
+        rc = error_set(error, LOOM_E_IO, "cannot read audit log file: %s", strerror(errno));
     if (rc != 0) error_wrap(error, "%.300s:%" PRIu64, name, number);
     reader->torn_bytes = n;
     return rc;
@@ -61,21 +66,22 @@ int chain_read_end(const struct chain_reader *reader, struct error *error)
     const char *name = chain_name(reader->chain);
 
     if (reader->oldest == 0)
-        return error_set(error, LOOM_E_CORRUPT, "the chain %s has no line, or no file", name);
+        return error_set(error, LOOM_E_CORRUPT,
+                         "audit log is empty: chain %s has no files or no lines", name);
     if (!reader->is_part && reader->oldest > reader->head.first)
         return error_set(error, LOOM_E_CORRUPT,
-                         "the chain %s lacks seq %" PRIu64 " to %" PRIu64
-                         ", which the node has not removed",
+                         "audit log lines are missing: chain %s lacks seq %" PRIu64 " to %" PRIu64
+                         ", which were not removed by rotation",
                          name, reader->head.first, reader->oldest - 1);
     if (reader->anchor.seq > reader->head.seq)
         return error_set(error, LOOM_E_CORRUPT,
-                         "the chain %s ends at seq %" PRIu64 ", the anchor is of %" PRIu64
-                         ": its end was cut off",
+                         "audit log truncated: chain %s ends at seq %" PRIu64
+                         ", but the anchor refers to seq %" PRIu64,
                          name, reader->head.seq, reader->anchor.seq);
     if (reader->anchor.seq != 0 && reader->anchor.seq < reader->oldest)
         return error_set(error, LOOM_E_CORRUPT,
-                         "the chain %s begins at seq %" PRIu64 ", after the anchor's %" PRIu64
-                         ": that vouches for nothing here",
+                         "audit log anchor is too old: chain %s begins at seq %" PRIu64
+                         ", but the anchor refers to seq %" PRIu64 ". Use a newer anchor",
                          name, reader->oldest, reader->anchor.seq);
     return 0;
 }
@@ -91,7 +97,8 @@ int chain_verify(struct chain_reader *reader, const char *dir, struct error *err
         FILE *file = fopen(chain_path(dir, reader->chain, files[i], path), "re");
 
         if (file == NULL) {
-            rc = error_set(error, LOOM_E_IO, "%.300s: cannot be read: %s", path, strerror(errno));
+            rc = error_set(error, LOOM_E_IO, "cannot open audit log file %.300s: %s", path,
+                           strerror(errno));
             break;
         }
         rc = chain_read(reader, path, file, error);

@@ -32,13 +32,16 @@ static struct auditing *auditing_of(const struct server *server)
 
 static int check_audit(const struct config *config, struct error *error)
 {
-    const struct audit_config *own = config_values(config, audit_module.options);
+    const struct audit_config *audit_config = config_values(config, audit_module.options);
 
-    if (own->required && *own->dir == '\0')
-        return error_set(error, LOOM_E_CONFIG, "[audit] required = true needs [audit] dir");
-    if (*own->key != '\0' && strlen(own->key) < KEY_MIN_BYTES)
+    if (audit_config->required && *audit_config->dir == '\0')
+        return error_set(
+            error, LOOM_E_CONFIG,
+            "invalid [audit] configuration: required = true needs [audit] dir to be set");
+    if (*audit_config->key != '\0' && strlen(audit_config->key) < KEY_MIN_BYTES)
         return error_set(error, LOOM_E_CONFIG,
-                         "[audit] key: expected at least %d bytes, as of `openssl rand -hex 32`",
+                         "invalid [audit] key: expected at least %d bytes. Generate one with "
+                         "`openssl rand -hex 32`",
                          KEY_MIN_BYTES);
     return 0;
 }
@@ -46,19 +49,23 @@ static int check_audit(const struct config *config, struct error *error)
 /* No setting can be changed at run time, so that an audited client cannot disable auditing. */
 #define CONFIG_VALUES struct audit_config
 /* clang-format off */
-static const struct config_row rows[] = {
+static const struct config_row audit_settings[] = {
     CONFIG_ROW("audit", "dir", STR, dir, "", 0, 2048,
-        "Folder of this node's audit record; empty: events are in the log only."),
+        "The directory for this node's audit log. If it is empty, audit events go only to the "
+        "server log."),
     CONFIG_ROW("audit", "required", BOOL, required, "false", 0, 0,
-        "Refuse a login or an administrative command unless its line is on the disk."),
+        "If true, a login or an administrative command is refused unless its audit log entry has "
+        "been written to disk."),
     CONFIG_ROW("audit", "key", STR, key, "", 0, 512,
-        "Seals the lines, so that only who knows it can forge them; empty: a plain hash does. "
-        "key_file names a file with it.",
+        "The secret HMAC key that signs audit log lines, so that they cannot be forged without "
+        "it. If it is empty, a plain hash is used. Set key_file instead to read the key from a "
+        "file.",
         .secret = true),
     CONFIG_ROW("audit", "file_max", SIZE, file_max_bytes, "16MiB", 4 * KIB_BYTES, TIB_BYTES,
-        "Size at which a chain goes on in a new file."),
+        "The size at which an audit log file is closed and a new one is started."),
     CONFIG_ROW("audit", "keep", U32, keep, "8", 0, 100000,
-        "Files of each of the three chains that are kept; 0: all."),
+        "The number of files to keep for each of the three hash chains of the audit log. 0 keeps "
+        "all files."),
     {0},
 };
 /* clang-format on */
@@ -67,9 +74,9 @@ static const struct config_row rows[] = {
 
 static enum chain chain_of(const struct audit_event *event)
 {
-    bool is_known = event->session != NULL && event->session->authenticated;
+    bool is_authenticated = event->session != NULL && event->session->authenticated;
 
-    if (event->outcome == AUDIT_DENIED) return is_known ? CHAIN_CLIENTS : CHAIN_STRANGERS;
+    if (event->outcome == AUDIT_DENIED) return is_authenticated ? CHAIN_CLIENTS : CHAIN_STRANGERS;
     if (event->is_ordinary) return CHAIN_CLIENTS;
     return event->kind == AUDIT_LOGIN || event->kind == AUDIT_ACCESS ? CHAIN_CLIENTS
                                                                      : CHAIN_CHANGES;
@@ -77,11 +84,11 @@ static enum chain chain_of(const struct audit_event *event)
 
 static bool auditing_record(struct server *server, const struct audit_event *event)
 {
-    const struct auditing *own = auditing_of(server);
-    bool wait = own->is_required && event->outcome == AUDIT_ACCEPTED;
+    const struct auditing *state = auditing_of(server);
+    bool wait = state->is_required && event->outcome == AUDIT_ACCEPTED;
 
-    if (own->recorder == NULL) return true;
-    return recorder_add(own->recorder, chain_of(event), event, wait) || !wait;
+    if (state->recorder == NULL) return true;
+    return recorder_add(state->recorder, chain_of(event), event, wait) || !wait;
 }
 
 static int auditing_open(struct server *server, struct error *error)
@@ -89,19 +96,19 @@ static int auditing_open(struct server *server, struct error *error)
     const struct audit_config *config = config_values(server->config, audit_module.options);
     const struct trail_settings settings = {config->dir, config->key, config->file_max_bytes,
                                             config->keep};
-    char sentence[96];
+    char message[96];
 
     if (*config->dir == '\0') return 0;
     auditing_of(server)->is_required = config->required;
-    snprintf(sentence, sizeof sentence, "loomcache " LOOM_VERSION " starts: pid %d, uid %u",
+    snprintf(message, sizeof message, "node started: loomcache " LOOM_VERSION ", pid %d, uid %u",
              (int)getpid(), (unsigned)geteuid());
-    return recorder_open(&settings, server->config->node.id, config->required, sentence,
+    return recorder_open(&settings, server->config->node.id, config->required, message,
                          &auditing_of(server)->recorder, error);
 }
 
 static void auditing_close(struct server *server)
 {
-    const struct audit_event stop = {AUDIT_NODE, AUDIT_DONE, .from = "", .what = "the node stops"};
+    const struct audit_event stop = {AUDIT_NODE, AUDIT_DONE, .from = "", .what = "node stopping"};
     struct recorder *recorder = auditing_of(server)->recorder;
 
     for (int i = 0; recorder != NULL && i < CHAINS; i++) recorder_add(recorder, i, &stop, false);
@@ -111,37 +118,42 @@ static void auditing_close(struct server *server)
 
 /* ---- statistics ------------------------------------------------------------------------------ */
 
-static void auditing_facts(struct facts *f)
+static void auditing_statistics(struct facts *f)
 {
-    const struct auditing *own = auditing_of(f->server);
+    const struct auditing *state = auditing_of(f->server);
     char anchor[CHAINS * CHAIN_ANCHOR_BYTES];
     struct recorder_status status = {0};
 
-    if (own->recorder != NULL) recorder_status(own->recorder, &status);
+    if (state->recorder != NULL) recorder_status(state->recorder, &status);
     FACT(f, "audit_written", status.n_written,
-         COUNTER("loomcache_audit_written_total", "Events that were written to the audit record."));
+         COUNTER("loomcache_audit_written_total", "Number of events written to the audit log."));
     for (int i = 0; i < 2; i++)
         FACT(f, i == 0 ? "audit_dropped_full" : "audit_dropped_flood",
              i == 0 ? status.n_overflowed : status.n_thinned,
              COUNTER("loomcache_audit_dropped_total",
-                     "Events that are not in the audit record: a full queue, a flood of refusals."),
+                     "Number of events dropped from the audit log because a queue was full or "
+                     "denials exceeded the rate limit."),
              LABELS("reason", i == 0 ? "full" : "flood"));
     FACT(f, "audit_refused", status.n_refused,
          COUNTER("loomcache_audit_refused_total",
-                 "Logins and commands that audit.required has refused."));
+                 "Number of logins and commands refused because audit.required is set and they "
+                 "could not be recorded."));
     FACT(f, "audit_failing", status.failure.code != 0,
-         GAUGE("loomcache_audit_failing", "1 while the audit record cannot be written."));
-    if (own->recorder != NULL) facts_line(f, "audit_anchor:%s", recorder_anchor(&status, anchor));
+         GAUGE("loomcache_audit_failing", "1 while the audit log cannot be written, otherwise 0."));
+    if (state->recorder != NULL) facts_line(f, "audit_anchor:%s", recorder_anchor(&status, anchor));
     if (status.failure.code != 0)
-        facts_problem(f, PROBLEM_WARNING, "the audit record cannot be written");
+        facts_problem(f, PROBLEM_WARNING,
+                      "cannot write the audit log: see the server log for the cause");
 }
 
 const struct module audit_module = {
     .name = "audit",
     .state_bytes = sizeof(struct auditing),
-    .options = &(const struct config_table){rows, .values_bytes = sizeof(struct audit_config),
-                                            .check = check_audit},
-    .facts = (const struct fact_source[]){{FACTS_LOOMCACHE, auditing_facts, .health = true}, {0}},
+    .options =
+        &(const struct config_table){audit_settings, .values_bytes = sizeof(struct audit_config),
+                                     .check = check_audit},
+    .facts =
+        (const struct fact_source[]){{FACTS_LOOMCACHE, auditing_statistics, .health = true}, {0}},
     .start = {[MODULE_OPEN] = auditing_open},
     .stop = {[MODULE_CLOSE] = auditing_close},
     .command_admit = audit_command_admit,

@@ -14,10 +14,10 @@
 #include "plugins/audit/entry.h"
 
 /* Interval between retries of a failed write, and between two reports of dropped events. */
-#define AGAIN_MS 1000u
+#define RETRY_MS 1000u
 #define ADDRESS_SLOTS 1024u
 
-enum verdict { VERDICT_OPEN, VERDICT_DURABLE, VERDICT_REFUSED };
+enum verdict { WRITE_PENDING, WRITE_SYNCED, WRITE_FAILED };
 
 struct queue {
     /* A ring buffer. The writer thread owns the entries from n_taken up to n_added. */
@@ -84,37 +84,37 @@ static bool is_flood(struct queue *queue, const char *from)
     return false;
 }
 
-static bool await_verdict(struct recorder *r, struct queue *queue, uint64_t place)
+static bool await_write(struct recorder *r, struct queue *queue, uint64_t slot)
 {
     uint64_t until_ms = monotonic_ms() + RECORDER_WAIT_MS;
-    enum verdict verdict = VERDICT_OPEN;
+    enum verdict result = WRITE_PENDING;
 
-    queue->verdicts[place] = &verdict;
+    queue->verdicts[slot] = &result;
     queue->retry_at_ms = 0;
-    while (verdict == VERDICT_OPEN && wait_until(r, &r->decided, until_ms)) continue;
-    if (verdict == VERDICT_OPEN) queue->verdicts[place] = NULL;
-    return verdict == VERDICT_DURABLE;
+    while (result == WRITE_PENDING && wait_until(r, &r->decided, until_ms)) continue;
+    if (result == WRITE_PENDING) queue->verdicts[slot] = NULL;
+    return result == WRITE_SYNCED;
 }
 
 bool recorder_add(struct recorder *r, enum chain chain, const struct audit_event *event, bool wait)
 {
     struct queue *queue = &r->queues[chain];
-    bool is_kept = false;
+    bool is_accepted = false;
 
     pthread_mutex_lock(&r->lock);
     if (event->outcome == AUDIT_DENIED && is_flood(queue, event->from)) r->status.n_thinned++;
     else if (queue->n_added - queue->n_taken == RECORDER_QUEUE) r->status.n_overflowed++;
-    else is_kept = true;
-    if (is_kept || queue->n_unsaid++ == 0) pthread_cond_signal(&r->work);
-    if (is_kept) {
-        uint64_t place = queue->n_added++ % RECORDER_QUEUE;
+    else is_accepted = true;
+    if (is_accepted || queue->n_unsaid++ == 0) pthread_cond_signal(&r->work);
+    if (is_accepted) {
+        uint64_t slot = queue->n_added++ % RECORDER_QUEUE;
 
-        entry_fill(&queue->entries[place], event);
-        if (wait) is_kept = await_verdict(r, queue, place);
+        entry_fill(&queue->entries[slot], event);
+        if (wait) is_accepted = await_write(r, queue, slot);
     }
-    r->status.n_refused += wait && !is_kept;
+    r->status.n_refused += wait && !is_accepted;
     pthread_mutex_unlock(&r->lock);
-    return is_kept;
+    return is_accepted;
 }
 
 void recorder_status(struct recorder *r, struct recorder_status *ret)
@@ -140,20 +140,20 @@ char *recorder_anchor(const struct recorder_status *status, char ret[CHAINS * CH
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
-static void gather_entry(const struct recorder *r, struct trail *trail, const struct entry *entry)
+static void batch_entry(const struct recorder *r, struct trail *writer, const struct entry *entry)
 {
     char body[CHAIN_BODY_BYTES];
 
-    trail_add(trail, entry->unix_ms, slice_of(body, entry_format(entry, r->node_id, body)));
+    trail_add(writer, entry->unix_ms, slice_of(body, entry_format(entry, r->node_id, body)));
 }
 
-static void gather_note(const struct recorder *r, struct trail *trail, const char *sentence)
+static void batch_problem(const struct recorder *r, struct trail *writer, const char *message)
 {
     struct entry entry;
 
     entry_fill(&entry,
-               &(struct audit_event){AUDIT_NODE, AUDIT_FAILED, .from = "", .what = sentence});
-    gather_entry(r, trail, &entry);
+               &(struct audit_event){AUDIT_NODE, AUDIT_FAILED, .from = "", .what = message});
+    batch_entry(r, writer, &entry);
 }
 
 /* write_entries() writes one batch of entries, up to *end, and runs without the lock. It lowers
@@ -161,32 +161,33 @@ static void gather_note(const struct recorder *r, struct trail *trail, const cha
 static int write_entries(const struct recorder *r, struct queue *queue, uint64_t *end,
                          uint64_t n_dropped, bool sync, struct error *error)
 {
-    struct trail *trail = &queue->trail;
+    struct trail *writer = &queue->trail;
     uint64_t at = queue->n_taken;
-    char sentence[64];
-    int rc = trail_begin(trail, error);
+    char message[64];
+    int rc = trail_begin(writer, error);
 
     if (rc != 0) return rc;
-    if (*trail->finding != '\0') {
-        LOG_WARN("audit", "%s: %s", chain_name(trail->chain), trail->finding);
-        gather_note(r, trail, trail->finding);
+    if (*writer->finding != '\0') {
+        LOG_WARN("audit", "audit log problem detected in chain %s: %s", chain_name(writer->chain),
+                 writer->finding);
+        batch_problem(r, writer, writer->finding);
     }
-    snprintf(sentence, sizeof sentence, "%" PRIu64 " events were dropped", n_dropped);
-    if (n_dropped > 0) gather_note(r, trail, sentence);
-    while (at < *end && trail_has_room(trail))
-        gather_entry(r, trail, &queue->entries[at++ % RECORDER_QUEUE]);
+    snprintf(message, sizeof message, "%" PRIu64 " events were dropped", n_dropped);
+    if (n_dropped > 0) batch_problem(r, writer, message);
+    while (at < *end && trail_has_room(writer))
+        batch_entry(r, writer, &queue->entries[at++ % RECORDER_QUEUE]);
     *end = at;
-    return trail_write(trail, sync, error);
+    return trail_write(writer, sync, error);
 }
 
-static void tell_verdicts(struct recorder *r, struct queue *queue, uint64_t end, bool is_durable)
+static void notify_waiters(struct recorder *r, struct queue *queue, uint64_t end, bool is_durable)
 {
     for (uint64_t at = queue->n_taken; at < end; at++) {
-        enum verdict **verdict = &queue->verdicts[at % RECORDER_QUEUE];
+        enum verdict **result = &queue->verdicts[at % RECORDER_QUEUE];
 
-        if (*verdict == NULL) continue;
-        **verdict = is_durable ? VERDICT_DURABLE : VERDICT_REFUSED;
-        *verdict = NULL;
+        if (*result == NULL) continue;
+        **result = is_durable ? WRITE_SYNCED : WRITE_FAILED;
+        *result = NULL;
         if (!is_durable) queue->entries[at % RECORDER_QUEUE].outcome = AUDIT_DENIED;
     }
     pthread_cond_broadcast(&r->decided);
@@ -207,18 +208,21 @@ static bool write_queue(struct recorder *r, enum chain chain)
     pthread_mutex_unlock(&r->lock);
     int rc = write_entries(r, queue, &end, n_dropped, sync, &error);
 
-    if (rc != 0 && !had_failed) LOG_ERROR("audit", "%s; events wait in memory", error.text);
-    if (rc == 0 && had_failed) LOG_INFO("audit", "%s is written again", chain_name(chain));
+    if (rc != 0 && !had_failed)
+        LOG_ERROR("audit", "%s. Audit events are queued in memory, and the write will be retried",
+                  error.text);
+    if (rc == 0 && had_failed)
+        LOG_INFO("audit", "audit log writes resumed: chain %s", chain_name(chain));
     pthread_mutex_lock(&r->lock);
     queue->failure = error;
-    queue->retry_at_ms = rc == 0 ? 0 : monotonic_ms() + AGAIN_MS;
-    tell_verdicts(r, queue, rc == 0 ? end : queue->n_added, rc == 0);
+    queue->retry_at_ms = rc == 0 ? 0 : monotonic_ms() + RETRY_MS;
+    notify_waiters(r, queue, rc == 0 ? end : queue->n_added, rc == 0);
     if (rc != 0) return false;
     r->status.n_written += end - queue->n_taken;
     r->status.heads[chain] = queue->trail.head;
     queue->n_taken = end;
     queue->n_unsaid -= n_dropped;
-    if (n_dropped > 0) queue->say_at_ms = now_ms + AGAIN_MS;
+    if (n_dropped > 0) queue->say_at_ms = now_ms + RETRY_MS;
     return true;
 }
 
@@ -286,31 +290,34 @@ static int lock_dir(struct recorder *r, struct error *error)
         return 0;
     if (errno == EWOULDBLOCK)
         return error_set(error, LOOM_E_BUSY,
-                         "audit.dir = %.300s is another node's: give each a folder of its own",
+                         "cannot lock audit.dir %.300s: another node is using it. Give each node "
+                         "its own directory",
                          dir);
-    return error_set(error, LOOM_E_IO, "audit.dir = %.300s cannot be used: %s", dir,
-                     strerror(errno));
+    return error_set(error, LOOM_E_IO, "cannot use audit.dir %.300s: %s", dir, strerror(errno));
 }
 
 int recorder_open(const struct trail_settings *settings, const char *node_id, bool is_required,
-                  const char *sentence, struct recorder **ret, struct error *error)
+                  const char *message, struct recorder **ret, struct error *error)
 {
-    const struct audit_event start = {AUDIT_NODE, AUDIT_DONE, .from = "", .what = sentence};
+    const struct audit_event start = {AUDIT_NODE, AUDIT_DONE, .from = "", .what = message};
     struct recorder *r = recorder_new(settings, node_id);
 
-    if (r == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for the audit record");
+    if (r == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot open the audit log: out of memory");
     int rc = lock_dir(r, error);
 
     for (int i = 0; rc == 0 && i < CHAINS; i++) {
         recorder_add(r, i, &start, false);
         pthread_mutex_lock(&r->lock);
         if (!write_queue(r, i) && is_required)
-            rc = error_set(error, LOOM_E_IO, "%.450s; audit.required is set",
+            rc = error_set(error, LOOM_E_IO,
+                           "%.450s. The node cannot start, because audit.required is set",
                            r->queues[i].failure.text);
         pthread_mutex_unlock(&r->lock);
     }
     if (rc == 0 && pthread_create(&r->thread, NULL, recorder_main, r) != 0)
-        rc = error_set(error, LOOM_E_IO, "cannot start the audit thread: the limit on threads?");
+        rc = error_set(error, LOOM_E_IO,
+                       "cannot start the audit log thread: check the limit on threads (ulimit -u)");
     r->running = rc == 0;
     if (rc == 0) *ret = r;
     else recorder_close(r);
@@ -328,14 +335,17 @@ void recorder_close(struct recorder *r)
     pthread_mutex_unlock(&r->lock);
     if (r->running) {
         pthread_join(r->thread, NULL);
-        LOG_INFO("audit", "the record ends at the anchor %s", recorder_anchor(&r->status, anchor));
+        LOG_INFO("audit", "audit log closed: the final anchor is %s",
+                 recorder_anchor(&r->status, anchor));
     }
     for (int i = 0; i < CHAINS; i++) {
         struct queue *queue = &r->queues[i];
         uint64_t n_lost = queue->n_added - queue->n_taken + queue->n_unsaid;
 
         if (r->running && n_lost > 0)
-            LOG_ERROR("audit", "%" PRIu64 " events of %s are lost", n_lost, chain_name(i));
+            LOG_ERROR("audit",
+                      "audit events lost at shutdown: cannot write %" PRIu64 " events to chain %s",
+                      n_lost, chain_name(i));
         trail_close(&queue->trail);
     }
     if (r->dir_fd >= 0) close(r->dir_fd);

@@ -36,7 +36,7 @@ struct recorder_status {
  * borrows node_id and the strings in `settings`.
  * Errors: LOOM_E_IO, LOOM_E_BUSY if another node uses the directory, or LOOM_E_NOMEM. */
 int recorder_open(const struct trail_settings *settings, const char *node_id, bool is_required,
-                  const char *sentence, struct recorder **ret, struct error *error);
+                  const char *start_message, struct recorder **ret, struct error *error);
 /* recorder_close() tries to write the queued events, logs the final anchors (chain.h) and frees the
  * recorder. It accepts NULL. */
 void recorder_close(struct recorder *recorder);

@@ -37,14 +37,14 @@ struct trail {
 
 /* chain_writer_begin() starts a batch. It opens or rotates the file if necessary.
  * Errors: LOOM_E_IO or LOOM_E_NOMEM. */
-int trail_begin(struct trail *trail, struct error *error);
+int trail_begin(struct trail *writer, struct error *error);
 /* chain_writer_has_space() returns true if one more line fits in the batch and the file.
  * chain_writer_add() appends a line with the given JSON members to the batch. */
-bool trail_has_room(const struct trail *trail);
-void trail_add(struct trail *trail, uint64_t unix_ms, struct slice body);
+bool trail_has_room(const struct trail *writer);
+void trail_add(struct trail *writer, uint64_t unix_ms, struct slice body);
 /* chain_writer_write() writes the whole batch, and calls fdatasync() if `sync` is true. On failure
  * it returns LOOM_E_IO, and none of the batch counts as written. */
-int trail_write(struct trail *trail, bool sync, struct error *error);
-void trail_close(struct trail *trail);
+int trail_write(struct trail *writer, bool sync, struct error *error);
+void trail_close(struct trail *writer);
 
 #endif

@@ -21,14 +21,16 @@ struct certificates; /* The instance is server->certificates. */
 
 struct tls_api {
     /* Each member NAME points to certificates_NAME() of certificates.h. */
-    enum tls_mode (*mode)(const struct certificates *all, enum tls_use use);
-    struct tls_session *(*session)(struct certificates *all, enum tls_use use, enum tls_role role);
-    struct tls_context *(*for_migrate)(struct certificates *all);
-    void (*peer_names)(struct certificates *all, char ret[CERTIFICATES_NAMES_BYTES]);
-    bool (*revoke)(struct certificates *all, enum tls_use use, const struct tls_session *session,
-                   uint32_t *seen);
-    void (*accepted)(struct certificates *all, enum tls_use use);
-    void (*refused)(struct certificates *all, enum tls_use use, const char *from, const char *why);
+    enum tls_mode (*mode)(const struct certificates *certs, enum tls_use use);
+    struct tls_session *(*session)(struct certificates *certs, enum tls_use use,
+                                   enum tls_role role);
+    struct tls_context *(*for_migrate)(struct certificates *certs);
+    void (*peer_names)(struct certificates *certs, char ret[CERTIFICATES_NAMES_BYTES]);
+    bool (*revoke)(struct certificates *certs, enum tls_use use, const struct tls_session *session,
+                   uint32_t *generation);
+    void (*accepted)(struct certificates *certs, enum tls_use use);
+    void (*refused)(struct certificates *certs, enum tls_use use, const char *from,
+                    const char *reason);
 
     /* Each member NAME points to tls_NAME() of session.h. */
     bool (*is_opening)(struct slice bytes);

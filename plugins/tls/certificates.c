@@ -10,13 +10,13 @@
 #include "core/base/mem.h"
 #include "core/server/audit.h"
 
-#define LOOK_MS 1000
+#define POLL_MS 1000
 /* A failed reload is retried after this many polls even if no file has changed, because a
  * certificate may have become valid. */
-#define RETRY_LOOKS 10
+#define RETRY_POLLS 10
 #define DAY_S 86400
 
-enum context_of { OF_NODE, OF_PEERS, CONTEXTS };
+enum context_of { NODE_CONTEXT, PEER_CONTEXT, CONTEXTS };
 enum urgency { URGENCY_NONE, URGENCY_MONTH, URGENCY_WEEK, URGENCY_EXPIRED };
 
 static const char *const use_names[TLS_USES] = {"clients", "peers", "http"};
@@ -51,22 +51,22 @@ struct certificates {
 /* fingerprint_files() hashes the inode, size and ctime of all configured files. stat() follows
  * symbolic links, so it also detects the swap of a directory link with which Kubernetes updates a
  * secret. */
-static uint64_t fingerprint_files(const struct tls_config *own)
+static uint64_t fingerprint_files(const struct tls_config *tls)
 {
-    const char *const files[] = {own->cert_file,   own->key_file,       own->ca_file,
-                                 own->crl_file,    own->peer_cert_file, own->peer_key_file,
-                                 own->peer_ca_file};
-    int64_t marks[sizeof files / sizeof *files][4] = {{0}};
-    struct stat about;
+    const char *const files[] = {tls->cert_file,   tls->key_file,       tls->ca_file,
+                                 tls->crl_file,    tls->peer_cert_file, tls->peer_key_file,
+                                 tls->peer_ca_file};
+    int64_t attributes[sizeof files / sizeof *files][4] = {{0}};
+    struct stat st;
 
     for (size_t i = 0; i < sizeof files / sizeof *files; i++) {
-        if (*files[i] == '\0' || stat(files[i], &about) != 0) continue;
-        marks[i][0] = (int64_t)about.st_ino;
-        marks[i][1] = about.st_size;
-        marks[i][2] = about.st_ctim.tv_sec;
-        marks[i][3] = about.st_ctim.tv_nsec;
+        if (*files[i] == '\0' || stat(files[i], &st) != 0) continue;
+        attributes[i][0] = (int64_t)st.st_ino;
+        attributes[i][1] = st.st_size;
+        attributes[i][2] = st.st_ctim.tv_sec;
+        attributes[i][3] = st.st_ctim.tv_nsec;
     }
-    return hash_key(marks, sizeof marks, 0, 0);
+    return hash_key(attributes, sizeof attributes, 0, 0);
 }
 
 static void release_contexts(struct tls_context *contexts[CONTEXTS])
@@ -76,134 +76,137 @@ static void release_contexts(struct tls_context *contexts[CONTEXTS])
 
 /* open_contexts() loads the node and peer contexts into `ret`. The caller must release them, even
  * after a failure. */
-static int open_contexts(const struct tls_config *own, struct tls_context *ret[CONTEXTS],
+static int open_contexts(const struct tls_config *tls, struct tls_context *ret[CONTEXTS],
                          struct error *error)
 {
-    struct tls_settings settings = {.cert_file = own->cert_file,
-                                    .key_file = own->key_file,
-                                    .key_password = own->key_password,
-                                    .ca_file = own->ca_file,
-                                    .crl_file = own->crl_file,
-                                    .versions = config_tls_versions(own->protocols),
-                                    .ciphers = own->ciphers,
-                                    .ciphersuites = own->ciphersuites,
-                                    .groups = own->groups,
-                                    .prefer_own_ciphers = own->prefer_server_ciphers};
-    int rc = *own->cert_file != '\0' ? tls_context_open(&settings, &ret[OF_NODE], error) : 0;
+    struct tls_settings settings = {.cert_file = tls->cert_file,
+                                    .key_file = tls->key_file,
+                                    .key_password = tls->key_password,
+                                    .ca_file = tls->ca_file,
+                                    .crl_file = tls->crl_file,
+                                    .versions = config_tls_versions(tls->protocols),
+                                    .ciphers = tls->ciphers,
+                                    .ciphersuites = tls->ciphersuites,
+                                    .groups = tls->groups,
+                                    .prefer_own_ciphers = tls->prefer_server_ciphers};
+    int rc = *tls->cert_file != '\0' ? tls_context_open(&settings, &ret[NODE_CONTEXT], error) : 0;
 
-    if (*own->peer_cert_file != '\0') {
-        settings.cert_file = own->peer_cert_file;
-        settings.key_file = own->peer_key_file;
+    if (*tls->peer_cert_file != '\0') {
+        settings.cert_file = tls->peer_cert_file;
+        settings.key_file = tls->peer_key_file;
     }
-    if (*own->peer_ca_file != '\0') settings.ca_file = own->peer_ca_file;
+    if (*tls->peer_ca_file != '\0') settings.ca_file = tls->peer_ca_file;
     if (rc != 0 || *settings.cert_file == '\0') return rc;
-    if (*own->peer_cert_file != '\0' || *own->peer_ca_file != '\0')
-        return tls_context_open(&settings, &ret[OF_PEERS], error);
-    ret[OF_PEERS] = tls_context_hold(ret[OF_NODE]);
+    if (*tls->peer_cert_file != '\0' || *tls->peer_ca_file != '\0')
+        return tls_context_open(&settings, &ret[PEER_CONTEXT], error);
+    ret[PEER_CONTEXT] = tls_context_hold(ret[NODE_CONTEXT]);
     return 0;
 }
 
-static void publish_expiry(struct certificates *all)
+static void publish_expiry(struct certificates *certs)
 {
     for (int file = 0; file < TLS_FILES; file++)
         for (int i = 0; i < CONTEXTS; i++) {
-            int64_t s = all->contexts[i] != NULL ? tls_context_expiry_s(all->contexts[i], file) : 0;
+            int64_t s =
+                certs->contexts[i] != NULL ? tls_context_expiry_s(certs->contexts[i], file) : 0;
 
-            if (i == OF_PEERS && s == all->expiry_s[OF_NODE][file]) s = 0;
-            if (s != all->expiry_s[i][file]) all->said[i][file] = URGENCY_NONE;
-            METRIC_SET(all->expiry_s[i][file], s);
+            if (i == PEER_CONTEXT && s == certs->expiry_s[NODE_CONTEXT][file]) s = 0;
+            if (s != certs->expiry_s[i][file]) certs->said[i][file] = URGENCY_NONE;
+            METRIC_SET(certs->expiry_s[i][file], s);
         }
 }
 
-static int load_contexts(struct certificates *all, struct error *error)
+static int load_contexts(struct certificates *certs, struct error *error)
 {
-    const struct tls_config *own = tls_config(all->server->config);
-    struct tls_context *fresh[CONTEXTS] = {NULL}, *former[CONTEXTS];
+    const struct tls_config *tls = tls_config(certs->server->config);
+    struct tls_context *fresh[CONTEXTS] = {NULL}, *previous[CONTEXTS];
 
     /* Take the fingerprint first, so that a file that changes during loading is loaded again. */
-    all->fingerprint = fingerprint_files(own);
-    int rc = open_contexts(own, fresh, error);
+    certs->fingerprint = fingerprint_files(tls);
+    int rc = open_contexts(tls, fresh, error);
 
     for (int i = 0; i < CONTEXTS && rc == 0; i++)
-        if (fresh[i] != NULL && !tls_context_is_current(fresh[i]) && all->contexts[i] != NULL &&
-            tls_context_is_current(all->contexts[i]))
+        if (fresh[i] != NULL && !tls_context_is_current(fresh[i]) && certs->contexts[i] != NULL &&
+            tls_context_is_current(certs->contexts[i]))
             rc = error_set(error, LOOM_E_CONFIG,
-                           "the certificate in %s has expired, or is not valid yet",
+                           "the certificate in %s has expired or is not valid yet",
                            file_names[i][TLS_CERT]);
     if (rc != 0) {
         release_contexts(fresh);
         return rc;
     }
-    pthread_mutex_lock(&all->lock);
-    memcpy(former, all->contexts, sizeof former);
-    memcpy(all->contexts, fresh, sizeof fresh);
-    all->failure = (struct error){0};
-    METRIC_ADD(all->generation, 1);
-    pthread_mutex_unlock(&all->lock);
-    release_contexts(former);
-    publish_expiry(all);
+    pthread_mutex_lock(&certs->lock);
+    memcpy(previous, certs->contexts, sizeof previous);
+    memcpy(certs->contexts, fresh, sizeof fresh);
+    certs->failure = (struct error){0};
+    METRIC_ADD(certs->generation, 1);
+    pthread_mutex_unlock(&certs->lock);
+    release_contexts(previous);
+    publish_expiry(certs);
     return 0;
 }
 
-static void publish_modes(struct certificates *all)
+static void publish_modes(struct certificates *certs)
 {
-    const struct tls_config *own = tls_config(all->server->config);
+    const struct tls_config *tls = tls_config(certs->server->config);
 
-    pthread_mutex_lock(&all->lock);
-    snprintf(all->peer_names, sizeof all->peer_names, "%s", own->peer_names);
-    METRIC_SET(all->auth_clients, *own->ca_file != '\0' ? own->auth_clients : TLS_IGNORE);
-    pthread_mutex_unlock(&all->lock);
-    METRIC_SET(all->migrates, own->migrate);
-    METRIC_SET(all->logs_in, own->auth_clients_user);
-    for (int use = 0; use < TLS_USES; use++) METRIC_SET(all->modes[use], own->modes[use]);
+    pthread_mutex_lock(&certs->lock);
+    snprintf(certs->peer_names, sizeof certs->peer_names, "%s", tls->peer_names);
+    METRIC_SET(certs->auth_clients, *tls->ca_file != '\0' ? tls->auth_clients : TLS_IGNORE);
+    pthread_mutex_unlock(&certs->lock);
+    METRIC_SET(certs->migrates, tls->migrate);
+    METRIC_SET(certs->logs_in, tls->auth_clients_user);
+    for (int use = 0; use < TLS_USES; use++) METRIC_SET(certs->modes[use], tls->modes[use]);
 }
 
-static void report_reload(struct certificates *all, const struct error *error)
+static void report_reload(struct certificates *certs, const struct error *error)
 {
     if (error->code == 0) {
-        METRIC_ADD(all->n_reloads, 1);
-        audit_report(all->server, &(struct audit_event){.kind = AUDIT_TLS, .outcome = AUDIT_DONE},
-                     "the certificates were read again");
+        METRIC_ADD(certs->n_reloads, 1);
+        audit_report(certs->server, &(struct audit_event){.kind = AUDIT_TLS, .outcome = AUDIT_DONE},
+                     "TLS certificates reloaded");
         return;
     }
-    METRIC_ADD(all->n_failed_reloads, 1);
-    audit_report(all->server, &(struct audit_event){.kind = AUDIT_TLS, .outcome = AUDIT_FAILED},
-                 "the former certificates stay: %s", error->text);
+    METRIC_ADD(certs->n_failed_reloads, 1);
+    audit_report(certs->server, &(struct audit_event){.kind = AUDIT_TLS, .outcome = AUDIT_FAILED},
+                 "TLS reload failed, and the previous certificates are still in use: %s",
+                 error->text);
 }
 
 /* note_failure() logs and stores the error of a failed reload. It returns false, and does nothing,
  * if the same error was already stored. */
-static bool note_failure(struct certificates *all, const struct error *error)
+static bool note_failure(struct certificates *certs, const struct error *error)
 {
-    if (strcmp(error->text, all->failure.text) == 0) return false;
-    LOG_ERROR("tls", "%s; the former certificates stay in charge", error->text);
-    pthread_mutex_lock(&all->lock);
-    all->failure = *error;
-    pthread_mutex_unlock(&all->lock);
+    if (strcmp(error->text, certs->failure.text) == 0) return false;
+    LOG_ERROR("tls", "TLS reload failed: %s. The previous certificates are still in use",
+              error->text);
+    pthread_mutex_lock(&certs->lock);
+    certs->failure = *error;
+    pthread_mutex_unlock(&certs->lock);
     return true;
 }
 
 /* If `error` is NULL, the call rolls back a rejected CONFIG SET. */
 int certificates_apply_files(struct server *server, struct error *error)
 {
-    struct error why = {0};
-    int rc = load_contexts(server->certificates, &why);
+    struct error cause = {0};
+    int rc = load_contexts(server->certificates, &cause);
 
     if (rc == 0 || error == NULL) publish_modes(server->certificates);
-    if (error != NULL) report_reload(server->certificates, &why);
-    else if (rc != 0) note_failure(server->certificates, &why);
-    return rc == 0 ? 0 : error_set(error, rc, "Unable to update TLS configuration: %s", why.text);
+    if (error != NULL) report_reload(server->certificates, &cause);
+    else if (rc != 0) note_failure(server->certificates, &cause);
+    return rc == 0 ? 0 : error_set(error, rc, "Unable to update TLS configuration: %s", cause.text);
 }
 
 int certificates_apply_modes(struct server *server, struct error *error)
 {
-    struct certificates *all = server->certificates;
+    struct certificates *certs = server->certificates;
 
     /* If the same CONFIG SET names new files, load them first, so that no port enables TLS without
      * them. */
-    if (all->fingerprint != fingerprint_files(tls_config(server->config)))
+    if (certs->fingerprint != fingerprint_files(tls_config(server->config)))
         return certificates_apply_files(server, error);
-    publish_modes(all);
+    publish_modes(certs);
     return 0;
 }
 
@@ -221,93 +224,99 @@ int certificates_check(const struct config *config, struct error *error)
 /* check_expiry() returns how soon a file expires and, unless that is URGENCY_NONE, writes a warning
  * to `ret`. A revocation list is valid for only days or weeks, so it causes a warning only on its
  * last day. */
-static enum urgency judge_expiry(int64_t expiry_s, int context, enum tls_file file, char *ret,
-                                 size_t room)
+static enum urgency check_expiry(int64_t expiry_s, int context, enum tls_file file, char *ret,
+                                 size_t capacity)
 {
     int64_t left_s = expiry_s - (int64_t)(clock_unix_ms() / 1000);
     const char *name = file_names[context][file];
 
     if (expiry_s == 0 || left_s > (file == TLS_CRL ? 1 : 30) * DAY_S) return URGENCY_NONE;
     if (left_s <= 0) {
-        snprintf(ret, room, "[tls] %s has expired, and new connections fail: replace it", name);
+        snprintf(
+            ret, capacity,
+            "TLS file expired: [tls] %s has expired, and new connections fail. Replace the file",
+            name);
         return URGENCY_EXPIRED;
     }
     int days = file == TLS_CRL ? 1 : left_s > 7 * DAY_S ? 30 : 7;
 
-    snprintf(ret, room, "[tls] %s expires within %d day%s: replace it", name, days,
-             days > 1 ? "s" : "");
+    snprintf(ret, capacity,
+             "TLS file expires soon: [tls] %s expires within %d day%s. Replace the file", name,
+             days, days > 1 ? "s" : "");
     return days == 30 ? URGENCY_MONTH : URGENCY_WEEK;
 }
 
-static void warn_of_expiry(struct certificates *all)
+static void warn_of_expiry(struct certificates *certs)
 {
-    char sentence[128];
+    char message[128];
 
     for (int i = 0; i < CONTEXTS; i++)
         for (int file = 0; file < TLS_FILES; file++) {
             enum urgency now =
-                judge_expiry(all->expiry_s[i][file], i, file, sentence, sizeof sentence);
+                check_expiry(certs->expiry_s[i][file], i, file, message, sizeof message);
 
-            if (now > all->said[i][file])
+            if (now > certs->said[i][file])
                 LOG_AT(now == URGENCY_EXPIRED ? LOOM_LOG_ERROR : LOOM_LOG_WARN, "tls", "%s",
-                       sentence);
-            all->said[i][file] = now;
+                       message);
+            certs->said[i][file] = now;
         }
 }
 
 /* ---- watching the files ---------------------------------------------------------------------- */
 
-static void reload_files(struct certificates *all)
+static void reload_files(struct certificates *certs)
 {
     struct error error = {0};
 
-    if (load_contexts(all, &error) == 0 || note_failure(all, &error)) report_reload(all, &error);
+    if (load_contexts(certs, &error) == 0 || note_failure(certs, &error))
+        report_reload(certs, &error);
 }
 
 void certificates_reload(struct server *server)
 {
     config_lock(server->config);
-    if (server->certificates->contexts[OF_PEERS] != NULL) reload_files(server->certificates);
+    if (server->certificates->contexts[PEER_CONTEXT] != NULL) reload_files(server->certificates);
     config_unlock(server->config);
 }
 
-static void on_look_at_files(uv_timer_t *timer)
+static void on_poll_files(uv_timer_t *timer)
 {
-    struct certificates *all = timer->data;
-    struct config *config = all->server->config;
+    struct certificates *certs = timer->data;
+    struct config *config = certs->server->config;
 
     config_lock(config);
-    if (all->fingerprint != fingerprint_files(tls_config(config)) ||
-        (all->failure.code != 0 && ++all->n_looks % RETRY_LOOKS == 0))
-        reload_files(all);
-    warn_of_expiry(all);
+    if (certs->fingerprint != fingerprint_files(tls_config(config)) ||
+        (certs->failure.code != 0 && ++certs->n_looks % RETRY_POLLS == 0))
+        reload_files(certs);
+    warn_of_expiry(certs);
     config_unlock(config);
 }
 
 int certificates_open(struct server *server, struct error *error)
 {
-    struct certificates *all = mem_zalloc(MEM_CONFIG, sizeof *all);
+    struct certificates *certs = mem_zalloc(MEM_CONFIG, sizeof *certs);
 
-    if (all == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for TLS");
-    all->server = server;
-    pthread_mutex_init(&all->lock, NULL);
-    uv_timer_init(&server->uv, &all->timer);
-    all->timer.data = server->certificates = all;
-    if (load_contexts(all, error) != 0) return error_wrap(error, "[tls]");
-    publish_modes(all);
-    warn_of_expiry(all);
-    uv_timer_start(&all->timer, on_look_at_files, LOOK_MS, LOOK_MS);
-    uv_unref((uv_handle_t *)&all->timer);
+    if (certs == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot initialize TLS: out of memory");
+    certs->server = server;
+    pthread_mutex_init(&certs->lock, NULL);
+    uv_timer_init(&server->uv, &certs->timer);
+    certs->timer.data = server->certificates = certs;
+    if (load_contexts(certs, error) != 0) return error_wrap(error, "[tls]");
+    publish_modes(certs);
+    warn_of_expiry(certs);
+    uv_timer_start(&certs->timer, on_poll_files, POLL_MS, POLL_MS);
+    uv_unref((uv_handle_t *)&certs->timer);
     return 0;
 }
 
 static void on_certificates_closed(uv_handle_t *timer)
 {
-    struct certificates *all = timer->data;
+    struct certificates *certs = timer->data;
 
-    release_contexts(all->contexts);
-    pthread_mutex_destroy(&all->lock);
-    mem_free(MEM_CONFIG, all);
+    release_contexts(certs->contexts);
+    pthread_mutex_destroy(&certs->lock);
+    mem_free(MEM_CONFIG, certs);
 }
 
 void certificates_close(struct server *server)
@@ -319,28 +328,28 @@ void certificates_close(struct server *server)
 
 /* ---- for connections ------------------------------------------------------------------------- */
 
-enum tls_mode certificates_mode(const struct certificates *all, enum tls_use use)
+enum tls_mode certificates_mode(const struct certificates *certs, enum tls_use use)
 {
-    return all != NULL ? METRIC_READ(all->modes[use]) : TLS_OFF;
+    return certs != NULL ? METRIC_READ(certs->modes[use]) : TLS_OFF;
 }
 
-static struct tls_context *hold_context(struct certificates *all, enum tls_use use)
+static struct tls_context *hold_context(struct certificates *certs, enum tls_use use)
 {
-    pthread_mutex_lock(&all->lock);
+    pthread_mutex_lock(&certs->lock);
     struct tls_context *context =
-        tls_context_hold(all->contexts[use == TLS_FOR_PEERS ? OF_PEERS : OF_NODE]);
+        tls_context_hold(certs->contexts[use == TLS_FOR_PEERS ? PEER_CONTEXT : NODE_CONTEXT]);
 
-    pthread_mutex_unlock(&all->lock);
+    pthread_mutex_unlock(&certs->lock);
     return context;
 }
 
-struct tls_session *certificates_session(struct certificates *all, enum tls_use use,
+struct tls_session *certificates_session(struct certificates *certs, enum tls_use use,
                                          enum tls_role role)
 {
-    const enum tls_verify verify[TLS_USES] = {[TLS_FOR_CLIENTS] = METRIC_READ(all->auth_clients),
+    const enum tls_verify verify[TLS_USES] = {[TLS_FOR_CLIENTS] = METRIC_READ(certs->auth_clients),
                                               [TLS_FOR_PEERS] = TLS_REQUIRE,
                                               [TLS_FOR_HTTP] = TLS_IGNORE};
-    struct tls_context *context = hold_context(all, use);
+    struct tls_context *context = hold_context(certs, use);
     struct tls_session *session =
         context != NULL ? tls_session_open(context, role, verify[use]) : NULL;
 
@@ -348,92 +357,101 @@ struct tls_session *certificates_session(struct certificates *all, enum tls_use 
     return session;
 }
 
-struct tls_context *certificates_for_migrate(struct certificates *all)
+struct tls_context *certificates_for_migrate(struct certificates *certs)
 {
-    return all != NULL && METRIC_READ(all->migrates) ? hold_context(all, TLS_FOR_PEERS) : NULL;
+    return certs != NULL && METRIC_READ(certs->migrates) ? hold_context(certs, TLS_FOR_PEERS)
+                                                         : NULL;
 }
 
-bool certificates_log_in(const struct certificates *all) { return METRIC_READ(all->logs_in) != 0; }
-
-void certificates_peer_names(struct certificates *all, char ret[CERTIFICATES_NAMES_BYTES])
+bool certificates_log_in(const struct certificates *certs)
 {
-    pthread_mutex_lock(&all->lock);
-    memcpy(ret, all->peer_names, CERTIFICATES_NAMES_BYTES);
-    pthread_mutex_unlock(&all->lock);
+    return METRIC_READ(certs->logs_in) != 0;
 }
 
-bool certificates_revoke(struct certificates *all, enum tls_use use,
-                         const struct tls_session *session, uint32_t *seen)
+void certificates_peer_names(struct certificates *certs, char ret[CERTIFICATES_NAMES_BYTES])
 {
-    if (*seen == METRIC_READ(all->generation)) return false;
-    *seen = METRIC_READ(all->generation);
-    struct tls_context *context = hold_context(all, use);
+    pthread_mutex_lock(&certs->lock);
+    memcpy(ret, certs->peer_names, CERTIFICATES_NAMES_BYTES);
+    pthread_mutex_unlock(&certs->lock);
+}
+
+bool certificates_revoke(struct certificates *certs, enum tls_use use,
+                         const struct tls_session *session, uint32_t *generation)
+{
+    if (*generation == METRIC_READ(certs->generation)) return false;
+    *generation = METRIC_READ(certs->generation);
+    struct tls_context *context = hold_context(certs, use);
     bool is_revoked = context != NULL && tls_is_revoked(session, context);
 
     tls_context_release(context);
     return is_revoked;
 }
 
-void certificates_accepted(struct certificates *all, enum tls_use use)
+void certificates_accepted(struct certificates *certs, enum tls_use use)
 {
-    __atomic_fetch_add(&all->n_accepted[use], 1, __ATOMIC_RELAXED);
+    __atomic_fetch_add(&certs->n_accepted[use], 1, __ATOMIC_RELAXED);
 }
 
-void certificates_refused(struct certificates *all, enum tls_use use, const char *from,
-                          const char *why)
+void certificates_refused(struct certificates *certs, enum tls_use use, const char *from,
+                          const char *reason)
 {
-    __atomic_fetch_add(&all->n_refused[use], 1, __ATOMIC_RELAXED);
-    audit_report(all->server,
+    __atomic_fetch_add(&certs->n_refused[use], 1, __ATOMIC_RELAXED);
+    audit_report(certs->server,
                  &(struct audit_event){.kind = AUDIT_TLS, .outcome = AUDIT_DENIED, .from = from},
-                 "TLS for %s: %s", use_names[use], why);
+                 "TLS connection refused (%s): %s", use_names[use], reason);
 }
 
 /* ---- statistics ------------------------------------------------------------------------------ */
 
-static void expiry_facts(struct facts *f, const struct certificates *all)
+static void expiry_statistics(struct facts *f, const struct certificates *certs)
 {
-    char field[64], sentence[128];
+    char field[64], message[128];
 
     for (int i = 0; i < CONTEXTS; i++)
         for (int file = 0; file < TLS_FILES; file++) {
-            int64_t expiry_s = METRIC_READ(all->expiry_s[i][file]);
+            int64_t expiry_s = METRIC_READ(certs->expiry_s[i][file]);
 
             if (!facts_if(f, expiry_s != 0)) continue;
             snprintf(field, sizeof field, "tls_%s_expires_at", file_names[i][file]);
             FACT(f, field, expiry_s, LABELS("file", file_names[i][file]),
                  GAUGE("loomcache_tls_expiry_timestamp_seconds",
-                       "When what was read from this file of [tls] expires."));
-            if (judge_expiry(expiry_s, i, file, sentence, sizeof sentence) != URGENCY_NONE)
-                facts_problem(f, PROBLEM_WARNING, "%s", sentence);
+                       "Unix time at which the certificates or revocation lists loaded from this "
+                       "[tls] file expire."));
+            if (check_expiry(expiry_s, i, file, message, sizeof message) != URGENCY_NONE)
+                facts_problem(f, PROBLEM_WARNING, "%s", message);
         }
 }
 
 void certificates_facts(struct facts *f)
 {
     static struct certificates blank = {.lock = PTHREAD_MUTEX_INITIALIZER};
-    struct certificates *all = f->server->certificates != NULL ? f->server->certificates : &blank;
+    struct certificates *certs = f->server->certificates != NULL ? f->server->certificates : &blank;
 
-    pthread_mutex_lock(&all->lock);
-    bool has_any = all->contexts[OF_PEERS] != NULL, is_stale = all->failure.code != 0;
+    pthread_mutex_lock(&certs->lock);
+    bool has_any = certs->contexts[PEER_CONTEXT] != NULL, is_stale = certs->failure.code != 0;
 
-    pthread_mutex_unlock(&all->lock);
+    pthread_mutex_unlock(&certs->lock);
     if (!facts_if(f, has_any)) return;
-    expiry_facts(f, all);
+    expiry_statistics(f, certs);
     if (is_stale)
         facts_problem(f, PROBLEM_WARNING,
-                      "[tls] the files have changed and cannot be used: see the log");
+                      "TLS reload failed: the [tls] files have changed but cannot be loaded. See "
+                      "the server log");
     FACT(f, "tls_files_refused", is_stale,
-         GAUGE("loomcache_tls_files_refused",
-               "1 while the files of [tls] cannot be used, and former ones are."));
-    FACT(f, "tls_reloads", METRIC_READ(all->n_reloads), LABELS("result", "done"),
-         COUNTER("loomcache_tls_reloads_total", "Times that the files of [tls] were read again."));
-    FACT(f, "tls_failed_reloads", METRIC_READ(all->n_failed_reloads), LABELS("result", "failed"),
-         COUNTER("loomcache_tls_reloads_total", "Times that the files of [tls] were read again."));
+         GAUGE("loomcache_tls_files_refused", "1 while the [tls] files cannot be loaded and the "
+                                              "previous certificates are in use, otherwise 0."));
+    FACT(f, "tls_reloads", METRIC_READ(certs->n_reloads), LABELS("result", "done"),
+         COUNTER("loomcache_tls_reloads_total",
+                 "Number of attempts to reload the [tls] files, by result."));
+    FACT(f, "tls_failed_reloads", METRIC_READ(certs->n_failed_reloads), LABELS("result", "failed"),
+         COUNTER("loomcache_tls_reloads_total",
+                 "Number of attempts to reload the [tls] files, by result."));
     for (int use = 0; use < TLS_USES; use++) {
-        FACT(f, NULL, METRIC_READ(all->n_accepted[use]), LABELS("port", use_names[use]),
-             COUNTER("loomcache_tls_handshakes_total", "Connections on which TLS has begun."));
-        FACT(f, NULL, METRIC_READ(all->n_refused[use]), LABELS("port", use_names[use]),
+        FACT(f, NULL, METRIC_READ(certs->n_accepted[use]), LABELS("port", use_names[use]),
+             COUNTER("loomcache_tls_handshakes_total", "Number of completed TLS handshakes."));
+        FACT(f, NULL, METRIC_READ(certs->n_refused[use]), LABELS("port", use_names[use]),
              COUNTER("loomcache_tls_refused_total",
-                     "Connections closed for a failed handshake, a certificate, or plaintext."));
+                     "Number of connections closed because of a failed TLS handshake, a rejected "
+                     "certificate, or plaintext on a TLS port."));
     }
 }

@@ -30,28 +30,28 @@ void certificates_reload(struct server *server);
 int certificates_apply_files(struct server *server, struct error *error);
 int certificates_apply_modes(struct server *server, struct error *error);
 
-enum tls_mode certificates_mode(const struct certificates *all, enum tls_use use);
+enum tls_mode certificates_mode(const struct certificates *certs, enum tls_use use);
 /* certificates_session() creates a session for one connection, which the caller must close. It
  * returns NULL if memory is exhausted or no certificate is configured. */
-struct tls_session *certificates_session(struct certificates *all, enum tls_use use,
+struct tls_session *certificates_session(struct certificates *certs, enum tls_use use,
                                          enum tls_role role);
 /* certificates_for_migrate() returns the context for MIGRATE, which the caller must release. It
  * returns NULL if tls.migrate is not set. */
-struct tls_context *certificates_for_migrate(struct certificates *all);
+struct tls_context *certificates_for_migrate(struct certificates *certs);
 /* certificates_login_enabled() returns true if tls.auth_clients_user is set.
  * certificates_peer_names() copies the value of tls.peer_names to `ret`. */
-bool certificates_log_in(const struct certificates *all);
-void certificates_peer_names(struct certificates *all, char ret[CERTIFICATES_NAMES_BYTES]);
+bool certificates_log_in(const struct certificates *certs);
+void certificates_peer_names(struct certificates *certs, char ret[CERTIFICATES_NAMES_BYTES]);
 /* certificates_is_revoked() returns true if a reload has revoked the peer certificate of an
  * established session. The caller keeps *generation for each session, starting at 0. If no reload
  * has happened since the last call, the function returns false after a single memory load. */
-bool certificates_revoke(struct certificates *all, enum tls_use use,
-                         const struct tls_session *session, uint32_t *seen);
+bool certificates_revoke(struct certificates *certs, enum tls_use use,
+                         const struct tls_session *session, uint32_t *generation);
 /* certificates_accepted() and certificates_refused() count a successful and a failed handshake. The
  * latter also reports an audit event with the peer address `from`. */
-void certificates_accepted(struct certificates *all, enum tls_use use);
-void certificates_refused(struct certificates *all, enum tls_use use, const char *from,
-                          const char *why);
+void certificates_accepted(struct certificates *certs, enum tls_use use);
+void certificates_refused(struct certificates *certs, enum tls_use use, const char *from,
+                          const char *reason);
 
 /* certificates_statistics() reports expiry times, reload and handshake counters, and related health
  * warnings. */

@@ -16,18 +16,19 @@
  * must fit in the loop's read buffer. */
 #define READ_BYTES (LOOP_READ_BYTES - TLS_RECORD_BYTES - 1024)
 #define PEEK_BYTES 16384u
-#define SEAL_PIECES 16
+#define ENCRYPT_IOVECS 16
 /* Maximum number of encrypt-and-send steps in one call of conn_tls_write(). */
-#define SEAL_ROUNDS 16
+#define ENCRYPT_ROUNDS 16
 #define SLICE_NS 1000000u
 /* Maximum pause between handshake time slices. A slice that appears longer was waiting for a CPU or
  * was serving commands. */
-#define REST_MAX_MS 8u
+#define PAUSE_MAX_MS 8u
 /* Time for which an unauthenticated session is safe from being closed to admit another. */
 #define GRACE_MS 1000u
 /* Queueing delay above which the newest handshakes are served first. */
 #define BACKLOG_MS 1000u
-#define STRANGERS_MIN 128u /* Lower bound on one thread's limit of unauthenticated sessions. */
+#define UNAUTHENTICATED_MIN                                                                        \
+    128u /* Lower bound on one thread's limit of unauthenticated sessions. */
 /* Maximum number of refused connections per thread that are kept open to receive their error
  * message. */
 #define REFUSED_MAX 8u
@@ -73,28 +74,28 @@ static enum tls_mode mode_of_socket(const struct server *server, int fd)
 {
     if (server->certificates == NULL) return TLS_OFF;
     enum tls_mode mode = certificates_mode(server->certificates, TLS_FOR_CLIENTS);
-    uint32_t own_port = config_second_port(server->config);
+    uint32_t tls_port = config_second_port(server->config);
     /* The family and port have the same offsets as in sockaddr_in. */
     struct sockaddr_in6 at = {0};
     socklen_t bytes = sizeof at;
 
-    if (mode == TLS_OFF && own_port == 0) return TLS_OFF;
+    if (mode == TLS_OFF && tls_port == 0) return TLS_OFF;
     if (getsockname(fd, (struct sockaddr *)&at, &bytes) != 0) return TLS_CLOSED;
     if (at.sin6_family == AF_UNIX) return TLS_OFF;
-    return ntohs(at.sin6_port) == own_port ? TLS_ON : mode;
+    return ntohs(at.sin6_port) == tls_port ? TLS_ON : mode;
 }
 
 static struct loop_filter *loop_tls_of(struct loop *loop)
 {
-    struct loop_filter *all = loop->filter;
+    struct loop_filter *state = loop->filter;
 
-    if (all != NULL || (all = mem_zalloc(MEM_BUFFER, sizeof *all)) == NULL) return all;
-    uv_timer_init(&loop->uv, &all->timer);
-    all->timer.data = loop;
-    TAILQ_INIT(&all->queues[false]);
-    TAILQ_INIT(&all->queues[true]);
-    TAILQ_INIT(&all->strangers);
-    return loop->filter = all;
+    if (state != NULL || (state = mem_zalloc(MEM_BUFFER, sizeof *state)) == NULL) return state;
+    uv_timer_init(&loop->uv, &state->timer);
+    state->timer.data = loop;
+    TAILQ_INIT(&state->queues[false]);
+    TAILQ_INIT(&state->queues[true]);
+    TAILQ_INIT(&state->strangers);
+    return loop->filter = state;
 }
 
 static bool conn_tls_open(struct conn *conn)
@@ -110,14 +111,14 @@ static bool conn_tls_open(struct conn *conn)
     return true;
 }
 
-static bool conn_tls_may_come(const struct server *server, int fd)
+static bool conn_tls_is_required(const struct server *server, int fd)
 {
     return mode_of_socket(server, fd) >= TLS_ON;
 }
 
 /* conn_tls_refuse() takes over a socket that the server cannot admit, so that the error reply can
  * be sent after the handshake. It returns false if the caller must close the socket. */
-static bool conn_tls_refuse(struct loop *loop, int fd, const char *last_words)
+static bool conn_tls_refuse(struct loop *loop, int fd, const char *refusal_reply)
 {
     enum tls_mode mode = mode_of_socket(loop->server, fd);
 
@@ -129,12 +130,12 @@ static bool conn_tls_refuse(struct loop *loop, int fd, const char *last_words)
 
     if (conn == NULL) return true; /* conn_open() has closed the socket. */
     if (conn->filter == NULL) {    /* The port's TLS mode has changed in the meantime. */
-        conn_close(conn, "it has no place");
+        conn_close(conn, "the client limit was reached");
         return true;
     }
     /* This connection holds no client slot, so closing it would not free one for another client. */
     stranger_remove(conn);
-    conn->filter->last_words = last_words;
+    conn->filter->last_words = refusal_reply;
     loop->filter->n_refused++;
     return true;
 }
@@ -145,13 +146,13 @@ static void leave_queue(struct conn_filter *t)
     t->is_queued = false;
 }
 
-static void leave_strangers(struct conn_filter *t)
+static void unlist_unauthenticated(struct conn_filter *t)
 {
-    struct loop_filter *all = t->conn->loop->filter;
+    struct loop_filter *state = t->conn->loop->filter;
 
     if (!t->is_stranger) return;
-    TAILQ_REMOVE(&all->strangers, t, in_strangers);
-    all->n_strangers--;
+    TAILQ_REMOVE(&state->strangers, t, in_strangers);
+    state->n_strangers--;
     t->is_stranger = false;
 }
 
@@ -169,11 +170,11 @@ static void conn_tls_close(struct conn *conn)
 {
     conn_tls_end(conn);
     leave_queue(conn->filter);
-    leave_strangers(conn->filter);
+    unlist_unauthenticated(conn->filter);
     conn->loop->filter->n_refused -= conn->filter->last_words != NULL;
 }
 
-static void forget_peeked(struct conn_filter *t)
+static void free_peeked(struct conn_filter *t)
 {
     if (t->peeked != NULL) reply_free(t->peeked);
     mem_free(MEM_BUFFER, t->peeked);
@@ -182,7 +183,7 @@ static void forget_peeked(struct conn_filter *t)
 
 static void conn_tls_free(struct conn *conn)
 {
-    forget_peeked(conn->filter);
+    free_peeked(conn->filter);
     tls_session_close(conn->filter->session);
     mem_free(MEM_CONN, conn->filter);
     conn->filter = NULL;
@@ -196,13 +197,13 @@ static void conn_tls_stop(struct loop *loop)
     loop->filter = NULL;
 }
 
-static void refuse_session(struct conn *conn, const char *why)
+static void refuse_session(struct conn *conn, const char *reason)
 {
     char peer[64];
 
     conn_peer(conn, peer, sizeof peer);
-    certificates_refused(conn->loop->server->certificates, TLS_FOR_CLIENTS, peer, why);
-    conn_close(conn, why);
+    certificates_refused(conn->loop->server->certificates, TLS_FOR_CLIENTS, peer, reason);
+    conn_close(conn, reason);
 }
 
 static void conn_tls_sweep(struct conn *conn, uint64_t quiet_ms)
@@ -215,7 +216,7 @@ static void conn_tls_sweep(struct conn *conn, uint64_t quiet_ms)
                                 &t->seen))
             refuse_session(conn, "certificate revoked");
     } else if (!may_be_silent && quiet_ms > CONN_TLS_HANDSHAKE_MS) {
-        refuse_session(conn, "the handshake takes too long");
+        refuse_session(conn, "the TLS handshake timed out");
     }
 }
 
@@ -223,23 +224,23 @@ static void conn_tls_sweep(struct conn *conn, uint64_t quiet_ms)
 
 /* encrypt_chunk() encrypts part of the reply, starting at `offset`. It returns the number of
  * plaintext bytes consumed, or 0 if the session has failed. */
-static size_t seal_piece(struct conn_filter *t, const struct reply *reply, size_t offset)
+static size_t encrypt_chunk(struct conn_filter *t, const struct reply *reply, size_t offset)
 {
-    struct iovec pieces[SEAL_PIECES];
-    size_t n = reply_iovecs(reply, offset, pieces, SEAL_PIECES), bytes = 0;
+    struct iovec iovecs[ENCRYPT_IOVECS];
+    size_t n = reply_iovecs(reply, offset, iovecs, ENCRYPT_IOVECS), bytes = 0;
 
     if (!t->is_established) return 0;
     for (size_t i = 0; i < n && bytes < CONN_TLS_SEAL_BYTES; i++) {
-        size_t room = CONN_TLS_SEAL_BYTES - bytes;
-        size_t part = pieces[i].iov_len < room ? pieces[i].iov_len : room;
+        size_t capacity = CONN_TLS_SEAL_BYTES - bytes;
+        size_t part = iovecs[i].iov_len < capacity ? iovecs[i].iov_len : capacity;
 
-        if (!tls_write(t->session, pieces[i].iov_base, part)) return 0;
+        if (!tls_write(t->session, iovecs[i].iov_base, part)) return 0;
         bytes += part;
     }
     return bytes;
 }
 
-static bool conn_tls_is_behind(const struct conn *conn)
+static bool conn_tls_has_output(const struct conn *conn)
 {
     return conn->filter->session != NULL && tls_output(conn->filter->session).bytes > 0;
 }
@@ -248,8 +249,8 @@ static void conn_tls_write(struct conn *conn, struct reply *reply)
 {
     size_t spent = 0, total = reply_waiting(reply);
 
-    for (int i = 0; conn->output == NULL && spent < total && i < SEAL_ROUNDS; i++) {
-        size_t n = seal_piece(conn->filter, reply, spent);
+    for (int i = 0; conn->output == NULL && spent < total && i < ENCRYPT_ROUNDS; i++) {
+        size_t n = encrypt_chunk(conn->filter, reply, spent);
         int code = n > 0 ? tls_send(conn->filter->session, conn->fd) : EPROTO;
 
         spent += n;
@@ -257,18 +258,18 @@ static void conn_tls_write(struct conn *conn, struct reply *reply)
             conn_close(conn, strerror(code));
             return;
         }
-        if (conn_tls_is_behind(conn)) break;
+        if (conn_tls_has_output(conn)) break;
     }
     METRIC_ADD(conn->loop->stats.bytes_out, spent);
-    if (spent < total || conn_tls_is_behind(conn)) output_keep(conn, reply, spent);
+    if (spent < total || conn_tls_has_output(conn)) output_keep(conn, reply, spent);
 }
 
-static bool conn_tls_seal(struct conn *conn, struct reply *plain, struct reply *sealed)
+static bool conn_tls_encode(struct conn *conn, struct reply *plain, struct reply *encrypted)
 {
     struct conn_filter *t = conn->filter;
 
-    if (!conn_tls_is_behind(conn)) {
-        size_t n = seal_piece(t, plain, 0);
+    if (!conn_tls_has_output(conn)) {
+        size_t n = encrypt_chunk(t, plain, 0);
 
         if (n == 0) return false;
         METRIC_ADD(conn->loop->stats.bytes_out, n);
@@ -278,43 +279,43 @@ static bool conn_tls_seal(struct conn *conn, struct reply *plain, struct reply *
 
     /* Copy the output, because a read during libuv's write may extend and move the session's
      * buffer. */
-    reply_begin(sealed, 2, 0);
-    reply_raw(sealed, output.at, output.bytes);
+    reply_begin(encrypted, 2, 0);
+    reply_raw(encrypted, output.at, output.bytes);
     tls_sent(t->session, output.bytes);
-    return !sealed->failed;
+    return !encrypted->failed;
 }
 
-static bool conn_tls_say(struct conn *conn, struct slice bytes)
+static bool conn_tls_try_send(struct conn *conn, struct slice bytes)
 {
     struct conn_filter *t = conn->filter;
 
     return t->is_established && conn->output == NULL &&
            tls_write(t->session, bytes.at, bytes.bytes) && tls_send(t->session, conn->fd) == 0 &&
-           !conn_tls_is_behind(conn);
+           !conn_tls_has_output(conn);
 }
 
 /* send_protocol_output() sends data that the TLS session itself has produced, such as handshake
  * messages and alerts. */
-static void send_own_output(struct conn *conn)
+static void send_protocol_output(struct conn *conn)
 {
-    if (conn->closing == CONN_CLOSED || conn->output != NULL || !conn_tls_is_behind(conn)) return;
+    if (conn->closing == CONN_CLOSED || conn->output != NULL || !conn_tls_has_output(conn)) return;
     int code = tls_send(conn->filter->session, conn->fd);
 
     if (code != 0) conn_close(conn, strerror(code));
-    else if (conn_tls_is_behind(conn)) output_keep(conn, NULL, 0);
+    else if (conn_tls_has_output(conn)) output_keep(conn, NULL, 0);
 }
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
-static ssize_t read_plaintext(struct conn_filter *t, char *at, size_t room)
+static ssize_t read_plaintext(struct conn_filter *t, char *at, size_t capacity)
 {
-    if (t->peeked == NULL) return tls_read(t->session, at, room);
-    size_t n = reply_waiting(t->peeked) < room ? reply_waiting(t->peeked) : room;
+    if (t->peeked == NULL) return tls_read(t->session, at, capacity);
+    size_t n = reply_waiting(t->peeked) < capacity ? reply_waiting(t->peeked) : capacity;
 
     memcpy(at, t->peeked->at + t->peeked->start, n);
     reply_cut(t->peeked, n);
-    if (reply_waiting(t->peeked) == 0) forget_peeked(t);
-    ssize_t more = tls_read(t->session, at + n, room - n);
+    if (reply_waiting(t->peeked) == 0) free_peeked(t);
+    ssize_t more = tls_read(t->session, at + n, capacity - n);
 
     return (ssize_t)n + (more > 0 ? more : 0);
 }
@@ -326,27 +327,27 @@ static void deliver_plaintext(struct conn *conn)
 {
     struct conn_filter *t = conn->filter;
     ssize_t n = TLS_MORE;
-    uv_buf_t room;
+    uv_buf_t buffer;
 
-    if (conn->session.authenticated) leave_strangers(t);
+    if (conn->session.authenticated) unlist_unauthenticated(t);
     while (conn->closing == CONN_OPEN && !conn->http) {
-        conn_room(conn, &room);
-        n = read_plaintext(t, room.base, room.len);
+        conn_room(conn, &buffer);
+        n = read_plaintext(t, buffer.base, buffer.len);
         if (n <= 0) break;
-        conn_received(conn, n, &room);
+        conn_received(conn, n, &buffer);
         if (!conn->queued) continue;
         /* All input is consumed. A zero-length read checks whether the session has ended. */
-        n = tls_read(t->session, room.base, 0);
+        n = tls_read(t->session, buffer.base, 0);
         break;
     }
     tls_feed(t->session, (struct slice){0});
-    send_own_output(conn);
+    send_protocol_output(conn);
     if (conn->closing != CONN_OPEN) return;
-    if (n == TLS_ENDED) conn_received(conn, UV_EOF, &room);
+    if (n == TLS_ENDED) conn_received(conn, UV_EOF, &buffer);
     else if (n == TLS_FAILED) conn_close(conn, tls_failure(t->session));
 }
 
-static void on_cipher_room(uv_handle_t *handle, size_t suggested, uv_buf_t *ret)
+static void on_cipher_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *ret)
 {
     const struct conn *conn = handle->data;
 
@@ -363,10 +364,10 @@ static void on_cipher_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffe
         conn_received(conn, n, buffer);
         return;
     }
-    size_t known = t->peeked_bytes < (size_t)n ? t->peeked_bytes : (size_t)n;
+    size_t already_fed = t->peeked_bytes < (size_t)n ? t->peeked_bytes : (size_t)n;
 
-    t->peeked_bytes -= (uint32_t)known;
-    tls_feed(t->session, slice_of(buffer->base + known, (size_t)n - known));
+    t->peeked_bytes -= (uint32_t)already_fed;
+    tls_feed(t->session, slice_of(buffer->base + already_fed, (size_t)n - already_fed));
     deliver_plaintext(conn);
     /* After a full buffer, libuv reads again immediately, so serve the queued commands first. */
     if (n == READ_BYTES && conn->queued) conn_serve_turn(conn->loop);
@@ -399,14 +400,14 @@ static bool conn_tls_consume(struct conn *conn, size_t bytes)
 
     if (t->peeked == NULL) return true;
     if (t->peeked->failed) {
-        forget_peeked(t);
+        free_peeked(t);
         /* Input was lost, so the bytes that follow must not be parsed as commands. */
         conn->closing = CONN_FINISHING;
         return false;
     }
     if (bytes > 0) reply_cut(t->peeked, bytes);
     if (reply_waiting(t->peeked) > 0) return true;
-    forget_peeked(t);
+    free_peeked(t);
     /* Leave the bytes in the socket, so that the event loop notices the end of the session. */
     if (tls_read(t->session, dropped, 0) != TLS_MORE) return true;
     ssize_t n = recv(conn->fd, dropped, t->peeked_bytes, MSG_DONTWAIT);
@@ -435,8 +436,8 @@ static void begin_serving_session(struct conn *conn)
     t->is_established = true;
     certificates_accepted(conn->loop->server->certificates, TLS_FOR_CLIENTS);
     if (t->last_words != NULL) {
-        conn_tls_say(conn, slice_of_text(t->last_words));
-        conn_close(conn, "it has no place");
+        conn_tls_try_send(conn, slice_of_text(t->last_words));
+        conn_close(conn, "the client limit was reached");
         return;
     }
     METRIC_SET(conn->active_ms, conn->loop->now_ms);
@@ -461,11 +462,11 @@ static bool open_session(struct conn_filter *t)
 
 /* start_grace_period() protects the session for GRACE_MS once its ClientHello has been answered. An
  * incomplete ClientHello gets no protection, because it costs an attacker nothing. */
-static void note_answer(struct conn_filter *t)
+static void start_grace_period(struct conn_filter *t)
 {
     struct loop *loop = t->conn->loop;
 
-    if (t->answered_ms != 0 || !conn_tls_is_behind(t->conn)) return;
+    if (t->answered_ms != 0 || !conn_tls_has_output(t->conn)) return;
     t->answered_ms = uv_now(&loop->uv);
     TAILQ_REMOVE(&loop->filter->strangers, t, in_strangers);
     TAILQ_INSERT_TAIL(&loop->filter->strangers, t, in_strangers);
@@ -479,22 +480,22 @@ static void step_handshake(struct conn_filter *t)
 
     leave_queue(t);
     if (conn->closing != CONN_OPEN || (n == 0 && t->session == NULL)) {
-        conn_close(conn, "before its handshake");
+        conn_close(conn, "the connection ended before the TLS handshake");
     } else if (n < 0 && (errno == EAGAIN || errno == EINTR)) {
         conn_resume_reading(conn);
     } else if (n <= 0) {
-        refuse_session(conn, "the client has left in the handshake");
+        refuse_session(conn, "the client disconnected during the TLS handshake");
     } else if (t->session == NULL && !tls_is_opening(slice_of(input, (size_t)n))) {
-        refuse_session(conn, "the client speaks no TLS, and this port nothing else");
+        refuse_session(conn, "the client sent plaintext to a port that requires TLS");
     } else if (t->session == NULL && !open_session(t)) {
-        conn_close(conn, "no memory for TLS");
+        conn_close(conn, "cannot create a TLS session: out of memory");
     } else {
         tls_feed(t->session, slice_of(input, (size_t)n));
         enum tls_result result = tls_handshake(t->session);
 
         if (result == TLS_FAILED) refuse_session(conn, tls_failure(t->session));
-        else note_answer(t);
-        send_own_output(conn);
+        else start_grace_period(t);
+        send_protocol_output(conn);
         if (result == TLS_DONE && conn->closing == CONN_OPEN) begin_serving_session(conn);
         else conn_resume_reading(conn);
     }
@@ -502,17 +503,20 @@ static void step_handshake(struct conn_filter *t)
 
 /* reserve_session_slot() closes the oldest unauthenticated session if the thread is at its limit.
  * It returns false if all such sessions are still in their grace period. */
-static bool make_room_for_session(struct loop *loop)
+static bool reserve_session_slot(struct loop *loop)
 {
-    struct loop_filter *all = loop->filter;
+    struct loop_filter *state = loop->filter;
     uint32_t n_loops = METRIC_READ(loop->server->n_loops);
     uint32_t share = CONN_TLS_STRANGERS_MAX / (n_loops > 0 ? n_loops : 1);
-    struct conn_filter *oldest = TAILQ_FIRST(&all->strangers);
+    struct conn_filter *oldest = TAILQ_FIRST(&state->strangers);
 
-    if (all->n_strangers < share || all->n_strangers < STRANGERS_MIN) return true;
-    if (oldest->is_established && oldest->conn->session.authenticated) leave_strangers(oldest);
+    if (state->n_strangers < share || state->n_strangers < UNAUTHENTICATED_MIN) return true;
+    if (oldest->is_established && oldest->conn->session.authenticated)
+        unlist_unauthenticated(oldest);
     else if (uv_now(&loop->uv) - oldest->answered_ms < GRACE_MS) return false;
-    else refuse_session(oldest->conn, "too many have not logged in, and it is the oldest");
+    else
+        refuse_session(oldest->conn,
+                       "too many unauthenticated TLS connections, and this one was the oldest");
     return true;
 }
 
@@ -539,46 +543,48 @@ static void wait_for_handshakes(struct loop *loop, uint64_t least_ms)
 static void on_handshakes_due(uv_timer_t *timer)
 {
     struct loop *loop = timer->data;
-    struct loop_filter *all = loop->filter;
+    struct loop_filter *state = loop->filter;
 
     loop_time(loop);
-    while (all->spent_ns < SLICE_NS) {
+    while (state->spent_ns < SLICE_NS) {
         uint64_t began_ns = clock_monotonic_ns();
-        bool may_begin = !TAILQ_EMPTY(&all->queues[false]) && make_room_for_session(loop);
+        bool may_begin = !TAILQ_EMPTY(&state->queues[false]) && reserve_session_slot(loop);
 
-        if (!may_begin && TAILQ_EMPTY(&all->queues[true])) break;
-        all->begun_next = !may_begin || (!all->begun_next && !TAILQ_EMPTY(&all->queues[true]));
-        step_handshake(choose_handshake(loop, &all->queues[all->begun_next]));
-        all->spent_ns += clock_monotonic_ns() - began_ns;
+        if (!may_begin && TAILQ_EMPTY(&state->queues[true])) break;
+        state->begun_next =
+            !may_begin || (!state->begun_next && !TAILQ_EMPTY(&state->queues[true]));
+        step_handshake(choose_handshake(loop, &state->queues[state->begun_next]));
+        state->spent_ns += clock_monotonic_ns() - began_ns;
     }
-    if (all->spent_ns >= SLICE_NS) {
-        uint64_t rest_ms = all->spent_ns / SLICE_NS;
+    if (state->spent_ns >= SLICE_NS) {
+        uint64_t pause_ms = state->spent_ns / SLICE_NS;
 
         uv_update_time(&loop->uv);
-        all->rest_until_ms = uv_now(&loop->uv) + (rest_ms < REST_MAX_MS ? rest_ms : REST_MAX_MS);
-        all->spent_ns = 0;
+        state->rest_until_ms =
+            uv_now(&loop->uv) + (pause_ms < PAUSE_MAX_MS ? pause_ms : PAUSE_MAX_MS);
+        state->spent_ns = 0;
     }
-    if (!TAILQ_EMPTY(&all->queues[false]) || !TAILQ_EMPTY(&all->queues[true]))
+    if (!TAILQ_EMPTY(&state->queues[false]) || !TAILQ_EMPTY(&state->queues[true]))
         wait_for_handshakes(loop, 1);
 }
 
 /* try_plaintext() inspects the first bytes on a port where TLS is optional. It returns true if the
  * client sent plaintext, in which case the connection continues without the filter or has been
  * closed. */
-static bool turn_plain(struct conn *conn)
+static bool try_plaintext(struct conn *conn)
 {
-    const char *last_words = conn->filter->last_words;
+    const char *refusal_reply = conn->filter->last_words;
     char first[3];
     ssize_t n = recv(conn->fd, first, sizeof first, MSG_DONTWAIT | MSG_PEEK);
 
     conn->filter->may_be_plain = false;
     METRIC_SET(conn->active_ms, conn->loop->now_ms);
     if (n <= 0 || tls_is_opening(slice_of(first, (size_t)n)) ||
-        conn_tls_may_come(conn->loop->server, conn->fd))
+        conn_tls_is_required(conn->loop->server, conn->fd))
         return false;
-    if (last_words != NULL) {
-        (void)send(conn->fd, last_words, strlen(last_words), MSG_NOSIGNAL | MSG_DONTWAIT);
-        conn_close(conn, "it has no place");
+    if (refusal_reply != NULL) {
+        (void)send(conn->fd, refusal_reply, strlen(refusal_reply), MSG_NOSIGNAL | MSG_DONTWAIT);
+        conn_close(conn, "the client limit was reached");
         return true;
     }
     conn_tls_free(conn);
@@ -588,7 +594,7 @@ static bool turn_plain(struct conn *conn)
 
 /* on_alloc_nothing() returns an empty buffer. libuv then reports that the socket is readable
  * without reading from it. */
-static void on_no_room(uv_handle_t *handle, size_t suggested, uv_buf_t *ret)
+static void on_alloc_nothing(uv_handle_t *handle, size_t suggested, uv_buf_t *ret)
 {
     (void)handle, (void)suggested;
     *ret = uv_buf_init(NULL, 0);
@@ -602,8 +608,8 @@ static void on_handshake_readable(uv_stream_t *stream, ssize_t n, const uv_buf_t
     (void)n, (void)buffer;
     uv_read_stop(stream);
     if (conn->closing != CONN_OPEN) {
-        conn_close(conn, "before its handshake");
-    } else if (!t->is_queued && !(t->may_be_plain && turn_plain(conn))) {
+        conn_close(conn, "the connection ended before the TLS handshake");
+    } else if (!t->is_queued && !(t->may_be_plain && try_plaintext(conn))) {
         t->is_queued = true;
         t->queued_ms = uv_now(&conn->loop->uv);
         TAILQ_INSERT_TAIL(&conn->loop->filter->queues[t->session != NULL], t, in_queue);
@@ -615,20 +621,20 @@ static int conn_tls_start_reading(struct conn *conn)
 {
     uv_stream_t *stream = (uv_stream_t *)&conn->tcp;
 
-    if (conn->filter->is_established) return uv_read_start(stream, on_cipher_room, on_cipher_read);
-    return uv_read_start(stream, on_no_room, on_handshake_readable);
+    if (conn->filter->is_established) return uv_read_start(stream, on_cipher_alloc, on_cipher_read);
+    return uv_read_start(stream, on_alloc_nothing, on_handshake_readable);
 }
 
 const struct conn_filter_ops conn_tls_filter = {
     .open = conn_tls_open,
     .refuse = conn_tls_refuse,
-    .is_required = conn_tls_may_come,
+    .is_required = conn_tls_is_required,
     .stop_loop = conn_tls_stop,
     .start_reading = conn_tls_start_reading,
     .write = conn_tls_write,
-    .has_output = conn_tls_is_behind,
-    .encode = conn_tls_seal,
-    .try_send = conn_tls_say,
+    .has_output = conn_tls_has_output,
+    .encode = conn_tls_encode,
+    .try_send = conn_tls_try_send,
     .end = conn_tls_end,
     .peek = conn_tls_peek,
     .consume = conn_tls_consume,

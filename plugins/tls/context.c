@@ -23,14 +23,14 @@ const char *tls_take_reason(void)
     const char *reason = ERR_reason_error_string(ERR_peek_error());
 
     ERR_clear_error();
-    return reason != NULL ? reason : "an error in OpenSSL";
+    return reason != NULL ? reason : "unknown OpenSSL error";
 }
 
 static int refuse_file(const char *file, const char *expected, struct error *error)
 {
     if (ERR_peek_error() == 0)
-        return error_set(error, LOOM_E_CONFIG, "%.200s: expected %s", file, expected);
-    return error_set(error, LOOM_E_CONFIG, "%.200s: expected %s (%s)", file, expected,
+        return error_set(error, LOOM_E_CONFIG, "cannot load %.200s: expected %s", file, expected);
+    return error_set(error, LOOM_E_CONFIG, "cannot load %.200s: expected %s (%s)", file, expected,
                      tls_take_reason());
 }
 
@@ -39,31 +39,31 @@ static int refuse_file(const char *file, const char *expected, struct error *err
 static BIO *open_file(const char *file, struct error *error)
 {
     int fd = open(file, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
-    struct stat about;
+    struct stat st;
     FILE *stream = NULL;
     BIO *bio = NULL;
 
     if (fd < 0) {
-        error_set(error, LOOM_E_CONFIG, "%.200s cannot be read: %s", file, strerror(errno));
+        error_set(error, LOOM_E_CONFIG, "cannot open %.200s: %s", file, strerror(errno));
         return NULL;
     }
-    if (fstat(fd, &about) == 0 && S_ISREG(about.st_mode)) stream = fdopen(fd, "r");
+    if (fstat(fd, &st) == 0 && S_ISREG(st.st_mode)) stream = fdopen(fd, "r");
     if (stream != NULL) bio = BIO_new_fp(stream, BIO_CLOSE);
     if (bio != NULL) return bio;
     if (stream != NULL) fclose(stream);
     else close(fd);
-    error_set(error, LOOM_E_CONFIG, "%.200s: expected a regular file", file);
+    error_set(error, LOOM_E_CONFIG, "cannot load %.200s: expected a regular file", file);
     return NULL;
 }
 
 /* give_password() is OpenSSL's password callback. Without it, OpenSSL would prompt on the
  * terminal. */
-static int give_password(char *at, int room, int writing, void *password)
+static int give_password(char *at, int capacity, int writing, void *password)
 {
-    int n = snprintf(at, (size_t)room, "%s", password != NULL ? (const char *)password : "");
+    int n = snprintf(at, (size_t)capacity, "%s", password != NULL ? (const char *)password : "");
 
     (void)writing;
-    return n > 0 && n < room ? n : -1;
+    return n > 0 && n < capacity ? n : -1;
 }
 
 /* is_read_to_end() returns true if the last PEM read stopped at the end of the file rather than at
@@ -98,17 +98,18 @@ static int load_certificates(struct tls_context *context, enum tls_file file, co
                              struct error *error)
 {
     BIO *bio = open_file(name, error);
-    bool well = true;
+    bool ok = true;
     size_t n = 0;
 
     if (bio == NULL) return LOOM_E_CONFIG;
-    for (X509 *x; well && (x = PEM_read_bio_X509(bio, NULL, give_password, NULL)) != NULL; n++) {
-        well = add_certificate(context, file, x, n == 0);
+    for (X509 *x; ok && (x = PEM_read_bio_X509(bio, NULL, give_password, NULL)) != NULL; n++) {
+        ok = add_certificate(context, file, x, n == 0);
         X509_free(x);
     }
     BIO_free(bio);
-    if (well && is_read_to_end() && n > 0) return 0;
-    return refuse_file(name, "certificates in PEM, whole and strong enough", error);
+    if (ok && is_read_to_end() && n > 0) return 0;
+    return refuse_file(
+        name, "complete PEM certificates with sufficiently strong keys and signatures", error);
 }
 
 static int load_key(struct tls_context *context, const struct tls_settings *s, struct error *error)
@@ -122,11 +123,12 @@ static int load_key(struct tls_context *context, const struct tls_settings *s, s
 
     BIO_free(bio);
     if (key == NULL)
-        rc =
-            refuse_file(s->key_file, "a private key in PEM, and its password if it has one", error);
+        rc = refuse_file(s->key_file,
+                         "a PEM private key, and the correct password if it is encrypted", error);
     else if (X509_check_private_key(SSL_CTX_get0_certificate(context->ssl), key) != 1 ||
              SSL_CTX_use_PrivateKey(context->ssl, key) != 1)
-        rc = error_set(error, LOOM_E_CONFIG, "%.200s is not the key of the certificate in %.200s",
+        rc = error_set(error, LOOM_E_CONFIG,
+                       "TLS key mismatch: %.200s is not the key of the certificate in %.200s",
                        s->key_file, s->cert_file);
     EVP_PKEY_free(key);
     return rc;
@@ -139,16 +141,16 @@ static int load_crls(struct tls_context *context, const char *name, struct error
     X509_CRL *crl;
 
     if (bio == NULL) return LOOM_E_CONFIG;
-    bool well = (context->crls = sk_X509_CRL_new_null()) != NULL;
+    bool ok = (context->crls = sk_X509_CRL_new_null()) != NULL;
 
-    while (well && (crl = PEM_read_bio_X509_CRL(bio, NULL, give_password, NULL)) != NULL) {
+    while (ok && (crl = PEM_read_bio_X509_CRL(bio, NULL, give_password, NULL)) != NULL) {
         note_expiry(context, TLS_CRL, X509_CRL_get0_nextUpdate(crl));
-        well = X509_STORE_add_crl(store, crl) == 1 && sk_X509_CRL_push(context->crls, crl) > 0;
-        if (!well) X509_CRL_free(crl);
+        ok = X509_STORE_add_crl(store, crl) == 1 && sk_X509_CRL_push(context->crls, crl) > 0;
+        if (!ok) X509_CRL_free(crl);
     }
     BIO_free(bio);
-    if (!well || !is_read_to_end() || sk_X509_CRL_num(context->crls) == 0)
-        return refuse_file(name, "revocation lists in PEM", error);
+    if (!ok || !is_read_to_end() || sk_X509_CRL_num(context->crls) == 0)
+        return refuse_file(name, "PEM certificate revocation lists", error);
     X509_STORE_set_flags(store, X509_V_FLAG_CRL_CHECK);
     return 0;
 }
@@ -174,11 +176,13 @@ static int set_protocol(SSL_CTX *ssl, const struct tls_settings *s, struct error
      * root. */
     X509_STORE_set_flags(SSL_CTX_get_cert_store(ssl), X509_V_FLAG_PARTIAL_CHAIN);
     if (SSL_CTX_set_cipher_list(ssl, ciphers) != 1)
-        return refuse_file(ciphers, "ciphers of TLS 1.2, as `openssl ciphers` takes them", error);
+        return refuse_file(ciphers, "a list of TLS 1.2 ciphers in the format of `openssl ciphers`",
+                           error);
     if (is_given(s->ciphersuites) && SSL_CTX_set_ciphersuites(ssl, s->ciphersuites) != 1)
-        return refuse_file(s->ciphersuites, "cipher suites of TLS 1.3, with colons between", error);
+        return refuse_file(s->ciphersuites, "TLS 1.3 cipher suites separated by colons", error);
     if (is_given(s->groups) && SSL_CTX_set1_groups_list(ssl, s->groups) != 1)
-        return refuse_file(s->groups, "groups like X25519, with colons between", error);
+        return refuse_file(s->groups, "key exchange groups, such as X25519, separated by colons",
+                           error);
     /* If OpenSSL rejects both lists, as it may in FIPS mode, its default groups stay in effect. */
     if (!is_given(s->groups) && SSL_CTX_set1_groups_list(ssl, "X25519MLKEM768:" TLS_GROUPS) != 1)
         SSL_CTX_set1_groups_list(ssl, TLS_GROUPS);
@@ -206,11 +210,13 @@ int tls_context_open(const struct tls_settings *settings, struct tls_context **r
     struct tls_context *context = mem_zalloc(MEM_CONFIG, sizeof *context);
     int rc;
 
-    if (context == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for TLS");
+    if (context == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot create a TLS context: out of memory");
     ERR_clear_error();
     context->n_holders = 1;
     context->ssl = SSL_CTX_new(TLS_method());
-    if (context->ssl == NULL) rc = error_set(error, LOOM_E_NOMEM, "no TLS: %s", tls_take_reason());
+    if (context->ssl == NULL)
+        rc = error_set(error, LOOM_E_NOMEM, "cannot create a TLS context: %s", tls_take_reason());
     else rc = set_protocol(context->ssl, settings, error);
     if (rc == 0) rc = load_files(context, settings, error);
     ERR_clear_error();
@@ -240,8 +246,8 @@ int64_t tls_context_expiry_s(const struct tls_context *context, enum tls_file fi
 
 bool tls_context_is_current(const struct tls_context *context)
 {
-    const X509 *own = SSL_CTX_get0_certificate(context->ssl);
+    const X509 *certificate = SSL_CTX_get0_certificate(context->ssl);
 
-    return own == NULL || (X509_cmp_current_time(X509_get0_notBefore(own)) < 0 &&
-                           X509_cmp_current_time(X509_get0_notAfter(own)) > 0);
+    return certificate == NULL || (X509_cmp_current_time(X509_get0_notBefore(certificate)) < 0 &&
+                                   X509_cmp_current_time(X509_get0_notAfter(certificate)) > 0);
 }

@@ -14,7 +14,7 @@
 #include "core/base/mem.h"
 
 #define READ_BYTES 65536u
-#define NOW (MSG_DONTWAIT | MSG_NOSIGNAL)
+#define IO_FLAGS (MSG_DONTWAIT | MSG_NOSIGNAL)
 
 struct tls_relay {
     struct tls_session *session;
@@ -26,7 +26,7 @@ struct tls_relay {
     char input[READ_BYTES], plain[READ_BYTES + TLS_RECORD_BYTES];
 };
 
-static bool is_passing(ssize_t n) { return n < 0 && (errno == EAGAIN || errno == EINTR); }
+static bool is_transient_error(ssize_t n) { return n < 0 && (errno == EAGAIN || errno == EINTR); }
 
 /* decrypt_fed(), forward_inbound() and forward_outbound() return false when the connection has
  * ended. */
@@ -40,30 +40,30 @@ static bool decrypt_fed(struct tls_relay *r)
     return n >= 0;
 }
 
-static bool carry_inward(struct tls_relay *r)
+static bool forward_inbound(struct tls_relay *r)
 {
     ssize_t n;
 
     if (r->bytes > 0) {
-        n = send(r->near_fd, r->plain + r->start, r->bytes - r->start, NOW);
-        if (n <= 0) return is_passing(n);
+        n = send(r->near_fd, r->plain + r->start, r->bytes - r->start, IO_FLAGS);
+        if (n <= 0) return is_transient_error(n);
         r->start += (size_t)n;
         return r->start < r->bytes || decrypt_fed(r);
     }
-    n = recv(r->far_fd, r->input, sizeof r->input, NOW);
-    if (n <= 0) return is_passing(n);
+    n = recv(r->far_fd, r->input, sizeof r->input, IO_FLAGS);
+    if (n <= 0) return is_transient_error(n);
     tls_feed(r->session, slice_of(r->input, (size_t)n));
     return decrypt_fed(r);
 }
 
-static bool carry_outward(struct tls_relay *r)
+static bool forward_outbound(struct tls_relay *r)
 {
     char text[TLS_RECORD_BYTES];
 
     if (tls_output(r->session).bytes == 0) {
-        ssize_t n = recv(r->near_fd, text, sizeof text, NOW);
+        ssize_t n = recv(r->near_fd, text, sizeof text, IO_FLAGS);
 
-        if (n <= 0) return is_passing(n);
+        if (n <= 0) return is_transient_error(n);
         if (!tls_write(r->session, text, (size_t)n)) return r->bytes > 0 || decrypt_fed(r);
     }
     /* Discard the output and keep reading if the send fails, because the server may have sent an
@@ -85,7 +85,7 @@ static void *relay_main(void *arg)
         /* Exclude the socket, or poll() would report its hangup in a busy loop. */
         if (ends[0].events == 0) ends[0].fd = -1;
         if (poll(ends, 2, -1) < 0 && errno != EINTR) break;
-        open = !(ends[1].revents & POLLHUP) && carry_inward(r) && carry_outward(r);
+        open = !(ends[1].revents & POLLHUP) && forward_inbound(r) && forward_outbound(r);
     }
     tls_end(r->session);
     tls_send(r->session, r->far_fd);
@@ -94,7 +94,7 @@ static void *relay_main(void *arg)
 }
 
 /* run_handshake() returns NULL on success, or a description of the failure. */
-static const char *shake_hands(struct tls_relay *r, int limit_ms)
+static const char *run_handshake(struct tls_relay *r, int limit_ms)
 {
     const uint64_t end_ms = clock_monotonic_ns() / 1000000 + (uint64_t)limit_ms;
 
@@ -107,11 +107,13 @@ static const char *shake_hands(struct tls_relay *r, int limit_ms)
         if (result != TLS_MORE) return result == TLS_DONE ? NULL : tls_failure(r->session);
         if (code != 0) return strerror(code);
         if (now_ms >= end_ms || poll(&far, 1, (int)(end_ms - now_ms)) == 0)
-            return "no answer in time; does this port speak TLS?";
-        ssize_t n = recv(r->far_fd, r->input, sizeof r->input, NOW);
+            return "the handshake timed out. Check that this port uses TLS";
+        ssize_t n = recv(r->far_fd, r->input, sizeof r->input, IO_FLAGS);
 
         if (n > 0) tls_feed(r->session, slice_of(r->input, (size_t)n));
-        else if (!is_passing(n)) return "the connection was closed; does this port speak TLS?";
+        else if (!is_transient_error(n))
+            return "the server closed the connection during the handshake. Check that this port "
+                   "uses TLS";
     }
 }
 
@@ -119,12 +121,12 @@ static const char *shake_hands(struct tls_relay *r, int limit_ms)
  * thread, so that they interrupt its blocking calls. */
 static bool start_thread(struct tls_relay *r)
 {
-    sigset_t all, former;
+    sigset_t all, previous;
 
     sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &former);
+    pthread_sigmask(SIG_SETMASK, &all, &previous);
     r->runs = pthread_create(&r->thread, NULL, relay_main, r) == 0;
-    pthread_sigmask(SIG_SETMASK, &former, NULL);
+    pthread_sigmask(SIG_SETMASK, &previous, NULL);
     return r->runs;
 }
 
@@ -133,28 +135,29 @@ int tls_relay_open(struct tls_context *context, int fd, const char *host, int li
 {
     struct tls_relay *r = mem_zalloc(MEM_CONN, sizeof *r);
     int pair[2] = {-1, -1};
-    const char *why = NULL;
+    const char *reason = NULL;
 
     if (r == NULL) {
         close(fd);
-        return error_set(error, LOOM_E_NOMEM, "no memory for TLS");
+        return error_set(error, LOOM_E_NOMEM, "cannot create a TLS connection: out of memory");
     }
     r->far_fd = fd;
     r->session = tls_session_open(context, TLS_DIALS, host != NULL ? TLS_REQUIRE : TLS_IGNORE);
-    if (r->session == NULL) why = "no memory";
-    else if (host != NULL && !tls_expect_host(r->session, host)) why = "that is no host's name";
-    else why = shake_hands(r, limit_ms);
-    if (why == NULL && socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) != 0)
-        why = strerror(errno);
+    if (r->session == NULL) reason = "out of memory";
+    else if (host != NULL && !tls_expect_host(r->session, host)) reason = "invalid host name";
+    else reason = run_handshake(r, limit_ms);
+    if (reason == NULL && socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) != 0)
+        reason = strerror(errno);
     r->near_fd = pair[0];
-    if (why == NULL && start_thread(r)) {
+    if (reason == NULL && start_thread(r)) {
         *ret = r;
         *ret_fd = pair[1];
         return 0;
     }
     if (pair[1] >= 0) close(pair[1]);
     tls_relay_close(r);
-    return error_set(error, LOOM_E_IO, "TLS: %s", why != NULL ? why : "no thread can be started");
+    return error_set(error, LOOM_E_IO, "TLS connection failed: %s",
+                     reason != NULL ? reason : "cannot start the relay thread");
 }
 
 const char *tls_relay_failure(const struct tls_relay *r)

@@ -44,7 +44,7 @@ struct tls_session {
  * setting to limit that. A record that begins a ClientHello (including the second one, after a
  * HelloRetryRequest) must therefore contain the whole header and declare at most
  * HELLO_BYTES_MAX. */
-static bool is_modest(struct tls_session *s, const char *at, size_t n)
+static bool is_within_limits(struct tls_session *s, const char *at, size_t n)
 {
     OSSL_HANDSHAKE_STATE state = SSL_get_state(s->ssl);
     bool awaits_hello =
@@ -66,10 +66,10 @@ static bool is_modest(struct tls_session *s, const char *at, size_t n)
     return (s->handshake_bytes += n) <= TLS_HANDSHAKE_BYTES_MAX;
 }
 
-static int bio_read(BIO *bio, char *at, size_t room, size_t *ret_n)
+static int bio_read(BIO *bio, char *at, size_t capacity, size_t *ret_n)
 {
     struct tls_session *s = BIO_get_data(bio);
-    size_t n = s->input.bytes < room ? s->input.bytes : room;
+    size_t n = s->input.bytes < capacity ? s->input.bytes : capacity;
 
     BIO_clear_retry_flags(bio);
     *ret_n = 0;
@@ -78,8 +78,8 @@ static int bio_read(BIO *bio, char *at, size_t room, size_t *ret_n)
         BIO_set_retry_read(bio);
         return 0;
     }
-    if (!s->established && !is_modest(s, s->input.at, n)) {
-        s->failure = "the handshake is too long";
+    if (!s->established && !is_within_limits(s, s->input.at, n)) {
+        s->failure = "the TLS handshake exceeded the size limit";
         return 0;
     }
     memcpy(at, s->input.at, n);
@@ -91,11 +91,11 @@ static int bio_read(BIO *bio, char *at, size_t room, size_t *ret_n)
 static bool output_reserve(struct tls_session *s, size_t more)
 {
     if (s->room - s->bytes >= more) return true;
-    size_t kept = s->bytes - s->start, room = 2 * kept + more;
-    char *at = mem_alloc(MEM_BUFFER, room);
+    size_t kept = s->bytes - s->start, capacity = 2 * kept + more;
+    char *at = mem_alloc(MEM_BUFFER, capacity);
 
     if (at == NULL) {
-        s->failure = "no memory";
+        s->failure = "out of memory";
         return false;
     }
     memcpy(at, s->output + s->start, kept);
@@ -103,7 +103,7 @@ static bool output_reserve(struct tls_session *s, size_t more)
     s->output = at;
     s->start = 0;
     s->bytes = kept;
-    s->room = room;
+    s->room = capacity;
     return true;
 }
 
@@ -198,11 +198,12 @@ bool tls_expect_host(struct tls_session *s, const char *host)
 
 static enum tls_result fail(struct tls_session *s)
 {
-    long verdict = s->verifies ? SSL_get_verify_result(s->ssl) : X509_V_OK;
+    long verify_result = s->verifies ? SSL_get_verify_result(s->ssl) : X509_V_OK;
     const char *reason = tls_take_reason();
 
     if (s->failure == NULL)
-        s->failure = verdict != X509_V_OK ? X509_verify_cert_error_string(verdict) : reason;
+        s->failure =
+            verify_result != X509_V_OK ? X509_verify_cert_error_string(verify_result) : reason;
     s->input = (struct slice){0};
     return TLS_FAILED;
 }
@@ -230,24 +231,25 @@ bool tls_is_established(const struct tls_session *s) { return s->established; }
 
 /* tls_read() avoids calling OpenSSL when no data is available, and inspects OpenSSL's error queue
  * only after a failure. Each of these costs as much as processing a small record. */
-ssize_t tls_read(struct tls_session *s, char *at, size_t room)
+ssize_t tls_read(struct tls_session *s, char *at, size_t capacity)
 {
     enum tls_result result = tls_handshake(s);
     size_t n = 0, output_bytes = s->bytes - s->start;
 
     if (result != TLS_DONE) return result;
-    while (n < room && !s->ended && s->failure == NULL &&
+    while (n < capacity && !s->ended && s->failure == NULL &&
            (s->input.bytes > 0 || (s->has_plaintext && SSL_pending(s->ssl) > 0))) {
         size_t got = 0;
 
         s->starved = false;
-        if (SSL_read_ex(s->ssl, at + n, room - n, &got) == 1) n += got;
+        if (SSL_read_ex(s->ssl, at + n, capacity - n, &got) == 1) n += got;
         else if (SSL_get_error(s->ssl, 0) == SSL_ERROR_ZERO_RETURN) s->ended = true;
         else if (!s->starved) fail(s);
-        s->has_plaintext = n == room;
+        s->has_plaintext = n == capacity;
     }
     s->provoked_bytes += s->bytes - s->start - output_bytes;
-    if (s->provoked_bytes > PROVOKED_BYTES) s->failure = "it provokes alerts, and reads none";
+    if (s->provoked_bytes > PROVOKED_BYTES)
+        s->failure = "the peer triggered too many TLS alerts without reading them";
     if (n > 0) return (ssize_t)n;
     return s->failure != NULL ? TLS_FAILED : s->ended ? TLS_ENDED : TLS_MORE;
 }
@@ -300,7 +302,7 @@ int tls_send(struct tls_session *s, int fd)
 
 const char *tls_failure(const struct tls_session *s)
 {
-    return s->failure != NULL ? s->failure : "the other side has ended it";
+    return s->failure != NULL ? s->failure : "the peer closed the TLS session";
 }
 
 /* ---- the peer's certificate ------------------------------------------------------------------ */
@@ -327,7 +329,7 @@ bool tls_common_name(const struct tls_session *s, char ret[TLS_NAME_BYTES])
     return fits;
 }
 
-static bool bears_name(const struct tls_session *s, const char *name, unsigned flags)
+static bool certificate_has_name(const struct tls_session *s, const char *name, unsigned flags)
 {
     X509 *x = verified_certificate(s);
 
@@ -338,12 +340,12 @@ static bool bears_name(const struct tls_session *s, const char *name, unsigned f
 
 bool tls_has_name(const struct tls_session *s, const char *name)
 {
-    return bears_name(s, name, X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS);
+    return certificate_has_name(s, name, X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS);
 }
 
 bool tls_has_own_name(const struct tls_session *s, const char *name)
 {
-    return bears_name(s, name, X509_CHECK_FLAG_NO_WILDCARDS);
+    return certificate_has_name(s, name, X509_CHECK_FLAG_NO_WILDCARDS);
 }
 
 bool tls_may_serve(const struct tls_session *s)

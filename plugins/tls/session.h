@@ -61,7 +61,7 @@ enum tls_result tls_handshake(struct tls_session *session);
 bool tls_is_established(const struct tls_session *session);
 /* tls_read() decrypts up to `capacity` bytes. It first completes the handshake if necessary.
  * Returns: the number of bytes, or TLS_MORE, TLS_ENDED or TLS_FAILED. */
-ssize_t tls_read(struct tls_session *session, char *at, size_t room);
+ssize_t tls_read(struct tls_session *session, char *at, size_t capacity);
 /* tls_write() encrypts all the bytes into the output buffer. It returns false if the session has
  * failed. */
 bool tls_write(struct tls_session *session, const void *at, size_t bytes);
