@@ -1,4 +1,4 @@
-/* broker.c - see broker.h. */
+/* This file implements the topics, the subscriptions and the local delivery of pub/sub messages. */
 #include "plugins/pubsub/broker.h"
 
 #include "core/base/blob.h"
@@ -6,8 +6,10 @@
 #include "core/base/mem.h"
 #include "plugins/pubsub/outbox.h"
 
-#define SHARED_BYTES_MIN 4096u /* a message from here on is held by its outboxes, not copied */
-#define GLOB_TOKEN_BYTES 35u   /* glob.h */
+/* Messages of at least this size are shared by the outboxes instead of being copied. */
+#define SHARED_BYTES_MIN 4096u
+/* Memory that a compiled pattern uses per byte of its text; see glob.h. */
+#define GLOB_TOKEN_BYTES 35u
 
 /* ---- topics ---------------------------------------------------------------------------------- */
 
@@ -48,7 +50,7 @@ void broker_trim(struct broker *b, struct topic *topic)
     }
 }
 
-/* topic_get - found or made.  NULL: no memory. */
+/* topic_get() finds or creates a topic. It returns NULL if memory is exhausted. */
 static struct topic *topic_get(struct broker *b, enum topic_kind kind, struct slice name)
 {
     struct topic *topic = broker_find(b, kind, name);
@@ -70,7 +72,8 @@ static struct topic *topic_get(struct broker *b, enum topic_kind kind, struct sl
     return topic;
 }
 
-/* pattern_file - compile it, and put it under the bytes that every match begins with. */
+/* pattern_index() compiles a pattern and registers it under its literal prefix, with which every
+ * matching channel begins. */
 static int pattern_file(struct broker *b, struct topic *pattern)
 {
     size_t n = 0;
@@ -115,7 +118,8 @@ static struct subscription *subscription_find(const struct broker *b, const stru
     return NULL;
 }
 
-/* subscription_bytes - as if no other client shared its topic. */
+/* subscription_bytes() estimates the memory of one subscription, as if no other client shared its
+ * topic. */
 static size_t subscription_bytes(enum topic_kind kind, size_t name_bytes)
 {
     size_t bytes = sizeof(struct subscription) + sizeof(struct topic) + name_bytes;
@@ -177,11 +181,13 @@ void broker_unsubscribe(struct broker *b, struct subscriber *s, enum topic_kind 
 
 struct publication {
     struct slice channel, text;
-    struct loom_blob *shared; /* of a large text, once it has a subscriber */
+    /* A shared copy of a large message, created for its first subscriber. */
+    struct loom_blob *shared;
     uint64_t n_receivers, n_elsewhere;
 };
 
-/* push_write - returns its bytes in the outbox, if others can copy them; else none. */
+/* push_write() writes one message to an outbox. It returns the encoded bytes if they can be copied
+ * to other outboxes, and an empty slice otherwise. */
 static struct slice push_write(struct reply *out, const struct topic *topic,
                                const struct publication *p)
 {
@@ -201,13 +207,14 @@ static struct slice push_write(struct reply *out, const struct topic *topic,
 static void topic_deliver(struct broker *b, const struct topic *topic, struct publication *p)
 {
     const struct subscription *subscription = NULL;
-    struct slice written[2] = {{0}}; /* in RESP2 and in RESP3 */
+    struct slice written[2] = {{0}}; /* The encoded message in RESP2 and in RESP3. */
 
     if (topic == NULL) return;
     p->n_elsewhere += topic->n_elsewhere;
     if (topic->n_subscriptions == 0) return;
     if (p->shared == NULL && p->text.bytes >= SHARED_BYTES_MIN) {
-        p->shared = blob_new(p->text.bytes); /* without memory for it, each gets a copy */
+        /* If this allocation fails, each subscriber gets its own copy. */
+        p->shared = blob_new(p->text.bytes);
         if (p->shared != NULL) memcpy(loom_blob_at(p->shared), p->text.at, p->text.bytes);
     }
     LIST_FOREACH (subscription, &topic->subscriptions, of_topic) {

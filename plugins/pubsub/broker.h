@@ -1,15 +1,16 @@
-/* broker.h - who listens to what, on this node.
+/* The broker stores this node's pub/sub subscriptions and delivers messages to them.
  *
  *   prefix --< pattern --+
  *              channel --+--< subscription >-- subscriber -- connection
  *        shard channel --+                         outbox
  *
- * A topic (any of the four on the left) exists while it has a subscription, at any node, or a
- * pattern.  A subscriber exists from its connection's first subscription until RESET or its end.
+ * A topic is any of the four items on the left. It exists while it has a subscription on any node
+ * or, for a prefix, while it has a pattern. A subscriber exists from its connection's first
+ * subscription until RESET or disconnection.
  *
- * Thread: any, with broker->lock held, but for what is marked.  It may be taken while partitions
- * are locked; only a loop's post_lock and a link's are taken under it.  A zeroed broker is empty.
- */
+ * Thread: any, with broker->lock held, unless a comment states otherwise. The lock may be taken
+ * while partitions are locked. Only a loop's post_lock and the lock of a peer link are taken while
+ * it is held. A zeroed broker is empty. */
 #ifndef PLUGINS_PUBSUB_BROKER_H
 #define PLUGINS_PUBSUB_BROKER_H
 
@@ -20,9 +21,9 @@
 
 #define BROKER_NAME_MAX 65535u
 #define BROKER_PREFIX_MAX 128u
-#define SUBSCRIBER_BYTES_MAX (256u << 20) /* that one client's subscriptions may take */
+#define SUBSCRIBER_BYTES_MAX (256u << 20) /* Memory limit for the subscriptions of one client. */
 
-/* The first three are those of enum session_subscription. */
+/* The first three values match enum session_subscription. */
 enum topic_kind { TOPIC_CHANNEL, TOPIC_PATTERN, TOPIC_SHARD, TOPIC_PREFIX, TOPIC_KINDS };
 
 LIST_HEAD(subscription_list, subscription);
@@ -30,85 +31,102 @@ LIST_HEAD(topic_list, topic);
 LIST_HEAD(subscriber_list, subscriber);
 
 struct topic {
-    struct index_node node; /* first */
+    struct index_node node; /* Must be the first member. */
     LIST_ENTRY(topic) of_kind, of_prefix;
     struct subscription_list subscriptions;
-    struct topic_list patterns; /* of a prefix */
-    struct topic *prefix;       /* of a pattern */
-    struct glob *glob;          /* likewise */
-    uint64_t n_elsewhere;       /* subscriptions at other nodes: census.h */
+    struct topic_list patterns; /* For a prefix, the patterns that begin with it. */
+    struct topic *prefix;       /* For a pattern, its literal prefix. */
+    struct glob *glob;          /* For a pattern, its compiled form. */
+    uint64_t n_elsewhere; /* Number of subscriptions on other nodes; see subscriber_counts.h. */
     uint32_t n_subscriptions, bytes;
     enum topic_kind kind;
     char name[];
 };
 
 struct subscription {
-    struct index_node node; /* first */
+    struct index_node node; /* Must be the first member. */
     LIST_ENTRY(subscription) of_topic, of_subscriber;
     struct topic *topic;
     struct subscriber *subscriber;
 };
 
-/* Who may write to a subscriber's socket: its own thread; any that borrows it; one that has. */
+/* Write access to a subscriber's socket. OWNED: only its own I/O thread may write. LENT: another
+ * thread may borrow the socket. BORROWED: another thread is writing to it. See outbox.h. */
 enum socket_loan { SOCKET_OWNED, SOCKET_LENT, SOCKET_BORROWED };
 
 struct subscriber {
     struct conn *conn;
     struct subscription_list subscriptions[SESSION_SUBSCRIPTIONS];
-    size_t bytes;                       /* against SUBSCRIBER_BYTES_MAX */
-    struct reply outbox;                /* whole pushes; once it has failed the client is closed */
-    LIST_ENTRY(subscriber) ready;       /* in its loop's mailbox, while is_ready */
-    LIST_ENTRY(subscriber) of_monitors; /* while session.monitors */
-    struct reply *unsent; /* what a borrower could not write: before all else; NULL: nothing */
-    uint8_t loan;         /* enum socket_loan */
+    size_t bytes; /* Memory used by the subscriptions, limited by SUBSCRIBER_BYTES_MAX. */
+    /* Complete push messages that wait to be sent. If this buffer fails, the client is closed. */
+    struct reply outbox;
+    /* Entry in the mailbox of its I/O thread while is_ready is true. */
+    LIST_ENTRY(subscriber) ready;
+    /* Entry in broker->monitors while session.monitors is true. */
+    LIST_ENTRY(subscriber) of_monitors;
+    /* Output that a borrowing thread could not write, or NULL. It is sent before any other
+     * output. */
+    struct reply *unsent;
+    uint8_t loan; /* An enum socket_access. */
     bool is_ready;
 };
 
-/* The subscribers of one I/O thread whose outboxes hold something. */
+/* The subscribers of one I/O thread that have messages in their outbox. */
 struct mailbox {
     struct subscriber_list ready, sending;
-    bool posted; /* the thread has been asked to send */
+    bool posted; /* True if a task that sends the messages has been posted to the thread. */
 };
 
 struct broker {
     pthread_mutex_t lock;
     struct index topics, subscriptions;
     struct topic_list all[TOPIC_KINDS];
-    uint32_t n_prefixes[BROKER_PREFIX_MAX + 1]; /* by their length */
+    uint32_t n_prefixes[BROKER_PREFIX_MAX + 1]; /* Number of prefixes of each length. */
     struct subscriber_list monitors;
-    bool wakes_later; /* during a publication: its thread will call outbox_dispatch() */
+    /* True during a publish by a thread that will call outbox_dispatch() later, so that no thread
+     * needs to be woken now. */
+    bool wakes_later;
     uint64_t seed;
-    struct topic *cursor; /* of a walk over one of all[]: it moves on when its topic goes */
-    void (*counted)(void *arg, const struct topic *topic, int by); /* n_subscriptions has changed */
+    /* Position of an incremental iteration over one of all[]. It advances if its topic is freed. */
+    struct topic *cursor;
+    /* Called after a topic's n_subscriptions has changed by `by`. */
+    void (*counted)(void *arg, const struct topic *topic, int by);
     void *counted_arg;
     struct mailbox mailboxes[SERVER_LOOPS_MAX];
-    /* METRIC_READ() without the lock */
+    /* The following members may be read with METRIC_READ() without the lock. */
     uint64_t buffer_max_bytes;
     uint64_t n_topics[TOPIC_KINDS], n_clients, n_monitors, n_delivered, n_cut_off;
-    uint64_t n_dropped; /* atomic: copies for other nodes */
+    /* Atomic. Number of messages dropped because a peer link was congested or memory was
+     * exhausted. */
+    uint64_t n_dropped;
 };
 
-struct broker *broker_of(const struct server *server); /* [any-thread] */
+/* broker_of() returns the server's broker. It does not need the lock. */
+struct broker *broker_of(const struct server *server);
 
 static inline struct slice topic_name(const struct topic *topic)
 {
     return slice_of(topic->name, topic->bytes);
 }
 struct topic *broker_find(const struct broker *b, enum topic_kind kind, struct slice name);
-/* broker_topic - found or made; NULL: no memory.  broker_trim - free it, if nothing needs it. */
+/* broker_topic() finds or creates a topic, and returns NULL if memory is exhausted. broker_trim()
+ * frees a topic if it is unused, and accepts NULL. */
 struct topic *broker_topic(struct broker *b, enum topic_kind kind, struct slice name);
 void broker_trim(struct broker *b, struct topic *topic);
 
-/* broker_subscribe - once is as good as twice.  LOOM_E_NOMEM, LOOM_E_LIMIT: nothing has changed.
- * It and broker_unsubscribe() keep the counts of the session.  [the subscriber's thread] */
+/* broker_subscribe() adds a subscription unless it already exists. It and broker_unsubscribe()
+ * update the session's subscription counts.
+ * Errors: LOOM_E_NOMEM or LOOM_E_LIMIT, in which case nothing has changed.
+ * Thread: the subscriber's I/O thread. */
 int broker_subscribe(struct broker *b, struct subscriber *s, enum topic_kind kind,
                      struct slice name);
 void broker_unsubscribe(struct broker *b, struct subscriber *s, enum topic_kind kind,
                         struct slice name);
 
-/* broker_publish - into the outboxes of this node; returns the receivers at all nodes.  kind:
- * TOPIC_CHANNEL or TOPIC_SHARD.  own: the I/O thread that this runs on, if it may send them before
- * it sleeps; else NULL.  Takes the lock itself. */
+/* broker_publish() writes a message to the outboxes of the matching subscribers on this node.
+ * `kind` is TOPIC_CHANNEL or TOPIC_SHARD. `current_loop` is the calling I/O thread if that thread
+ * can send the messages before it sleeps, and NULL otherwise. The function takes the lock itself.
+ * Returns: the number of receivers on all nodes. */
 uint64_t broker_publish(struct broker *b, struct loop *own, enum topic_kind kind,
                         struct slice channel, struct slice text);
 

@@ -1,4 +1,4 @@
-/* census.c - see census.h. */
+/* This file exchanges pub/sub subscriber counts between the nodes of a cluster. */
 #include "plugins/pubsub/census.h"
 
 #include "core/base/clock.h"
@@ -6,26 +6,27 @@
 #include "core/base/pack.h"
 
 #define TELL_EVERY_MS 1000u
-#define STEP_TOPICS 4096u /* told again, or removed, in one tick */
+#define STEP_TOPICS 4096u /* Maximum number of counts that are resent or removed in one tick. */
 #define STEP_BYTES (256u << 10)
 #define HEAD_BYTES_MAX 17u
 
-/* One other node's subscriptions to one topic. */
+/* The number of subscriptions that one other node has to one topic. */
 struct tally {
-    struct index_node node; /* first */
+    struct index_node node; /* Must be the first member. */
     TAILQ_ENTRY(tally) of_node;
     struct topic *topic;
     struct census_node *at;
     uint32_t n, round;
 };
 
-/* topic_print - the same on every node.  A digest sums these, one for each subscription. */
+/* topic_fingerprint() returns a hash of the topic that is the same on every node. A digest is the
+ * sum of these hashes over all subscriptions. */
 static uint64_t topic_print(const struct topic *topic)
 {
     return hash_key(topic->name, topic->bytes, (uint8_t)topic->kind, 0);
 }
 
-/* ---- telling --------------------------------------------------------------------------------- */
+/* ---- sending counts -------------------------------------------------------------------------- */
 
 static struct pack frame_begin(const struct census *c, char at[HEAD_BYTES_MAX],
                                enum census_frame what)
@@ -77,7 +78,8 @@ static void round_begin(struct census *c)
     c->broker->cursor = LIST_FIRST(&c->broker->all[TOPIC_CHANNEL]);
 }
 
-/* round_step - topics that are made meanwhile are not passed: they were told when they came. */
+/* round_step() resends the next batch of counts. It skips topics that were created during the
+ * round, because their counts were sent on creation. */
 static void round_step(struct census *c, uint64_t now_ms)
 {
     struct broker *b = c->broker;
@@ -128,7 +130,8 @@ static struct tally *tally_create(struct census *c, struct census_node *at, stru
     return tally;
 }
 
-/* tally_set - at 0 it is freed, and its topic may be. */
+/* remote_count_set() updates a count. If n is 0, it frees the count, and also the topic if that is
+ * now unused. */
 static void tally_set(struct census *c, struct tally *tally, uint32_t n)
 {
     struct census_node *at = tally->at;
@@ -149,7 +152,8 @@ static void tally_set(struct census *c, struct tally *tally, uint32_t n)
     TAILQ_INSERT_TAIL(&at->tallies, tally, of_node);
 }
 
-/* count_heard - one for which there is no memory is left out; the digest will show it. */
+/* receive_count() stores a count from another node. If memory is exhausted it drops the count, and
+ * the next digest reveals the difference. */
 static int count_heard(struct census *c, struct census_node *at, struct unpack *u)
 {
     uint8_t kind = unpack_u8(u);
@@ -199,7 +203,8 @@ static int digest_heard(struct census *c, struct census_node *at, struct unpack 
     return 0;
 }
 
-/* node_get - NULL: all places are taken, until the nodes that have gone are forgotten. */
+/* node_get() finds or allocates the slot for a node. It returns NULL if all slots are in use, which
+ * lasts until departed nodes expire. */
 static struct census_node *node_get(struct census *c, uint64_t id)
 {
     struct census_node *vacant = NULL;
@@ -239,7 +244,7 @@ int census_heard(struct census *c, struct slice payload, uint64_t now_ms)
     return rc;
 }
 
-/* ---- as a whole ------------------------------------------------------------------------------ */
+/* ---- entry points ---------------------------------------------------------------------------- */
 
 void census_tick(struct census *c, uint64_t now_ms)
 {

@@ -1,4 +1,4 @@
-/* cmd_publish.c - PUBLISH and SPUBLISH, here and to the other nodes; PUBSUB. */
+/* This file implements PUBLISH and SPUBLISH, including the broadcast to other nodes, and PUBSUB. */
 #include "core/base/glob.h"
 #include "core/command/call.h"
 #include "core/server/cmd_rows.h"
@@ -32,7 +32,9 @@ static void publish_message(struct call *call, enum topic_kind kind)
                    BROKER_NAME_MAX);
         return;
     }
-    if (server == NULL) { /* another member, or a recovery, applies the script */
+    /* A follower or a recovery is applying the script. Only the node that replies to the client
+     * publishes. */
+    if (server == NULL) {
         reply_int(call->reply, 0);
         return;
     }
@@ -116,7 +118,7 @@ static void run_numpat(struct call *call)
     reply_int(call->reply, (int64_t)METRIC_READ(b->n_topics[TOPIC_PATTERN]));
 }
 
-/* ---- the table ------------------------------------------------------------------------------- */
+/* ---- command table --------------------------------------------------------------------------- */
 
 #define ROW(name, run, arity, flags, since, syntax, ...)                                           \
     CMD_ROW(name, run, arity, COMMAND_LOADING | (flags), "pubsub", since, syntax, __VA_ARGS__)

@@ -1,5 +1,5 @@
-/* cmd_subscribe.c - SUBSCRIBE, PSUBSCRIBE, SSUBSCRIBE and their opposites: a confirmation for each
- * name, in place of a reply. */
+/* This file implements SUBSCRIBE, PSUBSCRIBE, SSUBSCRIBE and the matching UNSUBSCRIBE commands.
+ * Instead of one reply, they send a confirmation for each name. */
 #include "core/base/mem.h"
 #include "core/server/cmd_rows.h"
 #include "plugins/acl/rights.h"
@@ -23,7 +23,9 @@ void subscriber_end(struct conn *conn)
     outbox_end_loan(b, s, NULL);
     for (enum topic_kind kind = 0; kind < TOPIC_PREFIX; kind++)
         while (!LIST_EMPTY(&s->subscriptions[kind])) {
-            pthread_mutex_lock(&b->lock); /* for each: there may be a million */
+            /* Lock for each subscription separately, because a client may have a million of
+             * them. */
+            pthread_mutex_lock(&b->lock);
             broker_unsubscribe(b, s, kind, topic_name(LIST_FIRST(&s->subscriptions[kind])->topic));
             pthread_mutex_unlock(&b->lock);
         }
@@ -35,7 +37,8 @@ void subscriber_end(struct conn *conn)
     conn->session.subscriber = NULL;
 }
 
-/* Only its own thread changes its lists, and a topic's name never changes: no lock is needed. */
+/* This function needs no lock. Only the subscriber's own thread modifies its lists, and a topic's
+ * name never changes. */
 bool subscriber_keeps_rights(struct conn *conn)
 {
     static const struct slice monitor = {"monitor", 7};
@@ -65,8 +68,9 @@ struct subscriber *subscriber_get(struct call *call)
     return session->subscriber;
 }
 
-/* confirmation_begin - all but its count.  It follows the messages that came before it, except
- * inside EXEC's array; and like them it is sent in spite of CLIENT REPLY OFF. */
+/* confirmation_begin() writes a confirmation except for its final count, and returns the buffer for
+ * that count. The confirmation follows earlier messages, except inside the reply array of EXEC.
+ * Like a message, it is sent even with CLIENT REPLY OFF. */
 static struct reply *confirmation_begin(struct broker *b, struct call *call,
                                         const struct slice *name)
 {
@@ -115,7 +119,8 @@ static void subscribe_all(struct call *call, enum topic_kind kind)
     }
 }
 
-/* unsubscribe_one - name: NULL if there was nothing to give up; it may be the topic's own. */
+/* unsubscribe_one() removes one subscription and confirms it. `name` is NULL if the client had no
+ * subscription to remove. It may point into the topic that this call frees. */
 static void unsubscribe_one(struct call *call, enum topic_kind kind, const struct slice *name)
 {
     struct broker *b = broker_of(server_of(call));
@@ -126,7 +131,8 @@ static void unsubscribe_one(struct call *call, enum topic_kind kind, const struc
 
     if (name != NULL) broker_unsubscribe(b, session->subscriber, kind, *name);
     reply_int(out, confirmation_count(session, kind));
-    /* After an EXEC: a client of RESP2 would take what is left for replies. */
+    /* Inside EXEC, discard queued messages. A RESP2 client that is no longer subscribed would
+     * mistake them for replies. */
     if (session->proto == 2 && !session_is_subscribed(session) && call->locked)
         outbox_discard(session->subscriber);
     pthread_mutex_unlock(&b->lock);

@@ -1,4 +1,4 @@
-/* keyspace.c - see keyspace.h. */
+/* This file implements keyspace notifications and synchronizes their setting across the cluster. */
 #include "plugins/pubsub/keyspace.h"
 
 #include <stdio.h>
@@ -8,7 +8,7 @@
 #include "plugins/pubsub/broker.h"
 
 #define TELL_EVERY_MS 1000u
-#define CHANNEL_HEAD_BYTES 24u /* "__keyspace@15__:" */
+#define CHANNEL_HEAD_BYTES 24u /* Space for the longest channel prefix, "__keyspace@15__:". */
 
 enum { KEYSPACE_SETTING = 1, KEYSPACE_APPLIED, KEYSPACE_MISSED };
 enum { ON_KEYSPACE = 1 << 16, ON_KEYEVENT = 1 << 17 };
@@ -16,7 +16,7 @@ enum { ON_KEYSPACE = 1 << 16, ON_KEYEVENT = 1 << 17 };
 
 /* ---- the setting ----------------------------------------------------------------------------- */
 
-/* In the order in which Redis spells them. */
+/* The event class letters, in the order in which Redis prints them. */
 static const struct {
     char letter;
     uint32_t flags;
@@ -36,7 +36,7 @@ static uint32_t flags_parse(const char *letters)
     return flags;
 }
 
-/* flags_spell - into N_LETTERS + 1 bytes. */
+/* flags_format() writes the letters for `flags` to `ret`, which must hold N_LETTERS + 1 bytes. */
 static void flags_spell(uint32_t flags, char *ret)
 {
     for (size_t i = 0; i < N_LETTERS; i++) {
@@ -81,7 +81,8 @@ static void keyspace_ask(struct server *server)
 
 /* ---- one setting for a cluster: the newest wins ---------------------------------------------- */
 
-static _Thread_local bool adopting; /* this thread applies what another node has said */
+/* True while this thread applies a setting received from another node. */
+static _Thread_local bool adopting;
 
 static void setting_tell(struct server *server)
 {
@@ -90,7 +91,8 @@ static void setting_tell(struct server *server)
     struct pack p = pack_into(at, sizeof at);
 
     pack_u8(&p, KEYSPACE_SETTING);
-    pack_u64(&p, __atomic_load_n(&k->stamp_us, __ATOMIC_ACQUIRE)); /* first: the flags are as new */
+    /* Read the timestamp first, so that the flags are at least as new. */
+    pack_u64(&p, __atomic_load_n(&k->stamp_us, __ATOMIC_ACQUIRE));
     pack_u32(&p, METRIC_READ(k->flags));
     server->broadcast->to_all(server->cluster, BROADCAST_EVENTS, (struct slice[]){packed(&p)}, 1);
     METRIC_SET(k->told_ms, clock_boot_ms());
@@ -131,7 +133,8 @@ static void setting_heard(struct server *server, uint64_t stamp_us, uint32_t fla
                                      slice_of(letters, strlen(letters))};
 
     adopting = true;
-    if (config_set(server->config, &pair, 1, &at, &error) == 0) /* else it is told again */
+    /* If this fails, the sender's next broadcast causes another attempt. */
+    if (config_set(server->config, &pair, 1, &at, &error) == 0)
         __atomic_store_n(&k->stamp_us, stamp_us, __ATOMIC_RELEASE);
     adopting = false;
 }
@@ -178,7 +181,9 @@ static void on_event(void *arg, const struct key_event *event)
                             (uint8_t)name.bytes};
     const struct slice parts[] = {slice_of(head, sizeof head), name, event->key};
 
-    if (is_miss && store_writer.replays) return; /* the node that answers tells all */
+    /* Only the node that replies to the client publishes a key miss, and it sends it to all
+     * nodes. */
+    if (is_miss && store_writer.replays) return;
     event_publish(server, event->db, name, event->key);
     if (server->cluster == NULL) return;
     if (is_miss) server->broadcast->to_all(server->cluster, BROADCAST_EVENTS, parts, 3);
@@ -220,7 +225,8 @@ void keyspace_attach(struct server *server, const char *letters)
 int keyspace_serve(struct server *server, struct error *error)
 {
     (void)error;
-    config_lock(server->config); /* CONFIG SET is allowed while the data are loaded */
+    /* Take the lock, because CONFIG SET may run while the dataset is loading. */
+    config_lock(server->config);
     METRIC_SET(keyspace_of(server)->is_live, true);
     keyspace_ask(server);
     config_unlock(server->config);

@@ -1,4 +1,4 @@
-/* module.c - what the module "pubsub" hands to the server. */
+/* This file defines the module "pubsub": its settings, its statistics and its hooks. */
 #include "core/server/module.h"
 
 #include "core/base/clock.h"
@@ -31,8 +31,8 @@ static struct census *census_of(const struct server *server)
 }
 
 struct pubsub_config {
-    uint64_t buffer_max_bytes;   /* live */
-    const char *keyspace_events; /* live */
+    uint64_t buffer_max_bytes;   /* Can be changed at run time. */
+    const char *keyspace_events; /* Can be changed at run time. */
 };
 
 static const struct pubsub_config *pubsub_config(const struct server *server)

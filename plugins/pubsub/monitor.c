@@ -1,5 +1,6 @@
-/* monitor.c - MONITOR: a subscriber that gets a line for each command of this node's clients, as it
- * arrives.  Its outbox has the limit of any other. */
+/* This file implements MONITOR. A monitor is a subscriber that receives one line for each command
+ * of this node's clients, when the command arrives. Its outbox has the same size limit as that of
+ * any other subscriber. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -7,9 +8,12 @@
 #include "plugins/pubsub/outbox.h"
 #include "plugins/pubsub/pubsub.h"
 
-#define SHOWN_BYTES 16384u /* of a command's arguments together; the rest is only counted */
+/* Limit on the total size of the arguments shown for one command. The remaining bytes are only
+ * counted. */
+#define SHOWN_BYTES 16384u
 
-/* is_secret - AUTH and its kin show their name alone; HELLO hides the two words after AUTH. */
+/* is_secret() returns true if argument i must be redacted. Commands with COMMAND_NO_SLOWLOG, such
+ * as AUTH, show only their name. HELLO hides only the two arguments after AUTH. */
 static bool is_secret(const struct call *call, uint32_t i)
 {
     if (i == 0 || !(call->command->flags & COMMAND_NO_SLOWLOG)) return false;
@@ -111,7 +115,7 @@ void monitor_end(struct broker *b, struct subscriber *s)
     monitor_count(b, s->conn, false);
 }
 
-/* A second one is not answered, as in Redis. */
+/* As in Redis, a repeated MONITOR gets no reply. */
 static void run_monitor(struct call *call)
 {
     struct broker *b = broker_of(server_of(call));

@@ -1,4 +1,4 @@
-/* outbox.c - see outbox.h. */
+/* This file delivers the messages in subscribers' outboxes to their sockets. */
 #include "plugins/pubsub/outbox.h"
 
 #include <inttypes.h>
@@ -9,7 +9,9 @@
 #include "core/base/mem.h"
 #include "core/server/conn_requests.h"
 
-#define BORROWED_MAX 4u /* sockets of one thread; for more it is woken */
+/* Maximum number of sockets borrowed from one thread. If more subscribers are ready, that thread is
+ * woken instead. */
+#define BORROWED_MAX 4u
 #define BORROWED_PIECES 16
 
 void outbox_discard(struct subscriber *s)
@@ -39,7 +41,8 @@ static void outbox_cut_off(struct broker *b, struct conn *conn)
 
 static void await_borrower(struct broker *b, const struct subscriber *s)
 {
-    while (METRIC_READ(s->loan) == SOCKET_BORROWED) { /* for one write that does not block */
+    /* The wait is short, because a borrower makes only one non-blocking write. */
+    while (METRIC_READ(s->loan) == SOCKET_BORROWED) {
         pthread_mutex_unlock(&b->lock);
         sched_yield();
         pthread_mutex_lock(&b->lock);
@@ -67,13 +70,15 @@ void outbox_reclaim(struct conn *conn)
     outbox_end_loan(broker_of(conn->loop->server), conn->session.subscriber, &conn->loop->reply);
 }
 
+/* outbox_lend() allows other threads to write to the socket if the connection is idle. */
 static void outbox_lend(struct conn *conn)
 {
     if (conn->closing == CONN_OPEN && conn->output == NULL && !conn_has_requests(conn))
         __atomic_store_n(&conn->session.subscriber->loan, SOCKET_LENT, __ATOMIC_RELEASE);
 }
 
-/* outbox_send_next - false: there was none.  No lock is held while a socket is written to. */
+/* outbox_send_next() sends the outbox of the next subscriber in `sending`, and returns false if
+ * none is left. It holds no lock while it writes to the socket. */
 static bool outbox_send_next(struct broker *b, struct mailbox *mailbox)
 {
     pthread_mutex_lock(&b->lock);
@@ -81,7 +86,7 @@ static bool outbox_send_next(struct broker *b, struct mailbox *mailbox)
     struct reply pushes = {0};
 
     if (s != NULL) {
-        /* No borrower may take later messages before these are out. */
+        /* Take the socket back, so that no borrower can send later messages before these. */
         await_borrower(b, s);
         if (s->unsent == NULL) METRIC_SET(s->loan, SOCKET_OWNED);
         pushes = s->outbox;
@@ -91,7 +96,8 @@ static bool outbox_send_next(struct broker *b, struct mailbox *mailbox)
     }
     pthread_mutex_unlock(&b->lock);
     if (s == NULL) return false;
-    struct conn *conn = s->conn; /* s ends with it */
+    /* Closing the connection frees s, so s must not be used below. */
+    struct conn *conn = s->conn;
 
     if (pushes.failed != REPLY_WELL) {
         outbox_cut_off(b, conn);
@@ -104,18 +110,22 @@ static bool outbox_send_next(struct broker *b, struct mailbox *mailbox)
     return true;
 }
 
-/* outbox_send_all - to those that are ready now: publishers that go on cannot keep the thread. */
+/* outbox_send_all() serves only the subscribers that are ready now, so that continuous publishing
+ * cannot monopolize the thread. */
 static void outbox_send_all(struct loop *loop, void *arg)
 {
     struct broker *b = arg;
     struct mailbox *mailbox = &b->mailboxes[loop->index];
 
-    conn_serve_turn(loop); /* a confirmation may still wait for the end of the turn */
+    /* Serve the queued commands first, because a subscribe confirmation may be waiting for the end
+     * of this event-loop iteration. */
+    conn_serve_turn(loop);
     pthread_mutex_lock(&b->lock);
     mailbox->posted = false;
     for (struct subscriber *s = LIST_FIRST(&mailbox->ready), *next; s != NULL; s = next) {
         next = LIST_NEXT(s, ready);
-        /* Replies that the store's fence keeps back may hold confirmations and earlier messages. */
+        /* Skip a client with pending replies. Replies held back by the store's fence (observer.h)
+         * may contain confirmations and earlier messages. */
         if (loop->queue == NULL && requests_are_under_way(s->conn)) continue;
         LIST_REMOVE(s, ready);
         LIST_INSERT_HEAD(&mailbox->sending, s, ready);
@@ -148,8 +158,9 @@ struct reply *outbox_open(struct broker *b, struct subscriber *s)
     return &s->outbox;
 }
 
-/* may_borrow - the sockets of all subscribers that are ready, if they are few.  Invalidations must
- * not be overtaken, and a session of TLS is its thread's alone. */
+/* may_borrow() returns true if the mailbox has only a few ready subscribers and all their sockets
+ * can be borrowed. Tracking clients are excluded, because a message must not overtake an
+ * invalidation. TLS clients are excluded, because only the owning thread may use a TLS session. */
 static bool may_borrow(const struct mailbox *mailbox)
 {
     const struct subscriber *s = NULL;
@@ -163,7 +174,9 @@ static bool may_borrow(const struct mailbox *mailbox)
     return n > 0 && !mailbox->posted;
 }
 
-/* borrow_and_write - without the lock meanwhile: the subscriber cannot end during its loan. */
+/* borrow_and_write() writes a subscriber's outbox directly to its socket. It releases the lock
+ * during the write, which is safe because the subscriber cannot be freed while its socket is
+ * borrowed. */
 static void borrow_and_write(struct broker *b, struct subscriber *s, struct loop *own,
                              struct reply *pushes)
 {
@@ -185,7 +198,9 @@ static void borrow_and_write(struct broker *b, struct subscriber *s, struct loop
     pthread_mutex_lock(&b->lock);
     METRIC_SET(s->loan, SOCKET_LENT);
     if (reply_waiting(pushes) > 0) {
-        s->unsent = pushes; /* or an error, which its own thread will meet too */
+        /* Leave the rest to the owning thread. If the write failed, that thread gets the same
+         * error. */
+        s->unsent = pushes;
         outbox_open(b, s);
     } else {
         reply_free(pushes);

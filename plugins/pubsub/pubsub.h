@@ -1,4 +1,4 @@
-/* pubsub.h - what the commands of this module hand to module.c. */
+/* This header declares the command tables and hooks that module.c registers with the server. */
 #ifndef PLUGINS_PUBSUB_PUBSUB_H
 #define PLUGINS_PUBSUB_PUBSUB_H
 
@@ -7,21 +7,29 @@
 extern const struct command command_rows_subscribe[], command_rows_publish[],
     command_rows_monitor[];
 
-/* subscriber_flush, subscriber_end - the module's events (module.h).  [the connection's thread] */
+/* These three functions are hooks of core/server/module.h and run on the connection's I/O thread.
+ * subscriber_flush() moves waiting messages into the loop's reply. subscriber_has_permissions()
+ * returns true if the client's user may still use all its subscriptions and MONITOR.
+ * subscriber_end() removes all subscriptions and frees the subscriber. */
 void subscriber_flush(struct conn *conn);
 bool subscriber_keeps_rights(struct conn *conn);
 void subscriber_end(struct conn *conn);
 
-/* subscriber_get - the session's, made when there is none.  NULL: the reply says why. */
+/* subscriber_get() returns the session's subscriber, and creates it if necessary. On failure it
+ * writes an error reply and returns NULL. */
 struct subscriber *subscriber_get(struct call *call);
 
-/* The module's events, likewise.  monitor_end - with the broker's lock held. */
+/* monitor_arrived() and monitor_nested() are the hooks that show a client's command and a script's
+ * command to all monitors. monitor_end() stops monitoring for a subscriber, and needs the broker's
+ * lock held. */
 bool monitor_arrived(struct call *call, bool again);
 void monitor_nested(const struct call *call);
 void monitor_end(struct broker *b, struct subscriber *s);
 
-/* publish_heard - another node's message: u8 topic_kind | u16 bytes | channel | text.  arg: the
- * broker.  LOOM_E_INVALID: it is none.  [the cluster's thread] */
+/* publish_receive() delivers a message from another node to the local subscribers. `arg` is the
+ * broker. The payload is: u8 topic_kind | u16 channel length | channel | text.
+ * Errors: LOOM_E_INVALID if the payload is malformed.
+ * Thread: the cluster thread. */
 int publish_heard(void *arg, struct slice payload);
 
 #endif

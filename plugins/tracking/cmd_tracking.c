@@ -1,10 +1,12 @@
-/* cmd_tracking.c - CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO; see tracking.h. */
+/* This file implements CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO. tracking.h defines the
+ * terms. */
 #include "core/base/mem.h"
 #include "core/server/cmd_rows.h"
 #include "core/server/conn_requests.h"
 #include "plugins/tracking/tracking.h"
 
-#define FORGET_AT_ONCE 1024u /* interests, before other threads get the lock */
+/* Number of tracked keys that are removed before the lock is released for other threads. */
+#define FORGET_AT_ONCE 1024u
 
 /* ---- beginning and ending -------------------------------------------------------------------- */
 
@@ -39,7 +41,9 @@ void tracker_end(struct conn *conn)
     struct tracker *tracker = __atomic_load_n(&conn->tracker, __ATOMIC_ACQUIRE);
 
     reader_stop(t, tracker);
-    if (conn->closing != CONN_CLOSED) return; /* RESET: others may still redirect to it */
+    /* After RESET, keep the tracker, because other clients may still redirect to this
+     * connection. */
+    if (conn->closing != CONN_CLOSED) return;
     pthread_mutex_lock(&t->lock);
     index_remove(&t->trackers, &tracker->node);
     notices_discard(t, tracker);
@@ -48,11 +52,11 @@ void tracker_end(struct conn *conn)
     mem_free(MEM_CONN, tracker);
 }
 
-/* A connection that is to have a tracker. */
+/* The state of a search for the target of REDIRECT, which needs a tracker too. */
 struct search {
     struct tracking *t;
     uint64_t id;
-    int rc; /* LOOM_E_INVALID: there is none such */
+    int rc; /* The result; LOOM_E_INVALID if no connection has that id. */
 };
 
 static void search_each(void *arg, struct conn *conn)
@@ -118,7 +122,8 @@ static bool parse_wish(struct call *call, struct wish *wish)
     return true;
 }
 
-/* wish_conflict - with itself, or with the mode that the client has.  NULL: there is none. */
+/* options_conflict() returns an error message if the options conflict with each other or with the
+ * client's current mode `old`. Otherwise it returns NULL. */
 static const char *wish_conflict(const struct wish *wish, uint32_t old)
 {
     uint32_t mode = wish->mode, opts = MODE_OPTIN | MODE_OPTOUT;
@@ -149,7 +154,9 @@ static bool overlaps(struct call *call, struct slice prefix, struct slice other,
     return true;
 }
 
-/* prefixes_fit - a reader's prefixes are changed by its own thread only: no lock is needed. */
+/* prefixes_fit() checks that the new prefixes do not overlap and are within the limit, and replies
+ * with an error otherwise. It needs no lock, because only the reader's own thread modifies its
+ * prefixes. */
 static bool prefixes_fit(struct call *call, struct wish *wish, const struct tracker *reader)
 {
     const struct interest *first = reader != NULL ? LIST_FIRST(&reader->interests) : NULL;
@@ -170,7 +177,8 @@ static bool prefixes_fit(struct call *call, struct wish *wish, const struct trac
     return n <= PREFIXES_MAX;
 }
 
-/* reader_begin - or go on with other options.  After a failure it has no new prefix. */
+/* reader_begin() enables tracking, or changes its options. On failure, none of the new prefixes is
+ * added. */
 static int reader_begin(struct tracking *t, struct conn *conn, const struct wish *wish)
 {
     pthread_mutex_lock(&conn->loop->conns_lock);
@@ -198,9 +206,9 @@ static int reader_begin(struct tracking *t, struct conn *conn, const struct wish
     return rc;
 }
 
-/* may_begin - the first reader of a cluster's node waits a moment for the other nodes to know of
- * it, or it would be told to drop what it has just read.  false: it waits, or the reply says why.
- * */
+/* may_begin() returns true if tracking can be enabled now. In a cluster, the first reader of a node
+ * waits briefly for the node's lease, because otherwise its first reads would be invalidated
+ * immediately. If the result is false, the call has been postponed or answered with an error. */
 static bool may_begin(struct tracking *t, struct call *call)
 {
     struct cluster *cluster = t->server->cluster;
@@ -244,7 +252,7 @@ static void run_tracking(struct call *call)
     }
 }
 
-/* ---- the others ------------------------------------------------------------------------------ */
+/* ---- CACHING, GETREDIR and TRACKINGINFO ------------------------------------------------------ */
 
 static void run_caching(struct call *call)
 {

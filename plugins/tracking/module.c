@@ -1,10 +1,11 @@
-/* module.c - what the module "tracking" hands to the server. */
+/* This file defines the module "tracking": its settings, its statistics and its hooks. */
 #include "core/server/module.h"
 
 #include "plugins/tracking/tracking.h"
 
 #define TICK_MS 50u
-#define TRIM_AT_ONCE 1024u /* keys, before other threads get the lock */
+/* Number of keys that are trimmed before the lock is released for other threads. */
+#define TRIM_AT_ONCE 1024u
 
 extern const struct module tracking_module;
 
@@ -22,7 +23,8 @@ void tracking_observe(struct tracking *t)
     t->is_observing = on;
 }
 
-/* In a cluster a change is told by the node that answers for it, or leads. */
+/* on_changed() sends the invalidations for a write. In a cluster, only the node that replies to the
+ * writer and the leader of the Raft group do so. */
 static void on_changed(void *arg, const struct partition *p, const struct slice *key)
 {
     struct tracking *t = arg;
@@ -33,7 +35,8 @@ static void on_changed(void *arg, const struct partition *p, const struct slice 
     pthread_mutex_lock(&t->lock);
     table_invalidate(t, key, store_writer.node == 0 ? store_writer.client : 0);
     nodes_tell(t, key);
-    /* Else when its client has been served: the keys of one MSET leave together. */
+    /* Otherwise the wakeup follows when the writing client has been served, so that the keys of one
+     * MSET are sent together. */
     if (store_writer.client == 0 || store_writer.answers) notices_wake(t);
     pthread_mutex_unlock(&t->lock);
 }
@@ -41,8 +44,8 @@ static void on_changed(void *arg, const struct partition *p, const struct slice 
 /* ---- settings -------------------------------------------------------------------------------- */
 
 struct tracking_config {
-    uint32_t max_keys;         /* live */
-    uint64_t max_memory_bytes; /* live */
+    uint32_t max_keys;         /* Can be changed at run time. */
+    uint64_t max_memory_bytes; /* Can be changed at run time. */
     uint32_t lease_ms;
 };
 
@@ -54,7 +57,8 @@ static int tracking_apply(struct server *server, struct error *error)
     (void)error;
     for (bool more = true; more;) {
         pthread_mutex_lock(&t->lock);
-        if (t->server == NULL) t->server = server; /* others read it without the lock */
+        /* Set the pointer only once, because other threads read it without the lock. */
+        if (t->server == NULL) t->server = server;
         t->max_keys = own->max_keys;
         t->max_bytes = own->max_memory_bytes;
         more = table_trim(t, TRIM_AT_ONCE);
@@ -81,7 +85,7 @@ static const struct config_row tracking_settings[] = {
 };
 /* clang-format on */
 
-/* ---- the node's life ------------------------------------------------------------------------- */
+/* ---- startup and shutdown -------------------------------------------------------------------- */
 
 static void on_timer(uv_timer_t *timer)
 {
@@ -90,7 +94,7 @@ static void on_timer(uv_timer_t *timer)
     if (t->server->cluster != NULL && METRIC_READ(t->server->serving)) nodes_tick(t);
     pthread_mutex_lock(&t->lock);
     tracking_observe(t);
-    notices_wake(t); /* if there was no memory for it */
+    notices_wake(t); /* Retry wakeups that failed because memory was exhausted. */
     fence_tick(t, clock_boot_ms());
     pthread_mutex_unlock(&t->lock);
 }

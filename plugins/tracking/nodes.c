@@ -1,17 +1,21 @@
-/* nodes.c - invalidations between nodes; see tracking.h and README.md.
+/* This file passes invalidations between nodes. See tracking.h and README.md.
  *
- * BROADCAST_TRACKING; each message begins with u8 what | u64 the sender's id.
+ * Each BROADCAST_TRACKING message begins with: u8 type | u64 id of the sender. The rest is:
  *
- *   ASK     u64 time | u32 lease          a node that has readers, to all, eight times a lease
- *   ANSWER  series | u64 that time        behind all changes that were told before
- *   CHANGE  series | u64 client | u8 all | key      from where the write is applied for its client
- *   ACK     u64 session | u64 ticket      its notices have been written
+ *   ASK     u64 time | u32 lease
+ *           A node that has readers sends this to all nodes, eight times per lease period.
+ *   ANSWER  series | u64 the time from the ASK
+ *           It is ordered after all CHANGE messages that were sent earlier.
+ *   CHANGE  series | u64 client | u8 all keys | key
+ *           The node that applies a write for its client sends this invalidation.
+ *   ACK     u64 session | u64 fence sequence number
+ *           The sender has written the invalidations up to this number to its clients.
  *
- *   series: u64 session | u64 how many changes it has had | u64 the newest ticket told
+ *   series: u64 session | u64 number of CHANGE messages in it | u64 newest fence sequence number
  *
- * A node that has sent ASK at a time, and got the ANSWER with no change missing, relies on that
- * sender for a lease from that time.  The sender waits for its ACKs a quarter longer.
- */
+ * Suppose that a node sends ASK at some time and receives the ANSWER with no CHANGE missing. It
+ * then holds a lease from the answering node, counted from that time. The answering node waits for
+ * ACKs for a quarter longer than the lease. */
 #include "core/base/pack.h"
 #include "core/server/conn_requests.h"
 #include "plugins/tracking/tracking.h"
@@ -47,7 +51,8 @@ static struct tracking_node *node_find(struct tracking *t, uint64_t id)
     return NULL;
 }
 
-/* node_get - in the place of one that has been silent for longer than any lease.  NULL: no room. */
+/* node_get() finds or allocates the slot for a node. It may reuse the slot of a node that has been
+ * unresponsive for longer than any lease. It returns NULL if no slot is available. */
 static struct tracking_node *node_get(struct tracking *t, uint64_t id, uint64_t now_ms)
 {
     struct tracking_node *node = node_find(t, id);
@@ -64,7 +69,7 @@ static struct tracking_node *node_get(struct tracking *t, uint64_t id, uint64_t 
     return node;
 }
 
-/* ---- telling --------------------------------------------------------------------------------- */
+/* ---- sending --------------------------------------------------------------------------------- */
 
 static void pack_series(struct pack *p, const struct audience *audience)
 {
@@ -86,7 +91,8 @@ void nodes_tell(struct tracking *t, const struct slice *key)
         if (audience->session == 0) continue;
         if (audience->acked_ticket >= audience->told_ticket) audience->acked_ticket = ticket - 1;
         audience->told_ticket = ticket;
-        audience->n_told++; /* also if it is dropped: the next message shows the gap */
+        /* Count the message even if it is dropped, so that the next message reveals the gap. */
+        audience->n_told++;
         pack_series(&p, audience);
         pack_u64(&p, store_writer.node == node->id ? store_writer.client : 0);
         pack_u8(&p, key == NULL);
@@ -160,7 +166,7 @@ uint64_t nodes_acknowledge(struct tracking *t, uint64_t sent_ticket)
     return acked;
 }
 
-/* ---- being sure ------------------------------------------------------------------------------ */
+/* ---- the lease ------------------------------------------------------------------------------- */
 
 static void caches_drop(struct tracking *t)
 {
@@ -187,8 +193,9 @@ static uint64_t node_until_ms(struct tracking *t, uint64_t id)
     return node != NULL ? node->feed.until_ms : 0;
 }
 
-/* group_until_ms - its leader must be heard; and a majority of its voters, or they could have
- * another leader that this node knows nothing of. */
+/* group_until_ms() returns when this node's lease for one Raft group expires. It needs a lease from
+ * the leader and from a majority of the voters. Without the majority, the voters could have elected
+ * a leader that is unknown here. */
 static uint64_t group_until_ms(struct tracking *t, const struct broadcast_group *group)
 {
     uint64_t majority_ms = 0, leader_ms = node_until_ms(t, group->leader);
@@ -204,8 +211,9 @@ static uint64_t group_until_ms(struct tracking *t, const struct broadcast_group 
     return majority_ms < leader_ms ? majority_ms : leader_ms;
 }
 
-/* nodes_judge - without the lock: groups are locked to be looked at.  The last leader may have
- * applied what it could not tell any more, so a new term drops the caches too. */
+/* update_lease() recomputes this node's lease over all Raft groups. Call it without the lock,
+ * because it locks the groups. A new term also invalidates all caches, because the old leader may
+ * have applied writes without sending their invalidations. */
 static void nodes_judge(struct tracking *t)
 {
     uint64_t until_ms = UINT64_MAX, print = 0, leaders = 0;
@@ -276,15 +284,16 @@ void nodes_tick(struct tracking *t)
         t->n_audiences--;
     }
     if (asks) nodes_ask(t, now_ms);
-    else t->is_sure = false; /* it does not follow the leaders any more */
+    else t->is_sure = false; /* Without readers, this node stops renewing its lease. */
     pthread_mutex_unlock(&t->lock);
     if (asks) nodes_judge(t);
 }
 
-/* ---- hearing --------------------------------------------------------------------------------- */
+/* ---- receiving ------------------------------------------------------------------------------- */
 
-/* feed_heard - an ANSWER or a CHANGE.  A gap in what a node says that leads nothing, as far as is
- * known here, is made up for when its term becomes known. */
+/* receive_inbound() processes an ANSWER or a CHANGE, and invalidates all caches if messages were
+ * lost. A new, empty session from a node that is not known to be a leader is exempt. If that node
+ * has become a leader, the caches are invalidated when its term becomes known. */
 static void feed_heard(struct tracking *t, struct feed *feed, bool is_change, struct unpack *u)
 {
     uint64_t session = unpack_u64(u), n_told = unpack_u64(u), ticket = unpack_u64(u);
@@ -318,7 +327,8 @@ int nodes_heard(void *arg, struct slice payload)
     pthread_mutex_lock(&t->lock);
     struct tracking_node *node = node_get(t, id, clock_boot_ms());
 
-    if (node == NULL) what = 0; /* it gets no answer, and so does not rely on this node */
+    /* Ignore the message. The sender gets no answer and therefore no lease from this node. */
+    if (node == NULL) what = 0;
     if (what == NODES_ASK) ask_heard(t, node, &u);
     if (what == NODES_ACK) ack_heard(&node->audience, &u);
     if (what == NODES_ANSWER || what == NODES_CHANGE)

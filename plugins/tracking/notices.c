@@ -1,20 +1,24 @@
-/* notices.c - from the thread that changes a key to the reader's socket; see tracking.h.
+/* This file passes invalidations from the thread that writes a key to the receiver's socket.
+ * tracking.h defines the terms.
  *
- * Notices wait as records, since only the receiver's own thread knows in which protocol they are to
- * be said.  Each that goes ahead has a ticket of the store's fence, which keeps back the replies to
- * writes until that thread has written it.
- */
+ * Invalidations are queued as protocol-independent records, because only the receiver's own thread
+ * can determine its RESP version. Each record in before_replies is covered by a sequence number of
+ * the store's fence. The fence holds back the replies to writes until that thread has sent the
+ * record. */
 #include "core/server/conn_requests.h"
 #include "plugins/tracking/tracking.h"
 
-#define NOTICES_BYTES_MAX (4u << 20) /* of one receiver; more become one that names everything */
+/* Size limit of a receiver's buffer. On overflow, its records are replaced by one invalidation of
+ * all keys. */
+#define NOTICES_BYTES_MAX (4u << 20)
 
 enum notice_kind { NOTICE_KEY, NOTICE_ALL, NOTICE_BROKEN };
 
-struct notice { /* as it is kept, not aligned; its bytes follow */
+/* The header of a queued record. It is stored unaligned, and its payload follows. */
+struct notice {
     uint32_t series;
     uint16_t bytes;
-    uint16_t kind; /* enum notice_kind */
+    uint16_t kind; /* An enum invalidation_kind. */
 };
 
 /* ---- the fence ------------------------------------------------------------------------------- */
@@ -46,8 +50,9 @@ void fence_advance(struct tracking *t)
     if (t->server->cluster != NULL) t->server->broadcast->fence_cleared(t->server->cluster);
 }
 
-/* A thread or a node that has stood still for so long writes its notices, or the one that names
- * everything, before anything else. */
+/* fence_tick() stops waiting for a thread or node that has stalled for longer than the lease
+ * allows. That is safe, because on resuming it first sends its pending invalidations or invalidates
+ * all keys. */
 void fence_tick(struct tracking *t, uint64_t now_ms)
 {
     bool is_held = fence_holds(t->fence, t->marked_ticket);
@@ -61,7 +66,7 @@ void fence_tick(struct tracking *t, uint64_t now_ms)
     fence_advance(t);
 }
 
-/* ---- keeping --------------------------------------------------------------------------------- */
+/* ---- queueing -------------------------------------------------------------------------------- */
 
 static void notice_write(struct reply *to, struct notice notice, const void *at)
 {
@@ -70,7 +75,8 @@ static void notice_write(struct reply *to, struct notice notice, const void *at)
     reply_raw(to, at, notice.bytes);
 }
 
-/* is_repeated - a command may change its key in several steps. */
+/* is_repeated() returns true if the record equals the newest one in the buffer. That happens when a
+ * command modifies a key in several steps. */
 static bool is_repeated(const struct reply *in, size_t last_at, struct notice notice,
                         const void *at)
 {
@@ -113,7 +119,7 @@ void notice_add(struct tracking *t, struct tracker *reader, const struct slice *
         notice_keep(t, receiver, notice, key ? key->at : "", behind && receiver == reader);
 }
 
-/* notices_take - the receiver has none left. */
+/* invalidations_take() moves both buffers out of the receiver and removes it from its mailbox. */
 static void notices_take(struct tracker *receiver, struct reply *ret_ahead,
                          struct reply *ret_behind)
 {
@@ -138,7 +144,7 @@ void notices_discard(struct tracking *t, struct tracker *receiver)
     notices_wake(t);
 }
 
-/* ---- saying ---------------------------------------------------------------------------------- */
+/* ---- encoding and sending -------------------------------------------------------------------- */
 
 static void say_invalidate(struct reply *to)
 {
@@ -155,7 +161,8 @@ static struct notice notice_read(const struct reply *in, size_t at)
     return notice;
 }
 
-/* say_keys - the notice at this place and the rest of its series; returns where the next begins. */
+/* encode_keys() encodes the record at offset `at` and the rest of its series as one message. It
+ * returns the offset of the next record. */
 static size_t say_keys(const struct reply *in, size_t at, struct reply *to)
 {
     struct notice notice = notice_read(in, at);
@@ -174,7 +181,8 @@ static size_t say_keys(const struct reply *in, size_t at, struct reply *to)
     return at;
 }
 
-/* notices_say - a client of RESP2 can be told only while it is subscribed. */
+/* invalidations_encode() encodes the queued records as push messages. A RESP2 client receives them
+ * only while it is subscribed. */
 static void notices_say(const struct conn *conn, const struct reply *in, struct reply *to)
 {
     if (conn->session.proto != 3 && !session_is_subscribed(&conn->session)) return;
@@ -202,9 +210,10 @@ static void notices_say(const struct conn *conn, const struct reply *in, struct 
     }
 }
 
-/* A read that is under way may bring what a notice has just invalidated, and its key is not tracked
- * any more: so the notice is said again behind it.  Waiting for the read instead could deadlock
- * with a write before it, whose reply waits for another connection's notice. */
+/* A read in progress may return a value that has just been invalidated, and its key is no longer
+ * tracked. The invalidation is therefore sent again after that reply. Waiting for the read instead
+ * could deadlock, because an earlier write on this connection may be waiting for another
+ * connection's invalidation. */
 void notices_send(struct conn *conn)
 {
     struct tracking *t = tracking_of(conn->loop->server);
@@ -246,7 +255,8 @@ void notices_append(struct conn *conn)
 
 /* ---- the threads ----------------------------------------------------------------------------- */
 
-/* mailbox_send - to those that are ready now.  No lock is held while a socket is written to. */
+/* mailbox_send() sends the invalidations of the receivers that are ready now. It holds no lock
+ * while it writes to a socket. */
 static void mailbox_send(struct loop *loop, void *arg)
 {
     struct tracking *t = arg;
@@ -265,7 +275,8 @@ static void mailbox_send(struct loop *loop, void *arg)
         struct conn *conn = receiver->conn;
 
         pthread_mutex_unlock(&t->lock);
-        conn_begin_reply(conn); /* notices_send() */
+        /* This calls invalidations_send(), which removes the receiver from the list. */
+        conn_begin_reply(conn);
         pthread_mutex_lock(&t->lock);
     }
     mailbox->sending_ticket = 0;

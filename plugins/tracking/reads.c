@@ -1,16 +1,17 @@
-/* reads.c - which keys a reader's commands make it track; see tracking.h.
+/* This file determines which keys a tracking client's commands read, and tracks them.
  *
- * A key is tracked before it is read, wherever that happens: no change falls between the two.  On a
- * node without a log the commands of EXEC and of scripts are seen as they run.  With a log they run
- * elsewhere, or later: there a transaction's reads and a script's KEYS are tracked beforehand.
- */
+ * A key is tracked before it is read, wherever the read runs, so no write can be missed between the
+ * two. On an in-memory node, the commands in EXEC and in scripts are tracked as they run. With a
+ * WAL they run later or on another node, so the keys of a transaction's reads and a script's KEYS
+ * are tracked in advance. */
 #include "core/command/transaction.h"
 #include "core/store/logged.h"
 #include "plugins/tracking/tracking.h"
 
 #define TRIM_PER_KEY 2u
 
-static _Thread_local struct tracker *running; /* whose command this thread runs, without a log */
+/* On an in-memory node, the tracking client for which this thread is running a command. */
+static _Thread_local struct tracker *running;
 
 static bool is_wanted(const struct tracker *reader)
 {
@@ -34,7 +35,8 @@ static void keys_track(struct tracker *reader, const struct command *row, uint32
 
         if (key.bytes > STORE_KEY_MAX) continue;
         if (!is_sure || (is_wanted(reader) && table_add(t, reader, key, false) != 0))
-            notice_add(t, reader, &key, 0, true); /* it is not to be kept */
+            /* The key cannot be tracked, so invalidate it right after the reply. */
+            notice_add(t, reader, &key, 0, true);
         table_trim(t, TRIM_PER_KEY);
     }
     notices_wake(t);

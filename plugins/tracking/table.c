@@ -1,6 +1,5 @@
-/* table.c - which reader has an interest in which key or prefix; see tracking.h.
- *
- * As in Redis a key is its name, in whichever database. */
+/* This file implements the tracking table, which records which client tracks which key or prefix.
+ * As in Redis, a key is identified by its name alone, regardless of the database. */
 #include "core/base/mem.h"
 #include "plugins/tracking/tracking.h"
 
@@ -38,7 +37,7 @@ struct tracker *tracker_get(struct tracking *t, struct conn *conn)
 
 /* ---- subjects -------------------------------------------------------------------------------- */
 
-/* With a chain of the index for each. */
+/* subject_bytes() returns the memory used by one subject, including its share of the hash index. */
 static uint64_t subject_bytes(size_t name_bytes)
 {
     return mem_charge_of(sizeof(struct subject) + name_bytes) + 2 * sizeof(void *);
@@ -83,7 +82,8 @@ static struct subject *subject_new(struct tracking *t, struct slice name, bool i
         mem_free(MEM_CONN, subject);
         return NULL;
     }
-    if (TAILQ_EMPTY(&t->keys)) TAILQ_INIT(&t->keys); /* the state begins zeroed */
+    /* The plugin's state starts zeroed, so the queue is initialized on first use. */
+    if (TAILQ_EMPTY(&t->keys)) TAILQ_INIT(&t->keys);
     if (!is_prefix) TAILQ_INSERT_TAIL(&t->keys, subject, by_age);
     subject_count(t, subject, 1);
     return subject;
@@ -146,7 +146,8 @@ void table_remove(struct tracking *t, struct interest *interest)
 
 /* ---- invalidating ---------------------------------------------------------------------------- */
 
-/* subject_tell - a key is forgotten with that.  key NULL: its readers are not told. */
+/* subject_invalidate() queues an invalidation of `key` for each reader of the subject, unless key
+ * is NULL. A key subject is then removed from the table, while a prefix stays. */
 static void subject_tell(struct tracking *t, struct subject *subject, const struct slice *key,
                          uint64_t writer)
 {

@@ -1,13 +1,18 @@
-/* tracking.h - the module's state, and what its files ask of each other.  README.md says what is
- * guaranteed, and why.
+/* This header defines the state of client-side caching (CLIENT TRACKING) and declares the functions
+ * that the plugin's files share. README.md describes the guarantees. A "reader" is a client that
+ * has tracking enabled. Its "receiver" is the connection that gets its invalidations: the reader
+ * itself or the target of REDIRECT.
  *
- *   table.c     which reader has an interest in which key or prefix
- *   notices.c   from the thread that changes a key to the reader's socket; the fence
- *   nodes.c     the same between nodes, and whether this one can be sure to hear every change
+ *   table.c          records which reader tracks which key or prefix
+ *   invalidations.c  passes invalidations from the writing thread to the receiver's socket
+ *   nodes.c          passes invalidations between nodes, and maintains this node's lease
  *
- * Thread: any, with tracking->lock held, but for what is marked.  The lock may be taken while
- * partitions, a group or a loop's conns_lock are; under it only leaves are taken.
- */
+ * The store's fence (core/store/observer.h) holds back the reply to a write until its invalidations
+ * are sent. Each set of pending invalidations has a fence sequence number.
+ *
+ * Thread: any, with tracking->lock held, unless a comment states otherwise. The lock may be taken
+ * while a partition, a Raft group or a loop's conns_lock is locked. Only leaf locks are taken while
+ * it is held. */
 #ifndef PLUGINS_TRACKING_TRACKING_H
 #define PLUGINS_TRACKING_TRACKING_H
 
@@ -17,7 +22,7 @@
 #include "core/server/conn.h"
 
 #define PREFIX_BYTES_MAX 1024u
-#define PREFIXES_MAX 1024u /* of one reader */
+#define PREFIXES_MAX 1024u /* Maximum number of prefixes of one reader. */
 
 enum tracker_mode {
     MODE_ON = 1,
@@ -31,70 +36,85 @@ LIST_HEAD(interest_list, interest);
 LIST_HEAD(tracker_list, tracker);
 TAILQ_HEAD(subject_queue, subject);
 
-/* A key or a prefix; it exists while a reader has an interest in it. */
+/* A subject is a tracked key or prefix. It exists while at least one reader tracks it. */
 struct subject {
-    struct index_node node;      /* first */
-    TAILQ_ENTRY(subject) by_age; /* of a key */
+    struct index_node node;      /* Must be the first member. */
+    TAILQ_ENTRY(subject) by_age; /* Entry in tracking->keys. Prefixes do not use it. */
     struct interest_list interests;
     uint16_t bytes;
     bool is_prefix;
     char name[];
 };
 
+/* An interest records that one reader tracks one subject. */
 struct interest {
-    struct index_node node; /* first */
+    struct index_node node; /* Must be the first member. */
     LIST_ENTRY(interest) of_subject, of_reader;
     struct subject *subject;
     struct tracker *reader;
 };
 
-/* A connection that tracks (a reader), or is redirected to, or both.  It lasts until that closes.
- * */
+/* The tracking state of a connection that is a reader, the target of a REDIRECT, or both. It exists
+ * until the connection closes. */
 struct tracker {
-    struct index_node node; /* first */
+    struct index_node node; /* Must be the first member. */
     struct conn *conn;
     uint64_t id;
-    /* as a reader; changed by its own thread only */
-    uint32_t mode;     /* enum tracker_mode; 0: it is none */
-    uint64_t redirect; /* the id of its receiver; 0: itself */
+    /* Reader state that only the connection's own thread modifies. */
+    uint32_t mode; /* Mask of enum tracker_mode, or 0 if tracking is off. */
+    /* Client id of the receiver, or 0 if the reader receives its own invalidations. */
+    uint64_t redirect;
     LIST_ENTRY(tracker) of_readers;
-    /* as a reader */
+    /* Reader state that any thread may modify. */
     struct interest_list interests;
-    bool is_broken; /* its receiver has gone */
-    /* as a receiver: notices.c */
-    struct reply ahead;  /* notices that go before any reply */
-    struct reply behind; /* and those that must follow the replies under way */
-    size_t last_at[2];   /* where the newest begins, in each */
+    bool is_broken; /* True if the target of REDIRECT has disconnected. */
+    /* Receiver state; see invalidations.c. */
+    struct reply ahead;  /* Invalidations that are sent before any further reply. */
+    struct reply behind; /* Invalidations that must follow the replies in progress. */
+    size_t last_at[2];   /* Offset of the newest record in each of the two buffers. */
     LIST_ENTRY(tracker) of_mailbox;
     bool is_ready;
-    /* its own thread's, without the lock */
-    bool chosen, chosen_next; /* CLIENT CACHING came before this command; before the next one */
+    /* Only the connection's own thread uses the following members, without the lock. */
+    /* True if CLIENT CACHING applies to the current command, and to the next command. */
+    bool chosen, chosen_next;
     bool in_exec;
-    bool has_reads; /* whose replies may not have been written yet */
+    bool has_reads; /* True if the replies to tracked reads may not have been written yet. */
 };
 
-/* The receivers of one I/O thread that have notices. */
+/* The receivers of one I/O thread that have pending invalidations. */
 struct tracker_mailbox {
     struct tracker_list ready, sending;
-    uint64_t ready_ticket, sending_ticket; /* the lowest in each; 0: none */
+    /* The lowest fence sequence number in each list, or 0 if it has none. */
+    uint64_t ready_ticket, sending_ticket;
     bool posted;
 };
 
-/* Another node.  Times are clock_boot_ms(). */
+/* The tracking state for one other node. All times come from clock_boot_ms(). */
 struct tracking_node {
-    uint64_t id; /* 0: the place is free */
+    uint64_t id; /* The node's id, or 0 if this slot is free. */
     uint64_t heard_ms;
-    struct audience { /* it has readers, and is told this node's changes */
+    /* Used while that node has readers, so that this node must send it every write. */
+    struct audience {
+        /* Time when this node stops sending to that node, and the period by which each ASK extends
+         * it. */
         uint64_t until_ms, wait_ms;
-        uint64_t session, n_told; /* a random number for each unbroken series; 0: there is none */
+        /* Random id of the current unbroken series of messages (0 if none), and the number of
+         * CHANGE messages sent in it. */
+        uint64_t session, n_told;
+        /* The newest fence sequence numbers sent to that node and acknowledged by it. */
         uint64_t told_ticket, acked_ticket;
     } audience;
-    struct feed {          /* it tells this node its changes */
-        uint64_t until_ms; /* all that it has answered before this time has been heard */
+    struct feed { /* The state of the invalidations that this node receives from that node. */
+        /* This node has the invalidations for every write that the peer acknowledges to a client
+         * before this time. */
+        uint64_t until_ms;
         uint64_t session, n_heard;
         struct owed {
-            uint64_t ticket, own_ticket; /* its, to be acknowledged once ours is sent; 0: none */
+            /* The peer's sequence number (0 if none), to be acknowledged once this node has sent
+             * its invalidations up to local_seq. */
+            uint64_t ticket, own_ticket;
         } owed, owed_next;
+        /* True if that node leads at least one Raft group. */
         bool leads;
     } feed;
 };
@@ -106,29 +126,35 @@ struct tracking {
     uint64_t seed;
     uint64_t max_keys, max_bytes, lease_ms;
     bool is_observing;
-    /* table.c */
+    /* The following members belong to table.c. */
     struct index trackers, subjects, interests;
     struct tracker_list readers;
-    struct subject_queue keys; /* the oldest first */
+    struct subject_queue keys; /* All tracked keys, oldest first. */
+    /* Number of tracked prefixes of each length. */
     uint32_t n_of_length[PREFIX_BYTES_MAX + 1];
-    /* notices.c */
+    /* The following members belong to invalidations.c. */
     struct tracker_mailbox mailboxes[SERVER_LOOPS_MAX];
+    /* The fence is cleared up to timed_out_seq regardless of acknowledgments. marked_seq was the
+     * newest sequence number at marked_ms, and is the next one to time out. */
     uint64_t given_up_ticket, marked_ticket, marked_ms;
-    /* nodes.c */
+    /* The following members belong to nodes.c. */
     struct tracking_node nodes[CLUSTER_NODES_MAX];
     uint32_t n_nodes, n_audiences;
+    /* True while this node is guaranteed to receive every invalidation in time. */
     bool is_sure;
     uint64_t sure_until_ms, leaders_print;
-    uint64_t asked_ms, wanted_ms; /* the last ASK; since when a first reader waits for answers */
-    uv_timer_t timer;             /* [control] */
-    /* METRIC_READ() without the lock */
+    /* Time of the last ASK, and time since which a first reader has been waiting for answers. */
+    uint64_t asked_ms, wanted_ms;
+    uv_timer_t timer; /* Only the control thread uses the timer. */
+    /* The following members may be read with METRIC_READ() without the lock. */
     uint64_t n_readers, n_keys, n_items, n_prefixes, used_bytes;
     uint64_t n_notices, n_drops, n_given_up;
 };
 
-struct tracking *tracking_of(const struct server *server); /* [any-thread] */
-/* tracking_observe - ask the store for its changes while a reader, here or elsewhere, needs them.
- * */
+/* tracking_of() returns the plugin's state. It does not need the lock. */
+struct tracking *tracking_of(const struct server *server);
+/* tracking_observe() enables the store's write notifications while this node or another node has
+ * readers, and disables them otherwise. */
 void tracking_observe(struct tracking *t);
 
 /* ---- table.c --------------------------------------------------------------------------------- */
@@ -138,61 +164,80 @@ static inline struct slice subject_name(const struct subject *subject)
     return slice_of(subject->name, subject->bytes);
 }
 struct tracker *tracker_find(const struct tracking *t, uint64_t id);
-/* tracker_get - found or made; the connection's conns_lock is held too.  NULL: no memory. */
+/* tracker_get() finds or creates the connection's tracker, and returns NULL if memory is exhausted.
+ * The caller must also hold the conns_lock of the connection's loop. */
 struct tracker *tracker_get(struct tracking *t, struct conn *conn);
-/* table_add - once is as good as twice.  LOOM_E_NOMEM; LOOM_E_LIMIT: prefixes fill the table. */
+/* table_add() makes a reader track a key or prefix, unless it already does.
+ * Errors: LOOM_E_NOMEM, or LOOM_E_LIMIT if prefixes alone exceed tracking.max_memory. */
 int table_add(struct tracking *t, struct tracker *reader, struct slice name, bool is_prefix);
 void table_remove(struct tracking *t, struct interest *interest);
-/* table_trim - the oldest keys beyond the limits are invalidated, at most n.  true: there are more.
- * */
+/* table_trim() invalidates up to n of the oldest keys while the table exceeds its limits. It
+ * returns true if more keys must be removed. */
 bool table_trim(struct tracking *t, uint32_t n);
-/* table_invalidate - tell the readers of a key, or (NULL) all readers of everything, and forget
- * their interest.  writer: the client of this node that has changed it, or 0. */
+/* table_invalidate() queues an invalidation for every reader that tracks `key`, and stops tracking
+ * that key. A NULL key invalidates all keys of all readers. `writer` is the id of the local client
+ * that made the write, or 0. */
 void table_invalidate(struct tracking *t, const struct slice *key, uint64_t writer);
 
-/* ---- notices.c ------------------------------------------------------------------------------- */
+/* ---- invalidations.c ------------------------------------------------------------------------- */
 
-/* notice_add - for a reader's receiver.  key NULL: everything.  Neighbours of the same series (not
- * 0) leave as one message.  behind: it is about the reader's own command, and follows its reply. */
+/* invalidation_add() queues an invalidation of `key`, or of all keys if it is NULL, for the
+ * reader's receiver. Consecutive keys with the same non-zero `series` are sent as one message.
+ * after_replies is true if the reader's own command caused the invalidation, which must then follow
+ * that command's reply. */
 void notice_add(struct tracking *t, struct tracker *reader, const struct slice *key,
                 uint32_t series, bool behind);
-/* notices_wake - the threads whose mailboxes hold something. */
+/* invalidations_wake() wakes the I/O threads that have pending invalidations. */
 void notices_wake(struct tracking *t);
-/* notices_discard - the receiver closes. */
+/* invalidations_discard() drops the pending invalidations of a receiver that is closing. If it had
+ * any, the readers that redirect to it are marked as broken. */
 void notices_discard(struct tracking *t, struct tracker *receiver);
-/* notices_send, notices_append - all that waits for a connection, before its replies; what is to
- * follow those in the loop's reply.  Take the lock.  [the connection's thread] */
+/* invalidations_send() sends all pending invalidations of a connection, and is called before its
+ * replies are written. invalidations_append() appends to the loop's reply the invalidations that
+ * must follow the replies in it.
+ * Thread: the connection's I/O thread. Both functions take the lock themselves. */
 void notices_send(struct conn *conn);
 void notices_append(struct conn *conn);
-/* fence_raise - a new ticket.  fence_advance - clear what has been sent and acknowledged.
- * fence_tick - and what has been waited for long enough. */
+/* fence_raise() returns a new fence sequence number. fence_advance() clears the fence up to the
+ * point where all invalidations have been sent and acknowledged. fence_tick() also clears sequence
+ * numbers that have timed out. */
 uint64_t fence_raise(struct tracking *t);
 void fence_advance(struct tracking *t);
 void fence_tick(struct tracking *t, uint64_t now_ms);
 
 /* ---- nodes.c --------------------------------------------------------------------------------- */
 
-/* nodes_tell - a change, to the nodes that have readers. */
+/* nodes_send_invalidation() sends an invalidation of `key`, or of all keys if it is NULL, to every
+ * node that has readers. */
 void nodes_tell(struct tracking *t, const struct slice *key);
-/* nodes_acknowledge - this node's notices have been sent up to a ticket.  Returns up to which one
- * the other nodes have acknowledged. */
+/* nodes_acknowledge() sends the ACK messages that are due now that the local invalidations up to
+ * sent_seq have been written. It returns the sequence number up to which all other nodes have
+ * acknowledged. */
 uint64_t nodes_acknowledge(struct tracking *t, uint64_t sent_ticket);
-/* nodes_wait_ms - the longest that any reader goes on without hearing from this node. */
+/* nodes_wait_ms() returns the longest time for which any reader may trust its cache without a
+ * message from this node. */
 uint64_t nodes_wait_ms(const struct tracking *t);
-/* nodes_are_heard - is every change heard here in time?  When that ends all readers are told to
- * drop their caches. */
+/* nodes_check_lease() returns true if this node is guaranteed to receive every invalidation in
+ * time. When it finds that the lease has expired, it invalidates the caches of all readers. */
 bool nodes_are_heard(struct tracking *t);
-/* nodes_greet - before a reader begins.  false: better wait; requests_wake() will follow. */
+/* nodes_request_lease() requests a lease from the other nodes before a reader enables tracking. It
+ * returns false if the caller should postpone the command. requests_wake() is called when the lease
+ * is granted. */
 bool nodes_greet(struct tracking *t);
-/* nodes_tick, nodes_heard - take the lock.  The second is the listener of BROADCAST_TRACKING. */
+/* nodes_tick() renews the lease and expires unresponsive nodes. nodes_receive() handles
+ * BROADCAST_TRACKING messages. Both take the lock themselves. */
 void nodes_tick(struct tracking *t);
 int nodes_heard(void *arg, struct slice payload);
 
-/* ---- cmd_tracking.c, reads.c: the module's table.  Take the lock.  [the connection's thread] --
- * */
+/* The remaining declarations are the module's commands and hooks, from cmd_tracking.c and reads.c.
+ * They run on the connection's I/O thread and take the lock themselves. */
 
 extern const struct command command_rows_tracking[];
+/* tracker_end() disables tracking after RESET, and also frees the tracker if the connection has
+ * closed. */
 void tracker_end(struct conn *conn);
+/* reads_arrived() and reads_nested() track the keys that a client's command or a nested command
+ * reads. reads_served() runs after a client's commands have been served. */
 bool reads_arrived(struct call *call, bool again);
 void reads_nested(const struct call *call);
 void reads_served(struct conn *conn);
