@@ -74,7 +74,7 @@ static struct topic *topic_get(struct broker *b, enum topic_kind kind, struct sl
 
 /* pattern_index() compiles a pattern and registers it under its literal prefix, with which every
  * matching channel begins. */
-static int pattern_file(struct broker *b, struct topic *pattern)
+static int pattern_index(struct broker *b, struct topic *pattern)
 {
     size_t n = 0;
 
@@ -93,7 +93,7 @@ struct topic *broker_topic(struct broker *b, enum topic_kind kind, struct slice 
 {
     struct topic *topic = topic_get(b, kind, name);
 
-    if (topic == NULL || kind != TOPIC_PATTERN || pattern_file(b, topic) == 0) return topic;
+    if (topic == NULL || kind != TOPIC_PATTERN || pattern_index(b, topic) == 0) return topic;
     broker_trim(b, topic);
     return NULL;
 }
@@ -130,12 +130,12 @@ static size_t subscription_bytes(enum topic_kind kind, size_t name_bytes)
 static void subscription_count(struct broker *b, struct subscriber *s, struct topic *topic, int by)
 {
     struct session *session = &s->conn->session;
-    bool was = session_is_subscribed(session);
+    bool was_subscribed = session_is_subscribed(session);
 
     topic->n_subscriptions += (uint32_t)by;
     s->bytes += (size_t)by * subscription_bytes(topic->kind, topic->bytes);
     METRIC_ADD(session->n_subscriptions[topic->kind], (uint32_t)by);
-    if (was != session_is_subscribed(session)) METRIC_ADD(b->n_clients, (uint64_t)by);
+    if (was_subscribed != session_is_subscribed(session)) METRIC_ADD(b->n_clients, (uint64_t)by);
     if (b->counted != NULL) b->counted(b->counted_arg, topic, by);
 }
 
@@ -239,19 +239,19 @@ static void patterns_deliver(struct broker *b, struct publication *p)
     }
 }
 
-uint64_t broker_publish(struct broker *b, struct loop *own, enum topic_kind kind,
+uint64_t broker_publish(struct broker *b, struct loop *current_loop, enum topic_kind kind,
                         struct slice channel, struct slice text)
 {
     struct publication p = {.channel = channel, .text = text};
 
     pthread_mutex_lock(&b->lock);
-    b->wakes_later = own != NULL;
+    b->wakes_later = current_loop != NULL;
     topic_deliver(b, broker_find(b, kind, channel), &p);
     if (kind == TOPIC_CHANNEL && b->n_topics[TOPIC_PATTERN] > 0) patterns_deliver(b, &p);
     METRIC_ADD(b->n_delivered, p.n_receivers);
     b->wakes_later = false;
     pthread_mutex_unlock(&b->lock);
-    if (own != NULL && p.n_receivers > 0) loop_before_sleep(own);
+    if (current_loop != NULL && p.n_receivers > 0) loop_before_sleep(current_loop);
     loom_blob_drop(p.shared);
     return p.n_receivers + p.n_elsewhere;
 }

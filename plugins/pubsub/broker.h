@@ -127,7 +127,7 @@ void broker_unsubscribe(struct broker *b, struct subscriber *s, enum topic_kind 
  * `kind` is TOPIC_CHANNEL or TOPIC_SHARD. `current_loop` is the calling I/O thread if that thread
  * can send the messages before it sleeps, and NULL otherwise. The function takes the lock itself.
  * Returns: the number of receivers on all nodes. */
-uint64_t broker_publish(struct broker *b, struct loop *own, enum topic_kind kind,
+uint64_t broker_publish(struct broker *b, struct loop *current_loop, enum topic_kind kind,
                         struct slice channel, struct slice text);
 
 #endif

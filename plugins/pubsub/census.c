@@ -5,7 +5,7 @@
 #include "core/base/mem.h"
 #include "core/base/pack.h"
 
-#define TELL_EVERY_MS 1000u
+#define DIGEST_INTERVAL_MS 1000u
 #define STEP_TOPICS 4096u /* Maximum number of counts that are resent or removed in one tick. */
 #define STEP_BYTES (256u << 10)
 #define HEAD_BYTES_MAX 17u
@@ -13,7 +13,7 @@
 /* The number of subscriptions that one other node has to one topic. */
 struct tally {
     struct index_node node; /* Must be the first member. */
-    TAILQ_ENTRY(tally) of_node;
+    TAILQ_ENTRY(count) of_node;
     struct topic *topic;
     struct census_node *at;
     uint32_t n, round;
@@ -21,7 +21,7 @@ struct tally {
 
 /* topic_fingerprint() returns a hash of the topic that is the same on every node. A digest is the
  * sum of these hashes over all subscriptions. */
-static uint64_t topic_print(const struct topic *topic)
+static uint64_t topic_fingerprint(const struct topic *topic)
 {
     return hash_key(topic->name, topic->bytes, (uint8_t)topic->kind, 0);
 }
@@ -29,16 +29,16 @@ static uint64_t topic_print(const struct topic *topic)
 /* ---- sending counts -------------------------------------------------------------------------- */
 
 static struct pack frame_begin(const struct census *c, char at[HEAD_BYTES_MAX],
-                               enum census_frame what)
+                               enum census_frame type)
 {
     struct pack p = pack_into(at, HEAD_BYTES_MAX);
 
-    pack_u8(&p, (uint8_t)what);
+    pack_u8(&p, (uint8_t)type);
     pack_u64(&p, c->broadcast->self(c->cluster));
     return p;
 }
 
-static void count_tell(const struct census *c, const struct topic *topic)
+static void broadcast_count(const struct census *c, const struct topic *topic)
 {
     char head[HEAD_BYTES_MAX];
     struct pack p = frame_begin(c, head, CENSUS_COUNT);
@@ -53,11 +53,11 @@ static void on_counted(void *arg, const struct topic *topic, int by)
 {
     struct census *c = arg;
 
-    c->digest += (uint64_t)by * topic_print(topic);
-    count_tell(c, topic);
+    c->digest += (uint64_t)by * topic_fingerprint(topic);
+    broadcast_count(c, topic);
 }
 
-static void digest_tell(struct census *c, uint64_t now_ms)
+static void broadcast_digest(struct census *c, uint64_t now_ms)
 {
     char head[HEAD_BYTES_MAX];
     struct pack p = frame_begin(c, head, CENSUS_DIGEST);
@@ -90,71 +90,72 @@ static void round_step(struct census *c, uint64_t now_ms)
         if (topic != NULL) {
             b->cursor = LIST_NEXT(topic, of_kind);
             if (topic->n_subscriptions == 0) continue;
-            count_tell(c, topic);
+            broadcast_count(c, topic);
             n++;
             bytes += topic->bytes;
         } else if (c->round_kind != TOPIC_SHARD) {
             b->cursor = LIST_FIRST(&b->all[++c->round_kind]);
         } else {
             c->in_round = false;
-            digest_tell(c, now_ms);
+            broadcast_digest(c, now_ms);
         }
     }
 }
 
 /* ---- the other nodes' counts ----------------------------------------------------------------- */
 
-static struct tally *tally_find(const struct census *c, const struct census_node *at,
-                                const struct topic *topic)
+static struct tally *remote_count_find(const struct census *c, const struct census_node *at,
+                                       const struct topic *topic)
 {
     for (struct index_node *node = index_chain(&c->tallies, topic->node.hash ^ at->id);
          node != NULL; node = node->next) {
-        struct tally *tally = (struct tally *)node;
+        struct tally *count = (struct tally *)node;
 
-        if (tally->topic == topic && tally->at == at) return tally;
+        if (count->topic == topic && count->at == at) return count;
     }
     return NULL;
 }
 
-static struct tally *tally_create(struct census *c, struct census_node *at, struct topic *topic)
+static struct tally *remote_count_create(struct census *c, struct census_node *at,
+                                         struct topic *topic)
 {
-    struct tally *tally = mem_alloc(MEM_CONN, sizeof *tally);
+    struct tally *count = mem_alloc(MEM_CONN, sizeof *count);
 
-    if (tally == NULL) return NULL;
-    *tally = (struct tally){.node.hash = topic->node.hash ^ at->id, .topic = topic, .at = at};
-    if (index_add(&c->tallies, &tally->node) != 0) {
-        mem_free(MEM_CONN, tally);
+    if (count == NULL) return NULL;
+    *count = (struct tally){.node.hash = topic->node.hash ^ at->id, .topic = topic, .at = at};
+    if (index_add(&c->tallies, &count->node) != 0) {
+        mem_free(MEM_CONN, count);
         return NULL;
     }
-    TAILQ_INSERT_TAIL(&at->tallies, tally, of_node);
-    return tally;
+    TAILQ_INSERT_TAIL(&at->tallies, count, of_node);
+    return count;
 }
 
 /* remote_count_set() updates a count. If n is 0, it frees the count, and also the topic if that is
  * now unused. */
-static void tally_set(struct census *c, struct tally *tally, uint32_t n)
+static void remote_count_set(struct census *c, struct tally *count, uint32_t n)
 {
-    struct census_node *at = tally->at;
-    struct topic *topic = tally->topic;
-    uint64_t by = (uint64_t)n - tally->n;
+    struct census_node *at = count->at;
+    struct topic *topic = count->topic;
+    uint64_t by = (uint64_t)n - count->n;
 
-    at->digest += by * topic_print(topic);
+    at->digest += by * topic_fingerprint(topic);
     topic->n_elsewhere += by;
-    TAILQ_REMOVE(&at->tallies, tally, of_node);
+    TAILQ_REMOVE(&at->tallies, count, of_node);
     if (n == 0) {
-        index_remove(&c->tallies, &tally->node);
-        mem_free(MEM_CONN, tally);
+        index_remove(&c->tallies, &count->node);
+        mem_free(MEM_CONN, count);
         broker_trim(c->broker, topic);
         return;
     }
-    tally->n = n;
-    tally->round = at->round;
-    TAILQ_INSERT_TAIL(&at->tallies, tally, of_node);
+    count->n = n;
+    count->round = at->round;
+    TAILQ_INSERT_TAIL(&at->tallies, count, of_node);
 }
 
 /* receive_count() stores a count from another node. If memory is exhausted it drops the count, and
  * the next digest reveals the difference. */
-static int count_heard(struct census *c, struct census_node *at, struct unpack *u)
+static int receive_count(struct census *c, struct census_node *at, struct unpack *u)
 {
     uint8_t kind = unpack_u8(u);
     uint32_t n = unpack_u32(u);
@@ -162,33 +163,33 @@ static int count_heard(struct census *c, struct census_node *at, struct unpack *
 
     if (u->bad || kind > TOPIC_SHARD || name.bytes > BROKER_NAME_MAX) return LOOM_E_INVALID;
     struct topic *topic = broker_topic(c->broker, kind, name);
-    struct tally *tally = topic != NULL ? tally_find(c, at, topic) : NULL;
+    struct tally *count = topic != NULL ? remote_count_find(c, at, topic) : NULL;
 
-    if (tally == NULL && topic != NULL) tally = tally_create(c, at, topic);
-    if (tally != NULL) tally_set(c, tally, n);
+    if (count == NULL && topic != NULL) count = remote_count_create(c, at, topic);
+    if (count != NULL) remote_count_set(c, count, n);
     else broker_trim(c->broker, topic);
     return 0;
 }
 
-static void node_sweep(struct census *c, struct census_node *at, size_t n_most)
+static void node_sweep(struct census *c, struct census_node *at, size_t n_max)
 {
-    for (size_t n = 0; at->sweeps && n < n_most; n++) {
+    for (size_t n = 0; at->sweeps && n < n_max; n++) {
         struct tally *oldest = TAILQ_FIRST(&at->tallies);
 
         at->sweeps = oldest != NULL && oldest->round != at->round;
-        if (at->sweeps) tally_set(c, oldest, 0);
+        if (at->sweeps) remote_count_set(c, oldest, 0);
     }
 }
 
-static void node_forget(struct census *c, struct census_node *at, size_t n_most)
+static void node_expire(struct census *c, struct census_node *at, size_t n_max)
 {
     at->round++;
     at->sweeps = true;
-    node_sweep(c, at, n_most);
+    node_sweep(c, at, n_max);
     if (TAILQ_EMPTY(&at->tallies)) at->id = 0;
 }
 
-static int digest_heard(struct census *c, struct census_node *at, struct unpack *u)
+static int receive_digest(struct census *c, struct census_node *at, struct unpack *u)
 {
     uint64_t digest = unpack_u64(u);
     char head[HEAD_BYTES_MAX];
@@ -222,20 +223,20 @@ static struct census_node *node_get(struct census *c, uint64_t id)
 int census_heard(struct census *c, struct slice payload, uint64_t now_ms)
 {
     struct unpack u = unpack_of(payload);
-    uint8_t what = unpack_u8(&u);
+    uint8_t type = unpack_u8(&u);
     uint64_t id = unpack_u64(&u);
     int rc = 0;
 
     if (u.bad || id == 0) return LOOM_E_INVALID;
     pthread_mutex_lock(&c->broker->lock);
-    struct census_node *at = what != CENSUS_ASK ? node_get(c, id) : NULL;
+    struct census_node *at = type != CENSUS_ASK ? node_get(c, id) : NULL;
 
-    if (what == CENSUS_ASK && !c->in_round && c->cluster != NULL) round_begin(c);
+    if (type == CENSUS_ASK && !c->in_round && c->cluster != NULL) round_begin(c);
     if (at != NULL) {
         at->heard_ms = now_ms;
-        if (what == CENSUS_COUNT) rc = count_heard(c, at, &u);
-        if (what == CENSUS_DIGEST) rc = digest_heard(c, at, &u);
-        if (what == CENSUS_ROUND) {
+        if (type == CENSUS_COUNT) rc = receive_count(c, at, &u);
+        if (type == CENSUS_DIGEST) rc = receive_digest(c, at, &u);
+        if (type == CENSUS_ROUND) {
             at->round++;
             at->sweeps = false;
         }
@@ -251,19 +252,19 @@ void census_tick(struct census *c, uint64_t now_ms)
     if (__atomic_load_n(&c->broker, __ATOMIC_ACQUIRE) == NULL) return;
     pthread_mutex_lock(&c->broker->lock);
     if (c->cluster != NULL && c->in_round) round_step(c, now_ms);
-    else if (c->cluster != NULL && c->digest != 0 && now_ms >= c->told_ms + TELL_EVERY_MS)
-        digest_tell(c, now_ms);
+    else if (c->cluster != NULL && c->digest != 0 && now_ms >= c->told_ms + DIGEST_INTERVAL_MS)
+        broadcast_digest(c, now_ms);
     for (struct census_node *at = c->nodes; at < c->nodes + CLUSTER_NODES_MAX; at++) {
         if (at->id == 0) continue;
-        if (now_ms >= at->heard_ms + CENSUS_FORGET_MS) node_forget(c, at, STEP_TOPICS);
+        if (now_ms >= at->heard_ms + CENSUS_FORGET_MS) node_expire(c, at, STEP_TOPICS);
         else node_sweep(c, at, STEP_TOPICS);
     }
     pthread_mutex_unlock(&c->broker->lock);
 }
 
-static int on_frame(void *census, struct slice payload)
+static int on_frame(void *counts, struct slice payload)
 {
-    return census_heard(census, payload, clock_boot_ms());
+    return census_heard(counts, payload, clock_boot_ms());
 }
 
 void census_attach(struct census *c, struct broker *b, const struct broadcast_ops *broadcast,
@@ -292,5 +293,5 @@ void census_detach(struct census *c)
 void census_free(struct census *c)
 {
     for (struct census_node *at = c->nodes; at < c->nodes + CLUSTER_NODES_MAX; at++)
-        if (at->id != 0) node_forget(c, at, SIZE_MAX);
+        if (at->id != 0) node_expire(c, at, SIZE_MAX);
 }

@@ -51,14 +51,14 @@ struct census {
     struct census_node nodes[CLUSTER_NODES_MAX];
 };
 
-void census_attach(struct census *census, struct broker *b, const struct broadcast_ops *broadcast,
+void census_attach(struct census *counts, struct broker *b, const struct broadcast_ops *broadcast,
                    struct cluster *cluster);
-void census_detach(struct census *census);
+void census_detach(struct census *counts);
 /* subscriber_counts_free() frees all remote counts. Call it only when no more frames can arrive. */
-void census_free(struct census *census);
-void census_tick(struct census *census, uint64_t now_ms);
+void census_free(struct census *counts);
+void census_tick(struct census *counts, uint64_t now_ms);
 /* subscriber_counts_receive() processes a frame from another node. It returns LOOM_E_INVALID if the
  * frame is malformed. */
-int census_heard(struct census *census, struct slice payload, uint64_t now_ms);
+int census_heard(struct census *counts, struct slice payload, uint64_t now_ms);
 
 #endif

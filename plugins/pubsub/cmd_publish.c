@@ -52,9 +52,9 @@ static void publish_message(struct call *call, enum topic_kind kind)
 
         if (n_dropped > 0) __atomic_fetch_add(&b->n_dropped, n_dropped, __ATOMIC_RELAXED);
     }
-    struct loop *own = call->detached ? NULL : conn_of(call->session)->loop;
+    struct loop *current_loop = call->detached ? NULL : conn_of(call->session)->loop;
 
-    reply_int(call->reply, (int64_t)broker_publish(b, own, kind, channel, text));
+    reply_int(call->reply, (int64_t)broker_publish(b, current_loop, kind, channel, text));
 }
 
 static void run_publish(struct call *call) { publish_message(call, TOPIC_CHANNEL); }
@@ -77,7 +77,7 @@ static void topics_list(struct call *call, enum topic_kind kind)
         call_failed(call, LOOM_E_NOMEM);
         return;
     }
-    size_t place = reply_later(call->reply);
+    size_t header_offset = reply_later(call->reply);
 
     pthread_mutex_lock(&b->lock);
     LIST_FOREACH (topic, &b->all[kind], of_kind) {
@@ -86,7 +86,7 @@ static void topics_list(struct call *call, enum topic_kind kind)
         n++;
     }
     pthread_mutex_unlock(&b->lock);
-    reply_array_at(call->reply, place, n);
+    reply_array_at(call->reply, header_offset, n);
     glob_free(glob);
 }
 
@@ -120,32 +120,35 @@ static void run_numpat(struct call *call)
 
 /* ---- command table --------------------------------------------------------------------------- */
 
-#define ROW(name, run, arity, flags, since, syntax, ...)                                           \
+#define PUBSUB_COMMAND(name, run, arity, flags, since, syntax, ...)                                \
     CMD_ROW(name, run, arity, COMMAND_LOADING | (flags), "pubsub", since, syntax, __VA_ARGS__)
 #define PUBLISHES (COMMAND_FAST | COMMAND_PUBLISHES | COMMAND_PROTOCOL_2)
 
-static const struct command pubsub_rows[] = {
-    ROW("pubsub|channels", run_channels, -2, 0, "2.8.0", "[pattern]",
-        "Lists the channels that have a subscriber at any node."),
-    ROW("pubsub|numpat", run_numpat, 2, 0, "2.8.0", "",
-        "Counts the patterns that have a subscriber at any node."),
-    ROW("pubsub|numsub", run_numsub, -2, 0, "2.8.0", "[channel [channel ...]]",
-        "Counts the subscribers of each channel at all nodes."),
-    ROW("pubsub|shardchannels", run_shardchannels, -2, 0, "7.0.0", "[pattern]",
-        "Lists the shard channels that have a subscriber at any node."),
-    ROW("pubsub|shardnumsub", run_shardnumsub, -2, 0, "7.0.0", "[shardchannel [shardchannel ...]]",
-        "Counts the subscribers of each shard channel at all nodes."),
-    ROW("pubsub|help", cmd_help, 2, 0, "6.2.0", "", "Lists the subcommands.",
-        .excluded_categories = LOOM_CATEGORY_PUBSUB),
+static const struct command pubsub_subcommands[] = {
+    PUBSUB_COMMAND("pubsub|channels", run_channels, -2, 0, "2.8.0", "[pattern]",
+                   "Lists the channels that have a subscriber on any node."),
+    PUBSUB_COMMAND("pubsub|numpat", run_numpat, 2, 0, "2.8.0", "",
+                   "Counts the patterns that have a subscriber on any node."),
+    PUBSUB_COMMAND("pubsub|numsub", run_numsub, -2, 0, "2.8.0", "[channel [channel ...]]",
+                   "Counts the subscribers of each channel across all nodes."),
+    PUBSUB_COMMAND("pubsub|shardchannels", run_shardchannels, -2, 0, "7.0.0", "[pattern]",
+                   "Lists the shard channels that have a subscriber on any node."),
+    PUBSUB_COMMAND("pubsub|shardnumsub", run_shardnumsub, -2, 0, "7.0.0",
+                   "[shardchannel [shardchannel ...]]",
+                   "Counts the subscribers of each shard channel across all nodes."),
+    PUBSUB_COMMAND("pubsub|help", cmd_help, 2, 0, "6.2.0", "", "Lists the subcommands.",
+                   .excluded_categories = LOOM_CATEGORY_PUBSUB),
     CMD_END,
 };
 
 const struct command command_rows_publish[] = {
-    ROW("publish", run_publish, 3, PUBLISHES, "2.0.0", "channel message",
-        "Sends a message to the channel's subscribers at every node.", .shape = SHAPE_CHANNEL),
-    ROW("spublish", run_spublish, 3, PUBLISHES, "7.0.0", "shardchannel message",
-        "Sends a message to the shard channel's subscribers at every node.",
-        .shape = SHAPE_CHANNEL),
-    CMD_CONTAINER("pubsub", pubsub_rows, "pubsub", "2.8.0", "Commands about subscriptions."),
+    PUBSUB_COMMAND("publish", run_publish, 3, PUBLISHES, "2.0.0", "channel message",
+                   "Sends a message to the channel's subscribers on every node.",
+                   .shape = SHAPE_CHANNEL),
+    PUBSUB_COMMAND("spublish", run_spublish, 3, PUBLISHES, "7.0.0", "shardchannel message",
+                   "Sends a message to the shard channel's subscribers on every node.",
+                   .shape = SHAPE_CHANNEL),
+    CMD_CONTAINER("pubsub", pubsub_subcommands, "pubsub", "2.8.0",
+                  "Inspects pub/sub channels and subscriptions."),
     CMD_END,
 };

@@ -113,7 +113,9 @@ static void subscribe_all(struct call *call, enum topic_kind kind)
                       confirmation_count(call->session, kind));
         pthread_mutex_unlock(&b->lock);
         if (rc == LOOM_E_LIMIT)
-            call_error(call, "too many subscriptions: those of one client may take %u bytes",
+            call_error(call,
+                       "too many subscriptions: the memory limit for one client's subscriptions is "
+                       "%u bytes",
                        SUBSCRIBER_BYTES_MAX);
         else if (rc != 0) call_failed(call, rc);
     }
@@ -160,23 +162,24 @@ static void run_unsubscribe(struct call *call) { unsubscribe_all(call, TOPIC_CHA
 static void run_punsubscribe(struct call *call) { unsubscribe_all(call, TOPIC_PATTERN); }
 static void run_sunsubscribe(struct call *call) { unsubscribe_all(call, TOPIC_SHARD); }
 
-#define ROW(name, run, arity, since, syntax, ...)                                                  \
+#define SUBSCRIBE_COMMAND(name, run, arity, since, syntax, ...)                                    \
     CMD_ROW(name, run, arity, COMMAND_LOADING | COMMAND_SUBSCRIBED, "pubsub", since, syntax,       \
             __VA_ARGS__)
 
 const struct command command_rows_subscribe[] = {
-    ROW("subscribe", run_subscribe, -2, "2.0.0", "channel [channel ...]",
-        "Listens for messages that are published to the channels.", .shape = SHAPE_CHANNELS),
-    ROW("psubscribe", run_psubscribe, -2, "2.0.0", "pattern [pattern ...]",
-        "Listens for messages to all channels that match the patterns.",
-        .shape = SHAPE_CHANNEL_PATTERNS),
-    ROW("ssubscribe", run_ssubscribe, -2, "7.0.0", "shardchannel [shardchannel ...]",
-        "Listens for messages that are published to the shard channels.", .shape = SHAPE_CHANNELS),
-    ROW("unsubscribe", run_unsubscribe, -1, "2.0.0", "[channel [channel ...]]",
-        "Stops listening to the channels, or to all."),
-    ROW("punsubscribe", run_punsubscribe, -1, "2.0.0", "[pattern [pattern ...]]",
-        "Stops listening to the patterns, or to all."),
-    ROW("sunsubscribe", run_sunsubscribe, -1, "7.0.0", "[shardchannel [shardchannel ...]]",
-        "Stops listening to the shard channels, or to all."),
+    SUBSCRIBE_COMMAND("subscribe", run_subscribe, -2, "2.0.0", "channel [channel ...]",
+                      "Subscribes to the given channels.", .shape = SHAPE_CHANNELS),
+    SUBSCRIBE_COMMAND("psubscribe", run_psubscribe, -2, "2.0.0", "pattern [pattern ...]",
+                      "Subscribes to all channels that match the given patterns.",
+                      .shape = SHAPE_CHANNEL_PATTERNS),
+    SUBSCRIBE_COMMAND("ssubscribe", run_ssubscribe, -2, "7.0.0", "shardchannel [shardchannel ...]",
+                      "Subscribes to the given shard channels.", .shape = SHAPE_CHANNELS),
+    SUBSCRIBE_COMMAND("unsubscribe", run_unsubscribe, -1, "2.0.0", "[channel [channel ...]]",
+                      "Unsubscribes from the given channels, or from all channels."),
+    SUBSCRIBE_COMMAND("punsubscribe", run_punsubscribe, -1, "2.0.0", "[pattern [pattern ...]]",
+                      "Unsubscribes from the given patterns, or from all patterns."),
+    SUBSCRIBE_COMMAND("sunsubscribe", run_sunsubscribe, -1, "7.0.0",
+                      "[shardchannel [shardchannel ...]]",
+                      "Unsubscribes from the given shard channels, or from all shard channels."),
     CMD_END,
 };

@@ -7,7 +7,7 @@
 #include "core/base/pack.h"
 #include "plugins/pubsub/broker.h"
 
-#define TELL_EVERY_MS 1000u
+#define BROADCAST_INTERVAL_MS 1000u
 #define CHANNEL_HEAD_BYTES 24u /* Space for the longest channel prefix, "__keyspace@15__:". */
 
 enum { KEYSPACE_SETTING = 1, KEYSPACE_APPLIED, KEYSPACE_MISSED };
@@ -37,7 +37,7 @@ static uint32_t flags_parse(const char *letters)
 }
 
 /* flags_format() writes the letters for `flags` to `ret`, which must hold N_LETTERS + 1 bytes. */
-static void flags_spell(uint32_t flags, char *ret)
+static void flags_format(uint32_t flags, char *ret)
 {
     for (size_t i = 0; i < N_LETTERS; i++) {
         if ((flags & letters_of[i].flags) != letters_of[i].flags) continue;
@@ -52,13 +52,13 @@ static bool are_letters(const char *text) { return text[strspn(text, KEYSPACE_LE
 int keyspace_verify(const struct option_value *value, struct error *error)
 {
     if (are_letters(value->as.text)) return 0;
-    return error_set(error, LOOM_E_CONFIG, "expected letters out of " KEYSPACE_LETTERS);
+    return error_set(error, LOOM_E_CONFIG, "expected only letters from " KEYSPACE_LETTERS);
 }
 
 void keyspace_get(const struct config *config, const struct config_key *key, char *ret)
 {
     (void)config;
-    flags_spell(flags_parse(key->text), ret);
+    flags_format(flags_parse(key->text), ret);
 }
 
 int keyspace_set(const char *value, struct config_translation *ret, struct error *error)
@@ -66,11 +66,11 @@ int keyspace_set(const char *value, struct config_translation *ret, struct error
     if (!are_letters(value))
         return error_set(error, LOOM_E_CONFIG,
                          "Invalid event class character. Use 'Ag$lshzxeKEtmdn'.");
-    flags_spell(flags_parse(value), ret->text);
+    flags_format(flags_parse(value), ret->text);
     return 0;
 }
 
-static void keyspace_ask(struct server *server)
+static void update_store_events(struct server *server)
 {
     const struct keyspace *k = keyspace_of(server);
     uint32_t flags = METRIC_READ(k->flags);
@@ -84,7 +84,7 @@ static void keyspace_ask(struct server *server)
 /* True while this thread applies a setting received from another node. */
 static _Thread_local bool adopting;
 
-static void setting_tell(struct server *server)
+static void broadcast_setting(struct server *server)
 {
     struct keyspace *k = keyspace_of(server);
     char at[16];
@@ -101,41 +101,44 @@ static void setting_tell(struct server *server)
 void keyspace_apply(struct server *server, const char *letters)
 {
     struct keyspace *k = keyspace_of(server);
-    uint64_t now_us = clock_unix_us(), stamp_us = METRIC_READ(k->stamp_us);
+    uint64_t now_us = clock_unix_us(), timestamp_us = METRIC_READ(k->stamp_us);
 
     METRIC_SET(k->flags, flags_parse(letters));
-    keyspace_ask(server);
+    update_store_events(server);
     if (adopting || server->cluster == NULL) return;
-    __atomic_store_n(&k->stamp_us, now_us > stamp_us ? now_us : stamp_us + 1, __ATOMIC_RELEASE);
-    setting_tell(server);
+    __atomic_store_n(&k->stamp_us, now_us > timestamp_us ? now_us : timestamp_us + 1,
+                     __ATOMIC_RELEASE);
+    broadcast_setting(server);
 }
 
 void keyspace_tick(struct server *server)
 {
     const struct keyspace *k = keyspace_of(server);
 
-    if (METRIC_READ(k->stamp_us) != 0 && clock_boot_ms() >= METRIC_READ(k->told_ms) + TELL_EVERY_MS)
-        setting_tell(server);
+    if (METRIC_READ(k->stamp_us) != 0 &&
+        clock_boot_ms() >= METRIC_READ(k->told_ms) + BROADCAST_INTERVAL_MS)
+        broadcast_setting(server);
 }
 
-static void setting_heard(struct server *server, uint64_t stamp_us, uint32_t flags)
+static void receive_setting(struct server *server, uint64_t timestamp_us, uint32_t flags)
 {
     static const char name[] = "server.keyspace_events";
     struct keyspace *k = keyspace_of(server);
-    uint64_t own_us = METRIC_READ(k->stamp_us);
+    uint64_t local_us = METRIC_READ(k->stamp_us);
     char letters[N_LETTERS + 1];
     struct error error = {0};
     size_t at;
 
-    if (stamp_us < own_us || (stamp_us == own_us && flags <= METRIC_READ(k->flags))) return;
-    flags_spell(flags, letters);
+    if (timestamp_us < local_us || (timestamp_us == local_us && flags <= METRIC_READ(k->flags)))
+        return;
+    flags_format(flags, letters);
     const struct config_pair pair = {slice_of(name, sizeof name - 1),
                                      slice_of(letters, strlen(letters))};
 
     adopting = true;
     /* If this fails, the sender's next broadcast causes another attempt. */
     if (config_set(server->config, &pair, 1, &at, &error) == 0)
-        __atomic_store_n(&k->stamp_us, stamp_us, __ATOMIC_RELEASE);
+        __atomic_store_n(&k->stamp_us, timestamp_us, __ATOMIC_RELEASE);
     adopting = false;
 }
 
@@ -190,18 +193,18 @@ static void on_event(void *arg, const struct key_event *event)
     else server->broadcast->relay(server->cluster, event->partition, BROADCAST_EVENTS, parts, 3);
 }
 
-static int keyspace_heard(void *arg, struct slice payload)
+static int keyspace_receive(void *arg, struct slice payload)
 {
     struct server *server = arg;
     struct unpack u = unpack_of(payload);
-    uint8_t what = unpack_u8(&u);
+    uint8_t type = unpack_u8(&u);
 
-    if (what == KEYSPACE_SETTING) {
-        uint64_t stamp_us = unpack_u64(&u);
+    if (type == KEYSPACE_SETTING) {
+        uint64_t timestamp_us = unpack_u64(&u);
         uint32_t flags = unpack_u32(&u);
 
-        if (!u.bad) setting_heard(server, stamp_us, flags);
-    } else if (what == KEYSPACE_APPLIED || what == KEYSPACE_MISSED) {
+        if (!u.bad) receive_setting(server, timestamp_us, flags);
+    } else if (type == KEYSPACE_APPLIED || type == KEYSPACE_MISSED) {
         uint8_t db = unpack_u8(&u);
         const struct slice name = unpack_slice(&u, unpack_u8(&u)), key = unpack_rest(&u);
 
@@ -219,7 +222,7 @@ void keyspace_attach(struct server *server, const char *letters)
     observers->event_arg = server;
     METRIC_SET(keyspace_of(server)->flags, flags_parse(letters));
     if (server->cluster != NULL)
-        server->broadcast->listen(server->cluster, BROADCAST_EVENTS, keyspace_heard, server);
+        server->broadcast->listen(server->cluster, BROADCAST_EVENTS, keyspace_receive, server);
 }
 
 int keyspace_serve(struct server *server, struct error *error)
@@ -228,7 +231,7 @@ int keyspace_serve(struct server *server, struct error *error)
     /* Take the lock, because CONFIG SET may run while the dataset is loading. */
     config_lock(server->config);
     METRIC_SET(keyspace_of(server)->is_live, true);
-    keyspace_ask(server);
+    update_store_events(server);
     config_unlock(server->config);
     return 0;
 }

@@ -25,7 +25,7 @@ struct keyspace *keyspace_of(const struct server *server)
     return &((struct pubsub *)module_state(server, &pubsub_module))->keyspace;
 }
 
-static struct census *census_of(const struct server *server)
+static struct census *counts_of(const struct server *server)
 {
     return &((struct pubsub *)module_state(server, &pubsub_module))->census;
 }
@@ -59,11 +59,13 @@ static int pubsub_apply_limit(struct server *server, struct error *error)
 static const struct config_row pubsub_settings[] = {
     CONFIG_ROW("server", "subscriber_buffer_max", SIZE, buffer_max_bytes, "32MiB",
         64 * KIB_BYTES, TIB_BYTES,
-        "Bytes of messages waiting for one subscriber that reads too slowly; beyond, it is closed.",
+        "The maximum size of the messages that may wait for one subscriber. A subscriber that "
+        "reads too slowly and exceeds it is disconnected.",
         .apply = pubsub_apply_limit),
     CONFIG_ROW("server", "keyspace_events", STR, keyspace_events, "", 0, 0,
-        "Which changes of keys are published, in Redis' letters. CONFIG SET counts for all nodes.",
-        .verify = keyspace_verify, .accepts = "letters out of " KEYSPACE_LETTERS,
+        "The keyspace notifications to publish, as the letters of Redis' notify-keyspace-events. "
+        "Empty disables notifications. CONFIG SET on one node changes this setting on all nodes.",
+        .verify = keyspace_verify, .accepts = "any letters from " KEYSPACE_LETTERS,
         .apply = pubsub_apply_events,
         .redis = "notify-keyspace-events", .get = keyspace_get, .set = keyspace_set),
     {0},
@@ -77,7 +79,7 @@ static int pubsub_attach(struct server *server, struct error *error)
     random_entropy(&b->seed, sizeof b->seed);
     if (server->cluster != NULL)
         server->broadcast->listen(server->cluster, BROADCAST_MESSAGE, publish_heard, b);
-    census_attach(census_of(server), b, server->broadcast, server->cluster);
+    census_attach(counts_of(server), b, server->broadcast, server->cluster);
     keyspace_attach(server, pubsub_config(server)->keyspace_events);
     return pubsub_apply_limit(server, error);
 }
@@ -86,11 +88,11 @@ static void pubsub_tick(struct server *server, uint64_t every_ms)
 {
     outbox_tick(server, every_ms);
     keyspace_tick(server);
-    census_tick(census_of(server), clock_boot_ms());
+    census_tick(counts_of(server), clock_boot_ms());
 }
 
-static void pubsub_detach(struct server *server) { census_detach(census_of(server)); }
-static void pubsub_close(struct server *server) { census_free(census_of(server)); }
+static void pubsub_detach(struct server *server) { census_detach(counts_of(server)); }
+static void pubsub_close(struct server *server) { census_free(counts_of(server)); }
 
 static void pubsub_announce(struct server *server, const char *channel, const char *text)
 {
@@ -98,29 +100,34 @@ static void pubsub_announce(struct server *server, const char *channel, const ch
                    slice_of(text, strlen(text)));
 }
 
-static void pubsub_client_facts(struct facts *f)
+static void pubsub_client_statistics(struct facts *f)
 {
     FACT(f, "pubsub_clients", METRIC_READ(broker_of(f->server)->n_clients),
-         GAUGE("loomcache_pubsub_clients", "Clients that have a subscription."));
+         GAUGE("loomcache_pubsub_clients",
+               "Number of clients that have at least one subscription."));
 }
 
-static void pubsub_stats_facts(struct facts *f)
+static void pubsub_statistics(struct facts *f)
 {
     const struct broker *b = broker_of(f->server);
 
     FACT(f, "pubsub_channels", METRIC_READ(b->n_topics[TOPIC_CHANNEL]),
-         GAUGE("loomcache_pubsub_channels", "Channels with a subscriber at any node."));
+         GAUGE("loomcache_pubsub_channels", "Number of channels with a subscriber on any node."));
     FACT(f, "pubsub_patterns", METRIC_READ(b->n_topics[TOPIC_PATTERN]),
-         GAUGE("loomcache_pubsub_patterns", "Patterns with a subscriber at any node."));
+         GAUGE("loomcache_pubsub_patterns", "Number of patterns with a subscriber on any node."));
     FACT(f, "pubsubshard_channels", METRIC_READ(b->n_topics[TOPIC_SHARD]),
-         GAUGE("loomcache_pubsub_shard_channels", "Shard channels with a subscriber at any node."));
+         GAUGE("loomcache_pubsub_shard_channels",
+               "Number of shard channels with a subscriber on any node."));
     FACT(f, "pubsub_delivered_messages", METRIC_READ(b->n_delivered),
-         COUNTER("loomcache_pubsub_delivered_total", "Messages handed to subscribers."));
+         COUNTER("loomcache_pubsub_delivered_total",
+                 "Number of pub/sub messages queued for subscribers on this node."));
     FACT(f, "pubsub_dropped_messages", METRIC_READ(b->n_dropped),
          COUNTER("loomcache_pubsub_dropped_total",
-                 "Messages not sent to another node because its link was backed up."));
+                 "Number of pub/sub messages dropped because the link to another node was "
+                 "congested or memory was exhausted."));
     FACT(f, "pubsub_closed_clients", METRIC_READ(b->n_cut_off),
-         COUNTER("loomcache_pubsub_closed_total", "Subscribers closed for reading too slowly."));
+         COUNTER("loomcache_pubsub_closed_total",
+                 "Number of subscribers disconnected for reading too slowly."));
 }
 
 const struct module pubsub_module = {
@@ -130,9 +137,10 @@ const struct module pubsub_module = {
         &(const struct config_table){pubsub_settings, .values_bytes = sizeof(struct pubsub_config)},
     .commands = (const struct command *const[]){command_rows_subscribe, command_rows_publish,
                                                 command_rows_monitor, NULL},
-    .facts = (const struct fact_source[]){{.section = FACTS_CLIENTS, .state = pubsub_client_facts},
-                                          {.section = FACTS_STATS, .state = pubsub_stats_facts},
-                                          {0}},
+    .facts =
+        (const struct fact_source[]){{.section = FACTS_CLIENTS, .state = pubsub_client_statistics},
+                                     {.section = FACTS_STATS, .state = pubsub_statistics},
+                                     {0}},
     .start = {[MODULE_ATTACH] = pubsub_attach, [MODULE_SERVE] = keyspace_serve},
     .stop = {[MODULE_DETACH] = pubsub_detach, [MODULE_CLOSE] = pubsub_close},
     .tick = pubsub_tick,

@@ -41,7 +41,7 @@ static void line_quote(struct reply *line, struct slice word)
 
 static void line_write(struct reply *line, const struct call *call, const char *origin)
 {
-    uint64_t now_us = clock_unix_us(), room = SHOWN_BYTES, hidden_bytes = 0;
+    uint64_t now_us = clock_unix_us(), remaining = SHOWN_BYTES, hidden_bytes = 0;
     char text[128] = "";
 
     reply_raw(line, text,
@@ -49,11 +49,11 @@ static void line_write(struct reply *line, const struct call *call, const char *
                                now_us / 1000000, now_us % 1000000, call->session->db, origin));
     for (uint32_t i = 0; i < call->argc; i++) {
         struct slice word = is_secret(call, i) ? slice_of("(redacted)", 10) : call->argv[i];
-        size_t bytes = word.bytes < room ? word.bytes : room;
+        size_t bytes = word.bytes < remaining ? word.bytes : remaining;
 
-        if (room > 0) line_quote(line, slice_of(word.at, bytes));
+        if (remaining > 0) line_quote(line, slice_of(word.at, bytes));
         hidden_bytes += word.bytes - bytes;
-        room -= bytes < room ? bytes + 1 : room;
+        remaining -= bytes < remaining ? bytes + 1 : remaining;
     }
     if (hidden_bytes > 0)
         reply_raw(
@@ -74,7 +74,7 @@ static void monitors_show(const struct call *call, const char *origin)
         struct reply *out = outbox_open(b, s);
 
         if (line.failed == REPLY_WELL) reply_raw(out, line.at, line.bytes);
-        else reply_simple(out, "(no memory to show a command)");
+        else reply_simple(out, "(cannot show a command: out of memory)");
     }
     pthread_mutex_unlock(&b->lock);
     reply_free(&line);
@@ -86,11 +86,11 @@ static bool is_watched(const struct call *call)
            !(call->command->flags & COMMAND_ADMIN);
 }
 
-bool monitor_arrived(struct call *call, bool again)
+bool monitor_arrived(struct call *call, bool is_retry)
 {
     char peer[64];
 
-    if (again || !is_watched(call)) return true;
+    if (is_retry || !is_watched(call)) return true;
     conn_peer(conn_of(call->session), peer, sizeof peer);
     monitors_show(call, peer);
     return true;
@@ -131,6 +131,7 @@ static void run_monitor(struct call *call)
 
 const struct command command_rows_monitor[] = {
     CMD_ROW("monitor", run_monitor, 1, COMMAND_ADMIN | COMMAND_LOADING | COMMAND_NO_MULTI, "server",
-            "1.0.0", "", "Streams the commands of this node's clients, without their secrets."),
+            "1.0.0", "",
+            "Streams the commands that this node's clients send, with passwords redacted."),
     CMD_END,
 };

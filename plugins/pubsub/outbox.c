@@ -12,7 +12,7 @@
 /* Maximum number of sockets borrowed from one thread. If more subscribers are ready, that thread is
  * woken instead. */
 #define BORROWED_MAX 4u
-#define BORROWED_PIECES 16
+#define BORROWED_IOVECS 16
 
 void outbox_discard(struct subscriber *s)
 {
@@ -29,14 +29,16 @@ void outbox_move(struct subscriber *s, struct reply *to)
     outbox_discard(s);
 }
 
-static void outbox_cut_off(struct broker *b, struct conn *conn)
+static void outbox_disconnect(struct broker *b, struct conn *conn)
 {
     METRIC_ADD(conn->loop->stats.output_overruns, 1);
     LOG_WARN("pubsub",
-             "client %" PRIu64 " reads too slowly: more than %" PRIu64 " bytes of messages wait "
-             "(server.subscriber_buffer_max), or there is no memory for them: closed",
+             "subscriber output limit exceeded: closing client %" PRIu64
+             ", because its pending messages exceed %" PRIu64
+             " bytes or the available memory. Make the client read faster, or raise "
+             "server.subscriber_buffer_max",
              conn->session.id, METRIC_READ(b->buffer_max_bytes));
-    conn_close(conn, "messages over their limit");
+    conn_close(conn, "the subscriber output limit was exceeded");
 }
 
 static void await_borrower(struct broker *b, const struct subscriber *s)
@@ -100,7 +102,7 @@ static bool outbox_send_next(struct broker *b, struct mailbox *mailbox)
     struct conn *conn = s->conn;
 
     if (pushes.failed != REPLY_WELL) {
-        outbox_cut_off(b, conn);
+        outbox_disconnect(b, conn);
     } else if (conn->closing == CONN_OPEN && conn_begin_reply(conn)) {
         reply_move_rest(&conn->loop->reply, &pushes, 0);
         conn_send_reply(conn, false);
@@ -177,22 +179,22 @@ static bool may_borrow(const struct mailbox *mailbox)
 /* borrow_and_write() writes a subscriber's outbox directly to its socket. It releases the lock
  * during the write, which is safe because the subscriber cannot be freed while its socket is
  * borrowed. */
-static void borrow_and_write(struct broker *b, struct subscriber *s, struct loop *own,
+static void borrow_and_write(struct broker *b, struct subscriber *s, struct loop *current_loop,
                              struct reply *pushes)
 {
-    struct iovec pieces[BORROWED_PIECES];
+    struct iovec iovecs[BORROWED_IOVECS];
 
     *pushes = s->outbox;
     s->outbox = (struct reply){0};
     outbox_discard(s);
     METRIC_SET(s->loan, SOCKET_BORROWED);
     pthread_mutex_unlock(&b->lock);
-    const struct msghdr message = {.msg_iov = pieces,
-                                   .msg_iovlen = reply_iovecs(pushes, 0, pieces, BORROWED_PIECES)};
+    const struct msghdr message = {.msg_iov = iovecs,
+                                   .msg_iovlen = reply_iovecs(pushes, 0, iovecs, BORROWED_IOVECS)};
     ssize_t n = sendmsg(s->conn->fd, &message, MSG_DONTWAIT | MSG_NOSIGNAL);
 
     if (n > 0) {
-        METRIC_ADD(own->stats.bytes_out, (uint64_t)n);
+        METRIC_ADD(current_loop->stats.bytes_out, (uint64_t)n);
         reply_cut(pushes, (size_t)n);
     }
     pthread_mutex_lock(&b->lock);

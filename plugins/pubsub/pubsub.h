@@ -22,7 +22,7 @@ struct subscriber *subscriber_get(struct call *call);
 /* monitor_arrived() and monitor_nested() are the hooks that show a client's command and a script's
  * command to all monitors. monitor_end() stops monitoring for a subscriber, and needs the broker's
  * lock held. */
-bool monitor_arrived(struct call *call, bool again);
+bool monitor_arrived(struct call *call, bool is_retry);
 void monitor_nested(const struct call *call);
 void monitor_end(struct broker *b, struct subscriber *s);
 

@@ -6,7 +6,7 @@
 #include "plugins/tracking/tracking.h"
 
 /* Number of tracked keys that are removed before the lock is released for other threads. */
-#define FORGET_AT_ONCE 1024u
+#define REMOVE_BATCH 1024u
 
 /* ---- beginning and ending -------------------------------------------------------------------- */
 
@@ -20,7 +20,7 @@ static void reader_stop(struct tracking *t, struct tracker *reader)
     pthread_mutex_lock(&t->lock);
     for (uint32_t n = 1; !LIST_EMPTY(&reader->interests); n++) {
         table_remove(t, LIST_FIRST(&reader->interests));
-        if (n % FORGET_AT_ONCE != 0) continue;
+        if (n % REMOVE_BATCH != 0) continue;
         pthread_mutex_unlock(&t->lock);
         pthread_mutex_lock(&t->lock);
     }
@@ -71,50 +71,52 @@ static void search_each(void *arg, struct conn *conn)
 
 /* ---- TRACKING -------------------------------------------------------------------------------- */
 
-struct wish {
+struct tracking_options {
     uint32_t mode, n_prefixes;
     uint64_t redirect;
     struct slice prefixes[PREFIXES_MAX];
 };
 
-static bool parse_redirect(struct call *call, uint32_t arg, struct wish *wish)
+static bool parse_redirect(struct call *call, uint32_t arg, struct tracking_options *options)
 {
     struct search search = {tracking_of(server_of(call)), .rc = LOOM_E_INVALID};
     int64_t id;
 
-    if (wish->redirect != 0)
+    if (options->redirect != 0)
         return call_error(call, "A client can only redirect to a single other client");
     if (!call_i64(call, arg, &id)) return false;
-    wish->redirect = search.id = (uint64_t)id;
+    options->redirect = search.id = (uint64_t)id;
     conn_each(server_of(call), search_each, &search);
     if (search.rc == LOOM_E_INVALID)
         return call_error(call, "The client ID you want redirect to does not exist");
     return search.rc == 0 || call_failed(call, search.rc);
 }
 
-static bool parse_prefix(struct call *call, struct slice prefix, struct wish *wish)
+static bool parse_prefix(struct call *call, struct slice prefix, struct tracking_options *options)
 {
-    if (prefix.bytes > PREFIX_BYTES_MAX || wish->n_prefixes == PREFIXES_MAX)
-        return call_error(call, "a client may have %u prefixes of %u bytes", PREFIXES_MAX,
-                          PREFIX_BYTES_MAX);
-    wish->prefixes[wish->n_prefixes++] = prefix;
+    if (prefix.bytes > PREFIX_BYTES_MAX || options->n_prefixes == PREFIXES_MAX)
+        return call_error(call,
+                          "tracking prefix limit exceeded: a client can have at most %u prefixes "
+                          "of at most %u bytes each",
+                          PREFIXES_MAX, PREFIX_BYTES_MAX);
+    options->prefixes[options->n_prefixes++] = prefix;
     return true;
 }
 
-static bool parse_wish(struct call *call, struct wish *wish)
+static bool parse_options(struct call *call, struct tracking_options *options)
 {
     for (uint32_t i = 3; i < call->argc; i++) {
         struct slice word = call->argv[i];
         bool more = i + 1 < call->argc;
 
-        if (slice_is(word, "bcast")) wish->mode |= MODE_BCAST;
-        else if (slice_is(word, "optin")) wish->mode |= MODE_OPTIN;
-        else if (slice_is(word, "optout")) wish->mode |= MODE_OPTOUT;
-        else if (slice_is(word, "noloop")) wish->mode |= MODE_NOLOOP;
+        if (slice_is(word, "bcast")) options->mode |= MODE_BCAST;
+        else if (slice_is(word, "optin")) options->mode |= MODE_OPTIN;
+        else if (slice_is(word, "optout")) options->mode |= MODE_OPTOUT;
+        else if (slice_is(word, "noloop")) options->mode |= MODE_NOLOOP;
         else if (more && slice_is(word, "redirect")) {
-            if (!parse_redirect(call, ++i, wish)) return false;
+            if (!parse_redirect(call, ++i, options)) return false;
         } else if (more && slice_is(word, "prefix")) {
-            if (!parse_prefix(call, call->argv[++i], wish)) return false;
+            if (!parse_prefix(call, call->argv[++i], options)) return false;
         } else {
             return call_syntax_error(call);
         }
@@ -124,11 +126,11 @@ static bool parse_wish(struct call *call, struct wish *wish)
 
 /* options_conflict() returns an error message if the options conflict with each other or with the
  * client's current mode `old`. Otherwise it returns NULL. */
-static const char *wish_conflict(const struct wish *wish, uint32_t old)
+static const char *options_conflict(const struct tracking_options *options, uint32_t old)
 {
-    uint32_t mode = wish->mode, opts = MODE_OPTIN | MODE_OPTOUT;
+    uint32_t mode = options->mode, opts = MODE_OPTIN | MODE_OPTOUT;
 
-    if (!(mode & MODE_BCAST) && wish->n_prefixes > 0)
+    if (!(mode & MODE_BCAST) && options->n_prefixes > 0)
         return "PREFIX option requires BCAST mode to be enabled";
     if (old != 0 && ((old ^ mode) & MODE_BCAST))
         return "You can't switch BCAST mode on/off before disabling tracking for this client, and "
@@ -157,29 +159,33 @@ static bool overlaps(struct call *call, struct slice prefix, struct slice other,
 /* prefixes_fit() checks that the new prefixes do not overlap and are within the limit, and replies
  * with an error otherwise. It needs no lock, because only the reader's own thread modifies its
  * prefixes. */
-static bool prefixes_fit(struct call *call, struct wish *wish, const struct tracker *reader)
+static bool prefixes_fit(struct call *call, struct tracking_options *options,
+                         const struct tracker *reader)
 {
     const struct interest *first = reader != NULL ? LIST_FIRST(&reader->interests) : NULL;
-    uint32_t n = wish->n_prefixes;
+    uint32_t n = options->n_prefixes;
 
-    for (uint32_t i = 0; i < wish->n_prefixes; i++) {
+    for (uint32_t i = 0; i < options->n_prefixes; i++) {
         for (const struct interest *old = first; old != NULL; old = LIST_NEXT(old, of_reader)) {
-            if (overlaps(call, wish->prefixes[i], subject_name(old->subject), "an existing"))
+            if (overlaps(call, options->prefixes[i], subject_name(old->subject), "an existing"))
                 return false;
             n += i == 0;
         }
-        for (uint32_t k = i + 1; k < wish->n_prefixes; k++)
-            if (overlaps(call, wish->prefixes[i], wish->prefixes[k], "another provided"))
+        for (uint32_t k = i + 1; k < options->n_prefixes; k++)
+            if (overlaps(call, options->prefixes[i], options->prefixes[k], "another provided"))
                 return false;
     }
-    if (n > PREFIXES_MAX) call_error(call, "a client may have %u prefixes", PREFIXES_MAX);
-    if (n == 0) wish->prefixes[wish->n_prefixes++] = slice_of("", 0);
+    if (n > PREFIXES_MAX)
+        call_error(call, "tracking prefix limit exceeded: a client can have at most %u prefixes",
+                   PREFIXES_MAX);
+    if (n == 0) options->prefixes[options->n_prefixes++] = slice_of("", 0);
     return n <= PREFIXES_MAX;
 }
 
 /* reader_begin() enables tracking, or changes its options. On failure, none of the new prefixes is
  * added. */
-static int reader_begin(struct tracking *t, struct conn *conn, const struct wish *wish)
+static int reader_begin(struct tracking *t, struct conn *conn,
+                        const struct tracking_options *options)
 {
     pthread_mutex_lock(&conn->loop->conns_lock);
     pthread_mutex_lock(&t->lock);
@@ -188,17 +194,17 @@ static int reader_begin(struct tracking *t, struct conn *conn, const struct wish
     int rc = reader != NULL ? 0 : LOOM_E_NOMEM;
 
     pthread_mutex_unlock(&conn->loop->conns_lock);
-    for (uint32_t i = 0; rc == 0 && i < wish->n_prefixes; i++)
-        rc = table_add(t, reader, wish->prefixes[i], true);
+    for (uint32_t i = 0; rc == 0 && i < options->n_prefixes; i++)
+        rc = table_add(t, reader, options->prefixes[i], true);
     while (rc != 0 && reader != NULL && LIST_FIRST(&reader->interests) != newest)
         table_remove(t, LIST_FIRST(&reader->interests));
     if (rc == 0) {
         if (reader->mode == 0) LIST_INSERT_HEAD(&t->readers, reader, of_readers);
         METRIC_ADD(t->n_readers, reader->mode == 0);
-        reader->mode = wish->mode;
-        reader->redirect = wish->redirect;
+        reader->mode = options->mode;
+        reader->redirect = options->redirect;
         reader->is_broken = false;
-        METRIC_SET(conn->session.redirect, wish->redirect);
+        METRIC_SET(conn->session.redirect, options->redirect);
         METRIC_SET(conn->session.tracks, true);
         tracking_observe(t);
     }
@@ -215,9 +221,8 @@ static bool may_begin(struct tracking *t, struct call *call)
 
     if (cluster == NULL) return true;
     if (!t->server->broadcast->carries(cluster, BROADCAST_TRACKING)) {
-        reply_error(call->reply,
-                    "TRYAGAIN this command needs a cluster that has formed, and all of "
-                    "its nodes to be upgraded");
+        reply_error(call->reply, "TRYAGAIN cannot enable tracking yet: the cluster must have "
+                                 "formed, and all of its nodes must be upgraded");
         return false;
     }
     pthread_mutex_lock(&t->lock);
@@ -231,22 +236,24 @@ static void run_tracking(struct call *call)
 {
     struct tracking *t = tracking_of(server_of(call));
     struct tracker *reader = reader_of(call);
-    struct wish wish = {.mode = MODE_ON};
+    struct tracking_options options = {.mode = MODE_ON};
     const char *conflict;
     int rc;
 
-    if (!parse_wish(call, &wish)) return;
+    if (!parse_options(call, &options)) return;
     if (slice_is(call->argv[2], "off")) {
         if (reader != NULL) reader_stop(t, reader);
         reply_ok(call->reply);
     } else if (!slice_is(call->argv[2], "on")) {
         call_syntax_error(call);
-    } else if ((conflict = wish_conflict(&wish, reader != NULL ? reader->mode : 0)) != NULL) {
+    } else if ((conflict = options_conflict(&options, reader != NULL ? reader->mode : 0)) != NULL) {
         call_error(call, "%s", conflict);
-    } else if ((!(wish.mode & MODE_BCAST) || prefixes_fit(call, &wish, reader)) &&
+    } else if ((!(options.mode & MODE_BCAST) || prefixes_fit(call, &options, reader)) &&
                may_begin(t, call)) {
-        rc = reader_begin(t, conn_of(call->session), &wish);
-        if (rc == LOOM_E_LIMIT) call_error(call, "prefixes fill the table (tracking.max_memory)");
+        rc = reader_begin(t, conn_of(call->session), &options);
+        if (rc == LOOM_E_LIMIT)
+            call_error(call, "cannot add the tracking prefix: prefixes have filled the tracking "
+                             "table. Raise tracking.max_memory");
         else if (rc != 0) call_failed(call, rc);
         else reply_ok(call->reply);
     }
@@ -314,27 +321,32 @@ static void run_trackinginfo(struct call *call)
     pthread_mutex_unlock(&t->lock);
     reply_pair_int(reply, "redirect", redirect_of(reader));
     reply_text(reply, "prefixes");
-    size_t place = reply_later(reply);
+    size_t header_offset = reply_later(reply);
 
     if (reader != NULL && (reader->mode & MODE_BCAST)) each = LIST_FIRST(&reader->interests);
     for (; each != NULL; each = LIST_NEXT(each, of_reader), n++)
         reply_bulk(reply, each->subject->name, each->subject->bytes);
-    reply_array_at(reply, place, n);
+    reply_array_at(reply, header_offset, n);
 }
 
-#define ROW(name, run, arity, flags, since, syntax, summary)                                       \
+#define SUBCOMMAND(name, run, arity, flags, since, syntax, summary)                                \
     CMD_ROW("client|" name, run, arity, COMMAND_LOADING | (flags), "connection", since, syntax,    \
             summary)
 
 const struct command command_rows_tracking[] = {
-    ROW("caching", run_caching, 3, 0, "6.0.0", "<YES | NO>",
-        "Whether the keys of the next command are tracked, with OPTIN or OPTOUT."),
-    ROW("getredir", run_getredir, 2, 0, "6.0.0", "",
-        "Replies the client that gets this one's invalidations; 0: itself; -1: it does not track."),
-    ROW("tracking", run_tracking, -3, COMMAND_NO_MULTI, "6.0.0",
+    SUBCOMMAND(
+        "caching", run_caching, 3, 0, "6.0.0", "<YES | NO>",
+        "Controls whether the keys of the next command are tracked in OPTIN or OPTOUT mode."),
+    SUBCOMMAND("getredir", run_getredir, 2, 0, "6.0.0", "",
+               "Returns the id of the client that receives this connection's invalidations, 0 "
+               "without redirection, or -1 if tracking is off."),
+    SUBCOMMAND(
+        "tracking", run_tracking, -3, COMMAND_NO_MULTI, "6.0.0",
         "<ON | OFF> [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] "
         "[OPTOUT] [NOLOOP]",
-        "Has this client told when keys that it may have cached change, at whichever node."),
-    ROW("trackinginfo", run_trackinginfo, 2, 0, "6.2.0", "", "Describes this client's tracking."),
+        "Enables or disables invalidation messages for client-side caching, for writes on any "
+        "node."),
+    SUBCOMMAND("trackinginfo", run_trackinginfo, 2, 0, "6.2.0", "",
+               "Returns the tracking settings of this connection."),
     CMD_END,
 };

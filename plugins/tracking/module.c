@@ -5,7 +5,7 @@
 
 #define TICK_MS 50u
 /* Number of keys that are trimmed before the lock is released for other threads. */
-#define TRIM_AT_ONCE 1024u
+#define TRIM_BATCH 1024u
 
 extern const struct module tracking_module;
 
@@ -51,7 +51,7 @@ struct tracking_config {
 
 static int tracking_apply(struct server *server, struct error *error)
 {
-    const struct tracking_config *own = config_values(server->config, tracking_module.options);
+    const struct tracking_config *settings = config_values(server->config, tracking_module.options);
     struct tracking *t = tracking_of(server);
 
     (void)error;
@@ -59,9 +59,9 @@ static int tracking_apply(struct server *server, struct error *error)
         pthread_mutex_lock(&t->lock);
         /* Set the pointer only once, because other threads read it without the lock. */
         if (t->server == NULL) t->server = server;
-        t->max_keys = own->max_keys;
-        t->max_bytes = own->max_memory_bytes;
-        more = table_trim(t, TRIM_AT_ONCE);
+        t->max_keys = settings->max_keys;
+        t->max_bytes = settings->max_memory_bytes;
+        more = table_trim(t, TRIM_BATCH);
         notices_wake(t);
         pthread_mutex_unlock(&t->lock);
     }
@@ -72,15 +72,18 @@ static int tracking_apply(struct server *server, struct error *error)
 /* clang-format off */
 static const struct config_row tracking_settings[] = {
     CONFIG_ROW("tracking", "max_keys", U32, max_keys, "1000000", 0, UINT32_MAX,
-        "Keys that clients may have cached; beyond, the oldest are invalidated. 0: no limit.",
+        "The maximum number of keys tracked for client-side caching. Beyond it, the oldest keys "
+        "are invalidated. 0 means no limit.",
         .apply = tracking_apply, .redis = "tracking-table-max-keys"),
     CONFIG_ROW("tracking", "max_memory", SIZE, max_memory_bytes, "256MiB",
         64 * KIB_BYTES, TIB_BYTES,
-        "The same for the bytes of the table, which are not part of storage.max_memory.",
+        "The maximum memory for the table of keys tracked for client-side caching. Beyond it, the "
+        "oldest keys are invalidated. This memory does not count towards storage.max_memory.",
         .apply = tracking_apply),
     CONFIG_ROW("tracking", "lease", MS, lease_ms, "1000ms", 400, MINUTE_MS,
-        "Clients drop their caches when their node has not heard the leader for so long; writes "
-        "wait a quarter longer for a silent node that has such clients."),
+        "If a node has no contact with a leader for this long, it invalidates the caches of all "
+        "its tracking clients. Writes wait up to 1.25 times this long for an unresponsive node "
+        "that has tracking clients."),
     {0},
 };
 /* clang-format on */
@@ -101,12 +104,12 @@ static void on_timer(uv_timer_t *timer)
 
 static int tracking_attach(struct server *server, struct error *error)
 {
-    const struct tracking_config *own = config_values(server->config, tracking_module.options);
+    const struct tracking_config *settings = config_values(server->config, tracking_module.options);
     struct observers *observers = store_observers(server->store);
     struct tracking *t = tracking_of(server);
 
     t->fence = store_fence(server->store);
-    t->lease_ms = own->lease_ms;
+    t->lease_ms = settings->lease_ms;
     random_entropy(&t->seed, sizeof t->seed);
     observers->changed = on_changed;
     observers->changed_arg = t;
@@ -125,30 +128,35 @@ static void tracking_detach(struct server *server)
     if (t->timer.data != NULL) uv_close((uv_handle_t *)&t->timer, NULL);
 }
 
-static void tracking_client_facts(struct facts *f)
+static void tracking_client_statistics(struct facts *f)
 {
     FACT(f, "tracking_clients", METRIC_READ(tracking_of(f->server)->n_readers),
-         GAUGE("loomcache_tracking_clients", "Clients that have CLIENT TRACKING on."));
+         GAUGE("loomcache_tracking_clients",
+               "Number of clients that have CLIENT TRACKING enabled."));
 }
 
-static void tracking_stats_facts(struct facts *f)
+static void tracking_statistics(struct facts *f)
 {
     const struct tracking *t = tracking_of(f->server);
 
     FACT(f, "tracking_total_keys", METRIC_READ(t->n_keys),
-         GAUGE("loomcache_tracking_keys", "Keys that clients may have cached."));
+         GAUGE("loomcache_tracking_keys", "Number of keys tracked for client-side caching."));
     FACT(f, "tracking_total_items", METRIC_READ(t->n_items));
     FACT(f, "tracking_total_prefixes", METRIC_READ(t->n_prefixes));
     FACT(f, "tracking_used_memory", METRIC_READ(t->used_bytes),
-         GAUGE("loomcache_tracking_bytes", "Memory of the table of tracked keys and prefixes."));
+         GAUGE("loomcache_tracking_bytes",
+               "Memory used by the table of tracked keys and prefixes, in bytes."));
     FACT(f, "tracking_invalidations", METRIC_READ(t->n_notices),
-         COUNTER("loomcache_tracking_invalidations_total", "Invalidations handed to clients."));
+         COUNTER("loomcache_tracking_invalidations_total",
+                 "Number of invalidations queued for clients."));
     FACT(f, "tracking_cache_drops", METRIC_READ(t->n_drops),
          COUNTER("loomcache_tracking_drops_total",
-                 "Times that clients had to drop their caches for a partition or a new leader."));
+                 "Number of times that all client-side caches were invalidated because of a "
+                 "network partition or a leader change."));
     FACT(f, "tracking_wait_timeouts", METRIC_READ(t->n_given_up),
          COUNTER("loomcache_tracking_timeouts_total",
-                 "Times that writes gave up waiting for a silent node or thread."));
+                 "Number of times that writes timed out waiting for a node or I/O thread to send "
+                 "invalidations."));
 }
 
 const struct module tracking_module = {
@@ -157,10 +165,10 @@ const struct module tracking_module = {
     .options = &(const struct config_table){tracking_settings,
                                             .values_bytes = sizeof(struct tracking_config)},
     .commands = (const struct command *const[]){command_rows_tracking, NULL},
-    .facts =
-        (const struct fact_source[]){{.section = FACTS_CLIENTS, .state = tracking_client_facts},
-                                     {.section = FACTS_STATS, .state = tracking_stats_facts},
-                                     {0}},
+    .facts = (const struct fact_source[]){{.section = FACTS_CLIENTS,
+                                           .state = tracking_client_statistics},
+                                          {.section = FACTS_STATS, .state = tracking_statistics},
+                                          {0}},
     .start = {[MODULE_ATTACH] = tracking_attach},
     .stop = {[MODULE_DETACH] = tracking_detach},
     .tracker_addressed = notices_send,

@@ -28,11 +28,11 @@ enum { NODES_ASK = 1, NODES_ANSWER, NODES_CHANGE, NODES_ACK };
 
 static uint64_t with_margin(uint64_t lease_ms) { return lease_ms + lease_ms / 4; }
 
-static struct pack message_begin(const struct tracking *t, char at[HEAD_BYTES], uint8_t what)
+static struct pack message_begin(const struct tracking *t, char at[HEAD_BYTES], uint8_t type)
 {
     struct pack p = pack_into(at, HEAD_BYTES);
 
-    pack_u8(&p, what);
+    pack_u8(&p, type);
     pack_u64(&p, t->server->broadcast->self(t->server->cluster));
     return p;
 }
@@ -71,64 +71,64 @@ static struct tracking_node *node_get(struct tracking *t, uint64_t id, uint64_t 
 
 /* ---- sending --------------------------------------------------------------------------------- */
 
-static void pack_series(struct pack *p, const struct audience *audience)
+static void pack_series(struct pack *p, const struct audience *outbound)
 {
-    pack_u64(p, audience->session);
-    pack_u64(p, audience->n_told);
-    pack_u64(p, audience->told_ticket);
+    pack_u64(p, outbound->session);
+    pack_u64(p, outbound->n_told);
+    pack_u64(p, outbound->told_ticket);
 }
 
 void nodes_tell(struct tracking *t, const struct slice *key)
 {
     if (t->n_audiences == 0) return;
-    uint64_t ticket = fence_raise(t);
+    uint64_t seq = fence_raise(t);
 
     for (struct tracking_node *node = t->nodes; node < t->nodes + t->n_nodes; node++) {
-        struct audience *audience = &node->audience;
+        struct audience *outbound = &node->audience;
         char at[HEAD_BYTES];
         struct pack p = message_begin(t, at, NODES_CHANGE);
 
-        if (audience->session == 0) continue;
-        if (audience->acked_ticket >= audience->told_ticket) audience->acked_ticket = ticket - 1;
-        audience->told_ticket = ticket;
+        if (outbound->session == 0) continue;
+        if (outbound->acked_ticket >= outbound->told_ticket) outbound->acked_ticket = seq - 1;
+        outbound->told_ticket = seq;
         /* Count the message even if it is dropped, so that the next message reveals the gap. */
-        audience->n_told++;
-        pack_series(&p, audience);
+        outbound->n_told++;
+        pack_series(&p, outbound);
         pack_u64(&p, store_writer.node == node->id ? store_writer.client : 0);
         pack_u8(&p, key == NULL);
         message_send(t, node, &p, key != NULL ? *key : slice_of("", 0));
     }
 }
 
-static void ask_heard(struct tracking *t, struct tracking_node *node, struct unpack *u)
+static void receive_ask(struct tracking *t, struct tracking_node *node, struct unpack *u)
 {
-    struct audience *audience = &node->audience;
+    struct audience *outbound = &node->audience;
     uint64_t asked_ms = unpack_u64(u), lease_ms = unpack_u32(u);
     char at[HEAD_BYTES];
     struct pack p = message_begin(t, at, NODES_ANSWER);
 
     if (lease_ms > LEASE_MAX_MS) u->bad = true;
     if (u->bad) return;
-    if (audience->session == 0) {
-        *audience = (struct audience){0};
-        random_entropy(&audience->session, sizeof audience->session);
-        audience->session |= 1;
+    if (outbound->session == 0) {
+        *outbound = (struct audience){0};
+        random_entropy(&outbound->session, sizeof outbound->session);
+        outbound->session |= 1;
         t->n_audiences++;
         tracking_observe(t);
     }
-    audience->wait_ms = with_margin(lease_ms);
-    audience->until_ms = node->heard_ms + audience->wait_ms;
-    pack_series(&p, audience);
+    outbound->wait_ms = with_margin(lease_ms);
+    outbound->until_ms = node->heard_ms + outbound->wait_ms;
+    pack_series(&p, outbound);
     pack_u64(&p, asked_ms);
     message_send(t, node, &p, slice_of("", 0));
 }
 
-static void ack_heard(struct audience *audience, struct unpack *u)
+static void receive_ack(struct audience *outbound, struct unpack *u)
 {
-    uint64_t session = unpack_u64(u), ticket = unpack_u64(u);
+    uint64_t session = unpack_u64(u), seq = unpack_u64(u);
 
-    if (!u->bad && session == audience->session && ticket > audience->acked_ticket)
-        audience->acked_ticket = ticket;
+    if (!u->bad && session == outbound->session && seq > outbound->acked_ticket)
+        outbound->acked_ticket = seq;
 }
 
 uint64_t nodes_wait_ms(const struct tracking *t)
@@ -141,27 +141,27 @@ uint64_t nodes_wait_ms(const struct tracking *t)
     return ms;
 }
 
-uint64_t nodes_acknowledge(struct tracking *t, uint64_t sent_ticket)
+uint64_t nodes_acknowledge(struct tracking *t, uint64_t sent_seq)
 {
     uint64_t acked = UINT64_MAX;
 
     for (struct tracking_node *node = t->nodes; node < t->nodes + t->n_nodes; node++) {
-        const struct audience *audience = &node->audience;
-        struct feed *feed = &node->feed;
+        const struct audience *outbound = &node->audience;
+        struct feed *inbound = &node->feed;
 
-        while (feed->owed.ticket != 0 && feed->owed.own_ticket <= sent_ticket) {
+        while (inbound->owed.ticket != 0 && inbound->owed.own_ticket <= sent_seq) {
             char at[HEAD_BYTES];
             struct pack p = message_begin(t, at, NODES_ACK);
 
-            pack_u64(&p, feed->session);
-            pack_u64(&p, feed->owed.ticket);
+            pack_u64(&p, inbound->session);
+            pack_u64(&p, inbound->owed.ticket);
             message_send(t, node, &p, slice_of("", 0));
-            feed->owed = feed->owed_next;
-            feed->owed_next = (struct owed){0};
+            inbound->owed = inbound->owed_next;
+            inbound->owed_next = (struct owed){0};
         }
-        if (audience->session != 0 && audience->acked_ticket < audience->told_ticket &&
-            audience->acked_ticket < acked)
-            acked = audience->acked_ticket;
+        if (outbound->session != 0 && outbound->acked_ticket < outbound->told_ticket &&
+            outbound->acked_ticket < acked)
+            acked = outbound->acked_ticket;
     }
     return acked;
 }
@@ -214,9 +214,9 @@ static uint64_t group_until_ms(struct tracking *t, const struct broadcast_group 
 /* update_lease() recomputes this node's lease over all Raft groups. Call it without the lock,
  * because it locks the groups. A new term also invalidates all caches, because the old leader may
  * have applied writes without sending their invalidations. */
-static void nodes_judge(struct tracking *t)
+static void update_lease(struct tracking *t)
 {
-    uint64_t until_ms = UINT64_MAX, print = 0, leaders = 0;
+    uint64_t until_ms = UINT64_MAX, fingerprint = 0, leaders = 0;
     struct broadcast_group group = {0};
 
     for (uint32_t i = 0; !group.is_last; i++) {
@@ -228,22 +228,23 @@ static void nodes_judge(struct tracking *t)
         if (leader != NULL) leaders |= 1ull << (leader - t->nodes);
         pthread_mutex_unlock(&t->lock);
         until_ms = ms < until_ms ? ms : until_ms;
-        print = hash_key((uint64_t[]){group.term, group.leader}, 2 * sizeof(uint64_t), 0, print);
+        fingerprint =
+            hash_key((uint64_t[]){group.term, group.leader}, 2 * sizeof(uint64_t), 0, fingerprint);
     }
     pthread_mutex_lock(&t->lock);
-    bool was_sure = nodes_are_heard(t), is_sure = clock_boot_ms() < until_ms;
+    bool had_lease = nodes_are_heard(t), has_lease = clock_boot_ms() < until_ms;
 
     for (uint32_t i = 0; i < t->n_nodes; i++) t->nodes[i].feed.leads = leaders >> i & 1;
-    if (was_sure != is_sure || (is_sure && print != t->leaders_print)) caches_drop(t);
-    t->is_sure = is_sure;
+    if (had_lease != has_lease || (has_lease && fingerprint != t->leaders_print)) caches_drop(t);
+    t->is_sure = has_lease;
     t->sure_until_ms = until_ms;
-    t->leaders_print = print;
+    t->leaders_print = fingerprint;
     pthread_mutex_unlock(&t->lock);
-    if (is_sure && !was_sure) requests_wake(t->server);
+    if (has_lease && !had_lease) requests_wake(t->server);
 }
-LOOM_STATIC_ASSERT(CLUSTER_NODES_MAX <= 64, "nodes_judge() has a bit for each");
+LOOM_STATIC_ASSERT(CLUSTER_NODES_MAX <= 64, "update_lease() uses one bit of a uint64_t per node");
 
-static void nodes_ask(struct tracking *t, uint64_t now_ms)
+static void broadcast_ask(struct tracking *t, uint64_t now_ms)
 {
     char at[HEAD_BYTES];
     struct pack p = message_begin(t, at, NODES_ASK);
@@ -264,7 +265,7 @@ bool nodes_greet(struct tracking *t)
         !t->server->broadcast->carries(t->server->cluster, BROADCAST_TRACKING))
         return true;
     if (now_ms >= t->wanted_ms + 2 * t->lease_ms) t->wanted_ms = now_ms;
-    nodes_ask(t, now_ms);
+    broadcast_ask(t, now_ms);
     return now_ms >= t->wanted_ms + t->lease_ms;
 }
 
@@ -276,17 +277,17 @@ void nodes_tick(struct tracking *t)
     bool asks = t->n_readers > 0 || now_ms < t->wanted_ms + t->lease_ms;
 
     for (uint32_t i = 0; i < t->n_nodes; i++) {
-        struct audience *audience = &t->nodes[i].audience;
+        struct audience *outbound = &t->nodes[i].audience;
 
-        if (audience->session == 0 || now_ms < audience->until_ms) continue;
-        METRIC_ADD(t->n_given_up, audience->acked_ticket < audience->told_ticket);
-        audience->session = 0;
+        if (outbound->session == 0 || now_ms < outbound->until_ms) continue;
+        METRIC_ADD(t->n_given_up, outbound->acked_ticket < outbound->told_ticket);
+        outbound->session = 0;
         t->n_audiences--;
     }
-    if (asks) nodes_ask(t, now_ms);
+    if (asks) broadcast_ask(t, now_ms);
     else t->is_sure = false; /* Without readers, this node stops renewing its lease. */
     pthread_mutex_unlock(&t->lock);
-    if (asks) nodes_judge(t);
+    if (asks) update_lease(t);
 }
 
 /* ---- receiving ------------------------------------------------------------------------------- */
@@ -294,33 +295,34 @@ void nodes_tick(struct tracking *t)
 /* receive_inbound() processes an ANSWER or a CHANGE, and invalidates all caches if messages were
  * lost. A new, empty session from a node that is not known to be a leader is exempt. If that node
  * has become a leader, the caches are invalidated when its term becomes known. */
-static void feed_heard(struct tracking *t, struct feed *feed, bool is_change, struct unpack *u)
+static void receive_inbound(struct tracking *t, struct feed *inbound, bool is_change,
+                            struct unpack *u)
 {
-    uint64_t session = unpack_u64(u), n_told = unpack_u64(u), ticket = unpack_u64(u);
+    uint64_t session = unpack_u64(u), n_sent = unpack_u64(u), seq = unpack_u64(u);
     uint64_t number = unpack_u64(u);
     bool is_all = is_change && unpack_u8(u) != 0;
     const struct slice key = unpack_rest(u);
 
     if (key.bytes > STORE_KEY_MAX || (!is_change && number > clock_boot_ms())) u->bad = true;
     if (u->bad) return;
-    if (session != feed->session) feed->owed = feed->owed_next = (struct owed){0};
-    if ((session != feed->session || n_told != feed->n_heard + is_change) && t->is_sure &&
-        (feed->leads || n_told > 0))
+    if (session != inbound->session) inbound->owed = inbound->owed_next = (struct owed){0};
+    if ((session != inbound->session || n_sent != inbound->n_heard + is_change) && t->is_sure &&
+        (inbound->leads || n_sent > 0))
         caches_drop(t);
-    feed->session = session;
-    feed->n_heard = n_told;
+    inbound->session = session;
+    inbound->n_heard = n_sent;
     if (is_change) table_invalidate(t, is_all ? NULL : &key, number);
-    else feed->until_ms = number + t->lease_ms;
+    else inbound->until_ms = number + t->lease_ms;
     notices_wake(t);
-    *(feed->owed.ticket == 0 ? &feed->owed : &feed->owed_next) =
-        (struct owed){ticket, METRIC_READ(t->fence->raised)};
+    *(inbound->owed.ticket == 0 ? &inbound->owed : &inbound->owed_next) =
+        (struct owed){seq, METRIC_READ(t->fence->raised)};
 }
 
 int nodes_heard(void *arg, struct slice payload)
 {
     struct tracking *t = arg;
     struct unpack u = unpack_of(payload);
-    uint8_t what = unpack_u8(&u);
+    uint8_t type = unpack_u8(&u);
     uint64_t id = unpack_u64(&u);
 
     if (u.bad || id == 0) return LOOM_E_INVALID;
@@ -328,15 +330,15 @@ int nodes_heard(void *arg, struct slice payload)
     struct tracking_node *node = node_get(t, id, clock_boot_ms());
 
     /* Ignore the message. The sender gets no answer and therefore no lease from this node. */
-    if (node == NULL) what = 0;
-    if (what == NODES_ASK) ask_heard(t, node, &u);
-    if (what == NODES_ACK) ack_heard(&node->audience, &u);
-    if (what == NODES_ANSWER || what == NODES_CHANGE)
-        feed_heard(t, &node->feed, what == NODES_CHANGE, &u);
+    if (node == NULL) type = 0;
+    if (type == NODES_ASK) receive_ask(t, node, &u);
+    if (type == NODES_ACK) receive_ack(&node->audience, &u);
+    if (type == NODES_ANSWER || type == NODES_CHANGE)
+        receive_inbound(t, &node->feed, type == NODES_CHANGE, &u);
     fence_advance(t);
-    bool may_be_sure = what == NODES_ANSWER && !t->is_sure;
+    bool may_gain_lease = type == NODES_ANSWER && !t->is_sure;
 
     pthread_mutex_unlock(&t->lock);
-    if (may_be_sure) nodes_judge(t);
+    if (may_gain_lease) update_lease(t);
     return u.bad ? LOOM_E_INVALID : 0;
 }

@@ -10,12 +10,12 @@
 
 /* Size limit of a receiver's buffer. On overflow, its records are replaced by one invalidation of
  * all keys. */
-#define NOTICES_BYTES_MAX (4u << 20)
+#define INVALIDATIONS_BYTES_MAX (4u << 20)
 
-enum notice_kind { NOTICE_KEY, NOTICE_ALL, NOTICE_BROKEN };
+enum invalidation_kind { INVALIDATE_KEY, INVALIDATE_ALL, REDIRECT_BROKEN };
 
 /* The header of a queued record. It is stored unaligned, and its payload follows. */
-struct notice {
+struct invalidation {
     uint32_t series;
     uint16_t bytes;
     uint16_t kind; /* An enum invalidation_kind. */
@@ -28,7 +28,7 @@ uint64_t fence_raise(struct tracking *t)
     return __atomic_add_fetch(&t->fence->raised, 1, __ATOMIC_SEQ_CST);
 }
 
-static uint64_t before_ticket(uint64_t sent, uint64_t waiting)
+static uint64_t cap_before_seq(uint64_t sent, uint64_t waiting)
 {
     return waiting != 0 && waiting <= sent ? waiting - 1 : sent;
 }
@@ -38,8 +38,8 @@ void fence_advance(struct tracking *t)
     uint64_t sent = METRIC_READ(t->fence->raised);
 
     for (uint32_t i = 0; i < t->server->n_loops; i++) {
-        sent = before_ticket(sent, t->mailboxes[i].ready_ticket);
-        sent = before_ticket(sent, t->mailboxes[i].sending_ticket);
+        sent = cap_before_seq(sent, t->mailboxes[i].ready_ticket);
+        sent = cap_before_seq(sent, t->mailboxes[i].sending_ticket);
     }
     uint64_t acked = nodes_acknowledge(t, sent), cleared = acked < sent ? acked : sent;
 
@@ -68,63 +68,66 @@ void fence_tick(struct tracking *t, uint64_t now_ms)
 
 /* ---- queueing -------------------------------------------------------------------------------- */
 
-static void notice_write(struct reply *to, struct notice notice, const void *at)
+static void invalidation_write(struct reply *to, struct invalidation record, const void *at)
 {
-    to->limit = NOTICES_BYTES_MAX;
-    reply_raw(to, &notice, sizeof notice);
-    reply_raw(to, at, notice.bytes);
+    to->limit = INVALIDATIONS_BYTES_MAX;
+    reply_raw(to, &record, sizeof record);
+    reply_raw(to, at, record.bytes);
 }
 
 /* is_repeated() returns true if the record equals the newest one in the buffer. That happens when a
  * command modifies a key in several steps. */
-static bool is_repeated(const struct reply *in, size_t last_at, struct notice notice,
+static bool is_repeated(const struct reply *in, size_t last_at, struct invalidation record,
                         const void *at)
 {
-    return in->failed == REPLY_WELL && in->bytes == last_at + sizeof notice + notice.bytes &&
-           memcmp(in->at + last_at, &notice, sizeof notice) == 0 &&
-           memcmp(in->at + last_at + sizeof notice, at, notice.bytes) == 0;
+    return in->failed == REPLY_WELL && in->bytes == last_at + sizeof record + record.bytes &&
+           memcmp(in->at + last_at, &record, sizeof record) == 0 &&
+           memcmp(in->at + last_at + sizeof record, at, record.bytes) == 0;
 }
 
-static void notice_keep(struct tracking *t, struct tracker *receiver, struct notice notice,
-                        const void *at, bool behind)
+static void invalidation_enqueue(struct tracking *t, struct tracker *receiver,
+                                 struct invalidation record, const void *at, bool after_replies)
 {
     struct tracker_mailbox *mailbox = &t->mailboxes[receiver->conn->loop->index];
-    struct reply *to = behind ? &receiver->behind : &receiver->ahead;
+    struct reply *to = after_replies ? &receiver->behind : &receiver->ahead;
 
-    if (is_repeated(to, receiver->last_at[behind], notice, at)) return;
-    receiver->last_at[behind] = to->bytes;
-    notice_write(to, notice, at);
+    if (is_repeated(to, receiver->last_at[after_replies], record, at)) return;
+    receiver->last_at[after_replies] = to->bytes;
+    invalidation_write(to, record, at);
     METRIC_ADD(t->n_notices, 1);
-    if (!behind && mailbox->ready_ticket == 0) mailbox->ready_ticket = fence_raise(t);
+    if (!after_replies && mailbox->ready_ticket == 0) mailbox->ready_ticket = fence_raise(t);
     if (!receiver->is_ready) LIST_INSERT_HEAD(&mailbox->ready, receiver, of_mailbox);
     receiver->is_ready = true;
 }
 
-static void notice_broken(struct tracking *t, struct tracker *reader)
+static void report_broken_redirect(struct tracking *t, struct tracker *reader)
 {
     reader->is_broken = true;
     if (METRIC_READ(reader->conn->session.proto) == 3)
-        notice_keep(t, reader, (struct notice){0, sizeof reader->redirect, NOTICE_BROKEN},
-                    &reader->redirect, false);
+        invalidation_enqueue(t, reader,
+                             (struct invalidation){0, sizeof reader->redirect, REDIRECT_BROKEN},
+                             &reader->redirect, false);
 }
 
 void notice_add(struct tracking *t, struct tracker *reader, const struct slice *key,
-                uint32_t series, bool behind)
+                uint32_t series, bool after_replies)
 {
     struct tracker *receiver = reader->redirect != 0 ? tracker_find(t, reader->redirect) : reader;
-    struct notice notice = {series, key ? (uint16_t)key->bytes : 0, key ? NOTICE_KEY : NOTICE_ALL};
+    struct invalidation record = {series, key ? (uint16_t)key->bytes : 0,
+                                  key ? INVALIDATE_KEY : INVALIDATE_ALL};
 
-    if (receiver == NULL) notice_broken(t, reader);
+    if (receiver == NULL) report_broken_redirect(t, reader);
     else if (reader->redirect != 0 || METRIC_READ(reader->conn->session.proto) == 3)
-        notice_keep(t, receiver, notice, key ? key->at : "", behind && receiver == reader);
+        invalidation_enqueue(t, receiver, record, key ? key->at : "",
+                             after_replies && receiver == reader);
 }
 
 /* invalidations_take() moves both buffers out of the receiver and removes it from its mailbox. */
-static void notices_take(struct tracker *receiver, struct reply *ret_ahead,
-                         struct reply *ret_behind)
+static void invalidations_take(struct tracker *receiver, struct reply *ret_before,
+                               struct reply *ret_after)
 {
-    *ret_ahead = receiver->ahead;
-    *ret_behind = receiver->behind;
+    *ret_before = receiver->ahead;
+    *ret_after = receiver->behind;
     receiver->ahead = receiver->behind = (struct reply){0};
     if (receiver->is_ready) LIST_REMOVE(receiver, of_mailbox);
     receiver->is_ready = false;
@@ -132,81 +135,83 @@ static void notices_take(struct tracker *receiver, struct reply *ret_ahead,
 
 void notices_discard(struct tracking *t, struct tracker *receiver)
 {
-    struct reply ahead, behind;
+    struct reply before_replies, after_replies;
     struct tracker *reader;
 
     if (!receiver->is_ready) return;
-    notices_take(receiver, &ahead, &behind);
-    reply_free(&ahead);
-    reply_free(&behind);
+    invalidations_take(receiver, &before_replies, &after_replies);
+    reply_free(&before_replies);
+    reply_free(&after_replies);
     LIST_FOREACH (reader, &t->readers, of_readers)
-        if (reader->redirect == receiver->id && reader != receiver) notice_broken(t, reader);
+        if (reader->redirect == receiver->id && reader != receiver)
+            report_broken_redirect(t, reader);
     notices_wake(t);
 }
 
 /* ---- encoding and sending -------------------------------------------------------------------- */
 
-static void say_invalidate(struct reply *to)
+static void encode_header(struct reply *to)
 {
     reply_push(to, to->proto == 3 ? 2 : 3);
     if (to->proto != 3) reply_text(to, "message");
     reply_text(to, to->proto == 3 ? "invalidate" : "__redis__:invalidate");
 }
 
-static struct notice notice_read(const struct reply *in, size_t at)
+static struct invalidation invalidation_read(const struct reply *in, size_t at)
 {
-    struct notice notice;
+    struct invalidation record;
 
-    memcpy(&notice, in->at + at, sizeof notice);
-    return notice;
+    memcpy(&record, in->at + at, sizeof record);
+    return record;
 }
 
 /* encode_keys() encodes the record at offset `at` and the rest of its series as one message. It
  * returns the offset of the next record. */
-static size_t say_keys(const struct reply *in, size_t at, struct reply *to)
+static size_t encode_keys(const struct reply *in, size_t at, struct reply *to)
 {
-    struct notice notice = notice_read(in, at);
-    uint32_t series = notice.series;
+    struct invalidation record = invalidation_read(in, at);
+    uint32_t series = record.series;
     uint64_t n = 0;
 
-    say_invalidate(to);
-    size_t place = reply_later(to);
+    encode_header(to);
+    size_t header_offset = reply_later(to);
 
     do {
-        reply_bulk(to, in->at + at + sizeof notice, notice.bytes);
-        at += sizeof notice + notice.bytes;
+        reply_bulk(to, in->at + at + sizeof record, record.bytes);
+        at += sizeof record + record.bytes;
         n++;
-    } while (series != 0 && at < in->bytes && (notice = notice_read(in, at)).series == series);
-    reply_array_at(to, place, n);
+    } while (series != 0 && at < in->bytes &&
+             (record = invalidation_read(in, at)).series == series);
+    reply_array_at(to, header_offset, n);
     return at;
 }
 
 /* invalidations_encode() encodes the queued records as push messages. A RESP2 client receives them
  * only while it is subscribed. */
-static void notices_say(const struct conn *conn, const struct reply *in, struct reply *to)
+static void invalidations_encode(const struct conn *conn, const struct reply *in, struct reply *to)
 {
     if (conn->session.proto != 3 && !session_is_subscribed(&conn->session)) return;
     to->proto = conn->session.proto;
     for (size_t at = 0; at < in->bytes || in->failed != REPLY_WELL;) {
-        struct notice notice = {.kind = NOTICE_ALL};
+        struct invalidation record = {.kind = INVALIDATE_ALL};
         int64_t id;
 
-        if (in->failed == REPLY_WELL) notice = notice_read(in, at);
-        if (notice.kind == NOTICE_KEY) {
-            at = say_keys(in, at, to);
+        if (in->failed == REPLY_WELL) record = invalidation_read(in, at);
+        if (record.kind == INVALIDATE_KEY) {
+            at = encode_keys(in, at, to);
             continue;
         }
-        if (notice.kind == NOTICE_ALL) {
-            say_invalidate(to);
+        if (record.kind == INVALIDATE_ALL) {
+            encode_header(to);
             reply_null(to);
         } else if (to->proto == 3) {
-            memcpy(&id, in->at + at + sizeof notice, sizeof id);
+            memcpy(&id, in->at + at + sizeof record, sizeof id);
             reply_push(to, 2);
             reply_text(to, "tracking-redir-broken");
             reply_int(to, id);
         }
         if (in->failed != REPLY_WELL) return;
-        at += sizeof notice + notice.bytes;
+        at += sizeof record + record.bytes;
     }
 }
 
@@ -218,21 +223,22 @@ void notices_send(struct conn *conn)
 {
     struct tracking *t = tracking_of(conn->loop->server);
     struct tracker *receiver = __atomic_load_n(&conn->tracker, __ATOMIC_ACQUIRE);
-    struct reply ahead, behind, later = {0};
+    struct reply before_replies, after_replies, later = {0};
 
     pthread_mutex_lock(&t->lock);
     if (t->n_readers > 0) nodes_are_heard(t);
     if (conn->closing >= CONN_LINGERING) notices_discard(t, receiver);
-    notices_take(receiver, &ahead, &behind);
+    invalidations_take(receiver, &before_replies, &after_replies);
     pthread_mutex_unlock(&t->lock);
     if (!conn_has_requests(conn)) receiver->has_reads = false;
-    notices_say(conn, &ahead, &conn->loop->reply);
-    if (receiver->has_reads) notices_say(conn, &ahead, &later);
-    notices_say(conn, &behind, &later);
-    if (later.failed != REPLY_WELL) conn_close(conn, "no memory for its invalidations");
+    invalidations_encode(conn, &before_replies, &conn->loop->reply);
+    if (receiver->has_reads) invalidations_encode(conn, &before_replies, &later);
+    invalidations_encode(conn, &after_replies, &later);
+    if (later.failed != REPLY_WELL)
+        conn_close(conn, "cannot send tracking invalidations: out of memory");
     else if (reply_waiting(&later) > 0) requests_follow(conn, &later);
-    reply_free(&ahead);
-    reply_free(&behind);
+    reply_free(&before_replies);
+    reply_free(&after_replies);
     reply_free(&later);
 }
 
@@ -240,17 +246,17 @@ void notices_append(struct conn *conn)
 {
     struct tracking *t = tracking_of(conn->loop->server);
     struct tracker *receiver = __atomic_load_n(&conn->tracker, __ATOMIC_ACQUIRE);
-    struct reply behind = {0};
+    struct reply after_replies = {0};
 
     pthread_mutex_lock(&t->lock);
     if (receiver != NULL && !requests_are_under_way(conn)) {
-        behind = receiver->behind;
+        after_replies = receiver->behind;
         receiver->behind = (struct reply){0};
     }
     notices_wake(t);
     pthread_mutex_unlock(&t->lock);
-    notices_say(conn, &behind, &conn->loop->reply);
-    reply_free(&behind);
+    invalidations_encode(conn, &after_replies, &conn->loop->reply);
+    reply_free(&after_replies);
 }
 
 /* ---- the threads ----------------------------------------------------------------------------- */

@@ -13,28 +13,28 @@
 /* On an in-memory node, the tracking client for which this thread is running a command. */
 static _Thread_local struct tracker *running;
 
-static bool is_wanted(const struct tracker *reader)
+static bool should_track(const struct tracker *reader)
 {
     if (reader->mode & MODE_OPTIN) return reader->chosen;
     return !(reader->mode & MODE_BCAST) && !((reader->mode & MODE_OPTOUT) && reader->chosen);
 }
 
-static void keys_track(struct tracker *reader, const struct command *row, uint32_t argc,
+static void keys_track(struct tracker *reader, const struct command *def, uint32_t argc,
                        const struct slice *argv)
 {
     struct tracking *t = tracking_of(reader->conn->loop->server);
-    struct key_places places;
+    struct key_places positions;
 
-    if (!command_key_places(row, argc, argv, &places) || places.n == 0) return;
+    if (!command_key_places(def, argc, argv, &positions) || positions.n == 0) return;
     reader->has_reads = true;
     pthread_mutex_lock(&t->lock);
-    bool is_sure = nodes_are_heard(t);
+    bool has_lease = nodes_are_heard(t);
 
-    for (uint32_t i = 0; i < places.n; i++) {
-        struct slice key = argv[key_places_at(&places, i)];
+    for (uint32_t i = 0; i < positions.n; i++) {
+        struct slice key = argv[key_places_at(&positions, i)];
 
         if (key.bytes > STORE_KEY_MAX) continue;
-        if (!is_sure || (is_wanted(reader) && table_add(t, reader, key, false) != 0))
+        if (!has_lease || (should_track(reader) && table_add(t, reader, key, false) != 0))
             /* The key cannot be tracked, so invalidate it right after the reply. */
             notice_add(t, reader, &key, 0, true);
         table_trim(t, TRIM_PER_KEY);
@@ -52,24 +52,24 @@ static void transaction_track(struct tracker *reader, const struct transaction *
     }
 }
 
-bool reads_arrived(struct call *call, bool again)
+bool reads_arrived(struct call *call, bool is_retry)
 {
-    const struct command *row = call->command;
+    const struct command *def = call->command;
     const struct session *session = call->session;
     struct tracker *reader = session->tracks ? conn_of(call->session)->tracker : NULL;
     bool is_logged = store_logged(call->store), in_multi = session_in_multi(session);
 
     running = is_logged ? NULL : reader;
     if (reader == NULL) return true;
-    reader->in_exec = in_multi && strcmp(row->name, "exec") == 0;
+    reader->in_exec = in_multi && strcmp(def->name, "exec") == 0;
     if (reader->in_exec && is_logged) transaction_track(reader, session->transaction);
     if (in_multi) return true;
-    if (!again && strncmp(row->name, "client|", 7) != 0) {
+    if (!is_retry && strncmp(def->name, "client|", 7) != 0) {
         reader->chosen = reader->chosen_next;
         reader->chosen_next = false;
     }
-    if (row->flags & COMMAND_SCRIPT ? is_logged : (row->flags & COMMAND_READ) != 0)
-        keys_track(reader, row, call->argc, call->argv);
+    if (def->flags & COMMAND_SCRIPT ? is_logged : (def->flags & COMMAND_READ) != 0)
+        keys_track(reader, def, call->argc, call->argv);
     return true;
 }
 

@@ -148,8 +148,8 @@ void table_remove(struct tracking *t, struct interest *interest)
 
 /* subject_invalidate() queues an invalidation of `key` for each reader of the subject, unless key
  * is NULL. A key subject is then removed from the table, while a prefix stays. */
-static void subject_tell(struct tracking *t, struct subject *subject, const struct slice *key,
-                         uint64_t writer)
+static void subject_invalidate(struct tracking *t, struct subject *subject, const struct slice *key,
+                               uint64_t writer)
 {
     bool is_prefix = subject->is_prefix;
     uint32_t series = is_prefix ? (uint32_t)subject->node.hash | 1 : 0;
@@ -172,7 +172,7 @@ bool table_trim(struct tracking *t, uint32_t n)
         if (n == 0) return true;
         struct subject *oldest = TAILQ_FIRST(&t->keys);
 
-        subject_tell(t, oldest, (struct slice[]){subject_name(oldest)}, 0);
+        subject_invalidate(t, oldest, (struct slice[]){subject_name(oldest)}, 0);
     }
     return false;
 }
@@ -185,13 +185,13 @@ void table_invalidate(struct tracking *t, const struct slice *key, uint64_t writ
     if (key == NULL) {
         LIST_FOREACH (reader, &t->readers, of_readers)
             notice_add(t, reader, NULL, 0, reader->id == writer);
-        while (!TAILQ_EMPTY(&t->keys)) subject_tell(t, TAILQ_FIRST(&t->keys), NULL, 0);
+        while (!TAILQ_EMPTY(&t->keys)) subject_invalidate(t, TAILQ_FIRST(&t->keys), NULL, 0);
         return;
     }
     if (t->n_keys > 0 && (subject = subject_find(t, *key, false)) != NULL)
-        subject_tell(t, subject, key, writer);
+        subject_invalidate(t, subject, key, writer);
     for (size_t n = 0; t->n_prefixes > 0 && n <= key->bytes && n <= PREFIX_BYTES_MAX; n++)
         if (t->n_of_length[n] > 0 &&
             (subject = subject_find(t, slice_of(key->at, n), true)) != NULL)
-            subject_tell(t, subject, key, writer);
+            subject_invalidate(t, subject, key, writer);
 }

@@ -186,7 +186,7 @@ void table_invalidate(struct tracking *t, const struct slice *key, uint64_t writ
  * after_replies is true if the reader's own command caused the invalidation, which must then follow
  * that command's reply. */
 void notice_add(struct tracking *t, struct tracker *reader, const struct slice *key,
-                uint32_t series, bool behind);
+                uint32_t series, bool after_replies);
 /* invalidations_wake() wakes the I/O threads that have pending invalidations. */
 void notices_wake(struct tracking *t);
 /* invalidations_discard() drops the pending invalidations of a receiver that is closing. If it had
@@ -213,7 +213,7 @@ void nodes_tell(struct tracking *t, const struct slice *key);
 /* nodes_acknowledge() sends the ACK messages that are due now that the local invalidations up to
  * sent_seq have been written. It returns the sequence number up to which all other nodes have
  * acknowledged. */
-uint64_t nodes_acknowledge(struct tracking *t, uint64_t sent_ticket);
+uint64_t nodes_acknowledge(struct tracking *t, uint64_t sent_seq);
 /* nodes_wait_ms() returns the longest time for which any reader may trust its cache without a
  * message from this node. */
 uint64_t nodes_wait_ms(const struct tracking *t);
@@ -238,7 +238,7 @@ extern const struct command command_rows_tracking[];
 void tracker_end(struct conn *conn);
 /* reads_arrived() and reads_nested() track the keys that a client's command or a nested command
  * reads. reads_served() runs after a client's commands have been served. */
-bool reads_arrived(struct call *call, bool again);
+bool reads_arrived(struct call *call, bool is_retry);
 void reads_nested(const struct call *call);
 void reads_served(struct conn *conn);
 
