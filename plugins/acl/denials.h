@@ -1,4 +1,4 @@
-/* This header declares the list that ACL LOG returns, which holds the most recent denied commands and
+/* This header declares the list that ACL LOG returns. It holds the most recent denied commands and
  * logins on this node. Identical denials within a minute are merged into one entry.
  *
  * Thread: any. The lock is a leaf lock. A zeroed struct denials is an empty list. */

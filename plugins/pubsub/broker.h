@@ -74,7 +74,7 @@ struct subscriber {
 /* The subscribers of one I/O thread that have messages in their outbox. */
 struct mailbox {
     struct subscriber_list ready, sending;
-    bool posted; /* True if a task that sends the messages has been posted to the thread. */
+    bool posted; /* True if a callback that sends the messages is posted to the thread. */
 };
 
 struct broker {

@@ -6,7 +6,8 @@
  *
  *   u8 KEYSPACE_SETTING | u64 timestamp | u32 flags      on CONFIG SET, and again every second
  *   u8 KEYSPACE_APPLIED | u8 db | u8 bytes | name | key  from the leader to non-members
- *   u8 KEYSPACE_MISSED  | u8 db | u8 bytes | name | key  from the node that ran a read to all others */
+ *   u8 KEYSPACE_MISSED  | u8 db | u8 bytes | name | key  from the node that ran a read to all
+ */
 #ifndef PLUGINS_PUBSUB_KEYSPACE_H
 #define PLUGINS_PUBSUB_KEYSPACE_H
 

@@ -1,4 +1,5 @@
-/* budget.c - see budget.h. */
+/* This file computes the deterministic cost, in steps and bytes, of each command that a script
+ * calls. */
 #include "plugins/scripting/budget.h"
 
 #include <stdlib.h>
@@ -9,34 +10,44 @@
 #include "core/store/digest.h"
 #include "core/store/types.h"
 
-#define COMMAND_BYTES 32u       /* what a command that grows adds beside its arguments */
-#define ARGUMENT_BYTES 4u       /* and each of those */
-#define SMALL_BYTES 1024u       /* of arguments that count in full, whatever they overwrite */
-#define UNACCOUNTED_BYTES 4096u /* of a run: a queue holds too few for that to matter */
+/* Bytes charged for a command that adds data, in addition to its arguments. */
+#define COMMAND_BYTES 32u
+#define ARGUMENT_BYTES 4u /* Additional bytes charged for each argument. */
+/* Arguments up to this total size are charged in full, even if they overwrite existing data. */
+#define SMALL_BYTES 1024u
+/* A run that adds at most this much is exempt from the rate limit, because too few such runs can be
+ * queued to matter. */
+#define UNACCOUNTED_BYTES 4096u
+/* A cost that no script can afford. Estimates saturate at this value. */
 #define DEAREST ((uint64_t)LOOM_SCRIPT_STEPS + 1)
 
-/* What a command may walk for a short reply.  Its target is no source. */
+/* The data that a command may iterate over even if its reply is short. A command's sources are its
+ * keys, except for the destination key. */
 enum walk {
     WALK_NONE,
-    WALK_ELEMENTS, /* of its first source, each compared with an argument */
-    WALK_COUNT,    /* as many as its COUNT says */
-    WALK_ALL,      /* every source, whole */
-    WALK_FIRST,    /* the first, once for each source */
-    WALK_SHORTEST, /* likewise */
-    WALK_STRINGS,  /* their bytes */
-    WALK_PRODUCT,  /* of the lengths of two strings */
-    WALK_SOURCES,  /* a fixed amount for each */
-    WALK_KEYS      /* of the database */
+    WALK_ELEMENTS, /* The elements of the first source, each compared with an argument. */
+    WALK_COUNT,    /* As many elements as the COUNT option specifies. */
+    WALK_ALL,      /* All elements of every source. */
+    WALK_FIRST,    /* The first source, once for each source. */
+    WALK_SHORTEST, /* The shortest source, once for each source. */
+    WALK_STRINGS,  /* The bytes of all source strings. */
+    WALK_PRODUCT,  /* The product of the lengths of two strings. */
+    WALK_SOURCES,  /* A fixed amount for each source. */
+    WALK_KEYS      /* All keys of the database. */
 };
-/* Which key gets what the arguments do not hold. */
-enum target { TARGET_NONE, TARGET_FIRST, TARGET_LAST /* if it has several */ };
+/* The destination key, which receives data that is not contained in the arguments. */
+enum target {
+    TARGET_NONE,
+    TARGET_FIRST,
+    TARGET_LAST /* The last key, but only if the command has several keys. */
+};
 
 static const struct price {
     const char *name;
     uint8_t walk, target;
-    uint16_t n_steps; /* for each element; of strings, for each 32 bytes */
+    uint16_t n_steps; /* Steps for each element or, for strings, for each 32 bytes. */
 } prices[] = {
-    /* by name */
+    /* The entries are sorted by name for bsearch(). */
     {"bitcount", WALK_STRINGS, TARGET_NONE, 1},
     {"bitop", WALK_STRINGS, TARGET_FIRST, 2},
     {"bitpos", WALK_STRINGS, TARGET_NONE, 1},
@@ -83,9 +94,10 @@ static int price_compare(const void *name, const void *price)
     return strcmp(name, ((const struct price *)price)->name);
 }
 
-/* ---- how large a value is -------------------------------------------------------------------- */
+/* ---- value sizes ----------------------------------------------------------------------------- */
 
-/* value_length - its elements, as the type's own command counts them; 0 for a string. */
+/* value_length() returns the number of elements in a value, as counted by its type's length
+ * command, such as LLEN. It returns 0 for a string. */
 static uint64_t value_length(struct script_run *run, const struct call *call,
                              const struct store_key *key)
 {
@@ -107,7 +119,8 @@ static uint64_t value_length(struct script_run *run, const struct call *call,
             argv[0] = slice_of(counters[i][1], strlen(counters[i][1]));
     if (argv[0].at == NULL) return 0;
     counting.command = command_find(argv[0]);
-    /* A third-party type may have the name of a disabled bundled one, without its commands. */
+    /* A third-party type may have the name of a disabled bundled type without providing its
+     * commands. */
     if (counting.command == NULL || counting.command->type != type) return 0;
     counting.argv = argv;
     counting.argc = 2;
@@ -124,7 +137,8 @@ static uint64_t value_length(struct script_run *run, const struct call *call,
     return n;
 }
 
-/* value_weight - counted no further than any run could pay. */
+/* value_weight() returns the encoded size of a value in bytes. It stops counting at a size that no
+ * script could afford. */
 static uint64_t value_weight(const struct store_key *key)
 {
     return allowance_weigh(key, DEAREST * LOOM_SCRIPT_STEP_BYTES);
@@ -160,7 +174,8 @@ static void quote_one_key(void *n, loom_entry *entry)
     ++*(uint64_t *)n;
 }
 
-/* quote_keys - those that have not expired: which others a node still has is its own matter. */
+/* estimate_keys() counts the keys that have not expired. Expired keys are excluded, because nodes
+ * remove them at different times. */
 static uint64_t quote_keys(const struct call *call)
 {
     uint64_t n = 0;
@@ -210,7 +225,8 @@ static uint64_t quote_steps(struct script_run *run, const struct call *call,
 
 /* ---- bytes ----------------------------------------------------------------------------------- */
 
-/* quote_reach - how long a command makes its string by naming an offset. */
+/* estimate_min_length() returns the length to which SETRANGE, SETBIT or BITFIELD extends its string
+ * because of an offset argument. */
 static uint64_t quote_reach(const struct call *call)
 {
     const char *name = call->command->name;
@@ -230,10 +246,11 @@ static uint64_t quote_reach(const struct call *call)
         }
         if (bytes_to_u64(at, &offset) && offset * n_bits / 8 > most) most = offset * n_bits / 8;
     }
-    return most <= STORE_VALUE_MAX ? most : 0; /* the command refuses it */
+    return most <= STORE_VALUE_MAX ? most : 0; /* The command rejects a larger offset anyway. */
 }
 
-/* quote_target - COPY's may lie in another database; of SORT's, the last one counts. */
+/* find_target() determines the destination key of COPY and SORT. The destination of COPY may be in
+ * another database. If SORT has several STORE options, the last one applies. */
 static void quote_target(const struct call *call, struct bill *bill)
 {
     bool is_copy = strcmp(call->command->name, "copy") == 0;
@@ -248,7 +265,8 @@ static void quote_target(const struct call *call, struct bill *bill)
         else if (!is_copy && slice_is(word, "store")) name = call->argv[++i];
         else if (slice_is(word, "by") || slice_is(word, "get")) i++;
     }
-    if (db >= STORE_DBS || name.bytes > STORE_KEY_MAX) return; /* the command refuses it */
+    /* The command rejects these arguments anyway. */
+    if (db >= STORE_DBS || name.bytes > STORE_KEY_MAX) return;
     store_key_make(call->store, name, (uint8_t)db, &bill->named);
     uint32_t index = bill->named.partition->index;
 
@@ -303,7 +321,8 @@ void budget_measure(const struct call *call, struct bill *bill)
 
     bill->bytes = after > before ? after - before : 0;
     if (before == 0 && after > 0) bill->bytes += COMMAND_BYTES + bill->target->key.bytes;
-    /* A string that is changed in place is not walked; what takes another's place is. */
+    /* A string that is modified in place costs steps only for its growth. A value that replaces
+     * another costs steps for the size of both. */
     loom_entry *entry = partition_find(bill->target, STORE_PEEK);
     bool is_in_place = call->n_keys == 1 && entry != NULL && call_is_string(entry);
 
@@ -319,7 +338,7 @@ void budget_pay(struct script_run *run, const struct bill *bill, bool has_run)
     if (!has_room) script_stop(run, SCRIPT_OUT_OF_BYTES);
 }
 
-/* ---- a run, and its group's account ---------------------------------------------------------- */
+/* ---- a run's budget and the group's rate limit ----------------------------------------------- */
 
 bool budget_admits(struct call *call, const struct script_terms *terms)
 {
@@ -339,7 +358,8 @@ void budget_open(struct script_run *run)
 void budget_close(const struct script_run *run)
 {
     const struct call *call = run->door.call;
-    int64_t bytes = BUDGET_BYTES_MAX - run->bytes_left; /* room was made for its arguments */
+    /* The arguments are excluded, because the memory limit has already accounted for them. */
+    int64_t bytes = BUDGET_BYTES_MAX - run->bytes_left;
 
     if (!run->is_replayed || bytes <= UNACCOUNTED_BYTES) return;
     struct catalog *c = catalog_of(call);

@@ -1,4 +1,5 @@
-/* busy.c - see busy.h. */
+/* This file maintains the list of long-running scripts and implements SCRIPT KILL and FUNCTION
+ * KILL. */
 #include "plugins/scripting/busy.h"
 
 #include "core/base/clock.h"
@@ -8,8 +9,8 @@
 #define SHOWN_BYTES 128u
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
-static struct busy *running;  /* the oldest first */
-static uint32_t threshold_ms; /* relaxed; 0: never */
+static struct busy *running;  /* The registered scripts, oldest first. */
+static uint32_t threshold_ms; /* Accessed with relaxed atomics; 0 disables -BUSY replies. */
 
 bool busy_goes_on(struct busy *b, const struct call *call, bool is_function, bool has_effects)
 {

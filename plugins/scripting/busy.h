@@ -1,10 +1,12 @@
-/* busy.h - the scripts that have been running for a while: -BUSY, KILL and FUNCTION STATS.
+/* This header tracks long-running scripts, for -BUSY replies, SCRIPT KILL, FUNCTION KILL and
+ * FUNCTION STATS.
  *
- * A run enters when it has taken about a millisecond, so a short one costs nothing here.  It can be
- * killed if nothing of it is in a log, until its first write.
- * Thread: any; one lock, which is a leaf.  It belongs to the process: a log is also applied without
- * a server.
- */
+ * A script is registered here only after it has run for about a millisecond, so short scripts cost
+ * nothing. A script can be killed until its first write, unless it is a write that runs from a log
+ * entry.
+ *
+ * Thread: any. One leaf lock protects the list. The list is global to the process, because a log
+ * can also be applied without a server. */
 #ifndef PLUGINS_SCRIPTING_BUSY_H
 #define PLUGINS_SCRIPTING_BUSY_H
 
@@ -13,24 +15,32 @@
 #define BUSY_ERROR                                                                                 \
     "BUSY LoomCache is busy running a script. You can only call %s KILL or FUNCTION STATS."
 
-struct busy { /* part of a run; zeroed has not entered */
+struct busy { /* The busy state of one script run. A zeroed struct is not registered. */
     struct busy *next;
-    const struct call *call; /* NULL: it has not entered */
+    const struct call *call; /* The script's call, or NULL while the script is not registered. */
     uint64_t since_ms;
     bool is_function;
-    bool has_effects, is_killed; /* under the lock */
+    /* True if the script cannot be killed, and true if it has been killed. The lock protects
+     * both. */
+    bool has_effects, is_killed;
 };
 
-/* By the run's thread.  busy_goes_on - enters if need be.  Both false: it has been killed. */
+/* The next three functions run on the script's thread. busy_check() registers the script if
+ * necessary. It returns false if the script has been killed. */
 bool busy_goes_on(struct busy *b, const struct call *call, bool is_function, bool has_effects);
-bool busy_writes(struct busy *b); /* of one that has entered: before each write */
+/* busy_begin_write() marks a registered script as unkillable before a write. It returns false if
+ * the script has already been killed. */
+bool busy_writes(struct busy *b);
 void busy_leave(struct busy *b);
 
+/* busy_set_threshold() sets server.script_busy_after. The value 0 disables -BUSY replies. */
 void busy_set_threshold(uint32_t ms);
-/* busy_is_overdue - one has run for longer than that; *ret_is_function: its kind. */
+/* busy_is_overdue() returns true if the oldest running script has exceeded the threshold.
+ * *ret_is_function is then true if it was started by FCALL. */
 bool busy_is_overdue(bool *ret_is_function);
 void busy_reply(struct reply *reply, bool is_function);
-void busy_kill(struct call *call);       /* SCRIPT KILL, FUNCTION KILL */
-void busy_describe(struct reply *reply); /* running_script of FUNCTION STATS */
+void busy_kill(struct call *call); /* busy_kill() implements SCRIPT KILL and FUNCTION KILL. */
+/* busy_describe() writes the field running_script of FUNCTION STATS. */
+void busy_describe(struct reply *reply);
 
 #endif

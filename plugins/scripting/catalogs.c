@@ -1,4 +1,5 @@
-/* catalogs.c - the catalogs that a call is about; see scripting.h. */
+/* This file accesses the script caches of the Raft groups that a call has locked. Each group keeps
+ * its scripts and libraries in its replicated metadata (core/store/catalog.h). */
 #include "core/store/digest.h"
 #include "plugins/scripting/scripting.h"
 

@@ -1,8 +1,8 @@
-/* cmd_eval.c - EVAL, EVALSHA, FCALL and their forms that only read.
+/* This file implements EVAL, EVALSHA, FCALL and their read-only forms.
  *
- * A hash or a function's name is looked up where the command runs, in the catalog of its group.
- * Only the hash of a script that this node alone knows (known.h) gives way to the text on arrival.
- */
+ * A SHA-1 or a function name is looked up where the command runs, in the script cache of its Raft
+ * group. The exception is a script that exists only in this node's local cache (local_scripts.h).
+ * Its SHA-1 is replaced by the script's text when the command arrives. */
 #include "core/command/normalize.h"
 #include "core/server/cmd_rows.h"
 #include "core/store/digest.h"
@@ -10,7 +10,8 @@
 #include "plugins/scripting/functions.h"
 #include "plugins/scripting/scripting.h"
 
-/* Scripts, as the log holds them when there was no room: they may read and remove, but not add. */
+/* The leader logs a script under one of these names when memory is full. The script may then read
+ * and delete data, but not add any. */
 #define COMMAND_EVAL_FULL "loom.eval_full"
 #define COMMAND_EVALSHA_FULL "loom.evalsha_full"
 #define COMMAND_FCALL_FULL "loom.fcall_full"
@@ -21,7 +22,8 @@ static bool eval_is_write(const struct call *call) { return call->command->flags
 
 /* ---- on arrival ------------------------------------------------------------------------------ */
 
-/* eval_remember - what no catalog will; one that cannot be kept runs all the same. */
+/* eval_remember() adds a script to the local cache if it will not enter the replicated script
+ * cache. The script runs even if it cannot be cached. */
 static int eval_remember(struct call *call, struct normalized *n)
 {
     char sha[SHA_BYTES + 1];
@@ -33,6 +35,7 @@ static int eval_remember(struct call *call, struct normalized *n)
     return 0;
 }
 
+/* eval_resolve() rewrites EVALSHA as EVAL if the script is in the local cache. */
 static int eval_resolve(struct call *call, struct normalized *n)
 {
     struct slice name = slice_of("eval_ro", eval_is_write(call) ? 4 : 7);
@@ -66,18 +69,21 @@ static bool eval_count_keys(struct call *call, uint32_t *ret)
     return true;
 }
 
+/* eval_is_old() returns true for a logged write from an epoch without the replicated script
+ * cache. */
 static bool eval_is_old(const struct call *call)
 {
     return call->applying && eval_is_write(call) && !catalogs_are_in_force(call);
 }
 
-/* eval_may_learn - a read need not run on every member, so it leaves a log's catalog as it is. */
+/* eval_may_cache() returns true if the call may modify the group's script cache. With a log, a
+ * read-only script may not, because it does not run on every member. */
 static bool eval_may_learn(const struct call *call)
 {
     return call->applying ? eval_is_write(call) && !eval_is_old(call) : !store_logged(call->store);
 }
 
-/* eval_start - false: it was refused, or did not compile. */
+/* eval_start() runs the script. It returns false if the script was refused or did not compile. */
 static bool eval_start(struct call *call, struct script *script, uint32_t n_keys)
 {
     struct loom_source *source = &script->source;
@@ -90,7 +96,8 @@ static bool eval_start(struct call *call, struct script *script, uint32_t n_keys
     source->args = source->keys + n_keys;
     source->n_args = call->argc - FIRST_KEY - n_keys;
     terms->read_only |= !eval_is_write(call);
-    /* The leader has renamed the command, not its row: the longer names are LOOM.*_FULL. */
+    /* The leader changes only argv[0], not the command definition. Only the LOOM.*_FULL names are
+     * longer than "evalsha_ro". */
     terms->is_full = call->argv[0].bytes > strlen("evalsha_ro") || script_is_full(call);
     if (declares_writes && !eval_is_write(call))
         return call_error(call, "Can not execute a script with write flag using *_ro command.");
@@ -108,7 +115,8 @@ static void eval_learn(struct call *call, size_t reply_start)
         rc = catalog_add(catalog_of(call), CATALOG_EVAL, slice_of(sha, SHA_BYTES), call->argv[1]);
     digest_add_catalog(store_partition(call->store, call_first(call)));
     if (rc != LOOM_E_NOMEM || !call->applying) return;
-    reply_rewind(call->reply, reply_start); /* other members know it */
+    /* Report the failure, because the other members have cached the script. */
+    reply_rewind(call->reply, reply_start);
     call_failed(call, rc);
 }
 
@@ -140,7 +148,8 @@ static void run_eval(struct call *call)
     if (eval_start(call, &script, n_keys) && eval_may_learn(call)) eval_learn(call, reply_start);
 }
 
-/* run_sha_or_text - eval_resolve() changes the words, not the row. */
+/* run_sha_or_text() dispatches on argv[0], because eval_resolve() rewrites the arguments but not
+ * the command definition. */
 static void run_sha_or_text(struct call *call)
 {
     if (slice_is(call->argv[0], "eval") || slice_is(call->argv[0], "eval_ro") ||

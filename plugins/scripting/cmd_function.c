@@ -1,8 +1,7 @@
-/* cmd_function.c - FUNCTION: the libraries of the catalogs.
+/* This file implements FUNCTION, which manages the function libraries in the replicated metadata.
  *
- * New libraries are first loaded into a catalog of their own.  They move over when nothing stands
- * in their way, so a command that fails has changed nothing.
- */
+ * New libraries are first loaded into a temporary staging store. They are moved into place only
+ * after all checks have passed, so a failed command changes nothing. */
 #include <ctype.h>
 
 #include "core/base/glob.h"
@@ -15,6 +14,8 @@
 
 enum function_policy { FUNCTION_APPEND, FUNCTION_REPLACE, FUNCTION_FLUSH };
 
+/* The libraries that FUNCTION LOAD or FUNCTION RESTORE is adding. A staging function that returns
+ * false or an error code has already written the error reply. */
 struct arrival {
     struct call *call;
     enum function_policy policy;
@@ -26,7 +27,7 @@ static struct catalog_item *first_library(const struct catalog *c)
     return c->queues[CATALOG_LIBRARY].oldest;
 }
 
-/* ---- libraries that arrive: functions that return false or not 0 have said why --------------- */
+/* ---- adding libraries ------------------------------------------------------------------------ */
 
 static int arrival_failed(struct call *call, int rc)
 {
@@ -34,7 +35,8 @@ static int arrival_failed(struct call *call, int rc)
     return rc;
 }
 
-/* arrival_add - taken: NULL, or the catalog whose libraries' names it may not have either. */
+/* staging_add() compiles a library and adds it to the staging store. If `taken` is not NULL, the
+ * library's name must not exist there either. */
 static bool arrival_add(struct arrival *a, struct slice body, const struct catalog *taken)
 {
     struct script script;
@@ -118,7 +120,8 @@ static void run_function_load(struct call *call)
     arrival_end(&a);
 }
 
-/* arrival_take - the library that the rest of a payload begins with. */
+/* staging_take() removes the first library from the rest of a FUNCTION DUMP payload and stages
+ * it. */
 static bool arrival_take(struct arrival *a, struct slice *rest)
 {
     unsigned type = (unsigned char)*rest->at;
@@ -166,7 +169,7 @@ static void run_function_restore(struct call *call)
     arrival_end(&a);
 }
 
-/* ---- libraries that leave -------------------------------------------------------------------- */
+/* ---- deleting libraries ---------------------------------------------------------------------- */
 
 static int function_delete(struct catalog *c, void *name)
 {
@@ -201,7 +204,7 @@ static void run_function_flush(struct call *call)
         reply_ok(call->reply);
 }
 
-/* ---- looking --------------------------------------------------------------------------------- */
+/* ---- read-only subcommands ------------------------------------------------------------------- */
 
 static void reply_field(struct reply *reply, const char *name, struct slice value)
 {
@@ -285,7 +288,8 @@ static void run_function_list(struct call *call)
 static void run_function_dump(struct call *call)
 {
     const struct catalog *c = catalog_of(call);
-    /* A library is charged more than the head and the tail that rdb_dump() gives its code. */
+    /* The buffer is large enough, because library_bytes counts more overhead per library than the
+     * header and trailer that rdb_dump() adds. */
     char *payload = mem_alloc(MEM_BUFFER, c->library_bytes + RDB_TAIL_BYTES);
     size_t bytes = 0;
 

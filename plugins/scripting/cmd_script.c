@@ -1,8 +1,7 @@
-/* cmd_script.c - SCRIPT: the scripts of the catalogs.
+/* This file implements SCRIPT, which manages the replicated script cache.
  *
- * While a member of the cluster may run a release without catalogs, each subcommand becomes one
- * about this node's own scripts (known.h), where it arrives.
- */
+ * While a cluster member may run a release without that cache, each subcommand is redirected on
+ * arrival to this node's local script cache (local_scripts.h). */
 #include "core/server/cmd_rows.h"
 #include "plugins/scripting/scripting.h"
 
@@ -33,9 +32,10 @@ static void script_reply_loaded(struct call *call, int rc, const char *sha)
     else call_error(call, "a script that is kept has at most %u MiB", CATALOG_BYTES_MAX >> 20);
 }
 
-/* ---- this node's own ------------------------------------------------------------------------- */
+/* ---- the local script cache ------------------------------------------------------------------ */
 
-/* own_tell - a node that misses it answers NOSCRIPT, which clients know how to mend. */
+/* broadcast_to_nodes() sends a load or flush to the local caches of the other nodes. A node that
+ * misses a load replies NOSCRIPT, and clients then resend the script. */
 static void own_tell(const struct call *call, enum known_news news, struct slice body)
 {
     const struct slice parts[] = {slice_of(&(char){(char)news}, 1), body};
@@ -83,7 +83,8 @@ static void run_own_flush(struct call *call)
 
 #define OWN(name, run) CMD_ROW(name, run, -2, COMMAND_NO_SCRIPT, "scripting", "2.6.0", "", "")
 
-/* script_arrives - this node's own scripts are flushed here in any case: no log knows them. */
+/* script_on_arrival() redirects a subcommand to the local cache if necessary. SCRIPT FLUSH always
+ * clears the local caches here, because no log entry affects them. */
 static int script_arrives(struct call *call, struct normalized *n)
 {
     static const struct command rows[] = {
@@ -101,7 +102,7 @@ static int script_arrives(struct call *call, struct normalized *n)
     return 0;
 }
 
-/* ---- the catalogs' --------------------------------------------------------------------------- */
+/* ---- the replicated script cache ------------------------------------------------------------- */
 
 static int script_add(struct catalog *c, void *name_and_body)
 {

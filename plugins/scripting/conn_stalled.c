@@ -1,4 +1,4 @@
-/* conn_stalled.c - see conn_stalled.h. */
+/* This file reads from and replies to idle connections while a script blocks their I/O thread. */
 #include "plugins/scripting/conn_stalled.h"
 
 #include <linux/sockios.h>
@@ -10,7 +10,9 @@
 #include "core/server/login.h"
 
 #define INPUT_BYTES 16384u
-#define OUTPUT_BYTES 2048u /* and one reply more: what an empty socket takes at once */
+/* No further command is answered once the replies reach this size, so that an empty socket accepts
+ * them in one send(). */
+#define OUTPUT_BYTES 2048u
 
 static bool stalled_is_idle(const struct conn *conn)
 {
@@ -23,7 +25,8 @@ static bool stalled_is_idle(const struct conn *conn)
            !s->reply_off && !s->reply_skip_next;
 }
 
-/* stalled_answer_input - how many bytes of the input have their replies. */
+/* answer_input() answers the commands at the front of `input` and returns the number of input bytes
+ * consumed. */
 static size_t stalled_answer_input(struct conn *conn, struct slice input, struct reply *reply,
                                    bool (*answer)(struct call *call))
 {
@@ -64,7 +67,7 @@ static bool stalled_can_send(const struct conn *conn)
     return ioctl(conn->fd, SIOCOUTQNSD, &n_unsent) == 0 && n_unsent == 0;
 }
 
-/* This and the next return false when the connection is broken. */
+/* serve_plain() and serve_filtered() return false if the connection is broken. */
 static bool stalled_serve_plain(struct conn *conn, struct reply *reply,
                                 bool (*answer)(struct call *call))
 {
@@ -100,7 +103,8 @@ void stalled_serve(struct loop *loop, bool (*answer)(struct call *call))
         reply_begin(&reply, conn->session.proto, 0);
         if (!(conn->filter != NULL ? stalled_serve_filtered : stalled_serve_plain)(conn, &reply,
                                                                                    answer))
-            shutdown(conn->fd, SHUT_RDWR); /* the loop closes it when it sees that */
+            /* The event loop detects the shutdown later and closes the connection. */
+            shutdown(conn->fd, SHUT_RDWR);
     }
     reply_free(&reply);
 }

@@ -1,16 +1,19 @@
-/* conn_stalled.h - answering clients from within a stall of their thread (base/stall.h).
+/* This header lets an I/O thread answer clients while a busy script blocks its event loop
+ * (core/base/stall.h).
  *
- * Only a connection that is owed nothing and watches no key is looked at, past libuv:
- * whole commands at the front of its socket are shown to answer(), and taken if it has replied.
- * What it declines stays in the socket, with all that follows, and is served after the stall.
- * Cost: a system call for each connection of the thread.
- */
+ * Only connections that have no pending replies and watch no keys are served, by reading their
+ * sockets directly instead of through libuv. Each complete command at the front of the socket is
+ * passed to answer(), and is consumed if answer() has replied. A command that answer() declines
+ * stays in the socket with all later input, and is served after the script has finished.
+ *
+ * Cost: one system call for each connection of the thread. */
 #ifndef PLUGINS_SCRIPTING_CONN_STALLED_H
 #define PLUGINS_SCRIPTING_CONN_STALLED_H
 
 #include "core/server/conn.h"
 
-/* stalled_serve - the call has a command, arguments, session and reply; nothing is locked. */
+/* busy_conns_serve() serves all eligible connections of the loop. The call that answer() receives
+ * has a command, arguments, a session and a reply, but no locked partitions. */
 void stalled_serve(struct loop *loop, bool (*answer)(struct call *call));
 
 #endif

@@ -1,4 +1,4 @@
-/* functions.c - see functions.h. */
+/* This file registers, encodes and looks up the functions of script libraries. */
 #include "plugins/scripting/functions.h"
 
 #define TOO_LARGE "ERR libraries may have %u MiB together: delete some"
@@ -38,7 +38,8 @@ struct registered functions_read(const struct catalog_item *function)
     const struct slice body = function->body;
     const size_t n = 1 + function->name.bytes;
 
-    if (body.bytes < n) return (struct registered){.name = function->name}; /* a damaged snapshot */
+    /* Only a damaged snapshot can produce such a short body. */
+    if (body.bytes < n) return (struct registered){.name = function->name};
     return (struct registered){
         .flags = (unsigned char)*body.at & ((1u << FUNCTIONS_FLAGS) - 1),
         .name = slice_of(body.at + 1, n - 1),
@@ -47,7 +48,7 @@ struct registered functions_read(const struct catalog_item *function)
 }
 
 struct compiling {
-    struct loom_source source; /* first */
+    struct loom_source source; /* Must be the first member. */
     struct catalog *to;
 };
 

@@ -1,7 +1,7 @@
-/* functions.h - the functions of libraries, as items of a catalog.  An item's name is in lower
- * case, and its body is
+/* This header stores the functions of libraries as items of the replicated metadata
+ * (core/store/catalog.h). An item's name is the function's name in lower case. Its body is:
  *
- *   u8 enum loom_function_flag, and FUNCTIONS_DESCRIBED | name as it was given | description
+ *   u8 flags (enum loom_function_flag, FUNCTIONS_DESCRIBED) | name in original case | description
  */
 #ifndef PLUGINS_SCRIPTING_FUNCTIONS_H
 #define PLUGINS_SCRIPTING_FUNCTIONS_H
@@ -13,21 +13,28 @@
     "character long"
 
 enum { FUNCTIONS_FLAGS = 5, FUNCTIONS_DESCRIBED = 128 };
-extern const char *const functions_flags[FUNCTIONS_FLAGS]; /* by their bits */
+/* The names of the function flags, indexed by bit position. */
+extern const char *const functions_flags[FUNCTIONS_FLAGS];
 
 struct registered {
     unsigned flags;
-    struct slice name, description; /* borrowed; description.at NULL: it has none */
+    /* Both are borrowed from the item. description.at is NULL if the function has no
+     * description. */
+    struct slice name, description;
 };
 
+/* functions_is_name() returns true if `name` is valid for a function or library. */
 bool functions_is_name(struct slice name);
-/* functions_find - a function of a catalog, by its name in any case; NULL: unknown. */
+/* functions_find() looks up a function by name, ignoring case. It returns NULL if the function is
+ * unknown. */
 const struct catalog_item *functions_find(const struct catalog *c, struct slice name);
+/* functions_read() decodes the body of a function's item. */
 struct registered functions_read(const struct catalog_item *function);
 
-/* functions_compile - the newest library of a catalog, which gets its functions.  false: the reply
- * says why not. */
+/* functions_compile() compiles `library`, which must be the newest library in `to`, and adds the
+ * functions that it registers. On failure it writes an error reply and returns false. */
 bool functions_compile(struct call *call, const struct script *library, struct catalog *to);
-void functions_failed(struct call *call, int rc); /* the reply for what catalog_add() says */
+/* functions_failed() writes the error reply for an error code from catalog_add(). */
+void functions_failed(struct call *call, int rc);
 
 #endif

@@ -1,4 +1,4 @@
-/* known.c - see known.h. */
+/* This file implements the node-local script cache and the SHA-1 lookup of scripts. */
 #include "plugins/scripting/known.h"
 
 #include <openssl/sha.h>

@@ -1,4 +1,4 @@
-/* language.c - see language.h. */
+/* This file implements the registry of script languages and runs a script in its language. */
 #include "plugins/scripting/language.h"
 
 #define NAME_LETTERS "abcdefghijklmnopqrstuvwxyz0123456789_"

@@ -1,4 +1,4 @@
-/* module.c - what the module "scripting" hands to the server. */
+/* This file defines the module "scripting": its setting, its statistics and its hooks. */
 #include "core/server/module.h"
 
 #include "plugins/scripting/scripting.h"

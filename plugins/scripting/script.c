@@ -1,4 +1,5 @@
-/* script.c - see script.h. */
+/* This file starts and ends script runs, enforces the step limit, and provides the host functions
+ * of struct loom_script. */
 #include "plugins/scripting/script.h"
 
 #include "core/base/log.h"
@@ -10,9 +11,11 @@
 #include "plugins/scripting/budget.h"
 #include "plugins/scripting/language.h"
 
-#define LOOK_STEPS 250000 /* between two signs of life: about a millisecond */
+/* Steps between two checks for SCRIPT KILL and progress reports, which is about one millisecond. */
+#define LOOK_STEPS 250000
 #define RECOUNTS_MAX 8u
-#define RUN_STEPS 1000 /* what a run is thought to take beside its steps */
+/* Estimated overhead of a run in steps, in addition to the steps that it counts. */
+#define RUN_STEPS 1000
 
 /* ---- steps ----------------------------------------------------------------------------------- */
 
@@ -62,14 +65,16 @@ static int script_go_on(struct loom_script *script)
     if (!run->terms.only_compiles &&
         !busy_goes_on(&run->busy, call, run->terms.is_function, is_logged || run->has_written))
         return script_stop(run, SCRIPT_KILLED);
-    blame_n_returns++; /* a plugin that counts its steps will end: no case for the watchdog */
+    /* Report progress to the watchdog. A plugin that counts its steps is bound to finish. */
+    blame_n_returns++;
     stall_goes_on();
     return 0;
 }
 
-/* ---- chance ---------------------------------------------------------------------------------- */
+/* ---- random numbers -------------------------------------------------------------------------- */
 
-/* script_key_state - a number that changes with the value of the first key that was declared. */
+/* script_key_state() returns a number that changes when the value of the script's first declared
+ * key changes. */
 static uint64_t script_key_state(struct script_run *run)
 {
     const struct call *call = run->door.call;
@@ -90,7 +95,8 @@ static uint64_t script_key_state(struct script_run *run)
     return hash;
 }
 
-/* The scripts of one entry share its time, so arguments and data have a say too. */
+/* script_seed() returns a deterministic random seed. The scripts of one log entry share a
+ * timestamp, so the seed also depends on the arguments and the data. */
 static uint64_t script_seed(struct loom_script *script)
 {
     struct script_run *run = script_run_of(script);
@@ -135,7 +141,7 @@ static void script_pass(struct loom_script *script, struct loom_span *reply)
     }
 }
 
-/* ---- the rest of the table ------------------------------------------------------------------- */
+/* ---- other host functions -------------------------------------------------------------------- */
 
 static bool script_knows(struct loom_script *script, struct loom_span command)
 {
@@ -191,7 +197,8 @@ bool script_begin(struct script_run *run, struct call *call, uint8_t set, struct
     door_call_begin(&run->door, call, set);
     run->door.public.script = &run->public;
     run->door.public.n_keys = 0;
-    run->door.public.resp3 = false; /* it is not in the log */
+    /* Always use RESP2, because the log does not record the client's protocol version. */
+    run->door.public.resp3 = false;
     run->terms = terms;
     run->buffers = x->script;
     run->buffers->n_runs++;
@@ -218,12 +225,15 @@ void script_end(struct script_run *run)
     run->door.call->executor->error_is_counted = run->has_counted_error &&
                                                  reply->bytes > run->door.reply_start &&
                                                  reply->at[run->door.reply_start] == '-';
-    for (size_t i = 0; i < 2; i++) { /* they give back blobs, and large buffers */
+    /* Resetting the replies releases their blobs and any large buffers. */
+    for (size_t i = 0; i < 2; i++) {
         reply_begin(&b->replies[i].said, 2, 0);
         if (b->replies[i].text.at != NULL) reply_begin(&b->replies[i].text, 2, 0);
     }
     b->n_steps += (uint64_t)(LOOM_SCRIPT_STEPS - run->public.steps_left + RUN_STEPS);
-    if (b->n_steps > LOOK_STEPS) { /* one entry of the log may hold thousands of short ones */
+    /* Report progress between runs too, because one log entry may contain thousands of short
+     * scripts. */
+    if (b->n_steps > LOOK_STEPS) {
         b->n_steps = 0;
         stall_goes_on();
     }

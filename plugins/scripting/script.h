@@ -1,12 +1,14 @@
-/* script.h - the host's side of loomcache/script.h: one run of a command that calls commands.
+/* The script host implements the server's side of loomcache/script.h. A "run" is one execution of a
+ * script, or of a plugin command that calls other commands. Its work is measured in deterministic
+ * steps.
  *
- *   script.c       its beginning and end, its steps, its chance
- *   script_call.c  a command that it calls: what may run, and with which keys
- *   budget.h       what those cost          busy.h      runs that take long
- *   language.h     who runs EVAL and FCALL
+ *   script.c       starts and ends a run, counts its steps and seeds its random numbers
+ *   script_call.c  checks and executes the commands that a script calls
+ *   budget.h       computes the cost of these commands
+ *   busy.h         tracks long-running scripts
+ *   language.h     registers the languages that run EVAL and FCALL
  *
- * Thread: the executor's, with all partitions of the call locked.
- */
+ * Thread: the executor's thread, with all partitions of the call locked. */
 #ifndef PLUGINS_SCRIPTING_SCRIPT_H
 #define PLUGINS_SCRIPTING_SCRIPT_H
 
@@ -17,60 +19,74 @@
 #include "plugins/acl/rights.h"
 #include "plugins/scripting/busy.h"
 
+/* The conditions under which a script runs. */
 struct script_terms {
     bool read_only, allows_oom;
-    bool is_full; /* there is no room, and nothing may be evicted */
-    bool is_old;  /* of an entry from before there was a budget (budget.h): it has steps alone */
+    bool is_full; /* True if memory is full and nothing may be evicted. */
+    /* True for a log entry from before command budgets (budget.h) existed. Only the step limit
+     * applies to it. */
+    bool is_old;
     bool is_function, only_compiles;
 };
 
-/* An executor's, from its first script on. */
+/* The buffers that an executor reuses for all scripts. They are allocated for its first script. */
 struct script_buffers {
-    /* Of two commands in turn, as one's reply may be the next one's argument. */
+    /* Consecutive commands alternate between the two entries, because one command's reply may be an
+     * argument of the next. */
     struct script_reply {
-        struct reply said, text; /* the latter: the same in one piece, or sorted */
+        struct reply said, text; /* The command's reply, and a contiguous or sorted copy of it. */
     } replies[2];
-    uint64_t n_runs, n_steps; /* the latter: of short runs, since it last gave a sign of life */
+    /* Number of runs, and the steps of short runs since the last call of stall_goes_on(). */
+    uint64_t n_runs, n_steps;
 };
 
 struct script_run {
-    struct loom_script public; /* first */
+    struct loom_script public; /* Must be the first member. */
     struct door_call door;
     struct script_terms terms;
     struct script_buffers *buffers;
-    bool is_replayed; /* other nodes, or a recovery, must come to the same data */
+    /* True if other nodes, or a recovery, run this script too and must produce the same data. */
+    bool is_replayed;
     bool has_written, has_ended;
-    bool has_counted_error; /* of its last command */
+    /* True if the last nested command failed and its error is already in the statistics. */
+    bool has_counted_error;
+    /* Number of bytes that the script may still add to the dataset. */
     int64_t bytes_left;
     uint32_t n_commands, n_recounts;
     struct session session;
     struct busy busy;
-    char refusal[REFUSAL_TEXT_BYTES]; /* last: it is not zeroed */
+    /* Must be the last member, because script_begin() does not zero it. */
+    char refusal[REFUSAL_TEXT_BYTES];
 };
 
-/* script_host_install - makes this host known to the core (core/command/script_host.h).  Call it
- * before commands are registered.  A second call changes nothing.  It needs no server.  [init] */
+/* script_host_install() registers this script host with the core (core/command/script_host.h). Call
+ * it during startup, before commands are registered. It needs no server, and a second call has no
+ * effect. */
 void script_host_install(void);
 
-/* script_begin - run->door is the call for its function, of this set (epoch.h).  false: the
- * reply says why it may not begin; else script_end() follows. */
+/* script_begin() starts a run and prepares the plugin API call in `run` for the language's
+ * function. `set` is the command set (epoch.h) of the plugin that provides that function.
+ * Returns: false, after writing an error reply, if the script may not run. Otherwise the caller
+ * must call script_end(). */
 bool script_begin(struct script_run *run, struct call *call, uint8_t set,
                   struct script_terms terms);
 void script_end(struct script_run *run);
 
-/* script_is_full - as a volatile node finds it; with a log that is for the leader to say. */
+/* script_is_full() returns true if this node's memory is full and the call does not come from a log
+ * entry. For a logged script, the leader makes that decision. */
 static inline bool script_is_full(const struct call *call)
 {
     return !call->applying && store_is_full(call->store);
 }
 
-/* catalog_of - the one that a locked call reads. */
+/* metadata_of() returns the replicated metadata, which includes the script cache, of the first
+ * partition that the call has locked. */
 static inline struct catalog *catalog_of(const struct call *call)
 {
     return store_partition(call->store, call_first(call))->catalog;
 }
 
-/* ---- between the files of this room ---------------------------------------------------------- */
+/* ---- shared by the files of the script host -------------------------------------------------- */
 
 enum script_stop { SCRIPT_OUT_OF_STEPS, SCRIPT_OUT_OF_BYTES, SCRIPT_KILLED, SCRIPT_NOMEM };
 
@@ -82,10 +98,11 @@ static inline struct script_reply *script_reply_of(const struct script_run *run)
 {
     return &run->buffers->replies[run->n_commands % 2];
 }
-/* script_stop - the first reason is the reply.  Returns LOOM_E_CANCELLED. */
+/* script_stop() ends the run with the error reply for `reason`, unless it has already ended. It
+ * returns LOOM_E_CANCELLED. */
 int script_stop(struct script_run *run, enum script_stop why);
 
-/* Of struct loom_script. */
+/* These functions implement the members `run` and `may_run` of struct loom_script. */
 int script_call(struct loom_script *script, uint32_t argc, const struct loom_span *argv, bool resp3,
                 struct loom_span *ret);
 int script_may_call(struct loom_script *script, uint32_t argc, const struct loom_span *argv);

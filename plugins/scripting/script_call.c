@@ -1,4 +1,5 @@
-/* script_call.c - a command that a script calls: what may run, and with which keys. */
+/* This file checks and executes the commands that a script calls. A script can catch the error
+ * texts in this file and store them, so they must be identical on every replica. */
 #include <stdlib.h>
 
 #include "core/base/mem.h"
@@ -9,13 +10,17 @@
 #include "plugins/acl/category.h"
 #include "plugins/scripting/budget.h"
 
-/* Part of what a log means. */
+/* These costs in steps determine how log entries are applied, so they must be the same on every
+ * replica. */
 #define COMMAND_STEPS 100
-#define RIGHTS_STEP_BYTES 16 /* of a user's rules, for each argument that they are held against */
+/* For each argument, a permission check costs one step per this many bytes of the user's rules. */
+#define RIGHTS_STEP_BYTES 16
 #define ALL_KEYS_STEPS 100000
 
-#define DEAR_STEPS 2000000 /* of one command: others are told before it runs */
-/* A reply beyond it has used up the steps as well, so where exactly it is cut does not matter. */
+/* Before a command that costs more steps than this, the thread announces that it will be busy. */
+#define DEAR_STEPS 2000000
+/* The size limit of a nested reply. A larger reply also exceeds the remaining steps, so the exact
+ * point of truncation cannot affect the result. */
 #define SAID_BYTES_MAX(n_steps) ((size_t)(n_steps) * LOOM_SCRIPT_STEP_BYTES + 4096)
 
 /* ---- may it run? ----------------------------------------------------------------------------- */
@@ -25,25 +30,30 @@ static bool nested_is(const struct command *row, const char *name)
     return strcmp(row->name, name) == 0;
 }
 
+/* nested_is_wide() returns true if the command may access all partitions, as KEYS and FLUSHALL
+ * do. */
 static bool nested_is_wide(const struct command *row)
 {
     return row->flags & (COMMAND_ALL_KEYS | COMMAND_OWN_LOCKS);
 }
 
-/* nested_is_local - its answer tells of one node's tables, policy or memory. */
+/* nested_is_local() returns true if the command's reply depends on one node's hash tables, eviction
+ * policy or memory. */
 static bool nested_is_local(const struct command *row)
 {
     return nested_is(row, "scan") || nested_is(row, "randomkey") || nested_is(row, "dbsize") ||
            strncmp(row->name, "object|", 7) == 0 || strncmp(row->name, "memory|", 7) == 0;
 }
 
-/* nested_is_wait - a script does not wait, and knows of no copy of what it has written. */
+/* nested_is_wait() returns true for WAIT and WAITAOF. In a script they return 0 immediately,
+ * because a script cannot block and its writes have not been replicated yet. */
 static bool nested_is_wait(const struct script_run *run, const struct command *row)
 {
     return !run->terms.is_old && (nested_is(row, "wait") || nested_is(row, "waitaof"));
 }
 
-/* nested_refusal - why this row may not run here; NULL: it may. */
+/* nested_refusal() returns an error message if the command may not run in this script, and NULL
+ * otherwise. */
 static const char *nested_refusal(const struct script_run *run, const struct command *row)
 {
     const struct call *call = run->door.call;
@@ -69,7 +79,8 @@ static const char *nested_refusal(const struct script_run *run, const struct com
     return NULL;
 }
 
-/* nested_find - its row.  Returns an error's text, or NULL. */
+/* nested_find() sets call->command and checks the number of arguments. It returns an error message,
+ * or NULL on success. */
 static const char *nested_find(struct call *call)
 {
     if (call->argc == 0) return "Please specify at least one argument for this call";
@@ -95,7 +106,8 @@ static bool nested_is_allowed(struct script_run *run, const struct call *call, s
     return rights_allow(rights, call->command, call->argc, call->argv, run->session.db, ret);
 }
 
-/* nested_judge - by the rights of the script's caller.  Returns an error's text, or NULL. */
+/* nested_authorize() checks the command against the ACL permissions of the script's caller. It
+ * returns an error message, or NULL if the command is allowed. */
 static const char *nested_judge(struct script_run *run, const struct call *call)
 {
     const struct execute_hooks *hooks = &call->executor->hooks;
@@ -106,7 +118,8 @@ static const char *nested_judge(struct script_run *run, const struct call *call)
     return refusal_text(&refusal, run->session.rights, false, run->refusal);
 }
 
-/* nested_make_keys - declared or not, they must lie in the partitions that are locked. */
+/* nested_make_keys() sets call->keys. The keys need not be declared, but they must be in the locked
+ * partitions. It returns an error message, or NULL on success. */
 static const char *nested_make_keys(struct script_run *run, struct call *call)
 {
     struct executor *x = call->executor;
@@ -134,7 +147,8 @@ static const char *nested_make_keys(struct script_run *run, struct call *call)
 
 /* ---- running it ------------------------------------------------------------------------------ */
 
-/* nested_string_bytes - the length of the first key's string; 0: it has none. */
+/* nested_string_bytes() returns the length of the string at the first key, or 0 if that key holds
+ * no string. */
 static uint64_t nested_string_bytes(const struct call *call)
 {
     loom_entry *entry = partition_find(&call->keys[0], STORE_PEEK);
@@ -142,8 +156,10 @@ static uint64_t nested_string_bytes(const struct call *call)
     return entry != NULL && call_is_string(entry) ? value_bytes(entry) : 0;
 }
 
-/* nested_prepare - what only reads leaves what has expired, as it does in EXEC.  A script that
- * has written is not stopped half way by the limit, and none of its keys is evicted under it. */
+/* nested_prepare() sets (`on`) or restores the partitions' flags around a command. As in EXEC, a
+ * read from a log entry does not remove expired keys. A script that has already written may exceed
+ * the memory limit, so that it is not stopped halfway and none of its keys is evicted while it
+ * runs. */
 static void nested_prepare(const struct script_run *run, const struct call *call, bool on)
 {
     for (uint32_t i = 0; i < call->n_keys; i++) {
@@ -154,8 +170,9 @@ static void nested_prepare(const struct script_run *run, const struct call *call
     }
 }
 
-/* nested_execute - all times are by the clock of the stamps: the distance to the system's clock is
- * a node's own. */
+/* nested_execute() runs the command and charges its cost. It disables the clock skew correction, so
+ * that all times follow the log's timestamps. The offset to the system clock differs between
+ * nodes. */
 static void nested_execute(struct script_run *run, struct call *call)
 {
     struct executor *x = call->executor;
@@ -181,7 +198,8 @@ static void nested_execute(struct script_run *run, struct call *call)
     if (after > before) loom_spend(&run->public, (after - before) / LOOM_SCRIPT_STEP_BYTES);
 }
 
-/* nested_answer - true: it is one that is answered without being run. */
+/* nested_answer() replies to commands that the host answers without executing them. It returns true
+ * if it has replied. */
 static bool nested_answer(const struct script_run *run, struct call *call)
 {
     const struct command *row = call->command;
@@ -196,7 +214,7 @@ static bool nested_answer(const struct script_run *run, struct call *call)
         reply_raw(call->reply, none, strlen(none));
     } else if ((row->flags & COMMAND_GROWS) && run->terms.is_full && !run->terms.allows_oom &&
                !run->has_written &&
-               /* before epoch 2, SMOVE did not count */
+               /* Before epoch 2, SMOVE was not refused when memory was full. */
                (epochs_load(call->executor->epochs).of[EPOCH_OWN_SET] >= 2 ||
                 !nested_is(row, "smove"))) {
         call_failed(call, LOOM_E_NOSPACE);
@@ -218,20 +236,22 @@ static void nested_run(struct script_run *run, struct call *call)
         script_stop(run, SCRIPT_KILLED);
         return;
     }
-    if (run->busy.call == NULL && has_effects)
-        run->busy.has_effects = true; /* it may become busy while it pays for this very command */
+    /* Record the write now, because the script may become busy during this very command. */
+    if (run->busy.call == NULL && has_effects) run->busy.has_effects = true;
     nested_execute(run, call);
     if (run->has_ended || call->reply->failed != REPLY_WELL || *call->reply->at == '-') return;
     if (flags & COMMAND_WRITE) run->has_written = true;
     if ((flags & COMMAND_PUBLISHES) && run->is_replayed) {
-        reply_rewind(call->reply, 0); /* each node has other subscribers */
+        /* Return 0, because the number of subscribers differs between nodes. */
+        reply_rewind(call->reply, 0);
         reply_int(call->reply, 0);
     }
 }
 
 /* ---- its reply ------------------------------------------------------------------------------- */
 
-/* said_join - which values are blobs is a node's setting: no steps for this. */
+/* result_flatten() copies a reply that references blobs into one buffer. It costs no steps, because
+ * a node's own settings decide which values are blobs. */
 static void said_join(const struct reply *said, struct reply *to)
 {
     struct iovec pieces[64];
@@ -252,7 +272,8 @@ static int said_compare(const void *left, const void *right)
     return order != 0 ? order : (a->bytes > b->bytes) - (a->bytes < b->bytes);
 }
 
-/* said_sort - an array of strings: KEYS finds them in the order of one node's tables. */
+/* result_sort() sorts the array of strings that KEYS returned, because its order depends on one
+ * node's hash tables. */
 static void said_sort(const struct reply *said, struct reply *to)
 {
     struct loom_span rest = {said->at, said->bytes};
@@ -274,7 +295,8 @@ static void said_sort(const struct reply *said, struct reply *to)
     mem_free(MEM_BUFFER, all);
 }
 
-/* nested_said - the reply in one piece, paid for. */
+/* nested_result() charges the steps for the command's reply and returns the reply as one contiguous
+ * buffer. */
 static int nested_said(struct script_run *run, const struct call *call, struct loom_span *ret)
 {
     const struct reply *said = call->reply;
@@ -313,7 +335,8 @@ static struct call nested_make(struct script_run *run, uint32_t argc, const stru
                          .detached = true};
 }
 
-/* nested_count - only where the script's client is.  said.at NULL: it was refused. */
+/* nested_count() updates the command statistics, but only on the thread of the script's client.
+ * result.at is NULL if the command was refused. */
 static void nested_count(struct script_run *run, const struct call *call, struct loom_span said)
 {
     struct slice error = {0};
@@ -331,7 +354,8 @@ int script_may_call(struct loom_script *script, uint32_t argc, const struct loom
 {
     struct script_run *run = script_run_of(script);
     struct call call = nested_make(run, argc, argv);
-    /* No script may call LOOM.ONCE, and what that carries may be known to one replica alone. */
+    /* A script may never call LOOM.ONCE. Its wrapped command is not checked, because it may exist
+     * on only one replica. */
     bool may = nested_find(&call) == NULL && call.command->shape != SHAPE_WRAPPER &&
                nested_is_allowed(run, &call, &(struct refusal){0});
 

@@ -1,4 +1,4 @@
-/* scripting.h - what the commands of this module and module.c have of each other. */
+/* This header declares the functions that the scripting commands and module.c share. */
 #ifndef PLUGINS_SCRIPTING_SCRIPTING_H
 #define PLUGINS_SCRIPTING_SCRIPTING_H
 
@@ -8,39 +8,49 @@
 
 #define SCRIPT_UNKNOWN "NOSCRIPT No matching script. Please use EVAL."
 
-/* Of a row that is about the catalog: it locks, and goes to its group, as a script does. */
+/* Flags for a command that accesses the script cache. Such a command takes locks and is routed to
+ * its Raft group like a script. */
 #define CATALOG_ROW (COMMAND_SCRIPT | COMMAND_ALL_KEYS | COMMAND_NO_SCRIPT | COMMAND_PROTOCOL_3)
 
 extern const struct command command_rows_eval[], command_rows_script[], command_rows_function[];
 
-struct known *known_of(const struct server *server); /* [any-thread] */
+/* local_scripts_of() returns the node's local script cache. Any thread may call it. */
+struct known *known_of(const struct server *server);
 
-/* scripting_stalled - an I/O thread is: beyond the threshold its idle clients are answered. */
+/* scripting_on_busy() is called while a script blocks an I/O thread. Once the script exceeds
+ * server.script_busy_after, it answers the thread's idle clients. */
 void scripting_stalled(struct loop *loop);
 
-/* catalogs_are_in_force - no member runs a release without them, or did when the entry was made. */
+/* script_cache_is_replicated() returns true if all members support the replicated script cache. For
+ * a call from a log entry, the result refers to the time when the entry was created. */
 bool catalogs_are_in_force(const struct call *call);
-/* catalogs_change - each that the call has locked, until change() fails; returns its result.  There
- * are several on a node of its own with several groups, which may become a cluster. */
+/* script_cache_update() calls update() for the metadata of each Raft group that the call has
+ * locked. It stops at the first error and returns it. A standalone node can have several groups,
+ * because it may become a cluster later. */
 int catalogs_change(struct call *call, int (*change)(struct catalog *c, void *arg), void *arg);
-/* catalogs_are_all_locked - false: the reply says that a transaction cannot reach all groups. */
+/* script_cache_is_all_locked() returns false, after writing an error reply, if the call is in a
+ * transaction that does not cover all Raft groups. */
 bool catalogs_are_all_locked(struct call *call);
-/* catalogs_count - of this node's groups: the most that one has; bytes and evictions of all. */
+/* script_cache_totals() returns statistics for this node's Raft groups. The item counts are the
+ * maximum over the groups, and the bytes and evictions are sums. */
 struct catalogs_count {
     uint64_t n[CATALOG_KINDS], bytes, n_evicted;
 } catalogs_count(const struct store *store);
 
-/* A script as a client sent it, its shebang understood.  It borrows the text. */
+/* A script with its shebang line parsed. It borrows the text that the client sent. */
 struct script {
     const struct language *language;
     struct loom_source source;
     struct script_terms terms;
 };
 
-/* script_parse - hash: as a catalog has it, or 0.  false: the reply says what is wrong. */
+/* script_parse() parses the optional shebang line of a script. script_parse_library() parses the
+ * mandatory one of a library and returns the library's name. `hash` is the hash from the script
+ * cache, or 0 to compute it. On failure both write an error reply and return false. */
 bool script_parse(struct call *call, struct slice text, uint64_t hash, struct script *ret);
 bool script_parse_library(struct call *call, struct slice text, uint64_t hash, struct script *ret,
                           struct slice *ret_name);
-struct slice script_language_of(struct slice library); /* its name, as it is written there */
+/* script_language_of() returns the language name as written in a library's shebang line. */
+struct slice script_language_of(struct slice library);
 
 #endif

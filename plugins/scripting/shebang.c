@@ -1,10 +1,11 @@
-/* shebang.c - the first line of a script or a library. */
+/* This file parses the shebang line (#!lua ...) of a script or function library. */
 #include "plugins/scripting/functions.h"
 #include "plugins/scripting/scripting.h"
 
 static const char blanks[] = " \t\r";
 
-/* shebang_word - take the next one off the text; empty: there is none. */
+/* shebang_word() removes the next word from *text and returns it, or returns an empty slice if none
+ * is left. `separators` lists the characters between words. */
 static struct slice shebang_word(struct slice *text, const char *between)
 {
     const char *at = text->at, *end = at + text->bytes;
@@ -33,7 +34,8 @@ static bool shebang_flags(struct call *call, struct slice flags, struct script *
     return true;
 }
 
-/* script_make - code: where it begins in the text. */
+/* script_make() initializes a script. `code` points to the position in `text` where the code
+ * begins, after any shebang line. */
 static struct script script_make(struct slice text, const char *code, uint64_t hash)
 {
     return (struct script){

@@ -1,10 +1,13 @@
-/* stalled.c - what other clients are answered while a script keeps their thread. */
+/* This file decides how other clients are answered while a long-running script blocks their I/O
+ * thread. */
 #include "core/command/transaction.h"
 #include "plugins/scripting/conn_stalled.h"
 #include "plugins/scripting/scripting.h"
 
-/* stalled_answer - what changes a connection (SELECT, WATCH) waits: the commands behind it must not
- * run without it.  A transaction that has been refused a command runs none. */
+/* answer_while_busy() replies to one command and returns true, or returns false to leave it for
+ * later. Commands that change the connection's state, such as SELECT and WATCH, must wait, because
+ * the commands that follow depend on them. If a command in MULTI gets -BUSY, the whole transaction
+ * is aborted. */
 static bool stalled_answer(struct call *call)
 {
     const struct command *row = call->command;
@@ -14,7 +17,9 @@ static bool stalled_answer(struct call *call)
     if (session_in_multi(call->session) && strcmp(row->name, "exec") == 0) {
         reply_error(call->reply, "EXECABORT Transaction discarded because of: " BUSY_ERROR,
                     is_function ? "FUNCTION" : "SCRIPT");
-        transaction_free(call->session); /* it has no watches, which would lock partitions */
+        /* This is safe, because the client watches no keys. Removing watches would lock
+         * partitions. */
+        transaction_free(call->session);
     } else if (row->run == busy_kill || strcmp(row->name, "function|stats") == 0 ||
                strcmp(row->name, "multi") == 0) {
         if (session_in_multi(call->session)) return false;
