@@ -31,8 +31,8 @@ enum change_kind { CHANGE_SETUSER, CHANGE_DELUSER, CHANGE_LOAD, CHANGE_SAVE };
 
 /* An ACL update is one ACL SETUSER, DELUSER, LOAD or SAVE command, from its arrival to its
  * reply. */
-struct change {
-    struct change *next;
+struct acl_update {
+    struct acl_update *next;
     enum change_kind kind;
     struct loop *loop;
     struct promise *request; /* The client's pending reply, which belongs to `loop`. */
@@ -52,21 +52,21 @@ struct change {
 /* acl_update_new() creates an update from the arguments of the call. It returns NULL if memory is
  * exhausted.
  * Thread: the client's I/O thread. */
-struct change *change_new(const struct call *call, enum change_kind kind);
+struct acl_update *change_new(const struct call *call, enum change_kind kind);
 /* acl_update_free() erases the update, which may contain passwords, and frees it. It accepts
  * NULL. */
-void change_free(struct change *update);
+void change_free(struct acl_update *update);
 /* acl_update_compute() computes the shared users (user_table.h) that result from the update, and
  * serializes them into *ret in the format of the replicated ACL state. *ret_differs is true if they
  * differ from the current shared users. New users get `created_version`. LOAD reads the ACL file,
  * and SAVE writes it.
  * Returns: false on failure, with update->error set.
  * Thread: the control thread, with edit_lock held. */
-bool change_make(struct change *update, struct directory *table, uint64_t created_version,
+bool change_make(struct acl_update *update, struct directory *table, uint64_t created_version,
                  struct text *ret, bool *ret_differs);
 /* acl_update_finish() passes the update to the client's I/O thread, which sends the reply and frees
  * the update. It returns false if memory is exhausted; the caller must then retry later. */
-bool change_end(struct change *update);
+bool change_end(struct acl_update *update);
 
 /* ---- acl_state.c and cmd_loom_users.c: the replicated ACL state ------------------------------ */
 
@@ -167,17 +167,17 @@ struct keeper {
     pthread_mutex_t lock;
     bool is_open;
     /* Updates that wait to be processed, in order of arrival. */
-    struct change *arrived, **arrived_end;
+    struct acl_update *arrived, **arrived_end;
     /* Number of updates that have not been answered yet. */
     uint32_t n_changes;
     /* The latest version that each other node has announced, and when it was received. */
     struct node_version {
-        uint64_t id, version, heard_ns;
+        uint64_t id, version, received_ns;
     } nodes[CLUSTER_NODES_MAX];
     uv_async_t wake;
     uv_timer_t timer;
     /* The update being processed, and the list of updates that wait until all nodes have them. */
-    struct change *current, *spreading;
+    struct acl_update *current, *spreading;
     bool is_writing; /* True while the write for the current update is in progress. */
     /* A sweep rechecks the connections of one I/O thread; see auth_sweep(). These members hold
      * generations of the user table: the requested generation (atomic) and, for each I/O thread,

@@ -11,14 +11,14 @@
 
 #define FIRST_ARG 2u
 
-struct change *change_new(const struct call *call, enum change_kind kind)
+struct acl_update *change_new(const struct call *call, enum change_kind kind)
 {
     struct conn *conn = conn_of(call->session);
     uint32_t n = call->argc - FIRST_ARG;
-    size_t bytes = sizeof(struct change) + n * sizeof(struct slice);
+    size_t bytes = sizeof(struct acl_update) + n * sizeof(struct slice);
 
     for (uint32_t i = 0; i < n; i++) bytes += call->argv[FIRST_ARG + i].bytes;
-    struct change *update = mem_zalloc(MEM_CONN, bytes);
+    struct acl_update *update = mem_zalloc(MEM_CONN, bytes);
 
     if (update == NULL) return NULL;
     update->kind = kind;
@@ -36,7 +36,7 @@ struct change *change_new(const struct call *call, enum change_kind kind)
     return update;
 }
 
-void change_free(struct change *update)
+void change_free(struct acl_update *update)
 {
     if (update != NULL) explicit_bzero(update, update->bytes);
     mem_free(MEM_CONN, update);
@@ -53,7 +53,7 @@ static int check_not_local(const struct directory *table, struct slice name, str
                      CMD_SHOWN(name, USER_NAME_MAX));
 }
 
-static int make_setuser(struct change *update, const struct directory *table,
+static int make_setuser(struct acl_update *update, const struct directory *table,
                         uint64_t created_version, struct users *users)
 {
     const struct user_rules rules = {update->words[0], update->words + 1, update->n_words - 1,
@@ -69,7 +69,8 @@ static int make_setuser(struct change *update, const struct directory *table,
     return rc;
 }
 
-static int make_deluser(struct change *update, const struct directory *table, struct users *users)
+static int make_deluser(struct acl_update *update, const struct directory *table,
+                        struct users *users)
 {
     update->n_deleted = 0;
     for (uint32_t i = 0; i < update->n_words; i++) {
@@ -84,7 +85,7 @@ static int make_deluser(struct change *update, const struct directory *table, st
 
 /* make_save() writes the ACL file. It omits users that a user in [users] overrides, because the
  * next start would reject a file with such duplicates. */
-static int make_save(struct change *update, const struct directory *table,
+static int make_save(struct acl_update *update, const struct directory *table,
                      const struct users *users)
 {
     struct users saved = {0};
@@ -96,7 +97,7 @@ static int make_save(struct change *update, const struct directory *table,
     return rc;
 }
 
-static int make_users(struct change *update, struct directory *table, uint64_t created_version,
+static int make_users(struct acl_update *update, struct directory *table, uint64_t created_version,
                       struct users *ret)
 {
     const struct users *shared = directory_common(table);
@@ -111,7 +112,7 @@ static int make_users(struct change *update, struct directory *table, uint64_t c
     return make_save(update, table, ret);
 }
 
-bool change_make(struct change *update, struct directory *table, uint64_t created_version,
+bool change_make(struct acl_update *update, struct directory *table, uint64_t created_version,
                  struct text *ret, bool *ret_differs)
 {
     const struct user *old_default = users_find(directory_common(table), USER_DEFAULT);
@@ -148,7 +149,7 @@ bool change_make(struct change *update, struct directory *table, uint64_t create
 
 /* acl_update_audit() records the update in the audit log. It logs user names but never rules. It
  * logs no names for a failed update, because an invalid name may be a misplaced password. */
-static void acl_update_audit(const struct change *update, struct server *server)
+static void acl_update_audit(const struct acl_update *update, struct server *server)
 {
     static const char *const names[] = {"SETUSER", "DELUSER", "LOAD", "SAVE"};
     const struct audit_event event = {AUDIT_USER,
@@ -166,7 +167,7 @@ static void acl_update_audit(const struct change *update, struct server *server)
 
 static void acl_update_reply(struct loop *loop, void *arg)
 {
-    struct change *update = arg;
+    struct acl_update *update = arg;
     struct reply reply = {0};
 
     reply_begin(&reply, 2, 0);
@@ -178,7 +179,7 @@ static void acl_update_reply(struct loop *loop, void *arg)
     change_free(update);
 }
 
-bool change_end(struct change *update)
+bool change_end(struct acl_update *update)
 {
     return loop_post(update->loop, acl_update_reply, update) == 0;
 }

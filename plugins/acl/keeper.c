@@ -36,7 +36,7 @@ void keeper_wake(struct acl *acl)
 void keeper_take(struct call *call, enum change_kind kind)
 {
     struct keeper *queue = &acl_of(server_of(call))->keeper;
-    struct change *update = change_new(call, kind);
+    struct acl_update *update = change_new(call, kind);
 
     pthread_mutex_lock(&queue->lock);
     if (!queue->is_open) {
@@ -96,14 +96,15 @@ static int on_version_received(void *arg, struct slice payload)
 {
     struct keeper *queue = &((struct acl *)arg)->keeper;
     struct unpack u = unpack_of(payload);
-    struct node_version received = {.id = unpack_u64(&u), .heard_ns = clock_monotonic_ns()};
+    struct node_version received = {.id = unpack_u64(&u), .received_ns = clock_monotonic_ns()};
     struct node_version *slot = queue->nodes;
 
     received.version = unpack_u64(&u);
     if (u.bad) return LOOM_E_INVALID;
     pthread_mutex_lock(&queue->lock);
     for (struct node_version *at = slot; at < queue->nodes + CLUSTER_NODES_MAX; at++)
-        if (slot->id != received.id && (at->id == received.id || at->heard_ns < slot->heard_ns))
+        if (slot->id != received.id &&
+            (at->id == received.id || at->received_ns < slot->received_ns))
             slot = at;
     if (queue->is_open && (slot->version != received.version || slot->id != received.id ||
                            received.version != METRIC_READ(((struct acl *)arg)->ledger.version)))
@@ -135,9 +136,9 @@ static void check_peer_versions(struct acl *acl, uint64_t now_ns)
 
     pthread_mutex_lock(&queue->lock);
     for (const struct node_version *at = queue->nodes; at < queue->nodes + CLUSTER_NODES_MAX; at++)
-        if (at->version > state->version && at->heard_ns + 2 * state->lease_ns > now_ns) {
+        if (at->version > state->version && at->received_ns + 2 * state->lease_ns > now_ns) {
             has_newer_peer = true;
-            if (at->heard_ns > state->read.sent_ns && state->doubted_ns == 0)
+            if (at->received_ns > state->read.sent_ns && state->doubted_ns == 0)
                 state->doubted_ns = now_ns;
         }
     pthread_mutex_unlock(&queue->lock);
@@ -162,12 +163,12 @@ static bool others_have(struct acl *acl, uint64_t version, uint64_t since_ns)
 
     pthread_mutex_lock(&acl->keeper.lock);
     for (at = nodes; at < end; at++)
-        if (at->id != 0 && at->heard_ns + 2 * acl->ledger.lease_ns > since_ns)
-            all &= at->version >= version && at->heard_ns >= since_ns;
+        if (at->id != 0 && at->received_ns + 2 * acl->ledger.lease_ns > since_ns)
+            all &= at->version >= version && at->received_ns >= since_ns;
     for (size_t i = 0; i < n; i++) {
         if (members[i].leaving && !members[i].linked) continue;
         for (at = nodes; at < end && at->id != members[i].id;) at++;
-        all &= at < end && at->version >= version && at->heard_ns >= since_ns;
+        all &= at < end && at->version >= version && at->received_ns >= since_ns;
     }
     pthread_mutex_unlock(&acl->keeper.lock);
     return all;
@@ -190,7 +191,7 @@ static bool others_are_linked(struct acl *acl)
 static void current_start_propagation(struct acl *acl, uint64_t now_ns)
 {
     struct keeper *queue = &acl->keeper;
-    struct change *update = queue->current;
+    struct acl_update *update = queue->current;
 
     update->spread_ns = now_ns + acl->ledger.lease_ns + acl->ledger.lease_ns / 4;
     update->next = queue->spreading;
@@ -200,7 +201,8 @@ static void current_start_propagation(struct acl *acl, uint64_t now_ns)
 
 /* current_obstacle() returns an error reply that explains why no update can be made now, or NULL if
  * one can. */
-static const char *current_obstacle(struct acl *acl, const struct change *update, uint64_t now_ns)
+static const char *current_obstacle(struct acl *acl, const struct acl_update *update,
+                                    uint64_t now_ns)
 {
     const struct ledger *state = &acl->ledger;
     const struct cluster *cluster = acl->server->cluster;
@@ -214,7 +216,7 @@ static const char *current_obstacle(struct acl *acl, const struct change *update
                : needs_all_members;
 }
 
-static void current_propose(struct acl *acl, struct change *update, uint64_t now_ns)
+static void current_propose(struct acl *acl, struct acl_update *update, uint64_t now_ns)
 {
     struct ledger *state = &acl->ledger;
     bool announces = state->folder != NULL && state->version == 0, differs;
@@ -243,7 +245,7 @@ static void current_propose(struct acl *acl, struct change *update, uint64_t now
 static bool current_step(struct acl *acl, uint64_t now_ns)
 {
     struct keeper *queue = &acl->keeper;
-    struct change *update = queue->current;
+    struct acl_update *update = queue->current;
 
     if (update->began_ns == 0) update->began_ns = now_ns;
     if (queue->is_writing) {
@@ -275,7 +277,7 @@ static bool update_queue_next(struct keeper *queue)
     return queue->current != NULL;
 }
 
-static bool has_propagated(struct acl *acl, const struct change *update, bool has_swept,
+static bool has_propagated(struct acl *acl, const struct acl_update *update, bool has_swept,
                            uint64_t now_ns)
 {
     if (update->error.code != 0 || update->kind == CHANGE_SAVE) return true;
@@ -290,8 +292,8 @@ static void update_queue_reply(struct acl *acl, bool has_swept, uint64_t now_ns)
 {
     struct keeper *queue = &acl->keeper;
 
-    for (struct change **at = &queue->spreading, *update; (update = *at) != NULL;) {
-        struct change *next = update->next;
+    for (struct acl_update **at = &queue->spreading, *update; (update = *at) != NULL;) {
+        struct acl_update *next = update->next;
 
         if (!has_propagated(acl, update, has_swept, now_ns) || !change_end(update)) {
             at = &update->next;
@@ -363,7 +365,7 @@ void keeper_close(struct acl *acl)
     uv_close((uv_handle_t *)&queue->wake, NULL);
     uv_close((uv_handle_t *)&queue->timer, NULL);
     while (update_queue_next(queue)) current_start_propagation(acl, 0);
-    for (struct change *update = queue->spreading, *next; update != NULL; update = next) {
+    for (struct acl_update *update = queue->spreading, *next; update != NULL; update = next) {
         next = update->next;
         error_set(
             &update->error, LOOM_E_CANCELLED,

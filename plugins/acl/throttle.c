@@ -30,7 +30,7 @@ static struct throttle_place *throttle_find_entry(struct throttle *t, uint64_t k
 
     for (struct throttle_place *at = set; at < set + THROTTLE_WAYS; at++) {
         if (at->key == key) return at;
-        if (at->forgiven_ms < least->forgiven_ms) least = at;
+        if (at->expires_ms < least->expires_ms) least = at;
     }
     return least;
 }
@@ -44,7 +44,7 @@ enum throttle_answer throttle_ask(struct throttle *t, uint64_t key, uint64_t now
     struct throttle_place *entry = throttle_find_entry(t, key);
 
     if (delay_ms != 0 && entry->key == key &&
-        entry->forgiven_ms > now_ms + (THROTTLE_BURST - 1) * delay_ms) {
+        entry->expires_ms > now_ms + (THROTTLE_BURST - 1) * delay_ms) {
         if (now_ms >= entry->counted_ms + COUNTED_MS) entry->n_waiting = 0;
         if (entry->n_waiting == 0) entry->counted_ms = now_ms;
         answer = entry->n_waiting++ < THROTTLE_WAITING_MAX ? THROTTLE_WAIT : THROTTLE_REFUSE;
@@ -60,8 +60,8 @@ void throttle_count_failure(struct throttle *t, uint64_t key, uint64_t now_ms)
     pthread_mutex_lock(&t->lock);
     struct throttle_place *entry = throttle_find_entry(t, key);
 
-    if (entry->key != key || entry->forgiven_ms < now_ms)
-        *entry = (struct throttle_place){.key = key, .forgiven_ms = now_ms};
-    entry->forgiven_ms += METRIC_READ(t->delay_ms);
+    if (entry->key != key || entry->expires_ms < now_ms)
+        *entry = (struct throttle_place){.key = key, .expires_ms = now_ms};
+    entry->expires_ms += METRIC_READ(t->delay_ms);
     pthread_mutex_unlock(&t->lock);
 }

@@ -31,7 +31,7 @@ struct throttle {
     uint64_t n_waits, n_refusals;
     struct throttle_place {
         /* The result of throttle_key(), and the time when all failures of this key have expired. */
-        uint64_t key, forgiven_ms;
+        uint64_t key, expires_ms;
         uint64_t counted_ms; /* Start of the interval in which n_waiting counts attempts. */
         uint32_t n_waiting;
     } places[THROTTLE_SETS][THROTTLE_WAYS];

@@ -17,13 +17,13 @@
 #define RETRY_MS 1000u
 #define ADDRESS_SLOTS 1024u
 
-enum verdict { WRITE_PENDING, WRITE_SYNCED, WRITE_FAILED };
+enum audit_write_result { WRITE_PENDING, WRITE_SYNCED, WRITE_FAILED };
 
 struct queue {
     /* A ring buffer. The writer thread owns the entries from n_taken up to n_added. */
     struct entry entries[RECORDER_QUEUE];
     /* For each entry, where to store the result for a waiting thread, or NULL. */
-    enum verdict *verdicts[RECORDER_QUEUE];
+    enum audit_write_result *verdicts[RECORDER_QUEUE];
     uint64_t n_added, n_taken;
     /* Number of dropped events that have not been reported in the audit log yet. */
     uint64_t n_unsaid;
@@ -87,7 +87,7 @@ static bool is_flood(struct queue *queue, const char *from)
 static bool await_write(struct recorder *r, struct queue *queue, uint64_t slot)
 {
     uint64_t until_ms = monotonic_ms() + RECORDER_WAIT_MS;
-    enum verdict result = WRITE_PENDING;
+    enum audit_write_result result = WRITE_PENDING;
 
     queue->verdicts[slot] = &result;
     queue->retry_at_ms = 0;
@@ -183,7 +183,7 @@ static int write_entries(const struct recorder *r, struct queue *queue, uint64_t
 static void notify_waiters(struct recorder *r, struct queue *queue, uint64_t end, bool is_durable)
 {
     for (uint64_t at = queue->n_taken; at < end; at++) {
-        enum verdict **result = &queue->verdicts[at % RECORDER_QUEUE];
+        enum audit_write_result **result = &queue->verdicts[at % RECORDER_QUEUE];
 
         if (*result == NULL) continue;
         **result = is_durable ? WRITE_SYNCED : WRITE_FAILED;

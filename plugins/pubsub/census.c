@@ -11,9 +11,9 @@
 #define HEAD_BYTES_MAX 17u
 
 /* The number of subscriptions that one other node has to one topic. */
-struct tally {
+struct remote_count {
     struct index_node node; /* Must be the first member. */
-    TAILQ_ENTRY(count) of_node;
+    TAILQ_ENTRY(remote_count) of_node;
     struct topic *topic;
     struct census_node *at;
     uint32_t n, round;
@@ -28,7 +28,7 @@ static uint64_t topic_fingerprint(const struct topic *topic)
 
 /* ---- sending counts -------------------------------------------------------------------------- */
 
-static struct pack frame_begin(const struct census *c, char at[HEAD_BYTES_MAX],
+static struct pack frame_begin(const struct subscriber_counts *c, char at[HEAD_BYTES_MAX],
                                enum census_frame type)
 {
     struct pack p = pack_into(at, HEAD_BYTES_MAX);
@@ -38,7 +38,7 @@ static struct pack frame_begin(const struct census *c, char at[HEAD_BYTES_MAX],
     return p;
 }
 
-static void broadcast_count(const struct census *c, const struct topic *topic)
+static void broadcast_count(const struct subscriber_counts *c, const struct topic *topic)
 {
     char head[HEAD_BYTES_MAX];
     struct pack p = frame_begin(c, head, CENSUS_COUNT);
@@ -51,13 +51,13 @@ static void broadcast_count(const struct census *c, const struct topic *topic)
 
 static void on_counted(void *arg, const struct topic *topic, int by)
 {
-    struct census *c = arg;
+    struct subscriber_counts *c = arg;
 
     c->digest += (uint64_t)by * topic_fingerprint(topic);
     broadcast_count(c, topic);
 }
 
-static void broadcast_digest(struct census *c, uint64_t now_ms)
+static void broadcast_digest(struct subscriber_counts *c, uint64_t now_ms)
 {
     char head[HEAD_BYTES_MAX];
     struct pack p = frame_begin(c, head, CENSUS_DIGEST);
@@ -67,7 +67,7 @@ static void broadcast_digest(struct census *c, uint64_t now_ms)
     c->told_ms = now_ms;
 }
 
-static void round_begin(struct census *c)
+static void round_begin(struct subscriber_counts *c)
 {
     char head[HEAD_BYTES_MAX];
     struct pack p = frame_begin(c, head, CENSUS_ROUND);
@@ -80,7 +80,7 @@ static void round_begin(struct census *c)
 
 /* round_step() resends the next batch of counts. It skips topics that were created during the
  * round, because their counts were sent on creation. */
-static void round_step(struct census *c, uint64_t now_ms)
+static void round_step(struct subscriber_counts *c, uint64_t now_ms)
 {
     struct broker *b = c->broker;
 
@@ -104,25 +104,27 @@ static void round_step(struct census *c, uint64_t now_ms)
 
 /* ---- the other nodes' counts ----------------------------------------------------------------- */
 
-static struct tally *remote_count_find(const struct census *c, const struct census_node *at,
-                                       const struct topic *topic)
+static struct remote_count *remote_count_find(const struct subscriber_counts *c,
+                                              const struct census_node *at,
+                                              const struct topic *topic)
 {
     for (struct index_node *node = index_chain(&c->tallies, topic->node.hash ^ at->id);
          node != NULL; node = node->next) {
-        struct tally *count = (struct tally *)node;
+        struct remote_count *count = (struct remote_count *)node;
 
         if (count->topic == topic && count->at == at) return count;
     }
     return NULL;
 }
 
-static struct tally *remote_count_create(struct census *c, struct census_node *at,
-                                         struct topic *topic)
+static struct remote_count *remote_count_create(struct subscriber_counts *c, struct census_node *at,
+                                                struct topic *topic)
 {
-    struct tally *count = mem_alloc(MEM_CONN, sizeof *count);
+    struct remote_count *count = mem_alloc(MEM_CONN, sizeof *count);
 
     if (count == NULL) return NULL;
-    *count = (struct tally){.node.hash = topic->node.hash ^ at->id, .topic = topic, .at = at};
+    *count =
+        (struct remote_count){.node.hash = topic->node.hash ^ at->id, .topic = topic, .at = at};
     if (index_add(&c->tallies, &count->node) != 0) {
         mem_free(MEM_CONN, count);
         return NULL;
@@ -133,7 +135,7 @@ static struct tally *remote_count_create(struct census *c, struct census_node *a
 
 /* remote_count_set() updates a count. If n is 0, it frees the count, and also the topic if that is
  * now unused. */
-static void remote_count_set(struct census *c, struct tally *count, uint32_t n)
+static void remote_count_set(struct subscriber_counts *c, struct remote_count *count, uint32_t n)
 {
     struct census_node *at = count->at;
     struct topic *topic = count->topic;
@@ -155,7 +157,7 @@ static void remote_count_set(struct census *c, struct tally *count, uint32_t n)
 
 /* receive_count() stores a count from another node. If memory is exhausted it drops the count, and
  * the next digest reveals the difference. */
-static int receive_count(struct census *c, struct census_node *at, struct unpack *u)
+static int receive_count(struct subscriber_counts *c, struct census_node *at, struct unpack *u)
 {
     uint8_t kind = unpack_u8(u);
     uint32_t n = unpack_u32(u);
@@ -163,7 +165,7 @@ static int receive_count(struct census *c, struct census_node *at, struct unpack
 
     if (u->bad || kind > TOPIC_SHARD || name.bytes > BROKER_NAME_MAX) return LOOM_E_INVALID;
     struct topic *topic = broker_topic(c->broker, kind, name);
-    struct tally *count = topic != NULL ? remote_count_find(c, at, topic) : NULL;
+    struct remote_count *count = topic != NULL ? remote_count_find(c, at, topic) : NULL;
 
     if (count == NULL && topic != NULL) count = remote_count_create(c, at, topic);
     if (count != NULL) remote_count_set(c, count, n);
@@ -171,17 +173,17 @@ static int receive_count(struct census *c, struct census_node *at, struct unpack
     return 0;
 }
 
-static void node_sweep(struct census *c, struct census_node *at, size_t n_max)
+static void node_sweep(struct subscriber_counts *c, struct census_node *at, size_t n_max)
 {
     for (size_t n = 0; at->sweeps && n < n_max; n++) {
-        struct tally *oldest = TAILQ_FIRST(&at->tallies);
+        struct remote_count *oldest = TAILQ_FIRST(&at->tallies);
 
         at->sweeps = oldest != NULL && oldest->round != at->round;
         if (at->sweeps) remote_count_set(c, oldest, 0);
     }
 }
 
-static void node_expire(struct census *c, struct census_node *at, size_t n_max)
+static void node_expire(struct subscriber_counts *c, struct census_node *at, size_t n_max)
 {
     at->round++;
     at->sweeps = true;
@@ -189,7 +191,7 @@ static void node_expire(struct census *c, struct census_node *at, size_t n_max)
     if (TAILQ_EMPTY(&at->tallies)) at->id = 0;
 }
 
-static int receive_digest(struct census *c, struct census_node *at, struct unpack *u)
+static int receive_digest(struct subscriber_counts *c, struct census_node *at, struct unpack *u)
 {
     uint64_t digest = unpack_u64(u);
     char head[HEAD_BYTES_MAX];
@@ -206,7 +208,7 @@ static int receive_digest(struct census *c, struct census_node *at, struct unpac
 
 /* node_get() finds or allocates the slot for a node. It returns NULL if all slots are in use, which
  * lasts until departed nodes expire. */
-static struct census_node *node_get(struct census *c, uint64_t id)
+static struct census_node *node_get(struct subscriber_counts *c, uint64_t id)
 {
     struct census_node *vacant = NULL;
 
@@ -220,7 +222,7 @@ static struct census_node *node_get(struct census *c, uint64_t id)
     return vacant;
 }
 
-int census_heard(struct census *c, struct slice payload, uint64_t now_ms)
+int census_heard(struct subscriber_counts *c, struct slice payload, uint64_t now_ms)
 {
     struct unpack u = unpack_of(payload);
     uint8_t type = unpack_u8(&u);
@@ -247,7 +249,7 @@ int census_heard(struct census *c, struct slice payload, uint64_t now_ms)
 
 /* ---- entry points ---------------------------------------------------------------------------- */
 
-void census_tick(struct census *c, uint64_t now_ms)
+void census_tick(struct subscriber_counts *c, uint64_t now_ms)
 {
     if (__atomic_load_n(&c->broker, __ATOMIC_ACQUIRE) == NULL) return;
     pthread_mutex_lock(&c->broker->lock);
@@ -267,8 +269,8 @@ static int on_frame(void *counts, struct slice payload)
     return census_heard(counts, payload, clock_boot_ms());
 }
 
-void census_attach(struct census *c, struct broker *b, const struct broadcast_ops *broadcast,
-                   struct cluster *cluster)
+void census_attach(struct subscriber_counts *c, struct broker *b,
+                   const struct broadcast_ops *broadcast, struct cluster *cluster)
 {
     if (cluster == NULL) return;
     pthread_mutex_lock(&b->lock);
@@ -281,7 +283,7 @@ void census_attach(struct census *c, struct broker *b, const struct broadcast_op
     c->broadcast->listen(cluster, BROADCAST_CENSUS, on_frame, c);
 }
 
-void census_detach(struct census *c)
+void census_detach(struct subscriber_counts *c)
 {
     if (c->broker == NULL) return;
     pthread_mutex_lock(&c->broker->lock);
@@ -290,7 +292,7 @@ void census_detach(struct census *c)
     pthread_mutex_unlock(&c->broker->lock);
 }
 
-void census_free(struct census *c)
+void census_free(struct subscriber_counts *c)
 {
     for (struct census_node *at = c->nodes; at < c->nodes + CLUSTER_NODES_MAX; at++)
         if (at->id != 0) node_expire(c, at, SIZE_MAX);

@@ -28,7 +28,7 @@ enum census_frame {
     CENSUS_ROUND /* Begins a resynchronization round. */
 };
 
-TAILQ_HEAD(tally_list, tally);
+TAILQ_HEAD(tally_list, remote_count);
 
 struct census_node {
     uint64_t id; /* The node's id, or 0 if this slot is free. */
@@ -39,7 +39,7 @@ struct census_node {
     struct tally_list tallies; /* The node's counts, least recently received first. */
 };
 
-struct census {
+struct subscriber_counts {
     struct broker *broker;
     const struct broadcast_ops *broadcast;
     struct cluster *cluster; /* If NULL, no frames are sent. */
@@ -51,14 +51,14 @@ struct census {
     struct census_node nodes[CLUSTER_NODES_MAX];
 };
 
-void census_attach(struct census *counts, struct broker *b, const struct broadcast_ops *broadcast,
-                   struct cluster *cluster);
-void census_detach(struct census *counts);
+void census_attach(struct subscriber_counts *counts, struct broker *b,
+                   const struct broadcast_ops *broadcast, struct cluster *cluster);
+void census_detach(struct subscriber_counts *counts);
 /* subscriber_counts_free() frees all remote counts. Call it only when no more frames can arrive. */
-void census_free(struct census *counts);
-void census_tick(struct census *counts, uint64_t now_ms);
+void census_free(struct subscriber_counts *counts);
+void census_tick(struct subscriber_counts *counts, uint64_t now_ms);
 /* subscriber_counts_receive() processes a frame from another node. It returns LOOM_E_INVALID if the
  * frame is malformed. */
-int census_heard(struct census *counts, struct slice payload, uint64_t now_ms);
+int census_heard(struct subscriber_counts *counts, struct slice payload, uint64_t now_ms);
 
 #endif

@@ -12,7 +12,7 @@ extern const struct module pubsub_module;
 struct pubsub {
     struct broker broker;
     struct keyspace keyspace;
-    struct census census;
+    struct subscriber_counts census;
 };
 
 struct broker *broker_of(const struct server *server)
@@ -25,7 +25,7 @@ struct keyspace *keyspace_of(const struct server *server)
     return &((struct pubsub *)module_state(server, &pubsub_module))->keyspace;
 }
 
-static struct census *counts_of(const struct server *server)
+static struct subscriber_counts *counts_of(const struct server *server)
 {
     return &((struct pubsub *)module_state(server, &pubsub_module))->census;
 }

@@ -226,11 +226,11 @@ void outbox_dispatch(struct loop *loop)
                 borrow_and_write(b, LIST_FIRST(&mailbox->ready), loop, pushes);
         outbox_wake(b, server->loops[i]);
     }
-    bool has_own =
+    bool has_local =
         !b->mailboxes[loop->index].posted && !LIST_EMPTY(&b->mailboxes[loop->index].ready);
 
     pthread_mutex_unlock(&b->lock);
-    if (has_own) outbox_send_all(loop, b);
+    if (has_local) outbox_send_all(loop, b);
 }
 
 void outbox_tick(struct server *server, uint64_t every_ms)

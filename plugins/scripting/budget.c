@@ -19,7 +19,7 @@
  * queued to matter. */
 #define UNACCOUNTED_BYTES 4096u
 /* A cost that no script can afford. Estimates saturate at this value. */
-#define DEAREST ((uint64_t)LOOM_SCRIPT_STEPS + 1)
+#define STEPS_UNAFFORDABLE ((uint64_t)LOOM_SCRIPT_STEPS + 1)
 
 /* The data that a command may iterate over even if its reply is short. A command's sources are its
  * keys, except for the destination key. */
@@ -46,7 +46,7 @@ static const struct price {
     const char *name;
     uint8_t walk, target;
     uint16_t n_steps; /* Steps for each element or, for strings, for each 32 bytes. */
-} prices[] = {
+} rates[] = {
     /* The entries are sorted by name for bsearch(). */
     {"bitcount", WALK_STRINGS, TARGET_NONE, 1},
     {"bitop", WALK_STRINGS, TARGET_FIRST, 2},
@@ -89,9 +89,9 @@ static const struct price {
     {"zunionstore", WALK_ALL, TARGET_FIRST, 100},
 };
 
-static int price_compare(const void *name, const void *price)
+static int rate_compare(const void *name, const void *rate)
 {
-    return strcmp(name, ((const struct price *)price)->name);
+    return strcmp(name, ((const struct price *)rate)->name);
 }
 
 /* ---- value sizes ----------------------------------------------------------------------------- */
@@ -111,7 +111,7 @@ static uint64_t value_length(struct script_run *run, const struct call *call,
     struct slice argv[2] = {{0}, slice_of(key->key.at, key->key.bytes)};
     struct reply *text = &script_reply_of(run)->text;
     struct call counting = *call;
-    struct door_call door;
+    struct door_call api_call;
     uint64_t n = 0;
 
     for (size_t i = 0; type != NULL && i < sizeof counters / sizeof *counters; i++)
@@ -128,10 +128,10 @@ static uint64_t value_length(struct script_run *run, const struct call *call,
     counting.n_keys = 1;
     counting.reply = text;
     reply_begin(text, 2, 0);
-    door_call_begin(&door, &counting, EPOCH_OWN_SET);
-    door.only_peeks = true;
-    counting.command->door->run(&door.public);
-    door_call_end(&door);
+    door_call_begin(&api_call, &counting, EPOCH_OWN_SET);
+    api_call.only_peeks = true;
+    counting.command->door->run(&api_call.public);
+    door_call_end(&api_call);
     if (text->failed != REPLY_WELL) call->executor->n_nomem++;
     else bytes_to_u64(slice_of(text->at + 1, text->bytes - 3), &n);
     return n;
@@ -141,25 +141,26 @@ static uint64_t value_length(struct script_run *run, const struct call *call,
  * script could afford. */
 static uint64_t value_weight(const struct store_key *key)
 {
-    return allowance_weigh(key, DEAREST * LOOM_SCRIPT_STEP_BYTES);
+    return allowance_weigh(key, STEPS_UNAFFORDABLE * LOOM_SCRIPT_STEP_BYTES);
 }
 
 /* ---- steps ----------------------------------------------------------------------------------- */
 
 static uint64_t budget_times(uint64_t a, uint64_t b)
 {
-    return b != 0 && a > DEAREST / b ? DEAREST : a * b;
+    return b != 0 && a > STEPS_UNAFFORDABLE / b ? STEPS_UNAFFORDABLE : a * b;
 }
 
-static uint64_t quote_whole(struct script_run *run, const struct call *call,
-                            const struct store_key *key, const struct price *price)
+static uint64_t estimate_whole_value(struct script_run *run, const struct call *call,
+                                     const struct store_key *key, const struct price *rate)
 {
-    uint64_t n_steps = budget_times(value_length(run, call, key), price->n_steps);
+    uint64_t n_steps = budget_times(value_length(run, call, key), rate->n_steps);
 
-    return n_steps < DEAREST ? n_steps + value_weight(key) / LOOM_SCRIPT_STEP_BYTES : DEAREST;
+    return n_steps < STEPS_UNAFFORDABLE ? n_steps + value_weight(key) / LOOM_SCRIPT_STEP_BYTES
+                                        : STEPS_UNAFFORDABLE;
 }
 
-static uint64_t quote_count(const struct call *call)
+static uint64_t count_option(const struct call *call)
 {
     uint64_t count = 10;
 
@@ -168,7 +169,7 @@ static uint64_t quote_count(const struct call *call)
     return count;
 }
 
-static void quote_one_key(void *n, loom_entry *entry)
+static void count_one_key(void *n, loom_entry *entry)
 {
     (void)entry;
     ++*(uint64_t *)n;
@@ -176,49 +177,50 @@ static void quote_one_key(void *n, loom_entry *entry)
 
 /* estimate_keys() counts the keys that have not expired. Expired keys are excluded, because nodes
  * remove them at different times. */
-static uint64_t quote_keys(const struct call *call)
+static uint64_t estimate_keys(const struct call *call)
 {
     uint64_t n = 0;
 
     for (uint32_t i = call_first(call); i < call_end(call); i++) {
         uint64_t cursor = 0;
 
-        do cursor = partition_scan(store_partition(call->store, i), cursor, quote_one_key, &n);
+        do cursor = partition_scan(store_partition(call->store, i), cursor, count_one_key, &n);
         while (cursor != 0);
     }
     return n;
 }
 
-static uint64_t quote_steps(struct script_run *run, const struct call *call,
-                            const struct price *price, const struct store_key *sources, uint32_t n)
+static uint64_t estimate_steps(struct script_run *run, const struct call *call,
+                               const struct price *rate, const struct store_key *sources,
+                               uint32_t n)
 {
     uint64_t n_steps = 0, least = UINT64_MAX, length;
     const struct store_key *shortest = sources;
 
-    if (price->walk == WALK_KEYS) return budget_times(quote_keys(call), price->n_steps);
+    if (rate->walk == WALK_KEYS) return budget_times(estimate_keys(call), rate->n_steps);
     if (n == 0) return 0;
-    switch ((enum walk)price->walk) {
-    case WALK_COUNT: least = quote_count(call); /* fall through */
+    switch ((enum walk)rate->walk) {
+    case WALK_COUNT: least = count_option(call); /* fall through */
     case WALK_ELEMENTS:
         length = value_length(run, call, sources);
         return budget_times(length < least ? length : least,
-                            price->n_steps + (uint64_t)admit_argument_bytes(call) / 128);
+                            rate->n_steps + (uint64_t)admit_argument_bytes(call) / 128);
     case WALK_SHORTEST:
         for (uint32_t i = 0; i < n; i++)
             if ((length = value_length(run, call, &sources[i])) < least)
                 least = length, shortest = &sources[i];
         /* fall through */
-    case WALK_FIRST: return budget_times(quote_whole(run, call, shortest, price), n);
+    case WALK_FIRST: return budget_times(estimate_whole_value(run, call, shortest, rate), n);
     case WALK_ALL:
     case WALK_STRINGS:
-        for (uint32_t i = 0; i < n && n_steps < DEAREST; i++)
-            n_steps += price->walk == WALK_ALL ? quote_whole(run, call, &sources[i], price)
-                                               : value_weight(&sources[i]) / 32 * price->n_steps;
+        for (uint32_t i = 0; i < n && n_steps < STEPS_UNAFFORDABLE; i++)
+            n_steps += rate->walk == WALK_ALL ? estimate_whole_value(run, call, &sources[i], rate)
+                                              : value_weight(&sources[i]) / 32 * rate->n_steps;
         return n_steps;
     case WALK_PRODUCT:
         return budget_times(value_weight(sources) * value_weight(&sources[n - 1]) / 32,
-                            price->n_steps);
-    case WALK_SOURCES: return (uint64_t)n * price->n_steps;
+                            rate->n_steps);
+    case WALK_SOURCES: return (uint64_t)n * rate->n_steps;
     default: return 0;
     }
 }
@@ -227,7 +229,7 @@ static uint64_t quote_steps(struct script_run *run, const struct call *call,
 
 /* estimate_min_length() returns the length to which SETRANGE, SETBIT or BITFIELD extends its string
  * because of an offset argument. */
-static uint64_t quote_reach(const struct call *call)
+static uint64_t estimate_min_length(const struct call *call)
 {
     const char *name = call->command->name;
     uint64_t offset = 0, most = 0;
@@ -251,7 +253,7 @@ static uint64_t quote_reach(const struct call *call)
 
 /* find_target() determines the destination key of COPY and SORT. The destination of COPY may be in
  * another database. If SORT has several STORE options, the last one applies. */
-static void quote_target(const struct call *call, struct bill *bill)
+static void find_target(const struct call *call, struct bill *cost)
 {
     bool is_copy = strcmp(call->command->name, "copy") == 0;
     struct slice name = call->argv[2];
@@ -267,86 +269,86 @@ static void quote_target(const struct call *call, struct bill *bill)
     }
     /* The command rejects these arguments anyway. */
     if (db >= STORE_DBS || name.bytes > STORE_KEY_MAX) return;
-    store_key_make(call->store, name, (uint8_t)db, &bill->named);
-    uint32_t index = bill->named.partition->index;
+    store_key_make(call->store, name, (uint8_t)db, &cost->named);
+    uint32_t index = cost->named.partition->index;
 
-    if (index >= call_first(call) && index < call_end(call)) bill->target = &bill->named;
+    if (index >= call_first(call) && index < call_end(call)) cost->target = &cost->named;
 }
 
-static void quote_growth(const struct call *call, struct bill *bill)
+static void estimate_growth(const struct call *call, struct bill *cost)
 {
-    const struct command *row = call->command;
+    const struct command *def = call->command;
     uint64_t bytes = (uint64_t)admit_argument_bytes(call);
 
-    if (bill->target == NULL && call->n_keys == 1 && !command_is_of_type(row) &&
-        ((row->flags & COMMAND_EXPANDS) || bytes > SMALL_BYTES))
-        bill->target = call->keys;
-    if (bill->target == NULL) {
-        bill->bytes = COMMAND_BYTES + bytes + ARGUMENT_BYTES * call->argc;
+    if (cost->target == NULL && call->n_keys == 1 && !command_is_of_type(def) &&
+        ((def->flags & COMMAND_EXPANDS) || bytes > SMALL_BYTES))
+        cost->target = call->keys;
+    if (cost->target == NULL) {
+        cost->bytes = COMMAND_BYTES + bytes + ARGUMENT_BYTES * call->argc;
         return;
     }
-    uint64_t reach = quote_reach(call);
+    uint64_t min_length = estimate_min_length(call);
 
-    bill->target_bytes = value_weight(bill->target);
-    bill->bytes = reach > bill->target_bytes ? reach - bill->target_bytes : 0;
+    cost->target_bytes = value_weight(cost->target);
+    cost->bytes = min_length > cost->target_bytes ? min_length - cost->target_bytes : 0;
 }
 
 bool budget_quote(struct script_run *run, const struct call *call, struct bill *ret)
 {
-    const struct command *row = call->command;
-    const struct price *price = NULL;
+    const struct command *def = call->command;
+    const struct price *rate = NULL;
 
     *ret = (struct bill){0};
-    if (!(row->flags & COMMAND_FAST))
-        price = bsearch(row->name, prices, sizeof prices / sizeof *prices, sizeof *prices,
-                        price_compare);
-    if (price != NULL) {
-        bool first = price->target == TARGET_FIRST && call->n_keys > 0;
-        bool last = price->target == TARGET_LAST && call->n_keys > 1;
+    if (!(def->flags & COMMAND_FAST))
+        rate = bsearch(def->name, rates, sizeof rates / sizeof *rates, sizeof *rates, rate_compare);
+    if (rate != NULL) {
+        bool first = rate->target == TARGET_FIRST && call->n_keys > 0;
+        bool last = rate->target == TARGET_LAST && call->n_keys > 1;
 
         if (first || last) ret->target = &call->keys[last ? call->n_keys - 1 : 0];
-        if (last) quote_target(call, ret);
+        if (last) find_target(call, ret);
         ret->n_steps =
-            quote_steps(run, call, price, call->keys + first, call->n_keys - first - last);
+            estimate_steps(run, call, rate, call->keys + first, call->n_keys - first - last);
     }
-    if (row->flags & COMMAND_GROWS) quote_growth(call, ret);
+    if (def->flags & COMMAND_GROWS) estimate_growth(call, ret);
     return (int64_t)ret->n_steps <= run->public.steps_left &&
            (int64_t)ret->bytes <= run->bytes_left;
 }
 
-void budget_measure(const struct call *call, struct bill *bill)
+void budget_measure(const struct call *call, struct bill *cost)
 {
-    if (bill->target == NULL) return;
-    uint64_t after = value_weight(bill->target), before = bill->target_bytes;
+    if (cost->target == NULL) return;
+    uint64_t after = value_weight(cost->target), before = cost->target_bytes;
 
-    bill->bytes = after > before ? after - before : 0;
-    if (before == 0 && after > 0) bill->bytes += COMMAND_BYTES + bill->target->key.bytes;
+    cost->bytes = after > before ? after - before : 0;
+    if (before == 0 && after > 0) cost->bytes += COMMAND_BYTES + cost->target->key.bytes;
     /* A string that is modified in place costs steps only for its growth. A value that replaces
      * another costs steps for the size of both. */
-    loom_entry *entry = partition_find(bill->target, STORE_PEEK);
+    loom_entry *entry = partition_find(cost->target, STORE_PEEK);
     bool is_in_place = call->n_keys == 1 && entry != NULL && call_is_string(entry);
 
-    bill->n_steps += (is_in_place ? bill->bytes : after + before) / LOOM_SCRIPT_STEP_BYTES;
+    cost->n_steps += (is_in_place ? cost->bytes : after + before) / LOOM_SCRIPT_STEP_BYTES;
 }
 
-void budget_pay(struct script_run *run, const struct bill *bill, bool has_run)
+void budget_pay(struct script_run *run, const struct bill *cost, bool has_run)
 {
-    bool has_room = (int64_t)bill->bytes <= run->bytes_left;
+    bool is_within_budget = (int64_t)cost->bytes <= run->bytes_left;
 
-    if (has_run) run->bytes_left -= (int64_t)bill->bytes;
-    loom_spend(&run->public, bill->n_steps);
-    if (!has_room) script_stop(run, SCRIPT_OUT_OF_BYTES);
+    if (has_run) run->bytes_left -= (int64_t)cost->bytes;
+    loom_spend(&run->public, cost->n_steps);
+    if (!is_within_budget) script_stop(run, SCRIPT_OUT_OF_BYTES);
 }
 
 /* ---- a run's budget and the group's rate limit ----------------------------------------------- */
 
-bool budget_admits(struct call *call, const struct script_terms *terms)
+bool budget_admits(struct call *call, const struct script_terms *options)
 {
-    if (!call->applying || terms->read_only || terms->is_old ||
+    if (!call->applying || options->read_only || options->is_old ||
         catalog_of(call)->settled_us <=
             call->now_ms * 1000 + BUDGET_BYTES_MAX / BUDGET_BYTES_PER_US)
         return true;
-    reply_error(call->reply, "TRYAGAIN scripts add data faster than the memory limit can follow");
+    reply_error(call->reply, "TRYAGAIN script write rate exceeded: scripts are adding data faster "
+                             "than the memory limit can be enforced");
     return false;
 }
 

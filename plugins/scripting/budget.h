@@ -34,16 +34,16 @@ struct bill {
 
 /* budget_admits() checks the Raft group's rate limit. If it is exceeded, the function replies with
  * an error and returns false. */
-bool budget_admits(struct call *call, const struct script_terms *terms);
+bool budget_admits(struct call *call, const struct script_terms *options);
 /* budget_estimate() computes the cost of a command before it runs. call->keys must already be set.
  * It returns false if the cost exceeds the remaining budget. */
 bool budget_quote(struct script_run *run, const struct call *call, struct bill *ret);
 /* budget_measure() updates the cost with the actual growth of the target after the command has
  * run. */
-void budget_measure(const struct call *call, struct bill *bill);
+void budget_measure(const struct call *call, struct bill *cost);
 /* budget_charge() deducts the cost, and stops the script if its budget is exceeded. Bytes are
  * deducted only if has_run is true. */
-void budget_pay(struct script_run *run, const struct bill *bill, bool has_run);
+void budget_pay(struct script_run *run, const struct bill *cost, bool has_run);
 /* budget_open() initializes a run's byte budget. budget_close() adds the data written by the run to
  * the group's rate limit, and must be called however the run ends. */
 void budget_open(struct script_run *run);

@@ -23,20 +23,20 @@ bool busy_goes_on(struct busy *b, const struct call *call, bool is_function, boo
         *b = (struct busy){NULL, call, clock_boot_ms(), is_function, has_effects, false};
         *at = b;
     }
-    bool lives = !b->is_killed;
+    bool is_alive = !b->is_killed;
 
     pthread_mutex_unlock(&lock);
-    return lives;
+    return is_alive;
 }
 
 bool busy_writes(struct busy *b)
 {
     pthread_mutex_lock(&lock);
-    bool lives = !b->is_killed;
+    bool is_alive = !b->is_killed;
 
-    b->has_effects = lives;
+    b->has_effects = is_alive;
     pthread_mutex_unlock(&lock);
-    return lives;
+    return is_alive;
 }
 
 void busy_leave(struct busy *b)
@@ -69,9 +69,10 @@ void busy_kill(struct call *call)
     }
     if (killed) reply_ok(call->reply);
     else if (any)
-        reply_error(call->reply,
-                    "UNKILLABLE Sorry the script already executed write commands "
-                    "against the dataset, or is in the log. Its budget of steps ends it.");
+        reply_error(
+            call->reply,
+            "UNKILLABLE Sorry the script already executed write commands against the dataset, or "
+            "is a logged write. It will be stopped when it reaches its step limit.");
     else if (running != NULL) busy_reply(call->reply, !is_function);
     else reply_error(call->reply, "NOTBUSY No scripts in execution right now.");
     pthread_mutex_unlock(&lock);
@@ -111,10 +112,10 @@ bool busy_is_overdue(bool *ret_is_function)
     uint32_t after_ms = METRIC_READ(threshold_ms);
 
     pthread_mutex_lock(&lock);
-    bool is = running != NULL && after_ms != 0 && !running->is_killed &&
-              clock_boot_ms() >= running->since_ms + after_ms;
+    bool is_overdue = running != NULL && after_ms != 0 && !running->is_killed &&
+                      clock_boot_ms() >= running->since_ms + after_ms;
 
-    *ret_is_function = is && running->is_function;
+    *ret_is_function = is_overdue && running->is_function;
     pthread_mutex_unlock(&lock);
-    return is;
+    return is_overdue;
 }

@@ -3,14 +3,14 @@
 #include "core/store/digest.h"
 #include "plugins/scripting/scripting.h"
 
-#define CATALOG_EPOCH 2
+#define SCRIPT_CACHE_EPOCH 2
 
 bool catalogs_are_in_force(const struct call *call)
 {
-    return METRIC_READ(call->executor->epochs->of[EPOCH_OWN_SET]) >= CATALOG_EPOCH;
+    return METRIC_READ(call->executor->epochs->of[EPOCH_OWN_SET]) >= SCRIPT_CACHE_EPOCH;
 }
 
-int catalogs_change(struct call *call, int (*change)(struct catalog *c, void *arg), void *arg)
+int catalogs_change(struct call *call, int (*update)(struct catalog *c, void *arg), void *arg)
 {
     int rc = 0;
 
@@ -18,7 +18,7 @@ int catalogs_change(struct call *call, int (*change)(struct catalog *c, void *ar
         struct partition *p = store_partition(call->store, i);
 
         if (p->catalog == NULL) continue;
-        rc = change(p->catalog, arg);
+        rc = update(p->catalog, arg);
         digest_add_catalog(p);
     }
     return rc;
@@ -28,7 +28,8 @@ bool catalogs_are_all_locked(struct call *call)
 {
     if (!call->locked || call_end(call) - call_first(call) == store_n_partitions(call->store))
         return true;
-    return call_error(call, "this command is for all Raft groups, and a transaction runs in one");
+    return call_error(call, "cannot run this command in a transaction: it affects all Raft groups, "
+                            "but a transaction runs in only one");
 }
 
 struct catalogs_count catalogs_count(const struct store *store)

@@ -78,7 +78,7 @@ static bool eval_is_old(const struct call *call)
 
 /* eval_may_cache() returns true if the call may modify the group's script cache. With a log, a
  * read-only script may not, because it does not run on every member. */
-static bool eval_may_learn(const struct call *call)
+static bool eval_may_cache(const struct call *call)
 {
     return call->applying ? eval_is_write(call) && !eval_is_old(call) : !store_logged(call->store);
 }
@@ -87,26 +87,26 @@ static bool eval_may_learn(const struct call *call)
 static bool eval_start(struct call *call, struct script *script, uint32_t n_keys)
 {
     struct loom_source *source = &script->source;
-    struct script_terms *terms = &script->terms;
+    struct script_terms *options = &script->options;
     bool has_flags = source->code.at != source->text.at;
-    bool declares_writes = has_flags && !terms->read_only;
+    bool declares_writes = has_flags && !options->read_only;
 
     source->keys = (const struct loom_span *)(const void *)(call->argv + FIRST_KEY);
     source->n_keys = n_keys;
     source->args = source->keys + n_keys;
     source->n_args = call->argc - FIRST_KEY - n_keys;
-    terms->read_only |= !eval_is_write(call);
+    options->read_only |= !eval_is_write(call);
     /* The leader changes only argv[0], not the command definition. Only the LOOM.*_FULL names are
      * longer than "evalsha_ro". */
-    terms->is_full = call->argv[0].bytes > strlen("evalsha_ro") || script_is_full(call);
+    options->is_full = call->argv[0].bytes > strlen("evalsha_ro") || script_is_full(call);
     if (declares_writes && !eval_is_write(call))
         return call_error(call, "Can not execute a script with write flag using *_ro command.");
-    if (declares_writes && terms->is_full && !terms->allows_oom)
+    if (declares_writes && options->is_full && !options->allows_oom)
         return call_failed(call, LOOM_E_NOSPACE);
-    return language_run(script->language, call, source, *terms);
+    return language_run(script->language, call, source, *options);
 }
 
-static void eval_learn(struct call *call, size_t reply_start)
+static void eval_cache_script(struct call *call, size_t reply_start)
 {
     char sha[SHA_BYTES + 1];
     int rc = LOOM_E_NOMEM;
@@ -133,7 +133,7 @@ static void run_evalsha(struct call *call)
         reply_error(call->reply, SCRIPT_UNKNOWN);
         return;
     }
-    if (eval_may_learn(call)) catalog_touch(catalog_of(call), item);
+    if (eval_may_cache(call)) catalog_touch(catalog_of(call), item);
     if (script_parse(call, item->body, item->hash, &script)) eval_start(call, &script, n_keys);
 }
 
@@ -144,8 +144,9 @@ static void run_eval(struct call *call)
     uint32_t n_keys = 0;
 
     if (!eval_count_keys(call, &n_keys) || !script_parse(call, call->argv[1], 0, &script)) return;
-    script.terms.is_old = eval_is_old(call);
-    if (eval_start(call, &script, n_keys) && eval_may_learn(call)) eval_learn(call, reply_start);
+    script.options.is_old = eval_is_old(call);
+    if (eval_start(call, &script, n_keys) && eval_may_cache(call))
+        eval_cache_script(call, reply_start);
 }
 
 /* run_sha_or_text() dispatches on argv[0], because eval_resolve() rewrites the arguments but not
@@ -177,15 +178,15 @@ static void run_fcall(struct call *call)
         !script_parse_library(call, function->library->body, function->library->hash, &script,
                               &library))
         return;
-    const struct registered about = functions_read(function);
+    const struct registered info = functions_read(function);
 
     script.source.function = (struct loom_span){function->name.at, function->name.bytes};
-    script.terms.read_only = about.flags & LOOM_FUNCTION_NO_WRITES;
-    script.terms.allows_oom = about.flags & LOOM_FUNCTION_ALLOW_OOM;
+    script.options.read_only = info.flags & LOOM_FUNCTION_NO_WRITES;
+    script.options.allows_oom = info.flags & LOOM_FUNCTION_ALLOW_OOM;
     eval_start(call, &script, n_keys);
 }
 
-#define ROW(name_, run_, access_, flags_, normalize_, since_, first_, ...)                         \
+#define EVAL_COMMAND(name_, run_, access_, flags_, normalize_, since_, first_, ...)                \
     CMD_ROW(                                                                                       \
         name_, run_, -3, (flags_) | COMMAND_SCRIPT | COMMAND_ALL_KEYS | COMMAND_NO_SCRIPT,         \
         "scripting", since_, first_ " numkeys [key [key ...]] [arg [arg ...]]", __VA_ARGS__,       \
@@ -197,26 +198,33 @@ static void run_fcall(struct call *call)
 #define FCALL COMMAND_PROTOCOL_3
 
 const struct command command_rows_eval[] = {
-    ROW("eval", run_eval, LOOM_KEY_UPDATE, WRITES | EVAL, eval_remember, "2.6.0", "script",
-        "Runs a Lua script, with no other command in between.",
-        .name_when_full = COMMAND_EVAL_FULL),
-    ROW("evalsha", run_sha_or_text, LOOM_KEY_UPDATE, WRITES | EVAL, eval_resolve, "2.6.0", "sha1",
-        "Runs a Lua script that is known by its SHA-1.", .name_when_full = COMMAND_EVALSHA_FULL),
-    ROW("eval_ro", run_eval, LOOM_KEY_READ, COMMAND_READ | EVAL, eval_remember, "7.0.0", "script",
-        "Runs a Lua script that only reads."),
-    ROW("evalsha_ro", run_sha_or_text, LOOM_KEY_READ, COMMAND_READ | EVAL, eval_resolve, "7.0.0",
-        "sha1", "Runs a Lua script that only reads, and that is known by its SHA-1."),
-    ROW("fcall", run_fcall, LOOM_KEY_UPDATE, WRITES | FCALL, NULL, "7.0.0", "function",
-        "Runs a function of a library, with no other command in between.",
-        .name_when_full = COMMAND_FCALL_FULL),
-    ROW("fcall_ro", run_fcall, LOOM_KEY_READ, COMMAND_READ | FCALL, NULL, "7.0.0", "function",
-        "Runs a function that has the flag no-writes."),
-    ROW(COMMAND_EVAL_FULL, run_eval, LOOM_KEY_UPDATE, COMMAND_WRITE | EVAL, eval_remember, "1.0.0",
-        "script", "Runs a Lua script as on a node that has no room; the log holds EVAL so then.",
-        .authorized_as = "eval"),
-    ROW(COMMAND_EVALSHA_FULL, run_evalsha, LOOM_KEY_UPDATE, COMMAND_WRITE | COMMAND_PROTOCOL_3,
-        NULL, "1.0.0", "sha1", "The same for EVALSHA.", .authorized_as = "evalsha"),
-    ROW(COMMAND_FCALL_FULL, run_fcall, LOOM_KEY_UPDATE, COMMAND_WRITE | FCALL, NULL, "1.0.0",
-        "function", "The same for FCALL.", .authorized_as = "fcall"),
+    EVAL_COMMAND("eval", run_eval, LOOM_KEY_UPDATE, WRITES | EVAL, eval_remember, "2.6.0", "script",
+                 "Runs a Lua script atomically.", .name_when_full = COMMAND_EVAL_FULL),
+    EVAL_COMMAND("evalsha", run_sha_or_text, LOOM_KEY_UPDATE, WRITES | EVAL, eval_resolve, "2.6.0",
+                 "sha1", "Runs a cached Lua script, identified by its SHA-1.",
+                 .name_when_full = COMMAND_EVALSHA_FULL),
+    EVAL_COMMAND("eval_ro", run_eval, LOOM_KEY_READ, COMMAND_READ | EVAL, eval_remember, "7.0.0",
+                 "script", "Runs a read-only Lua script."),
+    EVAL_COMMAND("evalsha_ro", run_sha_or_text, LOOM_KEY_READ, COMMAND_READ | EVAL, eval_resolve,
+                 "7.0.0", "sha1", "Runs a cached read-only Lua script, identified by its SHA-1."),
+    EVAL_COMMAND("fcall", run_fcall, LOOM_KEY_UPDATE, WRITES | FCALL, NULL, "7.0.0", "function",
+                 "Runs a library function atomically.", .name_when_full = COMMAND_FCALL_FULL),
+    EVAL_COMMAND("fcall_ro", run_fcall, LOOM_KEY_READ, COMMAND_READ | FCALL, NULL, "7.0.0",
+                 "function", "Runs a function that has the flag no-writes."),
+    EVAL_COMMAND(COMMAND_EVAL_FULL, run_eval, LOOM_KEY_UPDATE, COMMAND_WRITE | EVAL, eval_remember,
+                 "1.0.0", "script",
+                 "Runs a Lua script as if memory were full. A node that is out of memory logs EVAL "
+                 "as this command.",
+                 .authorized_as = "eval"),
+    EVAL_COMMAND(COMMAND_EVALSHA_FULL, run_evalsha, LOOM_KEY_UPDATE,
+                 COMMAND_WRITE | COMMAND_PROTOCOL_3, NULL, "1.0.0", "sha1",
+                 "Runs a cached Lua script as if memory were full. A node that is out of memory "
+                 "logs EVALSHA as this command.",
+                 .authorized_as = "evalsha"),
+    EVAL_COMMAND(COMMAND_FCALL_FULL, run_fcall, LOOM_KEY_UPDATE, COMMAND_WRITE | FCALL, NULL,
+                 "1.0.0", "function",
+                 "Runs a library function as if memory were full. A node that is out of memory "
+                 "logs FCALL as this command.",
+                 .authorized_as = "fcall"),
     CMD_END,
 };

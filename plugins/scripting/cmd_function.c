@@ -16,7 +16,7 @@ enum function_policy { FUNCTION_APPEND, FUNCTION_REPLACE, FUNCTION_FLUSH };
 
 /* The libraries that FUNCTION LOAD or FUNCTION RESTORE is adding. A staging function that returns
  * false or an error code has already written the error reply. */
-struct arrival {
+struct library_staging {
     struct call *call;
     enum function_policy policy;
     struct catalog libraries, copy;
@@ -29,7 +29,7 @@ static struct catalog_item *first_library(const struct catalog *c)
 
 /* ---- adding libraries ------------------------------------------------------------------------ */
 
-static int arrival_failed(struct call *call, int rc)
+static int staging_failed(struct call *call, int rc)
 {
     if (rc != 0) functions_failed(call, rc);
     return rc;
@@ -37,136 +37,140 @@ static int arrival_failed(struct call *call, int rc)
 
 /* staging_add() compiles a library and adds it to the staging store. If `taken` is not NULL, the
  * library's name must not exist there either. */
-static bool arrival_add(struct arrival *a, struct slice body, const struct catalog *taken)
+static bool staging_add(struct library_staging *staging, struct slice body,
+                        const struct catalog *taken)
 {
     struct script script;
     struct slice name;
 
-    if (!script_parse_library(a->call, body, 0, &script, &name)) return false;
-    if (catalog_find(&a->libraries, CATALOG_LIBRARY, name) != NULL ||
+    if (!script_parse_library(staging->call, body, 0, &script, &name)) return false;
+    if (catalog_find(&staging->libraries, CATALOG_LIBRARY, name) != NULL ||
         (taken != NULL && catalog_find(taken, CATALOG_LIBRARY, name) != NULL))
-        return call_error(a->call, "Library '%.*s' already exists", CMD_SHOWN(name, 128));
-    return arrival_failed(a->call, catalog_add(&a->libraries, CATALOG_LIBRARY, name, body)) == 0 &&
-           functions_compile(a->call, &script, &a->libraries);
+        return call_error(staging->call, "Library '%.*s' already exists", CMD_SHOWN(name, 128));
+    return staging_failed(staging->call,
+                          catalog_add(&staging->libraries, CATALOG_LIBRARY, name, body)) == 0 &&
+           functions_compile(staging->call, &script, &staging->libraries);
 }
 
-static int arrival_check(const struct arrival *a, const struct catalog *c)
+static int staging_check(const struct library_staging *staging, const struct catalog *c)
 {
-    uint64_t bytes = a->libraries.library_bytes + c->library_bytes;
+    uint64_t bytes = staging->libraries.library_bytes + c->library_bytes;
 
-    for (const struct catalog_item *at = first_library(&a->libraries); at != NULL; at = at->newer) {
+    for (const struct catalog_item *at = first_library(&staging->libraries); at != NULL;
+         at = at->newer) {
         const struct catalog_item *old = catalog_find(c, at->kind, at->name);
 
         if (old == NULL) continue;
-        if (old->kind == CATALOG_LIBRARY && a->policy == FUNCTION_REPLACE) {
+        if (old->kind == CATALOG_LIBRARY && staging->policy == FUNCTION_REPLACE) {
             bytes -= catalog_library_bytes(old);
         } else if (old->kind == CATALOG_LIBRARY) {
-            call_error(a->call, "Library %.*s already exists", CMD_SHOWN(at->name, 128));
+            call_error(staging->call, "Library %.*s already exists", CMD_SHOWN(at->name, 128));
             return LOOM_E_INVALID;
-        } else if (catalog_find(&a->libraries, CATALOG_LIBRARY, old->library->name) == NULL) {
-            call_error(a->call, "Function %.*s already exists",
+        } else if (catalog_find(&staging->libraries, CATALOG_LIBRARY, old->library->name) == NULL) {
+            call_error(staging->call, "Function %.*s already exists",
                        CMD_SHOWN(functions_read(at).name, 128));
             return LOOM_E_INVALID;
         }
     }
-    return bytes <= CATALOG_BYTES_MAX ? 0 : arrival_failed(a->call, LOOM_E_LIMIT);
+    return bytes <= CATALOG_BYTES_MAX ? 0 : staging_failed(staging->call, LOOM_E_LIMIT);
 }
 
-static int arrival_settle(struct catalog *c, void *arg)
+static int staging_commit(struct catalog *c, void *arg)
 {
-    struct arrival *a = arg;
-    const struct catalog_item *first = first_library(&a->libraries);
-    int rc = a->policy == FUNCTION_FLUSH ? 0 : arrival_check(a, c);
+    struct library_staging *staging = arg;
+    const struct catalog_item *first = first_library(&staging->libraries);
+    int rc = staging->policy == FUNCTION_FLUSH ? 0 : staging_check(staging, c);
 
     for (const struct catalog_item *at = first; rc == 0 && at != NULL; at = at->newer)
-        rc = arrival_failed(a->call, catalog_add(&a->copy, at->kind, at->name, at->body));
+        rc = staging_failed(staging->call,
+                            catalog_add(&staging->copy, at->kind, at->name, at->body));
     if (rc != 0) return rc;
-    if (a->policy == FUNCTION_FLUSH) catalog_clear_libraries(c);
+    if (staging->policy == FUNCTION_FLUSH) catalog_clear_libraries(c);
     for (const struct catalog_item *at = first; at != NULL; at = at->newer)
         if (at->kind == CATALOG_LIBRARY) catalog_remove(c, catalog_find(c, at->kind, at->name));
-    catalog_move_libraries(c, &a->copy);
+    catalog_move_libraries(c, &staging->copy);
     return 0;
 }
 
-static bool arrival_may_begin(struct call *call)
+static bool staging_may_begin(struct call *call)
 {
     if (call->applying || !store_is_full(call->store)) return catalogs_are_all_locked(call);
     return call_failed(call, LOOM_E_NOSPACE);
 }
 
-static void arrival_end(struct arrival *a)
+static void staging_end(struct library_staging *staging)
 {
-    catalog_clear(&a->libraries);
-    catalog_clear(&a->copy);
+    catalog_clear(&staging->libraries);
+    catalog_clear(&staging->copy);
 }
 
 static void run_function_load(struct call *call)
 {
-    struct arrival a = {.call = call};
+    struct library_staging staging = {.call = call};
 
     for (uint32_t i = 2; i + 1 < call->argc; i++) {
         if (!slice_is(call->argv[i], "replace")) {
             call_error(call, "Unknown option given: %.*s", CMD_SHOWN(call->argv[i], 128));
             return;
         }
-        a.policy = FUNCTION_REPLACE;
+        staging.policy = FUNCTION_REPLACE;
     }
-    if (arrival_may_begin(call) &&
-        arrival_add(&a, call->argv[call->argc - 1],
-                    a.policy == FUNCTION_APPEND ? catalog_of(call) : NULL) &&
-        catalogs_change(call, arrival_settle, &a) == 0)
-        reply_bulk(call->reply, first_library(&a.libraries)->name.at,
-                   first_library(&a.libraries)->name.bytes);
-    arrival_end(&a);
+    if (staging_may_begin(call) &&
+        staging_add(&staging, call->argv[call->argc - 1],
+                    staging.policy == FUNCTION_APPEND ? catalog_of(call) : NULL) &&
+        catalogs_change(call, staging_commit, &staging) == 0)
+        reply_bulk(call->reply, first_library(&staging.libraries)->name.at,
+                   first_library(&staging.libraries)->name.bytes);
+    staging_end(&staging);
 }
 
 /* staging_take() removes the first library from the rest of a FUNCTION DUMP payload and stages
  * it. */
-static bool arrival_take(struct arrival *a, struct slice *rest)
+static bool staging_take(struct library_staging *staging, struct slice *rest)
 {
     unsigned type = (unsigned char)*rest->at;
     struct rdb_string code;
-    bool good = false;
+    bool ok = false;
 
     *rest = slice_of(rest->at + 1, rest->bytes - 1);
     if (type != RDB_TYPE_LIBRARY)
-        return call_error(a->call, type == RDB_TYPE_LIBRARY + 1
-                                       ? "Pre-GA function format not supported"
-                                       : "given type is not a function");
+        return call_error(staging->call, type == RDB_TYPE_LIBRARY + 1
+                                             ? "Pre-GA function format not supported"
+                                             : "given type is not a function");
     int rc = rdb_take(rest, CATALOG_BYTES_MAX, &code);
 
-    if (rc == 0 && !code.packed) return arrival_add(a, code.stored, NULL);
+    if (rc == 0 && !code.packed) return staging_add(staging, code.stored, NULL);
     char *text = rc == 0 ? mem_alloc(MEM_BUFFER, code.bytes) : NULL;
 
-    if (rc == 0 && text == NULL) call_failed(a->call, LOOM_E_NOMEM);
+    if (rc == 0 && text == NULL) call_failed(staging->call, LOOM_E_NOMEM);
     else if (rc != 0 || lzf_unpack(code.stored, text, code.bytes) != 0)
-        call_error(a->call, "Failed loading library payload");
-    else good = arrival_add(a, slice_of(text, code.bytes), NULL);
+        call_error(staging->call, "Failed loading library payload");
+    else ok = staging_add(staging, slice_of(text, code.bytes), NULL);
     mem_free(MEM_BUFFER, text);
-    return good;
+    return ok;
 }
 
 static void run_function_restore(struct call *call)
 {
     struct slice rest = call->argv[2],
                  word = call->argc > 3 ? call->argv[3] : slice_of("append", 6);
-    struct arrival a = {.call = call,
-                        .policy = slice_is(word, "flush")     ? FUNCTION_FLUSH
-                                  : slice_is(word, "replace") ? FUNCTION_REPLACE
-                                                              : FUNCTION_APPEND};
-    bool good = false;
+    struct library_staging staging = {.call = call,
+                                      .policy = slice_is(word, "flush")     ? FUNCTION_FLUSH
+                                                : slice_is(word, "replace") ? FUNCTION_REPLACE
+                                                                            : FUNCTION_APPEND};
+    bool ok = false;
 
     if (call->argc > 4) call_bad_subcommand(call, "FUNCTION");
-    else if (a.policy == FUNCTION_APPEND && !slice_is(word, "append"))
+    else if (staging.policy == FUNCTION_APPEND && !slice_is(word, "append"))
         call_error(call,
                    "Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.");
     else if (!rdb_verify(rest) && !rdb_is_newer(rest))
         call_error(call, "DUMP payload version or checksum are wrong");
-    else good = arrival_may_begin(call);
-    if (good) rest.bytes -= RDB_TAIL_BYTES;
-    while (good && rest.bytes > 0) good = arrival_take(&a, &rest);
-    if (good && catalogs_change(call, arrival_settle, &a) == 0) reply_ok(call->reply);
-    arrival_end(&a);
+    else ok = staging_may_begin(call);
+    if (ok) rest.bytes -= RDB_TAIL_BYTES;
+    while (ok && rest.bytes > 0) ok = staging_take(&staging, &rest);
+    if (ok && catalogs_change(call, staging_commit, &staging) == 0) reply_ok(call->reply);
+    staging_end(&staging);
 }
 
 /* ---- deleting libraries ---------------------------------------------------------------------- */
@@ -215,15 +219,15 @@ static void reply_field(struct reply *reply, const char *name, struct slice valu
 
 static void function_describe(struct reply *reply, const struct catalog_item *function)
 {
-    const struct registered about = functions_read(function);
+    const struct registered info = functions_read(function);
 
     reply_map(reply, 3);
-    reply_field(reply, "name", about.name);
-    reply_field(reply, "description", about.description);
+    reply_field(reply, "name", info.name);
+    reply_field(reply, "description", info.description);
     reply_text(reply, "flags");
-    reply_set(reply, (uint64_t)__builtin_popcount(about.flags));
+    reply_set(reply, (uint64_t)__builtin_popcount(info.flags));
     for (unsigned i = 0; i < FUNCTIONS_FLAGS; i++)
-        if (about.flags >> i & 1) reply_simple(reply, functions_flags[i]);
+        if (info.flags >> i & 1) reply_simple(reply, functions_flags[i]);
 }
 
 static void library_describe(struct reply *reply, const struct catalog_item *library,
@@ -273,7 +277,7 @@ static void run_function_list(struct call *call)
         call_failed(call, LOOM_E_NOMEM);
         return;
     }
-    size_t place = reply_later(call->reply);
+    size_t header_offset = reply_later(call->reply);
 
     for (const struct catalog_item *at = first_library(catalog_of(call)); at != NULL;
          at = at->newer) {
@@ -281,7 +285,7 @@ static void run_function_list(struct call *call)
         library_describe(call->reply, at, with_code);
         n++;
     }
-    reply_array_at(call->reply, place, n);
+    reply_array_at(call->reply, header_offset, n);
     glob_free(glob);
 }
 
@@ -324,34 +328,39 @@ static void run_function_stats(struct call *call)
     reply_pair_int(reply, "functions_count", (int64_t)count.n[CATALOG_FUNCTION]);
 }
 
-#define ROW(name, run, arity, flags, syntax, ...)                                                  \
+#define SUBCOMMAND(name, run, arity, flags, syntax, ...)                                           \
     CMD_ROW("function|" name, run, arity, flags, "scripting", "7.0.0", syntax, __VA_ARGS__)
 #define READS (COMMAND_READ | CATALOG_ROW)
 #define WRITES (COMMAND_WRITE | CATALOG_ROW)
-#define OF_NODE (COMMAND_LOADING | COMMAND_NO_SCRIPT)
+#define NODE_LOCAL (COMMAND_LOADING | COMMAND_NO_SCRIPT)
 
-static const struct command function_rows[] = {
-    ROW("delete", run_function_delete, 3, WRITES, "library-name",
-        "Removes a library with its functions."),
-    ROW("dump", run_function_dump, 2, READS, "", "Replies all libraries, in Redis' format.",
-        .excluded_categories = LOOM_CATEGORY_READ),
-    ROW("flush", run_function_flush, -2, WRITES, "[ASYNC | SYNC]", "Removes all libraries."),
-    ROW("kill", busy_kill, 2, OF_NODE, "",
-        "Ends a function of this node that has not written and is no logged write."),
-    ROW("list", run_function_list, -2, READS, "[LIBRARYNAME library-name-pattern] [WITHCODE]",
+static const struct command function_subcommands[] = {
+    SUBCOMMAND("delete", run_function_delete, 3, WRITES, "library-name",
+               "Deletes a library and its functions."),
+    SUBCOMMAND("dump", run_function_dump, 2, READS, "",
+               "Returns all libraries, serialized in Redis' format.",
+               .excluded_categories = LOOM_CATEGORY_READ),
+    SUBCOMMAND("flush", run_function_flush, -2, WRITES, "[ASYNC | SYNC]", "Deletes all libraries."),
+    SUBCOMMAND(
+        "kill", busy_kill, 2, NODE_LOCAL, "",
+        "Stops a function running on this node, unless it has written data or is a logged write."),
+    SUBCOMMAND(
+        "list", run_function_list, -2, READS, "[LIBRARYNAME library-name-pattern] [WITHCODE]",
         "Describes libraries and their functions.", .excluded_categories = LOOM_CATEGORY_READ),
-    ROW("load", run_function_load, -3, WRITES | COMMAND_GROWS, "[REPLACE] function-code",
-        "Adds a library of functions, at every node."),
-    ROW("restore", run_function_restore, -3, WRITES | COMMAND_GROWS,
-        "serialized-value [FLUSH | APPEND | REPLACE]", "Adds the libraries of a FUNCTION DUMP."),
-    ROW("stats", run_function_stats, 2, OF_NODE, "",
-        "Tells which function runs at this node, and how many it has."),
-    ROW("help", cmd_help, 2, OF_NODE, "", "Lists the subcommands."),
+    SUBCOMMAND("load", run_function_load, -3, WRITES | COMMAND_GROWS, "[REPLACE] function-code",
+               "Loads a library of functions on every node."),
+    SUBCOMMAND("restore", run_function_restore, -3, WRITES | COMMAND_GROWS,
+               "serialized-value [FLUSH | APPEND | REPLACE]",
+               "Restores libraries from the output of FUNCTION DUMP."),
+    SUBCOMMAND(
+        "stats", run_function_stats, 2, NODE_LOCAL, "",
+        "Returns the function running on this node and the numbers of libraries and functions."),
+    SUBCOMMAND("help", cmd_help, 2, NODE_LOCAL, "", "Lists the subcommands."),
     CMD_END,
 };
 
 const struct command command_rows_function[] = {
-    CMD_CONTAINER("function", function_rows, "scripting", "7.0.0",
-                  "Commands about libraries of Lua functions."),
+    CMD_CONTAINER("function", function_subcommands, "scripting", "7.0.0",
+                  "Manages libraries of Lua functions."),
     CMD_END,
 };

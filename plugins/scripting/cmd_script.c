@@ -10,7 +10,7 @@ static void script_reply_unknown(struct call *call)
     reply_error(call->reply, "NOSCRIPT No matching script.");
 }
 
-static bool script_flush_is_sound(const struct call *call)
+static bool script_flush_is_valid(const struct call *call)
 {
     return call->argc == 2 || (call->argc == 3 && (slice_is(call->argv[2], "sync") ||
                                                    slice_is(call->argv[2], "async")));
@@ -29,33 +29,35 @@ static void script_reply_loaded(struct call *call, int rc, const char *sha)
 {
     if (rc == 0) reply_text(call->reply, sha);
     else if (rc != LOOM_E_LIMIT) call_failed(call, rc);
-    else call_error(call, "a script that is kept has at most %u MiB", CATALOG_BYTES_MAX >> 20);
+    else
+        call_error(call, "script too large: the script cache holds at most %u MiB",
+                   CATALOG_BYTES_MAX >> 20);
 }
 
 /* ---- the local script cache ------------------------------------------------------------------ */
 
 /* broadcast_to_nodes() sends a load or flush to the local caches of the other nodes. A node that
  * misses a load replies NOSCRIPT, and clients then resend the script. */
-static void own_tell(const struct call *call, enum known_news news, struct slice body)
+static void broadcast_to_nodes(const struct call *call, enum known_news type, struct slice body)
 {
-    const struct slice parts[] = {slice_of(&(char){(char)news}, 1), body};
+    const struct slice parts[] = {slice_of(&(char){(char)type}, 1), body};
     struct cluster *cluster = server_of(call)->cluster;
 
     if (cluster != NULL) server_of(call)->broadcast->to_all(cluster, BROADCAST_SCRIPT, parts, 2);
 }
 
-static void run_own_load(struct call *call)
+static void run_local_load(struct call *call)
 {
     char sha[SHA_BYTES + 1];
 
     if (!script_compiles(call)) return;
     int rc = known_add(known_of(server_of(call)), call->argv[2], CATALOG_LOAD, sha);
 
-    if (rc == 0) own_tell(call, KNOWN_LOAD, call->argv[2]);
+    if (rc == 0) broadcast_to_nodes(call, KNOWN_LOAD, call->argv[2]);
     script_reply_loaded(call, rc, sha);
 }
 
-static void run_own_exists(struct call *call)
+static void run_local_exists(struct call *call)
 {
     reply_array(call->reply, call->argc - 2);
     for (uint32_t i = 2; i < call->argc; i++) {
@@ -66,7 +68,7 @@ static void run_own_exists(struct call *call)
     }
 }
 
-static void run_own_show(struct call *call)
+static void run_local_show(struct call *call)
 {
     struct loom_blob *body = known_find(known_of(server_of(call)), call->argv[2], false);
 
@@ -75,30 +77,32 @@ static void run_own_show(struct call *call)
     loom_blob_drop(body);
 }
 
-static void run_own_flush(struct call *call)
+static void run_local_flush(struct call *call)
 {
-    if (script_flush_is_sound(call)) reply_ok(call->reply);
+    if (script_flush_is_valid(call)) reply_ok(call->reply);
     else call_error(call, "SCRIPT FLUSH only support SYNC|ASYNC option");
 }
 
-#define OWN(name, run) CMD_ROW(name, run, -2, COMMAND_NO_SCRIPT, "scripting", "2.6.0", "", "")
+#define LOCAL_SUBCOMMAND(name, run)                                                                \
+    CMD_ROW(name, run, -2, COMMAND_NO_SCRIPT, "scripting", "2.6.0", "", "")
 
 /* script_on_arrival() redirects a subcommand to the local cache if necessary. SCRIPT FLUSH always
  * clears the local caches here, because no log entry affects them. */
-static int script_arrives(struct call *call, struct normalized *n)
+static int script_on_arrival(struct call *call, struct normalized *n)
 {
-    static const struct command rows[] = {
-        OWN("script|load", run_own_load), OWN("script|exists", run_own_exists),
-        OWN("script|show", run_own_show), OWN("script|flush", run_own_flush)};
+    static const struct command defs[] = {LOCAL_SUBCOMMAND("script|load", run_local_load),
+                                          LOCAL_SUBCOMMAND("script|exists", run_local_exists),
+                                          LOCAL_SUBCOMMAND("script|show", run_local_show),
+                                          LOCAL_SUBCOMMAND("script|flush", run_local_flush)};
 
     (void)n;
     if (server_of(call) == NULL) return 0;
-    if (slice_is(call->argv[1], "flush") && script_flush_is_sound(call)) {
+    if (slice_is(call->argv[1], "flush") && script_flush_is_valid(call)) {
         known_clear(known_of(server_of(call)));
-        own_tell(call, KNOWN_FLUSH, slice_of("", 0));
+        broadcast_to_nodes(call, KNOWN_FLUSH, slice_of("", 0));
     }
-    for (size_t i = 0; !catalogs_are_in_force(call) && i < sizeof rows / sizeof *rows; i++)
-        if (strcmp(rows[i].name, call->command->name) == 0) call->command = &rows[i];
+    for (size_t i = 0; !catalogs_are_in_force(call) && i < sizeof defs / sizeof *defs; i++)
+        if (strcmp(defs[i].name, call->command->name) == 0) call->command = &defs[i];
     return 0;
 }
 
@@ -146,31 +150,34 @@ static int script_clear(struct catalog *c, void *arg)
 static void run_flush(struct call *call)
 {
     if (!catalogs_are_all_locked(call)) return;
-    if (script_flush_is_sound(call)) catalogs_change(call, script_clear, NULL);
-    run_own_flush(call);
+    if (script_flush_is_valid(call)) catalogs_change(call, script_clear, NULL);
+    run_local_flush(call);
 }
 
-#define ROW(name_, run_, arity_, access_, since_, syntax_, summary_)                               \
+#define SUBCOMMAND(name_, run_, arity_, access_, since_, syntax_, summary_)                        \
     CMD_ROW(name_, run_, arity_, (access_) | CATALOG_ROW | COMMAND_NORMALIZED, "scripting",        \
-            since_, syntax_, summary_, .normalize = script_arrives,                                \
+            since_, syntax_, summary_, .normalize = script_on_arrival,                             \
             .excluded_categories = LOOM_CATEGORY_READ | LOOM_CATEGORY_WRITE)
 
-static const struct command script_rows[] = {
-    ROW("script|exists", run_exists, -3, COMMAND_READ, "2.6.0", "sha1 [sha1 ...]",
-        "Tells which of the scripts are known."),
-    ROW("script|flush", run_flush, -2, COMMAND_WRITE, "2.6.0", "[ASYNC | SYNC]",
-        "Forgets all scripts, at every node."),
-    CMD_ROW("script|kill", busy_kill, 2, COMMAND_LOADING | COMMAND_NO_SCRIPT, "scripting", "2.6.0",
-            "", "Ends a script of this node that has not written and is no logged write."),
-    ROW("script|load", run_load, 3, COMMAND_WRITE, "2.6.0", "script",
-        "Makes a script known by its SHA-1, at every node."),
-    ROW("script|show", run_show, 3, COMMAND_READ, "8.0.0", "sha1", "Replies the text of a script."),
+static const struct command script_subcommands[] = {
+    SUBCOMMAND("script|exists", run_exists, -3, COMMAND_READ, "2.6.0", "sha1 [sha1 ...]",
+               "Checks which of the given scripts are in the script cache."),
+    SUBCOMMAND("script|flush", run_flush, -2, COMMAND_WRITE, "2.6.0", "[ASYNC | SYNC]",
+               "Removes all scripts from the script cache on every node."),
+    CMD_ROW(
+        "script|kill", busy_kill, 2, COMMAND_LOADING | COMMAND_NO_SCRIPT, "scripting", "2.6.0", "",
+        "Stops a script running on this node, unless it has written data or is a logged write."),
+    SUBCOMMAND("script|load", run_load, 3, COMMAND_WRITE, "2.6.0", "script",
+               "Adds a script to the script cache on every node and returns its SHA-1."),
+    SUBCOMMAND("script|show", run_show, 3, COMMAND_READ, "8.0.0", "sha1",
+               "Returns the source code of a cached script."),
     CMD_ROW("script|help", cmd_help, 2, COMMAND_LOADING | COMMAND_NO_SCRIPT, "scripting", "5.0.0",
             "", "Lists the subcommands."),
     CMD_END,
 };
 
 const struct command command_rows_script[] = {
-    CMD_CONTAINER("script", script_rows, "scripting", "2.6.0", "Commands about Lua scripts."),
+    CMD_CONTAINER("script", script_subcommands, "scripting", "2.6.0",
+                  "Manages the Lua script cache."),
     CMD_END,
 };

@@ -14,7 +14,7 @@
  * them in one send(). */
 #define OUTPUT_BYTES 2048u
 
-static bool stalled_is_idle(const struct conn *conn)
+static bool is_idle_conn(const struct conn *conn)
 {
     const struct session *s = &conn->session;
 
@@ -27,8 +27,8 @@ static bool stalled_is_idle(const struct conn *conn)
 
 /* answer_input() answers the commands at the front of `input` and returns the number of input bytes
  * consumed. */
-static size_t stalled_answer_input(struct conn *conn, struct slice input, struct reply *reply,
-                                   bool (*answer)(struct call *call))
+static size_t answer_input(struct conn *conn, struct slice input, struct reply *reply,
+                           bool (*answer)(struct call *call))
 {
     static const struct resp_limits limits = {.max_args = INPUT_BYTES,
                                               .max_inline_bytes = INPUT_BYTES,
@@ -60,7 +60,7 @@ static size_t stalled_answer_input(struct conn *conn, struct slice input, struct
     return reply->failed == REPLY_WELL ? bytes : 0;
 }
 
-static bool stalled_can_send(const struct conn *conn)
+static bool is_send_queue_empty(const struct conn *conn)
 {
     int n_unsent = 0;
 
@@ -68,27 +68,25 @@ static bool stalled_can_send(const struct conn *conn)
 }
 
 /* serve_plain() and serve_filtered() return false if the connection is broken. */
-static bool stalled_serve_plain(struct conn *conn, struct reply *reply,
-                                bool (*answer)(struct call *call))
+static bool serve_plain(struct conn *conn, struct reply *reply, bool (*answer)(struct call *call))
 {
-    const int now = MSG_DONTWAIT | MSG_NOSIGNAL;
+    const int flags = MSG_DONTWAIT | MSG_NOSIGNAL;
     char input[INPUT_BYTES];
-    ssize_t n = recv(conn->fd, input, sizeof input, now | MSG_PEEK);
+    ssize_t n = recv(conn->fd, input, sizeof input, flags | MSG_PEEK);
 
-    if (n <= 0 || !stalled_can_send(conn)) return true;
-    size_t bytes = stalled_answer_input(conn, slice_of(input, (size_t)n), reply, answer);
+    if (n <= 0 || !is_send_queue_empty(conn)) return true;
+    size_t bytes = answer_input(conn, slice_of(input, (size_t)n), reply, answer);
 
-    return bytes == 0 || (recv(conn->fd, input, bytes, now) == (ssize_t)bytes &&
-                          send(conn->fd, reply->at, reply->bytes, now) == (ssize_t)reply->bytes);
+    return bytes == 0 || (recv(conn->fd, input, bytes, flags) == (ssize_t)bytes &&
+                          send(conn->fd, reply->at, reply->bytes, flags) == (ssize_t)reply->bytes);
 }
 
-static bool stalled_serve_filtered(struct conn *conn, struct reply *reply,
-                                   bool (*answer)(struct call *call))
+static bool serve_filtered(struct conn *conn, struct reply *reply,
+                           bool (*answer)(struct call *call))
 {
     struct slice input = filter_of(conn)->peek(conn);
-    size_t bytes = input.bytes > 0 && stalled_can_send(conn)
-                       ? stalled_answer_input(conn, input, reply, answer)
-                       : 0;
+    size_t bytes =
+        input.bytes > 0 && is_send_queue_empty(conn) ? answer_input(conn, input, reply, answer) : 0;
 
     return filter_of(conn)->consume(conn, bytes) &&
            (bytes == 0 || filter_of(conn)->try_send(conn, slice_of(reply->at, reply->bytes)));
@@ -99,10 +97,9 @@ void stalled_serve(struct loop *loop, bool (*answer)(struct call *call))
     struct reply reply = {0};
 
     for (struct conn *conn = LIST_FIRST(&loop->conns); conn != NULL; conn = LIST_NEXT(conn, link)) {
-        if (!stalled_is_idle(conn)) continue;
+        if (!is_idle_conn(conn)) continue;
         reply_begin(&reply, conn->session.proto, 0);
-        if (!(conn->filter != NULL ? stalled_serve_filtered : stalled_serve_plain)(conn, &reply,
-                                                                                   answer))
+        if (!(conn->filter != NULL ? serve_filtered : serve_plain)(conn, &reply, answer))
             /* The event loop detects the shutdown later and closes the connection. */
             shutdown(conn->fd, SHUT_RDWR);
     }

@@ -1,7 +1,9 @@
 /* This file registers, encodes and looks up the functions of script libraries. */
 #include "plugins/scripting/functions.h"
 
-#define TOO_LARGE "ERR libraries may have %u MiB together: delete some"
+#define TOO_LARGE                                                                                  \
+    "ERR library size limit exceeded: all libraries together can use at most %u MiB. Remove some " \
+    "with FUNCTION DELETE"
 
 const char *const functions_flags[FUNCTIONS_FLAGS] = {"no-writes", "allow-oom", "allow-stale",
                                                       "no-cluster", "allow-cross-slot-keys"};

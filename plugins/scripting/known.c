@@ -30,47 +30,47 @@ struct catalog_item *sha_find(const struct catalog *c, struct slice sha)
     return catalog_find(c, CATALOG_LOAD, slice_of(lower, sizeof lower));
 }
 
-int known_add(struct known *k, struct slice body, enum catalog_kind kind,
+int known_add(struct known *cache, struct slice body, enum catalog_kind kind,
               char ret_sha[SHA_BYTES + 1])
 {
     if (!sha_of(body, ret_sha)) return LOOM_E_NOMEM;
-    pthread_mutex_lock(&k->lock);
-    int rc = catalog_add(&k->catalog, kind, slice_of(ret_sha, SHA_BYTES), body);
+    pthread_mutex_lock(&cache->lock);
+    int rc = catalog_add(&cache->catalog, kind, slice_of(ret_sha, SHA_BYTES), body);
 
-    pthread_mutex_unlock(&k->lock);
+    pthread_mutex_unlock(&cache->lock);
     return rc;
 }
 
-struct loom_blob *known_find(struct known *k, struct slice sha, bool then_forget)
+struct loom_blob *known_find(struct known *cache, struct slice sha, bool then_remove)
 {
     struct loom_blob *body = NULL;
 
-    if (METRIC_READ(k->catalog.script_bytes) == 0) return NULL;
-    pthread_mutex_lock(&k->lock);
-    struct catalog_item *script = sha_find(&k->catalog, sha);
+    if (METRIC_READ(cache->catalog.script_bytes) == 0) return NULL;
+    pthread_mutex_lock(&cache->lock);
+    struct catalog_item *script = sha_find(&cache->catalog, sha);
 
     if (script != NULL && (body = blob_new(script->body.bytes)) != NULL) {
         memcpy(loom_blob_at(body), script->body.at, script->body.bytes);
-        if (then_forget) catalog_remove(&k->catalog, script);
-        else catalog_touch(&k->catalog, script);
+        if (then_remove) catalog_remove(&cache->catalog, script);
+        else catalog_touch(&cache->catalog, script);
     }
-    pthread_mutex_unlock(&k->lock);
+    pthread_mutex_unlock(&cache->lock);
     return body;
 }
 
-void known_clear(struct known *k)
+void known_clear(struct known *cache)
 {
-    pthread_mutex_lock(&k->lock);
-    catalog_clear(&k->catalog);
-    pthread_mutex_unlock(&k->lock);
+    pthread_mutex_lock(&cache->lock);
+    catalog_clear(&cache->catalog);
+    pthread_mutex_unlock(&cache->lock);
 }
 
-int known_heard(void *known, struct slice payload)
+int known_heard(void *arg, struct slice payload)
 {
-    char sha[SHA_BYTES + 1], news = payload.bytes > 0 ? payload.at[0] : '\0';
+    char sha[SHA_BYTES + 1], type = payload.bytes > 0 ? payload.at[0] : '\0';
 
-    if (news == KNOWN_FLUSH) known_clear(known);
-    else if (news != KNOWN_LOAD) return LOOM_E_INVALID;
-    else known_add(known, slice_of(payload.at + 1, payload.bytes - 1), CATALOG_LOAD, sha);
+    if (type == KNOWN_FLUSH) known_clear(arg);
+    else if (type != KNOWN_LOAD) return LOOM_E_INVALID;
+    else known_add(arg, slice_of(payload.at + 1, payload.bytes - 1), CATALOG_LOAD, sha);
     return 0;
 }

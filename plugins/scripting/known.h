@@ -31,13 +31,13 @@ struct catalog_item *sha_find(const struct catalog *c, struct slice sha);
 
 /* local_scripts_add() caches a copy of the script and writes its SHA-1 to ret_sha. Its errors are
  * the same as for catalog_add(). */
-int known_add(struct known *k, struct slice body, enum catalog_kind kind,
+int known_add(struct known *cache, struct slice body, enum catalog_kind kind,
               char ret_sha[SHA_BYTES + 1]);
 /* local_scripts_find() returns a copy of a script's text, which the caller must drop. If
  * then_remove is true, it also removes the script from the cache. It returns NULL if the script is
  * unknown or memory is exhausted. */
-struct loom_blob *known_find(struct known *k, struct slice sha, bool then_forget);
-void known_clear(struct known *k);
+struct loom_blob *known_find(struct known *cache, struct slice sha, bool then_remove);
+void known_clear(struct known *cache);
 
 /* The first byte of a BROADCAST_SCRIPT message. The script's text follows KNOWN_LOAD. */
 enum known_news { KNOWN_LOAD = 'L', KNOWN_FLUSH = 'F' };
@@ -45,6 +45,6 @@ enum known_news { KNOWN_LOAD = 'L', KNOWN_FLUSH = 'F' };
 /* local_scripts_receive() applies a BROADCAST_SCRIPT message from another node. It returns
  * LOOM_E_INVALID if the message is malformed.
  * Thread: the cluster thread. */
-int known_heard(void *known, struct slice payload);
+int known_heard(void *arg, struct slice payload);
 
 #endif

@@ -44,20 +44,21 @@ static void language_enter(struct loom_call *call, void *arg)
 }
 
 bool language_run(const struct language *language, struct call *call,
-                  const struct loom_source *source, struct script_terms terms)
+                  const struct loom_source *source, struct script_terms options)
 {
     const struct loom_language *ops = language->ops;
-    struct entering e = {terms.only_compiles ? ops->compile : ops->run, source, false};
+    struct entering e = {options.only_compiles ? ops->compile : ops->run, source, false};
     struct script_run run;
 
-    if (!script_begin(&run, call, language->set, terms)) return false;
+    if (!script_begin(&run, call, language->set, options)) return false;
     if (language->set == EPOCH_OWN_SET) language_enter(&run.door.public, &e);
-    else door_plugin_guard(&run.door, language->set, !terms.only_compiles, language_enter, &e);
+    else door_plugin_guard(&run.door, language->set, !options.only_compiles, language_enter, &e);
     if (!e.compiled && !run.door.failed)
-        loom_reply_error(&run.door.public, "ERR Error compiling script: %s gives no reason",
+        loom_reply_error(&run.door.public,
+                         "ERR Error compiling script: language %s failed without an error message",
                          ops->name);
     script_end(&run);
-    return e.compiled && !(terms.only_compiles && run.door.failed);
+    return e.compiled && !(options.only_compiles && run.door.failed);
 }
 
 static const void *language_self(const struct language *language)

@@ -16,10 +16,11 @@ struct scripting_config {
 
 static int scripting_apply_options(struct server *server, struct error *error)
 {
-    const struct scripting_config *own = config_values(server->config, scripting_module.options);
+    const struct scripting_config *settings =
+        config_values(server->config, scripting_module.options);
 
     (void)error;
-    busy_set_threshold(own->busy_after_ms);
+    busy_set_threshold(settings->busy_after_ms);
     return 0;
 }
 
@@ -35,9 +36,10 @@ static int set_milliseconds(const char *value, struct config_translation *ret, s
 
 #define CONFIG_VALUES struct scripting_config
 /* clang-format off */
-static const struct config_row rows[] = {
+static const struct config_row scripting_settings[] = {
     CONFIG_ROW("server", "script_busy_after", MS, busy_after_ms, "5s", 0, DAY_MS,
-        "While a script runs for longer, other clients are answered -BUSY; 0: they wait.",
+        "If a script runs for longer than this, other clients get a -BUSY error until it ends. 0 "
+        "makes them wait instead.",
         .apply = scripting_apply_options, .redis = "busy-reply-threshold",
         .redis_before = "lua-time-limit", .set = set_milliseconds),
     {0},
@@ -57,24 +59,25 @@ static void scripting_close(struct server *server)
     languages_drop_caches();
 }
 
-static void scripting_memory_facts(struct facts *f)
+static void scripting_memory_statistics(struct facts *f)
 {
-    const struct catalog *own = &known_of(f->server)->catalog;
+    const struct catalog *local = &known_of(f->server)->catalog;
     const struct catalogs_count count = catalogs_count(f->server->store);
 
-    FACT(f, "used_memory_lua", languages_cached_bytes(),
-         GAUGE("loomcache_script_image_bytes",
-               "Compiled scripts that are kept for their next run."));
-    FACT(f, "used_memory_scripts", count.bytes + METRIC_READ(own->script_bytes),
-         GAUGE("loomcache_script_text_bytes", "The text of known scripts and of libraries."));
+    FACT(
+        f, "used_memory_lua", languages_cached_bytes(),
+        GAUGE("loomcache_script_image_bytes", "Memory used by cached compiled scripts, in bytes."));
+    FACT(f, "used_memory_scripts", count.bytes + METRIC_READ(local->script_bytes),
+         GAUGE("loomcache_script_text_bytes",
+               "Memory used by the source code of cached scripts and libraries, in bytes."));
     FACT(f, "number_of_cached_scripts",
-         count.n[CATALOG_EVAL] + count.n[CATALOG_LOAD] + METRIC_READ(own->n[CATALOG_EVAL]) +
-             METRIC_READ(own->n[CATALOG_LOAD]));
+         count.n[CATALOG_EVAL] + count.n[CATALOG_LOAD] + METRIC_READ(local->n[CATALOG_EVAL]) +
+             METRIC_READ(local->n[CATALOG_LOAD]));
     FACT(f, "number_of_functions", count.n[CATALOG_FUNCTION]);
     FACT(f, "number_of_libraries", count.n[CATALOG_LIBRARY]);
 }
 
-static void scripting_stats_facts(struct facts *f)
+static void scripting_statistics(struct facts *f)
 {
     FACT(f, "evicted_scripts",
          catalogs_count(f->server->store).n_evicted +
@@ -86,11 +89,12 @@ const struct module scripting_module = {
     .state_bytes = sizeof(struct known),
     .commands = (const struct command *const[]){command_rows_eval, command_rows_script,
                                                 command_rows_function, NULL},
-    .facts =
-        (const struct fact_source[]){{.section = FACTS_MEMORY, .state = scripting_memory_facts},
-                                     {.section = FACTS_STATS, .state = scripting_stats_facts},
-                                     {0}},
-    .options = &(const struct config_table){rows, .values_bytes = sizeof(struct scripting_config)},
+    .facts = (const struct fact_source[]){{.section = FACTS_MEMORY,
+                                           .state = scripting_memory_statistics},
+                                          {.section = FACTS_STATS, .state = scripting_statistics},
+                                          {0}},
+    .options = &(const struct config_table){scripting_settings,
+                                            .values_bytes = sizeof(struct scripting_config)},
     .install = script_host_install,
     .stalled = scripting_stalled,
     .start = {[MODULE_ATTACH] = scripting_attach},

@@ -12,36 +12,37 @@
 #include "plugins/scripting/language.h"
 
 /* Steps between two checks for SCRIPT KILL and progress reports, which is about one millisecond. */
-#define LOOK_STEPS 250000
+#define CHECK_STEPS 250000
 #define RECOUNTS_MAX 8u
 /* Estimated overhead of a run in steps, in addition to the steps that it counts. */
 #define RUN_STEPS 1000
 
 /* ---- steps ----------------------------------------------------------------------------------- */
 
-int script_stop(struct script_run *run, enum script_stop why)
+int script_stop(struct script_run *run, enum script_stop reason)
 {
-    static const char rest[] = "what it had written until then stays";
+    static const char rest[] = "its earlier writes were not rolled back";
     struct loom_call *call = &run->door.public;
 
     if (run->has_ended) return LOOM_E_CANCELLED;
     run->has_ended = true;
     run->public.steps_due = INT64_MAX;
-    if (why == SCRIPT_NOMEM) loom_reply_nomem(call);
-    else if (why == SCRIPT_KILLED)
+    if (reason == SCRIPT_NOMEM) loom_reply_nomem(call);
+    else if (reason == SCRIPT_KILLED)
         loom_reply_error(call, "ERR Script killed by user with %s KILL...",
-                         run->terms.is_function ? "FUNCTION" : "SCRIPT");
-    else if (why == SCRIPT_OUT_OF_STEPS)
-        loom_reply_error(call, "ERR script was ended after %d steps; %s", LOOM_SCRIPT_STEPS, rest);
+                         run->options.is_function ? "FUNCTION" : "SCRIPT");
+    else if (reason == SCRIPT_OUT_OF_STEPS)
+        loom_reply_error(call, "ERR script step limit exceeded: stopped after %d steps; %s",
+                         LOOM_SCRIPT_STEPS, rest);
     else
-        loom_reply_error(call, "ERR script was ended at %u MiB of new data; %s",
+        loom_reply_error(call, "ERR script data limit exceeded: stopped at %u MiB of new data; %s",
                          BUDGET_BYTES_MAX >> 20, rest);
     return LOOM_E_CANCELLED;
 }
 
 static void script_set_due(struct loom_script *script)
 {
-    script->steps_due = script->steps_left > LOOK_STEPS ? script->steps_left - LOOK_STEPS : 0;
+    script->steps_due = script->steps_left > CHECK_STEPS ? script->steps_left - CHECK_STEPS : 0;
 }
 
 static void script_count_from(struct loom_script *script, int64_t n_steps)
@@ -54,7 +55,7 @@ static void script_count_from(struct loom_script *script, int64_t n_steps)
     script_set_due(script);
 }
 
-static int script_go_on(struct loom_script *script)
+static int script_continue(struct loom_script *script)
 {
     struct script_run *run = script_run_of(script);
     const struct call *call = run->door.call;
@@ -62,8 +63,8 @@ static int script_go_on(struct loom_script *script)
 
     if (run->has_ended || script->steps_left < 0) return script_stop(run, SCRIPT_OUT_OF_STEPS);
     script_set_due(script);
-    if (!run->terms.only_compiles &&
-        !busy_goes_on(&run->busy, call, run->terms.is_function, is_logged || run->has_written))
+    if (!run->options.only_compiles &&
+        !busy_goes_on(&run->busy, call, run->options.is_function, is_logged || run->has_written))
         return script_stop(run, SCRIPT_KILLED);
     /* Report progress to the watchdog. A plugin that counts its steps is bound to finish. */
     blame_n_returns++;
@@ -143,7 +144,7 @@ static void script_pass(struct loom_script *script, struct loom_span *reply)
 
 /* ---- other host functions -------------------------------------------------------------------- */
 
-static bool script_knows(struct loom_script *script, struct loom_span command)
+static bool script_has_command(struct loom_script *script, struct loom_span command)
 {
     return command_find_in(slice_of(command.at, command.bytes),
                            script_run_of(script)->door.call->executor->epochs) != NULL;
@@ -171,13 +172,14 @@ static void script_free(struct loom_heap *heap, void *at, size_t bytes)
 
 /* ---- a run ----------------------------------------------------------------------------------- */
 
-bool script_begin(struct script_run *run, struct call *call, uint8_t set, struct script_terms terms)
+bool script_begin(struct script_run *run, struct call *call, uint8_t set,
+                  struct script_terms options)
 {
     static struct loom_heap heap = {sizeof heap, script_alloc, script_free, NULL};
     const struct session *client = call->session;
     struct executor *x = call->executor;
 
-    if (!terms.only_compiles && !budget_admits(call, &terms)) return false;
+    if (!options.only_compiles && !budget_admits(call, &options)) return false;
     if (x->script == NULL && (x->script = mem_zalloc(MEM_BUFFER, sizeof *x->script)) == NULL)
         return call_failed(call, LOOM_E_NOMEM);
     memset(run, 0, offsetof(struct script_run, refusal));
@@ -188,9 +190,9 @@ bool script_begin(struct script_run *run, struct call *call, uint8_t set, struct
                                        .run = script_call,
                                        .take = reply_parse_next,
                                        .pass = script_pass,
-                                       .knows = script_knows,
+                                       .knows = script_has_command,
                                        .may_run = script_may_call,
-                                       .go_on = script_go_on,
+                                       .go_on = script_continue,
                                        .count_from = script_count_from,
                                        .seed = script_reseed,
                                        .log = script_log};
@@ -199,10 +201,10 @@ bool script_begin(struct script_run *run, struct call *call, uint8_t set, struct
     run->door.public.n_keys = 0;
     /* Always use RESP2, because the log does not record the client's protocol version. */
     run->door.public.resp3 = false;
-    run->terms = terms;
+    run->options = options;
     run->buffers = x->script;
     run->buffers->n_runs++;
-    run->is_replayed = call->applying && !terms.read_only && !terms.only_compiles;
+    run->is_replayed = call->applying && !options.read_only && !options.only_compiles;
     run->session = (struct session){.db = client->db,
                                     .rights = client->rights,
                                     .authenticated = true,
@@ -227,13 +229,13 @@ void script_end(struct script_run *run)
                                                  reply->at[run->door.reply_start] == '-';
     /* Resetting the replies releases their blobs and any large buffers. */
     for (size_t i = 0; i < 2; i++) {
-        reply_begin(&b->replies[i].said, 2, 0);
+        reply_begin(&b->replies[i].result, 2, 0);
         if (b->replies[i].text.at != NULL) reply_begin(&b->replies[i].text, 2, 0);
     }
     b->n_steps += (uint64_t)(LOOM_SCRIPT_STEPS - run->public.steps_left + RUN_STEPS);
     /* Report progress between runs too, because one log entry may contain thousands of short
      * scripts. */
-    if (b->n_steps > LOOK_STEPS) {
+    if (b->n_steps > CHECK_STEPS) {
         b->n_steps = 0;
         stall_goes_on();
     }
@@ -242,7 +244,7 @@ void script_end(struct script_run *run)
 static void script_buffers_free(struct script_buffers *buffers)
 {
     for (size_t i = 0; i < 2; i++) {
-        reply_free(&buffers->replies[i].said);
+        reply_free(&buffers->replies[i].result);
         reply_free(&buffers->replies[i].text);
     }
     mem_free(MEM_BUFFER, buffers);
@@ -250,11 +252,11 @@ static void script_buffers_free(struct script_buffers *buffers)
 
 static void script_run_command(struct call *call)
 {
-    const struct script_terms terms = {.read_only = !(call->command->flags & COMMAND_WRITE),
-                                       .is_full = script_is_full(call)};
+    const struct script_terms options = {.read_only = !(call->command->flags & COMMAND_WRITE),
+                                         .is_full = script_is_full(call)};
     struct script_run run;
 
-    if (!script_begin(&run, call, call->command->set, terms)) return;
+    if (!script_begin(&run, call, call->command->set, options)) return;
     door_enter(&run.door);
     script_end(&run);
 }

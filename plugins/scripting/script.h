@@ -34,7 +34,7 @@ struct script_buffers {
     /* Consecutive commands alternate between the two entries, because one command's reply may be an
      * argument of the next. */
     struct script_reply {
-        struct reply said, text; /* The command's reply, and a contiguous or sorted copy of it. */
+        struct reply result, text; /* The command's reply, and a contiguous or sorted copy of it. */
     } replies[2];
     /* Number of runs, and the steps of short runs since the last call of stall_goes_on(). */
     uint64_t n_runs, n_steps;
@@ -43,7 +43,7 @@ struct script_buffers {
 struct script_run {
     struct loom_script public; /* Must be the first member. */
     struct door_call door;
-    struct script_terms terms;
+    struct script_terms options;
     struct script_buffers *buffers;
     /* True if other nodes, or a recovery, run this script too and must produce the same data. */
     bool is_replayed;
@@ -69,7 +69,7 @@ void script_host_install(void);
  * Returns: false, after writing an error reply, if the script may not run. Otherwise the caller
  * must call script_end(). */
 bool script_begin(struct script_run *run, struct call *call, uint8_t set,
-                  struct script_terms terms);
+                  struct script_terms options);
 void script_end(struct script_run *run);
 
 /* script_is_full() returns true if this node's memory is full and the call does not come from a log
@@ -100,7 +100,7 @@ static inline struct script_reply *script_reply_of(const struct script_run *run)
 }
 /* script_stop() ends the run with the error reply for `reason`, unless it has already ended. It
  * returns LOOM_E_CANCELLED. */
-int script_stop(struct script_run *run, enum script_stop why);
+int script_stop(struct script_run *run, enum script_stop reason);
 
 /* These functions implement the members `run` and `may_run` of struct loom_script. */
 int script_call(struct loom_script *script, uint32_t argc, const struct loom_span *argv, bool resp3,

@@ -14,65 +14,65 @@
  * replica. */
 #define COMMAND_STEPS 100
 /* For each argument, a permission check costs one step per this many bytes of the user's rules. */
-#define RIGHTS_STEP_BYTES 16
+#define PERMISSIONS_STEP_BYTES 16
 #define ALL_KEYS_STEPS 100000
 
 /* Before a command that costs more steps than this, the thread announces that it will be busy. */
-#define DEAR_STEPS 2000000
+#define EXPENSIVE_STEPS 2000000
 /* The size limit of a nested reply. A larger reply also exceeds the remaining steps, so the exact
  * point of truncation cannot affect the result. */
-#define SAID_BYTES_MAX(n_steps) ((size_t)(n_steps) * LOOM_SCRIPT_STEP_BYTES + 4096)
+#define RESULT_BYTES_MAX(n_steps) ((size_t)(n_steps) * LOOM_SCRIPT_STEP_BYTES + 4096)
 
 /* ---- may it run? ----------------------------------------------------------------------------- */
 
-static bool nested_is(const struct command *row, const char *name)
+static bool nested_is(const struct command *def, const char *name)
 {
-    return strcmp(row->name, name) == 0;
+    return strcmp(def->name, name) == 0;
 }
 
 /* nested_is_wide() returns true if the command may access all partitions, as KEYS and FLUSHALL
  * do. */
-static bool nested_is_wide(const struct command *row)
+static bool nested_is_wide(const struct command *def)
 {
-    return row->flags & (COMMAND_ALL_KEYS | COMMAND_OWN_LOCKS);
+    return def->flags & (COMMAND_ALL_KEYS | COMMAND_OWN_LOCKS);
 }
 
 /* nested_is_local() returns true if the command's reply depends on one node's hash tables, eviction
  * policy or memory. */
-static bool nested_is_local(const struct command *row)
+static bool nested_is_local(const struct command *def)
 {
-    return nested_is(row, "scan") || nested_is(row, "randomkey") || nested_is(row, "dbsize") ||
-           strncmp(row->name, "object|", 7) == 0 || strncmp(row->name, "memory|", 7) == 0;
+    return nested_is(def, "scan") || nested_is(def, "randomkey") || nested_is(def, "dbsize") ||
+           strncmp(def->name, "object|", 7) == 0 || strncmp(def->name, "memory|", 7) == 0;
 }
 
 /* nested_is_wait() returns true for WAIT and WAITAOF. In a script they return 0 immediately,
  * because a script cannot block and its writes have not been replicated yet. */
-static bool nested_is_wait(const struct script_run *run, const struct command *row)
+static bool nested_is_wait(const struct script_run *run, const struct command *def)
 {
-    return !run->terms.is_old && (nested_is(row, "wait") || nested_is(row, "waitaof"));
+    return !run->options.is_old && (nested_is(def, "wait") || nested_is(def, "waitaof"));
 }
 
 /* nested_refusal() returns an error message if the command may not run in this script, and NULL
  * otherwise. */
-static const char *nested_refusal(const struct script_run *run, const struct command *row)
+static const char *nested_refusal(const struct script_run *run, const struct command *def)
 {
     const struct call *call = run->door.call;
 
-    if (!(row->flags & (COMMAND_READ | COMMAND_WRITE | COMMAND_PUBLISHES))) {
-        bool is_pure = nested_is(row, "time") || nested_is(row, "select") ||
-                       nested_is(row, "ping") || nested_is(row, "echo") || nested_is_wait(run, row);
+    if (!(def->flags & (COMMAND_READ | COMMAND_WRITE | COMMAND_PUBLISHES))) {
+        bool is_pure = nested_is(def, "time") || nested_is(def, "select") ||
+                       nested_is(def, "ping") || nested_is(def, "echo") || nested_is_wait(run, def);
 
         return is_pure ? NULL : "This command is not allowed from script";
     }
-    if ((row->flags & (COMMAND_NO_SCRIPT | COMMAND_NO_MULTI)) ||
-        (nested_is_wide(row) && nested_is(row, "swapdb")))
+    if ((def->flags & (COMMAND_NO_SCRIPT | COMMAND_NO_MULTI)) ||
+        (nested_is_wide(def) && nested_is(def, "swapdb")))
         return "This command is not allowed from script";
-    if (run->terms.read_only && (row->flags & (COMMAND_WRITE | COMMAND_PUBLISHES)))
+    if (run->options.read_only && (def->flags & (COMMAND_WRITE | COMMAND_PUBLISHES)))
         return "Write commands are not allowed from read-only scripts.";
-    if (run->is_replayed && !(row->flags & COMMAND_WRITE) && nested_is_local(row))
+    if (run->is_replayed && !(def->flags & COMMAND_WRITE) && nested_is_local(def))
         return "This command is not allowed from a script that goes into the log, since its answer "
                "differs between nodes and restarts: use EVAL_RO, or the flag no-writes";
-    if (nested_is_wide(row) && !(row->flags & COMMAND_SCRIPT) &&
+    if (nested_is_wide(def) && !(def->flags & COMMAND_SCRIPT) &&
         call_end(call) - call_first(call) < store_n_partitions(call->store))
         return "This command is not allowed from script: it is about all keys, and this cluster "
                "has several Raft groups";
@@ -99,16 +99,16 @@ static const char *nested_find(struct call *call)
 
 static bool nested_is_allowed(struct script_run *run, const struct call *call, struct refusal *ret)
 {
-    const struct rights *rights = run->session.rights;
+    const struct rights *permissions = run->session.rights;
 
-    if (rights == NULL) return true;
-    loom_spend(&run->public, call->argc * (rights->text.bytes / RIGHTS_STEP_BYTES));
-    return rights_allow(rights, call->command, call->argc, call->argv, run->session.db, ret);
+    if (permissions == NULL) return true;
+    loom_spend(&run->public, call->argc * (permissions->text.bytes / PERMISSIONS_STEP_BYTES));
+    return rights_allow(permissions, call->command, call->argc, call->argv, run->session.db, ret);
 }
 
 /* nested_authorize() checks the command against the ACL permissions of the script's caller. It
  * returns an error message, or NULL if the command is allowed. */
-static const char *nested_judge(struct script_run *run, const struct call *call)
+static const char *nested_authorize(struct script_run *run, const struct call *call)
 {
     const struct execute_hooks *hooks = &call->executor->hooks;
     struct refusal refusal;
@@ -123,14 +123,14 @@ static const char *nested_judge(struct script_run *run, const struct call *call)
 static const char *nested_make_keys(struct script_run *run, struct call *call)
 {
     struct executor *x = call->executor;
-    struct key_places places;
+    struct key_places positions;
 
-    if (!command_key_places(call->command, call->argc, call->argv, &places) ||
-        places.n > LOOM_SCRIPT_ARGS)
+    if (!command_key_places(call->command, call->argc, call->argv, &positions) ||
+        positions.n > LOOM_SCRIPT_ARGS)
         return "syntax error";
-    if (!executor_keys(x, places.n)) return script_stop(run, SCRIPT_NOMEM), "out of memory";
-    for (uint32_t i = 0; i < places.n; i++) {
-        struct slice name = call->argv[key_places_at(&places, i)];
+    if (!executor_keys(x, positions.n)) return script_stop(run, SCRIPT_NOMEM), "out of memory";
+    for (uint32_t i = 0; i < positions.n; i++) {
+        struct slice name = call->argv[key_places_at(&positions, i)];
 
         if (name.bytes > STORE_KEY_MAX) return "key is too long";
         store_key_make(call->store, name, call->session->db, &x->keys[i]);
@@ -141,7 +141,7 @@ static const char *nested_make_keys(struct script_run *run, struct call *call)
                    "the script's KEYS; give them the same {hash tag}";
     }
     call->keys = x->keys;
-    call->n_keys = places.n;
+    call->n_keys = positions.n;
     return NULL;
 }
 
@@ -166,7 +166,7 @@ static void nested_prepare(const struct script_run *run, const struct call *call
         struct partition *p = call->keys[i].partition;
 
         if (call->applying) partition_freeze(p, on && !(call->command->flags & COMMAND_WRITE));
-        p->borrows = on && (run->has_written || run->terms.allows_oom);
+        p->borrows = on && (run->has_written || run->options.allows_oom);
     }
 }
 
@@ -177,22 +177,22 @@ static void nested_execute(struct script_run *run, struct call *call)
 {
     struct executor *x = call->executor;
     int64_t (*skew)(const struct executor *x) = x->hooks.clock_skew_s;
-    bool is_old = run->terms.is_old;
+    bool is_old = run->options.is_old;
     bool expands = is_old && call->n_keys > 0 && (call->command->flags & COMMAND_EXPANDS);
     uint64_t before = expands ? nested_string_bytes(call) : 0, n_nomem = x->n_nomem;
-    struct bill bill = {0};
+    struct bill cost = {0};
 
     x->hooks.clock_skew_s = NULL;
     nested_prepare(run, call, true);
-    bool runs = is_old || budget_quote(run, call, &bill);
+    bool runs = is_old || budget_quote(run, call, &cost);
 
-    if (runs && bill.n_steps > DEAR_STEPS) stall_announce();
+    if (runs && cost.n_steps > EXPENSIVE_STEPS) stall_announce();
     if (runs) execute_locked(x, call);
-    if (runs) budget_measure(call, &bill);
+    if (runs) budget_measure(call, &cost);
     nested_prepare(run, call, false);
     x->hooks.clock_skew_s = skew;
     if (x->n_nomem != n_nomem) script_stop(run, SCRIPT_NOMEM);
-    else budget_pay(run, &bill, runs);
+    else budget_pay(run, &cost, runs);
     uint64_t after = expands ? nested_string_bytes(call) : 0;
 
     if (after > before) loom_spend(&run->public, (after - before) / LOOM_SCRIPT_STEP_BYTES);
@@ -202,21 +202,21 @@ static void nested_execute(struct script_run *run, struct call *call)
  * if it has replied. */
 static bool nested_answer(const struct script_run *run, struct call *call)
 {
-    const struct command *row = call->command;
+    const struct command *def = call->command;
 
-    if (call->n_keys == 0 && nested_is(row, "time")) {
+    if (call->n_keys == 0 && nested_is(def, "time")) {
         reply_array(call->reply, 2);
         reply_bulk_int(call->reply, (int64_t)(call->now_ms / 1000));
         reply_bulk_int(call->reply, (int64_t)(call->now_ms % 1000 * 1000));
-    } else if (call->n_keys == 0 && nested_is_wait(run, row)) {
-        const char *none = nested_is(row, "wait") ? ":0\r\n" : "*2\r\n:0\r\n:0\r\n";
+    } else if (call->n_keys == 0 && nested_is_wait(run, def)) {
+        const char *none = nested_is(def, "wait") ? ":0\r\n" : "*2\r\n:0\r\n:0\r\n";
 
         reply_raw(call->reply, none, strlen(none));
-    } else if ((row->flags & COMMAND_GROWS) && run->terms.is_full && !run->terms.allows_oom &&
+    } else if ((def->flags & COMMAND_GROWS) && run->options.is_full && !run->options.allows_oom &&
                !run->has_written &&
                /* Before epoch 2, SMOVE was not refused when memory was full. */
                (epochs_load(call->executor->epochs).of[EPOCH_OWN_SET] >= 2 ||
-                !nested_is(row, "smove"))) {
+                !nested_is(def, "smove"))) {
         call_failed(call, LOOM_E_NOSPACE);
     } else {
         return false;
@@ -229,8 +229,9 @@ static void nested_run(struct script_run *run, struct call *call)
     const uint32_t flags = call->command->flags;
     const bool has_effects = flags & (COMMAND_WRITE | COMMAND_PUBLISHES);
 
-    reply_begin(call->reply, call->session->proto,
-                SAID_BYTES_MAX(run->terms.is_old ? 2 * LOOM_SCRIPT_STEPS : run->public.steps_left));
+    reply_begin(
+        call->reply, call->session->proto,
+        RESULT_BYTES_MAX(run->options.is_old ? 2 * LOOM_SCRIPT_STEPS : run->public.steps_left));
     if (nested_answer(run, call)) return;
     if (run->busy.call != NULL && !run->has_written && has_effects && !busy_writes(&run->busy)) {
         script_stop(run, SCRIPT_KILLED);
@@ -252,19 +253,19 @@ static void nested_run(struct script_run *run, struct call *call)
 
 /* result_flatten() copies a reply that references blobs into one buffer. It costs no steps, because
  * a node's own settings decide which values are blobs. */
-static void said_join(const struct reply *said, struct reply *to)
+static void result_flatten(const struct reply *result, struct reply *to)
 {
-    struct iovec pieces[64];
+    struct iovec iovecs[64];
 
     reply_begin(to, 2, 0);
-    while (to->failed == REPLY_WELL && to->bytes < reply_waiting(said)) {
-        size_t n = reply_iovecs(said, to->bytes, pieces, 64);
+    while (to->failed == REPLY_WELL && to->bytes < reply_waiting(result)) {
+        size_t n = reply_iovecs(result, to->bytes, iovecs, 64);
 
-        for (size_t i = 0; i < n; i++) reply_raw(to, pieces[i].iov_base, pieces[i].iov_len);
+        for (size_t i = 0; i < n; i++) reply_raw(to, iovecs[i].iov_base, iovecs[i].iov_len);
     }
 }
 
-static int said_compare(const void *left, const void *right)
+static int result_compare(const void *left, const void *right)
 {
     const struct loom_span *a = left, *b = right;
     int order = memcmp(a->at, b->at, a->bytes < b->bytes ? a->bytes : b->bytes);
@@ -274,9 +275,9 @@ static int said_compare(const void *left, const void *right)
 
 /* result_sort() sorts the array of strings that KEYS returned, because its order depends on one
  * node's hash tables. */
-static void said_sort(const struct reply *said, struct reply *to)
+static void result_sort(const struct reply *result, struct reply *to)
 {
-    struct loom_span rest = {said->at, said->bytes};
+    struct loom_span rest = {result->at, result->bytes};
     struct loom_element element;
 
     reply_parse_next(&rest, &element);
@@ -289,7 +290,7 @@ static void said_sort(const struct reply *said, struct reply *to)
         return;
     }
     for (size_t i = 0; i < n; all[i++] = element.text) reply_parse_next(&rest, &element);
-    qsort(all, n, sizeof *all, said_compare);
+    qsort(all, n, sizeof *all, result_compare);
     reply_array(to, n);
     for (size_t i = 0; i < n; i++) reply_bulk(to, all[i].at, all[i].bytes);
     mem_free(MEM_BUFFER, all);
@@ -297,18 +298,18 @@ static void said_sort(const struct reply *said, struct reply *to)
 
 /* nested_result() charges the steps for the command's reply and returns the reply as one contiguous
  * buffer. */
-static int nested_said(struct script_run *run, const struct call *call, struct loom_span *ret)
+static int nested_result(struct script_run *run, const struct call *call, struct loom_span *ret)
 {
-    const struct reply *said = call->reply;
+    const struct reply *result = call->reply;
     struct reply *text = &script_reply_of(run)->text;
 
-    if (run->has_ended || said->failed != REPLY_WELL)
-        return script_stop(run, said->failed == REPLY_NOMEM ? SCRIPT_NOMEM : SCRIPT_OUT_OF_STEPS);
-    if (loom_spend(&run->public, reply_waiting(said) / LOOM_SCRIPT_STEP_BYTES) != 0)
+    if (run->has_ended || result->failed != REPLY_WELL)
+        return script_stop(run, result->failed == REPLY_NOMEM ? SCRIPT_NOMEM : SCRIPT_OUT_OF_STEPS);
+    if (loom_spend(&run->public, reply_waiting(result) / LOOM_SCRIPT_STEP_BYTES) != 0)
         return LOOM_E_CANCELLED;
-    if (said->n_blobs > 0) said_join(said, text);
-    else if (call->n_keys == 0 && *said->at == '*' && nested_is(call->command, "keys"))
-        said_sort(said, text);
+    if (result->n_blobs > 0) result_flatten(result, text);
+    else if (call->n_keys == 0 && *result->at == '*' && nested_is(call->command, "keys"))
+        result_sort(result, text);
     else text = call->reply;
     *ret = (struct loom_span){text->at, text->bytes};
     return text->failed == REPLY_WELL ? 0 : script_stop(run, SCRIPT_NOMEM);
@@ -323,7 +324,7 @@ static struct call nested_make(struct script_run *run, uint32_t argc, const stru
     return (struct call){.executor = outer->executor,
                          .store = outer->store,
                          .session = &run->session,
-                         .reply = &script_reply_of(run)->said,
+                         .reply = &script_reply_of(run)->result,
                          .argc = argc,
                          .argv = (const struct slice *)(const void *)argv,
                          .now_ms = outer->now_ms,
@@ -337,16 +338,16 @@ static struct call nested_make(struct script_run *run, uint32_t argc, const stru
 
 /* nested_count() updates the command statistics, but only on the thread of the script's client.
  * result.at is NULL if the command was refused. */
-static void nested_count(struct script_run *run, const struct call *call, struct loom_span said)
+static void nested_count(struct script_run *run, const struct call *call, struct loom_span result)
 {
     struct slice error = {0};
 
     if (run->door.call->detached) return;
-    if (said.at == NULL) error = slice_of("ERR", 3);
-    else if (*said.at == '-') error = slice_of(said.at + 1, said.bytes - 1);
+    if (result.at == NULL) error = slice_of("ERR", 3);
+    else if (*result.at == '-') error = slice_of(result.at + 1, result.bytes - 1);
     bool is_oom = error.bytes > 4 && memcmp(error.at, "OOM ", 4) == 0;
 
-    stats_count_nested(call->executor, call->command, error, said.at != NULL && !is_oom);
+    stats_count_nested(call->executor, call->command, error, result.at != NULL && !is_oom);
     run->has_counted_error = error.at != NULL;
 }
 
@@ -372,10 +373,10 @@ int script_call(struct loom_script *script, uint32_t argc, const struct loom_spa
     if (loom_spend(script, COMMAND_STEPS) != 0) return LOOM_E_CANCELLED;
     struct call call = nested_make(run, argc, argv);
     const char *error =
-        run->terms.only_compiles ? "No command runs while code is compiled" : nested_find(&call);
+        run->options.only_compiles ? "No command runs while code is compiled" : nested_find(&call);
 
     if (error == NULL) error = nested_refusal(run, call.command);
-    if (error == NULL) error = nested_judge(run, &call);
+    if (error == NULL) error = nested_authorize(run, &call);
     if (error == NULL) error = nested_make_keys(run, &call);
     if (error == NULL && nested_is_wide(call.command)) loom_spend(script, ALL_KEYS_STEPS);
     if (run->has_ended) return LOOM_E_CANCELLED;
@@ -385,7 +386,7 @@ int script_call(struct loom_script *script, uint32_t argc, const struct loom_spa
         return error == run->refusal ? LOOM_E_DENIED : LOOM_E_INVALID;
     }
     nested_run(run, &call);
-    int rc = nested_said(run, &call, ret);
+    int rc = nested_result(run, &call, ret);
 
     if (rc == 0) nested_count(run, &call, *ret);
     return rc;

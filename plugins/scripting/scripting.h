@@ -27,7 +27,7 @@ bool catalogs_are_in_force(const struct call *call);
 /* script_cache_update() calls update() for the metadata of each Raft group that the call has
  * locked. It stops at the first error and returns it. A standalone node can have several groups,
  * because it may become a cluster later. */
-int catalogs_change(struct call *call, int (*change)(struct catalog *c, void *arg), void *arg);
+int catalogs_change(struct call *call, int (*update)(struct catalog *c, void *arg), void *arg);
 /* script_cache_is_all_locked() returns false, after writing an error reply, if the call is in a
  * transaction that does not cover all Raft groups. */
 bool catalogs_are_all_locked(struct call *call);
@@ -41,7 +41,7 @@ struct catalogs_count {
 struct script {
     const struct language *language;
     struct loom_source source;
-    struct script_terms terms;
+    struct script_terms options;
 };
 
 /* script_parse() parses the optional shebang line of a script. script_parse_library() parses the

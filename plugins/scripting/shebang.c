@@ -6,14 +6,14 @@ static const char blanks[] = " \t\r";
 
 /* shebang_word() removes the next word from *text and returns it, or returns an empty slice if none
  * is left. `separators` lists the characters between words. */
-static struct slice shebang_word(struct slice *text, const char *between)
+static struct slice shebang_word(struct slice *text, const char *separators)
 {
     const char *at = text->at, *end = at + text->bytes;
 
-    while (at < end && *at != '\0' && strchr(between, *at) != NULL) at++;
+    while (at < end && *at != '\0' && strchr(separators, *at) != NULL) at++;
     const char *first = at;
 
-    while (at < end && (*at == '\0' || strchr(between, *at) == NULL)) at++;
+    while (at < end && (*at == '\0' || strchr(separators, *at) == NULL)) at++;
     *text = slice_of(at, (size_t)(end - at));
     return slice_of(first, (size_t)(at - first));
 }
@@ -22,9 +22,9 @@ static bool shebang_flags(struct call *call, struct slice flags, struct script *
 {
     for (struct slice flag; (flag = shebang_word(&flags, ",")).bytes > 0;) {
         if (slice_is(flag, "no-writes")) {
-            script->terms.read_only = true;
+            script->options.read_only = true;
         } else if (slice_is(flag, "allow-oom")) {
-            script->terms.allows_oom = true;
+            script->options.allows_oom = true;
         } else if (!slice_is(flag, "allow-stale") && !slice_is(flag, "allow-cross-slot-keys") &&
                    !slice_is(flag, "no-cluster")) {
             return call_error(call, "Unexpected flag in script shebang: %.*s",
@@ -59,7 +59,8 @@ bool script_parse(struct call *call, struct slice body, uint64_t hash, struct sc
     *ret = script_make(body, end, hash);
     ret->language = language_find(slice_of(word.at + 2, word.bytes - 2), call->executor->epochs);
     if (ret->language == NULL && !has_shebang)
-        return call_error(call, "a script without a shebang needs plugin lua, which is not loaded");
+        return call_error(call, "cannot run the script: a script without a shebang needs plugin "
+                                "lua, which is not loaded");
     if (ret->language == NULL)
         return call_error(call, "Unexpected engine in script shebang: %.*s", CMD_SHOWN(word, 128));
     while (has_shebang && (word = shebang_word(&line, blanks)).bytes > 0) {
@@ -109,7 +110,7 @@ bool script_parse_library(struct call *call, struct slice body, uint64_t hash, s
     struct slice engine = shebang_word(&line, blanks);
 
     *ret = script_make(body, end, hash);
-    ret->source.is_library = ret->terms.is_function = true;
+    ret->source.is_library = ret->options.is_function = true;
     if (!shebang_name(call, line, ret_name)) return false;
     engine = slice_of(engine.at + 2, engine.bytes - 2);
     ret->language = language_find(engine, call->executor->epochs);

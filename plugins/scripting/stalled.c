@@ -8,23 +8,23 @@
  * later. Commands that change the connection's state, such as SELECT and WATCH, must wait, because
  * the commands that follow depend on them. If a command in MULTI gets -BUSY, the whole transaction
  * is aborted. */
-static bool stalled_answer(struct call *call)
+static bool answer_while_busy(struct call *call)
 {
-    const struct command *row = call->command;
+    const struct command *def = call->command;
     bool is_function;
 
     if (!busy_is_overdue(&is_function)) return false;
-    if (session_in_multi(call->session) && strcmp(row->name, "exec") == 0) {
+    if (session_in_multi(call->session) && strcmp(def->name, "exec") == 0) {
         reply_error(call->reply, "EXECABORT Transaction discarded because of: " BUSY_ERROR,
                     is_function ? "FUNCTION" : "SCRIPT");
         /* This is safe, because the client watches no keys. Removing watches would lock
          * partitions. */
         transaction_free(call->session);
-    } else if (row->run == busy_kill || strcmp(row->name, "function|stats") == 0 ||
-               strcmp(row->name, "multi") == 0) {
+    } else if (def->run == busy_kill || strcmp(def->name, "function|stats") == 0 ||
+               strcmp(def->name, "multi") == 0) {
         if (session_in_multi(call->session)) return false;
-        row->run(call);
-    } else if ((row->flags & (COMMAND_READ | COMMAND_WRITE)) || strcmp(row->name, "ping") == 0) {
+        def->run(call);
+    } else if ((def->flags & (COMMAND_READ | COMMAND_WRITE)) || strcmp(def->name, "ping") == 0) {
         busy_reply(call->reply, is_function);
         transaction_spoil(call->session);
     } else {
@@ -35,5 +35,5 @@ static bool stalled_answer(struct call *call)
 
 void scripting_stalled(struct loop *loop)
 {
-    if (busy_is_overdue(&(bool){false})) stalled_serve(loop, stalled_answer);
+    if (busy_is_overdue(&(bool){false})) stalled_serve(loop, answer_while_busy);
 }

@@ -58,24 +58,24 @@ static struct tracking_node *node_get(struct tracking *t, uint64_t id, uint64_t 
     struct tracking_node *node = node_find(t, id);
 
     for (uint32_t i = 0; node == NULL && i < CLUSTER_NODES_MAX; i++) {
-        if (i < t->n_nodes &&
-            (t->nodes[i].audience.session != 0 || now_ms < t->nodes[i].heard_ms + 2 * LEASE_MAX_MS))
+        if (i < t->n_nodes && (t->nodes[i].outbound.session != 0 ||
+                               now_ms < t->nodes[i].received_ms + 2 * LEASE_MAX_MS))
             continue;
         t->nodes[i] = (struct tracking_node){.id = id};
         node = &t->nodes[i];
         if (i == t->n_nodes) t->n_nodes++;
     }
-    if (node != NULL) node->heard_ms = now_ms;
+    if (node != NULL) node->received_ms = now_ms;
     return node;
 }
 
 /* ---- sending --------------------------------------------------------------------------------- */
 
-static void pack_series(struct pack *p, const struct audience *outbound)
+static void pack_series(struct pack *p, const struct tracking_outbound *outbound)
 {
     pack_u64(p, outbound->session);
-    pack_u64(p, outbound->n_told);
-    pack_u64(p, outbound->told_ticket);
+    pack_u64(p, outbound->n_sent);
+    pack_u64(p, outbound->sent_seq);
 }
 
 void nodes_tell(struct tracking *t, const struct slice *key)
@@ -84,15 +84,15 @@ void nodes_tell(struct tracking *t, const struct slice *key)
     uint64_t seq = fence_raise(t);
 
     for (struct tracking_node *node = t->nodes; node < t->nodes + t->n_nodes; node++) {
-        struct audience *outbound = &node->audience;
+        struct tracking_outbound *outbound = &node->outbound;
         char at[HEAD_BYTES];
         struct pack p = message_begin(t, at, NODES_CHANGE);
 
         if (outbound->session == 0) continue;
-        if (outbound->acked_ticket >= outbound->told_ticket) outbound->acked_ticket = seq - 1;
-        outbound->told_ticket = seq;
+        if (outbound->acked_seq >= outbound->sent_seq) outbound->acked_seq = seq - 1;
+        outbound->sent_seq = seq;
         /* Count the message even if it is dropped, so that the next message reveals the gap. */
-        outbound->n_told++;
+        outbound->n_sent++;
         pack_series(&p, outbound);
         pack_u64(&p, store_writer.node == node->id ? store_writer.client : 0);
         pack_u8(&p, key == NULL);
@@ -102,7 +102,7 @@ void nodes_tell(struct tracking *t, const struct slice *key)
 
 static void receive_ask(struct tracking *t, struct tracking_node *node, struct unpack *u)
 {
-    struct audience *outbound = &node->audience;
+    struct tracking_outbound *outbound = &node->outbound;
     uint64_t asked_ms = unpack_u64(u), lease_ms = unpack_u32(u);
     char at[HEAD_BYTES];
     struct pack p = message_begin(t, at, NODES_ANSWER);
@@ -110,25 +110,25 @@ static void receive_ask(struct tracking *t, struct tracking_node *node, struct u
     if (lease_ms > LEASE_MAX_MS) u->bad = true;
     if (u->bad) return;
     if (outbound->session == 0) {
-        *outbound = (struct audience){0};
+        *outbound = (struct tracking_outbound){0};
         random_entropy(&outbound->session, sizeof outbound->session);
         outbound->session |= 1;
         t->n_audiences++;
         tracking_observe(t);
     }
     outbound->wait_ms = with_margin(lease_ms);
-    outbound->until_ms = node->heard_ms + outbound->wait_ms;
+    outbound->until_ms = node->received_ms + outbound->wait_ms;
     pack_series(&p, outbound);
     pack_u64(&p, asked_ms);
     message_send(t, node, &p, slice_of("", 0));
 }
 
-static void receive_ack(struct audience *outbound, struct unpack *u)
+static void receive_ack(struct tracking_outbound *outbound, struct unpack *u)
 {
     uint64_t session = unpack_u64(u), seq = unpack_u64(u);
 
-    if (!u->bad && session == outbound->session && seq > outbound->acked_ticket)
-        outbound->acked_ticket = seq;
+    if (!u->bad && session == outbound->session && seq > outbound->acked_seq)
+        outbound->acked_seq = seq;
 }
 
 uint64_t nodes_wait_ms(const struct tracking *t)
@@ -136,8 +136,8 @@ uint64_t nodes_wait_ms(const struct tracking *t)
     uint64_t ms = with_margin(t->lease_ms);
 
     for (uint32_t i = 0; i < t->n_nodes; i++)
-        if (t->nodes[i].audience.session != 0 && t->nodes[i].audience.wait_ms > ms)
-            ms = t->nodes[i].audience.wait_ms;
+        if (t->nodes[i].outbound.session != 0 && t->nodes[i].outbound.wait_ms > ms)
+            ms = t->nodes[i].outbound.wait_ms;
     return ms;
 }
 
@@ -146,22 +146,22 @@ uint64_t nodes_acknowledge(struct tracking *t, uint64_t sent_seq)
     uint64_t acked = UINT64_MAX;
 
     for (struct tracking_node *node = t->nodes; node < t->nodes + t->n_nodes; node++) {
-        const struct audience *outbound = &node->audience;
-        struct feed *inbound = &node->feed;
+        const struct tracking_outbound *outbound = &node->outbound;
+        struct tracking_inbound *inbound = &node->inbound;
 
-        while (inbound->owed.ticket != 0 && inbound->owed.own_ticket <= sent_seq) {
+        while (inbound->ack.peer_seq != 0 && inbound->ack.local_seq <= sent_seq) {
             char at[HEAD_BYTES];
             struct pack p = message_begin(t, at, NODES_ACK);
 
             pack_u64(&p, inbound->session);
-            pack_u64(&p, inbound->owed.ticket);
+            pack_u64(&p, inbound->ack.peer_seq);
             message_send(t, node, &p, slice_of("", 0));
-            inbound->owed = inbound->owed_next;
-            inbound->owed_next = (struct owed){0};
+            inbound->ack = inbound->next_ack;
+            inbound->next_ack = (struct pending_ack){0};
         }
-        if (outbound->session != 0 && outbound->acked_ticket < outbound->told_ticket &&
-            outbound->acked_ticket < acked)
-            acked = outbound->acked_ticket;
+        if (outbound->session != 0 && outbound->acked_seq < outbound->sent_seq &&
+            outbound->acked_seq < acked)
+            acked = outbound->acked_seq;
     }
     return acked;
 }
@@ -190,7 +190,7 @@ static uint64_t node_until_ms(struct tracking *t, uint64_t id)
     const struct tracking_node *node = node_find(t, id);
 
     if (id == t->server->broadcast->self(t->server->cluster)) return UINT64_MAX;
-    return node != NULL ? node->feed.until_ms : 0;
+    return node != NULL ? node->inbound.until_ms : 0;
 }
 
 /* group_until_ms() returns when this node's lease for one Raft group expires. It needs a lease from
@@ -234,7 +234,7 @@ static void update_lease(struct tracking *t)
     pthread_mutex_lock(&t->lock);
     bool had_lease = nodes_are_heard(t), has_lease = clock_boot_ms() < until_ms;
 
-    for (uint32_t i = 0; i < t->n_nodes; i++) t->nodes[i].feed.leads = leaders >> i & 1;
+    for (uint32_t i = 0; i < t->n_nodes; i++) t->nodes[i].inbound.leads = leaders >> i & 1;
     if (had_lease != has_lease || (has_lease && fingerprint != t->leaders_print)) caches_drop(t);
     t->is_sure = has_lease;
     t->sure_until_ms = until_ms;
@@ -277,10 +277,10 @@ void nodes_tick(struct tracking *t)
     bool asks = t->n_readers > 0 || now_ms < t->wanted_ms + t->lease_ms;
 
     for (uint32_t i = 0; i < t->n_nodes; i++) {
-        struct audience *outbound = &t->nodes[i].audience;
+        struct tracking_outbound *outbound = &t->nodes[i].outbound;
 
         if (outbound->session == 0 || now_ms < outbound->until_ms) continue;
-        METRIC_ADD(t->n_given_up, outbound->acked_ticket < outbound->told_ticket);
+        METRIC_ADD(t->n_given_up, outbound->acked_seq < outbound->sent_seq);
         outbound->session = 0;
         t->n_audiences--;
     }
@@ -295,7 +295,7 @@ void nodes_tick(struct tracking *t)
 /* receive_inbound() processes an ANSWER or a CHANGE, and invalidates all caches if messages were
  * lost. A new, empty session from a node that is not known to be a leader is exempt. If that node
  * has become a leader, the caches are invalidated when its term becomes known. */
-static void receive_inbound(struct tracking *t, struct feed *inbound, bool is_change,
+static void receive_inbound(struct tracking *t, struct tracking_inbound *inbound, bool is_change,
                             struct unpack *u)
 {
     uint64_t session = unpack_u64(u), n_sent = unpack_u64(u), seq = unpack_u64(u);
@@ -305,17 +305,17 @@ static void receive_inbound(struct tracking *t, struct feed *inbound, bool is_ch
 
     if (key.bytes > STORE_KEY_MAX || (!is_change && number > clock_boot_ms())) u->bad = true;
     if (u->bad) return;
-    if (session != inbound->session) inbound->owed = inbound->owed_next = (struct owed){0};
-    if ((session != inbound->session || n_sent != inbound->n_heard + is_change) && t->is_sure &&
+    if (session != inbound->session) inbound->ack = inbound->next_ack = (struct pending_ack){0};
+    if ((session != inbound->session || n_sent != inbound->n_received + is_change) && t->is_sure &&
         (inbound->leads || n_sent > 0))
         caches_drop(t);
     inbound->session = session;
-    inbound->n_heard = n_sent;
+    inbound->n_received = n_sent;
     if (is_change) table_invalidate(t, is_all ? NULL : &key, number);
     else inbound->until_ms = number + t->lease_ms;
     notices_wake(t);
-    *(inbound->owed.ticket == 0 ? &inbound->owed : &inbound->owed_next) =
-        (struct owed){seq, METRIC_READ(t->fence->raised)};
+    *(inbound->ack.peer_seq == 0 ? &inbound->ack : &inbound->next_ack) =
+        (struct pending_ack){seq, METRIC_READ(t->fence->raised)};
 }
 
 int nodes_heard(void *arg, struct slice payload)
@@ -332,9 +332,9 @@ int nodes_heard(void *arg, struct slice payload)
     /* Ignore the message. The sender gets no answer and therefore no lease from this node. */
     if (node == NULL) type = 0;
     if (type == NODES_ASK) receive_ask(t, node, &u);
-    if (type == NODES_ACK) receive_ack(&node->audience, &u);
+    if (type == NODES_ACK) receive_ack(&node->outbound, &u);
     if (type == NODES_ANSWER || type == NODES_CHANGE)
-        receive_inbound(t, &node->feed, type == NODES_CHANGE, &u);
+        receive_inbound(t, &node->inbound, type == NODES_CHANGE, &u);
     fence_advance(t);
     bool may_gain_lease = type == NODES_ANSWER && !t->is_sure;
 

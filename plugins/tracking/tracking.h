@@ -89,34 +89,39 @@ struct tracker_mailbox {
     bool posted;
 };
 
+/* The state of the invalidations that this node sends to a peer. While the peer has readers, this
+ * node must notify it of every write. */
+struct tracking_outbound {
+    /* Time when this node stops sending to the peer, and the period by which an ASK extends it. */
+    uint64_t until_ms, wait_ms;
+    uint64_t session; /* Random id of the current unbroken series of messages, or 0 if none. */
+    uint64_t n_sent;  /* Number of CHANGE messages sent in that series. */
+    /* The newest fence sequence numbers sent to the peer and acknowledged by it. */
+    uint64_t sent_seq, acked_seq;
+};
+
+/* An ACK that this node must send once it has written its own invalidations up to local_seq. */
+struct pending_ack {
+    uint64_t peer_seq; /* The peer's fence sequence number to acknowledge, or 0 if none. */
+    uint64_t local_seq;
+};
+
+/* The state of the invalidations that this node receives from a peer. */
+struct tracking_inbound {
+    /* This node has the invalidations for every write that the peer acknowledges to a client before
+     * this time. */
+    uint64_t until_ms;
+    uint64_t session, n_received;
+    struct pending_ack ack, next_ack;
+    bool leads; /* True if the peer leads at least one Raft group. */
+};
+
 /* The tracking state for one other node. All times come from clock_boot_ms(). */
 struct tracking_node {
     uint64_t id; /* The node's id, or 0 if this slot is free. */
-    uint64_t heard_ms;
-    /* Used while that node has readers, so that this node must send it every write. */
-    struct audience {
-        /* Time when this node stops sending to that node, and the period by which each ASK extends
-         * it. */
-        uint64_t until_ms, wait_ms;
-        /* Random id of the current unbroken series of messages (0 if none), and the number of
-         * CHANGE messages sent in it. */
-        uint64_t session, n_told;
-        /* The newest fence sequence numbers sent to that node and acknowledged by it. */
-        uint64_t told_ticket, acked_ticket;
-    } audience;
-    struct feed { /* The state of the invalidations that this node receives from that node. */
-        /* This node has the invalidations for every write that the peer acknowledges to a client
-         * before this time. */
-        uint64_t until_ms;
-        uint64_t session, n_heard;
-        struct owed {
-            /* The peer's sequence number (0 if none), to be acknowledged once this node has sent
-             * its invalidations up to local_seq. */
-            uint64_t ticket, own_ticket;
-        } owed, owed_next;
-        /* True if that node leads at least one Raft group. */
-        bool leads;
-    } feed;
+    uint64_t received_ms;
+    struct tracking_outbound outbound;
+    struct tracking_inbound inbound;
 };
 
 struct tracking {
