@@ -124,7 +124,7 @@ def test_users_their_changes_and_refusals(scene):
         assert admin.ask("ACL", "DELUSER", "ada") == 1
     ini.write_text("[users]\nadmin = on >hush-4 +@all\nb = on\nd = on\n")
     node.process.send_signal(signal.SIGHUP)
-    wait_for(folder, "changes", "user done [users] c is gone")
+    wait_for(folder, "changes", "user done [users] c was removed")
     assert said(folder, "changes")[-3:-1] == ["user done [users] admin is changed", "user done [users] d is new"]
     node.stop()
     for chain, wanted in (("changes", [("admin", "accepted"), ("admin", "done")] * 2 + [(None, "done")] * 3),
@@ -142,7 +142,7 @@ def record(scene, **options):
         with node.wire() as wire:
             pipeline(wire, 40, "CLIENT", "UNPAUSE")
         node.stop()
-    return folder, re.search(r"ends at the anchor (\S+)", node.log())[1]
+    return folder, re.search(r"the final anchor is (\S+)", node.log())[1]
 
 
 def seal_anew(folder):
@@ -178,22 +178,22 @@ def test_every_edit_is_found(scene):
     found = [json.loads(line) for line in verify(folder, "--json", "--anchor", anchor).splitlines()]
     assert ",".join(chain["anchor"] for chain in found) == anchor
     assert (found[0]["last"], found[0]["files"]) == (84, 4) and found[0]["first"] > 1, found
-    for which, edit, words in ((1, forged, ".jsonl:2: it was edited"),
-                               (1, lambda all_: all_[:3] + all_[4:], ":4: seq"),
-                               (1, lambda all_: all_[:3] + all_[2:], ":4: seq"),
-                               (1, lambda all_: [all_[1], all_[0], *all_[2:]], ":1: seq"),
-                               (1, lambda all_: all_[:-1], ":1: seq"),
-                               (1, lambda all_: all_ + ['{"what":"x"}'], "ends within a line"),
-                               (1, lambda all_: all_ + ["\n"], "no line of the chain"),
-                               (1, None, ":1: seq"), (0, None, "which the node has not removed")):
+    for which, edit, words in ((1, forged, ".jsonl:2: audit log digest mismatch"),
+                               (1, lambda all_: all_[:3] + all_[4:], ":4: audit log sequence"),
+                               (1, lambda all_: all_[:3] + all_[2:], ":4: audit log sequence"),
+                               (1, lambda all_: [all_[1], all_[0], *all_[2:]], ":1: audit log sequence"),
+                               (1, lambda all_: all_[:-1], ":1: audit log sequence"),
+                               (1, lambda all_: all_ + ['{"what":"x"}'], "ends in the middle of a line"),
+                               (1, lambda all_: all_ + ["\n"], "does not have the format of chain"),
+                               (1, None, ":1: audit log sequence"), (0, None, "not removed by rotation")):
         assert words in verify(edited(scene, folder, which, edit), code=1), words
     verify(edited(scene, folder, 0, None), "--partial")
     cut = edited(scene, folder, -1, lambda all_: all_[:-1])
-    assert "is not found" in verify(cut) and "cut off" in verify(cut, "--anchor", anchor, code=1)
+    assert "is not found" in verify(cut) and "log truncated" in verify(cut, "--anchor", anchor, code=1)
     seal_anew(rewritten := edited(scene, folder, 1, forged))
     assert "is not found" in verify(rewritten) and "rewritten" in verify(rewritten, "--anchor", anchor, code=1)
     files(folder, "clients")[0].unlink()
-    assert "clients has no line" in verify(folder, code=1)
+    assert "clients has no files or no lines" in verify(folder, code=1)
     verify(folder, "--anchor", "changes:1", code=2)
 
 
@@ -201,26 +201,26 @@ def test_with_a_key_it_cannot_be_sealed_anew(scene):
     key = scene.file("key", KEY + "\n")
     folder, _ = record(scene, audit__key_file=key)
     verify(folder, "--key-file", key)
-    assert "none is given" in verify(folder, code=1)
-    assert "another key" in verify(folder, "--key-file", scene.file("other", KEY + "!"), code=1)
+    assert "no key was given" in verify(folder, code=1)
+    assert "the key is wrong" in verify(folder, "--key-file", scene.file("other", KEY + "!"), code=1)
     seal_anew(rewritten := edited(scene, folder, 1, forged))
-    assert "without a key" in verify(rewritten, "--key-file", key, code=1)
+    assert "is not signed" in verify(rewritten, "--key-file", key, code=1)
     scene.node(audit__dir=rewritten, audit__key_file=key, audit__keep=0).stop()
     first = json.loads(files(rewritten, "changes")[-1].read_text().splitlines()[0])
-    assert "begins anew" in first["what"] and first["prev"] == "0" * 64, "the node vouches for no forgery"
+    assert "chain restarted" in first["what"] and first["prev"] == "0" * 64, "the node vouches for no forgery"
 
 
 def test_a_torn_line_and_a_second_node(scene):
     folder = scene.folder / "audit"
     node = scene.node(audit__dir=folder)
     second = scene.node(audit__dir=folder, wait=False)
-    assert second.ended() == 1 and "is another node's" in second.log()
+    assert second.ended() == 1 and "another node is using it" in second.log()
     node.kill()
     with open(files(folder, "changes")[0], "a", encoding="ascii") as file:
         file.write('{"time":"20')
     assert "then an unfinished line" in verify(folder)
     scene.node(audit__dir=folder).stop()
-    assert said(folder, "changes")[1] == "node failed an unfinished last line of 11 bytes was cut off"
+    assert said(folder, "changes")[1] == "node failed removed an incomplete last line of 11 bytes"
     assert "unfinished" not in verify(folder)
 
 
@@ -238,7 +238,7 @@ def test_a_full_disk_holds_nobody_up(scene):
         until(lambda: node.metrics()["loomcache_audit_failing"] == 1, "the metric")
         assert node.metrics()['loomcache_audit_dropped_total{reason="full"}'] == 2100 - 2048
         status, page = node.http("/health")
-        assert status == 200 and "audit record cannot be written" in page
+        assert status == 200 and "cannot write the audit log" in page
         limit_files(node, "unlimited")
         until(lambda: info(wire, "audit_written") == str(3 + 2048), "what has waited")
         verify(folder, "--anchor", info(wire, "audit_anchor"))

@@ -21,7 +21,7 @@ def use(wire):
     assert "WRONGTYPE" in wire.ask("PUSHCAP", "n", 2, "a")
     wire.send(command("MULTI") + command("PUSHCAP", "l", 3, "d") + command("EXEC"))
     assert [wire.reply() for _ in range(3)][-1] == [[b"d", b"c", b"b"]]
-    assert "was ended after" in wire.ask("UNRULY.ENDLESS", "k")
+    assert "step limit exceeded" in wire.ask("UNRULY.ENDLESS", "k")
     assert wire.ask("ACL", "SETUSER", "pusher", "on", "nopass", "~*", "+pushcap", "+lpush") == "OK"
     assert wire.ask("AUTH", "pusher", "any") == "OK"
     assert "no permissions to run the 'ltrim'" in wire.ask("PUSHCAP", "l", 1, "e")
@@ -78,7 +78,7 @@ def test_what_misbehaves_is_refused_or_ended(scene):
         assert "named a key that its row does not declare" in wire.ask("UNRULY.LOOK", "k")
         assert "not allowed from script" in wire.ask("EVAL", "#!macro\nPUSHCAP l 1 a", 0)
         assert "mute: eval left its reply unfinished" in wire.ask("EVAL", "#!mute\n", 0)
-        assert "mute gives no reason" in wire.ask("SCRIPT", "LOAD", "#!mute\n")
+        assert "mute failed without an error" in wire.ask("SCRIPT", "LOAD", "#!mute\n")
         assert "can only contain letters" in wire.ask("FUNCTION", "LOAD", "#!mute name=m\n")
         assert wire.ask("DBSIZE") == 0 and other.ask("PING") == "PONG"
         wire.send(command("UNRULY.SLOW", "k"))
@@ -92,4 +92,4 @@ def test_a_reply_may_be_the_next_argument_and_the_protocol_is_not_told(scene):
         wire.ask("HELLO", 3)
         for value in b"abc", b"0123456789" * 50_000:
             assert wire.ask("SET", "k", value) == "OK" and wire.ask("UNRULY.ECHO", "k") == value
-        assert wire.ask("SET", "k", "x") == "OK" and "was ended after" in wire.ask("UNRULY.ECHO", "k")
+        assert wire.ask("SET", "k", "x") == "OK" and "step limit exceeded" in wire.ask("UNRULY.ECHO", "k")

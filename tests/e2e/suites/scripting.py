@@ -41,7 +41,7 @@ def write_chancy(wire, tag, n=10):
     wire.send(command("MULTI") + command("EVALSHA", sha, 0, tag) + command("EVALSHA", "f" * 40, 0) + command("EXEC"))
     written[f"chancy:{tag}"], unknown = [wire.reply() for _ in range(4)][-1]
     assert unknown.startswith("NOSCRIPT")
-    assert "was ended after" in wire.ask("EVAL", ENDLESS, 1, f"n{tag}")
+    assert "step limit exceeded" in wire.ask("EVAL", ENDLESS, 1, f"n{tag}")
     written[f"n{tag}"] = wire.ask("GET", f"n{tag}")
     assert all(isinstance(value, bytes) for value in written.values()), written
     return written
@@ -221,7 +221,7 @@ def test_a_long_script_is_killed_or_not_and_others_are_told(scene):
             "OK", "ERR Script killed by user with SCRIPT KILL...")
         if threads == 1:
             kill, said = until(lambda: caught("redis.call('set', 'k', 1) while true do end", "SCRIPT"), "a refusal")
-            assert kill.startswith("UNKILLABLE") and "was ended after" in said
+            assert kill.startswith("UNKILLABLE") and "step limit exceeded" in said
         assert other.ask("PING") == runner.ask("PING") == "PONG"
 
 
@@ -268,7 +268,7 @@ def test_a_cluster_keeps_its_leader_through_scripts_that_do_not_end(scene):
     for i, wire in enumerate(wires):
         wire.send(command("EVAL", f"redis.call('incr', 'n') while true do {loops[i]} end", 0) * 2)
         said = [wire.reply() for _ in range(2)]
-        assert all("was ended after" in each for each in said), said
+        assert all("step limit exceeded" in each for each in said), said
         said = [other.ask("GET", "n") for other in wires]
         assert said == [b"%d" % (2 * i + 2)] * 3, said
     news = [node.log()[len(old):] for node, old in zip(cluster.nodes, before)]

@@ -216,7 +216,7 @@ def test_redis_names(scene):
         assert isinstance(wire.ask("CONFIG", "SET", "tls-port", port + 1), Refused)
         assert wire.ask("CONFIG", "SET", "tls-protocols", "TLSv1.3") == "OK"
         assert [is_served(node, ca.client(version=version)) for version in VERSIONS] == [False, True]
-        assert "not safe" in wire.ask("CONFIG", "SET", "tls-protocols", "TLSv1.1 TLSv1.2")
+        assert "are insecure" in wire.ask("CONFIG", "SET", "tls-protocols", "TLSv1.1 TLSv1.2")
         assert "Unable to update TLS" in wire.ask("CONFIG", "SET", "tls-ciphers", "NOSUCH")
 
 
@@ -334,17 +334,18 @@ def test_no_downgrade(scene):
 def test_what_does_not_fit_is_refused_at_the_start(scene):
     ca = Authority(scene)
     good = ca.issue()
-    cases = [({"tls__key_file": ca.issue().key}, "is not the key of"), ({"tls__key_file": ""}, "go together"),
-             ({"tls__cert_file": scene.folder / "none"}, "cannot be read"), ({"tls__ca_file": good.key}, "in PEM"),
-             ({"tls__key_file": scene.file("locked", good.key_bytes(b"pw"))}, "its password"),
+    cases = [({"tls__key_file": ca.issue().key}, "is not the key of"), ({"tls__key_file": ""}, "set together"),
+             ({"tls__cert_file": scene.folder / "none"}, "cannot open"),
+             ({"tls__ca_file": good.key}, "PEM certificates"),
+             ({"tls__key_file": scene.file("locked", good.key_bytes(b"pw"))}, "correct password"),
              ({"tls__ca_file": "", "tls__auth_clients": "yes"}, "needs ca_file"),
-             (ca.issue(rsa_bits=1024).options(), "strong enough")]
+             (ca.issue(rsa_bits=1024).options(), "sufficiently strong")]
     for options, why in cases:
         node = scene.node(wait=False, tls__clients="on", **{**good.options(), **options})
         assert node.ended() == 2 and why in node.log(), node.log()
     assert is_served(ca.node(good, **cases[4][0], tls__key_password="pw"), ca.client())
     code, said = run(where.program(), "--check-config", scene.file("t.ini", "[tls]\ncert_file = no\nkey_file = no\n"))
-    assert code == 2 and "cannot be read" in said, said
+    assert code == 2 and "cannot open" in said, said
 
 
 # --- reload and expiry ---
@@ -366,7 +367,7 @@ def test_reload(scene):
         replace(second.crt, third.chain)
         node.wait_log("is not the key of")
         assert shown(node) == second.x509.serial_number and node.metrics()["loomcache_tls_files_refused"] == 1
-        assert node.http("/readyz")[0] == 200 and "cannot be used" in node.http("/health")[1]
+        assert node.http("/readyz")[0] == 200 and "cannot be loaded" in node.http("/health")[1]
         replace(second.key, third.key_bytes())
         assert early.ask("CONFIG", "SET", "tls-cert-file", link / "tls.crt") == "OK"
         assert shown(node) == third.x509.serial_number and node.metrics()["loomcache_tls_files_refused"] == 0
@@ -462,7 +463,7 @@ def flood(scene, n, every):
                 worst_s = max(worst_s, time.monotonic() - began_s)
         with node.wire(limit_s=50) as newcomer:
             assert newcomer.ask("AUTH", "secret") == "OK"
-    node.wait_log("handshake is too long")
+    node.wait_log("handshake exceeded the size limit")
     print(f"       {n} strangers: a known client waited {worst_s * 1000:.0f} ms at most")
     return node, strangers
 
@@ -479,13 +480,13 @@ def test_a_second_client_hello_is_bounded_too(scene):
         wire.send(b"\x16\x03\x01" + sized(2, b"\x01" + sized(3, hello)))
         assert wire.socket.recv(1000)[0] == 0x16
         wire.send(b"\x16\x03\x03\x00\x04\x01\x02\x00\x00")
-        node.wait_log("handshake is too long")
+        node.wait_log("handshake exceeded the size limit")
 
 
 def test_strangers_are_bounded(scene):
     node, strangers = flood(scene, 1200, 16)
     n_refused = until(lambda: [n for n in [node.metrics()[CLIENTS_REFUSED]] if n >= 1200 - 1024], "room to be made")
-    assert n_refused[0] < 1000 or "too many have not logged in" in node.log(), "only their time has ended them"
+    assert n_refused[0] < 1000 or "too many unauthenticated TLS" in node.log(), "only their time has ended them"
     for stranger in strangers:
         stranger.close()
 

@@ -52,7 +52,7 @@ def test_commands_keys_and_databases(scene):
         assert "'incr'" in app.ask("LOOM.ONCE", "token", "INCR", "app:1")
         assert app.ask("LOOM.ONCE", "token", "SET", "other", 1) == NO_KEY
         assert "'eval'" in app.ask("LOOM.EVAL_FULL", "return 1", 0)
-        assert "for the nodes" in admin.ask("LOOM.USERS", "SET", 0, 0, 0, "x") == admin.ask("LOOM.USERS", "GET", 1)
+        assert "internal command" in admin.ask("LOOM.USERS", "SET", 0, 0, 0, "x") == admin.ask("LOOM.USERS", "GET", 1)
         assert app.ask("RESET") == "RESET" and app.ask("ACL", "WHOAMI") == b"default"
         assert info(admin, "acl_access_denied_db") == 2
 
@@ -159,7 +159,7 @@ def test_users_and_what_their_scripts_did_survive(scene):
     assert node.wire().ask("CONFIG", "GET", "port").startswith(("LOADING", "NOAUTH"))
     admin = login(node.wait_ready(), "default", "secret")
     assert admin.ask("ACL", "LIST") == before and admin.ask("MGET", "app:1", "app:2") == [b"table"] * 2
-    assert "says otherwise" in node.log()
+    assert "ACL file ignored" in node.log()
 
 
 def test_an_open_default_of_the_log_opens_no_address(scene):

@@ -13,7 +13,7 @@ from suites.users import NO_KEY, WRONG, info, login
 
 ROOT = {"users__root": "on >x ~* &* +@all"}
 NOT_NOW = ("TRYAGAIN", "CLUSTERDOWN", "UNCERTAIN", "LOADING")
-UNSURE = "CLUSTERDOWN this node cannot confirm its users"
+UNSURE = "CLUSTERDOWN cannot confirm the ACL users"
 
 
 def answered(wire, *words):

@@ -1,7 +1,7 @@
 /* test_engine.c - what a script cannot do, and that a run depends on nothing but itself. */
 #include "tests/unit/core/server/script_kit.h"
 
-#define STEPS "-ERR script was ended after 100000000 steps"
+#define STEPS "-ERR script step limit exceeded: stopped after 100000000 steps"
 #define MEMORY "-ERR script was ended at 256 MiB"
 #define READ_ONLY "Attempt to modify a readonly table"
 /* Spends all but a million steps at once. */
@@ -85,7 +85,7 @@ Test(engine, so_is_one_with_refusals_and_keys)
          "b98ce2afe275649fb8886c091db0ac9f8722a7ac"});
 }
 
-#define BYTES "-ERR script was ended at 64 MiB of new data"
+#define BYTES "-ERR script data limit exceeded: stopped at 64 MiB of new data"
 #define FILL(command, key)                                                                                             \
     "for i = 1, 20 do local t = {} for k = 1, 1000 do t[k] = i * 1000 + k end redis.call('" command "', '" key         \
     "', unpack(t)) end "

@@ -5,7 +5,7 @@
 #include "plugins/pubsub/census.h"
 
 static struct broker broker;
-static struct census census = {.broker = &broker};
+static struct subscriber_counts census = {.broker = &broker};
 
 static void close_census(void)
 {
