@@ -1,4 +1,4 @@
-/* conn_stalled.c - see conn_stalled.h. */
+/* This file reads from and replies to idle connections while a script blocks their I/O thread. */
 #include "plugins/scripting/conn_stalled.h"
 
 #include <linux/sockios.h>
@@ -10,9 +10,11 @@
 #include "core/server/login.h"
 
 #define INPUT_BYTES 16384u
-#define OUTPUT_BYTES 2048u /* and one reply more: what an empty socket takes at once */
+/* No further command is answered once the replies reach this size, so that an empty socket accepts
+ * them in one send(). */
+#define OUTPUT_BYTES 2048u
 
-static bool stalled_is_idle(const struct conn *conn)
+static bool is_idle_conn(const struct conn *conn)
 {
     const struct session *s = &conn->session;
 
@@ -23,9 +25,10 @@ static bool stalled_is_idle(const struct conn *conn)
            !s->reply_off && !s->reply_skip_next;
 }
 
-/* stalled_answer_input - how many bytes of the input have their replies. */
-static size_t stalled_answer_input(struct conn *conn, struct slice input, struct reply *reply,
-                                   bool (*answer)(struct call *call))
+/* answer_input() answers the commands at the front of `input` and returns the number of input bytes
+ * consumed. */
+static size_t answer_input(struct conn *conn, struct slice input, struct reply *reply,
+                           bool (*answer)(struct call *call))
 {
     static const struct resp_limits limits = {.max_args = INPUT_BYTES,
                                               .max_inline_bytes = INPUT_BYTES,
@@ -57,35 +60,33 @@ static size_t stalled_answer_input(struct conn *conn, struct slice input, struct
     return reply->failed == REPLY_WELL ? bytes : 0;
 }
 
-static bool stalled_can_send(const struct conn *conn)
+static bool is_send_queue_empty(const struct conn *conn)
 {
     int n_unsent = 0;
 
     return ioctl(conn->fd, SIOCOUTQNSD, &n_unsent) == 0 && n_unsent == 0;
 }
 
-/* This and the next return false when the connection is broken. */
-static bool stalled_serve_plain(struct conn *conn, struct reply *reply,
-                                bool (*answer)(struct call *call))
+/* serve_plain() and serve_filtered() return false if the connection is broken. */
+static bool serve_plain(struct conn *conn, struct reply *reply, bool (*answer)(struct call *call))
 {
-    const int now = MSG_DONTWAIT | MSG_NOSIGNAL;
+    const int flags = MSG_DONTWAIT | MSG_NOSIGNAL;
     char input[INPUT_BYTES];
-    ssize_t n = recv(conn->fd, input, sizeof input, now | MSG_PEEK);
+    ssize_t n = recv(conn->fd, input, sizeof input, flags | MSG_PEEK);
 
-    if (n <= 0 || !stalled_can_send(conn)) return true;
-    size_t bytes = stalled_answer_input(conn, slice_of(input, (size_t)n), reply, answer);
+    if (n <= 0 || !is_send_queue_empty(conn)) return true;
+    size_t bytes = answer_input(conn, slice_of(input, (size_t)n), reply, answer);
 
-    return bytes == 0 || (recv(conn->fd, input, bytes, now) == (ssize_t)bytes &&
-                          send(conn->fd, reply->at, reply->bytes, now) == (ssize_t)reply->bytes);
+    return bytes == 0 || (recv(conn->fd, input, bytes, flags) == (ssize_t)bytes &&
+                          send(conn->fd, reply->at, reply->bytes, flags) == (ssize_t)reply->bytes);
 }
 
-static bool stalled_serve_filtered(struct conn *conn, struct reply *reply,
-                                   bool (*answer)(struct call *call))
+static bool serve_filtered(struct conn *conn, struct reply *reply,
+                           bool (*answer)(struct call *call))
 {
     struct slice input = filter_of(conn)->peek(conn);
-    size_t bytes = input.bytes > 0 && stalled_can_send(conn)
-                       ? stalled_answer_input(conn, input, reply, answer)
-                       : 0;
+    size_t bytes =
+        input.bytes > 0 && is_send_queue_empty(conn) ? answer_input(conn, input, reply, answer) : 0;
 
     return filter_of(conn)->consume(conn, bytes) &&
            (bytes == 0 || filter_of(conn)->try_send(conn, slice_of(reply->at, reply->bytes)));
@@ -96,11 +97,11 @@ void stalled_serve(struct loop *loop, bool (*answer)(struct call *call))
     struct reply reply = {0};
 
     for (struct conn *conn = LIST_FIRST(&loop->conns); conn != NULL; conn = LIST_NEXT(conn, link)) {
-        if (!stalled_is_idle(conn)) continue;
+        if (!is_idle_conn(conn)) continue;
         reply_begin(&reply, conn->session.proto, 0);
-        if (!(conn->filter != NULL ? stalled_serve_filtered : stalled_serve_plain)(conn, &reply,
-                                                                                   answer))
-            shutdown(conn->fd, SHUT_RDWR); /* the loop closes it when it sees that */
+        if (!(conn->filter != NULL ? serve_filtered : serve_plain)(conn, &reply, answer))
+            /* The event loop detects the shutdown later and closes the connection. */
+            shutdown(conn->fd, SHUT_RDWR);
     }
     reply_free(&reply);
 }

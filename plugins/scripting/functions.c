@@ -1,7 +1,9 @@
-/* functions.c - see functions.h. */
+/* This file registers, encodes and looks up the functions of script libraries. */
 #include "plugins/scripting/functions.h"
 
-#define TOO_LARGE "ERR libraries may have %u MiB together: delete some"
+#define TOO_LARGE                                                                                  \
+    "ERR library size limit exceeded: all libraries together can use at most %u MiB. Remove some " \
+    "with FUNCTION DELETE"
 
 const char *const functions_flags[FUNCTIONS_FLAGS] = {"no-writes", "allow-oom", "allow-stale",
                                                       "no-cluster", "allow-cross-slot-keys"};
@@ -38,7 +40,8 @@ struct registered functions_read(const struct catalog_item *function)
     const struct slice body = function->body;
     const size_t n = 1 + function->name.bytes;
 
-    if (body.bytes < n) return (struct registered){.name = function->name}; /* a damaged snapshot */
+    /* Only a damaged snapshot can produce such a short body. */
+    if (body.bytes < n) return (struct registered){.name = function->name};
     return (struct registered){
         .flags = (unsigned char)*body.at & ((1u << FUNCTIONS_FLAGS) - 1),
         .name = slice_of(body.at + 1, n - 1),
@@ -47,7 +50,7 @@ struct registered functions_read(const struct catalog_item *function)
 }
 
 struct compiling {
-    struct loom_source source; /* first */
+    struct loom_source source; /* Must be the first member. */
     struct catalog *to;
 };
 

@@ -1,4 +1,5 @@
-/* script_call.c - a command that a script calls: what may run, and with which keys. */
+/* This file checks and executes the commands that a script calls. A script can catch the error
+ * texts in this file and store them, so they must be identical on every replica. */
 #include <stdlib.h>
 
 #include "core/base/mem.h"
@@ -9,67 +10,77 @@
 #include "plugins/acl/category.h"
 #include "plugins/scripting/budget.h"
 
-/* Part of what a log means. */
+/* These costs in steps determine how log entries are applied, so they must be the same on every
+ * replica. */
 #define COMMAND_STEPS 100
-#define RIGHTS_STEP_BYTES 16 /* of a user's rules, for each argument that they are held against */
+/* For each argument, a permission check costs one step per this many bytes of the user's rules. */
+#define PERMISSIONS_STEP_BYTES 16
 #define ALL_KEYS_STEPS 100000
 
-#define DEAR_STEPS 2000000 /* of one command: others are told before it runs */
-/* A reply beyond it has used up the steps as well, so where exactly it is cut does not matter. */
-#define SAID_BYTES_MAX(n_steps) ((size_t)(n_steps) * LOOM_SCRIPT_STEP_BYTES + 4096)
+/* Before a command that costs more steps than this, the thread announces that it will be busy. */
+#define EXPENSIVE_STEPS 2000000
+/* The size limit of a nested reply. A larger reply also exceeds the remaining steps, so the exact
+ * point of truncation cannot affect the result. */
+#define RESULT_BYTES_MAX(n_steps) ((size_t)(n_steps) * LOOM_SCRIPT_STEP_BYTES + 4096)
 
 /* ---- may it run? ----------------------------------------------------------------------------- */
 
-static bool nested_is(const struct command *row, const char *name)
+static bool nested_is(const struct command *def, const char *name)
 {
-    return strcmp(row->name, name) == 0;
+    return strcmp(def->name, name) == 0;
 }
 
-static bool nested_is_wide(const struct command *row)
+/* nested_is_wide() returns true if the command may access all partitions, as KEYS and FLUSHALL
+ * do. */
+static bool nested_is_wide(const struct command *def)
 {
-    return row->flags & (COMMAND_ALL_KEYS | COMMAND_OWN_LOCKS);
+    return def->flags & (COMMAND_ALL_KEYS | COMMAND_OWN_LOCKS);
 }
 
-/* nested_is_local - its answer tells of one node's tables, policy or memory. */
-static bool nested_is_local(const struct command *row)
+/* nested_is_local() returns true if the command's reply depends on one node's hash tables, eviction
+ * policy or memory. */
+static bool nested_is_local(const struct command *def)
 {
-    return nested_is(row, "scan") || nested_is(row, "randomkey") || nested_is(row, "dbsize") ||
-           strncmp(row->name, "object|", 7) == 0 || strncmp(row->name, "memory|", 7) == 0;
+    return nested_is(def, "scan") || nested_is(def, "randomkey") || nested_is(def, "dbsize") ||
+           strncmp(def->name, "object|", 7) == 0 || strncmp(def->name, "memory|", 7) == 0;
 }
 
-/* nested_is_wait - a script does not wait, and knows of no copy of what it has written. */
-static bool nested_is_wait(const struct script_run *run, const struct command *row)
+/* nested_is_wait() returns true for WAIT and WAITAOF. In a script they return 0 immediately,
+ * because a script cannot block and its writes have not been replicated yet. */
+static bool nested_is_wait(const struct script_run *run, const struct command *def)
 {
-    return !run->terms.is_old && (nested_is(row, "wait") || nested_is(row, "waitaof"));
+    return !run->options.is_old && (nested_is(def, "wait") || nested_is(def, "waitaof"));
 }
 
-/* nested_refusal - why this row may not run here; NULL: it may. */
-static const char *nested_refusal(const struct script_run *run, const struct command *row)
+/* nested_refusal() returns an error message if the command may not run in this script, and NULL
+ * otherwise. */
+static const char *nested_refusal(const struct script_run *run, const struct command *def)
 {
     const struct call *call = run->door.call;
 
-    if (!(row->flags & (COMMAND_READ | COMMAND_WRITE | COMMAND_PUBLISHES))) {
-        bool is_pure = nested_is(row, "time") || nested_is(row, "select") ||
-                       nested_is(row, "ping") || nested_is(row, "echo") || nested_is_wait(run, row);
+    if (!(def->flags & (COMMAND_READ | COMMAND_WRITE | COMMAND_PUBLISHES))) {
+        bool is_pure = nested_is(def, "time") || nested_is(def, "select") ||
+                       nested_is(def, "ping") || nested_is(def, "echo") || nested_is_wait(run, def);
 
         return is_pure ? NULL : "This command is not allowed from script";
     }
-    if ((row->flags & (COMMAND_NO_SCRIPT | COMMAND_NO_MULTI)) ||
-        (nested_is_wide(row) && nested_is(row, "swapdb")))
+    if ((def->flags & (COMMAND_NO_SCRIPT | COMMAND_NO_MULTI)) ||
+        (nested_is_wide(def) && nested_is(def, "swapdb")))
         return "This command is not allowed from script";
-    if (run->terms.read_only && (row->flags & (COMMAND_WRITE | COMMAND_PUBLISHES)))
+    if (run->options.read_only && (def->flags & (COMMAND_WRITE | COMMAND_PUBLISHES)))
         return "Write commands are not allowed from read-only scripts.";
-    if (run->is_replayed && !(row->flags & COMMAND_WRITE) && nested_is_local(row))
+    if (run->is_replayed && !(def->flags & COMMAND_WRITE) && nested_is_local(def))
         return "This command is not allowed from a script that goes into the log, since its answer "
                "differs between nodes and restarts: use EVAL_RO, or the flag no-writes";
-    if (nested_is_wide(row) && !(row->flags & COMMAND_SCRIPT) &&
+    if (nested_is_wide(def) && !(def->flags & COMMAND_SCRIPT) &&
         call_end(call) - call_first(call) < store_n_partitions(call->store))
         return "This command is not allowed from script: it is about all keys, and this cluster "
                "has several Raft groups";
     return NULL;
 }
 
-/* nested_find - its row.  Returns an error's text, or NULL. */
+/* nested_find() sets call->command and checks the number of arguments. It returns an error message,
+ * or NULL on success. */
 static const char *nested_find(struct call *call)
 {
     if (call->argc == 0) return "Please specify at least one argument for this call";
@@ -88,15 +99,16 @@ static const char *nested_find(struct call *call)
 
 static bool nested_is_allowed(struct script_run *run, const struct call *call, struct refusal *ret)
 {
-    const struct rights *rights = run->session.rights;
+    const struct rights *permissions = run->session.rights;
 
-    if (rights == NULL) return true;
-    loom_spend(&run->public, call->argc * (rights->text.bytes / RIGHTS_STEP_BYTES));
-    return rights_allow(rights, call->command, call->argc, call->argv, run->session.db, ret);
+    if (permissions == NULL) return true;
+    loom_spend(&run->public, call->argc * (permissions->text.bytes / PERMISSIONS_STEP_BYTES));
+    return rights_allow(permissions, call->command, call->argc, call->argv, run->session.db, ret);
 }
 
-/* nested_judge - by the rights of the script's caller.  Returns an error's text, or NULL. */
-static const char *nested_judge(struct script_run *run, const struct call *call)
+/* nested_authorize() checks the command against the ACL permissions of the script's caller. It
+ * returns an error message, or NULL if the command is allowed. */
+static const char *nested_authorize(struct script_run *run, const struct call *call)
 {
     const struct execute_hooks *hooks = &call->executor->hooks;
     struct refusal refusal;
@@ -106,18 +118,19 @@ static const char *nested_judge(struct script_run *run, const struct call *call)
     return refusal_text(&refusal, run->session.rights, false, run->refusal);
 }
 
-/* nested_make_keys - declared or not, they must lie in the partitions that are locked. */
+/* nested_make_keys() sets call->keys. The keys need not be declared, but they must be in the locked
+ * partitions. It returns an error message, or NULL on success. */
 static const char *nested_make_keys(struct script_run *run, struct call *call)
 {
     struct executor *x = call->executor;
-    struct key_places places;
+    struct key_places positions;
 
-    if (!command_key_places(call->command, call->argc, call->argv, &places) ||
-        places.n > LOOM_SCRIPT_ARGS)
+    if (!command_key_places(call->command, call->argc, call->argv, &positions) ||
+        positions.n > LOOM_SCRIPT_ARGS)
         return "syntax error";
-    if (!executor_keys(x, places.n)) return script_stop(run, SCRIPT_NOMEM), "out of memory";
-    for (uint32_t i = 0; i < places.n; i++) {
-        struct slice name = call->argv[key_places_at(&places, i)];
+    if (!executor_keys(x, positions.n)) return script_stop(run, SCRIPT_NOMEM), "out of memory";
+    for (uint32_t i = 0; i < positions.n; i++) {
+        struct slice name = call->argv[key_places_at(&positions, i)];
 
         if (name.bytes > STORE_KEY_MAX) return "key is too long";
         store_key_make(call->store, name, call->session->db, &x->keys[i]);
@@ -128,13 +141,14 @@ static const char *nested_make_keys(struct script_run *run, struct call *call)
                    "the script's KEYS; give them the same {hash tag}";
     }
     call->keys = x->keys;
-    call->n_keys = places.n;
+    call->n_keys = positions.n;
     return NULL;
 }
 
 /* ---- running it ------------------------------------------------------------------------------ */
 
-/* nested_string_bytes - the length of the first key's string; 0: it has none. */
+/* nested_string_bytes() returns the length of the string at the first key, or 0 if that key holds
+ * no string. */
 static uint64_t nested_string_bytes(const struct call *call)
 {
     loom_entry *entry = partition_find(&call->keys[0], STORE_PEEK);
@@ -142,63 +156,67 @@ static uint64_t nested_string_bytes(const struct call *call)
     return entry != NULL && call_is_string(entry) ? value_bytes(entry) : 0;
 }
 
-/* nested_prepare - what only reads leaves what has expired, as it does in EXEC.  A script that
- * has written is not stopped half way by the limit, and none of its keys is evicted under it. */
+/* nested_prepare() sets (`on`) or restores the partitions' flags around a command. As in EXEC, a
+ * read from a log entry does not remove expired keys. A script that has already written may exceed
+ * the memory limit, so that it is not stopped halfway and none of its keys is evicted while it
+ * runs. */
 static void nested_prepare(const struct script_run *run, const struct call *call, bool on)
 {
     for (uint32_t i = 0; i < call->n_keys; i++) {
         struct partition *p = call->keys[i].partition;
 
         if (call->applying) partition_freeze(p, on && !(call->command->flags & COMMAND_WRITE));
-        p->borrows = on && (run->has_written || run->terms.allows_oom);
+        p->borrows = on && (run->has_written || run->options.allows_oom);
     }
 }
 
-/* nested_execute - all times are by the clock of the stamps: the distance to the system's clock is
- * a node's own. */
+/* nested_execute() runs the command and charges its cost. It disables the clock skew correction, so
+ * that all times follow the log's timestamps. The offset to the system clock differs between
+ * nodes. */
 static void nested_execute(struct script_run *run, struct call *call)
 {
     struct executor *x = call->executor;
     int64_t (*skew)(const struct executor *x) = x->hooks.clock_skew_s;
-    bool is_old = run->terms.is_old;
+    bool is_old = run->options.is_old;
     bool expands = is_old && call->n_keys > 0 && (call->command->flags & COMMAND_EXPANDS);
     uint64_t before = expands ? nested_string_bytes(call) : 0, n_nomem = x->n_nomem;
-    struct bill bill = {0};
+    struct bill cost = {0};
 
     x->hooks.clock_skew_s = NULL;
     nested_prepare(run, call, true);
-    bool runs = is_old || budget_quote(run, call, &bill);
+    bool runs = is_old || budget_quote(run, call, &cost);
 
-    if (runs && bill.n_steps > DEAR_STEPS) stall_announce();
+    if (runs && cost.n_steps > EXPENSIVE_STEPS) stall_announce();
     if (runs) execute_locked(x, call);
-    if (runs) budget_measure(call, &bill);
+    if (runs) budget_measure(call, &cost);
     nested_prepare(run, call, false);
     x->hooks.clock_skew_s = skew;
     if (x->n_nomem != n_nomem) script_stop(run, SCRIPT_NOMEM);
-    else budget_pay(run, &bill, runs);
+    else budget_pay(run, &cost, runs);
     uint64_t after = expands ? nested_string_bytes(call) : 0;
 
     if (after > before) loom_spend(&run->public, (after - before) / LOOM_SCRIPT_STEP_BYTES);
 }
 
-/* nested_answer - true: it is one that is answered without being run. */
+/* nested_answer() replies to commands that the host answers without executing them. It returns true
+ * if it has replied. */
 static bool nested_answer(const struct script_run *run, struct call *call)
 {
-    const struct command *row = call->command;
+    const struct command *def = call->command;
 
-    if (call->n_keys == 0 && nested_is(row, "time")) {
+    if (call->n_keys == 0 && nested_is(def, "time")) {
         reply_array(call->reply, 2);
         reply_bulk_int(call->reply, (int64_t)(call->now_ms / 1000));
         reply_bulk_int(call->reply, (int64_t)(call->now_ms % 1000 * 1000));
-    } else if (call->n_keys == 0 && nested_is_wait(run, row)) {
-        const char *none = nested_is(row, "wait") ? ":0\r\n" : "*2\r\n:0\r\n:0\r\n";
+    } else if (call->n_keys == 0 && nested_is_wait(run, def)) {
+        const char *none = nested_is(def, "wait") ? ":0\r\n" : "*2\r\n:0\r\n:0\r\n";
 
         reply_raw(call->reply, none, strlen(none));
-    } else if ((row->flags & COMMAND_GROWS) && run->terms.is_full && !run->terms.allows_oom &&
+    } else if ((def->flags & COMMAND_GROWS) && run->options.is_full && !run->options.allows_oom &&
                !run->has_written &&
-               /* before epoch 2, SMOVE did not count */
+               /* Before epoch 2, SMOVE was not refused when memory was full. */
                (epochs_load(call->executor->epochs).of[EPOCH_OWN_SET] >= 2 ||
-                !nested_is(row, "smove"))) {
+                !nested_is(def, "smove"))) {
         call_failed(call, LOOM_E_NOSPACE);
     } else {
         return false;
@@ -211,40 +229,43 @@ static void nested_run(struct script_run *run, struct call *call)
     const uint32_t flags = call->command->flags;
     const bool has_effects = flags & (COMMAND_WRITE | COMMAND_PUBLISHES);
 
-    reply_begin(call->reply, call->session->proto,
-                SAID_BYTES_MAX(run->terms.is_old ? 2 * LOOM_SCRIPT_STEPS : run->public.steps_left));
+    reply_begin(
+        call->reply, call->session->proto,
+        RESULT_BYTES_MAX(run->options.is_old ? 2 * LOOM_SCRIPT_STEPS : run->public.steps_left));
     if (nested_answer(run, call)) return;
     if (run->busy.call != NULL && !run->has_written && has_effects && !busy_writes(&run->busy)) {
         script_stop(run, SCRIPT_KILLED);
         return;
     }
-    if (run->busy.call == NULL && has_effects)
-        run->busy.has_effects = true; /* it may become busy while it pays for this very command */
+    /* Record the write now, because the script may become busy during this very command. */
+    if (run->busy.call == NULL && has_effects) run->busy.has_effects = true;
     nested_execute(run, call);
     if (run->has_ended || call->reply->failed != REPLY_WELL || *call->reply->at == '-') return;
     if (flags & COMMAND_WRITE) run->has_written = true;
     if ((flags & COMMAND_PUBLISHES) && run->is_replayed) {
-        reply_rewind(call->reply, 0); /* each node has other subscribers */
+        /* Return 0, because the number of subscribers differs between nodes. */
+        reply_rewind(call->reply, 0);
         reply_int(call->reply, 0);
     }
 }
 
 /* ---- its reply ------------------------------------------------------------------------------- */
 
-/* said_join - which values are blobs is a node's setting: no steps for this. */
-static void said_join(const struct reply *said, struct reply *to)
+/* result_flatten() copies a reply that references blobs into one buffer. It costs no steps, because
+ * a node's own settings decide which values are blobs. */
+static void result_flatten(const struct reply *result, struct reply *to)
 {
-    struct iovec pieces[64];
+    struct iovec iovecs[64];
 
     reply_begin(to, 2, 0);
-    while (to->failed == REPLY_WELL && to->bytes < reply_waiting(said)) {
-        size_t n = reply_iovecs(said, to->bytes, pieces, 64);
+    while (to->failed == REPLY_WELL && to->bytes < reply_waiting(result)) {
+        size_t n = reply_iovecs(result, to->bytes, iovecs, 64);
 
-        for (size_t i = 0; i < n; i++) reply_raw(to, pieces[i].iov_base, pieces[i].iov_len);
+        for (size_t i = 0; i < n; i++) reply_raw(to, iovecs[i].iov_base, iovecs[i].iov_len);
     }
 }
 
-static int said_compare(const void *left, const void *right)
+static int result_compare(const void *left, const void *right)
 {
     const struct loom_span *a = left, *b = right;
     int order = memcmp(a->at, b->at, a->bytes < b->bytes ? a->bytes : b->bytes);
@@ -252,10 +273,11 @@ static int said_compare(const void *left, const void *right)
     return order != 0 ? order : (a->bytes > b->bytes) - (a->bytes < b->bytes);
 }
 
-/* said_sort - an array of strings: KEYS finds them in the order of one node's tables. */
-static void said_sort(const struct reply *said, struct reply *to)
+/* result_sort() sorts the array of strings that KEYS returned, because its order depends on one
+ * node's hash tables. */
+static void result_sort(const struct reply *result, struct reply *to)
 {
-    struct loom_span rest = {said->at, said->bytes};
+    struct loom_span rest = {result->at, result->bytes};
     struct loom_element element;
 
     reply_parse_next(&rest, &element);
@@ -268,25 +290,26 @@ static void said_sort(const struct reply *said, struct reply *to)
         return;
     }
     for (size_t i = 0; i < n; all[i++] = element.text) reply_parse_next(&rest, &element);
-    qsort(all, n, sizeof *all, said_compare);
+    qsort(all, n, sizeof *all, result_compare);
     reply_array(to, n);
     for (size_t i = 0; i < n; i++) reply_bulk(to, all[i].at, all[i].bytes);
     mem_free(MEM_BUFFER, all);
 }
 
-/* nested_said - the reply in one piece, paid for. */
-static int nested_said(struct script_run *run, const struct call *call, struct loom_span *ret)
+/* nested_result() charges the steps for the command's reply and returns the reply as one contiguous
+ * buffer. */
+static int nested_result(struct script_run *run, const struct call *call, struct loom_span *ret)
 {
-    const struct reply *said = call->reply;
+    const struct reply *result = call->reply;
     struct reply *text = &script_reply_of(run)->text;
 
-    if (run->has_ended || said->failed != REPLY_WELL)
-        return script_stop(run, said->failed == REPLY_NOMEM ? SCRIPT_NOMEM : SCRIPT_OUT_OF_STEPS);
-    if (loom_spend(&run->public, reply_waiting(said) / LOOM_SCRIPT_STEP_BYTES) != 0)
+    if (run->has_ended || result->failed != REPLY_WELL)
+        return script_stop(run, result->failed == REPLY_NOMEM ? SCRIPT_NOMEM : SCRIPT_OUT_OF_STEPS);
+    if (loom_spend(&run->public, reply_waiting(result) / LOOM_SCRIPT_STEP_BYTES) != 0)
         return LOOM_E_CANCELLED;
-    if (said->n_blobs > 0) said_join(said, text);
-    else if (call->n_keys == 0 && *said->at == '*' && nested_is(call->command, "keys"))
-        said_sort(said, text);
+    if (result->n_blobs > 0) result_flatten(result, text);
+    else if (call->n_keys == 0 && *result->at == '*' && nested_is(call->command, "keys"))
+        result_sort(result, text);
     else text = call->reply;
     *ret = (struct loom_span){text->at, text->bytes};
     return text->failed == REPLY_WELL ? 0 : script_stop(run, SCRIPT_NOMEM);
@@ -301,7 +324,7 @@ static struct call nested_make(struct script_run *run, uint32_t argc, const stru
     return (struct call){.executor = outer->executor,
                          .store = outer->store,
                          .session = &run->session,
-                         .reply = &script_reply_of(run)->said,
+                         .reply = &script_reply_of(run)->result,
                          .argc = argc,
                          .argv = (const struct slice *)(const void *)argv,
                          .now_ms = outer->now_ms,
@@ -313,17 +336,18 @@ static struct call nested_make(struct script_run *run, uint32_t argc, const stru
                          .detached = true};
 }
 
-/* nested_count - only where the script's client is.  said.at NULL: it was refused. */
-static void nested_count(struct script_run *run, const struct call *call, struct loom_span said)
+/* nested_count() updates the command statistics, but only on the thread of the script's client.
+ * result.at is NULL if the command was refused. */
+static void nested_count(struct script_run *run, const struct call *call, struct loom_span result)
 {
     struct slice error = {0};
 
     if (run->door.call->detached) return;
-    if (said.at == NULL) error = slice_of("ERR", 3);
-    else if (*said.at == '-') error = slice_of(said.at + 1, said.bytes - 1);
+    if (result.at == NULL) error = slice_of("ERR", 3);
+    else if (*result.at == '-') error = slice_of(result.at + 1, result.bytes - 1);
     bool is_oom = error.bytes > 4 && memcmp(error.at, "OOM ", 4) == 0;
 
-    stats_count_nested(call->executor, call->command, error, said.at != NULL && !is_oom);
+    stats_count_nested(call->executor, call->command, error, result.at != NULL && !is_oom);
     run->has_counted_error = error.at != NULL;
 }
 
@@ -331,7 +355,8 @@ int script_may_call(struct loom_script *script, uint32_t argc, const struct loom
 {
     struct script_run *run = script_run_of(script);
     struct call call = nested_make(run, argc, argv);
-    /* No script may call LOOM.ONCE, and what that carries may be known to one replica alone. */
+    /* A script may never call LOOM.ONCE. Its wrapped command is not checked, because it may exist
+     * on only one replica. */
     bool may = nested_find(&call) == NULL && call.command->shape != SHAPE_WRAPPER &&
                nested_is_allowed(run, &call, &(struct refusal){0});
 
@@ -348,10 +373,10 @@ int script_call(struct loom_script *script, uint32_t argc, const struct loom_spa
     if (loom_spend(script, COMMAND_STEPS) != 0) return LOOM_E_CANCELLED;
     struct call call = nested_make(run, argc, argv);
     const char *error =
-        run->terms.only_compiles ? "No command runs while code is compiled" : nested_find(&call);
+        run->options.only_compiles ? "No command runs while code is compiled" : nested_find(&call);
 
     if (error == NULL) error = nested_refusal(run, call.command);
-    if (error == NULL) error = nested_judge(run, &call);
+    if (error == NULL) error = nested_authorize(run, &call);
     if (error == NULL) error = nested_make_keys(run, &call);
     if (error == NULL && nested_is_wide(call.command)) loom_spend(script, ALL_KEYS_STEPS);
     if (run->has_ended) return LOOM_E_CANCELLED;
@@ -361,7 +386,7 @@ int script_call(struct loom_script *script, uint32_t argc, const struct loom_spa
         return error == run->refusal ? LOOM_E_DENIED : LOOM_E_INVALID;
     }
     nested_run(run, &call);
-    int rc = nested_said(run, &call, ret);
+    int rc = nested_result(run, &call, ret);
 
     if (rc == 0) nested_count(run, &call, *ret);
     return rc;

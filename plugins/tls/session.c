@@ -1,4 +1,5 @@
-/* session.c - see session.h.  OpenSSL sees a BIO that reads what was fed and writes the output. */
+/* This file implements TLS sessions. OpenSSL uses a custom BIO that reads the input from tls_feed()
+ * and appends to the session's output buffer. */
 #include "plugins/tls/session.h"
 
 #include <errno.h>
@@ -11,33 +12,39 @@
 #include "core/base/mem.h"
 #include "plugins/tls/context_private.h"
 
-#define SMALL_BYTES 1024 /* of output that needs no allocation: most replies */
+/* Size of the inline output buffer, which holds most replies without an allocation. */
+#define SMALL_BYTES 1024
 #define HELLO_BYTES_MAX 16384u
-#define PROVOKED_BYTES 4096u /* of output that reading has caused, and that is not sent */
+/* Limit on unsent output that is caused by reading, such as alerts. */
+#define PROVOKED_BYTES 4096u
 
 struct tls_session {
     SSL *ssl;
     struct tls_context *context;
     struct slice input;
-    const char *failure; /* NULL: it is well */
-    char *output;        /* small, or of the heap */
+    const char *failure; /* Description of the failure, or NULL if the session has not failed. */
+    char *output;        /* Points to `small` or to heap memory. */
     size_t start, bytes, room;
     size_t handshake_bytes, provoked_bytes;
-    uint8_t head[SSL3_RT_HEADER_LENGTH + SSL3_HM_HEADER_LENGTH]; /* of a record of the handshake */
-    uint32_t n_of_record;                                        /* of its bytes have come */
+    /* The first bytes of the current handshake record. */
+    uint8_t head[SSL3_RT_HEADER_LENGTH + SSL3_HM_HEADER_LENGTH];
+    uint32_t n_of_record; /* Number of bytes of that record received so far. */
     bool established, verifies;
-    bool starved;       /* OpenSSL has asked for more than was fed */
-    bool has_plaintext; /* OpenSSL may have some that did not fit */
+    bool starved; /* True if OpenSSL tried to read more input than was available. */
+    /* True if OpenSSL may hold plaintext that did not fit in the last read. */
+    bool has_plaintext;
     bool ended, said_end;
     char small[SMALL_BYTES];
 };
 
 /* ---- the BIO --------------------------------------------------------------------------------- */
 
-/* OpenSSL takes as much memory as a ClientHello announces, up to 170 KiB for nine bytes, and has no
- * setting for that.  So the record that begins one (the second, after a HelloRetryRequest) must
- * hold its whole header, and a modest length. */
-static bool is_modest(struct tls_session *s, const char *at, size_t n)
+/* is_within_limits() checks handshake input before OpenSSL sees it. OpenSSL allocates as much
+ * memory as a ClientHello header declares, up to 170 KiB for nine bytes of input, and has no
+ * setting to limit that. A record that begins a ClientHello (including the second one, after a
+ * HelloRetryRequest) must therefore contain the whole header and declare at most
+ * HELLO_BYTES_MAX. */
+static bool is_within_limits(struct tls_session *s, const char *at, size_t n)
 {
     OSSL_HANDSHAKE_STATE state = SSL_get_state(s->ssl);
     bool awaits_hello =
@@ -59,10 +66,10 @@ static bool is_modest(struct tls_session *s, const char *at, size_t n)
     return (s->handshake_bytes += n) <= TLS_HANDSHAKE_BYTES_MAX;
 }
 
-static int bio_read(BIO *bio, char *at, size_t room, size_t *ret_n)
+static int bio_read(BIO *bio, char *at, size_t capacity, size_t *ret_n)
 {
     struct tls_session *s = BIO_get_data(bio);
-    size_t n = s->input.bytes < room ? s->input.bytes : room;
+    size_t n = s->input.bytes < capacity ? s->input.bytes : capacity;
 
     BIO_clear_retry_flags(bio);
     *ret_n = 0;
@@ -71,8 +78,8 @@ static int bio_read(BIO *bio, char *at, size_t room, size_t *ret_n)
         BIO_set_retry_read(bio);
         return 0;
     }
-    if (!s->established && !is_modest(s, s->input.at, n)) {
-        s->failure = "the handshake is too long";
+    if (!s->established && !is_within_limits(s, s->input.at, n)) {
+        s->failure = "the TLS handshake exceeded the size limit";
         return 0;
     }
     memcpy(at, s->input.at, n);
@@ -84,11 +91,11 @@ static int bio_read(BIO *bio, char *at, size_t room, size_t *ret_n)
 static bool output_reserve(struct tls_session *s, size_t more)
 {
     if (s->room - s->bytes >= more) return true;
-    size_t kept = s->bytes - s->start, room = 2 * kept + more;
-    char *at = mem_alloc(MEM_BUFFER, room);
+    size_t kept = s->bytes - s->start, capacity = 2 * kept + more;
+    char *at = mem_alloc(MEM_BUFFER, capacity);
 
     if (at == NULL) {
-        s->failure = "no memory";
+        s->failure = "out of memory";
         return false;
     }
     memcpy(at, s->output + s->start, kept);
@@ -96,7 +103,7 @@ static bool output_reserve(struct tls_session *s, size_t more)
     s->output = at;
     s->start = 0;
     s->bytes = kept;
-    s->room = room;
+    s->room = capacity;
     return true;
 }
 
@@ -118,7 +125,7 @@ static long bio_control(BIO *bio, int command, long number, void *arg)
     return command == BIO_CTRL_FLUSH;
 }
 
-static BIO_METHOD *bio_method; /* for the life of the process */
+static BIO_METHOD *bio_method; /* Created once and never freed. */
 
 static void bio_method_make(void)
 {
@@ -191,11 +198,12 @@ bool tls_expect_host(struct tls_session *s, const char *host)
 
 static enum tls_result fail(struct tls_session *s)
 {
-    long verdict = s->verifies ? SSL_get_verify_result(s->ssl) : X509_V_OK;
+    long verify_result = s->verifies ? SSL_get_verify_result(s->ssl) : X509_V_OK;
     const char *reason = tls_take_reason();
 
     if (s->failure == NULL)
-        s->failure = verdict != X509_V_OK ? X509_verify_cert_error_string(verdict) : reason;
+        s->failure =
+            verify_result != X509_V_OK ? X509_verify_cert_error_string(verify_result) : reason;
     s->input = (struct slice){0};
     return TLS_FAILED;
 }
@@ -210,7 +218,8 @@ enum tls_result tls_handshake(struct tls_session *s)
     int rc = SSL_do_handshake(s->ssl);
 
     if (rc != 1) return SSL_get_error(s->ssl, rc) == SSL_ERROR_WANT_READ ? TLS_MORE : fail(s);
-    if (tls_is_revoked(s, s->context)) { /* OpenSSL has asked about the lowest one only */
+    /* OpenSSL has checked only the leaf certificate for revocation. */
+    if (tls_is_revoked(s, s->context)) {
         s->failure = "certificate revoked";
         return fail(s);
     }
@@ -220,26 +229,27 @@ enum tls_result tls_handshake(struct tls_session *s)
 
 bool tls_is_established(const struct tls_session *s) { return s->established; }
 
-/* OpenSSL is not called just to hear that it has nothing, and its queue of errors is not looked at
- * while all goes well: either costs as much as a small record. */
-ssize_t tls_read(struct tls_session *s, char *at, size_t room)
+/* tls_read() avoids calling OpenSSL when no data is available, and inspects OpenSSL's error queue
+ * only after a failure. Each of these costs as much as processing a small record. */
+ssize_t tls_read(struct tls_session *s, char *at, size_t capacity)
 {
     enum tls_result result = tls_handshake(s);
     size_t n = 0, output_bytes = s->bytes - s->start;
 
     if (result != TLS_DONE) return result;
-    while (n < room && !s->ended && s->failure == NULL &&
+    while (n < capacity && !s->ended && s->failure == NULL &&
            (s->input.bytes > 0 || (s->has_plaintext && SSL_pending(s->ssl) > 0))) {
         size_t got = 0;
 
         s->starved = false;
-        if (SSL_read_ex(s->ssl, at + n, room - n, &got) == 1) n += got;
+        if (SSL_read_ex(s->ssl, at + n, capacity - n, &got) == 1) n += got;
         else if (SSL_get_error(s->ssl, 0) == SSL_ERROR_ZERO_RETURN) s->ended = true;
         else if (!s->starved) fail(s);
-        s->has_plaintext = n == room;
+        s->has_plaintext = n == capacity;
     }
     s->provoked_bytes += s->bytes - s->start - output_bytes;
-    if (s->provoked_bytes > PROVOKED_BYTES) s->failure = "it provokes alerts, and reads none";
+    if (s->provoked_bytes > PROVOKED_BYTES)
+        s->failure = "the peer triggered too many TLS alerts without reading them";
     if (n > 0) return (ssize_t)n;
     return s->failure != NULL ? TLS_FAILED : s->ended ? TLS_ENDED : TLS_MORE;
 }
@@ -292,10 +302,10 @@ int tls_send(struct tls_session *s, int fd)
 
 const char *tls_failure(const struct tls_session *s)
 {
-    return s->failure != NULL ? s->failure : "the other side has ended it";
+    return s->failure != NULL ? s->failure : "the peer closed the TLS session";
 }
 
-/* ---- the other side's certificate ------------------------------------------------------------ */
+/* ---- the peer's certificate ------------------------------------------------------------------ */
 
 static X509 *verified_certificate(const struct tls_session *s)
 {
@@ -319,23 +329,23 @@ bool tls_common_name(const struct tls_session *s, char ret[TLS_NAME_BYTES])
     return fits;
 }
 
-static bool bears_name(const struct tls_session *s, const char *name, unsigned flags)
+static bool certificate_has_name(const struct tls_session *s, const char *name, unsigned flags)
 {
     X509 *x = verified_certificate(s);
 
-    /* To OpenSSL a name that begins with a dot means all that end so. */
+    /* OpenSSL would treat a name with a leading dot as matching every subdomain. */
     return x != NULL && *name != '\0' && *name != '.' &&
            X509_check_host(x, name, 0, flags | X509_CHECK_FLAG_ALWAYS_CHECK_SUBJECT, NULL) == 1;
 }
 
 bool tls_has_name(const struct tls_session *s, const char *name)
 {
-    return bears_name(s, name, X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS);
+    return certificate_has_name(s, name, X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS);
 }
 
 bool tls_has_own_name(const struct tls_session *s, const char *name)
 {
-    return bears_name(s, name, X509_CHECK_FLAG_NO_WILDCARDS);
+    return certificate_has_name(s, name, X509_CHECK_FLAG_NO_WILDCARDS);
 }
 
 bool tls_may_serve(const struct tls_session *s)
