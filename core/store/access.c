@@ -1,9 +1,12 @@
-/* access.c - see access.h. */
+/* This file implements per-key access tracking (see access.h). */
 #include "core/store/access.h"
 
 #define SECONDS_MASK 0xffffffu
-#define AHEAD_S 60    /* the clocks of two threads, or of a log's entry, differ by less */
-#define LOG_FACTOR 10 /* Redis' lfu-log-factor: a million hits count 255 */
+/* The clocks of two threads, or of a thread and a Raft log entry, differ by less than this many
+ * seconds. */
+#define AHEAD_S 60
+/* This is Redis' lfu-log-factor. A million hits bring the counter to 255. */
+#define LOG_FACTOR 10
 
 struct access access_get(struct partition *p, const loom_entry *e)
 {
@@ -22,7 +25,8 @@ void access_set(struct partition *p, const loom_entry *e, struct access access)
     uint32_t *word = arena_word(&p->arena, e);
 
     if (access.idle_s > SECONDS_MASK - AHEAD_S) access.idle_s = SECONDS_MASK - AHEAD_S;
-    uint64_t aged = access.count + access.idle_s / 60; /* access_get() takes that off again */
+    /* access_get() subtracts the idle minutes again. */
+    uint64_t aged = access.count + access.idle_s / 60;
 
     if (word != NULL)
         *word = (uint32_t)(p->now_ms / 1000 - access.idle_s) << 8 |

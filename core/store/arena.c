@@ -1,4 +1,4 @@
-/* arena.c - see arena.h. */
+/* This file implements the allocator for a partition's entries (see arena.h). */
 #include "core/store/arena.h"
 
 #include <string.h>
@@ -27,25 +27,30 @@
 #define UNIT_BYTES 16384u
 #define SLOT_UNITS 8u
 #define SLOT_BYTES (UNIT_BYTES * SLOT_UNITS)
-#define SMALL_MAX 1024u    /* larger classes take a whole slot as their span */
-#define COMMIT_SLOTS 16u   /* 2 MiB at a time */
-#define CACHED_SLOTS_MAX 4 /* free slots kept at hand per partition */
+#define SMALL_MAX 1024u    /* A larger size class uses a whole slot as its span. */
+#define COMMIT_SLOTS 16u   /* Memory is committed 2 MiB at a time. */
+#define CACHED_SLOTS_MAX 4 /* Number of free slots per partition that keep their pages. */
 
 enum unit_state { UNIT_FREE = 0, UNIT_SPAN, UNIT_CARVED };
 
-/* The lists that a row can be in: of spans with room of one class; of free slots, or open ones. */
+/* A unit descriptor can be in two lists. The first holds the spans of one size class that have a
+ * free block. The second holds either the free slots or the carved slots that have a free unit. */
 enum row_list { OF_SPANS, OF_SLOTS };
 
-/* One row per unit.  A span's row is that of its first unit.  A slot's own links (free, open) are
- * in the row of its first unit too: a slot is in one of those lists only while it is no span. */
+/* This descriptor describes one 16 KiB unit. The descriptor of a span is that of its first unit.
+ * The list links of a slot are also in the descriptor of its first unit. A slot is in a slot list
+ * only while it is not a span itself. */
 struct arena_row {
-    uint32_t *words;           /* of a span: arena_word(); NULL: none was asked for */
-    uint32_t next[2], prev[2]; /* by enum row_list */
-    uint32_t free_ref;         /* freed blocks, linked through their first four bytes */
-    uint16_t n_used, n_fresh;  /* handed out; never handed out yet begins at n_fresh */
+    uint32_t *words;           /* The span's side storage for arena_word(), or NULL if unused. */
+    uint32_t next[2], prev[2]; /* List links, indexed by enum unit_list. */
+    /* Head of the list of freed blocks, which are linked through their first four bytes. */
+    uint32_t free_ref;
+    /* Number of allocated blocks, and index of the first block that was never allocated. */
+    uint16_t n_used, n_fresh;
     uint8_t class;
-    uint8_t state;      /* enum unit_state, of a unit; the first of a slot: what the slot is */
-    uint8_t units_free; /* of a carved slot: one bit per unit */
+    /* The unit's enum unit_state. slot_state in the first unit is the state of the whole slot. */
+    uint8_t state;
+    uint8_t units_free; /* For a carved slot, a bit mask of its free units. */
     uint8_t slot_state;
 };
 
@@ -53,8 +58,9 @@ static uint32_t class_of(size_t bytes)
 {
     if (bytes <= 256) return bytes == 0 ? 1 : (uint32_t)(bytes + 7) / 8;
     if (bytes <= 1024) return 32 + (uint32_t)(bytes - 256 + 15) / 16;
-    /* From 1 KiB on: 16 classes per power of two. */
-    uint32_t power = 31 - (uint32_t)__builtin_clz((uint32_t)bytes - 1); /* 10 for 1025 to 2048 */
+    /* Above 1 KiB there are 16 size classes per power of two. */
+    /* The result is 10 for sizes from 1025 to 2048. */
+    uint32_t power = 31 - (uint32_t)__builtin_clz((uint32_t)bytes - 1);
     uint32_t step = 1u << (power - 4);
 
     return 80 + (power - 10) * 16 + ((uint32_t)bytes - (1u << power) + step - 1) / step;
@@ -110,7 +116,8 @@ int arena_open(struct arena *arena, uint64_t range_bytes, struct error *error)
         if (arena->rows != NULL) {
             arena->reserved_bytes = range_bytes;
             arena->n_slots_max = (uint32_t)n_slots;
-            arena->n_slots = 1; /* the first stays unused, so that reference 0 is no entry */
+            /* The first slot stays unused, so that reference 0 can mean "no entry". */
+            arena->n_slots = 1;
             return 0;
         }
         munmap(arena->base, range_bytes);
@@ -169,7 +176,9 @@ static void row_unlink(struct arena *arena, enum row_list of, uint32_t *head, ui
     if (next != 0) arena->rows[next].prev[of] = prev;
 }
 
-static uint32_t slot_take(struct arena *arena) /* unit number; 0: none to be had */
+/* slot_take() allocates a slot and returns the number of its first unit, or 0 if none is
+ * available. */
+static uint32_t slot_take(struct arena *arena)
 {
     uint32_t unit = arena->free_slots;
 
@@ -189,7 +198,8 @@ static void slot_give(struct arena *arena, uint32_t unit)
         char *at = arena->base + (size_t)unit * UNIT_BYTES;
 
         SHOW(at, SLOT_BYTES);
-        madvise(at, SLOT_BYTES, MADV_DONTNEED); /* a failure only keeps the pages */
+        /* If madvise() fails, the pages merely stay resident. */
+        madvise(at, SLOT_BYTES, MADV_DONTNEED);
     } else {
         arena->n_slots_cached++;
     }
@@ -198,7 +208,8 @@ static void slot_give(struct arena *arena, uint32_t unit)
 
 /* ---- spans -------------------------------------------------------------------------------- */
 
-static uint32_t unit_take(struct arena *arena) /* one unit of a carved slot; 0: none */
+/* unit_take() allocates one unit of a carved slot. It returns the unit number, or 0 on failure. */
+static uint32_t unit_take(struct arena *arena)
 {
     uint32_t slot = arena->open_slots;
 
@@ -323,8 +334,8 @@ void arena_free(struct arena *arena, void *at, size_t bytes)
     row->n_used--;
     METRIC_ADD(arena->used_bytes, -(uint64_t)size);
     if (was_full) row_link(arena, OF_SPANS, &arena->partial[class], unit);
-    /* Keep the last span of a small class: a key that comes and goes should not cost a span each
-     * time.  For large ones the cached slots do the same. */
+    /* The last span of a small size class is kept, so that repeatedly adding and deleting one key
+     * does not create a span each time. The cached slots have the same effect for large classes. */
     if (row->n_used == 0 &&
         (size > SMALL_MAX || row->next[OF_SPANS] != 0 || row->prev[OF_SPANS] != 0))
         span_drop(arena, unit);

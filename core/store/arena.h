@@ -1,18 +1,20 @@
-/* arena.h - the memory of one partition's entries: fine size classes in one address range.
+/* The arena allocates the entries of one partition from one address range, in fine-grained size
+ * classes.
  *
- * Not a general allocator: it serves one partition, under that partition's lock, and knows the
- * size of what it is given back.  General allocators space their classes 20 to 25 % apart above a
- * few hundred bytes; here they are 8 bytes apart up to 256, 16 up to 1 KiB and 1/16 above, so a
- * 24+512 byte item wastes 8 bytes instead of 88.
+ * It is not a general allocator. It is used only under its partition's lock, and the caller passes
+ * the size of a block when it frees the block. General allocators space their size classes 20 to 25
+ * % apart above a few hundred bytes. Here the classes are 8 bytes apart up to 256 bytes, 16 bytes
+ * apart up to 1 KiB, and 1/16 apart above that. An item with a 24-byte key and a 512-byte value
+ * therefore wastes 8 bytes instead of 88.
  *
  *   range:  | (unused) | slot | slot | ...     128 KiB each; reserved once, committed as it grows
  *   slot:   | one span of a class over 1 KiB |   or carved into
- *           | span | span | ... 8 of 16 KiB, each of a class up to 1 KiB |
+ *           | span | span | ... 8 units of 16 KiB, each of a class up to 1 KiB |
  *   span:   | block | block | ... | tail |
  *
- * A block's reference is its distance from the base in units of 8 bytes, so 32 bits reach 32 GiB.
- * A slot that becomes empty goes back to the system, but for a few kept at hand.
- */
+ * A block's reference is its offset from the base in units of 8 bytes, so 32 bits address 32 GiB.
+ * The memory of an empty slot is returned to the operating system, except for a few cached
+ * slots. */
 #ifndef CORE_STORE_ARENA_H
 #define CORE_STORE_ARENA_H
 
@@ -22,43 +24,53 @@
 
 #include "core/base/error.h"
 
-#define ARENA_BLOCK_MAX 98304u /* a key of 64 KiB and a value of 16 fit; larger ones are blobs */
+/* The largest block holds a 64 KiB key and a 16 KiB value. Larger values are stored as blobs. */
+#define ARENA_BLOCK_MAX 98304u
 #define ARENA_CLASSES 185u
 
-struct arena_row; /* the side table: one row per 16 KiB unit */
+struct arena_row; /* The arena keeps one descriptor per 16 KiB unit in a separate table. */
 
 struct arena {
     char *base;
     uint64_t reserved_bytes;
-    uint32_t n_slots;           /* used so far, the unused first one included */
-    uint32_t n_slots_committed; /* readable and writable so far */
+    uint32_t n_slots;           /* Number of slots used so far, including the unused first slot. */
+    uint32_t n_slots_committed; /* Number of slots mapped readable and writable. */
     uint32_t n_slots_max;
-    uint32_t n_slots_cached; /* free, but not given back to the system */
-    uint64_t used_bytes;     /* blocks handed out, by size class; METRIC_READ() */
-    uint64_t span_bytes;     /* of all spans, what fragmentation costs included; METRIC_READ() */
+    uint32_t n_slots_cached; /* Number of free slots that still have their pages. */
+    /* Size of all allocated blocks, rounded up to their size classes. Other threads read it with
+     * METRIC_READ(). */
+    uint64_t used_bytes;
+    /* Size of all spans, including fragmentation. Other threads read it with METRIC_READ(). */
+    uint64_t span_bytes;
     struct arena_row *rows;
-    uint32_t free_slots;             /* head of the list of free slots (unit number); 0: none */
-    uint32_t open_slots;             /* head of the list of carved slots with a free unit */
-    uint32_t partial[ARENA_CLASSES]; /* head of the spans with room, per class */
+    uint32_t free_slots; /* Unit number of the first slot in the list of free slots, or 0. */
+    uint32_t open_slots; /* Head of the list of carved slots that have a free unit. */
+    /* For each size class, the head of the list of spans that have a free block. */
+    uint32_t partial[ARENA_CLASSES];
 };
 
-/* arena_open - reserve (not commit) up to range_bytes of address space; halves the wish down to
- * 1 GiB when the address space is limited.  LOOM_E_NOMEM with a sentence.  [init] */
+/* arena_open() reserves up to range_bytes of address space without committing memory. If address
+ * space is limited, it halves the request down to 1 GiB. It returns LOOM_E_NOMEM with a message if
+ * that fails too.
+ * Thread: call it during initialization. */
 int arena_open(struct arena *arena, uint64_t range_bytes, struct error *error);
 void arena_close(struct arena *arena);
 
-/* arena_alloc - bytes <= ARENA_BLOCK_MAX; 8-byte aligned, not zeroed.  NULL: the system gives no
- * more, or the range is full.  O(1).  [owner] */
+/* arena_alloc() returns an 8-byte aligned block that is not zeroed, in O(1). bytes must not exceed
+ * ARENA_BLOCK_MAX. It returns NULL if the system is out of memory or the address range is full. */
 void *arena_alloc(struct arena *arena, size_t bytes);
+/* arena_free() frees a block. bytes must be in the same size class as at allocation. */
 void arena_free(struct arena *arena, void *at, size_t bytes);
-/* arena_word - four bytes beside a block that is handed out; a span gets them when it is first
- * asked.  What they hold at first is not defined.  NULL: no memory.  O(1).  [owner] */
+/* arena_word() returns four bytes of side storage for an allocated block, in O(1). The side storage
+ * of a span is allocated on first use. The initial content of the word is undefined. It returns
+ * NULL if memory is exhausted. */
 uint32_t *arena_word(struct arena *arena, const void *block);
-/* arena_readable - may so many bytes at this address be read, whatever they hold?  [owner] */
+/* arena_readable() returns true if the given address range can be read safely. The range need not
+ * be an allocated block. */
 bool arena_readable(const struct arena *arena, const void *at, size_t bytes);
-/* arena_charge - the size class that holds this many bytes.  [any-thread] */
+/* arena_charge() rounds bytes up to its size class. Any thread may call it. */
 size_t arena_charge(size_t bytes);
-/* arena_verify - walk everything and check it; O(spans).  Tests. */
+/* arena_verify() checks all spans against the arena's counters, in O(spans). It is for tests. */
 bool arena_verify(const struct arena *arena);
 
 #endif

@@ -1,4 +1,5 @@
-/* catalog.c - see catalog.h. */
+/* This file implements the replicated metadata: scripts, function libraries and ACL users (see
+ * metadata.h). */
 #include "core/store/catalog.h"
 
 #include <string.h>
@@ -115,7 +116,7 @@ static void catalog_unlink(struct catalog *c, const struct catalog_item *item)
     catalog_count(c, item, -1);
 }
 
-/* ---- changes --------------------------------------------------------------------------------- */
+/* ---- writes ---------------------------------------------------------------------------------- */
 
 void catalog_touch(struct catalog *c, struct catalog_item *script)
 {
@@ -134,7 +135,8 @@ void catalog_remove(struct catalog *c, struct catalog_item *item)
     }
 }
 
-/* catalog_has_room - EVAL takes no room from what was loaded. */
+/* metadata_can_fit() returns true if an item of this size can be added, evicting scripts if
+ * necessary. A script from EVAL may not evict scripts from SCRIPT LOAD. */
 static bool catalog_has_room(const struct catalog *c, enum catalog_kind kind, uint64_t bytes)
 {
     uint64_t used = kind_is_script(kind) ? 0 : c->library_bytes;

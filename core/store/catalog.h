@@ -1,43 +1,53 @@
-/* catalog.h - code that is kept beside the keys: scripts by their SHA-1, libraries, functions.
+/* The replicated metadata is stored next to the keys. It consists of the script cache (by SHA-1),
+ * the function libraries and the ACL users.
  *
- *   EVAL      [oldest use] ... [newest]          at most CATALOG_EVALS_MAX; they make room first
- *   LOAD      [oldest use] ... [newest]          with those, at most CATALOG_BYTES_MAX
- *   LIBRARY   library, its functions, library    CATALOG_BYTES_MAX of their own; never evicted
- *   USERS     one text, which plugins/acl writes and reads; in the first Raft group only
+ *   EVAL      [least recently used] ... [newest]   at most METADATA_EVALS_MAX; evicted first
+ *   LOAD      [least recently used] ... [newest]   with EVAL, at most METADATA_BYTES_MAX
+ *   LIBRARY   library, its functions, library      another METADATA_BYTES_MAX; never evicted
+ *   USERS     one text, written and read by plugins/acl; in the first Raft group only
  *
- * A store has one; with a log each Raft group has, and then what it holds, and in which order,
- * depends on the log alone.  Snapshots carry it, and replicas compare it (digest.h).  No command on
- * keys sees it, and the memory limit does not count it.  It knows no language.
+ * An in-memory store has one instance. With a Raft log, each Raft group has its own, and its
+ * content and order depend only on that log. Snapshots contain the metadata, and replicas compare
+ * it (digest.h). Commands on keys do not see it, and it does not count against the memory limit.
+ * This code is independent of any scripting language. A zeroed struct metadata is empty.
  *
- * Thread: the holder of all locks of its partitions; counts by METRIC_READ().  Zeroed is empty.
- * Cost: O(1) and a copy, where nothing else is said.
- */
+ * Thread: the caller holds the locks of all partitions that share the instance. Other threads may
+ * read the counters with METRIC_READ().
+ * Cost: O(1) plus one copy, unless stated otherwise. */
 #ifndef CORE_STORE_CATALOG_H
 #define CORE_STORE_CATALOG_H
 
 #include "core/base/bytes.h"
 #include "core/base/error.h"
 
-/* Part of what a log means. */
+/* These limits affect the result of applying a Raft log entry, so all nodes must use the same
+ * values. */
 #define CATALOG_BYTES_MAX (16u << 20)
-#define CATALOG_ITEM_BYTES 256u /* charged beside name and body; it bounds their number */
-#define CATALOG_EVALS_MAX 500u  /* as Valkey */
+/* This overhead is charged per item in addition to its name and body. It bounds the number of
+ * items. */
+#define CATALOG_ITEM_BYTES 256u
+#define CATALOG_EVALS_MAX 500u /* Valkey uses the same limit. */
 #define CATALOG_NAME_MAX 65535u
 
 #define CATALOG_CHAINS 1024u
 
-/* EVAL and LOAD share their names. */
+/* Scripts from EVAL and from SCRIPT LOAD share one namespace. */
 enum catalog_kind { CATALOG_EVAL, CATALOG_LOAD, CATALOG_LIBRARY, CATALOG_FUNCTION, CATALOG_KINDS };
-#define CATALOG_USERS (CATALOG_KINDS + 1) /* of an item that is in no queue and no chain */
+/* This is the kind of the item that holds the ACL users. That item is in no queue and no hash
+ * chain. */
+#define CATALOG_USERS (CATALOG_KINDS + 1)
 
 struct catalog_item {
     struct catalog_item *chain, *older, *newer;
-    struct catalog_item *library; /* of a function */
+    struct catalog_item *library; /* For a function, the library that contains it. */
     struct slice name, body;
-    uint64_t hash; /* of the body */
-    uint32_t refs; /* atomic: the catalog's, and those of copies */
+    uint64_t hash; /* Hash of the body. */
+    /* Atomic reference count. The metadata holds one reference, and so does each struct
+     * metadata_copy. */
+    uint32_t refs;
     uint8_t kind;
-    char section[]; /* u8 CATALOG_TAG | u8 kind | u16 bytes of the name | name | body */
+    /* The item in snapshot format: u8 METADATA_TAG | u8 kind | u16 name length | name | body. */
+    char section[];
 };
 
 struct catalog {
@@ -45,55 +55,72 @@ struct catalog {
         struct catalog_item *oldest, *newest;
     } queues[CATALOG_FUNCTION];
     uint64_t n[CATALOG_KINDS], script_bytes, library_bytes;
-    uint64_t sum; /* of a hash of each item */
-    /* The stamp, in microseconds, by which what scripts have added to the data counts as seen by
-     * the memory limit. */
+    uint64_t sum; /* Sum of the hashes of all items, for the digest. */
+    /* From this Raft log timestamp on (in microseconds), the data that scripts have added is
+     * considered to be accounted for by the memory limit. */
     uint64_t settled_us;
-    struct catalog_item *users; /* NULL: none; its name is its version */
-    uint64_t n_evicted;         /* this node's count: no part of the state */
+    struct catalog_item *users; /* The ACL users, or NULL. The item's name is its version. */
+    uint64_t n_evicted; /* Number of scripts that this node evicted. It is not replicated. */
     struct catalog_item *chains[CATALOG_CHAINS];
 };
 
-/* catalog_find - good until the catalog changes; NULL: unknown. */
+/* metadata_find() returns the item with this name, or NULL. The pointer is valid until the metadata
+ * changes. */
 struct catalog_item *catalog_find(const struct catalog *c, enum catalog_kind kind,
                                   struct slice name);
-/* catalog_add - a copy.  A script that is known is touched; other names must be new, and a function
- * belongs to the newest library.  LOOM_E_LIMIT: it cannot fit; LOOM_E_NOMEM.  Nothing has changed
- * then. */
+/* metadata_add() stores a copy of name and body. A script that is already cached becomes the most
+ * recently used. The name of a library or function must be new, and a function belongs to the
+ * library that was added last.
+ * Errors: LOOM_E_LIMIT if the item cannot fit, or LOOM_E_NOMEM. Nothing has changed in either
+ * case. */
 int catalog_add(struct catalog *c, enum catalog_kind kind, struct slice name, struct slice body);
-void catalog_touch(struct catalog *c, struct catalog_item *script); /* it is the newest */
-/* catalog_remove - a script, or a library with its functions. */
+/* metadata_touch() makes a script the most recently used. */
+void catalog_touch(struct catalog *c, struct catalog_item *script);
+/* metadata_remove() removes a script, or a library together with its functions. */
 void catalog_remove(struct catalog *c, struct catalog_item *item);
-/* catalog_set_users - copies.  LOOM_E_NOMEM: nothing has changed. */
+/* metadata_set_users() replaces the ACL users with a copy of version and text. On LOOM_E_NOMEM
+ * nothing has changed. */
 int catalog_set_users(struct catalog *c, struct slice version, struct slice text);
 void catalog_clear_scripts(struct catalog *c);
 void catalog_clear_libraries(struct catalog *c);
-void catalog_clear(struct catalog *c); /* as if nothing had been applied */
+/* metadata_clear() restores the initial state, as if no Raft log entry had been applied. */
+void catalog_clear(struct catalog *c);
 
-/* catalog_next_function - after a library or one of its functions; NULL: it has no more. */
+/* metadata_next_function() returns the function that follows item, which is a library or one of its
+ * functions. It returns NULL if the library has no more functions. */
 static inline struct catalog_item *catalog_next_function(const struct catalog_item *item)
 {
     return item->newer != NULL && item->newer->kind == CATALOG_FUNCTION ? item->newer : NULL;
 }
-uint64_t catalog_library_bytes(const struct catalog_item *library); /* with its functions */
-/* catalog_move_libraries - all, whose names are new there, and for which there is room. */
+/* metadata_library_bytes() returns the charged size of a library including its functions. */
+uint64_t catalog_library_bytes(const struct catalog_item *library);
+/* metadata_move_libraries() moves all libraries from one instance to another. The caller ensures
+ * that their names are new in `to` and that they fit. */
 void catalog_move_libraries(struct catalog *to, struct catalog *from);
-uint64_t catalog_digest(const struct catalog *c); /* 0 for one that nothing was applied to */
+/* metadata_digest() returns a hash of the content. It is 0 in the initial state. */
+uint64_t catalog_digest(const struct catalog *c);
 
 /* ---- for snapshots: a section for each item, in the order of the queues ---------------------- */
 
 #define CATALOG_TAG 'C'
-#define CATALOG_SETTLED_BYTES 10u /* and one of: u8 CATALOG_TAG | u8 CATALOG_KINDS | u64 */
+/* This is the size of the extra snapshot section that holds settled_us: u8 METADATA_TAG | u8
+ * METADATA_KINDS | u64. */
+#define CATALOG_SETTLED_BYTES 10u
 
-struct catalog_copy { /* zeroed holds nothing; it may be read and dropped by any one thread */
+/* A copy holds references to all items, for writing a snapshot. A zeroed copy is empty. Any one
+ * thread may read it and drop it. */
+struct catalog_copy {
     struct catalog_item **items;
     size_t n_items, n_sections;
     char settled[CATALOG_SETTLED_BYTES];
 };
-int catalog_copy(const struct catalog *c, struct catalog_copy *ret); /* O(items); LOOM_E_NOMEM */
+/* metadata_copy() fills *ret in O(items). It returns 0 or LOOM_E_NOMEM. */
+int catalog_copy(const struct catalog *c, struct catalog_copy *ret);
+/* metadata_copy_section() returns snapshot section i, which is borrowed from the copy. */
 struct slice catalog_copy_section(const struct catalog_copy *copy, size_t i);
 void catalog_copy_drop(struct catalog_copy *copy);
-/* catalog_load - the next section.  LOOM_E_CORRUPT, LOOM_E_NOMEM. */
+/* metadata_load_section() adds the next section of a snapshot. It returns 0, LOOM_E_CORRUPT or
+ * LOOM_E_NOMEM. */
 int catalog_load(struct catalog *c, struct slice section, struct error *error);
 
 #endif

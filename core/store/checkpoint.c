@@ -1,9 +1,9 @@
-/* checkpoint.c - a checkpoint from its beginning to its end: see checkpoint.h.
+/* This file begins, steps and ends a checkpoint (see checkpoint.h).
  *
- * Every entry carries a mark of one bit, every partition the value it has on entries that are
- * written.  To begin a checkpoint is to turn that value round, once per partition; new entries are
- * born with it.  After a checkpoint that was given up half way the marks are a mixture, so they are
- * made alike before the next one begins. */
+ * Every entry has a one-bit mark, and every partition stores the value of the mark that means
+ * "written". Beginning a checkpoint flips that value in each partition. New entries are created
+ * with the "written" value. An abandoned checkpoint leaves entries with both values, so the marks
+ * are reset before the next checkpoint begins. */
 #include "core/store/checkpoint.h"
 
 #include "core/base/clock.h"
@@ -11,17 +11,20 @@
 #include "core/store/object.h"
 #include "core/store/store_private.h"
 
-#define STEP_ROOM (128u << 10) /* at least: any record that is copied under the lock fits */
-#define FOUND_MAX 64           /* entries looked at in one go, so that their cache misses overlap */
-#define CLOCK_ENTRIES 8        /* between two looks at the clock ... */
-#define CLOCK_BYTES (32u << 10) /* ... or so many bytes, or ... */
-#define CLOCK_VISITS 8          /* ... steps of the scan */
-#define TIDY_US 500             /* of one hold, where a caller set no budget */
+/* Minimum free buffer space for a step. Any record that is copied under the lock fits in it. */
+#define STEP_ROOM (128u << 10)
+/* Number of entries gathered per batch, so that their cache misses overlap. */
+#define FOUND_MAX 64
+#define CLOCK_ENTRIES 8         /* The clock is read after this many entries. */
+#define CLOCK_BYTES (32u << 10) /* The clock is also read after this many bytes. */
+#define CLOCK_VISITS 8          /* The clock is also read after this many scan steps. */
+#define TIDY_US 500 /* Time limit per lock acquisition when the caller gave no budget. */
 
 LOOM_STATIC_ASSERT(CHECKPOINT_RECORD_HEAD_MAX + STORE_KEY_MAX + STORE_INLINE_MAX <= STEP_ROOM,
                    "whatever lies behind its key fits");
 
-/* A hold of a partition's lock: when it began, and how long the thread had run then. */
+/* This struct records the wall-clock time and the thread's CPU time when a partition's lock was
+ * taken. */
 struct hold {
     uint64_t start_ns, cpu_ns;
 };
@@ -45,7 +48,7 @@ static void hold_end(struct store_checkpoint *checkpoint, const struct hold *hol
     }
 }
 
-/* ---- marks of a mixture ---------------------------------------------------------------------- */
+/* ---- resetting the marks after an abandoned checkpoint --------------------------------------- */
 
 static void mark_each(void *arg, loom_entry *e)
 {
@@ -54,7 +57,8 @@ static void mark_each(void *arg, loom_entry *e)
     e->size_flags = (e->size_flags & ~LOOM_ENTRY_MARK) | p->checkpoint_mark;
 }
 
-/* tidy_partition - one hold of the lock; false: there is more to do. */
+/* tidy_partition() resets entry marks for at most budget_us under the lock. It returns false if
+ * work remains. */
 static bool tidy_partition(struct partition *p, uint32_t budget_us, uint64_t now_ms)
 {
     partition_lock(p, now_ms);
@@ -123,7 +127,8 @@ static void partition_end(struct partition *p)
     p->checkpoint.waiting = NULL;
     METRIC_SET(p->checkpoint.n_waiting, 0);
     p->checkpointing = false;
-    p->checkpoint.stale = !p->checkpoint.scanned && p->stats.n_items != 0; /* from the cursor on */
+    /* If the scan did not finish, the marks from the cursor onward must be reset. */
+    p->checkpoint.stale = !p->checkpoint.scanned && p->stats.n_items != 0;
     pthread_mutex_unlock(&p->lock);
     checkpoint_objects_free(objects);
     checkpoint_objects_free(p->checkpoint.encoding);
@@ -144,10 +149,11 @@ void checkpoint_end(struct store *store)
 struct step {
     struct partition *p;
     struct checkpoint_records *records;
-    struct checkpoint_chunk *taken; /* to be fetched when the lock is gone */
+    /* Chunks that are copied to the records after the lock is released. */
+    struct checkpoint_chunk *taken;
     size_t taken_bytes, before, max_bytes;
     uint64_t end_ns;
-    size_t n_since, bytes_since; /* since the clock was looked at */
+    size_t n_since, bytes_since; /* Entries and bytes written since the clock was last read. */
     bool stop;
     int rc;
     uint32_t n_found;
@@ -175,8 +181,9 @@ static void look_at_clock(struct step *s)
     if (clock_monotonic_ns() >= s->end_ns) s->stop = true;
 }
 
-/* write_entry - a resident, unless it is written.  false: it could not be, this step is over.  Sets
- * stop when it was the last one for now. */
+/* write_entry() serializes an entry unless it is already marked as written. It returns false if the
+ * entry could not be written, which ends the step. It sets s->stop when the step has reached its
+ * size or time limit. */
 static bool write_entry(struct step *s, loom_entry *e)
 {
     struct checkpoint_record record;
@@ -189,12 +196,12 @@ static bool write_entry(struct step *s, loom_entry *e)
     } else if ((s->rc = checkpoint_record_of(s->p, e, &record, &blob)) == 0) {
         size_t bytes = checkpoint_record_bytes(&record);
 
-        if (blob != NULL) { /* a value that is not to be copied under the lock */
+        if (blob != NULL) { /* The value must not be copied under the lock. */
             s->rc = checkpoint_chunks_add(&s->taken, &record, blob);
             s->taken_bytes += bytes;
             loom_blob_drop(blob);
         } else {
-            /* The next step begins with room for it. */
+            /* If the record does not fit, the next step begins with enough space for it. */
             if (bytes > s->records->room - s->records->bytes) return false;
             checkpoint_records_add(s->records, &record);
             s->bytes_since += bytes;
@@ -220,8 +227,8 @@ static void found_each(void *arg, loom_entry *e)
     }
 }
 
-/* write_residents - from the cursor on.  A place of the scan that could not be finished is visited
- * again: what is written there is passed over. */
+/* write_residents() serializes the unwritten entries from the cursor onward. A scan position that
+ * could not be finished is visited again, and its written entries are skipped then. */
 static void write_residents(struct step *s)
 {
     struct partition_checkpoint *checkpoint = &s->p->checkpoint;
@@ -234,7 +241,8 @@ static void write_residents(struct step *s)
 
         while (i < s->n_found && !s->stop && write_entry(s, s->found[i])) i++;
         if (i < s->n_found) return;
-        s->choosy = s->overflow; /* once more, without those that are written now */
+        /* After an overflow, rescan the bucket and skip the written entries. */
+        s->choosy = s->overflow;
         if (s->overflow) continue;
         checkpoint->cursor = next;
         checkpoint->scanned = next == 0;
@@ -258,9 +266,10 @@ int checkpoint_step(struct store *store, uint32_t partition, struct checkpoint_r
     struct hold hold = hold_begin();
 
     s.end_ns = hold.start_ns + budget_us * 1000ull;
-    s.rc = METRIC_READ(store->checkpoint.failed); /* set by a clear, under the lock */
+    /* Clearing a partition sets this under the lock. */
+    s.rc = METRIC_READ(store->checkpoint.failed);
     while (checkpoint->waiting != NULL && !step_is_full(&s)) take_waiting(&s);
-    /* The scan goes on when nothing waits, so no pre-image waits at its end. */
+    /* The scan continues only when no pre-image is pending, so none is left when the scan ends. */
     s.stop = s.rc != 0 || step_is_full(&s) || checkpoint->encoding != NULL;
     write_residents(&s);
     if (checkpoint->encoding == NULL) {
@@ -279,7 +288,7 @@ int checkpoint_step(struct store *store, uint32_t partition, struct checkpoint_r
     return more || checkpoint->encoding != NULL;
 }
 
-/* ---- what it costs --------------------------------------------------------------------------- */
+/* ---- statistics ------------------------------------------------------------------------------ */
 
 bool checkpoint_full(const struct store *store)
 {

@@ -1,6 +1,6 @@
-/* checkpoint_keep.c - what entries were before they were changed while a checkpoint is under way:
- * pre-images, in a list per partition, until checkpoint_step() fetches them.  Called with the
- * partition's lock held. */
+/* This file records pre-images: copies of entries that change while a checkpoint is in progress.
+ * They stay in a per-partition list until checkpoint_step() collects them. The caller holds the
+ * partition's lock. */
 #include "core/store/checkpoint_record.h"
 #include "core/store/store_private.h"
 
@@ -13,7 +13,8 @@ int checkpoint_fail(struct store *store, int code)
     return METRIC_READ(store->checkpoint.failed);
 }
 
-/* count_waiting - how much memory waits, over all partitions. */
+/* count_waiting() adds to the store-wide size of the uncollected pre-images and updates the
+ * peak. */
 static void count_waiting(struct store_checkpoint *checkpoint, uint64_t bytes)
 {
     uint64_t now = __atomic_add_fetch(&checkpoint->waiting_bytes, bytes, __ATOMIC_RELAXED);

@@ -1,5 +1,6 @@
-/* checkpoint_object.c - objects in a checkpoint: held under the lock in O(1), and encoded without
- * it, a piece to a record.  A command that changes one meanwhile gets a copy (object.h). */
+/* This file writes objects to a checkpoint. A reference to the object is taken under the
+ * partition's lock in O(1). The object is then encoded without the lock, one chunk per record. A
+ * command that changes the object in the meantime works on a copy (object.h). */
 #include <string.h>
 
 #include "core/base/mem.h"
@@ -11,7 +12,8 @@ struct checkpoint_object {
     struct checkpoint_object *next;
     struct object *object;
     uint64_t cursor;
-    struct checkpoint_record record; /* but for its value */
+    /* All members are set except the value, which is filled in per chunk. */
+    struct checkpoint_record record;
     char key[];
 };
 

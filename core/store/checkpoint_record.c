@@ -1,5 +1,5 @@
-/* checkpoint_record.c - the bytes of a checkpoint's records (drawn in checkpoint.h), and buffers of
- * them.  Not: which entries are written when (checkpoint.c, checkpoint_keep.c). */
+/* This file serializes and parses checkpoint records (checkpoint.h shows the format) and manages
+ * their buffers. checkpoint.c and checkpoint_preimage.c decide when an entry is written. */
 #include "core/store/checkpoint_record.h"
 
 #include <string.h>
@@ -8,10 +8,11 @@
 #include "core/base/mem.h"
 #include "core/store/tier_private.h"
 
-#define LZ4_HEAD sizeof(uint32_t) /* as in value.c: the raw length stands before the block */
-#define OBJECT_HEAD 24u           /* three numbers before an object's first piece */
+/* As in value.c, the uncompressed length precedes the LZ4 block. */
+#define LZ4_HEAD sizeof(uint32_t)
+#define OBJECT_HEAD 24u /* Three 64-bit numbers precede the first chunk of an object. */
 #define CHUNK_BYTES (32u << 10)
-#define TOUCH_BYTES 4096u /* a page, or a part of one */
+#define TOUCH_BYTES 4096u /* This stride is no larger than a memory page. */
 
 /* ---- one record ------------------------------------------------------------------------------ */
 
@@ -25,8 +26,9 @@ static size_t varint_bytes(uint64_t value)
 
 static const char cut_off[] = "it is cut off";
 
-/* length_get - a varint of at most five bytes, no longer than it need be.  NULL, or bad if it is
- * not. */
+/* length_get() reads a length, which must be a minimally encoded varint of at most five bytes and
+ * not exceed max. It returns NULL on success, `bad` for an invalid length, and `truncated` if the
+ * input ends. */
 static const char *length_get(struct unpack *u, uint64_t max, uint64_t *ret, const char *bad)
 {
     const char *begin = u->at;
@@ -44,7 +46,8 @@ size_t checkpoint_record_bytes(const struct checkpoint_record *record)
            (record->expires_ms != 0 ? 8 : 0) + record->key.bytes + record->value.bytes;
 }
 
-/* checkpoint_record_pack - into at, perhaps without its value; how many bytes that took. */
+/* checkpoint_record_pack() serializes a record into `to`, optionally without its value. It returns
+ * the number of bytes written. */
 static size_t checkpoint_record_pack(const struct checkpoint_record *record, bool with_value,
                                      char *to)
 {
@@ -82,7 +85,8 @@ static const char *check_lz4(struct slice value)
     return NULL;
 }
 
-/* type_get - what stands between the expiry and the key of a record that is not of a string. */
+/* type_get() parses the fields between the expiry time and the key in a record that is not a
+ * string. */
 static const char *type_get(struct unpack *u, struct checkpoint_record *ret)
 {
     ret->type = types_find(unpack_slice(u, unpack_u8(u)));
@@ -144,10 +148,10 @@ int checkpoint_record_of(struct partition *p, loom_entry *e, struct checkpoint_r
     return 0;
 }
 
-/* ---- many ------------------------------------------------------------------------------------ */
+/* ---- record buffers -------------------------------------------------------------------------- */
 
-/* New memory costs a fault of each page when it is first written, and a virtual machine may take
- * its time for that: not while a lock is held. */
+/* touch() writes to each page of newly allocated memory. The first write to a page causes a page
+ * fault, which can be slow in a virtual machine and should not happen while a lock is held. */
 static void touch(char *from, const char *end)
 {
     for (; from < end; from += TOUCH_BYTES) *(volatile char *)from = 0;

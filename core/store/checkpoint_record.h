@@ -1,5 +1,5 @@
-/* checkpoint_record.h - the records of a checkpoint, their bytes, and what holds them until they
- * are fetched.  Private to this room. */
+/* This header declares the encoding of checkpoint records and the buffers that hold records until
+ * they are collected. It is private to core/store. */
 #ifndef CORE_STORE_CHECKPOINT_RECORD_H
 #define CORE_STORE_CHECKPOINT_RECORD_H
 
@@ -7,39 +7,45 @@
 #include "core/store/checkpoint.h"
 #include "core/store/types.h"
 
-#define CHECKPOINT_RECORD_EXPIRES 1u /* flags; no other may be set */
+#define CHECKPOINT_RECORD_EXPIRES 1u /* This is the only valid bit in a record's flags. */
 #define CHECKPOINT_RECORD_HEAD_MAX (3 + 3 + 5 + 8 + 2 + TYPES_NAME_MAX + 24)
-/* Kinds beside LOOM_TYPE_STRING and LOOM_TYPE_STRING_LZ4. */
+/* These record kinds follow LOOM_TYPE_STRING and LOOM_TYPE_STRING_LZ4. */
 enum { CHECKPOINT_PACKED = 2, CHECKPOINT_OBJECT, CHECKPOINT_PIECE };
 
-/* A larger value is not copied under the partition's lock: its blob is held instead. */
+/* A larger value is not copied under the partition's lock. A reference to its blob is taken
+ * instead. */
 #define CHECKPOINT_COPY_MAX (64u << 10)
 
 struct checkpoint_record {
-    uint8_t kind, db;    /* db is logical */
-    uint64_t expires_ms; /* 0: never */
+    uint8_t kind, db;    /* db is the logical database number. */
+    uint64_t expires_ms; /* Expiry time, or 0 for none. */
     struct slice key, value;
-    const struct loom_type *type;                 /* NULL: a string */
-    uint64_t generation, ends_ms, key_expires_ms; /* of CHECKPOINT_OBJECT */
+    const struct loom_type *type;                 /* NULL for a string. */
+    uint64_t generation, ends_ms, key_expires_ms; /* Used only for CHECKPOINT_OBJECT. */
 };
-/* checkpoint_record_bytes - how long it is, packed. */
+/* checkpoint_record_bytes() returns the serialized size of a record. */
 size_t checkpoint_record_bytes(const struct checkpoint_record *record);
-/* checkpoint_record_parse - take the next one; key and value are borrowed.  NULL, or what is wrong:
- * the rest of a sentence. */
+/* checkpoint_record_parse() parses the next record from u. The key and the value are borrowed from
+ * the input. It returns NULL on success, or a description of the defect to append to an error
+ * message. */
 const char *checkpoint_record_parse(struct unpack *u, struct checkpoint_record *ret);
-/* checkpoint_other_parse - the same for one that is not of an entry: it begins with this byte. */
+/* A record that does not describe an entry begins with the byte CHECKPOINT_OTHER.
+ * checkpoint_other_parse() parses such a record and returns the same results as
+ * checkpoint_record_parse(). */
 #define CHECKPOINT_OTHER 0xeeu
 #define CHECKPOINT_OTHER_MAX (16u << 20)
 const char *checkpoint_other_parse(struct unpack *u, struct slice *ret);
 
-/* checkpoint_records_reserve - room for so many more bytes.  LOOM_E_NOMEM: records are as they
- * were. */
+/* checkpoint_records_reserve() makes space for this many more bytes. On LOOM_E_NOMEM the buffer is
+ * unchanged. */
 int checkpoint_records_reserve(struct checkpoint_records *records, size_t bytes);
+/* checkpoint_records_add() appends a record. The caller has reserved the space. */
 void checkpoint_records_add(struct checkpoint_records *records,
-                            const struct checkpoint_record *record); /* has room */
+                            const struct checkpoint_record *record);
 
-/* Records that were packed under a lock, to be fetched later; the last one's value may lie in a
- * blob that is held.  The order of records means nothing, so their lists are stacks. */
+/* A chunk holds records that were serialized under a lock and are collected later. The value of its
+ * last record may be in a referenced blob. The order of records does not matter, so lists of chunks
+ * are stacks. */
 struct checkpoint_chunk {
     struct checkpoint_chunk *next;
     struct loom_blob *blob;
@@ -48,31 +54,38 @@ struct checkpoint_chunk {
     char at[];
 };
 void checkpoint_chunks_free(struct checkpoint_chunk *list);
-/* checkpoint_chunks_add - to the first of a list, or to a new first.  With a blob the value is
- * held, not copied, and that chunk is full.  LOOM_E_NOMEM. */
+/* checkpoint_chunks_add() appends a record to the first chunk of the list, or pushes a new chunk.
+ * If blob is not NULL, the chunk references the value instead of copying it and accepts no further
+ * records. It returns 0 or LOOM_E_NOMEM. */
 int checkpoint_chunks_add(struct checkpoint_chunk **list, const struct checkpoint_record *record,
                           struct loom_blob *blob);
-uint64_t
-checkpoint_chunk_charge(const struct checkpoint_chunk *chunk); /* what it keeps from being freed */
-size_t checkpoint_chunk_bytes(const struct checkpoint_chunk *chunk); /* as records */
-/* checkpoint_chunk_fetch - append its records.  Errors as value_read(). */
+/* checkpoint_chunk_charge() returns the memory that the chunk keeps allocated, including its
+ * blob. */
+uint64_t checkpoint_chunk_charge(const struct checkpoint_chunk *chunk);
+/* checkpoint_chunk_bytes() returns the serialized size of the chunk's records. */
+size_t checkpoint_chunk_bytes(const struct checkpoint_chunk *chunk);
+/* checkpoint_chunk_fetch() appends the chunk's records to records. It returns the errors of
+ * value_read(). */
 int checkpoint_chunk_fetch(const struct checkpoint_chunk *chunk,
                            struct checkpoint_records *records);
 
-/* checkpoint_record_of - what e holds, which is no object; borrowed under the lock.  *ret_blob is
- * the caller's hold where the value is not to be copied now: it is large, or offloaded. */
+/* checkpoint_record_of() describes entry e, which must not be an object. The record borrows from e
+ * while the lock is held. If the value is large or offloaded and must not be copied now, *ret_blob
+ * is a reference that the caller must drop. Otherwise it is NULL. */
 int checkpoint_record_of(struct partition *p, loom_entry *e, struct checkpoint_record *ret,
                          struct loom_blob **ret_blob);
 
-/* checkpoint_object_hold - add e's object to p->checkpoint.objects.  LOOM_E_NOMEM. */
+/* checkpoint_object_hold() adds a reference to the object of e to p->checkpoint.objects. It returns
+ * 0 or LOOM_E_NOMEM. */
 int checkpoint_object_hold(struct partition *p, loom_entry *e);
-/* checkpoint_objects_write - without the lock: pieces, until records are so long or the list is
- * empty.  LOOM_E_NOMEM. */
+/* checkpoint_objects_write() encodes the listed objects in chunks until records has reached
+ * until_bytes or the list is empty. It runs without the lock. It returns 0 or LOOM_E_NOMEM. */
 int checkpoint_objects_write(struct checkpoint_object **list, struct checkpoint_records *records,
                              size_t until_bytes);
 void checkpoint_objects_free(struct checkpoint_object *list);
 
-/* checkpoint_take_waiting - a chunk of pre-images; there is one. */
+/* checkpoint_take_waiting() removes one chunk from the partition's list of pre-images, which must
+ * not be empty. */
 struct checkpoint_chunk *checkpoint_take_waiting(struct partition *p);
 
 #endif

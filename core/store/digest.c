@@ -1,4 +1,4 @@
-/* digest.c - see digest.h. */
+/* This file computes the checksum of writes and the digest of all data (see digest.h). */
 #include "core/store/digest.h"
 
 #include <string.h>
@@ -11,16 +11,19 @@
 #define XXH_INLINE_ALL
 #include <xxhash.h>
 
-#define PIECE_BYTES (256u << 10) /* of a value, hashed in one go */
-#define ENTRY_WORK 1024          /* finding an entry takes as long as hashing so many bytes */
-#define VISIT_WORK 64            /* a step of the scan: as the bucket's bytes in used_bytes */
-#define ENCODE_WORK 8            /* a byte of an object takes as long as hashing so many */
-#define READING_MAX 2048u        /* offloaded values that the walk asks for at once */
-#define READING_LOST 65536u      /* that changes may add to them */
+#define PIECE_BYTES (256u << 10) /* A value is hashed in chunks of this size. */
+#define ENTRY_WORK 1024          /* Finding an entry takes as long as hashing this many bytes. */
+/* Cost of one scan step. It equals the bucket size that used_bytes counts. */
+#define VISIT_WORK 64
+/* Encoding one byte of an object takes as long as hashing this many bytes. */
+#define ENCODE_WORK 8
+#define READING_MAX 2048u /* The scan pauses while this many offloaded values are being read. */
+/* Writes can raise the number of reads to this limit. Beyond it, the digest is abandoned. */
+#define READING_LOST 65536u
 #define UNMARKED_MAX 64u
 #define SEARCH_VISITS 256u
 
-/* ---- the checksum of changes ----------------------------------------------------------------- */
+/* ---- the checksum of writes ------------------------------------------------------------------ */
 
 uint64_t *digest_track_changes(struct store *store, uint32_t first, uint32_t n)
 {
@@ -30,7 +33,8 @@ uint64_t *digest_track_changes(struct store *store, uint32_t first, uint32_t n)
     return checksum;
 }
 
-/* All of it in one function of its own, so that a profile shows its cost: tests/bench/checks. */
+/* digest_add_change() is kept as one non-inlined function, so that a profile shows its whole cost
+ * (see tests/bench/checks). */
 __attribute__((noinline, flatten)) void digest_add_change(struct partition *p, const loom_entry *e,
                                                           struct slice value, uint64_t how)
 {
@@ -45,7 +49,8 @@ void digest_add_edit(struct partition *p, loom_entry *e, uint64_t bytes)
 {
     struct value_view view;
 
-    if (value_read(p, e, &view) != 0) return; /* and the edit fails */
+    /* If the value cannot be read, the edit fails too. */
+    if (value_read(p, e, &view) != 0) return;
     digest_add_change(p, e, slice_of(view.at, view.bytes), DIGEST_EDITED + bytes);
     value_release(&view);
 }
@@ -57,13 +62,14 @@ void digest_add_catalog(struct partition *p)
 
 /* ---- one entry ------------------------------------------------------------------------------- */
 
-/* A value that is being hashed.  The blob of a large one is held, so that it stays as it is. */
+/* This is the state of hashing one value. For a large value it holds a reference to the blob, so
+ * that the blob is not modified in place. */
 struct digest_value {
     struct digest_value *next;
     struct loom_blob *blob;
-    struct slice rest; /* of bytes */
+    struct slice rest; /* The bytes that remain to be hashed. */
     const struct object *object;
-    uint64_t cursor; /* of an object */
+    uint64_t cursor; /* Encoding position, if the value is an object. */
     bool done;
     struct digest_range *range;
     uint64_t hash, weight;
@@ -74,7 +80,8 @@ static uint64_t weight_of(const loom_entry *e)
     return XXH3_64bits(loom_entry_key(e), e->key_bytes);
 }
 
-/* hash_piece - after the last one, the entry is added to its range.  Returns the work done. */
+/* hash_chunk() hashes the next chunk of a value and returns the work done. After the last chunk, it
+ * adds the entry to its range. */
 static int64_t hash_piece(struct digest_value *v)
 {
     size_t bytes = v->rest.bytes < PIECE_BYTES ? v->rest.bytes : PIECE_BYTES;
@@ -114,14 +121,15 @@ static void drop_first_large(struct partition *p)
     mem_free(MEM_OTHER, large);
 }
 
-/* An offloaded value: one of the tier's readers hashes it. */
+/* This is a request to hash an offloaded value on one of the storage tier's reader threads. */
 struct digest_reading {
     struct digest_value value;
     struct partition *p;
     uint8_t type;
 };
 
-/* leave_out - a damaged value makes a difference; one that cannot be read now, no digest. */
+/* skip_unreadable() handles a value that could not be read. A corrupt value is omitted, which makes
+ * the digest differ from other replicas. Any other error invalidates the digest. */
 static void leave_out(struct partition *p, int rc) { p->digest.lost |= rc != LOOM_E_CORRUPT; }
 
 static void hash_read(void *arg, int rc, struct slice stored)
@@ -158,7 +166,8 @@ static void hash_offloaded(struct partition *p, loom_entry *e, const struct dige
     leave_out(p, LOOM_E_NOMEM);
 }
 
-/* hash_resident - returns the work done. */
+/* hash_resident() hashes a value that is in memory, or queues it if it is large. It returns the
+ * work done. */
 static int64_t hash_resident(struct partition *p, loom_entry *e, struct digest_value *v)
 {
     struct value_view view;
@@ -188,7 +197,8 @@ int64_t digest_add_entry(struct partition *p, loom_entry *e)
     uint16_t slot = hash_slot(loom_entry_key(e), e->key_bytes);
 
     e->size_flags ^= ENTRY_DIGESTED;
-    /* A damaged key must not spoil the range of another partition, which is sound. */
+    /* A corrupted key may map to another partition. It must not alter the valid digest of that
+     * partition. */
     if (entry_expired(e, d->stamp_ms) || store_partition_of_slot(p->store, slot) != p) return work;
     struct digest_value v = {.range = &p->store->digests[slot / DIGEST_RANGE_SLOTS],
                              .weight = weight_of(e)};
@@ -201,7 +211,7 @@ int64_t digest_add_entry(struct partition *p, loom_entry *e)
     return work + (int64_t)entry_value(e).bytes;
 }
 
-/* ---- the walk -------------------------------------------------------------------------------- */
+/* ---- the scan -------------------------------------------------------------------------------- */
 
 void digest_begin(struct partition *p, uint64_t stamp_ms)
 {
@@ -232,7 +242,8 @@ static void unmarked_each(void *arg, loom_entry *e)
     if ((e->size_flags & ENTRY_DIGESTED) != u->mark && u->n < UNMARKED_MAX) u->all[u->n++] = e;
 }
 
-/* visit_place - of the scan; one that could not be finished is visited again. */
+/* scan_bucket() adds the unmarked entries at the scan cursor. The cursor advances only when all of
+ * them have been added. */
 static void visit_place(struct partition *p, int64_t *budget)
 {
     struct unmarked u = {.mark = p->digest_mark};
@@ -306,7 +317,7 @@ void digest_close(struct partition *p)
     while (p->digest.large != NULL) drop_first_large(p);
 }
 
-/* ---- which key differs ----------------------------------------------------------------------- */
+/* ---- finding the key that differs ------------------------------------------------------------ */
 
 static void search_each(void *arg, loom_entry *e)
 {

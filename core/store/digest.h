@@ -1,66 +1,77 @@
-/* digest.h - numbers by which two stores are compared without sending either's data.
+/* The checksum and the digest let replicas compare their stores without transferring the data.
  *
- * Both depend on keys, values and expiry times alone: not on the number of partitions, the hash
- * seed, the policy or compression.  An entry that has expired counts as absent, removed or not.
+ * Both depend only on keys, values and expiry times. They do not depend on the number of
+ * partitions, the hash seed, the eviction policy or compression. An expired entry counts as absent,
+ * even if it has not been removed yet.
  *
- * The checksum is of changes: each adds a hash of its key, its expiry, and the length and the first
- * DIGEST_PREFIX_BYTES of its value.  An edit in place (APPEND, SETBIT) adds the value it found, the
- * change of an object its generation and fingerprint (object.h).
+ * The checksum covers writes. Each write adds a hash of the key, the expiry time, the value's
+ * length and the first DIGEST_PREFIX_BYTES of the value. An in-place edit (APPEND, SETBIT) adds the
+ * value as it was before the edit. A write to an object adds the object's generation and
+ * fingerprint (object.h).
  *
- * The digest is of everything that a partition held at digest_begin(): the sum of a hash of each
- * whole entry, by range of slots.  It is made a step at a time while the data go on changing, as a
- * checkpoint is (checkpoint.h): an entry carries a mark, and one that is about to change is added
- * first.
+ * The digest covers everything that a partition held at digest_begin(). For each range of hash
+ * slots, it is the sum of the hashes of the complete entries. Like a checkpoint (checkpoint.h), it
+ * is computed in steps while writes continue: each entry has a mark, and an unmarked entry is added
+ * before it changes.
  *
- * Nodes compare these numbers: to compute them in another way is a new CHECK_REPORT_VERSION.
- * Every function takes the partition's lock by itself, unless it says otherwise.
- */
+ * Nodes compare these numbers, so any change to their computation needs a new CHECK_REPORT_VERSION.
+ * Every function takes the partition's lock itself, unless stated otherwise. */
 #ifndef CORE_STORE_DIGEST_H
 #define CORE_STORE_DIGEST_H
 
 #include "core/store/store.h"
 
 #define DIGEST_PREFIX_BYTES 128u
-#define DIGEST_RANGES STORE_PARTITIONS_MAX /* so that each lies in one partition */
+/* With this many ranges, each range lies within one partition. */
+#define DIGEST_RANGES STORE_PARTITIONS_MAX
 #define DIGEST_RANGE_SLOTS (HASH_SLOTS / DIGEST_RANGES)
 
-/* digest_track_changes - from now on every change of these partitions is added to one checksum,
- * which lives as long as the store.  The caller lets one thread at a time change them.  [init] */
+/* digest_track_changes() adds every future write in partitions [first, first + n) to one shared
+ * checksum. It returns the address of the checksum, which is valid as long as the store. The caller
+ * ensures that only one thread at a time writes to these partitions.
+ * Thread: call it during initialization. */
 uint64_t *digest_track_changes(struct store *store, uint32_t first, uint32_t n);
 
-/* digest_add_catalog - that of this partition, which is locked, may have changed.  The digest has
- * it in the partition's first range. */
+/* digest_add_metadata() updates the checksum after the replicated metadata (metadata.h) of p may
+ * have changed. The caller holds the lock. The digest includes the metadata in the partition's
+ * first range. */
 void digest_add_catalog(struct partition *p);
 
 struct digest_range {
-    uint64_t sum;      /* of the entries' hashes */
-    uint64_t weighted; /* of each times a hash of its key: see digest_search() */
+    uint64_t sum; /* Sum of the hashes of the entries. */
+    /* Sum of each entry's hash multiplied by the hash of its key (see digest_search()). */
+    uint64_t weighted;
 };
 
-/* digest_begin - O(1).  The one before must have been stepped to its end. */
+/* digest_begin() starts a digest in O(1). Entries that have expired by stamp_ms are left out. The
+ * previous digest must have been stepped to its end. */
 void digest_begin(struct partition *p, uint64_t stamp_ms);
-/* digest_step - go on until *budget is used up, or it waits for the tier; true: done.  Work is
- * counted in bytes hashed, and about a thousand for each entry; digest_work - an estimate of all of
- * it, without the lock. */
+/* digest_step() continues the digest until *budget is used up or it must wait for reads from the
+ * storage backend. It returns true when the digest is complete. The budget counts bytes hashed,
+ * plus about 1000 per entry. */
 bool digest_step(struct partition *p, int64_t *budget);
+/* digest_work() estimates the budget that a whole digest needs. It does not take the lock. */
 uint64_t digest_work(const struct partition *p);
-/* digest_step_held - the same for those large values alone that wait to be hashed: they are held,
- * and take memory even when they have been deleted, so they are to go first. */
+/* digest_step_held() is like digest_step(), but hashes only the large values that are queued for
+ * hashing. The queue references them, so they use memory even after deletion and should be hashed
+ * first. */
 bool digest_step_held(struct partition *p, int64_t *budget);
-/* digest_end - the partition's ranges, into their places in ret.  false: there is no digest, since
- * the partition was cleared meanwhile, or memory was short. */
+/* digest_end() copies the partition's ranges to their positions in ret. It returns false if the
+ * digest is invalid because the partition was cleared in the meantime or memory was exhausted. */
 bool digest_end(struct partition *p, struct digest_range ret[DIGEST_RANGES]);
 
-/* Where two digests of a range differ in one entry, the difference of their weighted sums is that
- * of their sums times the hash of its key.  So the key can be found, in a store that has it. */
+/* This is the state of a search for the key that makes two digests differ. If two digests of a
+ * range differ in one entry, the difference of their weighted sums equals the difference of their
+ * sums multiplied by the hash of that key. A store that has the key can therefore find it. */
 struct digest_search {
     struct digest_range difference;
-    uint64_t cursor; /* 0 at first */
+    uint64_t cursor; /* Scan position, initially 0. */
     bool found;
     uint8_t key_bytes;
-    char key[64]; /* its beginning */
+    char key[64]; /* The first key_bytes bytes of the key that was found. */
 };
-/* digest_search - a bounded step; true: found, or the partition has no such key. */
+/* digest_search() does one bounded step of the search. It returns true when the key was found or
+ * the whole partition has been scanned. */
 bool digest_search(struct partition *p, struct digest_search *search);
 
 #endif

@@ -1,23 +1,27 @@
-/* dry_run.c - see dry_run.h. */
+/* This file implements dry runs and the admission of large writes (see dry_run.h). */
 #include "core/store/dry_run.h"
 
 #include "core/store/logged.h"
 #include "core/store/tier_private.h"
 
-#define LARGE_PARTS 8   /* large: over this part of a partition's fair share */
-#define MARGIN_PARTS 64 /* of the limit: a policy's ghost list grows while it evicts */
-#define SPARED_MS 5000  /* for the write to be applied, and its overshoot evicted */
+/* A write is large if it exceeds 1/8 of a partition's fair share of the memory limit. */
+#define LARGE_PARTS 8
+/* 1/64 of the limit is kept as a margin, because a policy's ghost list grows while it evicts. */
+#define MARGIN_PARTS 64
+/* Keys stay protected long enough to apply the write and to evict any excess over the limit. */
+#define SPARED_MS 5000
 
 /* ---- counting -------------------------------------------------------------------------------- */
 
-/* dry_run_charge - of what is there now.  A claimed entry's room is promised to another. */
+/* dry_run_charge() returns the current size of e. An entry that is claimed for eviction counts as
+ * 0, because its space is already reserved for another write. */
 static int64_t dry_run_charge(const loom_entry *e)
 {
     if (e == NULL || (e->size_flags & LOOM_ENTRY_CLAIMED)) return 0;
     return (int64_t)entry_charge(e);
 }
 
-/* dry_run_key - NULL: there are too many. */
+/* dry_run_key() finds or adds the record for a key. It returns NULL if the table is full. */
 static struct dry_run_key *dry_run_key(const struct store_key *key, const loom_entry *e)
 {
     struct dry_run *dry = key->partition->dry_run;
@@ -102,7 +106,8 @@ bool spared_has(const struct store *store, uint64_t hash)
     return false;
 }
 
-/* dry_run_fits - if all were evicted that can be. */
+/* dry_run_fits() returns true if the write would fit after every evictable entry had been
+ * evicted. */
 static bool dry_run_fits(const struct store *store, const struct dry_run *dry)
 {
     int64_t max = METRIC_READ(store->max_memory), used = 0, evictable = 0;

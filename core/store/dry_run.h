@@ -1,28 +1,32 @@
-/* dry_run.h - what a command would add to the store, and room for one that adds much.
+/* A dry run measures how much a command would add to the store. It is used to make space for large
+ * writes.
  *
- * While a locked partition has a dry run attached, lookups are no accesses and nothing changes:
- * partition_put() and partition_remove() pretend, partition_edit() fails with LOOM_E_CANCELLED.
- * So a command's own code says what it needs, and no second list of its conditions is kept.
+ * While a dry run is attached to a locked partition, lookups do not count as accesses and nothing
+ * changes. partition_put() and partition_remove() only record their effect, and partition_edit()
+ * fails with LOOM_E_CANCELLED. The command's own code thus determines the space that it needs, and
+ * its conditions are not duplicated elsewhere.
  *
- * A large write is one that its partition cannot pay for alone.  All partitions pay, before it is
- * made, and its keys are spared: for a few seconds, or until the next large write, they are no
- * victims.  So it is kept or refused, whatever the policy thinks of new entries.
- */
+ * A write is large if its own partition cannot free enough memory alone. All partitions then evict
+ * before the write runs. Its keys are protected from eviction for a few seconds, or until the next
+ * large write. A large write is therefore either kept or refused, however the eviction policy
+ * treats new entries. */
 #ifndef CORE_STORE_DRY_RUN_H
 #define CORE_STORE_DRY_RUN_H
 
 #include "core/store/store.h"
 
-#define DRY_RUN_KEYS 64u /* that are told apart, and spared; further ones are only added up */
+/* This many keys are tracked individually and protected. Further keys only add to the totals. */
+#define DRY_RUN_KEYS 64u
 
 struct dry_run {
-    int64_t bytes, items; /* of growth */
-    int64_t whole_bytes;  /* what all the keys that it touches would be charged afterwards */
+    int64_t bytes, items; /* Growth that the command would cause. */
+    /* Total size that all keys touched by the command would have afterwards. */
+    int64_t whole_bytes;
     uint32_t n_changes;
     uint32_t n_keys;
     struct dry_run_key {
         uint64_t hash;
-        int64_t charge; /* so far; 0: absent */
+        int64_t charge; /* Size of the key so far in the dry run, or 0 if it is absent. */
     } keys[DRY_RUN_KEYS];
 };
 
@@ -31,16 +35,20 @@ static inline void dry_run_init(struct dry_run *dry)
     dry->bytes = dry->items = dry->whole_bytes = 0;
     dry->n_changes = dry->n_keys = 0;
 }
-/* dry_run_attach_all - with their locks held; with NULL again before they are released. */
+/* dry_run_attach_all() attaches dry to the partitions in set. The caller holds their locks and must
+ * call it again with NULL before it releases them. */
 void dry_run_attach_all(struct store *store, const struct partition_set *set, struct dry_run *dry);
 
-/* dry_run_overflow - the command was stopped: it would store more than the limit as a whole. */
+/* dry_run_overflow() records that the command was stopped because it would store more than the
+ * whole memory limit. */
 void dry_run_overflow(struct partition *p);
 
-/* dry_run_large_bytes - a write above this is large; INT64_MAX where memory has no limit. */
+/* dry_run_large_bytes() returns the size above which a write is large, or INT64_MAX if memory is
+ * unlimited. */
 int64_t dry_run_large_bytes(const struct store *store);
-/* dry_run_admit - a large write: spare its keys and, unless the store is logged, evict until it
- * has room.  No lock held.  LOOM_E_NOSPACE: it could not be kept; nothing was evicted. */
+/* dry_run_admit() admits a large write and protects its keys from eviction. Unless the store is
+ * logged (logged.h), it also evicts until the write fits. The caller holds no lock. It returns
+ * LOOM_E_NOSPACE, without evicting, if the write could not be kept. */
 int dry_run_admit(struct store *store, const struct dry_run *dry, uint64_t now_ms);
 
 #endif

@@ -1,4 +1,4 @@
-/* entry.c - see entry.h. */
+/* This file creates, measures and frees entries (see entry.h). */
 #include "core/store/entry.h"
 
 #include <string.h>
@@ -6,7 +6,7 @@
 #include "core/base/mem.h"
 #include "core/store/tier_private.h"
 
-/* entry_blob - NULL: it has none. */
+/* entry_blob() returns the blob that holds the value of e, or NULL if there is none. */
 static struct loom_blob *entry_blob(const loom_entry *e)
 {
     struct loom_blob *blob;

@@ -1,44 +1,53 @@
-/* entry.h - what the core knows of an entry beyond loomcache/entry.h: its bits, its value part, its
- * memory.  An entry is private from entry_create() until the index has it.
+/* This header adds the core's view of an entry to loomcache/entry.h: its flag bits, its value part
+ * and its memory. An entry is private to its creator from entry_create() until it is inserted into
+ * the index.
  *
- * Thread: with the partition's lock held.
- */
+ * Thread: the caller holds the partition's lock. */
 #ifndef CORE_STORE_ENTRY_H
 #define CORE_STORE_ENTRY_H
 
 #include "core/base/blob.h"
 #include "core/store/index.h"
 
-#define LOOM_ENTRY_EXPIRES 0x01000000u /* one optional field: the expiry */
-#define LOOM_ENTRY_CLAIMED 0x04000000u /* handed out by evict(), not yet gone */
-#define LOOM_ENTRY_MARK 0x08000000u    /* of a checkpoint */
-#define LOOM_ENTRY_OUTLINE 0x20000000u /* the value part is the address of a blob, or a locator */
-/* No policy knows it.  With LOOM_ENTRY_CLAIMED: a victim that was drawn because the policy gave
- * none.  Alone: it is cold (tier.h), and its policy word is the tier's. */
+#define LOOM_ENTRY_EXPIRES 0x01000000u /* The entry has the optional expiry field. */
+/* The entry was chosen as an eviction victim but has not been removed yet. */
+#define LOOM_ENTRY_CLAIMED 0x04000000u
+#define LOOM_ENTRY_MARK 0x08000000u /* This is the checkpoint mark (checkpoint.h). */
+/* The value part is a pointer to a blob or a struct locator. */
+#define LOOM_ENTRY_OUTLINE 0x20000000u
+/* No eviction policy tracks an entry with this flag. Together with LOOM_ENTRY_CLAIMED, the flag
+ * marks a fallback victim that the core chose because the policy returned none. On its own, it
+ * marks a cold entry (tier.h), and the tier uses the policy word. */
 #define ENTRY_DRAWN 0x80000000u
 
-/* Types and forms (loom_entry.kind, low 4 bits). */
-#define LOOM_TYPE_STRING 0u     /* the bytes themselves */
-#define LOOM_TYPE_STRING_LZ4 1u /* uint32_t raw length, then one LZ4 block */
-#define LOOM_TYPE_PACKED 2u     /* and up: the packed forms of other types (type.h) */
-#define LOOM_TYPE_OBJECT 15u    /* a blob of no bytes, which is charged what the object weighs */
+/* These are the value types and encodings in the low 4 bits of loom_entry.kind. */
+#define LOOM_TYPE_STRING 0u /* The value is an uncompressed string. */
+/* The value is a uint32_t uncompressed length followed by one LZ4 block. */
+#define LOOM_TYPE_STRING_LZ4 1u
+/* This and the following numbers are the packed encodings of other types (types.h). */
+#define LOOM_TYPE_PACKED 2u
+/* The value is an empty blob that is charged the object's size (object.h). */
+#define LOOM_TYPE_OBJECT 15u
 #define LOOM_TYPE_MASK 0x0fu
 
 static inline uint8_t loom_entry_type(const loom_entry *e) { return e->kind & LOOM_TYPE_MASK; }
 
-/* The value part of an entry whose value the backend has, or is to get (tier.h). */
+/* A locator is the value part of an entry that has its value in the storage backend, or queued to
+ * be written there (tier.h). */
 struct __attribute__((packed, may_alias)) locator {
-    uint64_t place;         /* 0: none yet */
-    struct loom_blob *blob; /* the value; NULL: it is not in memory */
-    uint32_t crc;           /* of the value, once it has a place */
+    uint64_t place;         /* Location in the backend, or 0 if not written yet. */
+    struct loom_blob *blob; /* The value, or NULL if it is not in memory. */
+    uint32_t crc;           /* CRC-32C of the value, valid once it has a location. */
     uint32_t bytes : 30, is_writing : 1, is_fetching : 1;
-    uint32_t raw_bytes : 29;     /* of a compressed one */
-    uint32_t is_awaited : 1;     /* it has been fetched, and no command has come for it yet */
-    uint32_t is_unreadable : 1;  /* the last fetch has failed, and no command has heard of it */
-    uint32_t is_mislabelled : 1; /* the backend knows another expiry */
+    uint32_t raw_bytes : 29; /* Uncompressed size, if the value is compressed. */
+    uint32_t is_awaited : 1; /* True if the value was fetched and no command has read it yet. */
+    /* True if the last fetch failed and no command has received the error yet. */
+    uint32_t is_unreadable : 1;
+    /* True if the label in the backend has an outdated expiry time. */
+    uint32_t is_mislabelled : 1;
 };
 
-/* entry_locator - NULL: it has none. */
+/* entry_locator() returns the entry's locator, or NULL if it has none. */
 static inline struct locator *entry_locator(const loom_entry *e)
 {
     bool has = (e->size_flags & (LOOM_ENTRY_OUTLINE | LOOM_ENTRY_VALUE_MASK)) ==
@@ -55,27 +64,32 @@ static inline bool entry_is_cold(const loom_entry *e)
     return (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_DRAWN)) == ENTRY_DRAWN;
 }
 
-/* A value as it is kept, on its way in or out. */
+/* This struct describes a value in its stored form, as passed to or read from an entry. */
 struct loom_value {
-    const void *at; /* NULL on the way in: the value part is left to be filled in */
+    const void *at; /* The bytes. If NULL on input, the caller fills in the value part later. */
     uint64_t bytes;
-    struct loom_blob *blob; /* when set, at lies inside it; an entry takes a hold of its own */
-    uint8_t type;           /* LOOM_TYPE_STRING ... */
-    uint64_t expires_ms;    /* 0: never */
+    /* If not NULL, `at` points into this blob. An entry takes its own reference. */
+    struct loom_blob *blob;
+    uint8_t type;        /* One of the LOOM_TYPE_* values. */
+    uint64_t expires_ms; /* Expiry time, or 0 for none. */
 };
 
 struct partition;
 
-/* entry_create - its policy word is zero.  NULL: no memory. */
+/* entry_create() allocates an entry with a zero policy word. It returns NULL if memory is
+ * exhausted. */
 loom_entry *entry_create(struct partition *p, const struct loom_key *key,
                          const struct loom_value *v);
 void entry_release(struct partition *p, loom_entry *e);
-/* entry_charge - what the limit counts for it, blob included; entry_charge_of - would count. */
+/* entry_charge() returns the bytes that e counts against the memory limit, including its blob.
+ * entry_charge_of() returns the same for an entry that does not exist yet. */
 uint64_t entry_charge(const loom_entry *e);
 uint64_t entry_charge_of(uint32_t key_bytes, const struct loom_value *v);
-/* entry_value - borrowed; without its expiry.  Of an offloaded one: at is NULL. */
+/* entry_value() returns the value, borrowed from e and without the expiry time. For an offloaded
+ * value, `at` is NULL. */
 struct loom_value entry_value(loom_entry *e);
-struct loom_key entry_key(const struct partition *p, const loom_entry *e); /* borrowed */
+/* entry_key() returns the key of e. Its bytes are borrowed from e. */
+struct loom_key entry_key(const struct partition *p, const loom_entry *e);
 uint64_t entry_hash(const struct partition *p, const loom_entry *e);
 
 #endif

@@ -1,4 +1,4 @@
-/* index.c - see index.h. */
+/* This file implements the hash table of a partition (see index.h). */
 #include "core/store/index.h"
 
 #include <string.h>
@@ -7,19 +7,27 @@
 #include <emmintrin.h>
 #endif
 
-#define SLOT_MASK 0xfffu /* one bit per slot */
-#define GROW_PCT 80      /* of all slots; more would chain too many buckets */
+#define SLOT_MASK 0xfffu /* The mask has one bit per slot of a bucket. */
+/* The table grows at this load. A higher load would need too many overflow buckets. */
+#define GROW_PCT 80
 #define SHRINK_PCT 10
-#define MOVE_PER_INSERT 2   /* buckets; a doubling is done before the next one is due */
-#define PREFETCH_BYTES 2048 /* of one entry; beyond, the hardware's own streams are ahead */
-#define SAMPLE_TRIES                                                                               \
-    64                 /* per entry asked for; the load is above 10 %, so they all but never fail */
-#define CHAIN_MAX 4096 /* buckets in one chain; far beyond what a seeded hash can do */
+/* Each insert rehashes this many buckets, so a doubling ends before the next is due. */
+#define MOVE_PER_INSERT 2
+/* Prefetch limit per entry. Beyond it, the hardware prefetcher is already ahead. */
+#define PREFETCH_BYTES 2048
+/* This many attempts are made per requested sample. The load is above 10 %, so sampling almost
+ * never fails. */
+#define SAMPLE_TRIES 64
+/* Maximum number of buckets in a chain, far more than a seeded hash produces. */
+#define CHAIN_MAX 4096
 
 #define PAGE_BUCKETS (4096u / sizeof(struct bucket))
-#define DROP_BUCKETS (16 * PAGE_BUCKETS) /* given back at once: each time interrupts others */
+/* Pages are released in batches of this size, because each madvise() interrupts the other
+ * threads. */
+#define DROP_BUCKETS (16 * PAGE_BUCKETS)
 
-#define HINT_BITS 63u /* arrays are page-aligned: the low bits of their address carry their size */
+/* Arrays are page-aligned, so the low bits of the hint can hold the array's size. */
+#define HINT_BITS 63u
 
 static uint8_t tag_of(uint64_t hash)
 {
@@ -30,8 +38,8 @@ static uint8_t tag_of(uint64_t hash)
 
 static uint32_t index_of(uint64_t hash, uint32_t bits) { return (uint32_t)(hash >> (64 - bits)); }
 
-/* match - the slots whose tag is this one, as bits.  Always inline: sanitizers treat it as they do
- * the function around it, see UNLOCKED. */
+/* match() returns a bit mask of the slots that have this tag. It is always inlined, so that
+ * sanitizers treat it like the calling function. */
 static inline __attribute__((always_inline)) uint32_t match(const struct bucket *b, uint8_t tag)
 {
 #ifdef __SSE2__
@@ -63,7 +71,7 @@ static struct bucket *array_take(struct key_index *t, uint32_t bits)
     return t->maps[bits];
 }
 
-/* array_drop - give the pages back, keep the mapping; some pages at a time or all of it. */
+/* array_drop() returns the pages in the given byte range to the kernel but keeps the mapping. */
 static void array_drop(struct bucket *at, size_t from_bytes, size_t to_bytes)
 {
     if (to_bytes > from_bytes)
@@ -141,7 +149,7 @@ static int chain_put(struct key_index *t, struct bucket *b, uint8_t tag, loom_re
     return 0;
 }
 
-/* bucket_for - where this hash lives now. */
+/* bucket_for() returns the first bucket of the chain for hash, in the old or the new array. */
 static inline struct bucket *bucket_for(const struct key_index *t, uint64_t hash)
 {
     uint32_t i = index_of(hash, t->bits);
@@ -151,13 +159,13 @@ static inline struct bucket *bucket_for(const struct key_index *t, uint64_t hash
     return &t->at[i];
 }
 
-/* A place in a chain: a bucket, the link before it, and a slot. */
+/* This is a position in a chain: a bucket, its predecessor in the chain, and a slot index. */
 struct slot {
     struct bucket *b, *before;
     uint32_t i;
 };
 
-/* slot_of - where the chain from b on holds this entry; b NULL: nowhere. */
+/* slot_of() finds e in the chain that starts at b. The result has a NULL bucket if e is absent. */
 static struct slot slot_of(struct key_index *t, struct bucket *b, const loom_entry *e,
                            uint64_t hash)
 {
@@ -173,7 +181,8 @@ static struct slot slot_of(struct key_index *t, struct bucket *b, const loom_ent
 
 /* ---- rehashing ---------------------------------------------------------------------------- */
 
-/* copy_bucket - into the new array; all of it or, when memory is short, nothing. */
+/* copy_bucket() copies a chain into the new array. If memory runs out, it undoes the partial
+ * copy. */
 static int copy_bucket(struct key_index *t, struct bucket *from)
 {
     bool undo = false;
@@ -203,7 +212,7 @@ again:
     return undo ? LOOM_E_NOMEM : 0;
 }
 
-/* chain_free_links - all behind this bucket. */
+/* chain_free_links() frees all overflow buckets that follow `first`. */
 static void chain_free_links(struct key_index *t, const struct bucket *first)
 {
     for (struct bucket *b = next_of(t, first), *next; b != NULL; b = next) {
@@ -225,20 +234,22 @@ static void rehash_start(struct key_index *t, uint32_t bits)
 {
     struct bucket *to = bits <= KEY_INDEX_BITS_MAX ? array_take(t, bits) : NULL;
 
-    if (to == NULL) return; /* no address space: go on with longer chains */
+    /* Without address space for a new array, the chains just get longer. */
+    if (to == NULL) return;
     t->env.charge(t->env.arg, (int64_t)array_bytes(bits));
     t->to = to;
     t->to_bits = bits;
     t->moved = 0;
 }
 
-/* touch_page - a page of the new array that is about to be used is written to first.  If it were
- * read first, it would be mapped twice, and the second time interrupts every processor that runs
- * one of our threads: a third of what filling a table costs. */
+/* touch_page() writes to a page of the new array before the page is first read. A page that is read
+ * first is mapped twice, and the second mapping interrupts every processor that runs one of our
+ * threads. That accounted for a third of the cost of filling a table. */
 static void touch_page(struct key_index *t)
 {
     uint32_t first = index_of((uint64_t)t->moved << (64 - t->bits), t->to_bits);
-    bool begun = t->to_bits < t->bits && t->moved % 2 != 0; /* shrinking: two go to one */
+    /* When shrinking, two old buckets merge into one new bucket. */
+    bool begun = t->to_bits < t->bits && t->moved % 2 != 0;
 
     if (first % PAGE_BUCKETS == 0 && !begun) *(volatile uint8_t *)t->to[first].tag = 0;
 }
@@ -261,7 +272,8 @@ void key_index_step(struct key_index *t, uint32_t n_buckets)
     for (; n_buckets > 0; n_buckets--) {
         touch_page(t);
         if (t->moved + 1 < 1u << t->bits) prefetch_entries(t, &t->at[t->moved + 1]);
-        if (copy_bucket(t, &t->at[t->moved]) != 0) return; /* no memory: try again later */
+        /* Memory is exhausted. A later step tries again. */
+        if (copy_bucket(t, &t->at[t->moved]) != 0) return;
         chain_free_links(t, &t->at[t->moved]);
         t->at[t->moved++] = (struct bucket){0};
         if (t->moved % DROP_BUCKETS == 0)
@@ -274,7 +286,8 @@ void key_index_step(struct key_index *t, uint32_t n_buckets)
     }
 }
 
-/* key_index_clear - entries are the caller's to free; here go the links and all but one page. */
+/* key_index_clear() frees the overflow buckets and all but one page of the array. The caller frees
+ * the entries. */
 void key_index_clear(struct key_index *t)
 {
     for (int which = 0; which < 2; which++) {
@@ -339,7 +352,8 @@ void key_index_remove(struct key_index *t, const loom_entry *e, uint64_t hash)
     if (slot.b == NULL) return;
     slot.b->tag[slot.i] = 0;
     t->n_items--;
-    if (slot.before != NULL && match(slot.b, 0) == SLOT_MASK) { /* an empty link goes */
+    /* An overflow bucket that has become empty is freed. */
+    if (slot.before != NULL && match(slot.b, 0) == SLOT_MASK) {
         slot.before->more = slot.b->more;
         chain_free(t, slot.b);
     }
@@ -348,20 +362,22 @@ void key_index_remove(struct key_index *t, const loom_entry *e, uint64_t hash)
 uint64_t key_index_scan(struct key_index *t, uint64_t cursor,
                         void (*each)(void *arg, loom_entry *e), void *arg)
 {
-    uint64_t hash = cursor << 32; /* a client may send more bits */
+    /* The shift discards any extra high bits in a cursor from a client. */
+    uint64_t hash = cursor << 32;
     uint32_t old = index_of(hash, t->bits);
     bool in_new = t->to != NULL && old < t->moved;
     uint32_t bits = in_new ? t->to_bits : t->bits;
     uint64_t end = ((uint64_t)index_of(hash, bits) + 1) << (32 - bits);
     struct bucket *next;
 
-    /* While shrinking a new bucket covers two old ones, of which the second may not be in it yet.
-     */
+    /* While the table shrinks, a new bucket covers two old buckets, and the second may not have
+     * been moved yet. */
     uint64_t boundary = (uint64_t)t->moved << (32 - t->bits);
 
     if (in_new && end > boundary) end = boundary;
     for (struct bucket *b = bucket_for(t, hash); b != NULL; b = next) {
-        next = next_of(t, b); /* each() may remove an entry, and with it the link */
+        /* each() may remove an entry and thereby free this overflow bucket. */
+        next = next_of(t, b);
         loom_ref refs[KEY_INDEX_BUCKET_SLOTS];
         uint32_t n = 0;
 
@@ -372,20 +388,22 @@ uint64_t key_index_scan(struct key_index *t, uint64_t cursor,
     return end >> 32 ? 0 : end;
 }
 
-/* draw_slot - NULL: this draw has hit an empty one. */
+/* draw_slot() returns the entry in a randomly chosen slot, or NULL if that slot is empty. */
 static loom_entry *draw_slot(struct key_index *t, uint64_t random)
 {
     const struct bucket *b = bucket_for(t, random);
     uint32_t slot = (uint32_t)(random & 0xffff) % (2 * KEY_INDEX_BUCKET_SLOTS);
 
-    if (slot >= KEY_INDEX_BUCKET_SLOTS) { /* the second link of a chain gets its share of draws */
+    /* The first overflow bucket of a chain is sampled too. */
+    if (slot >= KEY_INDEX_BUCKET_SLOTS) {
         slot -= KEY_INDEX_BUCKET_SLOTS;
         b = next_of(t, b);
     }
     return b != NULL && b->tag[slot] != 0 ? loom_at(&t->env.space, b->ref[slot]) : NULL;
 }
 
-/* mix - one step of splitmix64 (Steele, Lea and Flood, 2014): many draws from one number. */
+/* mix() is one step of splitmix64 (Steele, Lea and Flood, 2014). It derives many random numbers
+ * from one seed. */
 static uint64_t mix(uint64_t x)
 {
     x = (x ^ (x >> 30)) * 0xbf58476d1ce4e5b9u;
@@ -407,10 +425,10 @@ size_t key_index_sample(struct key_index *t, uint64_t random, loom_entry **ret, 
     return found;
 }
 
-/* Hints taken without the lock: they may read a bucket or an entry while its owner changes it, use
- * what they read only as an address to prefetch, which cannot fault, and read only memory that
- * stays mapped as long as the index.  The sanitizers cannot know that, so their builds do
- * without. */
+/* Prefetching runs without the lock, so it may read a bucket or an entry while another thread
+ * changes it. This is safe because the data is used only as a prefetch address, which cannot fault,
+ * and because the memory stays mapped as long as the index exists. Sanitizers would report the
+ * race, so their builds disable prefetching. */
 #if defined(__SANITIZE_THREAD__) || defined(__SANITIZE_ADDRESS__)
 #define PREFETCHES 0
 #elif defined(__has_feature)

@@ -1,17 +1,22 @@
-/* limit.c - the memory and item limits: one pool, a quota per partition.  The idea: store.h.
+/* This file enforces the memory and item limits with one node-wide pool and a quota per partition.
+ * store.h explains the scheme.
  *
- * The other partitions read quotas (store_rebalance, logged_rebalance); only the lock's holder
- * writes. */
+ * Only the thread that holds a partition's lock writes its quota. store_rebalance() and
+ * logged_rebalance() read the quotas of all partitions without their locks. */
 
 #include "core/base/clock.h"
 #include "core/store/tier_private.h"
 
-#define REBALANCE_VICTIMS 128 /* under one hold of a lock; then another may be the largest */
-#define REBALANCE_PARTS 16    /* for a large write: at most this part of its entries at once */
+/* Maximum victims per lock acquisition. After that, another partition may be the largest. */
+#define REBALANCE_VICTIMS 128
+/* For a large write, a partition evicts at most 1/16 of its entries in one batch. */
+#define REBALANCE_PARTS 16
 
-#define REBALANCE_CALL_VICTIMS 8192 /* of one store_rebalance(): a few milliseconds */
+/* Maximum victims per store_rebalance() call, which takes a few milliseconds. */
+#define REBALANCE_CALL_VICTIMS 8192
 
-/* What a partition takes from the pool at once, so that the pool's line is seldom fought over. */
+/* chunk_of() returns the amount that a partition takes from the pool at a time. Taking chunks
+ * reduces contention on the pool's cache line. */
 static int64_t chunk_of(int64_t max, uint32_t n_partitions)
 {
     int64_t chunk = max / ((int64_t)n_partitions * 256);
@@ -19,7 +24,8 @@ static int64_t chunk_of(int64_t max, uint32_t n_partitions)
     return chunk < 1 ? 1 : chunk > 65536 ? 65536 : chunk;
 }
 
-/* grow - from the pool, if it has what is lacking.  Returns what is still lacking. */
+/* grow() raises the quota from the pool so that `need` more fits. It returns 0 on success, or the
+ * missing amount if the pool has too little. */
 static int64_t grow(struct partition *p, struct quota *q, int64_t *pool, int64_t max, int64_t need)
 {
     int64_t lacking = q->used + need - q->allowance, chunk = chunk_of(max, p->store->n_partitions);
@@ -49,7 +55,8 @@ bool room_under_share(const struct store *store, int64_t used, int64_t max)
     return used < max / store->n_partitions / 2;
 }
 
-/* A cold entry frees little memory: it goes first only where that is not what is lacking. */
+/* Evicting a cold entry frees little memory. Cold entries are therefore preferred only when the
+ * item limit or the tier's surplus is the reason for evicting. */
 loom_entry *room_victim(struct partition *p, struct loom_room *room, uint64_t *ret_hash,
                         bool *ret_drawn)
 {
@@ -79,7 +86,8 @@ static bool evict_one(struct partition *p, struct loom_room *room)
         if (!(e->size_flags & ENTRY_DRAWN)) partition_claim_over(p, e);
         hash = entry_hash(p, e);
     } else {
-        uint32_t n_cold = p->tier.cold.n; /* is less afterwards if the victim was cold already */
+        /* This count drops below if the victim was already cold. */
+        uint32_t n_cold = p->tier.cold.n;
 
         if ((e = room_victim(p, room, &hash, &drawn)) == NULL) return false;
         if (entry_locator(e) != NULL && p->tier.cold.n == n_cold && cold_spare(p, e, hash, drawn))
@@ -109,7 +117,8 @@ int room_make_for(struct partition *p, int64_t bytes, int64_t items, enum room_m
     struct store *store = p->store;
     int64_t max_bytes = METRIC_READ(store->max_memory), max_items = METRIC_READ(store->max_items);
 
-    if (p->logged) mode = ROOM_BORROW; /* what was proposed has paid already: logged_reserve() */
+    /* logged_reserve() already made space when the write was proposed. */
+    if (p->logged) mode = ROOM_BORROW;
     if (p->borrows) mode = ROOM_BORROW;
     if (!room_fits(p, bytes, mode)) goto no_space;
     for (;;) {
@@ -173,7 +182,7 @@ void room_use(struct partition *p, int64_t bytes, int64_t items)
     if (bytes < 0 && p->store->n_partitions > 1) room_return(p);
 }
 
-/* ---- paying debts ---------------------------------------------------------------------------- */
+/* ---- rebalancing ----------------------------------------------------------------------------- */
 
 int room_refuse(struct partition *p)
 {
@@ -183,9 +192,9 @@ int room_refuse(struct partition *p)
     return LOOM_E_NOSPACE;
 }
 
-/* After a large write the largest in bytes is one that holds a large value, and it would lose all
- * its small ones, new and old.  Keys are spread evenly, so the partition with the most entries has
- * the oldest: that one pays then. */
+/* After a large write, the partition with the most bytes is the one that holds the large value.
+ * Evicting from it would remove all its small entries, new and old. Keys are spread evenly, so the
+ * partition with the most entries has the oldest entries, and that partition is chosen instead. */
 struct partition *room_payer(struct store *store, uint32_t first, uint32_t n, bool by_bytes,
                              const struct partition_set *empty, uint64_t now_ms,
                              uint32_t *ret_n_victims)
@@ -221,7 +230,8 @@ static bool owes(const struct store *store, int64_t wanted_bytes)
            (METRIC_READ(store->max_items) != 0 && METRIC_READ(store->pool_items) < 0);
 }
 
-/* room_collect - evict until the pool holds wanted_bytes, or so many victims have gone. */
+/* quota_collect() evicts until the pool holds wanted_bytes or victims_max entries have been
+ * evicted. */
 static void room_collect(struct store *store, int64_t wanted_bytes, uint64_t victims_max,
                          uint64_t now_ms)
 {
@@ -247,7 +257,8 @@ static void room_collect(struct store *store, int64_t wanted_bytes, uint64_t vic
     }
 }
 
-/* evict_refused - newcomers whose room was borrowed, since the policy preferred what it has. */
+/* evict_refused() evicts the new entries that the policy declined to admit. They were stored on
+ * borrowed quota. */
 static void evict_refused(struct store *store, uint64_t now_ms)
 {
     for (uint32_t i = 0; i < store->n_partitions; i++) {
@@ -263,7 +274,7 @@ static void evict_refused(struct store *store, uint64_t now_ms)
     }
 }
 
-/* noinline: else every write pays for this frame. */
+/* This function is not inlined, so that every write does not pay for its stack frame. */
 static __attribute__((noinline)) void room_rebalance(struct store *store, uint64_t now_ms)
 {
     if (store->tier != NULL) tier_rebalance(store, now_ms);
@@ -297,7 +308,8 @@ bool store_is_full(const struct store *store)
            (max_items != 0 && stats.n_items >= max_items);
 }
 
-/* Other threads may fill what is cleared: no more victims than there are entries now. */
+/* Other threads may refill the freed space, so the number of victims is limited to the current
+ * number of entries. */
 void room_clear(struct store *store, int64_t bytes, uint64_t now_ms)
 {
     struct partition_stats stats;

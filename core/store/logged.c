@@ -1,21 +1,23 @@
-/* logged.c - a store whose every change comes out of a log: time, claims, and the limit enforced
- * before a change is proposed.  The contract: logged.h.  Not here: how a change is made, which is
- * the same for every store (partition.c, value.c), and what the log is.
+/* This file implements the parts that are specific to a logged store (see logged.h): its clock,
+ * claims on eviction victims, and limit checks before a write is proposed. The writes themselves
+ * are the same for every store (partition.c, value.c). The Raft log is implemented elsewhere.
  *
- * The limit's sum, over the node and for bytes and items alike:
+ * The node-wide deficit is computed in the same way for bytes and for items:
  *
- *   owed = reserved - claimed - pool      pool: the limit less what partitions hold (store.h)
+ *   deficit = reserved - claimed - pool
  *
- * reserved and claimed are what is in flight.  When a proposal has been applied the pool has
- * changed by about the same amount, and logged_settled() takes it out of the flight. */
+ * The pool is the limit minus the quotas of all partitions (store.h). `reserved` and `claimed`
+ * belong to proposals in flight. Applying a proposal changes the pool by about the same amount, and
+ * logged_settled() then removes the proposal from both counters. */
 #include "core/store/logged.h"
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
 #include "core/store/tier_private.h"
 
-#define SURPLUS_VICTIMS_MAX 128  /* under one hold of a lock */
-#define SPREAD_VICTIMS_MAX 65536 /* of one write; housekeeping finds the rest */
+#define SURPLUS_VICTIMS_MAX 128 /* Maximum number of cold victims per lock acquisition. */
+/* Maximum victims for one write. Periodic maintenance evicts the rest. */
+#define SPREAD_VICTIMS_MAX 65536
 
 static void counter_add(int64_t *at, int64_t n) { __atomic_fetch_add(at, n, __ATOMIC_RELAXED); }
 
@@ -65,7 +67,8 @@ static void count_claim(struct partition *p, const loom_entry *e, int sign)
     METRIC_ADD(p->tier.claimed_stored_bytes, sign * locator_stored_bytes(p, e));
 }
 
-/* Whom the policy did not give it must not know any more either, or it would give it later. */
+/* claim() marks e as an eviction victim. A fallback victim, which the policy did not choose, is
+ * also removed from the policy, so that the policy cannot choose it later. */
 static loom_entry *claim(struct partition *p, loom_entry *e, uint64_t hash, bool drawn)
 {
     if (drawn) {
@@ -90,7 +93,8 @@ static loom_entry *claim_next(struct partition *p, struct loom_room *room)
     return e != NULL ? claim(p, e, hash, drawn) : NULL;
 }
 
-/* Spared entries stay claimed until a victim is found, or the policy might give them again. */
+/* Entries that are protected by a large write stay claimed until another victim is found. Otherwise
+ * the policy might choose them again. */
 loom_entry *partition_claim(struct partition *p, struct loom_room *room)
 {
     loom_entry *passed[DRY_RUN_KEYS], *e = claim_next(p, room);
@@ -179,7 +183,8 @@ static void unclaim_swapped(void *arg, loom_entry *e)
         partition_unclaim(swapped->p, e);
 }
 
-/* O(residents) where anything is claimed; SWAPDB is rare. */
+/* This scans every entry of each partition that has claimed victims. That is acceptable because
+ * SWAPDB is rare. */
 void logged_swapped(struct store *store, uint8_t a, uint8_t b)
 {
     for (uint32_t i = 0; i < store->n_partitions; i++) {
@@ -193,11 +198,11 @@ void logged_swapped(struct store *store, uint8_t a, uint8_t b)
     }
 }
 
-/* ---- the limit, before a change is proposed -------------------------------------------------- */
+/* ---- reserving space before a write is proposed ---------------------------------------------- */
 
-/* What of one limit is in question: bytes or items. */
+/* This struct selects the counters of one limit, either bytes or items. */
 struct side {
-    int64_t max; /* 0: unlimited, or the tier's affair */
+    int64_t max; /* The limit, or 0 if it is unlimited or the storage tier enforces it. */
     const int64_t *pool;
     struct flight *flight;
 };
@@ -234,7 +239,8 @@ static void name_claimed(struct partition *p, const loom_entry *e,
     victim(arg, &key);
 }
 
-/* claim_named - one victim more, told and counted. */
+/* claim_and_report() claims one more victim, adds it to the reservation and passes it to victim().
+ * It returns false if there is none. */
 static bool claim_named(struct partition *p, struct loom_room room,
                         struct logged_reservation *reservation,
                         void (*victim)(void *arg, const struct loom_key *key), void *arg)
@@ -246,8 +252,8 @@ static bool claim_named(struct partition *p, struct loom_room room,
     return e != NULL;
 }
 
-/* lack - what this partition still has to find for its own proposal: the node's debts that were
- * there before are for logged_rebalance(). */
+/* lack() returns how much this partition must still evict for its own proposal. Any earlier deficit
+ * of the node is left to logged_rebalance(). */
 static int64_t lack(const struct side *side, const struct quota *quota, int64_t wanted,
                     int64_t found)
 {
@@ -257,7 +263,7 @@ static int64_t lack(const struct side *side, const struct quota *quota, int64_t 
     return lacking < wanted - found ? lacking : wanted - found;
 }
 
-/* claim_for - with the lock held. */
+/* claim_for() claims victims in p until a write of this size fits. The caller holds the lock. */
 static int claim_for(struct partition *p, int64_t bytes, int64_t items,
                      struct logged_reservation *reservation,
                      void (*victim)(void *arg, const struct loom_key *key), void *arg)
@@ -331,7 +337,7 @@ void logged_settled(struct store *store, struct logged_reservation *reservation)
     *reservation = (struct logged_reservation){0};
 }
 
-/* ---- debts ----------------------------------------------------------------------------------- */
+/* ---- rebalancing ----------------------------------------------------------------------------- */
 
 static int64_t slack(const struct quota *quota)
 {
@@ -340,8 +346,8 @@ static int64_t slack(const struct quota *quota)
     return n > 0 ? n : 0;
 }
 
-/* excess - what the node really owes: what partitions keep in hand has been taken from the pool
- * too. O(partitions), and only when the pool owes at all. */
+/* excess() returns the node's real deficit. It subtracts the unused quota that partitions have
+ * taken from the pool. It costs O(partitions), but only when the pool shows a deficit. */
 static int64_t excess(struct store *store, const struct side *side, bool by_bytes)
 {
     int64_t left = owed(side);
@@ -351,7 +357,8 @@ static int64_t excess(struct store *store, const struct side *side, bool by_byte
     return left;
 }
 
-/* claim_surplus - of the tier; as logged_rebalance(). */
+/* claim_surplus() claims cold entries while the storage tier has too many. It returns the same
+ * results as logged_rebalance(). */
 static struct partition *claim_surplus(struct store *store, uint32_t first, uint32_t n,
                                        struct logged_reservation *reservation,
                                        void (*victim)(void *arg, const struct loom_key *key),
@@ -425,7 +432,8 @@ int logged_reserve_spread(struct store *store, uint32_t first, uint32_t n, int64
 
     if (in_bytes.max == 0 || bytes < 0) bytes = 0;
     if (in_items.max == 0 || items < 0) items = 0;
-    /* Its partitions' share; more while old debts show that housekeeping does not keep up. */
+    /* These partitions free their share of the write. They free more if an earlier deficit shows
+     * that periodic maintenance is not keeping up. */
     int64_t old_bytes = excess(store, &in_bytes, true);
     int64_t due_bytes = bytes * n / store->n_partitions + (old_bytes > 0 ? old_bytes : 0);
 

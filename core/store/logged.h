@@ -1,97 +1,115 @@
-/* logged.h - a store whose every change comes out of a log.
+/* A logged store is a store in which every write comes from a Raft log.
  *
- * store_set_logged() makes the difference to a volatile store:
- *   - changes happen between partition_apply() and partition_unlock(), with the entry's own time
- *     stamp for a clock, and depend on state, arguments and stamp alone;
- *   - reads change nothing: an expired entry is not found, but stays until the log removes it;
- *   - applying a change never evicts: the limit is enforced before, when it is proposed
- *     (logged_reserve), and what is in flight is the only overshoot;
- *   - housekeeping finds expired entries (logged_expired) for a proposal instead of removing them;
- *   - store_rebalance() does nothing: victims for an overshoot are named by logged_rebalance().
+ * After store_set_logged(), a store differs from an in-memory store as follows:
+ * - Writes happen between partition_apply() and partition_unlock(). They use the log entry's
+ *   timestamp as the clock and depend only on the state, the arguments and that timestamp.
+ * - Reads change nothing. An expired entry is not found, but it stays until a log entry removes it.
+ * - Applying a write never evicts. The memory limit is enforced when the write is proposed
+ *   (logged_reserve()), so only writes in flight can exceed the limit.
+ * - Active expiry does not remove entries. logged_expired() reports them for a proposal.
+ * - store_rebalance() evicts nothing. logged_rebalance() selects victims when the limit is
+ *   exceeded.
  *
- * A victim is claimed (it stays and is served) until the log entry that names it is applied:
- * logged_evict(), or the proposal fails: logged_restore().  An overwrite of a claimed entry first
- * gives it back to the policy; the log entry removes it all the same, on every node.
+ * An eviction victim is first claimed, which means that it is marked but still served. The claim
+ * ends with logged_evict() when the log entry that lists the victim is applied, or with
+ * logged_restore() if the proposal fails. Overwriting a claimed entry returns it to the eviction
+ * policy, but the log entry still removes it on every node.
  *
- * Keys are named (struct loom_key) as a log carries them: db is the logical one, which
- * store_key_make() wants; hash is this node's.  The bytes are borrowed from the entry: good for the
- * call.  Naming happens with the partition's lock held: the callback must not call the store.
- * store_swap_dbs() gives the victims of both databases back: their names mean others now.
- */
+ * Callbacks receive a key (struct loom_key) in the form that the Raft log needs: db is the logical
+ * database, as store_key_make() expects. The hash is local to this node. The key bytes are borrowed
+ * from the entry and valid only during the callback. Callbacks run with the partition's lock held
+ * and must not call the store. store_swap_dbs() cancels the claims in both databases, because their
+ * logical numbers then refer to other keys. */
 #ifndef CORE_STORE_LOGGED_H
 #define CORE_STORE_LOGGED_H
 
 #include "core/store/store.h"
 
-/* store_set_logged - [init], before any data.  Not undone. */
+/* store_set_logged() makes the store a logged store permanently. Call it during initialization,
+ * while the store is empty. */
 void store_set_logged(struct store *store);
 bool store_logged(const struct store *store);
 
-/* partition_apply - like partition_lock(), for applying log entries: lookups remove what has
- * expired by stamp_ms.  partition_unlock() ends it.  For several: partition_set_apply(). */
+/* partition_apply() locks a partition like partition_lock(), for applying Raft log entries. Lookups
+ * then remove entries that have expired by stamp_ms. partition_unlock() releases the lock.
+ * partition_set_apply() does the same for several partitions. */
 void partition_apply(struct partition *p, uint64_t stamp_ms);
 void partition_set_apply(const struct partition_set *set, struct store *store, uint64_t stamp_ms);
-/* partition_freeze - within such a hold, around a command that only reads.  It runs where its
- * client waits and on no other member, so its lookups must not remove what has expired. */
+/* partition_freeze() is called before and after a read-only command under partition_apply(). Such a
+ * command runs only on the node where its client waits, so its lookups must not remove expired
+ * entries. */
 static inline void partition_freeze(struct partition *p, bool frozen) { p->frozen = frozen; }
 
-/* What a proposal has promised or taken in advance; to be given back with logged_settled() as soon
- * as it has been applied, or has failed.  Starts as zeros; may gather several reservations. */
+/* A reservation records the space that a proposal has reserved and the victims that it has claimed.
+ * It starts zeroed and may accumulate several calls. Release it with logged_settled() as soon as
+ * the proposal has been applied or has failed. */
 struct logged_reservation {
-    int64_t bytes, items;                 /* growth expected */
-    int64_t claimed_bytes, claimed_items; /* of its victims */
+    int64_t bytes, items;                 /* Expected growth of the store. */
+    int64_t claimed_bytes, claimed_items; /* Size and number of the claimed victims. */
 };
-/* logged_reserve - [any-thread] before a write of about bytes and items (of growth; 0: none) into
- * partition p is proposed: where there is no room it takes the lock, claims victims of p until
- * there is, names each.  A partition under its share borrows instead (see store.h), and no
- * partition pays for what others owe: ask logged_rebalance() for that.  At most LOGGED_VICTIMS_MAX
- * victims per call; what is still lacking then is overshoot.  Adds to the reservation.  O(1)
- * without the lock while there is room.  LOOM_E_NOSPACE: there is no room and the policy evicts
- * nothing, or it is more than the limit as a whole: refuse the write; the reservation is as it
- * was. */
+/* logged_reserve() reserves space before a write to partition p is proposed, and adds it to
+ * *reservation. bytes and items are the estimated growth and may be 0. If space is short, the
+ * function takes the lock, claims victims in p until the write fits, and calls victim() for each.
+ *
+ * A partition that is well below its fair share borrows instead of evicting (see store.h). No
+ * partition evicts here for the excess of other partitions; logged_rebalance() handles that. One
+ * call claims at most LOGGED_VICTIMS_MAX victims, and any remaining shortfall exceeds the limit.
+ *
+ * Errors: LOOM_E_NOSPACE if space is short and the policy cannot evict, or if the write exceeds the
+ * whole limit. The reservation is then unchanged, and the caller must refuse the write.
+ * Cost: O(1) without locking while there is free space.
+ * Thread: any. */
 #define LOGGED_VICTIMS_MAX 1024
 int logged_reserve(struct partition *p, int64_t bytes, int64_t items,
                    struct logged_reservation *reservation,
                    void (*victim)(void *arg, const struct loom_key *key), void *arg,
                    uint64_t now_ms);
-/* logged_reserve_spread - the same for a large write, or one of several keys: its victims are out
- * of partitions [first, first + n), which pay their share of it; the rest is the node's
- * overshoot. */
+/* logged_reserve_spread() is like logged_reserve(), for a large write or a write to several keys.
+ * It claims victims in partitions [first, first + n), which free their proportional share of the
+ * space. The rest counts as the node's excess over the limit. */
 int logged_reserve_spread(struct store *store, uint32_t first, uint32_t n, int64_t bytes,
                           int64_t items, struct logged_reservation *reservation,
                           void (*victim)(void *arg, const struct loom_key *key), void *arg,
                           uint64_t now_ms);
-/* logged_has_room - could so much be reserved without a victim?  A few relaxed loads. */
+/* logged_has_space() returns true if this much can be reserved without evicting. It costs a few
+ * relaxed loads. */
 bool logged_has_room(struct store *store, int64_t bytes, int64_t items);
-void logged_settled(struct store *store,
-                    struct logged_reservation *reservation); /* and sets it to zero */
-/* logged_rebalance - [any-thread] if the node is over its limit, or will be when all in flight has
- * been applied: claims victims of the partition with the largest share.  Returns that partition
- * with victims named (a hundred or so; call again), NULL: nothing is owed or no partition has more
- * to give.  Partitions only out of [first, first + n).  A few relaxed loads when nothing is
- * owed. */
+/* logged_settled() releases a reservation and resets it to zero. */
+void logged_settled(struct store *store, struct logged_reservation *reservation);
+/* logged_rebalance() claims victims if the node exceeds its limit, or will when all writes in
+ * flight have been applied. It chooses the partition in [first, first + n) with the largest share
+ * and calls victim() for up to about a hundred of its entries.
+ * Returns: that partition, in which case the caller should call again. It returns NULL if there is
+ * no excess or no partition has more victims.
+ * Cost: a few relaxed loads when there is no excess.
+ * Thread: any. */
 struct partition *logged_rebalance(struct store *store, uint32_t first, uint32_t n,
                                    struct logged_reservation *reservation,
                                    void (*victim)(void *arg, const struct loom_key *key), void *arg,
                                    uint64_t now_ms);
-/* logged_evict - [apply] the log says: this key is a victim.  Absent: nothing.  true: removed. */
+/* logged_evict() evicts a key that the Raft log entry being applied lists as a victim. It returns
+ * true if the key existed. */
 bool logged_evict(const struct store_key *key);
-/* logged_evict_expiring - the same, but one without an expiry stays. */
+/* logged_evict_expiring() is like logged_evict(), but keeps a key that has no expiry time. */
 void logged_evict_expiring(const struct store_key *key);
-/* logged_restore - the proposal failed: the victim is none (if it still is claimed).  Locks. */
+/* logged_restore() cancels the claim on a victim after its proposal failed, if the entry is still
+ * claimed. It takes the partition's lock. */
 void logged_restore(const struct store_key *key, uint64_t now_ms);
-/* logged_growth - what an entry of this size without expiry is charged, for reservations: its size
- * class, or that and a blob's.  Compression may make it less. */
+/* logged_growth() returns the memory charged for an entry of this size without an expiry time, for
+ * use in reservations. That is its size class plus the size of its blob, if any. Compression may
+ * reduce the actual charge. */
 int64_t logged_growth(const struct store *store, size_t key_bytes, uint64_t value_bytes);
 
-/* logged_expired - up to LOGGED_EXPIRED_MAX keys of a partition that have expired by now_ms, for a
- * proposal; a bounded step that goes on where the last one ended, and the index's own housekeeping.
- * Takes the lock.  The same key may be named again until the log has removed it. */
+/* logged_expired() calls each() for up to LOGGED_EXPIRED_MAX keys of a partition that have expired
+ * by now_ms, so that their removal can be proposed. It returns their number. Each call is a bounded
+ * step that resumes the previous scan and also advances rehashing. It takes the lock. A key may be
+ * reported again until a log entry removes it. */
 #define LOGGED_EXPIRED_MAX 256
 uint32_t logged_expired(struct store *store, uint32_t partition, uint64_t now_ms,
                         uint32_t budget_us, void (*each)(void *arg, const struct loom_key *key),
                         void *arg);
-/* logged_expire - [apply] remove this key if it has expired by the stamp.  true: removed. */
+/* logged_expire() removes a key if it has expired by the timestamp of the log entry being applied.
+ * It returns true if it removed the key. */
 bool logged_expire(const struct store_key *key);
 
 #endif

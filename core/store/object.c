@@ -1,4 +1,5 @@
-/* object.c - see object.h. */
+/* This file implements objects: their heap, copy-on-write and incremental freeing (see
+ * object.h). */
 #include "core/store/object.h"
 
 #include <inttypes.h>
@@ -11,11 +12,13 @@
 #define XXH_INLINE_ALL
 #include <xxhash.h>
 
-#define RELEASE_AT_ONCE 256u    /* allocations, freed where the last hold goes: under a lock */
-#define RECLAIM_WAITING_MAX 16u /* beyond so many, who lets go of an object frees all of it */
-#define GENERATION_BITS 20      /* changes per millisecond before two generations could meet */
+/* Dropping the last reference frees at most this many allocations, because a lock may be held. */
+#define RELEASE_AT_ONCE 256u
+/* If this many objects are waiting, the thread that drops an object frees all of it. */
+#define RECLAIM_WAITING_MAX 16u
+#define GENERATION_BITS 20 /* Generations stay unique for up to 2^20 writes per millisecond. */
 
-/* ---- its heap -------------------------------------------------------------------------------- */
+/* ---- the object heap ------------------------------------------------------------------------- */
 
 static struct object *heap_owner(struct loom_heap *heap)
 {
@@ -47,13 +50,14 @@ static void heap_free(struct loom_heap *heap, void *at, size_t bytes)
     mem_free(MEM_BLOB, at);
 }
 
-/* ---- coming and going ------------------------------------------------------------------------ */
+/* ---- creation and release -------------------------------------------------------------------- */
 
-/* Of the process, not of a store: the last hold may be a snapshot's, on a thread of its own. */
+/* This list of objects to be freed belongs to the process, not to a store, because a snapshot
+ * thread may drop the last reference. */
 static struct {
     pthread_mutex_t lock;
     struct object *first;
-    uint32_t n; /* those that are being worked on, too */
+    uint32_t n; /* Number of objects, including any that are being freed right now. */
 } waiting = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
 static bool object_release(struct object *object, uint32_t budget)
@@ -129,7 +133,7 @@ struct object *object_in(const struct loom_blob *blob)
 
 struct object *object_of(loom_entry *e) { return (struct object *)(void *)entry_value(e).blob; }
 
-/* ---- as bytes -------------------------------------------------------------------------------- */
+/* ---- encoding and hashing -------------------------------------------------------------------- */
 
 void object_buffer_write(struct loom_writer *to, const void *at, size_t bytes)
 {
@@ -149,7 +153,8 @@ void object_buffer_write(struct loom_writer *to, const void *at, size_t bytes)
     b->bytes += bytes;
 }
 
-/* As a stream: where a type's writes begin and end may differ between replicas. */
+/* The encoded bytes are hashed as one stream, because the boundaries between a type's write() calls
+ * may differ between replicas. */
 struct hashing {
     XXH3_state_t state;
     struct loom_writer writer;
@@ -183,7 +188,7 @@ uint64_t object_print(const struct object *object)
     return XXH3_64bits_withSeed(&fingerprint, sizeof fingerprint, object->generation);
 }
 
-/* ---- changing -------------------------------------------------------------------------------- */
+/* ---- copy-on-write --------------------------------------------------------------------------- */
 
 int object_copy_by_pieces(const struct object *from, struct object *to)
 {
@@ -202,7 +207,7 @@ int object_copy_by_pieces(const struct object *from, struct object *to)
     return rc;
 }
 
-/* unshare_object - a copy takes the place of e's object. */
+/* unshare_object() replaces the object of *e with a private copy. */
 static int unshare_object(const struct store_key *key, loom_entry **e, struct object **object)
 {
     const struct object *from = *object;
@@ -235,7 +240,8 @@ int object_own(const struct store_key *key, loom_entry **e, struct object **ret)
 
     *ret = object_of(*e);
     partition_revive(p, *e);
-    checkpoint_keep(p, *e); /* perhaps by taking a hold */
+    /* The checkpoint may take a reference, which forces the copy below. */
+    checkpoint_keep(p, *e);
     if (__atomic_load_n(&(*ret)->blob.refs, __ATOMIC_ACQUIRE) == 1) return 0;
     return unshare_object(key, e, ret);
 }
@@ -269,7 +275,7 @@ void partition_settle(struct partition *p, struct object *object)
     if (p->checksum != NULL) *p->checksum += object_print(object);
 }
 
-/* ---- an end of its own ----------------------------------------------------------------------- */
+/* ---- objects that expire by themselves ------------------------------------------------------- */
 
 uint64_t value_expiry(loom_entry *e)
 {
@@ -287,7 +293,9 @@ static int set_both_times(const struct store_key *key, loom_entry **e, uint64_t 
     int rc = sooner_ms != loom_entry_expires_ms(*e) ? entry_expire(key, *e, sooner_ms, e) : 0;
 
     if (rc != 0 && sooner_ms != 0) return rc;
-    if (rc != 0) { /* no memory for a smaller entry: its old time must not end the key */
+    /* There is no memory for an entry without the expiry field. Set an infinite expiry time, so
+     * that the old time does not remove the key. */
+    if (rc != 0) {
         ends_ms = INT64_MAX;
         entry_expire(key, *e, ends_ms, e);
     }

@@ -1,12 +1,12 @@
-/* object.h - a value that is a structure with pointers (loomcache/type.h).
+/* An object is a value that is a data structure with pointers (loomcache/type.h).
  *
- * To its entry an object is a blob of no bytes: counted by reference, and charged what its
- * heap holds.  So RENAME, COPY, a checkpoint and a digest take a hold in O(1), and read it without
- * the lock; an object with more than one hold is never changed, but copied first.
+ * An entry stores an object as an empty blob. The blob is reference-counted and is charged the size
+ * of the object's heap. RENAME, COPY, checkpoints and digests can therefore take a reference in
+ * O(1) and read the object without the lock. An object with more than one reference is copied
+ * before it is changed.
  *
- * When the last hold goes, a small object is freed at once and a large one by objects_reclaim(), a
- * step at a time.  It is not charged meanwhile.
- */
+ * When the last reference is dropped, a small object is freed immediately. A large object is freed
+ * in steps by objects_reclaim() and does not count against the memory limit in the meantime. */
 #ifndef CORE_STORE_OBJECT_H
 #define CORE_STORE_OBJECT_H
 
@@ -18,35 +18,50 @@ struct object {
     struct loom_blob blob;
     const struct loom_type *type;
     struct loom_heap heap;
-    uint64_t heap_bytes; /* now */
-    /* An allocation beyond this fails, and sets it to 0.  For one that a command is building. */
+    uint64_t heap_bytes; /* Current size of the object's heap. */
+    /* An allocation that would exceed this limit fails and sets the limit to 0. The limit is used
+     * while a command builds a new object. */
     uint64_t heap_max_bytes;
-    uint64_t charge; /* what its key is charged: heap_bytes, as of partition_settle() */
-    /* Rises with every command that changes it, from a start that follows from the log's time:
-     * what WATCH and the replicas' checksum compare in place of the whole value. */
+    /* Size charged to the key, which is heap_bytes as of the last partition_settle(). */
+    uint64_t charge;
+    /* The generation increases with every command that changes the object. Its initial value is
+     * derived from the Raft log timestamp. WATCH and the replicas' checksum compare it instead of
+     * the whole value. */
     uint64_t generation;
-    /* ends_ms not 0: it is empty from then on.  Its entry expires at the sooner of that and the
-     * expiry that clients have given the key, which is kept here meanwhile. */
+    /* If ends_ms is not 0, the object is empty from that time on. The entry then expires at the
+     * earlier of ends_ms and the expiry time that clients set for the key, which is saved in
+     * key_expires_ms. */
     uint64_t ends_ms, key_expires_ms;
-    struct object *next; /* of those that wait to be reclaimed, or that one command has in hand */
-    struct partition *partition; /* while a command has it in hand; NULL: under no key */
-    uint64_t data[];             /* type->object_size bytes */
+    /* Link in the list of objects to reclaim, or in the list of objects that one command is
+     * changing. */
+    struct object *next;
+    /* The object's partition while a command is changing it, or NULL if it is not stored under a
+     * key. */
+    struct partition *partition;
+    uint64_t data[]; /* The type's own state, of type->object_size bytes. */
 };
 
-/* object_new - empty, with one hold.  NULL: no memory. */
+/* object_new() returns an empty object with one reference, or NULL if memory is exhausted. */
 struct object *object_new(const struct loom_type *type, uint64_t now_ms);
-/* object_copy_by_pieces - through encode() and decode(), into an empty one; their errors. */
+/* object_copy_by_chunks() copies `from` into the empty object `to` with the type's encode() and
+ * decode(). It returns LOOM_E_NOMEM or the error of decode(). */
 int object_copy_by_pieces(const struct object *from, struct object *to);
-struct object *object_of(loom_entry *e);                /* of a LOOM_TYPE_OBJECT; borrowed */
-struct object *object_in(const struct loom_blob *blob); /* NULL: it is bytes */
-/* object_print - O(1): of its generation and fingerprint. */
+/* object_of() returns a borrowed pointer to the object of an entry of type LOOM_TYPE_OBJECT. */
+struct object *object_of(loom_entry *e);
+/* object_in() returns the object that a blob represents, or NULL if the blob holds plain bytes. */
+struct object *object_in(const struct loom_blob *blob);
+/* object_fingerprint() returns a hash of the object's generation and of the fingerprint that its
+ * type computes, in O(1). */
 uint64_t object_print(const struct object *object);
-/* object_hash_piece - add the piece at *cursor to *hash; returns its bytes.  [any-thread] */
+/* object_hash_chunk() encodes the chunk at *cursor, adds it to *hash and returns its size in bytes.
+ * Any thread may call it. */
 size_t object_hash_piece(const struct object *object, uint64_t *cursor, uint64_t *hash);
-/* objects_reclaim - free about so many allocations.  false: none is waiting.  [any-thread] */
+/* objects_reclaim() frees about `budget` allocations of unreferenced objects. It returns false if
+ * no object is waiting to be freed. Any thread may call it. */
 bool objects_reclaim(uint32_t budget);
 
-/* A writer that gathers bytes on the heap.  Begin with OBJECT_BUFFER; mem_free(MEM_BUFFER, at). */
+/* This loom_writer collects bytes in a heap buffer. Initialize it with OBJECT_BUFFER, and free the
+ * buffer with mem_free(MEM_BUFFER, at). */
 struct object_buffer {
     struct loom_writer writer;
     char *at;
@@ -59,15 +74,17 @@ void object_buffer_write(struct loom_writer *to, const void *at, size_t bytes);
         .writer = { sizeof(struct loom_writer), object_buffer_write }                              \
     }
 
-/* ---- under a key, with the partition's lock held --------------------------------------------- */
+/* ---- stored objects, with the partition's lock held ------------------------------------------ */
 
-/* partition_change - the object of *e is about to be changed: *ret is it, or a copy that has taken
- * its place; *e may move.  Never evicts.  LOOM_E_NOMEM: nothing has changed. */
+/* partition_change() prepares the object of *e for a write. *ret is that object, or a copy that has
+ * replaced it because it was shared. *e may move. The function never evicts. On LOOM_E_NOMEM
+ * nothing has changed. */
 int partition_change(const struct store_key *key, loom_entry **e, struct object **ret);
-/* partition_end_at - set ends_ms of an object that is being changed; *e may move.  LOOM_E_NOMEM. */
+/* partition_end_at() sets ends_ms of an object that is being changed. *e may move. It returns 0 or
+ * LOOM_E_NOMEM. */
 int partition_end_at(const struct store_key *key, loom_entry **e, uint64_t ends_ms);
-/* partition_settle - a resident object has been changed: charge what it weighs now, over the limit
- * if need be; store_rebalance() comes after it. */
+/* partition_settle() charges the new size of a stored object after a write, even if that exceeds
+ * the memory limit. The caller calls store_rebalance() afterwards. */
 void partition_settle(struct partition *p, struct object *object);
 
 #endif

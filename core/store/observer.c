@@ -1,4 +1,5 @@
-/* observer.c - see observer.h. */
+/* This file delivers key events and change notifications to the store's observers (see
+ * observer.h). */
 #include "core/store/observer.h"
 
 #include "core/store/store_private.h"
@@ -28,7 +29,7 @@ void observer_tell_event(const struct partition *p, const struct loom_key *key,
     const struct key_event event = {p, event_class, name, slice_of(key->at, key->bytes),
                                     store_db_logical(p->store, key->db)};
 
-    /* Acquire: the observer was filled in before it asked. */
+    /* The acquire load makes the callbacks visible, which were set before events were enabled. */
     if (p->dry_run == NULL && __atomic_load_n(&p->events, __ATOMIC_ACQUIRE) != 0)
         to->event(to->event_arg, &event);
 }

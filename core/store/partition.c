@@ -1,4 +1,5 @@
-/* partition.c - what may be done to a key, with its partition's lock held.  See store.h. */
+/* This file implements the operations on keys. The caller holds the partition's lock (see
+ * store.h). */
 #include <string.h>
 
 #include "core/base/clock.h"
@@ -6,10 +7,12 @@
 #include "core/store/object.h"
 #include "core/store/tier_private.h"
 
-#define RECLAIM_BUDGET 16 /* allocations that one tick frees; a server's threads do the rest */
+/* One tick frees this many allocations of dropped objects. The server's threads free the rest. */
+#define RECLAIM_BUDGET 16
 
-#define TOUCH_TRACKED 0x80u /* in touch_kind, so that an untracked hit has no more to ask */
-#define TOUCH_TIERED 0x20u  /* likewise */
+/* This bit of touch_kind enables access tracking. Storing it there saves a branch on each hit. */
+#define TOUCH_TRACKED 0x80u
+#define TOUCH_TIERED 0x20u /* This bit of touch_kind is set if the store has a storage tier. */
 
 static void tell_policy(struct partition *p, loom_entry *e, uint64_t hash)
 {
@@ -72,7 +75,7 @@ loom_entry *partition_find(const struct store_key *key, enum store_look look)
     return e;
 }
 
-/* ---- leaving --------------------------------------------------------------------------------- */
+/* ---- removal --------------------------------------------------------------------------------- */
 
 static void count_items(struct partition *p, const loom_entry *e, int sign)
 {
@@ -112,7 +115,8 @@ static void remove_hashed(struct partition *p, loom_entry *e, uint64_t hash, enu
     if ((e->size_flags & LOOM_ENTRY_CLAIMED) && why != LOOM_EVICTED) partition_unclaim(p, e);
     if (__builtin_expect(entry_is_cold(e), 0)) cold_remove(p, e);
     else policy_remove(p, e, hash, why);
-    if (why == LOOM_CLEARED) watch_tell(p, e, hash, true); /* observer_changed_all() */
+    /* The caller notifies the observer once, with observer_changed_all(). */
+    if (why == LOOM_CLEARED) watch_tell(p, e, hash, true);
     else watch_changed(p, e, hash, true);
     value_account(p, e, -1);
     count_items(p, e, -1);
@@ -130,7 +134,8 @@ void partition_remove(const struct store_key *key, loom_entry *e)
     METRIC_ADD(key->partition->stats.deletes, 1);
 }
 
-/* remove_lapsed - it has expired or is evicted: that is not the doing of the client at work. */
+/* remove_lapsed() removes an expired or evicted entry. The removal is not attributed to the current
+ * client. */
 static void remove_lapsed(struct partition *p, loom_entry *e, uint64_t hash, enum loom_removal why)
 {
     uint32_t event_class = why == LOOM_EXPIRED ? EVENT_EXPIRED : EVENT_EVICTED;
@@ -163,7 +168,7 @@ void partition_remove_expired(void *arg, loom_entry *e)
     METRIC_ADD(p->stats.expired, 1);
 }
 
-/* ---- coming and changing --------------------------------------------------------------------- */
+/* ---- insertion and update -------------------------------------------------------------------- */
 
 static int insert(const struct store_key *key, const struct loom_value *v, int64_t charge,
                   loom_entry **ret)
@@ -225,7 +230,7 @@ int partition_install(const struct store_key *key, loom_entry *old, const struct
     if (old != NULL) {
         int64_t grown = charge - (int64_t)entry_charge(old);
 
-        /* Before anything is evicted for what cannot be kept in the end. */
+        /* Fail before evicting anything for a value that can never fit. */
         if (grown > 0 && !room_fits(p, charge, mode)) return room_make(p, charge, 0, mode);
         p->pinned = old;
         rc = grown > 0 ? room_make(p, grown, 0, mode) : 0;
@@ -234,7 +239,7 @@ int partition_install(const struct store_key *key, loom_entry *old, const struct
         p->pinned = NULL;
         if (rc != 0) return rc;
         if (still) return replace(key, old, v, grown, ret);
-    } /* else the entry itself was the victim: it is an insert now */
+    } /* Otherwise the old entry itself was evicted, and the write becomes an insert. */
     struct loom_room room = {.struct_size = sizeof room,
                              .refusable = !p->policy->only_expiring || v->expires_ms != 0,
                              .newcomer_hash = key->key.hash,
@@ -246,7 +251,8 @@ int partition_install(const struct store_key *key, loom_entry *old, const struct
     return rc;
 }
 
-/* overwrite - the new value into the old one's place, when it fits the same size class. */
+/* overwrite() stores the new value in the existing entry if the size class stays the same. It
+ * returns false if it cannot. */
 static bool overwrite(struct partition *p, loom_entry *e, const struct loom_value *v)
 {
     bool expires = v->expires_ms != 0;
@@ -295,7 +301,8 @@ int partition_put(const struct store_key *key, const struct store_put *put, loom
         if (put->old != NULL) {
             METRIC_ADD(p->stats.overwrites, 1);
             if (put->kind == LOOM_TYPE_STRING)
-                partition_touch(p, e, key->key.hash); /* others looked */
+                /* For other types, the command's lookup already counted the access. */
+                partition_touch(p, e, key->key.hash);
         } else {
             observer_event(key, EVENT_NEW, "new");
         }
@@ -314,7 +321,7 @@ int partition_reserve(const struct store_key *key, uint64_t bytes)
         dry_run_grow(key, partition_find(key, STORE_PEEK), bytes);
         return 0;
     }
-    if (p->logged) return 0; /* its proposal has */
+    if (p->logged) return 0; /* The space was reserved when the write was proposed. */
     bool is_new = store_max_items(p->store) != 0 && partition_find(key, STORE_PEEK) == NULL;
 
     return room_make(p, (int64_t)bytes, is_new, ROOM_EVICT);
@@ -345,7 +352,8 @@ static int expire_in_place(const struct store_key *key, loom_entry *e, uint64_t 
     return 0;
 }
 
-/* expire_rebuilding - of an entry with a locator, whose value stays where it is. */
+/* expire_rebuilding() changes the expiry time of an entry that has a locator by reallocating the
+ * entry. The value itself does not move. */
 static int expire_rebuilding(const struct store_key *key, loom_entry **e, uint64_t expires_ms)
 {
     struct partition *p = key->partition;
@@ -397,17 +405,18 @@ int partition_expire(const struct store_key *key, loom_entry *e, uint64_t expire
     return rc;
 }
 
-/* ---- many ------------------------------------------------------------------------------------ */
+/* ---- clearing and scanning ------------------------------------------------------------------- */
 
 #define COLLECT_MAX 256
 
-/* Entries of one place of the index, which may be removed once the scan has left it. */
+/* This struct collects the entries at one scan position, so that they can be removed after
+ * key_index_scan() returns. */
 struct collect {
-    int db;                 /* < 0: any */
-    const uint64_t *now_ms; /* not NULL: only what has expired by then */
+    int db;                 /* Database to match, or negative for all. */
+    const uint64_t *now_ms; /* If not NULL, only entries expired by this time match. */
     uint64_t n_seen, n_expiring, n_wanted;
     uint32_t n;
-    bool more; /* some did not fit: visit the same place again */
+    bool more; /* True if some entries did not fit, so the position must be scanned again. */
     loom_entry *entries[COLLECT_MAX];
 };
 
@@ -424,7 +433,7 @@ static void collect_each(void *arg, loom_entry *e)
     else c->more = true;
 }
 
-/* collect_place - returns the next cursor. */
+/* collect_bucket() collects the matching entries at cursor and returns the next cursor. */
 static uint64_t collect_place(struct partition *p, uint64_t cursor, struct collect *c)
 {
     c->n = 0;
@@ -524,7 +533,7 @@ loom_entry *partition_random(struct partition *p, uint8_t db)
     return NULL;
 }
 
-/* ---- housekeeping ---------------------------------------------------------------------------- */
+/* ---- periodic maintenance -------------------------------------------------------------------- */
 
 uint64_t partition_expired(struct partition *p, uint32_t budget_us, uint64_t n_most,
                            void (*each)(void *arg, loom_entry *e), void *arg)
@@ -541,9 +550,9 @@ uint64_t partition_expired(struct partition *p, uint32_t budget_us, uint64_t n_m
         p->expire_cursor = next;
         if (next == 0 || (steps % 16 == 0 && clock_monotonic_ns() > end_ns)) break;
     }
-    /* Behind: a tenth of the keys that expire are dead, as Redis has it, and they are worth the
-     * walk over the others.  The end of a round is a rest: the next would find what this one has
-     * found. */
+    /* Active expiry is behind if more than a tenth of the keys with a TTL have expired (the
+     * threshold of Redis), and they are over 1 % of all keys scanned. It is never behind at the end
+     * of a full scan, because another scan would find nothing new. */
     METRIC_SET(p->expire_behind, p->expire_cursor != 0 && c.n_wanted * 10 > c.n_expiring &&
                                      c.n_wanted * 100 > c.n_seen);
     return n;

@@ -1,4 +1,5 @@
-/* policy.c - see policy.h. */
+/* This file manages the instances of the eviction policy, validates their victims and swaps
+ * policies (see policy.h). */
 #include "core/store/policy.h"
 
 #include "core/base/clock.h"
@@ -6,11 +7,14 @@
 #include "core/base/mem.h"
 #include "core/store/store_private.h"
 
-#define SAMPLE_DRAWS 64   /* where some entries are claimed, or are not the policy's */
-#define SEARCH_STEPS 1024 /* of the index, for one of few: some thousand entries */
-#define CLOCK_EVERY 32u   /* moves of a swap between two looks at the clock */
+/* Maximum sampling rounds. Some samples are rejected because they are claimed or belong to another
+ * policy. */
+#define SAMPLE_DRAWS 64
+/* Maximum scan steps in a search for rare candidates. They cover a few thousand entries. */
+#define SEARCH_STEPS 1024
+#define CLOCK_EVERY 32u /* A swap reads the clock after this many moves. */
 
-/* ---- what a policy may ask ------------------------------------------------------------------- */
+/* ---- callbacks for the policy plugin --------------------------------------------------------- */
 
 static bool is_candidate(const struct policy *policy, const loom_entry *e)
 {
@@ -31,7 +35,8 @@ static void keep_candidate(void *arg, loom_entry *e)
     if (search->n < search->room && is_candidate(search->policy, e)) search->found[search->n++] = e;
 }
 
-/* search_on - draws miss entries that are few among many; a walk goes on where it stopped. */
+/* search_on() scans the index for candidates, resuming where the last scan stopped. It is needed
+ * because random sampling misses candidates that are rare. */
 static size_t search_on(struct policy *policy, loom_entry **ret, size_t n)
 {
     struct partition *p = policy->partition;
@@ -75,7 +80,7 @@ static uint64_t host_charged(const struct loom_host *host, const loom_entry *e)
     return entry_charge(e);
 }
 
-/* A policy's side arrays count against the limit like entries do. */
+/* A policy's own arrays count against the memory limit, like entries. */
 static void host_charge(void *arg, int64_t bytes)
 {
     room_use(((struct policy *)arg)->partition, bytes, 0);
@@ -136,7 +141,7 @@ static void policy_free(struct policy *policy)
     mem_free(MEM_PLUGIN, policy);
 }
 
-/* policy_publish - what is asked without the lock: store_evicts(). */
+/* policy_publish() updates the state that store_evicts() reads without the lock. */
 static void policy_publish(struct partition *p)
 {
     const struct policy *policy = p->policy;
@@ -270,7 +275,8 @@ static __attribute__((cold)) void count_fault(struct policy *policy)
     partition_quiet(p, false);
 }
 
-/* is_resident - e may be any address: it is looked at only as far as the arena can be read. */
+/* is_resident() returns true if e is an entry in the index. e may be any address, so it is
+ * dereferenced only within the readable part of the arena. */
 static bool is_resident(struct partition *p, const loom_entry *e, uint64_t *ret_hash)
 {
     if (!arena_readable(&p->arena, e, sizeof *e) ||
@@ -295,7 +301,8 @@ static loom_entry *ask_victim(struct policy *policy, struct loom_room *room, uin
     return NULL;
 }
 
-/* A policy can choose badly; it cannot stop the server. */
+/* sample_victim() picks a random victim when the policy returns none. A faulty policy can thus
+ * choose badly, but it cannot stop the server. */
 static loom_entry *draw_victim(struct policy *policy)
 {
     loom_entry *e;
@@ -311,7 +318,8 @@ loom_entry *policy_victim(struct partition *p, struct loom_room *room, uint64_t 
 
     *ret_drawn = false;
     if (e != NULL || room->refuse || policy->ops.evict == NULL) return e;
-    /* What the new policy would never take, the former must not give. */
+    /* If the new policy evicts only keys with a TTL, the former policy must not supply other
+     * keys. */
     if (former != NULL && policy->only_expiring && !former->only_expiring) former = NULL;
     if (former != NULL && ((e = ask_victim(former, room, ret_hash)) != NULL || room->refuse))
         return e;
@@ -353,7 +361,8 @@ static void swap_end(struct partition *p)
     partition_quiet(p, false);
 }
 
-/* move_unclaimed - one that is claimed leaves or comes back first: the next walk finds it then. */
+/* move_unclaimed() moves one entry to the new policy. It skips a claimed entry, which is either
+ * evicted or restored and then found by the next scan. */
 static void move_unclaimed(void *arg, loom_entry *e)
 {
     struct partition *p = arg;
@@ -455,7 +464,7 @@ int store_swap_policy(struct store *store, const struct store_policy *choice, st
             p->next = made[i];
             share_limits(p->next);
             if (p->former == NULL) swap_begin(p);
-            swap_work(p); /* which is all of it for a small one */
+            swap_work(p); /* For a small partition, this completes the swap. */
         }
         partition_unlock(p);
     }

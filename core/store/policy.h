@@ -1,13 +1,15 @@
-/* policy.h - a partition's eviction policy: which entries it has, what it is told, how far it is
- * trusted, and its replacement while the node runs.
+/* This header connects a partition to its eviction policy. It tracks which entries belong to the
+ * policy, invokes the policy's callbacks, validates its victims, and replaces the policy at run
+ * time.
  *
- * A swap moves entries, not instances.  The new policy gets every new entry at once.  The former
- * one is asked for victims, and each is inserted into the new one, which so begins with the
- * former's order; the rest is found by a walk of the index.  One bit of an entry says whose it is.
- * Room that is needed meanwhile comes from the new policy first: it has the coldest.
+ * A swap moves the entries from the former policy to the new policy. New entries go to the new
+ * policy immediately. The swap requests victims from the former policy and inserts each into the
+ * new policy, which thus inherits the eviction order. A scan of the index finds the remaining
+ * entries. One bit in each entry identifies its policy. Evictions during a swap come from the new
+ * policy first, because it has the coldest entries.
  *
- * Thread: policy_* with the partition's lock held; store_* take the locks themselves.
- */
+ * Thread: policy_* functions need the partition's lock. store_* functions take the locks
+ * themselves. */
 #ifndef CORE_STORE_POLICY_H
 #define CORE_STORE_POLICY_H
 
@@ -15,45 +17,50 @@
 #include "core/store/store.h"
 
 #define POLICY_FAULTS_MAX 100u
-#define POLICY_STEP_NS 500000u /* of a swap, under one hold of a lock */
+#define POLICY_STEP_NS 500000u /* Maximum time for which a swap step holds the lock. */
 
 struct policy {
-    struct loom_eviction_ops ops; /* the plugin's; the core's own once it is not trusted any more */
+    /* The plugin's callbacks, or the core's stubs after the plugin made too many errors. */
+    struct loom_eviction_ops ops;
     void *self;
-    uint64_t n_items;   /* its entries */
-    uint32_t side;      /* ENTRY_SIDE or 0: what they carry */
-    bool only_expiring; /* an entry without expiry is no policy's */
-    bool drained;       /* in a swap: evict() has given all that it will */
+    uint64_t n_items;   /* Number of entries that belong to this policy. */
+    uint32_t side;      /* The flag value of this policy's entries: ENTRY_SIDE or 0. */
+    bool only_expiring; /* True if only entries with an expiry time are tracked. */
+    bool drained;       /* During a swap, true once evict() returns no more victims. */
     uint32_t n_faults;
-    uint64_t cursor; /* of a walk of the index: a swap's, or a search for one of few entries */
+    uint64_t cursor; /* Position of the index scan that searches for rare eviction candidates. */
     struct partition *partition;
     struct plugin_instance *instance;
-    struct loom_eviction_env env; /* lent to the plugin until fini() */
+    struct loom_eviction_env env; /* The plugin may use this struct until fini(). */
 };
 
-/* store_swap_policy - start the instances, and let them take over; store_swap_step() moves the
- * entries.  Where a swap is still under way this one follows it.  On failure nothing has changed.
- * One caller at a time. */
+/* store_swap_policy() creates an instance of the new policy in each partition and activates it.
+ * store_swap_step() then moves the entries. If a swap is still in progress, the new swap starts
+ * after it. On failure nothing has changed. Only one thread may call it at a time. */
 int store_swap_policy(struct store *store, const struct store_policy *choice, struct error *error);
-/* store_swap_step - POLICY_STEP_NS of one partition's swap.  false: it has none, or none left. */
+/* store_swap_step() advances the policy swap of one partition for about POLICY_STEP_NS. It returns
+ * false if no swap work remains. */
 bool store_swap_step(struct store *store, uint32_t partition, uint64_t now_ms);
-/* store_swap_step_max_ns - the longest hold of a lock by a swap so far, in processor time. */
+/* store_swap_step_max_ns() returns the longest CPU time for which a swap step has held a lock. */
 uint64_t store_swap_step_max_ns(const struct store *store);
-/* store_swap_left - entries that former policies still have; 0 only when all swaps are over. */
+/* store_swap_left() returns the number of entries that former policies still have. It returns 0
+ * only when all swaps are complete. */
 uint64_t store_swap_left(const struct store *store);
 
-/* store_change_option - of a policy's instances: plugin_instance_change(). */
+/* store_change_option() changes an option in every instance of a policy, with
+ * plugin_instance_change(). */
 int store_change_option(struct store *store, const struct plugin *plugin,
                         const struct loom_option *option, const struct option_value *value);
 
-/* ---- for this room --------------------------------------------------------------------------- */
+/* ---- internal to core/store ------------------------------------------------------------------ */
 
+/* During a swap, this entry flag distinguishes the entries of the former and the new policy. */
 #define ENTRY_SIDE 0x10000000u
 
 int policy_open(struct partition *p, const struct store_policy *choice, struct error *error);
 void policy_close(struct partition *p);
 
-/* policy_of - NULL: the entry is no policy's. */
+/* policy_of() returns the policy that an entry belongs to, or NULL if it belongs to none. */
 static inline struct policy *policy_of(const struct partition *p, const loom_entry *e)
 {
     struct policy *policy = (e->size_flags & ENTRY_SIDE) == p->policy->side ? p->policy : p->former;
@@ -61,8 +68,8 @@ static inline struct policy *policy_of(const struct partition *p, const loom_ent
     return !policy->only_expiring || (e->size_flags & LOOM_ENTRY_EXPIRES) ? policy : NULL;
 }
 
-/* policy_insert, policy_remove - the entry comes and goes; or it does for the policies alone,
- * around a change of its expiry where policy_minds_expiry() says so. */
+/* policy_insert() and policy_remove() notify the policy that an entry was added or removed. They
+ * are also called around a change of the expiry time if policy_needs_reinsert() returns true. */
 static inline void policy_insert(struct partition *p, loom_entry *e, uint64_t hash)
 {
     struct policy *policy = p->policy;
@@ -90,7 +97,8 @@ static inline void policy_miss(struct partition *p, uint64_t hash)
     if (p->policy->ops.missed != NULL)
         SLOW_POLICY_CALL(p->policy->ops.missed(p->policy->self, hash));
 }
-/* policy_move - to has taken the place, the word and the side of from. */
+/* policy_move() notifies the policy that entry `to` has replaced entry `from`. `to` already has the
+ * policy word and the ENTRY_SIDE flag of `from`. */
 static inline void policy_move(struct partition *p, const loom_entry *from, loom_entry *to)
 {
     const struct policy *policy = policy_of(p, to);
@@ -98,18 +106,24 @@ static inline void policy_move(struct partition *p, const loom_entry *from, loom
     if (policy != NULL && policy->ops.moved != NULL)
         SLOW_POLICY_CALL(policy->ops.moved(policy->self, loom_ref_of(&p->space, from), to));
 }
+/* policy_needs_reinsert() returns true if e must be removed from its policy and inserted again when
+ * its expiry time changes to expires_ms. */
 bool policy_minds_expiry(const struct partition *p, const loom_entry *e, uint64_t expires_ms);
 
-/* policy_touch - a hit, where p->touch_kind is TOUCH_EACH: it takes a call, or depends on the
- * entry. */
+/* policy_touch() records a hit when p->touch_kind is TOUCH_EACH. That is the case if the policy
+ * needs a callback for each hit, or if the policy depends on the entry because a swap is in
+ * progress. */
 #define TOUCH_EACH 0x40u
 void policy_touch(struct partition *p, loom_entry *e, uint64_t hash);
-/* policy_victim - the next, not yet claimed.  *ret_drawn: the policy gave none, and still has this
- * one.  NULL: there is none, or room->refuse. */
+/* policy_victim() returns the next eviction victim, which is not claimed yet. *ret_is_fallback is
+ * true if the policy returned none and the core sampled one, which the policy still tracks. The
+ * function returns NULL if there is no victim or if the policy set request->refuse. */
 loom_entry *policy_victim(struct partition *p, struct loom_room *room, uint64_t *ret_hash,
                           bool *ret_drawn);
-/* policy_clear - all entries are about to go at once.  false: the policy wants to hear of each. */
+/* policy_clear() notifies the policy that all entries are about to be removed. It returns false if
+ * the policy has no cleared() callback and must be notified of each entry. */
 bool policy_clear(struct partition *p);
+/* policy_resize() passes changed memory and item limits to the partition's policies. */
 void policy_resize(struct partition *p);
 
 #endif

@@ -1,4 +1,5 @@
-/* store.c - the partitions together: opening, closing, sums, databases, locks.  See store.h. */
+/* This file implements the store as a whole: opening and closing, totals, databases and locks (see
+ * store.h). */
 #include "core/store/store.h"
 
 #include <stdlib.h>
@@ -12,7 +13,7 @@
 LOOM_STATIC_ASSERT(sizeof(loom_entry) + 8 + STORE_KEY_MAX + STORE_INLINE_MAX <= ARENA_BLOCK_MAX,
                    "the largest entry fits a block");
 
-/* ---- what the index calls back --------------------------------------------------------------- */
+/* ---- callbacks for the index ----------------------------------------------------------------- */
 
 static struct bucket *link_new(void *p)
 {
@@ -27,7 +28,7 @@ static void link_free(void *p, struct bucket *link)
 
 static uint64_t hash_for_index(void *p, const loom_entry *e) { return entry_hash(p, e); }
 
-/* Memory of the index counts against the limit like entries do. */
+/* The index's memory counts against the memory limit, like entries. */
 static void charge(void *p, int64_t bytes) { room_use(p, bytes, 0); }
 
 /* ---- opening and closing --------------------------------------------------------------------- */
@@ -210,7 +211,7 @@ uint64_t store_max_items(const struct store *store)
     return (uint64_t)__atomic_load_n(&store->max_items, __ATOMIC_RELAXED);
 }
 
-/* ---- sums ------------------------------------------------------------------------------------ */
+/* ---- totals ---------------------------------------------------------------------------------- */
 
 void store_stats(const struct store *store, struct partition_stats *ret)
 {

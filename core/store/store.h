@@ -1,24 +1,27 @@
-/* store.h - the node's data: partitions, what commands may do to a key, and the memory limit.
+/* The store holds the node's data. This header declares the partitions, the operations on keys and
+ * the memory limit.
  *
- * A partition is a contiguous range of slots with one lock, one index, one policy
- * instance and one arena.  Any thread serves any partition: it takes the lock, works, lets go.
+ * A partition is a contiguous range of hash slots with one lock, one index, one instance of the
+ * eviction policy and one arena. Any thread can work on any partition while it holds the lock.
  *
  *   key -> slot (CRC16, public) -> partition (slot / width) -> index (hash) -> entry
  *
- * The executor (core/command) locks the partitions of a command's keys, in ascending order, and
- * calls store_rebalance() after it has let go.  Functions named partition_* want the lock held;
- * time is passed in with it, one reading per loop turn.  Nothing here knows sockets or commands.
+ * The executor (core/command) locks the partitions of a command's keys in ascending order, and
+ * calls store_rebalance() after it has unlocked them. Functions named partition_* need the lock.
+ * The current time is passed in when locking and is read once per event-loop iteration. The store
+ * does not depend on sockets or commands.
  *
- * The limit.  A node-wide pool holds what is not yet promised to a partition.  A partition that
- * needs room takes from the pool; when the pool is dry it evicts its own victims; when it holds
- * less than half a fair share it takes anyway, the pool goes below zero, and
- * store_rebalance() makes the largest partition pay before the reply leaves.  So one large value
- * may use nearly all of the memory, partitions drift to equal shares, and the overshoot is what is
- * in flight.  Room for a large write is made beforehand, by all partitions: dry_run.h.
+ * Memory limit: a node-wide pool holds the memory that is not yet granted to a partition. A
+ * partition that needs space takes it from the pool. If the pool is empty, the partition evicts its
+ * own entries. If it holds less than half of its fair share, it borrows instead and the pool
+ * becomes negative. store_rebalance() then evicts from the largest partition before the reply is
+ * sent. As a result, one large value can use nearly all memory, partitions converge to equal
+ * shares, and only writes in flight can exceed the limit. For a large write, all partitions make
+ * space in advance (dry_run.h).
  *
- * Loans (base/loan.h).  Names and values that are handed in are copied, blobs held.  An entry, its
- * key and a view of its value are good until the partition is changed or unlocked.
- */
+ * Ownership: the store copies the keys and values that are passed in, and takes its own reference
+ * to blobs. An entry, its key and a view of its value are borrowed and stay valid until the
+ * partition is changed or unlocked. */
 #ifndef CORE_STORE_STORE_H
 #define CORE_STORE_STORE_H
 
@@ -41,146 +44,182 @@
 #define STORE_PARTITIONS_MAX 256u
 #define STORE_KEY_MAX 65535u
 #define STORE_VALUE_MAX (512ull << 20)
-#define STORE_INLINE_MAX 31744u /* with the longest key it still is a block of the arena */
+/* An inline value of this size and the longest key still fit in one arena block. */
+#define STORE_INLINE_MAX 31744u
 
 enum store_compress { STORE_COMPRESS_NONE, STORE_COMPRESS_LZ4 };
 
 struct store_settings {
-    uint32_t n_partitions; /* power of two, 1 to STORE_PARTITIONS_MAX */
-    uint64_t max_memory;   /* bytes; 0: unlimited */
-    uint64_t max_items;    /* 0: unlimited */
-    uint32_t inline_max;   /* larger values are blobs; at most STORE_INLINE_MAX */
+    uint32_t n_partitions; /* A power of two from 1 to STORE_PARTITIONS_MAX. */
+    uint64_t max_memory;   /* Memory limit in bytes, or 0 for unlimited. */
+    uint64_t max_items;    /* Maximum number of keys, or 0 for unlimited. */
+    uint32_t inline_max;   /* Larger values are stored as blobs. The maximum is STORE_INLINE_MAX. */
     enum store_compress compress;
     uint64_t compress_min;
-    bool track_access;  /* access.h */
-    uint64_t hash_seed; /* 0: drawn from the kernel */
+    bool track_access;  /* True to enable access tracking (access.h). */
+    uint64_t hash_seed; /* If 0, a random seed is read from the kernel. */
 };
 
-/* What changes under the lock and is read by any thread: write with METRIC_ADD/SET, read with
- * METRIC_READ. */
+/* These counters are written under the partition's lock with METRIC_ADD() or METRIC_SET(). Any
+ * thread may read them with METRIC_READ(). */
 struct partition_stats {
     uint64_t hits, misses;
     uint64_t inserts, overwrites, deletes;
     uint64_t evictions, evict_fallbacks, expired;
-    uint64_t oom; /* writes refused for lack of room */
+    uint64_t oom; /* Number of writes refused because of the limit. */
     uint64_t n_items, n_expiring;
-    uint64_t used_bytes;   /* entries, blobs and index, as the limit counts them */
-    uint64_t raw_bytes;    /* of compressed values: before ... */
-    uint64_t packed_bytes; /* ... and after */
-    uint64_t lock_max_ns;  /* longest hold that was timed (housekeeping) */
+    uint64_t used_bytes;   /* Size of entries, blobs and index, as counted against the limit. */
+    uint64_t raw_bytes;    /* Original size of the compressed values. */
+    uint64_t packed_bytes; /* Stored size of the compressed values. */
+    uint64_t lock_max_ns;  /* Longest time for which periodic maintenance held the lock. */
 };
 
+/* A quota holds the amount that a partition uses and the amount that it was granted from the pool,
+ * in bytes or in items. */
 struct quota {
     int64_t used, allowance;
 };
 
-/* What proposals of a logged store have promised and claimed, until logged_settled(). */
+/* These are the amounts that proposals in a logged store have reserved and have claimed for
+ * eviction, until logged_settled() (logged.h). */
 struct flight {
     int64_t reserved, claimed;
 };
 
-struct dry_run; /* dry_run.h */
-struct policy;  /* policy.h */
+struct dry_run; /* Defined in dry_run.h. */
+struct policy;  /* Defined in policy.h. */
 struct watch;
 struct versions;
 struct catalog;
 
-/* A partition's part in a checkpoint (checkpoint.h). */
 struct checkpoint_chunk;
 struct checkpoint_object;
+/* This is a partition's state during a checkpoint (checkpoint.h). */
 struct partition_checkpoint {
-    struct checkpoint_chunk *waiting;   /* pre-images that are not fetched yet */
-    uint64_t n_waiting;                 /* records in them */
-    struct checkpoint_object *objects;  /* held, not yet encoded */
-    struct checkpoint_object *encoding; /* taken from those by the thread that makes the steps */
-    uint64_t cursor;                    /* of the scan */
-    bool scanned;                       /* to its end: every entry carries the mark */
-    bool stale; /* a checkpoint was given up half way: the marks are a mixture */
+    struct checkpoint_chunk *waiting;  /* Pre-images that have not been collected yet. */
+    uint64_t n_waiting;                /* Number of records in `waiting`. */
+    struct checkpoint_object *objects; /* Referenced objects that are not encoded yet. */
+    /* Objects that the thread running checkpoint_step() has taken from `objects`. */
+    struct checkpoint_object *encoding;
+    uint64_t cursor; /* Position of the index scan. */
+    bool scanned;    /* True if the scan is complete and every entry is marked as written. */
+    bool stale;      /* True if an abandoned checkpoint left the entry marks inconsistent. */
 };
 
-/* A partition's part in a digest (digest.h). */
 struct digest_value;
+/* This is a partition's state during a digest (digest.h). */
 struct partition_digest {
-    struct digest_value *large; /* values that are still to be hashed */
-    uint32_t n_reading;         /* others, that are being read from the backend for it */
+    struct digest_value *large; /* Large values that still have to be hashed. */
+    uint32_t n_reading; /* Number of values being read from the storage backend for hashing. */
     uint64_t cursor, stamp_ms;
-    uint8_t logical[STORE_DBS]; /* physical -> logical, as it was at the beginning */
+    /* Map from physical to logical databases when the digest began. */
+    uint8_t logical[STORE_DBS];
     bool walking, lost;
-    uint64_t checksum; /* see partition.checksum */
+    uint64_t checksum; /* Storage for the checksum that partition.checksum points to. */
 };
 
-/* A partition's part in the tier (tier.h).  The numbers are relaxed. */
+/* This is a partition's state in the storage tier (tier.h). The counters are relaxed atomics. */
 struct partition_tier {
     struct loom_list cold;
     int64_t n_cold, cold_bytes;
-    int64_t writing_bytes;        /* of memory, that its queued writes will free */
-    int64_t claimed_stored_bytes; /* of the backend, that its claimed entries will */
-    uint64_t rests_until_ms;      /* for a command that is about to read a large value */
-    uint64_t cursor;              /* of a walk of the index */
+    int64_t writing_bytes; /* Memory that this partition's queued backend writes will free. */
+    /* Backend space that evicting this partition's claimed entries will free. */
+    int64_t claimed_stored_bytes;
+    /* Demotion pauses until this time, because a command is about to read a large fetched value. */
+    uint64_t rests_until_ms;
+    uint64_t cursor; /* Position of the tier's index scan. */
 };
 
-/* A partition's blocked clients (waiter.h).  The numbers are relaxed. */
+/* This is the state of a partition's blocked clients (waiter.h). The counters are relaxed
+ * atomics. */
 LIST_HEAD(proxy_list, proxy);
 struct partition_waiting {
-    uint32_t n_turns;   /* waiters that are called, and announcements */
-    uint32_t n_keys[2]; /* that clients of this node wait for; [1]: also for their removal */
+    uint32_t n_turns; /* Number of signaled waiters plus announced writes. */
+    /* Number of keys that clients of this node wait for. Element 1 counts only the keys with a
+     * client that also waits for the key's removal. */
+    uint32_t n_keys[2];
     uint32_t n_proxies;
     struct proxy_list proxies;
 };
 
 struct partition {
     pthread_mutex_t lock;
-    /* read-mostly: what a hit needs */
-    struct policy *policy, *former; /* policy.h; the latter is NULL but in a swap */
+    /* The following members are needed for a cache hit and are mostly read. */
+    /* The eviction policy (policy.h). `former` is NULL except during a swap. */
+    struct policy *policy, *former;
     struct loom_space space;
     uint8_t touch_kind, touch_max;
     uint16_t index;
-    uint32_t clock; /* accesses; policies stamp with it */
+    uint32_t clock; /* Access counter, which policies use as a logical timestamp. */
     uint64_t now_ms;
-    uint32_t checkpoint_mark; /* LOOM_ENTRY_MARK or 0: the mark of entries that need no writing */
-    uint32_t checkpointing;   /* a checkpoint is under way */
+    /* The mark (LOOM_ENTRY_MARK or 0) of entries that the checkpoint need not write. */
+    uint32_t checkpoint_mark;
+    uint32_t checkpointing; /* True while a checkpoint is in progress. */
     struct store *store;
-    bool tracks;  /* accesses, in its arena's side words: access.h */
-    bool logged;  /* see logged.h */
-    bool frozen;  /* this hold of the lock changes nothing: a reader's, in a logged store */
-    bool applies; /* it is partition_apply()'s, frozen for a command or not */
-    bool borrows; /* for now every write does, as with store_put.borrow: a script that has begun */
-    bool tells_changes;      /* atomic: observer.h */
-    uint32_t events;         /* atomic: the classes that are asked for, likewise */
-    struct dry_run *dry_run; /* not NULL: this hold of the lock only pretends to write */
-    uint32_t digest_mark;    /* what an entry carries that no digest has to add */
-    uint64_t *checksum; /* of changes, in the first of those that share it; NULL: none is kept */
+    bool tracks; /* True if accesses are tracked (access.h). */
+    bool logged; /* True in a logged store (logged.h). */
+    /* True if the lock holder must not change anything, which applies to reads in a logged
+     * store. */
+    bool frozen;
+    /* True if the lock was taken by partition_apply(), whether or not `frozen` is set. */
+    bool applies;
+    /* True if every write currently behaves as with store_put.borrow, because a script has started
+     * writing. */
+    bool borrows;
+    bool tells_changes; /* Atomic. True if change notifications are enabled (observer.h). */
+    uint32_t events;    /* Atomic mask of the enabled event classes (observer.h). */
+    /* If not NULL, writes are only measured while the lock is held (dry_run.h). */
+    struct dry_run *dry_run;
+    /* The mark (ENTRY_DIGESTED or 0) of entries that the digest need not add. */
+    uint32_t digest_mark;
+    /* Checksum of writes, stored in the first partition that shares it, or NULL if none is kept. */
+    uint64_t *checksum;
     struct partition_stats stats;
     struct quota bytes, items;
-    int64_t entry_bytes; /* of bytes.used: what residents are charged; the rest is index */
-    loom_entry *pinned;  /* being overwritten: evicting it must be noticed */
-    int64_t claimed_bytes, claimed_items; /* residents that are claimed now; logged stores only */
-    uint64_t stamp_ms;                    /* the newest that was applied; logged stores only */
-    uint64_t db_items[STORE_DBS];         /* by physical database */
+    /* The part of bytes.used that is charged to entries. The rest is the index and the policy. */
+    int64_t entry_bytes;
+    /* The entry being overwritten. It is set to NULL if that entry is evicted. */
+    loom_entry *pinned;
+    /* Size and number of the entries that are claimed for eviction. Only logged stores use them. */
+    int64_t claimed_bytes, claimed_items;
+    /* Timestamp of the newest applied Raft log entry. Only logged stores use it. */
+    uint64_t stamp_ms;
+    uint64_t db_items[STORE_DBS]; /* Number of keys per physical database. */
     uint64_t db_expiring[STORE_DBS];
     uint64_t expire_cursor;
-    bool expire_behind;        /* relaxed: the last step of expiry ended where many had expired */
-    struct index watches;      /* of struct watch */
-    struct versions *versions; /* of its Raft group (versions.h); NULL: it is in none */
+    /* Relaxed atomic. True if the last active expiry step found many expired keys. */
+    bool expire_behind;
+    struct index watches; /* Hash table of struct watch. */
+    /* The WATCH versions of the partition's Raft group (versions.h), or NULL if it is in no
+     * group. */
+    struct versions *versions;
     struct partition_waiting waiting;
-    struct catalog *catalog; /* in the first of its store, or Raft group (catalog.h); else NULL */
+    /* The replicated metadata (metadata.h) in the first partition of a store or Raft group,
+     * otherwise NULL. */
+    struct catalog *catalog;
     struct random random;
     struct arena arena;
-    struct key_index keys __attribute__((aligned(64))); /* read by prefetches, without the lock */
+    /* Prefetching reads the index without the lock. */
+    struct key_index keys __attribute__((aligned(64)));
     struct partition_checkpoint checkpoint;
     struct partition_digest digest;
     struct partition_tier tier;
-    loom_entry *refused; /* relaxed: a newcomer that the policy does not want; store_rebalance() */
-    struct policy *next; /* waits for the swap that is under way */
+    /* Relaxed atomic. A new entry that the policy declined to admit, which store_rebalance()
+     * evicts. */
+    loom_entry *refused;
+    struct policy *next; /* The policy to switch to after the current swap. */
     uint64_t swap_cursor;
-    uint64_t n_unmoved, swap_step_max_ns; /* relaxed; the latter of the processor's time */
-    bool swapping;                        /* relaxed */
-    enum { EVICTS_NOTHING, EVICTS_EXPIRING, EVICTS_ALL } evicts; /* relaxed */
+    /* Relaxed atomics: the number of entries that the swap has yet to move, and the CPU time of its
+     * longest step. */
+    uint64_t n_unmoved, swap_step_max_ns;
+    bool swapping; /* Relaxed atomic. True during a policy swap. */
+    /* Relaxed atomic that shows which keys the policy can evict. */
+    enum { EVICTS_NOTHING, EVICTS_EXPIRING, EVICTS_ALL } evicts;
 } __attribute__((aligned(64)));
 
-struct store; /* its members: store_private.h */
+struct store; /* Defined in store_private.h. */
 
-/* A command's key, with everything that is computed from it once. */
+/* This is a command's key together with its hash, partition and slot, which are computed once. */
 struct store_key {
     struct loom_key key;
     struct partition *partition;
@@ -191,11 +230,14 @@ struct store_key {
 
 struct store_policy {
     const struct plugin *plugin;
-    const struct option_setting *settings; /* of its INI section */
+    const struct option_setting *settings; /* The settings from the plugin's INI section. */
     size_t n_settings;
-    bool only_expiring; /* Redis' volatile-*: it is given, and gives, only keys with an expiry */
+    /* True if the policy tracks and evicts only keys with a TTL, like Redis' volatile-*
+     * policies. */
+    bool only_expiring;
 };
-/* store_open - partitions with their instances of the policy.  NULL with a sentence.  [init] */
+/* store_open() creates the partitions, each with its own instance of the eviction policy. On
+ * failure it returns NULL and sets *error. Call it during initialization. */
 struct store *store_open(const struct store_settings *settings, const struct store_policy *policy,
                          struct error *error);
 void store_close(struct store *store);
@@ -204,31 +246,38 @@ uint32_t store_n_partitions(const struct store *store);
 struct partition *store_partition(const struct store *store, uint32_t i);
 struct partition *store_partition_of_slot(const struct store *store, uint16_t slot);
 
-/* store_key_make - slot, partition and hash of a name in a logical database (SWAPDB moves those).
- */
+/* store_key_make() computes the slot, partition and hash of a key name. db is the logical database,
+ * which SWAPDB maps to a physical database. *ret borrows the name. */
 void store_key_make(const struct store *store, struct slice name, uint8_t db,
                     struct store_key *ret);
-uint8_t store_db(const struct store *store, uint8_t logical); /* -> physical */
+/* store_db() maps a logical database to a physical database. store_db_logical() is the inverse. */
+uint8_t store_db(const struct store *store, uint8_t logical);
 uint8_t store_db_logical(const struct store *store, uint8_t physical);
-/* store_mark - 1 to 31, drawn anew with each store's seed: a scan's cursor means something only to
- * the store that made it. */
+/* store_mark() returns a number from 1 to 31 that is derived from the store's hash seed. SCAN
+ * cursors include it, because a cursor is meaningful only to the store that created it. */
 uint32_t store_mark(const struct store *store);
-/* store_swap_dbs - every lock held.  A key made before it names the other database now: a caller
- * that locks after making a key compares key.db with store_db() again. */
+/* store_swap_dbs() swaps two logical databases. The caller holds all locks. A store_key created
+ * earlier then refers to the other database, so code that locks after creating a key must compare
+ * key.db with store_db() again. */
 void store_swap_dbs(struct store *store, uint8_t a, uint8_t b);
 
-/* store_prefetch - fetch a key's lock, index line (stage 0), then its entry (stage 1).  No lock. */
+/* store_prefetch() prefetches a key's partition lock and index bucket (stage 0), or its entry
+ * (stage 1). It needs no lock. */
 void store_prefetch(const struct store_key *key, int stage);
 
-/* store_rebalance - after the locks are gone: let the tier make room; if the pool is below zero
- * without it, make the largest partitions evict.  A few loads when there is nothing to do. */
+/* store_rebalance() enforces the limits after a write, once the caller has released its locks. The
+ * storage tier frees memory first. If the pool is still negative, the largest partitions evict. It
+ * costs a few loads when there is nothing to do. */
 void store_rebalance(struct store *store, uint64_t now_ms);
 
-bool store_evicts(const struct store *store); /* its policy gives victims, and has some to give */
-/* store_is_full - it does not, and a limit is reached.  O(partitions) then. */
+/* store_evicts() returns true if the policy evicts and there are keys that it may evict. */
+bool store_evicts(const struct store *store);
+/* store_is_full() returns true if a limit is reached and nothing can be evicted. It costs
+ * O(partitions) if the store cannot evict. */
 bool store_is_full(const struct store *store);
 
-/* store_can_write - false when RSS is over its guard: refuse growth with -OOM. */
+/* store_can_write() returns false while the resident set size exceeds storage.rss_max. The caller
+ * then refuses writes that add data with -OOM. */
 bool store_can_write(const struct store *store);
 void store_set_write_guard(struct store *store, bool refuse);
 
@@ -237,26 +286,28 @@ void store_set_compress(struct store *store, enum store_compress compress, uint6
 uint64_t store_max_memory(const struct store *store);
 uint64_t store_max_items(const struct store *store);
 
-/* store_stats - the sum over partitions; consistent per counter, not across them. */
+/* store_stats() sums the counters of all partitions. Each counter is read atomically, but the
+ * result is not a consistent snapshot. */
 void store_stats(const struct store *store, struct partition_stats *ret);
 uint64_t store_used_bytes(const struct store *store);
 uint64_t store_db_items(const struct store *store, uint8_t logical, uint64_t *ret_expiring);
-void store_reset_stats(struct store *store); /* CONFIG RESETSTAT */
+/* store_reset_stats() resets the counters for CONFIG RESETSTAT. */
+void store_reset_stats(struct store *store);
 
-/* store_tick - housekeeping of one partition: active expiry and index work, at most budget_us;
- * takes the lock by itself.  Budget 0: no expiry.  Returns entries expired.  In a logged store
- * nothing expires here: logged_expired(). */
+/* store_tick() runs periodic maintenance on one partition: rehashing, and active expiry for at most
+ * budget_us. A budget of 0 disables expiry. It takes the lock itself and returns the number of
+ * expired entries that it removed. A logged store uses logged_expired() for expiry instead. */
 uint64_t store_tick(struct store *store, uint32_t partition, uint64_t now_ms, uint32_t budget_us);
 
 /* ---- locks -------------------------------------------------------------------------- */
 
 void partition_lock(struct partition *p, uint64_t now_ms);
 void partition_unlock(struct partition *p);
-/* partition_quiet - until it is switched off again, under the same hold of the lock: reads and
- * writes are no accesses for the policy. */
+/* partition_quiet() controls whether reads and writes count as accesses for the eviction policy. A
+ * caller that sets quiet must clear it again before it unlocks the partition. */
 void partition_quiet(struct partition *p, bool quiet);
 
-/* A set of partitions, locked in ascending order so that threads cannot deadlock. */
+/* A set of partitions is always locked in ascending order, so that threads cannot deadlock. */
 struct partition_set {
     uint64_t bits[STORE_PARTITIONS_MAX / 64];
 };
@@ -271,77 +322,94 @@ void partition_set_unlock(const struct partition_set *set, struct store *store);
 /* ---- keys, with the partition's lock held --------------------------------------------- */
 
 enum store_look {
-    STORE_READ,  /* counts a hit or a miss, and is an access for the policy */
-    STORE_WRITE, /* an access for the policy, not counted as hit or miss */
-    STORE_PEEK   /* neither: TTL, TYPE, OBJECT, EXISTS */
+    STORE_READ,  /* Counts as a hit or miss, and as an access for the policy. */
+    STORE_WRITE, /* Counts as an access for the policy, but not as a hit or miss. */
+    STORE_PEEK   /* Counts as neither. TTL, TYPE, OBJECT and EXISTS use it. */
 };
-/* partition_find - the entry, or NULL when absent or expired (an expired one is removed; in a
- * logged store only while a log entry is applied). */
+/* partition_find() returns the key's entry, or NULL if it is absent or expired. It removes an
+ * expired entry, but in a logged store only while a Raft log entry is applied. */
 loom_entry *partition_find(const struct store_key *key, enum store_look look);
 
-/* A value to be read.  Borrowed from the entry, or unpacked into memory of its own. */
+/* A view gives read access to a value. The bytes are borrowed from the entry, or decompressed or
+ * loaded into a private buffer. */
 struct value_view {
     const char *at;
     uint64_t bytes;
-    struct loom_blob *blob; /* borrowed, when the value is one: hold it to use it after unlock */
-    void *unpacked;         /* of a compressed or offloaded value; value_release() frees it */
+    /* The value's blob, if it has one. It is borrowed, so take a reference to use it after
+     * unlocking. */
+    struct loom_blob *blob;
+    void *unpacked; /* Buffer for a compressed or offloaded value. value_release() frees it. */
 };
-/* value_read - of an object: its blob, and no bytes.  LOOM_E_NOMEM: it cannot be unpacked;
- * LOOM_E_IO: it is offloaded (tier.h), and the backend does not give it back; never in an apply. */
+/* value_read() opens a view of the value of e. For an object, the view has the blob and no bytes.
+ * Errors: LOOM_E_NOMEM if the buffer cannot be allocated. LOOM_E_IO if the value is offloaded
+ * (tier.h) and the backend cannot read it, which is never returned while a Raft log entry is
+ * applied. */
 int value_read(struct partition *p, loom_entry *e, struct value_view *ret);
 void value_release(struct value_view *view);
-/* value_expiry - what clients have given the key; the entry may expire sooner (object.h). */
+/* value_expiry() returns the expiry time that clients set for the key. The entry of an object may
+ * expire earlier (object.h). */
 uint64_t value_expiry(loom_entry *e);
-/* value_bytes - its length as a client sees it, without unpacking or fetching it. */
+/* value_bytes() returns the length of the value as a client sees it, without decompressing or
+ * fetching it. */
 uint64_t value_bytes(loom_entry *e);
 
-/* What to put. */
+/* These are the arguments of partition_put(). */
 struct store_put {
     struct slice value;
-    struct loom_blob *blob; /* value lies in it: adopted without a copy when it is large */
-    uint64_t expires_ms;    /* unix ms; 0: never */
-    bool keep_expiry;       /* as it is on the entry that is overwritten */
-    loom_entry *old;        /* what partition_find(STORE_WRITE or STORE_PEEK) returned for this key
-                             * just now, under this lock; NULL: absent */
-    bool borrow;            /* of a command that has begun and must not stop half way: goes over the
-                             * limit where it has to; store_rebalance() comes after it */
-    uint8_t kind;           /* LOOM_TYPE_STRING, types_kind(), or LOOM_TYPE_OBJECT: blob is one */
+    /* The blob that contains the value, or NULL. A large value is referenced instead of copied. */
+    struct loom_blob *blob;
+    uint64_t expires_ms; /* Unix time in milliseconds, or 0 for no expiry. */
+    bool keep_expiry;    /* True to keep the expiry time of the overwritten entry. */
+    /* The entry that partition_find() with STORE_WRITE or STORE_PEEK just returned for this key
+     * under the same lock, or NULL if the key is absent. */
+    loom_entry *old;
+    /* True if the write may exceed the limit because its command must not stop halfway. The caller
+     * calls store_rebalance() afterwards. */
+    bool borrow;
+    /* LOOM_TYPE_STRING, a result of types_kind(), or LOOM_TYPE_OBJECT if `blob` is an object. */
+    uint8_t kind;
 };
-/* partition_put - insert or overwrite, evicting as needed.  An overwrite keeps the entry's place in
- * the policy's order and is one access.  *ret (may be NULL) is the entry now.
- * LOOM_E_NOSPACE: over the limit (reply -OOM); LOOM_E_NOMEM.  On failure nothing changed. */
+/* partition_put() inserts or overwrites a key and evicts as needed. An overwrite keeps the entry's
+ * position in the eviction order and counts as one access. If ret is not NULL, *ret is the
+ * resulting entry.
+ * Errors: LOOM_E_NOSPACE if the limit would be exceeded (reply -OOM), or LOOM_E_NOMEM. The key is
+ * unchanged on failure. */
 int partition_put(const struct store_key *key, const struct store_put *put, loom_entry **ret);
 
-/* partition_reserve - before a command that will add about so many bytes to a key, and whose writes
- * borrow: evict for them now, or in a dry run count them.  LOOM_E_NOSPACE. */
+/* partition_reserve() evicts in advance for a command that will add about `bytes` to a key with
+ * store_put.borrow set. In a dry run it only counts the bytes. It returns 0 or LOOM_E_NOSPACE. */
 int partition_reserve(const struct store_key *key, uint64_t bytes);
 
-/* partition_edit - make the value writable with this length, in place where it can be: bytes up to
- * the old length are kept, new ones are zero.  e may be NULL: a new key.  The entry may move.
- * *ret_at is good until the lock is released or the next call.  Errors as partition_put. */
+/* partition_edit() resizes a value to `bytes` and makes it writable, in place if possible. Existing
+ * bytes are kept and new bytes are zero. If e is NULL, it creates the key. The entry may move.
+ * *ret_at is valid until the lock is released or the next call. The errors are the same as for
+ * partition_put(). */
 int partition_edit(const struct store_key *key, loom_entry *e, uint64_t bytes, char **ret_at);
-/* partition_write - put part at an offset of the value, which grows as partition_edit() lets it.
- * spare: NULL, or the blob in which part lies, if its bytes may be destroyed; it becomes the value
- * where that saves new pages.  Value and checksum are the same either way. */
+/* partition_write() writes `part` at an offset in the value, which grows as with partition_edit().
+ * spare is NULL, or the blob that contains `part` if its content may be overwritten. That blob
+ * becomes the value if this avoids allocating new pages. The resulting value and checksum are the
+ * same either way. */
 int partition_write(const struct store_key *key, loom_entry *e, uint64_t offset, struct slice part,
                     struct loom_blob *spare);
 
-/* partition_expire - set (0: remove) the expiry; the entry may move, *ret (may be NULL) is it. */
+/* partition_expire() sets the expiry time, or removes it if expires_ms is 0. The entry may move. If
+ * ret is not NULL, *ret is the resulting entry. */
 int partition_expire(const struct store_key *key, loom_entry *e, uint64_t expires_ms,
                      loom_entry **ret);
 
-/* partition_remove - delete a resident entry (found just now under this lock). */
+/* partition_remove() deletes an entry that the caller has just looked up under the same lock. */
 void partition_remove(const struct store_key *key, loom_entry *e);
 
-/* partition_clear - drop one physical database, or all (db < 0). */
+/* partition_clear() deletes all keys of one physical database, or of all databases if db is
+ * negative. */
 void partition_clear(struct partition *p, int db);
 
-/* partition_scan - a bounded step through the residents (expired ones are left out); cursor as in
- * index.h.  each() must not change the partition. */
+/* partition_scan() calls each() for a bounded number of unexpired entries and returns the next
+ * cursor (see key_index_scan()). each() must not change the partition. */
 uint64_t partition_scan(struct partition *p, uint64_t cursor,
                         void (*each)(void *arg, loom_entry *e), void *arg);
-/* partition_random - a resident of a physical database drawn at random; NULL when none was found.
- */
+/* partition_random() returns a random entry of a physical database, or NULL if sampling found
+ * none. */
 loom_entry *partition_random(struct partition *p, uint8_t db);
 
 static inline bool entry_expired(const loom_entry *e, uint64_t now_ms)
@@ -352,11 +420,15 @@ static inline bool entry_expired(const loom_entry *e, uint64_t now_ms)
 
 /* ---- WATCH ---------------------------------------------------------------------------- */
 
-/* A watched key: version rises with every change of it.  Counted: many may watch one key. */
-struct watch *partition_watch(const struct store_key *key); /* NULL: no memory */
+/* partition_watch() returns a reference to the watch of a key. The watch has a version that
+ * increases with every write to the key. It is reference-counted, because many clients can watch
+ * one key. partition_unwatch() drops the reference. */
+/* It returns NULL if memory is exhausted. */
+struct watch *partition_watch(const struct store_key *key);
 uint64_t watch_version(const struct watch *watch);
 uint64_t watch_hash(const struct watch *watch);
-struct slice watch_key(const struct watch *watch, uint8_t *ret_db); /* the physical database */
+/* *ret_db is the physical database. */
+struct slice watch_key(const struct watch *watch, uint8_t *ret_db);
 void partition_unwatch(struct partition *p, struct watch *watch);
 
 #endif

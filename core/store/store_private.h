@@ -1,4 +1,5 @@
-/* store_private.h - what the files of this room share; no other room includes it. */
+/* This header declares the internals that the files in core/store share. No other component
+ * includes it. */
 #ifndef CORE_STORE_STORE_PRIVATE_H
 #define CORE_STORE_STORE_PRIVATE_H
 
@@ -10,12 +11,13 @@
 #include "core/store/store.h"
 #include "core/store/versions.h"
 
-/* The one checkpoint there may be (checkpoint.h).  Several threads write and read it: all but
- * logical relaxed. */
+/* This is the state of the store's only checkpoint (checkpoint.h). Several threads access it, so
+ * all members except `logical` are relaxed atomics. */
 struct store_checkpoint {
     uint32_t under_way;
-    int failed;                 /* LOOM_E_*: cancelled or lost */
-    uint8_t logical[STORE_DBS]; /* physical -> logical, as it was at the beginning */
+    int failed; /* A LOOM_E_* code if the checkpoint was canceled or failed. */
+    /* Map from physical to logical databases when the checkpoint began. */
+    uint8_t logical[STORE_DBS];
     uint64_t bound, waiting_bytes, waiting_bytes_max;
     uint64_t lock_max_ns, lock_max_cpu_ns;
 };
@@ -24,20 +26,22 @@ struct store_checkpoint {
 struct store {
     struct partition *partitions;
     uint32_t n_partitions;
-    uint32_t slot_shift; /* slot >> slot_shift is the partition */
+    uint32_t slot_shift; /* slot >> slot_shift is the index of the partition. */
     uint64_t hash_seed;
     uint32_t inline_max;
-    uint32_t compress; /* enum store_compress */
+    uint32_t compress; /* A value of enum store_compress. */
     uint64_t compress_min;
-    uint8_t db_map[STORE_DBS]; /* logical -> physical */
+    uint8_t db_map[STORE_DBS]; /* Map from logical to physical databases. */
     uint8_t refuse_writes;
     bool logged;
-    bool is_covered;               /* relaxed: tier_covers() */
-    struct tier *tier;             /* NULL: memory is all */
-    uint32_t proxy_grace_ms;       /* relaxed; waiter.h */
-    bool had_waiters;              /* relaxed; waiter.h */
-    int64_t max_memory, max_items; /* 0: unlimited */
-    /* The keys of the newest large write (dry_run.h).  Relaxed: of two at once a mixture stays. */
+    bool is_covered;               /* Relaxed atomic that tier_handles_limit() returns. */
+    struct tier *tier;             /* The storage tier, or NULL if all values stay in memory. */
+    uint32_t proxy_grace_ms;       /* Relaxed atomic, set by proxies_set_grace(). */
+    bool had_waiters;              /* Relaxed atomic, set by waiters_expect(). */
+    int64_t max_memory, max_items; /* The limits, or 0 for unlimited. */
+    /* These keys of the most recent large write are protected from eviction (dry_run.h). The
+     * members are relaxed atomics, so two concurrent large writes may leave a mixture of their
+     * keys. */
     struct {
         uint64_t until_ms;
         uint32_t n;
@@ -46,15 +50,18 @@ struct store {
     struct store_checkpoint checkpoint;
     struct observers observers;
     struct fence fence __attribute__((aligned(64)));
-    /* What is promised to no partition.  Below zero: partitions owe, see store_rebalance(). */
+    /* The pool holds the bytes and items that are not granted to any partition. A negative value
+     * means that partitions have borrowed (see store_rebalance()). */
     int64_t pool_bytes __attribute__((aligned(64)));
     int64_t pool_items;
     struct flight flight_bytes, flight_items;
-    struct digest_range digests[DIGEST_RANGES]; /* each under its partition's lock */
-    struct catalog catalog;                     /* until Raft groups bring their own */
+    /* Each range is protected by the lock of its partition. */
+    struct digest_range digests[DIGEST_RANGES];
+    struct catalog catalog; /* This metadata is used until Raft groups install their own. */
 };
 
-/* store_key_make_physical - as store_key_make(), in a database as entries have it. */
+/* store_key_make_physical() is like store_key_make(), but takes a physical database number, as
+ * entries store it. */
 void store_key_make_physical(const struct store *store, struct slice name, uint8_t physical,
                              struct store_key *ret);
 
@@ -66,45 +73,57 @@ static inline bool partition_set_has(const struct partition_set *set, uint32_t i
 /* ---- limit.c ------------------------------------------------------------------------------ */
 
 enum room_mode {
-    ROOM_EVICT, /* evict here, borrow where this partition is under its share */
-    ROOM_BORROW /* never evict or refuse here: the entry at hand must stay (EXPIRE, RENAME) */
+    ROOM_EVICT, /* Evict from this partition, or borrow if it is well below its fair share. */
+    ROOM_BORROW /* Never evict or refuse, because the current entry must stay (EXPIRE, RENAME). */
 };
-/* room_make - let this partition grow by so much.  LOOM_E_NOSPACE: not even by eviction. */
+/* quota_acquire() lets the partition grow by the given amounts. It returns LOOM_E_NOSPACE if even
+ * eviction cannot make the space. */
 int room_make(struct partition *p, int64_t bytes, int64_t items, enum room_mode mode);
-/* room_make_for - the same for a write that the policy is told of; room->refuse is its answer. */
+/* quota_acquire_for() is like quota_acquire(), but describes the write to the eviction policy in
+ * *request. The policy sets request->refuse to decline the new entry. */
 int room_make_for(struct partition *p, int64_t bytes, int64_t items, enum room_mode mode,
                   struct loom_room *room);
-/* room_victim - policy_victim(), or a cold entry, which counts as drawn. */
+/* quota_next_victim() returns the result of policy_victim(), or a cold entry, which counts as a
+ * fallback victim. */
 loom_entry *room_victim(struct partition *p, struct loom_room *room, uint64_t *ret_hash,
                         bool *ret_drawn);
-/* room_fits - could an entry of so many bytes be kept at all? */
+/* quota_can_fit() returns false if an entry of this size can never be kept within the limit. */
 bool room_fits(const struct partition *p, int64_t bytes, enum room_mode mode);
-/* room_use - the growth has happened (or, negative, the shrinking). */
+/* quota_account() records that the partition has grown, or has shrunk if the amounts are
+ * negative. */
 void room_use(struct partition *p, int64_t bytes, int64_t items);
-/* room_return - hand slack back to the pool, but for a little; room_return_all: every byte. */
+/* quota_release() returns the partition's unused quota to the pool if it is more than a small
+ * reserve. quota_release_all() always returns it. */
 void room_return(struct partition *p);
 void room_return_all(struct partition *p);
-/* room_under_share - is so much under half a fair share? */
+/* quota_under_share() returns true if `used` is less than half of a partition's fair share of
+ * `max`. */
 bool room_under_share(const struct store *store, int64_t used, int64_t max);
-/* room_refuse - count a write that finds no room; LOOM_E_NOSPACE.  Takes the lock. */
+/* quota_refuse_write() counts a write that was refused for lack of space and returns
+ * LOOM_E_NOSPACE. It takes the partition's lock. */
 int room_refuse(struct partition *p);
-/* room_clear - evict, node-wide, until the pool has so much.  Volatile stores; no lock held. */
+/* quota_make_space() evicts from all partitions until the pool has `bytes` free. It is not for
+ * logged stores. The caller holds no lock. */
 void room_clear(struct store *store, int64_t bytes, uint64_t now_ms);
-/* room_payer - which of [first, first + n), less those in `empty`, evicts next for the node's
- * overshoot, and how many victims at most before the question is asked again.  NULL: none has
- * anything. */
+/* quota_pick_partition() returns the partition in [first, first + n) that should evict next to
+ * bring the node under its limit. It skips the partitions in `empty` and returns NULL if no
+ * partition has anything to evict. *ret_n_victims is the maximum number of evictions before the
+ * caller must pick again. */
 struct partition *room_payer(struct store *store, uint32_t first, uint32_t n, bool by_bytes,
                              const struct partition_set *empty, uint64_t now_ms,
                              uint32_t *ret_n_victims);
 
 /* ---- dry_run.c ---------------------------------------------------------------------------- */
 
-/* dry_run_found - the index has e, or NULL, for this key: what the command is to see. */
+/* dry_run_found() returns the result of a lookup during a dry run. e is the entry from the index,
+ * or NULL. */
 loom_entry *dry_run_found(const struct store_key *key, loom_entry *e);
-/* dry_run_put - the key would get a value that takes so many bytes. */
+/* dry_run_put() records that the key would get a value of this size. */
 void dry_run_put(const struct store_key *key, const loom_entry *old, uint64_t bytes, bool expires);
-/* dry_run_grow - the key would take so many bytes more. */
+/* dry_run_grow() records that the key would grow by this many bytes. */
 void dry_run_grow(const struct store_key *key, const loom_entry *e, uint64_t bytes);
+/* protected_keys_active() returns true while the keys of the last large write are protected from
+ * eviction. protected_keys_has() tests whether a hash belongs to one of them. */
 static inline bool spared_any(const struct store *store, uint64_t now_ms)
 {
     return now_ms < METRIC_READ(store->spared.until_ms);
@@ -113,61 +132,72 @@ bool spared_has(const struct store *store, uint64_t hash);
 
 /* ---- partition.c -------------------------------------------------------------------------- */
 
-#define INDEX_TICK_BUCKETS 64 /* that housekeeping moves while the index grows or shrinks */
+#define INDEX_TICK_BUCKETS 64 /* Number of buckets that one maintenance tick rehashes. */
 
-/* partition_expired - each() for at most n_most entries that have expired, which it may remove; a
- * bounded step that goes on where the last one ended.  Returns how many. */
+/* partition_expired() calls each() for at most n_most expired entries and returns their number.
+ * each() may remove its entry. Each call is a bounded step that resumes the previous scan. */
 uint64_t partition_expired(struct partition *p, uint32_t budget_us, uint64_t n_most,
                            void (*each)(void *arg, loom_entry *e), void *arg);
-/* partition_remove_expired - p is a struct partition. */
+/* partition_remove_expired() removes an expired entry. p is a struct partition, so that the
+ * function can be a scan callback. */
 void partition_remove_expired(void *p, loom_entry *e);
 
-/* partition_free_entries - all at once; no policy or observer is told, nothing is counted. */
+/* partition_free_entries() frees all entries. It notifies neither the policy nor the observers, and
+ * it updates no counters. */
 void partition_free_entries(struct partition *p);
-/* partition_recharge - its residents weigh so much more, or less; over the limit if need be. */
+/* partition_recharge() adds `bytes`, which may be negative, to the size of the partition's entries,
+ * even if that exceeds the limit. */
 void partition_recharge(struct partition *p, int64_t bytes);
 void partition_touch(struct partition *p, loom_entry *e, uint64_t hash);
-/* partition_evict - a victim leaves.  To the policy it is a deletion unless evict() gave it and it
- * is still claimed. */
+/* partition_evict() removes an eviction victim. The policy sees the removal as a deletion, unless
+ * its evict() returned the entry and the entry is still claimed. */
 void partition_evict(struct partition *p, loom_entry *e, uint64_t hash);
-/* entry_expire - partition_expire() of the entry itself, whatever its value is. */
+/* entry_expire() sets the expiry field of the entry itself. Unlike partition_expire(), it does not
+ * treat objects specially. */
 int entry_expire(const struct store_key *key, loom_entry *e, uint64_t expires_ms, loom_entry **ret);
-/* partition_held - remember how long housekeeping has held the lock. */
+/* partition_record_lock_time() records how long periodic maintenance has held the lock since
+ * start_ns. */
 void partition_held(struct partition *p, uint64_t start_ns);
-/* partition_install - make v the value of key: insert (old NULL) or replace; keeps the policy's
- * state of old.  v->at may be NULL: the caller fills the value part in. */
+/* partition_install() makes v the value of key. It inserts an entry if old is NULL. Otherwise it
+ * replaces old and keeps its eviction state. If v->at is NULL, the caller fills in the value
+ * part. */
 int partition_install(const struct store_key *key, loom_entry *old, const struct loom_value *v,
                       enum room_mode mode, loom_entry **ret);
 
 /* ---- logged.c ----------------------------------------------------------------------------- */
 
-/* logged_read - this hold of a logged partition's lock is a reader's. */
+/* logged_read() marks a partition of a logged store that has just been locked as read-only. */
 void logged_read(struct partition *p);
-/* partition_claim - the next victim that is not spared; it stays and is served.  NULL: none. */
+/* partition_claim() claims the next eviction victim that is not protected by a large write. The
+ * entry stays and is still served. It returns NULL if there is no victim. */
 loom_entry *partition_claim(struct partition *p, struct loom_room *room);
-/* partition_unclaim - one that is claimed, or cold, stays after all; the policy has it back. */
+/* partition_unclaim() returns a claimed or cold entry to the eviction policy. */
 void partition_unclaim(struct partition *p, loom_entry *e);
-/* partition_revive - before e is changed. */
+/* partition_revive() returns e to the eviction policy if it is claimed or cold. Call it before e is
+ * changed. */
 static inline void partition_revive(struct partition *p, loom_entry *e)
 {
     if (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_DRAWN)) partition_unclaim(p, e);
 }
-/* partition_claim_over - it leaves the count of what is claimed. */
+/* partition_claim_over() subtracts e from the partition's totals of claimed entries. */
 void partition_claim_over(struct partition *p, const loom_entry *e);
-/* logged_swapped - names of these physical databases mean others now: no entry will find the
- * victims that were named by them.  Every lock held. */
+/* logged_swapped() cancels all claims in the physical databases a and b after SWAPDB. The Raft log
+ * entries that list those victims by logical database would no longer find them. The caller holds
+ * all locks. */
 void logged_swapped(struct store *store, uint8_t a, uint8_t b);
 
 /* ---- value.c ------------------------------------------------------------------------------ */
 
-/* value_pack - how this value is to be kept: as it is, compressed, or as a blob.  *ret_made is
- * NULL, or where *ret lies: to be dropped after the value has been installed.  LOOM_E_NOMEM. */
+/* value_pack() converts a value to its stored form: unchanged, compressed, or in a blob. *ret_made
+ * is NULL, or a new blob that *ret points into and that the caller drops after installing the
+ * value. It returns 0 or LOOM_E_NOMEM. */
 int value_pack(const struct store *store, const struct store_put *put, struct loom_value *ret,
                struct loom_blob **ret_made);
-/* value_unpack - *view is of bytes as they are kept for this type: make it what clients see.  On
- * failure it has been released. */
+/* value_unpack() converts *view from the stored form for `type` to the bytes that clients see. On
+ * failure it has released the view. */
 int value_unpack(uint8_t type, struct value_view *view);
-/* value_account - keep raw and packed totals right when e comes (+1) or goes (-1). */
+/* value_account() updates the compression statistics when e is added (sign +1) or removed (sign
+ * -1). */
 void value_account_compressed(struct partition *p, loom_entry *e, int sign);
 static inline void value_account(struct partition *p, loom_entry *e, int sign)
 {
@@ -177,73 +207,88 @@ uint64_t value_blob_charge(const struct loom_blob *blob);
 
 /* ---- object.c ----------------------------------------------------------------------------- */
 
-/* The halves of partition_change() and partition_settle() that loading a snapshot needs too. */
+/* object_own() makes the object of *e unshared, and object_recharge() charges its current size.
+ * They are the parts of partition_change() and partition_settle() that snapshot loading also
+ * needs. */
 struct object;
 int object_own(const struct store_key *key, loom_entry **e, struct object **ret);
 void object_recharge(struct partition *p, struct object *object);
-/* object_expire - partition_expire() of an object that has an end. */
+/* object_expire() implements partition_expire() for an object that has ends_ms set. */
 int object_expire(const struct store_key *key, loom_entry **e, uint64_t expires_ms);
 
 /* ---- digest.c ----------------------------------------------------------------------------- */
 
-#define ENTRY_DIGESTED 0x40000000u /* the mark; see partition.digest_mark */
+/* This is the digest mark of an entry (see partition.digest_mark). */
+#define ENTRY_DIGESTED 0x40000000u
 
-/* digest_add_entry - one that does not carry the mark yet.  Returns the work done. */
+/* digest_add_entry() adds an entry that is not marked yet to the digest, and returns the work
+ * done. */
 int64_t digest_add_entry(struct partition *p, loom_entry *e);
 void digest_close(struct partition *p);
-/* Where p->checksum is not NULL.  digest_add_edit - before e gets this length. */
+/* digest_add_change() and digest_add_edit() update the checksum of writes and require that
+ * p->checksum is not NULL. Call digest_add_edit() before e is resized to `bytes`. */
 enum { DIGEST_PUT, DIGEST_REMOVED, DIGEST_EXPIRY_SET, DIGEST_EDITED };
 void digest_add_change(struct partition *p, const loom_entry *e, struct slice value, uint64_t how);
 void digest_add_edit(struct partition *p, loom_entry *e, uint64_t bytes);
 
-/* ---- checkpoint_keep.c ----------------------------------------------------------------------- */
+/* ---- checkpoint_preimage.c ------------------------------------------------------------------- */
 
 void checkpoint_preimage(struct partition *p, loom_entry *e);
-/* checkpoint_keep - before e is changed or removed: what it was belongs to the checkpoint under
- * way, and to the digest. */
+/* checkpoint_keep() must be called before e is changed or removed. It adds the entry's current
+ * state to any checkpoint or digest that is in progress. */
 static inline void checkpoint_keep(struct partition *p, loom_entry *e)
 {
     if (__builtin_expect(p->checkpointing, 0)) checkpoint_preimage(p, e);
     if (__builtin_expect((e->size_flags & ENTRY_DIGESTED) != p->digest_mark, 0))
         digest_add_entry(p, e);
 }
-/* checkpoint_fail - the checkpoint is cancelled or lost; the first reason stays. */
+/* checkpoint_fail() marks the checkpoint as canceled or failed. It keeps and returns the first
+ * error code. */
 int checkpoint_fail(struct store *store, int code);
 
 /* ---- watch.c ------------------------------------------------------------------------------ */
 
 struct watch {
-    struct index_node node;          /* first */
-    struct waiter *lines, *yielding; /* waiter.h */
+    struct index_node node; /* This member must be first. */
+    /* The key's wait queues, and the clients that yield to them (waiter.h). */
+    struct waiter *lines, *yielding;
     uint64_t version;
-    uint64_t turn_ends_ms; /* 0: no command has yielded to this turn */
+    /* Deadline of the blocked clients' priority, or 0 if no command has yielded yet. */
+    uint64_t turn_ends_ms;
     uint32_t n_called, n_announced;
-    uint32_t n_waiters[2]; /* as partition_waiting.n_keys */
+    uint32_t n_waiters[2]; /* Number of local waiters, indexed like partition_waiting.n_keys. */
     uint32_t refs;
     uint16_t key_bytes;
     uint8_t db;
     char key[];
 };
 
-/* waiters_wake - the key holds a value of this type now; NULL: a string, or nothing. */
 struct loom_type;
+/* waiters_wake() signals the first waiter of each matching queue after a write. `holds` is the type
+ * of the key's new value, or NULL for a string or a removed key. */
 void waiters_wake(const struct watch *watch, const struct loom_type *holds);
 void waiters_wake_all(const struct watch *watch);
-/* line_join, line_leave - of a waiter that has its watch. */
+/* waiter_enqueue() and waiter_dequeue() add a waiter to its queue and remove it. waiter->watch must
+ * be set. */
 void line_join(struct waiter *waiter);
 void line_leave(struct waiter *waiter);
 struct waiter *line_find(const struct watch *watch, uint64_t ticket);
-/* turn_step - a call or an announcement has just been counted off the watch. */
+/* waiter_priority_step() is called after the watch's count of signaled waiters or announced writes
+ * was decremented. It wakes the yielding clients if no waiter is signaled. */
 void turn_step(struct partition *p, struct watch *watch);
 void proxy_free(struct waiter *waiter);
-/* proxies_sweep - those go that are too old, or overdue. */
+/* proxies_sweep() removes the proxies that have timed out, and the proxies of clients that did not
+ * respond to a signal in time. */
 void proxies_sweep(struct partition *p, uint64_t now_ms);
 
-loom_entry *watch_entry(struct partition *p, const struct watch *watch); /* NULL: absent */
-struct watch *watch_find(const struct store_key *key);                   /* NULL: it has none */
+/* It returns NULL if the key is absent. */
+loom_entry *watch_entry(struct partition *p, const struct watch *watch);
+/* It returns NULL if the key is not watched. */
+struct watch *watch_find(const struct store_key *key);
 
 void watch_bump(struct partition *p, loom_entry *e, uint64_t hash, bool leaving);
-/* watch_tell - e has been written, or is leaving: its watchers must know. */
+/* watch_notify() notifies the watchers and blocked clients of e that it was written or is being
+ * removed. */
 static inline void watch_tell(struct partition *p, loom_entry *e, uint64_t hash, bool leaving)
 {
     if (p->watches.n > 0) watch_bump(p, e, hash, leaving);
@@ -251,14 +296,16 @@ static inline void watch_tell(struct partition *p, loom_entry *e, uint64_t hash,
         versions_forget(p->versions, slice_of(loom_entry_key(e), e->key_bytes),
                         store_db_logical(p->store, loom_entry_db(e)));
 }
-/* watch_changed - and so must the observer of changes. */
+/* watch_changed() calls watch_notify() and also notifies the observer of changes (observer.h). */
 static inline void watch_changed(struct partition *p, loom_entry *e, uint64_t hash, bool leaving)
 {
     watch_tell(p, e, hash, leaving);
     if (__builtin_expect(METRIC_READ(p->tells_changes), 0))
         observer_tell_change(p, &(struct slice){loom_entry_key(e), e->key_bytes});
 }
-/* watch_bump_all - those of a database; db < 0: those that are present, before all go at once. */
+/* watch_bump_all() invalidates all watches of a database and wakes their waiters. If db is
+ * negative, it invalidates the watches of all existing keys, and must be called before the keys are
+ * removed. */
 void watch_bump_all(struct partition *p, int db);
 
 #endif

@@ -1,11 +1,12 @@
-/* tier.c - the backend's instance and the threads around it, from start to end.  See tier.h. */
+/* This file starts and stops the storage backend and the tier's threads, and reports their status
+ * (see tier.h). */
 #include <time.h>
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
 #include "core/store/tier_private.h"
 
-#define READ_FAILURE_MS 60000u /* for so long a read that has failed is reported */
+#define READ_FAILURE_MS 60000u /* A failed read is reported in the status for this long. */
 
 /* ---- the backend ----------------------------------------------------------------------------- */
 
@@ -62,7 +63,7 @@ void tier_wait(struct tier *tier, pthread_cond_t *condition, uint32_t ms)
     pthread_cond_timedwait(condition, &tier->lock, &until);
 }
 
-/* ---- coming and going ------------------------------------------------------------------------ */
+/* ---- start and stop -------------------------------------------------------------------------- */
 
 int tier_open(struct store *store, const struct tier_settings *settings, struct error *error)
 {
@@ -127,7 +128,8 @@ void tier_close(struct store *store)
     tier_halt(store);
     tier_writes_cancel(tier);
     tier_backend_close(tier);
-    store->tier = NULL; /* entries that are freed from now on keep their places */
+    /* Entries that are freed from now on leave their values in the backend. */
+    store->tier = NULL;
     mem_free(MEM_OTHER, tier->released.all);
     mem_free(MEM_OTHER, tier->retired.all);
     pthread_cond_destroy(&tier->to_write);
@@ -137,7 +139,7 @@ void tier_close(struct store *store)
     mem_free(MEM_OTHER, tier);
 }
 
-/* ---- how it is ------------------------------------------------------------------------------- */
+/* ---- status ---------------------------------------------------------------------------------- */
 
 bool store_has_tier(const struct store *store) { return store->tier != NULL; }
 

@@ -1,25 +1,28 @@
-/* tier_cold.c - the entries that policies have given up, and the balance between hot, cold and
- * gone.  See tier.h.
+/* This file manages the cold entries, which the eviction policy no longer tracks. It decides when
+ * to demote hot entries and when to evict cold entries (see tier.h). The amount of memory to free
+ * is:
  *
- *   shortfall = headroom - pool - what queued writes will free - what the log is about to evict
- */
+ *   shortfall = headroom - pool - memory that queued writes will free - size of claimed victims */
 #include "core/base/clock.h"
 #include "core/store/tier_private.h"
 
 #define HEADROOM_MAX_BYTES (32 << 20)
-#define AHEAD_MAX_BYTES                                                                            \
-    (256 << 10)             /* demoted beyond the shortfall, so that writes come in batches */
-#define VALUE_MIN_BYTES 64u /* a smaller one is hardly larger than its locator */
+/* This much is demoted beyond the shortfall, so that backend writes are batched. */
+#define AHEAD_MAX_BYTES (256 << 10)
+/* A smaller value stays in memory, because it is hardly larger than its locator. */
+#define VALUE_MIN_BYTES 64u
 #define STEPS_PER_HOLD 64u
 #define STEPS_PER_CALL 1024u
-#define PASSED_MAX 64u   /* cold entries that may not be evicted, in one search */
-#define CLOCK_BUCKETS 16 /* of the index, in one step */
+/* One search for a victim skips at most this many cold entries that may not be evicted. */
+#define PASSED_MAX 64u
+#define CLOCK_BUCKETS 16 /* Number of index buckets that the CLOCK hand visits per step. */
 #define REST_MS 50u
 #define CATCH_UP_MS 50u
 
-/* ---- the list -------------------------------------------------------------------------------- */
+/* ---- the cold list --------------------------------------------------------------------------- */
 
-/* cold_charge - a value that is still being written does not count: so this never changes. */
+/* cold_charge() returns the memory that a cold entry counts for. It excludes a value that is still
+ * being written, so the result stays constant while the entry is cold. */
 static int64_t cold_charge(const loom_entry *e)
 {
     return (int64_t)(entry_locator(e) != NULL ? arena_charge(loom_entry_bytes(e))
@@ -66,7 +69,7 @@ loom_entry *cold_victim(struct partition *p)
     return NULL;
 }
 
-/* ---- sums ------------------------------------------------------------------------------------ */
+/* ---- totals ---------------------------------------------------------------------------------- */
 
 int64_t tier_headroom_bytes(const struct store *store)
 {
@@ -88,7 +91,8 @@ static bool is_far_over(const struct store *store)
            METRIC_READ(store->pool_bytes) < -tier_headroom_bytes(store);
 }
 
-/* cold_excess_bytes - beyond two thirds of the memory. */
+/* cold_excess_bytes() returns the amount by which cold entries exceed two thirds of the memory
+ * limit. */
 static int64_t cold_excess_bytes(const struct store *store)
 {
     int64_t bytes = -METRIC_READ(store->max_memory) / 3 * 2;
@@ -98,7 +102,8 @@ static int64_t cold_excess_bytes(const struct store *store)
     return bytes;
 }
 
-/* stored_excess_bytes - beyond all of the backend but for this part. */
+/* stored_excess_bytes() returns the amount by which the stored data exceeds the backend's capacity
+ * minus a reserve of 1/part. */
 static int64_t stored_excess_bytes(const struct tier *tier, int64_t part)
 {
     int64_t capacity = METRIC_READ(tier->capacity_bytes);
@@ -160,7 +165,8 @@ struct hand {
     loom_entry *found;
 };
 
-/* CLOCK (Corbato, 1968), over the index, for entries that no policy would give. */
+/* pass_hand() implements CLOCK (Corbato, 1968) over the index. It finds entries to demote when the
+ * eviction policy supplies none. */
 static void pass_hand(void *arg, loom_entry *e)
 {
     struct hand *hand = arg;
@@ -173,7 +179,8 @@ static void pass_hand(void *arg, loom_entry *e)
     else e->touch = (uint8_t)(e->touch - count + count / 2);
 }
 
-/* give_up - take a hot entry from its policy.  NULL: none was found in this step. */
+/* take_hot_victim() selects a hot entry to demote and removes it from its policy. It returns NULL
+ * if this step found none. */
 static loom_entry *give_up(struct partition *p)
 {
     struct loom_room room = {.struct_size = sizeof room, .items = 1};
@@ -181,7 +188,8 @@ static loom_entry *give_up(struct partition *p)
     struct hand hand = {p, NULL};
     bool drawn = true;
 
-    /* Under volatile-* those with and without an expiry leave in proportion. */
+    /* Under a volatile-* policy, keys with and without a TTL are demoted in proportion to their
+     * numbers. */
     if (random_below(&p->random, p->stats.n_items - p->tier.cold.n) < n_known)
         hand.found = policy_victim(p, &room, &hash, &drawn);
     if (hand.found == NULL) drawn = true;
@@ -219,12 +227,14 @@ static bool may_demote(const struct tier *tier)
     if (stored_excess_bytes(tier, 64) >= 0 || tier_hangs(tier, &tier->writer_since_ms) ||
         clock_boot_ms() < METRIC_READ(tier->paused_until_ms))
         return false;
-    /* The log evicts later: meanwhile small values must not all be taken from the policy. */
+    /* In a logged store, cold entries are evicted later, through the Raft log. Until then, demotion
+     * must not take all the small values away from the policy. */
     return !store->logged || !store_evicts(store) || is_far_over(store) ||
            cold_excess_bytes(store) < tier_headroom_bytes(store);
 }
 
-/* wants_more - of a shortfall that has been found; the queue is bounded. */
+/* should_demote_more() returns true if demotion should continue once a shortfall has been found. It
+ * keeps the write queue bounded. */
 static bool wants_more(const struct tier *tier)
 {
     int64_t headroom = tier_headroom_bytes(tier->store);
@@ -239,8 +249,9 @@ static int64_t hot_bytes(const struct partition *p)
     return p->entry_bytes - p->tier.cold_bytes - p->tier.writing_bytes;
 }
 
-/* pardon - once, a value whose command is still to be woken.  A large one would be the next again,
- * so its partition rests. */
+/* keep_awaited() keeps a fetched value hot, once, if the command that waits for it has not run yet.
+ * It returns true if it did so. A large value would immediately be selected again, so demotion in
+ * its partition pauses briefly. */
 static bool pardon(struct partition *p, loom_entry *e)
 {
     struct locator *locator = entry_locator(e);
@@ -260,14 +271,16 @@ static bool rests(const struct partition *p)
     return until_ms != 0 && clock_boot_ms() < until_ms;
 }
 
-/* demote_some - returns the steps that it counts as; 0: nothing hot is worth a search. */
+/* demote_some() demotes a batch of entries of p and returns the number of steps to count. It
+ * returns 0 if p has too little hot data to be worth searching. */
 static uint32_t demote_some(struct tier *tier, struct partition *p, uint64_t now_ms)
 {
     uint32_t n = 0;
 
     partition_lock(p, now_ms);
     uint64_t n_hot = p->stats.n_items - p->tier.cold.n - (uint64_t)p->claimed_items;
-    uint64_t n_most = n_hot / 16 + 1; /* then another partition may be the hottest */
+    /* After this many entries, another partition may have the most hot data. */
+    uint64_t n_most = n_hot / 16 + 1;
 
     while (n_hot > 0 && n < STEPS_PER_HOLD && n < n_most && !rests(p) &&
            (n == 0 || wants_more(tier))) {
@@ -313,7 +326,8 @@ static void shed_each(void *arg, loom_entry *e)
         cold_spare(p, e, entry_hash(p, e), true);
 }
 
-/* shed - values that were fetched leave again, or reads alone would fill the memory. */
+/* shed() drops fetched values from memory again. Without it, reads alone would fill the memory
+ * while the backend accepts no writes. */
 static void shed(struct store *store, uint64_t now_ms)
 {
     struct partition *p = hottest(store, &(struct partition_set){{0}});
@@ -325,9 +339,10 @@ static void shed(struct store *store, uint64_t now_ms)
     partition_unlock(p);
 }
 
-/* ---- the balance ----------------------------------------------------------------------------- */
+/* ---- balancing ------------------------------------------------------------------------------- */
 
-/* work_off - false: it is short of memory, and cannot go on. */
+/* free_memory() evicts surplus cold entries and demotes hot entries. It returns false if memory is
+ * still short and it cannot make progress. */
 static bool work_off(struct tier *tier, uint64_t now_ms, uint32_t *n_steps)
 {
     struct store *store = tier->store;
@@ -373,7 +388,8 @@ bool tier_balance(struct tier *tier, uint64_t now_ms)
     return n_steps >= STEPS_PER_CALL;
 }
 
-/* What comes out of a log has no client that could be held back: its thread waits instead. */
+/* A write from the Raft log has no client that could be throttled, so the applying thread waits for
+ * the tier's writer instead. */
 void tier_rebalance(struct store *store, uint64_t now_ms)
 {
     struct tier *tier = store->tier;

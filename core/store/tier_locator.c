@@ -1,11 +1,12 @@
-/* tier_locator.c - entries whose value has, or is getting, a place at the backend; and the labels
- * by which a backend's values are known again. */
+/* This file manages locators, which record where the storage backend keeps an entry's value. It
+ * also builds and parses the labels that identify the key of each value in the backend. */
 #include <string.h>
 
 #include "core/store/access.h"
 #include "core/store/tier_private.h"
 
-/* Nothing changes that a client, a checkpoint or a digest could see: the marks go along. */
+/* The rebuild is invisible to clients, checkpoints and digests, because the new entry keeps the
+ * marks of the old entry. */
 loom_entry *locator_rebuild(struct partition *p, loom_entry *e, const struct locator *locator,
                             uint64_t expires_ms)
 {
@@ -25,7 +26,8 @@ loom_entry *locator_rebuild(struct partition *p, loom_entry *e, const struct loc
     if (p->tracks) access_set(p, to, access_get(p, e));
     if (e == p->refused) METRIC_SET(p->refused, to);
     key_index_replace(&p->keys, e, to, key.hash);
-    arena_free(&p->arena, e, loom_entry_bytes(e)); /* its blob, if it had one, is the locator's */
+    /* The locator has taken over the old entry's blob, if it had one. */
+    arena_free(&p->arena, e, loom_entry_bytes(e));
     partition_recharge(p, (int64_t)entry_charge(to) - was);
     return to;
 }

@@ -1,11 +1,11 @@
-/* tier_private.h - what the tier's files share, and what the rest of this room calls.
+/* This header declares the internals of the storage tier that are shared within core/store.
  *
- * A place must not be dropped while it is read.  Readers outside a partition's lock are counted by
- * generation, and the writer drops what was released in one when its readers have gone: a grace
- * period, as in read-copy-update (McKenney and Slingwine, 1998).
+ * A location in the backend must not be dropped while it is being read. Readers that do not hold a
+ * partition's lock are counted per generation. The writer drops the locations released in a
+ * generation once all readers of that generation have finished. This is a grace period as in
+ * read-copy-update (McKenney and Slingwine, 1998).
  *
- * tier.lock is a leaf.  Functions that take a partition want its lock held.
- */
+ * tier.lock is a leaf lock. Functions that take a partition need its lock to be held. */
 #ifndef CORE_STORE_TIER_PRIVATE_H
 #define CORE_STORE_TIER_PRIVATE_H
 
@@ -14,12 +14,14 @@
 #include "core/store/store_private.h"
 #include "core/store/tier.h"
 
-#define TIER_BATCH 256u /* values in one call of the backend */
+#define TIER_BATCH 256u /* Maximum number of values per call to the backend. */
 
-/* What a backend keeps with a value; the key follows.  For this machine only. */
+/* The backend stores this label, followed by the key, with each value. The format is not portable
+ * between machines. */
 struct __attribute__((packed, may_alias)) label {
-    uint8_t version; /* LABEL_VERSION; LABEL_SEAL: no value's, see tier_warm.c */
-    uint8_t kind;    /* as in the entry: physical database and type */
+    /* LABEL_VERSION, or LABEL_SEAL for the seal of a clean shutdown (see tier_warm.c). */
+    uint8_t version;
+    uint8_t kind; /* Physical database and value type, as in loom_entry.kind. */
     uint32_t crc, raw_bytes;
     uint64_t expires_ms;
 };
@@ -43,18 +45,23 @@ struct tier {
     struct store *store;
     struct tier_settings settings;
     const struct loom_storage_ops *ops;
-    struct plugin_instance *instance; /* NULL: it has not started */
+    struct plugin_instance *instance; /* NULL while the backend is not started. */
     struct loom_storage_env env;
     uint64_t now_ms;
 
-    /* Relaxed. */
-    int64_t writing_bytes;     /* of memory, that queued writes will free */
-    int64_t fetching_bytes;    /* of memory, that fetches will take */
-    int64_t stored_bytes;      /* of the backend, queued writes included */
-    int64_t capacity_bytes;    /* less than max_stored after LOOM_E_NOSPACE */
-    uint64_t paused_until_ms;  /* writes, after a failure; this and the next by clock_boot_ms() */
-    uint64_t writer_since_ms;  /* in the backend; 0: it is not */
-    uint64_t readers_since_ms; /* some are, and none has come back; 0: none is */
+    /* The following members are relaxed atomics. */
+    int64_t writing_bytes;  /* Memory that the queued writes will free. */
+    int64_t fetching_bytes; /* Memory that the pending fetches will use. */
+    int64_t stored_bytes;   /* Space used in the backend, including queued writes. */
+    /* Usable backend space. It drops below max_stored_bytes after LOOM_E_NOSPACE. */
+    int64_t capacity_bytes;
+    /* Writes pause until this time after a failure. This and the following times come from
+     * clock_boot_ms(). */
+    uint64_t paused_until_ms;
+    /* Time when the writer entered the backend, or 0 if it is not in a call. */
+    uint64_t writer_since_ms;
+    /* Time since which reads are pending and none has completed, or 0 if none is pending. */
+    uint64_t readers_since_ms;
     uint64_t read_failed_ms;
     struct tier_status counts;
     bool stopping, is_recovering;
@@ -62,13 +69,14 @@ struct tier {
     pthread_mutex_t lock;
     pthread_cond_t to_write, to_read, written;
     struct tier_write *writes, **writes_last;
-    struct read_queue fetches, chores; /* for clients; for digests, which come second */
+    /* Reads for clients, and lower-priority reads for digests. */
+    struct read_queue fetches, chores;
     uint32_t n_reading;
     struct drops released;
     uint32_t generation, n_holds[2];
 
-    /* The writer's. */
-    struct drops retired; /* released in the generation before */
+    /* Only the writer thread uses the following members. */
+    struct drops retired; /* Locations released in the previous generation. */
     uint64_t shrunk_ms;
     bool may_save;
 
@@ -83,66 +91,85 @@ struct tier {
 int tier_backend_open(struct tier *tier, bool is_warm, struct error *error);
 void tier_backend_close(struct tier *tier);
 void tier_close(struct store *store);
-/* tier_charge - what a value takes of the backend. */
+/* tier_charge() returns the backend space that a value of this size uses. */
 int64_t tier_charge(const struct tier *tier, uint32_t key_bytes, uint32_t value_bytes);
-/* tier_hangs - since this moment, one of tier.*_since_ms. */
+/* tier_hangs() returns true if more than timeout_ms has passed since *since_ms, which is
+ * tier.writer_since_ms or tier.readers_since_ms. */
 bool tier_hangs(const struct tier *tier, const uint64_t *since_ms);
-/* tier_wait - with tier.lock held, for so long at most. */
+/* tier_wait() waits on a condition variable for at most ms milliseconds. The caller holds
+ * tier.lock. */
 void tier_wait(struct tier *tier, pthread_cond_t *condition, uint32_t ms);
 
 /* ---- tier_cold.c ----------------------------------------------------------------------------- */
 
-/* cold_add - a resident that no policy has; cold_remove - nor has one afterwards. */
+/* cold_add() appends an entry that no policy tracks to the cold list. cold_remove() removes an
+ * entry from the list, and cold_promote() also returns it to the policy. */
 void cold_add(struct partition *p, loom_entry *e);
 void cold_remove(struct partition *p, loom_entry *e);
 void cold_promote(struct partition *p, loom_entry *e);
-/* cold_victim - the oldest that the policy may evict, promoted: as if it had been drawn. */
+/* cold_victim() returns the oldest cold entry that may be evicted, or NULL. The entry is returned
+ * to the policy first, so that the caller can treat it like a fallback victim. */
 loom_entry *cold_victim(struct partition *p);
-/* cold_spare - a victim whose value the backend has already is demoted instead.  false: not so. */
+/* cold_demote_stored() demotes a victim instead of evicting it, if the backend already has its
+ * value. It returns true if it did so. */
 bool cold_spare(struct partition *p, loom_entry *e, uint64_t hash, bool drawn);
-/* tier_is_pressed - a partition without hot entries must give cold ones.  Until then the others
- * pay: what they evict frees a hundred times as much. */
+/* tier_is_pressed() returns true if a partition without hot entries must evict cold entries. Until
+ * then, other partitions evict instead, because a hot entry frees about a hundred times as much
+ * memory. */
 bool tier_is_pressed(const struct store *store);
-/* tier_has_surplus - cold keys must be evicted.  O(partitions), relaxed. */
+/* tier_has_surplus() returns true if cold keys must be evicted. It costs O(partitions) relaxed
+ * loads. */
 bool tier_has_surplus(const struct store *store);
-/* tier_coldest - of [first, first + n), less those in `empty`; NULL: none has cold entries. */
+/* tier_coldest() returns the partition in [first, first + n) with the most cold entries, skipping
+ * the partitions in `empty`. It returns NULL if none has cold entries. */
 struct partition *tier_coldest(struct store *store, uint32_t first, uint32_t n,
                                const struct partition_set *empty);
-/* tier_balance - demote, and without a log evict the surplus; a bounded step.  No lock held.
- * true: there is more to do. */
+/* tier_balance() does a bounded step of demoting entries. Unless the store is logged, it also
+ * evicts surplus cold entries. The caller holds no lock. It returns true if more work remains. */
 bool tier_balance(struct tier *tier, uint64_t now_ms);
-/* tier_rebalance - the same after a write; where that came out of a log, it may wait. */
+/* tier_rebalance() calls tier_balance() after a write. In a logged store it may also wait briefly
+ * for the writer thread. */
 void tier_rebalance(struct store *store, uint64_t now_ms);
 int64_t tier_headroom_bytes(const struct store *store);
 
 /* ---- tier_locator.c -------------------------------------------------------------------------- */
 
-/* locator_rebuild - a new entry, with this locator and expiry, takes e's place in the index.  e is
- * neither claimed nor cold.  NULL: no memory, nothing has changed. */
+/* locator_rebuild() replaces e in the index with a new entry that has this locator and expiry time.
+ * e must be neither claimed nor cold. If memory is exhausted, it returns NULL and nothing has
+ * changed. */
 loom_entry *locator_rebuild(struct partition *p, loom_entry *e, const struct locator *locator,
                             uint64_t expires_ms);
-/* locator_attach - the value is in memory now, or with NULL no more; takes over the hold. */
+/* locator_attach() sets the in-memory copy of the value and takes over the caller's reference to
+ * blob. A NULL blob drops the in-memory copy. */
 void locator_attach(struct partition *p, loom_entry *e, struct loom_blob *blob);
-/* locator_load - read an offloaded value into memory now.  Errors as value_read(). */
+/* locator_load() reads an offloaded value into memory synchronously. It returns the errors of
+ * value_read(). */
 int locator_load(struct partition *p, loom_entry *e);
-/* locator_stored_bytes - what the backend is charged for e. */
+/* locator_stored_bytes() returns the backend space that the value of e uses. */
 int64_t locator_stored_bytes(const struct partition *p, const loom_entry *e);
-/* locator_release - give up its place, if it has one. */
+/* locator_release() releases the entry's location in the backend, if it has one. */
 void locator_release(struct partition *p, loom_entry *e);
-/* label_of - of an entry that has a locator; into room for the label and the key. */
+/* label_of() writes the label and the key of an entry that has a locator to ret, which must be
+ * large enough for both. It returns their total length. */
 uint32_t label_of(loom_entry *e, char *ret);
-/* label_key - the key that one of this version names.  false: it is none. */
+/* label_key() extracts the key from the label in io. It returns false if the label is malformed or
+ * has another version. */
 bool label_key(const struct store *store, const struct loom_io *io, struct store_key *ret);
-/* locator_find - NULL: the key is absent, or its entry has no locator. */
+/* locator_find() returns the key's entry, or NULL if the key is absent or the entry has no
+ * locator. */
 loom_entry *locator_find(const struct store_key *key);
 
 /* ---- tier_write.c ---------------------------------------------------------------------------- */
 
-/* tier_offload - queue the value of an entry that is neither cold nor claimed, nor an object, and
- * has no place.  Returns the entry, which may have moved; without room it is as it was. */
+/* tier_offload() queues the value of e for writing to the backend. e must not be cold, claimed, an
+ * object or already stored. It returns the entry, which may have moved. If the backend is full or
+ * memory is exhausted, the entry is unchanged. */
 loom_entry *tier_offload(struct partition *p, loom_entry *e);
+/* tier_release() queues a location to be dropped from the backend once its readers have
+ * finished. */
 void tier_release(struct tier *tier, struct drop drop);
-/* tier_write_step - [writer] one batch of drops and one of puts.  false: there was nothing. */
+/* tier_write_step() sends one batch of drops and one batch of writes to the backend. It returns
+ * false if there was nothing to do. Only the writer thread calls it. */
 bool tier_write_step(struct tier *tier);
 void tier_writes_cancel(struct tier *tier);
 int tier_moved(const struct loom_host *host, const struct loom_io *from, uint64_t to);
@@ -150,15 +177,18 @@ void *tier_writer_main(void *tier);
 
 /* ---- tier_read.c ----------------------------------------------------------------------------- */
 
-/* tier_read_locked - e's value, as it is stored, into so many bytes.  Errors as value_read(). */
+/* tier_read_locked() reads the stored form of the offloaded value of e into `to`, which must be
+ * large enough. It returns the errors of value_read(). */
 int tier_read_locked(struct partition *p, loom_entry *e, char *to);
-/* tier_hold - a blob of the value's length, but without its bytes: they can be read without the
- * lock while it lives, whatever becomes of e.  NULL: no memory. */
+/* tier_hold() returns a blob that has the length of the offloaded value but not its bytes. While
+ * that blob exists, tier_read_hold() can read the bytes without the partition's lock, even if e is
+ * changed or removed. It returns NULL if memory is exhausted. */
 struct loom_blob *tier_hold(struct partition *p, loom_entry *e);
 bool tier_is_hold(const struct loom_blob *blob);
 int tier_read_hold(const struct loom_blob *hold, char *to);
-/* tier_read_later - done() is called once, without a lock, and borrows the bytes; rc is as of
- * tier_read_hold(), or LOOM_E_CANCELLED.  LOOM_E_NOMEM: it is not. */
+/* tier_read_later() queues a background read of the value of e. done() is called once, without any
+ * lock, and borrows the bytes. Its rc is a result of tier_read_hold() or LOOM_E_CANCELLED. If the
+ * function returns LOOM_E_NOMEM, done() is not called. */
 int tier_read_later(struct partition *p, loom_entry *e,
                     void (*done)(void *arg, int rc, struct slice value), void *arg);
 void tier_reads_cancel(struct tier *tier);
@@ -166,7 +196,8 @@ void *tier_reader_main(void *tier);
 
 /* ---- tier_warm.c ----------------------------------------------------------------------------- */
 
-/* tier_recover - [writer] An error: the backend does not run any more. */
+/* tier_recover() performs the warm start on the writer thread. After an error, the backend is no
+ * longer running. */
 int tier_recover(struct tier *tier, struct error *error);
 
 #endif

@@ -1,5 +1,5 @@
-/* tier_read.c - values come back from the backend: fetched by the readers for commands that wait,
- * or read by the thread that wants them. */
+/* This file reads values from the storage backend. Reader threads fetch values for waiting
+ * commands, and other threads can read a value synchronously. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -9,11 +9,11 @@
 #include "core/base/mem.h"
 #include "core/store/tier_private.h"
 
-#define FETCHES_MAX 4096u /* that wait for a reader */
+#define FETCHES_MAX 4096u /* Maximum number of fetches queued for the reader threads. */
 #define READS_PER_CALL 16u
 #define APPLY_TRIES 3u
 
-/* A place that is not dropped while this lives. */
+/* A hold keeps a location in the backend from being dropped while the hold exists. */
 struct tier_hold {
     struct loom_blob blob;
     struct tier *tier;
@@ -25,13 +25,14 @@ struct tier_read {
     struct tier_read *next;
     struct tier_hold *hold;
     struct loom_blob *value;
-    void (*done)(void *arg, int rc, struct slice value); /* NULL: a fetch, of this key */
+    /* The callback of a background read, or NULL if this is a fetch for `key`. */
+    void (*done)(void *arg, int rc, struct slice value);
     void *arg;
     struct store_key key;
     char name[];
 };
 
-/* ---- asking the backend ---------------------------------------------------------------------- */
+/* ---- backend calls --------------------------------------------------------------------------- */
 
 static struct tier_hold hold_of(struct partition *p, loom_entry *e)
 {
@@ -64,7 +65,8 @@ static void get_values(struct tier *tier, struct loom_io *const *all, size_t n)
     pthread_mutex_unlock(&tier->lock);
 }
 
-/* judge_read - 0, LOOM_E_CORRUPT, LOOM_E_NOMEM or LOOM_E_IO. */
+/* check_read() verifies the checksum of a completed read, updates the statistics and logs a
+ * failure. It returns 0, LOOM_E_CORRUPT, LOOM_E_NOMEM or LOOM_E_IO. */
 static int judge_read(const struct tier_hold *hold, const char *value, int rc)
 {
     struct tier *tier = hold->tier;
@@ -97,7 +99,9 @@ static bool is_recovering(const struct tier *tier)
     return __atomic_load_n(&tier->is_recovering, __ATOMIC_ACQUIRE);
 }
 
-/* read_to_apply - it waits as long as it takes, and must not fail: other replicas do not. */
+/* read_to_apply() reads a value that a Raft log entry needs, without a timeout. The command
+ * succeeds on the other replicas and must not fail here, so repeated read errors end the
+ * process. */
 static int read_to_apply(const struct tier_hold *hold, char *to)
 {
     const struct tier_settings *s = &hold->tier->settings;
@@ -198,7 +202,7 @@ static enum tier_value fetch_begin(const struct store_key *key, loom_entry *e)
 
     if (locator->is_fetching) return TIER_COMING;
     if (locator->is_unreadable) {
-        locator->is_unreadable = false; /* the next command tries again */
+        locator->is_unreadable = false; /* The next command tries the fetch again. */
         return TIER_FAILED;
     }
     if (METRIC_READ(tier->fetches.n) >= FETCHES_MAX || tier_is_behind(tier->store) ||
@@ -206,7 +210,8 @@ static enum tier_value fetch_begin(const struct store_key *key, loom_entry *e)
         return TIER_COMING;
     struct tier_read *read = read_new(key->partition, e, key->key.bytes);
 
-    if (read == NULL) return TIER_READY; /* the command finds out for itself */
+    /* Without memory for a fetch, the command reads the value itself and gets any error. */
+    if (read == NULL) return TIER_READY;
     read->key = *key;
     read->key.key.at = memcpy(read->name, key->key.at, key->key.bytes);
     locator->is_fetching = true;
@@ -234,7 +239,8 @@ enum tier_value tier_fetch(const struct store_key *key, int64_t *budget_bytes, u
 
 /* ---- the readers ----------------------------------------------------------------------------- */
 
-/* settle_fetch - compaction may have moved the value meanwhile: then it is asked for again. */
+/* finish_fetch() attaches a fetched value to its entry. If compaction has moved the value in the
+ * meantime, the result is discarded and the command fetches it again. */
 static void settle_fetch(struct tier_read *read, int rc)
 {
     struct partition *p = read->key.partition;
@@ -248,7 +254,8 @@ static void settle_fetch(struct tier_read *read, int rc)
         bool is_lost = rc == LOOM_E_IO || rc == LOOM_E_CORRUPT;
 
         if (rc == 0 && entry_is_cold(e)) {
-            policy_miss(p, read->key.key.hash); /* to the policy it is a miss, and its write */
+            /* The policy sees the fetch as a miss followed by an insert. */
+            policy_miss(p, read->key.key.hash);
             cold_promote(p, e);
         }
         locator->is_awaited = rc == 0;
@@ -270,7 +277,8 @@ static void read_end(struct tier_read *read, int rc)
     mem_free(MEM_BUFFER, read);
 }
 
-/* take_reads - a reader's share, so that all are at the disk at once.  tier.lock is held. */
+/* take_reads() dequeues one reader's share of the pending reads, so that all readers use the disk
+ * in parallel. The caller holds tier.lock. */
 static size_t take_reads(struct tier *tier, struct tier_read *ret[READS_PER_CALL])
 {
     struct read_queue *queue = tier->fetches.n > 0 ? &tier->fetches : &tier->chores;

@@ -1,10 +1,10 @@
-/* tier_warm.c - the warm start of a store without a log.
+/* This file implements the warm start, in which a store without a Raft log reloads its keys from
+ * the storage backend.
  *
- * While a node runs, the backend has values that were overwritten or deleted a moment ago; after a
- * crash they would come back.  So only a clean stop counts: it ends with a seal, a label that sums
- * up all the others.  A start takes the values if the sum is right, and breaks the seal before it
- * serves a client.
- */
+ * While a node runs, the backend still has values that were recently overwritten or deleted, and
+ * they would reappear after a crash. A warm start therefore requires a clean shutdown. The shutdown
+ * ends by writing a seal, which is a label with a checksum of all other labels. The next start
+ * accepts the values if the checksum matches, and deletes the seal before it serves any client. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -14,11 +14,11 @@
 #include "core/store/tier_private.h"
 #include "core/store/types.h"
 
-#define SAVE_BUCKETS 16 /* of the index, between two batches */
+#define SAVE_BUCKETS 16 /* Number of index buckets scanned between two write batches. */
 #define PROGRESS_MS 1000u
 
 struct __attribute__((packed)) seal {
-    uint8_t version; /* LABEL_SEAL */
+    uint8_t version; /* Always LABEL_SEAL. */
     uint8_t db_map[STORE_DBS];
     uint64_t types_hash, sum;
 };
@@ -28,7 +28,8 @@ static uint64_t hash_label(const char *label, uint32_t label_bytes, uint32_t val
     return hash_key(label, label_bytes, 0, value_bytes);
 }
 
-/* hash_types - an entry knows its type by a number, which another build or plugin may change. */
+/* hash_types() returns a hash of the registered data types. An entry identifies its type by a
+ * number, which may differ with another build or other plugins. */
 static uint64_t hash_types(void)
 {
     uint64_t hash = 0;
@@ -53,7 +54,7 @@ static void save_each(void *arg, loom_entry *e)
     const struct locator *locator = entry_locator(e);
 
     if (loom_entry_type(e) == LOOM_TYPE_OBJECT || entry_expired(e, p->now_ms)) return;
-    /* A value whose expiry has changed since it was put is put again. */
+    /* A value is written again if its expiry time has changed since it was written. */
     if (locator != NULL && locator->is_mislabelled && (locator->blob || locator_load(p, e) == 0))
         locator_release(p, e);
     if (locator != NULL && (locator->place != 0 || locator->is_writing)) return;
@@ -69,7 +70,8 @@ static void sum_each(void *arg, loom_entry *e)
 
     if (locator == NULL || locator->place == 0) return;
     if (locator->is_mislabelled) {
-        locator_release(s->p, e); /* there was no time for it, and no command comes */
+        /* There was no time to rewrite this value, and no more commands run, so it is dropped. */
+        locator_release(s->p, e);
         return;
     }
     s->sum += hash_label(s->label, label_of(e, s->label), locator->bytes);
@@ -100,7 +102,7 @@ static void save_values(struct tier *tier, struct saving *s, uint64_t until_ms)
     }
 }
 
-/* A table that is shrinking may show an entry twice: it is brought to rest first. */
+/* A scan of a shrinking table may visit an entry twice, so any rehashing is completed first. */
 static void sum_values(struct tier *tier, struct saving *s)
 {
     for (uint32_t i = 0; i < tier->store->n_partitions; i++) {
@@ -138,7 +140,8 @@ int tier_save(struct store *store, uint32_t within_ms, uint64_t *ret_n_keys, str
     struct saving *s = mem_zalloc(MEM_OTHER, sizeof *s);
 
     if (s == NULL) return error_set(error, LOOM_E_NOMEM, "no memory");
-    METRIC_SET(tier->counts.write_failure, 0); /* one more try */
+    /* Clear any earlier write failure to try once more. */
+    METRIC_SET(tier->counts.write_failure, 0);
     write_all(tier);
     save_values(tier, s, clock_boot_ms() + within_ms);
     while (tier_write_step(tier)) continue;
@@ -159,9 +162,10 @@ int tier_save(struct store *store, uint32_t within_ms, uint64_t *ret_n_keys, str
 struct finding {
     struct tier *tier;
     uint64_t sum, n_keys, said_ms;
-    bool has_typed_values; /* A string has the same number with every set of types. */
+    /* True if a value is not a string. Strings have the same type number with any set of types. */
+    bool has_typed_values;
     struct seal seal;
-    struct loom_io seal_io; /* place 0: there is none */
+    struct loom_io seal_io; /* Location of the seal. Its `place` is 0 if no seal was found. */
 };
 
 static int insert_found(const struct store_key *key, const struct loom_io *io)
@@ -225,7 +229,8 @@ static bool needs_other_types(const struct finding *f)
            f->seal.types_hash != hash_types();
 }
 
-/* take_found - NULL, or why not. */
+/* accept_recovered() validates the seal, deletes it and restores the database mapping. It returns
+ * NULL on success, or the reason why the values cannot be used. */
 static const char *take_found(struct tier *tier, struct finding *f)
 {
     struct partition_set all = {{0}};
@@ -251,7 +256,9 @@ static int refuse_found(void *to, const struct loom_io *io)
     return LOOM_E_CORRUPT;
 }
 
-/* begin_empty - an instance that is not warm wipes all at once; the one after it can be saved. */
+/* begin_empty() discards all recovered values. It first restarts the backend with is_warm false,
+ * which wipes it. It then restarts it with is_warm true, so that the next shutdown can save
+ * values. */
 static int begin_empty(struct tier *tier, struct error *error)
 {
     struct store *store = tier->store;

@@ -1,4 +1,5 @@
-/* tier_write.c - the writer: values go to the backend, and places that no entry has go back. */
+/* This file implements the tier's writer thread. It writes values to the storage backend and drops
+ * the locations that no entry uses any more. */
 #include <string.h>
 
 #include "core/base/clock.h"
@@ -8,22 +9,26 @@
 #include "core/store/tier_private.h"
 
 #define BATCH_BYTES (4u << 20)
-#define BATCH_PART 256u /* of the capacity, at most: compaction frees room between batches */
+/* A batch is at most 1/256 of the capacity, because compaction frees space between batches. */
+#define BATCH_PART 256u
 #define TICK_MS 100u
-#define PAUSE_MS 1000u   /* after a write has failed */
-#define REGROW_MS 10000u /* between two tries whether a full disk has more room */
+#define PAUSE_MS 1000u /* Writes pause for this long after a failure. */
+/* Interval between attempts to use more space after the disk was full. */
+#define REGROW_MS 10000u
 
 struct tier_write {
     struct tier_write *next;
     struct partition *partition;
-    struct loom_blob *blob; /* held: by it the entry is known again */
+    /* A reference to the value. It also identifies the entry when the write completes. */
+    struct loom_blob *blob;
     struct loom_io io;
     char label[];
 };
 
 /* ---- queueing -------------------------------------------------------------------------------- */
 
-/* with_locator - e, whose value is in a blob of its locator.  NULL: no memory. */
+/* with_locator() converts e to an entry that has a locator and its value in the locator's blob. It
+ * returns the entry, or NULL if memory is exhausted. */
 static loom_entry *with_locator(struct partition *p, loom_entry *e)
 {
     const struct loom_value v = entry_value(e);
@@ -79,7 +84,7 @@ loom_entry *tier_offload(struct partition *p, loom_entry *e)
     return to;
 }
 
-/* The list is no longer than the backend has places. */
+/* The list of released locations is bounded by the number of values in the backend. */
 void tier_release(struct tier *tier, struct drop drop)
 {
     struct drops *drops = &tier->released;
@@ -98,7 +103,8 @@ void tier_release(struct tier *tier, struct drop drop)
 
 /* ---- dropping -------------------------------------------------------------------------------- */
 
-/* may_drop - those that are retired; where there are none, the released ones become so. */
+/* may_drop() returns true if there are retired locations and no reader can still use them. If none
+ * is retired, it first retires the released locations and starts a new generation. */
 static bool may_drop(struct tier *tier)
 {
     pthread_mutex_lock(&tier->lock);
@@ -114,7 +120,8 @@ static bool may_drop(struct tier *tier)
     return may;
 }
 
-/* All of them, before more is put: their room has been promised to others. */
+/* drop_retired() drops all retired locations. This must happen before further writes, because their
+ * space is already counted as free. */
 static bool drop_retired(struct tier *tier)
 {
     struct loom_io ios[TIER_BATCH], *all[TIER_BATCH];
@@ -138,9 +145,10 @@ static bool drop_retired(struct tier *tier)
     return true;
 }
 
-/* ---- putting --------------------------------------------------------------------------------- */
+/* ---- writing --------------------------------------------------------------------------------- */
 
-/* settle_write - its entry hears how it went, if it still waits for that. */
+/* finish_write() stores the result of a write in its entry, if the entry still has that value.
+ * Otherwise it releases the location that was written. */
 static void settle_write(struct tier *tier, struct tier_write *write)
 {
     const struct label *label = (const void *)write->label;
@@ -163,7 +171,8 @@ static void settle_write(struct tier *tier, struct tier_write *write)
         if (entry_is_cold(e)) locator_attach(p, e, NULL);
         room_return_all(p);
     } else {
-        if (is_wanted && entry_is_cold(e)) cold_promote(p, e); /* to be given up again */
+        /* The write failed. Make the entry hot, so that it is demoted again later. */
+        if (is_wanted && entry_is_cold(e)) cold_promote(p, e);
         TIER_COUNT(tier, stored_bytes, -tier_charge(tier, key.key.bytes, io->value_bytes));
         if (io->result == 0)
             tier_release(tier, (struct drop){io->place, io->label_bytes, io->value_bytes});
@@ -174,8 +183,9 @@ static void settle_write(struct tier *tier, struct tier_write *write)
     mem_free(MEM_BUFFER, write);
 }
 
-/* judge_batch - a disk that is full before its capacity gets a smaller one; but not at the first
- * refusal, nor while readers keep room from going back. */
+/* check_batch() records and logs the result of a write batch. If the disk is full before the
+ * configured capacity is reached, it lowers the capacity. It does not do so on the first failure,
+ * or while readers prevent space from being freed. */
 static void judge_batch(struct tier *tier, int failure)
 {
     const char *name = tier->settings.backend->name;
@@ -240,7 +250,8 @@ static void put_writes(struct tier *tier, struct tier_write *const *writes, size
             TIER_COUNT(tier, counts.written_bytes, all[i]->value_bytes);
         }
     }
-    /* Before the entries come back, or they would be given up again at once. */
+    /* Pause before the failed entries become hot again, or they would be demoted again
+     * immediately. */
     if (failure != 0) METRIC_SET(tier->paused_until_ms, clock_boot_ms() + PAUSE_MS);
     for (size_t i = 0; i < n; i++) settle_write(tier, writes[i]);
     judge_batch(tier, failure);
@@ -290,7 +301,8 @@ int tier_moved(const struct loom_host *host, const struct loom_io *from, uint64_
 
 /* ---- the thread ------------------------------------------------------------------------------ */
 
-/* tick_backend - true: there is more to do. */
+/* tick_backend() runs the backend's periodic maintenance and gradually restores a lowered capacity.
+ * It returns true if the backend has more work. */
 static bool tick_backend(struct tier *tier, uint64_t now_ms)
 {
     int64_t most = (int64_t)tier->settings.max_stored_bytes;

@@ -1,4 +1,4 @@
-/* types.c - see types.h. */
+/* This file implements the registry of value types (see types.h). */
 #include "core/store/types.h"
 
 #include <string.h>

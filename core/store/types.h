@@ -1,9 +1,10 @@
-/* types.h - the types of value that this node knows, and which of them an entry holds.
+/* This header declares the registry of value types and the functions that determine the type of an
+ * entry.
  *
- * An entry's kind has four bits: two are strings, one says "an object, which knows its type", and
- * the others are given to the types' packed forms in the order of registration.  Those numbers
- * never leave the process: snapshots and digests carry names.
- */
+ * An entry has four bits for its type. Two of the values denote strings, and one denotes an object,
+ * which stores its own type. The other values are assigned to the packed encodings of the types in
+ * order of registration. These numbers never leave the process, because snapshots and digests use
+ * type names. */
 #ifndef CORE_STORE_TYPES_H
 #define CORE_STORE_TYPES_H
 
@@ -13,18 +14,22 @@
 
 #define TYPES_NAME_MAX 31u
 
-/* types_register - [init]  LOOM_E_LIMIT: too many; LOOM_E_INVALID: the name is taken or too long,
- * the version is above 255, or an object lacks a function. */
+/* types_register() adds a type during initialization.
+ * Errors: LOOM_E_LIMIT if there are too many types. LOOM_E_INVALID if the name is taken or too
+ * long, the version is above 255, or an object type lacks a required function. */
 int types_register(const struct loom_type *type);
-const struct loom_type *types_at(size_t i);            /* NULL: there are no more */
-const struct loom_type *types_find(struct slice name); /* NULL: unknown */
-/* types_kind - of its packed form; type NULL: LOOM_TYPE_STRING. */
+const struct loom_type *types_at(size_t i);            /* It returns NULL past the last type. */
+const struct loom_type *types_find(struct slice name); /* It returns NULL for an unknown name. */
+/* types_kind() returns the number of the type's packed encoding, or LOOM_TYPE_STRING if type is
+ * NULL. */
 uint8_t types_kind(const struct loom_type *type);
 
-/* With the partition's lock held.  value_type - NULL: a string. */
+/* value_type() returns the type of an entry's value, or NULL for a string. This and the following
+ * functions need the partition's lock. */
 const struct loom_type *value_type(loom_entry *e);
 const char *value_type_name(loom_entry *e);
-/* value_hash - of all of a value, the same on every replica: O(its size).  Errors as value_read. */
+/* value_hash() computes a hash of the whole value that is the same on every replica. It costs
+ * O(size of the value) and returns the errors of value_read(). */
 int value_hash(struct partition *p, loom_entry *e, uint64_t seed, uint64_t *ret);
 
 #endif

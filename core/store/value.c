@@ -1,4 +1,5 @@
-/* value.c - how a value is kept: behind its key, as a blob, or compressed; and reading it back. */
+/* This file stores, reads and edits values. A value is stored inline after its key or in a blob,
+ * and may be compressed. */
 #include <lz4.h>
 #include <string.h>
 
@@ -7,9 +8,10 @@
 #include "core/store/object.h"
 #include "core/store/tier_private.h"
 
-/* Compressing happens under the partition's lock; 256 KiB take LZ4 about half a millisecond. */
+/* Larger values are not compressed, because compression runs under the partition's lock. LZ4 needs
+ * about half a millisecond for 256 KiB. */
 #define PACK_MAX (256u << 10)
-#define LZ4_HEAD sizeof(uint32_t) /* the raw length stands before the block */
+#define LZ4_HEAD sizeof(uint32_t) /* The uncompressed length precedes the LZ4 block. */
 
 uint64_t value_blob_charge(const struct loom_blob *blob)
 {
@@ -18,9 +20,10 @@ uint64_t value_blob_charge(const struct loom_blob *blob)
     return object != NULL ? object->charge : blob_charge(blob);
 }
 
-/* ---- on the way in --------------------------------------------------------------------------- */
+/* ---- storing --------------------------------------------------------------------------------- */
 
-/* try_lz4 - NULL: it is kept as it is; else *v lies in that blob now. */
+/* try_lz4() compresses *v into a new blob, points *v at it and returns the blob. It returns NULL if
+ * the value stays uncompressed. */
 static struct loom_blob *try_lz4(const struct store *store, struct loom_value *v)
 {
     uint32_t raw = (uint32_t)v->bytes;
@@ -59,7 +62,7 @@ int value_pack(const struct store *store, const struct store_put *put, struct lo
     return ret->blob != NULL ? 0 : LOOM_E_NOMEM;
 }
 
-/* ---- on the way out -------------------------------------------------------------------------- */
+/* ---- reading --------------------------------------------------------------------------------- */
 
 static uint32_t raw_bytes_in(const char *block)
 {
@@ -88,7 +91,8 @@ int value_unpack(uint8_t type, struct value_view *view)
     return 0;
 }
 
-/* read_offloaded - the entry stays as it is: a walk over all values must not bring them all in. */
+/* read_offloaded() reads an offloaded value into a temporary buffer. It leaves the entry unchanged,
+ * so that a scan of all values does not load them all into memory. */
 static __attribute__((cold)) int read_offloaded(struct partition *p, loom_entry *e,
                                                 struct value_view *view)
 {
@@ -134,7 +138,8 @@ void value_account_compressed(struct partition *p, loom_entry *e, int sign)
 
 /* ---- editing --------------------------------------------------------------------------------- */
 
-/* edit_in_place - the writable bytes, or NULL when the value has to move. */
+/* edit_in_place() resizes the value where it is and returns its writable bytes. It returns NULL if
+ * the value has to move. */
 static char *edit_in_place(struct partition *p, loom_entry *e, uint64_t bytes)
 {
     struct loom_blob *blob = entry_value(e).blob;
@@ -142,8 +147,9 @@ static char *edit_in_place(struct partition *p, loom_entry *e, uint64_t bytes)
     if (loom_entry_type(e) != LOOM_TYPE_STRING || entry_locator(e) != NULL) return NULL;
     if (blob != NULL) {
         if (bytes > blob_room(blob) || bytes <= p->store->inline_max) return NULL;
-        checkpoint_keep(p, e); /* perhaps by holding the blob */
-        if (__atomic_load_n(&blob->refs, __ATOMIC_ACQUIRE) != 1) return NULL; /* in use elsewhere */
+        checkpoint_keep(p, e); /* The checkpoint may take a reference to the blob. */
+        /* A shared blob must not be modified. */
+        if (__atomic_load_n(&blob->refs, __ATOMIC_ACQUIRE) != 1) return NULL;
         if (bytes > blob->bytes) memset(loom_blob_at(blob) + blob->bytes, 0, bytes - blob->bytes);
         blob->bytes = bytes;
         return loom_blob_at(blob);
@@ -158,7 +164,8 @@ static char *edit_in_place(struct partition *p, loom_entry *e, uint64_t bytes)
     return loom_entry_value(e);
 }
 
-/* edit_room - a blob gets a little room to grow: APPEND in a loop would copy it each time. */
+/* edit_capacity() returns the blob size for an edited value. An existing value gets spare capacity,
+ * so that repeated APPEND commands do not copy it each time. */
 static uint64_t edit_room(const loom_entry *e, uint64_t bytes)
 {
     return bytes + (e != NULL ? bytes / 8 : 0);
@@ -174,7 +181,8 @@ static int edit_dry_run(const struct store_key *key, loom_entry *e, uint64_t byt
     return LOOM_E_CANCELLED;
 }
 
-/* edit_install - a blob's bytes become the value of *e, or of a new key; its expiry stays. */
+/* edit_install() makes the content of blob the value of *e, or of a new key if *e is NULL. The
+ * expiry time is kept. */
 static int edit_install(const struct store_key *key, loom_entry **e, struct loom_blob *blob)
 {
     const struct loom_value v = {.at = loom_blob_at(blob),
@@ -189,7 +197,7 @@ static int edit_install(const struct store_key *key, loom_entry **e, struct loom
     return rc;
 }
 
-/* edit_copy - so many bytes: those of e's value, if there is one, and zeros. */
+/* edit_copy() fills `bytes` bytes at `to` with the value of e, if any, followed by zeros. */
 static int edit_copy(struct partition *p, loom_entry *e, char *to, uint64_t bytes)
 {
     struct value_view old = {0};
@@ -203,7 +211,7 @@ static int edit_copy(struct partition *p, loom_entry *e, char *to, uint64_t byte
     return 0;
 }
 
-/* edit_moving - a new place of the right size. */
+/* edit_moving() copies the value to a new allocation of the requested size. */
 static int edit_moving(const struct store_key *key, loom_entry **e, uint64_t bytes)
 {
     struct partition *p = key->partition;
@@ -244,7 +252,8 @@ int partition_edit(const struct store_key *key, loom_entry *e, uint64_t bytes, c
     return 0;
 }
 
-/* write_into_spare - part ends the value: it moves up in its blob, and the old bytes go before. */
+/* write_into_spare() builds the new value in `spare`, the blob that contains `part`. `part` is the
+ * end of the new value. It is moved to its offset, and the old bytes are copied in front of it. */
 static int write_into_spare(const struct store_key *key, loom_entry *e, uint64_t offset,
                             struct slice part, struct loom_blob *spare)
 {

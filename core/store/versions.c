@@ -1,4 +1,4 @@
-/* versions.c - see versions.h. */
+/* This file implements the replicated version table for WATCH (see versions.h). */
 #include "core/store/versions.h"
 
 #include <string.h>
@@ -13,8 +13,8 @@
 #define HEAD_BYTES 13u
 
 struct versions_slot {
-    uint64_t key;   /* hash of the name, and the database in DB_MASK */
-    uint64_t since; /* clock << 1 | EXISTS; 0: the slot is free */
+    uint64_t key;   /* Hash of the key name, with the database in the DB_MASK bits. */
+    uint64_t since; /* clock << 1 | EXISTS, or 0 if the slot is free. */
 };
 
 static uint64_t key_of_name(struct slice name, uint8_t db)
@@ -29,7 +29,7 @@ static uint32_t generation_home(const struct versions_generation *g, uint64_t ke
     return (uint32_t)(key * g->multiplier >> (64 - __builtin_ctz(g->room)));
 }
 
-/* generation_probe - the key's slot, or the free one where it would be. */
+/* generation_probe() returns the slot of the key, or the free slot where it would be inserted. */
 static struct versions_slot *generation_probe(const struct versions_generation *g, uint64_t key)
 {
     uint32_t i = generation_home(g, key);
@@ -62,7 +62,8 @@ static int generation_add(struct versions_generation *g, struct versions_slot sl
     return 0;
 }
 
-/* generation_remove - slots that may not stay behind a gap move up (Knuth, 6.4, algorithm R). */
+/* generation_remove() removes a key and moves later slots back to close the gap in their probe
+ * sequence (Knuth, section 6.4, algorithm R). */
 static void generation_remove(struct versions_generation *g, uint64_t key)
 {
     if (generation_since(g, key) == 0) return;
@@ -84,7 +85,8 @@ static void generation_remove_db(struct versions_generation *g, int db, bool abs
 
         while (slot->since != 0 && (absent_too || (slot->since & EXISTS)) &&
                (db < 0 || (int)(slot->key & DB_MASK) == db))
-            generation_remove(g, slot->key); /* another key may move into the slot */
+            /* Another key may move into this slot, hence the loop. */
+            generation_remove(g, slot->key);
     }
 }
 

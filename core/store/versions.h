@@ -1,56 +1,69 @@
-/* versions.h - versions of watched keys that come from a log: the same on every member of a group.
+/* The version table implements WATCH for a logged store. It is the same on every member of a Raft
+ * group.
  *
- *   WATCH k is applied    k is noted, unless it is; the client is told the table's clock
- *   k changes             k is forgotten
- *   EXEC is applied       it runs if k is noted, and was when the clock said that
+ *   WATCH k is applied    k is added unless present, and the client gets the table's clock
+ *   k is written          k is removed from the table
+ *   EXEC is applied       it runs if k is present and was added no later than the client's clock
  *
- * So only watched keys cost memory, no client has to say UNWATCH, and a key that was changed and
- * changed back has been forgotten in between.  Forgetting is always safe: it makes an EXEC refuse.
- * That bounds the table: it has two generations, and the old one goes when the young one is full.
- * A key is known by 60 bits of a hash without a seed; two that share them change together.
+ * Only watched keys use memory, and clients need not send UNWATCH. A key that was changed and
+ * changed back is detected, because it was removed in between. Removing a key is always safe,
+ * because it can only make an EXEC abort. This bounds the table: it has two generations, and the
+ * old generation is discarded when the young generation is full. A key is identified by 60 bits of
+ * an unseeded hash. If two keys collide, a write to either counts for both.
  *
- * What the table holds depends on the log alone, and snapshots carry it.
- * Thread: the one that applies the group's entries.  Cost: O(1), and nothing while the table is
- * empty; 32 to 64 bytes per key, 8 MiB at most.
- */
+ * The content of the table depends only on the Raft log, and snapshots contain it.
+ *
+ * Thread: the thread that applies the group's log entries.
+ * Cost: O(1) per operation, and nothing while the table is empty. It uses 32 to 64 bytes per key
+ * and at most 8 MiB. */
 #ifndef CORE_STORE_VERSIONS_H
 #define CORE_STORE_VERSIONS_H
 
 #include "core/base/bytes.h"
 #include "core/base/error.h"
 
-#define VERSIONS_GENERATION_KEYS 131072u /* at least so many others are noted before one is lost */
-#define VERSIONS_NEVER 0u                /* a version that no key has */
+/* A watched key is discarded only after at least this many other keys were added. */
+#define VERSIONS_GENERATION_KEYS 131072u
+#define VERSIONS_NEVER 0u /* No key ever has this version. */
 
 struct versions_slot;
 struct versions_generation {
-    struct versions_slot *slots; /* linear probing, at most half full */
+    struct versions_slot *slots; /* Hash table with linear probing, at most half full. */
     uint32_t n, room;
-    uint64_t multiplier; /* this node's own: it says where a key lies, not whether */
+    /* Random per node. It affects only the position of a key in the table. */
+    uint64_t multiplier;
 };
-struct versions { /* zeroed is empty */
+struct versions { /* A zeroed table is empty. */
     struct versions_generation young, old;
-    uint64_t clock; /* keys noted, ever */
+    uint64_t clock; /* Total number of keys ever added. */
 };
-void versions_clear(struct versions *v); /* as if nothing had been applied; frees everything */
+/* versions_clear() frees all memory and restores the initial state, as if no log entry had been
+ * applied. */
+void versions_clear(struct versions *v);
 static inline bool versions_any(const struct versions *v) { return v->young.n + v->old.n > 0; }
 
-/* Databases are logical here.  versions_note - a key is watched.  LOOM_E_NOMEM. */
+/* versions_note() adds a watched key to the table. `exists` is true if the key currently exists. It
+ * returns 0 or LOOM_E_NOMEM. All functions here take logical database numbers. */
 int versions_note(struct versions *v, struct slice name, uint8_t db, bool exists);
-/* versions_unchanged - since v->clock was this, just after the key was noted? */
+/* versions_unchanged() returns true if the key has not been written since it was watched. `version`
+ * is the value of v->clock just after versions_note(). */
 bool versions_unchanged(const struct versions *v, struct slice name, uint8_t db, uint64_t version);
 void versions_forget(struct versions *v, struct slice name, uint8_t db);
-/* versions_forget_db - the keys of a database (db < 0: of all) that exist; absent_too: and the
- * others.  O(table). */
+/* versions_forget_db() removes the watched keys of a database, or of all databases if db is
+ * negative. It removes keys that did not exist only if absent_too is set. It costs O(size of the
+ * table). */
 void versions_forget_db(struct versions *v, int db, bool absent_too);
 
-/* For snapshots:  u8 VERSIONS_TAG | u64 clock | u32 n young | (u64 key | u64 since) ...
- * versions_save - *ret_at is the caller's (MEM_BUFFER); NULL: nothing was ever noted.  O(table).
- * versions_load - in place of what it holds.  LOOM_E_CORRUPT; both: LOOM_E_NOMEM. */
+/* The snapshot format is: u8 VERSIONS_TAG | u64 clock | u32 young keys | (u64 key | u64 since) ...
+ *
+ * versions_save() serializes the table in O(size of the table). The caller frees *ret_at
+ * (MEM_BUFFER), which is NULL if no key was ever added. versions_load() replaces the content of the
+ * table and can return LOOM_E_CORRUPT. Both can return LOOM_E_NOMEM. */
 #define VERSIONS_TAG 'V'
 int versions_save(const struct versions *v, char **ret_at, size_t *ret_bytes);
 int versions_load(struct versions *v, struct slice saved, struct error *error);
-/* versions_digest - equal for tables that hold the same.  O(table). */
+/* versions_digest() returns a hash that is equal for tables with the same content. It costs O(size
+ * of the table). */
 uint64_t versions_digest(const struct versions *v);
 
 #endif

@@ -1,4 +1,5 @@
-/* waiter.c - see waiter.h.  The lines of a key hang on its watch (watch.c). */
+/* This file implements the queues of blocked clients (see waiter.h). The queues of a key are
+ * attached to its watch (watch.c). */
 #include "core/store/waiter.h"
 
 #include "core/store/store_private.h"
@@ -20,7 +21,7 @@ uint64_t waiters_count_keys(const struct store *store, bool on_removal)
     return n;
 }
 
-/* ---- calling --------------------------------------------------------------------------------- */
+/* ---- signaling ------------------------------------------------------------------------------- */
 
 static void waiter_call(struct waiter *waiter)
 {
@@ -63,7 +64,7 @@ bool waiter_is_due(const struct waiter *waiter)
     return waiter->on_removal || (e != NULL && value_type(e) == waiter->type);
 }
 
-/* ---- lines ----------------------------------------------------------------------------------- */
+/* ---- queues ---------------------------------------------------------------------------------- */
 
 static struct waiter *line_first(const struct waiter *waiter)
 {
@@ -124,10 +125,12 @@ void line_leave(struct waiter *waiter)
         *waiter->line_place = waiter->next_line;
         if (waiter->next_line != NULL) waiter->next_line->line_place = waiter->line_place;
     }
-    waiter_rest(waiter); /* after the next was called: the turn goes on */
+    /* This comes after the next waiter was signaled, so that the waiters keep their priority. */
+    waiter_rest(waiter);
 }
 
-/* From both ends: the first is served, and the last has just come. */
+/* The search runs from both ends, because the waiter is usually the first (being served) or the
+ * last (just added). */
 struct waiter *line_find(const struct watch *watch, uint64_t ticket)
 {
     for (struct waiter *first = watch->lines; first != NULL; first = first->next_line)
@@ -163,7 +166,8 @@ int waiter_add(struct waiter *waiter, const struct store_key *key)
     waiter->watch = watch;
     waiter->called = false;
     count_waiter(waiter, 1);
-    if (proxy == NULL || proxy->wake != NULL) { /* a key may be named twice */
+    /* A real waiter with the same id is found if the command lists a key twice. */
+    if (proxy == NULL || proxy->wake != NULL) {
         line_join(waiter);
         if (waiter->line_place != NULL && waiter_is_due(waiter)) waiter_call(waiter);
         return 0;

@@ -1,20 +1,25 @@
-/* waiter.h - blocked clients, as the store knows them: who is told when a key changes.
+/* A waiter represents a blocked client (BLPOP, XREAD) in the store, so that a write to the key can
+ * wake it.
  *
- *   key -> line -> line -> ...      of each line only the first is called; when it leaves, the next
- *           |       |
- *          next    next             in the order of arrival
+ *   key -> queue -> queue -> ...    only the first waiter of each queue is signaled;
+ *            |        |             when it leaves, the next waiter is signaled
+ *           next     next           waiters are in order of arrival
  *
- * Being called promises nothing: the client's command runs again, and may have to go on waiting.
+ * A signal guarantees nothing. The client's command runs again and may have to keep waiting.
  *
- * A turn lasts while a waiter of the key is called and has not had its answer, or while a change
- * that may call one is announced.  Other clients' commands on the key yield meanwhile.
+ * The waiters of a key have priority while one of them is signaled and has not had its reply, or
+ * while a write that may signal one is announced. Commands of other clients on that key yield in
+ * the meantime.
  *
- * A proxy keeps the place of another node's client.  Every member of a group applies that client's
- * attempts, with their ticket, so all of them have the same lines.
+ * A proxy holds the queue position of a client of another node. Every member of a Raft group
+ * applies that client's attempts to run its command, identified by a wait id, so all members have
+ * the same queues.
  *
- * Nothing here is part of the data: replicas may differ in it, and no command's effect depends on
- * it.  The partition's lock is held.  What looks for a ticket is O(its key's waiters).
- */
+ * Waiters are not part of the data. They may differ between replicas, and no command's effect
+ * depends on them.
+ *
+ * Thread: the caller holds the partition's lock.
+ * Cost: a lookup by wait id is O(waiters of the key). */
 #ifndef CORE_STORE_WAITER_H
 #define CORE_STORE_WAITER_H
 
@@ -22,72 +27,92 @@
 
 #include "core/store/store.h"
 
-#define PROXY_LIFE_MS 3600000 /* at most: its node may have died */
-#define PROXIES_MAX 65536u    /* of a store */
+#define PROXY_LIFE_MS 3600000 /* Maximum lifetime of a proxy, in case its node has died. */
+#define PROXIES_MAX 65536u    /* Maximum number of proxies per store. */
 
 struct waiter {
-    /* the caller's */
-    const struct loom_type *type; /* that it waits for; a value of another is as good as none */
-    uint64_t line;                /* 0: a line of its own */
-    uint64_t ticket;              /* its node in the upper half; 0: other nodes do not know it */
+    /* The caller sets the following members. */
+    /* The type to wait for. A value of another type counts as absent. */
+    const struct loom_type *type;
+    uint64_t line; /* Queue to join, or 0 for a queue of its own. */
+    /* Cluster-wide id with the node in the upper 32 bits, or 0 if the waiter is unknown to other
+     * nodes. */
+    uint64_t ticket;
     bool on_removal;
-    bool placed; /* no attempt of its ticket is still to be applied */
-    /* [any-thread], with the partition's lock held: it must not call the store.  NULL: a proxy. */
+    /* True if the queue position is final, because no attempt with this wait id remains to be
+     * applied. */
+    bool placed;
+    /* wake() runs on any thread with the partition's lock held, and must not call the store. It is
+     * NULL for a proxy. */
     void (*wake)(struct waiter *waiter);
     void *owner;
-    /* the store's */
+    /* The store sets the following members. */
     bool called;
-    uint64_t until_ms, overdue_ms; /* of a proxy */
+    /* For a proxy, the end of its lifetime and the deadline for responding to a signal. */
+    uint64_t until_ms, overdue_ms;
     struct partition *partition;
     struct watch *watch;
-    struct waiter *next, *previous;         /* its line: a ring */
-    struct waiter *next_line, **line_place; /* of the first of a line; else line_place is NULL */
+    struct waiter *next, *previous; /* Links in the queue, which is a circular list. */
+    /* Links between the queues of a key. queue_link is NULL unless this waiter is the first of its
+     * queue. */
+    struct waiter *next_line, **line_place;
 };
 
-/* waiter_add - in the place of its ticket's proxy, or at the end of its line.  If it is the first
- * and the key holds what it waits for, it is called: the change may have come since the command
- * looked.  LOOM_E_NOMEM. */
+/* waiter_add() puts the waiter in the position of the proxy with its wait id, or else at the end of
+ * its queue. If it is first and the key already has a value of its type, it is signaled, because
+ * the write may have happened since the command checked. It returns 0 or LOOM_E_NOMEM. */
 int waiter_add(struct waiter *waiter, const struct store_key *key);
-/* waiter_is_due - may the key, as it is now, be of interest to it?  One that has expired may. */
+/* waiter_is_due() returns true if the current state of the key may let the waiter's command
+ * complete. An expired entry counts as present. */
 bool waiter_is_due(const struct waiter *waiter);
-/* waiter_is_behind - is another client the first of its line, and called? */
+/* waiter_is_behind() returns true if another client is first in the waiter's queue and has been
+ * signaled. */
 bool waiter_is_behind(const struct waiter *waiter);
-/* waiter_rest - its command has run, and found nothing. */
+/* waiter_clear_signal() clears the signal after the waiter's command has run again and found
+ * nothing. */
 void waiter_rest(struct waiter *waiter);
-/* waiter_remove - the next of its line is called if the key holds something for it. */
+/* waiter_remove() removes the waiter. The next waiter in its queue is signaled if the key has a
+ * value for it. */
 void waiter_remove(struct waiter *waiter);
 
-/* waiters_expect - a command has said that it waits; its client may be another node's.
- * waiters_expected - has that ever happened?  [any-thread] */
+/* waiters_expect() records that a command has blocked, possibly for a client of another node.
+ * waiters_expected() returns true if that has ever happened. Any thread may call them. */
 void waiters_expect(struct store *store);
 bool waiters_expected(const struct store *store);
-/* waiters_count_keys - that clients of this node wait for.  [any-thread] */
+/* waiters_count_keys() returns the number of keys that clients of this node are blocked on. With
+ * on_removal, it counts only keys with a client that also waits for the key's removal. Any thread
+ * may call it. */
 uint64_t waiters_count_keys(const struct store *store, bool on_removal);
 
-/* ---- turns (waiter_turn.c) ------------------------------------------------------------------- */
+/* ---- priority of blocked clients (waiter_priority.c) ----------------------------------------- */
 
-/* turn_announce - a change of this key is on its way through the log.  NULL: it has no waiters.
- * turn_arrived - that change has been applied, or never will be. */
+/* waiter_priority_announce() announces that a write to this key has been proposed to the Raft log.
+ * It returns a reference to the key's watch, or NULL if the key has no waiters. Pass the watch to
+ * waiter_priority_arrived() when the write has been applied or has failed. */
 struct watch *turn_announce(const struct store_key *key);
 void turn_arrived(struct partition *p, struct watch *watch);
-/* turn_find - the key's watch while it has a turn, else NULL.  announced: do announcements
- * count? */
+/* waiter_priority_find() returns the key's watch if its waiters currently have priority, and
+ * otherwise NULL. Announced writes count only if `announced` is true. */
 struct watch *turn_find(const struct store_key *key, bool announced);
-/* turn_yield - wake this waiter when the turn has gone on.  Returns how long that may take: a turn
- * holds others up for max_ms in all.  0: that is over, and nothing was done.
- * turn_leave - after it was woken, or sooner. */
+/* waiter_priority_yield() registers a client that yields to the key's waiters. The client is woken
+ * when no waiter is signaled any more. Priority delays other clients for at most max_ms in total.
+ * The function returns the remaining time in milliseconds, or 0 if the time is over and nothing was
+ * registered. waiter_priority_leave() unregisters the client, whether or not it was woken. */
 uint64_t turn_yield(struct waiter *waiter, struct partition *p, struct watch *watch,
                     uint64_t max_ms);
 void turn_leave(struct waiter *waiter);
 
-/* ---- proxies (waiter_proxy.c); without memory or room a client only loses its place ---------- */
+/* ---- proxies (waiter_proxy.c) ---------------------------------------------------------------- */
 
-/* proxies_set_grace - how long a proxy's client may take to answer a call; then its node loses its
- * places in that line.  [any-thread] */
+/* proxies_set_grace() sets how long the client of a proxy may take to respond to a signal. After
+ * that, all clients of its node lose their positions in that queue. Any thread may call it. */
 void proxies_set_grace(struct store *store, uint32_t ms);
-/* proxy_add - a first attempt has found nothing; like gives type, line, ticket and on_removal. */
+/* proxy_add() creates a proxy after a client's first attempt found nothing. It copies type,
+ * queue_id, wait_id and on_removal from `like`. If memory is exhausted or PROXIES_MAX is reached,
+ * the client only loses its queue position. */
 void proxy_add(const struct waiter *like, const struct store_key *key, uint64_t timeout_ms);
-/* proxy_rest - a later one has found nothing. */
+/* proxy_clear_signal() clears the signal of a proxy after a later attempt of its client found
+ * nothing. */
 void proxy_rest(const struct store_key *key, uint64_t ticket);
 void proxy_remove(const struct store_key *key, uint64_t ticket);
 

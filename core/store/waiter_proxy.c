@@ -1,10 +1,11 @@
-/* waiter_proxy.c - the places of other nodes' clients; see waiter.h. */
+/* This file implements proxies, which hold the queue positions of blocked clients of other nodes
+ * (see waiter.h). */
 #include "core/base/mem.h"
 #include "core/store/store_private.h"
 #include "core/store/waiter.h"
 
 struct proxy {
-    struct waiter waiter; /* first */
+    struct waiter waiter; /* This member must be first. */
     LIST_ENTRY(proxy) of_partition;
 };
 
@@ -49,7 +50,9 @@ void proxy_add(const struct waiter *like, const struct store_key *key, uint64_t 
     struct waiter *w = find_ticket(key, like->ticket);
     struct proxy *proxy = w == NULL ? proxy_new(key) : NULL;
 
-    if (w != NULL && !w->placed) { /* the leader's answer was here before the entry */
+    /* The leader's reply arrived before the log entry was applied here. Requeue the waiter in log
+     * order. */
+    if (w != NULL && !w->placed) {
         w->placed = true;
         if (w->next == w) return;
         line_leave(w);
@@ -82,7 +85,8 @@ void proxy_remove(const struct store_key *key, uint64_t ticket)
     if (w != NULL && w->wake == NULL) proxy_free(w);
 }
 
-/* give_up_node - or each client of a node that has died would hold the line up in its turn. */
+/* expire_node_proxies() expires all proxies in this queue that belong to the same node as `first`.
+ * Otherwise each client of a dead node would delay the queue for another grace period. */
 static void give_up_node(struct waiter *first)
 {
     struct waiter *w = first;

@@ -1,4 +1,5 @@
-/* waiter_turn.c - the time in which a key belongs to its waiters; see waiter.h. */
+/* This file implements the period in which the blocked clients of a key have priority over other
+ * commands (see waiter.h). */
 #include "core/store/store_private.h"
 #include "core/store/waiter.h"
 

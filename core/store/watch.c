@@ -1,4 +1,5 @@
-/* watch.c - watched keys of a partition: a version per key, counted.  Lock held throughout. */
+/* This file implements the watched keys of a partition, each with a version and a reference count.
+ * The caller holds the partition's lock. */
 #include <string.h>
 
 #include "core/base/mem.h"
