@@ -1,4 +1,4 @@
-/* blob.c - see blob.h. */
+/* This file allocates and resizes reference-counted blobs (see blob.h). */
 #include "core/base/blob.h"
 
 #include <malloc.h>

@@ -1,17 +1,17 @@
-/* blob.h - large values on the heap, counted by reference. */
+/* A blob is a large, reference-counted value on the heap. */
 #ifndef CORE_BASE_BLOB_H
 #define CORE_BASE_BLOB_H
 
 #include <stddef.h>
 #include <stdint.h>
 
-/* A large value: bytes that many threads may read and none may write once stored. */
+/* Once a blob is stored, many threads may read its bytes and none may write them. */
 struct loom_blob {
-    uint32_t refs; /* loom_blob_hold(), loom_blob_drop() */
+    uint32_t refs; /* Reference count, changed by loom_blob_hold() and loom_blob_drop(). */
     uint32_t reserved;
     uint64_t bytes;
     void (*destroy)(struct loom_blob *blob);
-    /* the bytes follow, 8-byte aligned */
+    /* The bytes follow this header, 8-byte aligned. */
 };
 static inline char *loom_blob_at(struct loom_blob *blob) { return (char *)(blob + 1); }
 static inline struct loom_blob *loom_blob_hold(struct loom_blob *blob)
@@ -25,14 +25,15 @@ static inline void loom_blob_drop(struct loom_blob *blob)
         blob->destroy(blob);
 }
 
-/* blob_new - bytes long, contents unset, one hold, purpose MEM_BLOB.  NULL: no memory. */
+/* blob_new() allocates a blob with `bytes` uninitialized bytes and one reference, counted as
+ * MEM_BLOB. It returns NULL if memory is exhausted. */
 struct loom_blob *blob_new(uint64_t bytes);
-/* blob_room - how long it can become without moving. */
+/* blob_capacity() returns the length to which the blob can grow without being reallocated. */
 uint64_t blob_room(const struct loom_blob *blob);
-/* blob_resize - longer or shorter; only with the one hold there is.  NULL: no memory, blob is as it
- * was; else the blob, which may have moved. */
+/* blob_resize() changes the length of a blob that has exactly one reference. It returns the blob,
+ * which may have moved. If memory is exhausted, it returns NULL and the blob is unchanged. */
 struct loom_blob *blob_resize(struct loom_blob *blob, uint64_t bytes);
-/* blob_charge - what the heap set aside for it. */
+/* blob_charge() returns the number of bytes that the allocator reserved for the blob. */
 uint64_t blob_charge(const struct loom_blob *blob);
 
 #endif

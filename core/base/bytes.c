@@ -1,4 +1,4 @@
-/* bytes.c - see bytes.h. */
+/* This file implements slices and conversions between numbers and text (see bytes.h). */
 #include "core/base/bytes.h"
 
 #include <errno.h>
@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* ASCII only: what a byte above 127 means is the client's affair. */
+/* lower() folds only ASCII letters, because the encoding of bytes above 127 is up to the client. */
 static unsigned char lower(unsigned char c)
 {
     return c >= 'A' && c <= 'Z' ? (unsigned char)(c + 32) : c;
@@ -54,7 +54,7 @@ int slice_compare_nocase(struct slice a, struct slice b)
     return (a.bytes > b.bytes) - (a.bytes < b.bytes);
 }
 
-/* Digits without sign: "0", or a digit 1 to 9 and more digits. */
+/* digits() parses an unsigned decimal number without leading zeros. */
 static bool digits(const char *at, size_t bytes, uint64_t *ret)
 {
     uint64_t value = 0;
@@ -90,19 +90,19 @@ bool bytes_to_i64(struct slice s, int64_t *ret)
 
 bool bytes_to_long_double(struct slice s, long double *ret)
 {
-    char text[5 * 1024]; /* LDBL_MAX written out has 4933 digits */
+    char text[5 * 1024]; /* LDBL_MAX has 4933 decimal digits. */
     char *end;
     long double value;
 
     if (s.bytes == 0 || s.bytes >= sizeof text) return false;
-    /* strtold() would skip blanks in front. */
+    /* Reject leading whitespace, which strtold() would skip. */
     if (strchr(" \t\n\v\f\r", s.at[0]) != NULL) return false;
     memcpy(text, s.at, s.bytes);
     text[s.bytes] = '\0';
     errno = 0;
     value = strtold(text, &end);
     if (end != text + s.bytes || isnan(value)) return false;
-    /* Too large, or so small that nothing is left of it; "inf" itself raises no ERANGE. */
+    /* Reject overflow, and underflow to zero. The literal "inf" does not set ERANGE. */
     if (errno == ERANGE && (isinf(value) || value == 0)) return false;
     *ret = value;
     return true;
@@ -152,10 +152,10 @@ size_t bytes_utf8_length(struct slice s)
     size_t n = c < 0x80 ? 1 : c < 0xc2 ? 0 : c < 0xe0 ? 2 : c < 0xf0 ? 3 : c < 0xf5 ? 4 : 0;
 
     if (n == 0 || n > s.bytes) return 0;
-    if (c == 0xe0) low = 0xa0;  /* not overlong */
-    if (c == 0xed) high = 0x9f; /* no surrogates */
+    if (c == 0xe0) low = 0xa0;  /* Reject overlong encodings. */
+    if (c == 0xed) high = 0x9f; /* Reject surrogates. */
     if (c == 0xf0) low = 0x90;
-    if (c == 0xf4) high = 0x8f; /* not beyond U+10FFFF */
+    if (c == 0xf4) high = 0x8f; /* Reject code points above U+10FFFF. */
     for (size_t i = 1; i < n; i++, low = 0x80, high = 0xbf)
         if (at[i] < low || at[i] > high) return 0;
     return n;
@@ -165,15 +165,17 @@ bool bytes_equal_secret(struct slice a, struct slice b)
 {
     volatile unsigned char differ = a.bytes != b.bytes;
 
-    /* With lengths that differ a is compared with itself: the same work, and no read beyond b. */
+    /* If the lengths differ, a is compared with itself. That takes the same time and does not read
+     * past the end of b. */
     const char *with = differ ? a.at : b.at;
     for (size_t i = 0; i < a.bytes; i++) differ |= (unsigned char)(a.at[i] ^ with[i]);
     return differ == 0;
 }
 
-#define NEAREST_MAX 96 /* longer names are not typing errors */
+#define NEAREST_MAX 96 /* No suggestion is made for longer names. */
 
-/* Levenshtein's distance (1966) between two short words, ignoring case; two rows. */
+/* distance() returns the Levenshtein distance (1966) between two short words, ignoring case. It
+ * keeps only the current part of the matrix. */
 static size_t distance(const char *a, size_t n_a, const char *b, size_t n_b)
 {
     size_t row[NEAREST_MAX + 1];
@@ -196,7 +198,7 @@ static size_t distance(const char *a, size_t n_a, const char *b, size_t n_b)
 const char *bytes_nearest(const char *text, const char *const *candidates, size_t n)
 {
     size_t bytes = strlen(text);
-    size_t best = bytes / 4 + 2; /* one more than what still counts as near */
+    size_t best = bytes / 4 + 2; /* The distance must be below this limit. */
     const char *ret = NULL;
 
     if (bytes == 0 || bytes > NEAREST_MAX) return NULL;

@@ -1,4 +1,4 @@
-/* bytes.h - borrowed byte ranges, and numbers written as text. */
+/* This header declares borrowed byte ranges (slices) and conversions between numbers and text. */
 #ifndef CORE_BASE_BYTES_H
 #define CORE_BASE_BYTES_H
 
@@ -7,7 +7,7 @@
 #include <stdint.h>
 #include <string.h>
 
-/* A borrowed range of bytes.  Not terminated by NUL. */
+/* A slice is a borrowed range of bytes. It is not NUL-terminated. */
 struct slice {
     const char *at;
     size_t bytes;
@@ -19,39 +19,49 @@ static inline struct slice slice_of(const void *at, size_t bytes)
 }
 static inline struct slice slice_of_text(const char *text) { return slice_of(text, strlen(text)); }
 
-/* slice_is - equal to a C string, ignoring ASCII case. */
+/* slice_is() returns true if s equals the C string text, ignoring ASCII case. */
 bool slice_is(struct slice s, const char *text);
 bool slice_equal(struct slice a, struct slice b);
 bool slice_equal_text(struct slice s, const char *text);
 bool slice_begins(struct slice s, const char *text);
-bool slice_take(struct slice *rest, const char *text);    /* off its front, if it begins so */
-int slice_compare_nocase(struct slice a, struct slice b); /* as strcasecmp */
+/* slice_take() removes the prefix `text` from *rest and returns true. If *rest does not begin with
+ * that prefix, it returns false. */
+bool slice_take(struct slice *rest, const char *text);
+/* slice_compare_nocase() compares two slices like strcasecmp(). */
+int slice_compare_nocase(struct slice a, struct slice b);
 
-/* bytes_to_i64 - a whole decimal integer as Redis takes it: optional '-', no leading zeros, no
- * '+', no blanks, nothing after it.  false: not one, or out of range. */
+/* bytes_to_i64() parses s as a decimal integer with Redis' rules. It allows a leading '-', but no
+ * '+', leading zeros, whitespace or trailing bytes. It returns false if s is not such an integer or
+ * is out of range. */
 bool bytes_to_i64(struct slice s, int64_t *ret);
 bool bytes_to_u64(struct slice s, uint64_t *ret);
-/* bytes_to_double - a whole finite or infinite number ("3.0e3", "inf"); NaN and blanks refused. */
+/* bytes_to_long_double() parses all of s as a finite or infinite number ("3.0e3", "inf"). It
+ * returns false for NaN and for whitespace. */
 bool bytes_to_long_double(struct slice s, long double *ret);
 
-/* bytes_from_u64, bytes_from_i64 - decimal digits into at (room for 20), no NUL; how many. */
+/* bytes_from_u64() and bytes_from_i64() write value in decimal to `at`, which must have space for
+ * 20 bytes. They add no NUL and return the length. */
 size_t bytes_from_u64(char *at, uint64_t value);
 size_t bytes_from_i64(char *at, int64_t value);
 
-/* bytes_to_hex - two digits for each, in lower case, no NUL. */
+/* bytes_to_hex() writes two lowercase hexadecimal digits per input byte to `at`. It adds no NUL. */
 void bytes_to_hex(char *at, const uint8_t *from, size_t bytes);
 
-/* bytes_utf8_length - of the well-formed UTF-8 sequence (Unicode 15, table 3-7) that s, not empty,
- * begins with; 0: none starts here. */
+/* bytes_utf8_length() returns the length of the well-formed UTF-8 sequence (Unicode 15, table 3-7)
+ * at the start of s, or 0 if there is none. s must not be empty. */
 size_t bytes_utf8_length(struct slice s);
 
-/* bytes_equal_secret - equality in a time that depends on the lengths only. */
+/* bytes_equal_secret() compares two slices in a time that depends only on their lengths. */
 bool bytes_equal_secret(struct slice a, struct slice b);
 
-/* bytes_nearest - the candidate closest to text by edit distance; NULL when none is near. */
+/* bytes_nearest() returns the candidate with the smallest edit distance to text, or NULL if none is
+ * close. */
 const char *bytes_nearest(const char *text, const char *const *candidates, size_t n);
-/* bytes_suggest - one by one: the candidate replaces best ("" at first) if it is nearer. */
+/* bytes_suggest() is like bytes_nearest(), for one candidate at a time. It copies candidate to the
+ * buffer `best` if it is closer to text than the current content. `best` must initially be "". */
 void bytes_suggest(const char *text, const char *candidate, char *best, size_t room);
-#define DID_YOU_MEAN(best) *(best) ? "; did you mean " : "", best, *(best) ? "?" : "" /* %s%s%s */
+/* DID_YOU_MEAN() expands to the three arguments for a "%s%s%s" that appends the suggestion, if any,
+ * to a message. */
+#define DID_YOU_MEAN(best) *(best) ? "; did you mean " : "", best, *(best) ? "?" : ""
 
 #endif

@@ -1,4 +1,4 @@
-/* clock.c - see clock.h. */
+/* This file implements the system clocks and the steady clock (see clock.h). */
 #include "core/base/clock.h"
 
 #include <time.h>
@@ -23,7 +23,7 @@ static uint64_t now_ns(clockid_t which)
 
         return (which == CLOCK_REALTIME ? us + pretence.unix_ahead_us : us) * 1000u;
     }
-    clock_gettime(which, &t); /* cannot fail for these clocks */
+    clock_gettime(which, &t); /* The call cannot fail for these clocks. */
     return (uint64_t)t.tv_sec * UINT64_C(1000000000) + (uint64_t)t.tv_nsec;
 }
 
@@ -39,19 +39,19 @@ uint64_t clock_thread_ns(void) { return now_ns(CLOCK_THREAD_CPUTIME_ID); }
 
 /* ---- the steady clock ------------------------------------------------------------------------ */
 
-/* A plan, as one word, so that readers see all of it or none:
+/* The slew plan is packed into one word, so that readers see it atomically:
  *
  *   63        28 27     20 19      0
- *   | done_ms   | slew_ms | window |   done_ms and slew_ms signed
+ *   | done_ms   | slew_ms | window |   done_ms and slew_ms are signed
  *
- * done_ms was slewed before the window, slew_ms is slewed while it lasts.  Windows are counted
- * modulo 2^20, which is twelve days: half of that is the most between two calls of
- * clock_steady_slew() while something is planned. */
+ * done_ms is the total slew before the window, and slew_ms is applied during the window. Windows
+ * are counted modulo 2^20, which is twelve days. While a slew is planned, two calls of
+ * clock_steady_slew() must be at most half that time apart. */
 #define WINDOW_BITS 20
 #define SLEW_BITS 8
-#define SLEW_MAX (CLOCK_STEADY_WINDOW_MS / 10) /* 10 % of a window */
+#define SLEW_MAX (CLOCK_STEADY_WINDOW_MS / 10) /* The limit is 10 % of a window. */
 #define STALE_MAX_MS (CLOCK_STEADY_WINDOW_MS / 4)
-#define DONE_MAX (INT64_C(1) << 34) /* 198 days; two thousand days of slewing at 10 % */
+#define DONE_MAX (INT64_C(1) << 34) /* This is 198 days, or 2000 days of slewing at 10 %. */
 
 struct plan {
     int64_t done_ms, slew_ms;
@@ -72,7 +72,8 @@ static struct plan plan_unpack(uint64_t word)
                          .window = (int64_t)(word & ((1u << WINDOW_BITS) - 1))};
 }
 
-/* windows_since - how many windows after the planned one boot_ms lies: 0 in it, less before it. */
+/* windows_since() returns the distance in windows from the planned window to boot_ms. The result is
+ * 0 inside that window and negative before it. */
 static int64_t windows_since(const struct plan *plan, uint64_t boot_ms)
 {
     uint64_t apart = boot_ms / CLOCK_STEADY_WINDOW_MS - (uint64_t)plan->window;
@@ -121,8 +122,8 @@ void clock_steady_slew(struct clock_steady *clock, uint64_t wall_ms, uint64_t bo
     int64_t since = windows_since(&plan, boot_ms);
     uint32_t in_window_ms = (uint32_t)(boot_ms % CLOCK_STEADY_WINDOW_MS);
 
-    /* Readers whose boot_ms is a little old must find the plan that they were in, and none must be
-     * in the new one's window already. */
+    /* A reader with a slightly old boot_ms must still find the plan for its window. No reader may
+     * already be in the window of the new plan. */
     if (plan.slew_ms != 0 && (since <= 0 || (since == 1 && in_window_ms < STALE_MAX_MS))) return;
     int64_t done_ms = slewed(&plan, boot_ms);
     int64_t error_ms = (int64_t)(wall_ms - boot_ms - offset_of(clock)) - done_ms;

@@ -1,4 +1,5 @@
-/* crc32c.c - see crc32c.h.  Little-endian machines only, as all of LoomCache. */
+/* This file implements CRC-32C (see crc32c.h). Like all of LoomCache, it requires a little-endian
+ * machine. */
 #include "core/base/crc32c.h"
 
 #include <string.h>
@@ -7,7 +8,7 @@
 #include <sys/auxv.h>
 #endif
 
-#define POLYNOMIAL 0x82f63b78u /* Castagnoli's, bits reversed */
+#define POLYNOMIAL 0x82f63b78u /* This is the Castagnoli polynomial in reversed bit order. */
 
 static uint32_t table[8][256];
 static bool is_in_hardware;
@@ -59,7 +60,7 @@ __attribute__((target("sse4.2"))) static uint32_t in_hardware(uint32_t crc, cons
 
 static bool has_instruction(void)
 {
-    __builtin_cpu_init(); /* its own constructor may come after ours */
+    __builtin_cpu_init(); /* The compiler's own constructor for this may run after ours. */
     return __builtin_cpu_supports("sse4.2");
 }
 #elif defined(__aarch64__)

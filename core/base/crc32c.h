@@ -1,9 +1,9 @@
-/* crc32c.h - CRC-32C (Castagnoli), as iSCSI, ext4 and SSE4.2 compute it: what guards every byte the
- * node keeps on disk.
+/* This header declares CRC-32C (Castagnoli), the checksum of iSCSI, ext4 and SSE4.2. It protects
+ * every byte that the node stores on disk.
  *
- * The processor's own instruction where there is one (asked once, at run time), else a table of
- * eight (Kounavis and Berry, "slicing by 8", 2005).  About 8 GB/s against 1.5.  [any-thread]
- */
+ * The implementation uses the CPU's CRC instruction if a check at startup finds it (about 8 GB/s).
+ * Otherwise it uses slicing-by-8 tables (Kounavis and Berry, 2005; about 1.5 GB/s). Any thread may
+ * call these functions. */
 #ifndef CORE_BASE_CRC32C_H
 #define CORE_BASE_CRC32C_H
 
@@ -11,11 +11,12 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* crc32c - go on from crc, the checksum of what came before; 0 at the start. */
+/* crc32c() extends crc, the checksum of the preceding data, with more bytes. Pass 0 for the first
+ * call. */
 uint32_t crc32c(uint32_t crc, const void *at, size_t bytes);
-/* crc32c_table - the same without the instruction.  For tests. */
+/* crc32c_table() is the table-based implementation of crc32c(). It is exported for tests. */
 uint32_t crc32c_table(uint32_t crc, const void *at, size_t bytes);
-/* crc32c_in_hardware - which of the two crc32c() is on this machine. */
+/* crc32c_in_hardware() returns true if crc32c() uses the CPU instruction on this machine. */
 bool crc32c_in_hardware(void);
 
 #endif

@@ -1,4 +1,5 @@
-/* disk.c - see disk.h: the machine's own file system, and what every disk has in common. */
+/* This file implements the disk operations on the real file system, and the helpers that work with
+ * any struct disk (see disk.h). */
 #include "core/base/disk.h"
 
 #include <dirent.h>
@@ -14,7 +15,7 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-#define FILE_MODE 0600 /* clients' data: not for other users */
+#define FILE_MODE 0600 /* The files hold clients' data, so other users may not read them. */
 #define DIR_MODE 0700
 
 static int real_open(struct disk *disk, const char *path, enum disk_how how)
@@ -62,7 +63,8 @@ static int real_sync(struct disk *disk, int fd)
 static void real_start(struct disk *disk, int fd, uint64_t at, uint64_t bytes)
 {
     (void)disk;
-    sync_file_range(fd, (off_t)at, (off_t)bytes, SYNC_FILE_RANGE_WRITE); /* sync() has the errors */
+    /* Any error is reported by the later sync(). */
+    sync_file_range(fd, (off_t)at, (off_t)bytes, SYNC_FILE_RANGE_WRITE);
 }
 
 static int real_sync_names(struct disk *disk, int fd)
@@ -124,7 +126,7 @@ static int real_list(struct disk *disk, const char *dir, int (*each)(void *arg, 
 
     (void)disk;
     if (folder == NULL) return -errno;
-    /* cppcheck-suppress readdirCalled ; one thread per stream is fine */
+    /* cppcheck-suppress readdirCalled ; Only one thread uses this directory stream. */
     for (errno = 0; rc == 0 && (entry = readdir(folder)) != NULL; errno = 0)
         if (strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0)
             rc = each(arg, entry->d_name);
@@ -144,7 +146,7 @@ static int64_t real_free_bytes(struct disk *disk, const char *dir)
     return bytes > INT64_MAX ? INT64_MAX : (int64_t)bytes;
 }
 
-/* An inode's number is used again after it is gone; its birth is not repeated. */
+/* An inode number can be reused after a file is deleted, so the creation time is included. */
 static uint64_t real_identity(struct disk *disk, int fd)
 {
     struct statx st;
@@ -254,7 +256,7 @@ static int write_new(struct disk *disk, const char *path, const void *at, size_t
 {
     int fd, rc;
 
-    disk->ops->unlink(disk, path); /* what a crash has left */
+    disk->ops->unlink(disk, path); /* Remove any temporary file left by a crash. */
     fd = disk->ops->open(disk, path, DISK_CREATE);
     if (fd < 0) return fd;
     rc = disk_write_all(disk, fd, 0, at, bytes);
@@ -305,7 +307,8 @@ int disk_rewrite(const char *path, const void *at, size_t bytes, const char **re
         unlink(beside);
         return rc;
     }
-    *ret_step = "write the folder of"; /* the rename is on disk only when that is */
+    /* The rename is durable only after the directory is synced. */
+    *ret_step = "write the folder of";
     return real_sync_dir(disk_real(), dirname(real));
 }
 

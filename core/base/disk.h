@@ -1,10 +1,11 @@
-/* disk.h - the few things that a node asks of a file system, through a table, so that a test can
- * stand in for it: fail, shorten or forget the k-th call, or cut the power.
+/* This header declares the file system operations that a node uses. They are called through a
+ * function table, so that a test can fail, shorten or drop any call, or simulate a power failure.
  *
- * Every function returns 0 (or a count, or a descriptor) or a negative errno: what went wrong must
- * reach the operator as the kernel said it.  Paths are whole.  Thread: [any-thread]; one
- * descriptor is used by one thread at a time.
- */
+ * Every function returns 0, a count or a file descriptor on success, and a negative errno on
+ * failure, so that the operator sees the kernel's own error. Paths are full paths, not relative to
+ * a directory descriptor.
+ *
+ * Thread: any, but only one thread at a time may use a descriptor. */
 #ifndef CORE_BASE_DISK_H
 #define CORE_BASE_DISK_H
 
@@ -14,10 +15,10 @@
 #include <sys/types.h>
 
 enum disk_how {
-    DISK_READ,   /* it must exist */
-    DISK_WRITE,  /* it must exist: read and write */
-    DISK_CREATE, /* it must not exist: read and write */
-    DISK_FOLDER  /* a folder, for sync_names() */
+    DISK_READ,   /* Open an existing file for reading. */
+    DISK_WRITE,  /* Open an existing file for reading and writing. */
+    DISK_CREATE, /* Create a file for reading and writing. It must not exist. */
+    DISK_FOLDER  /* Open a directory, for sync_dir_fd(). */
 };
 
 struct disk;
@@ -26,58 +27,72 @@ struct disk_ops {
     void (*close)(struct disk *disk, int fd);
     ssize_t (*read)(struct disk *disk, int fd, uint64_t at, void *to, size_t bytes);
     ssize_t (*write)(struct disk *disk, int fd, uint64_t at, const void *from, size_t bytes);
-    int (*sync)(struct disk *disk, int fd); /* fdatasync: data, and the size if it grew */
-    /* Begin to write that much to the disk, without waiting.  May be NULL: sync() does it all. */
+    /* sync() is fdatasync(), which flushes the data and a changed file size. */
+    int (*sync)(struct disk *disk, int fd);
+    /* start() begins writeback of a range without waiting. It may be NULL, in which case sync()
+     * does all the work. */
     void (*start)(struct disk *disk, int fd, uint64_t at, uint64_t bytes);
     int (*sync_dir)(struct disk *disk, const char *dir);
-    /* The same, of a folder that is open: it needs no descriptor when there may be none left. */
+    /* sync_dir_fd() is like sync_dir(), for a directory that is already open. It works even when
+     * the process has run out of descriptors. */
     int (*sync_names)(struct disk *disk, int fd);
     int64_t (*size)(struct disk *disk, int fd);
     int (*resize)(struct disk *disk, int fd, uint64_t bytes);
     int (*rename)(struct disk *disk, const char *from, const char *to);
     int (*unlink)(struct disk *disk, const char *path);
-    int (*make_dir)(struct disk *disk, const char *dir); /* 0 when it exists */
-    /* Every name in the folder but . and .., in no order; each() returning non-zero ends it. */
+    /* make_dir() also returns 0 if the directory exists. */
+    int (*make_dir)(struct disk *disk, const char *dir);
+    /* list() calls each() for every name in the directory except "." and "..", in no particular
+     * order. It stops when each() returns non-zero. */
     int (*list)(struct disk *disk, const char *dir, int (*each)(void *arg, const char *name),
                 void *arg);
-    int64_t (*free_bytes)(struct disk *disk, const char *dir); /* for an unprivileged process */
-    /* What tells a file from every copy of it (inode and time of birth); 0: unknown.  May be
-     * NULL: always 0. */
+    /* free_bytes() returns the space available to an unprivileged process. */
+    int64_t (*free_bytes)(struct disk *disk, const char *dir);
+    /* identity() returns a number that distinguishes a file from any copy of it, derived from its
+     * inode and creation time. The result is 0 if unknown. The member may be NULL, which is the
+     * same as always returning 0. */
     uint64_t (*identity)(struct disk *disk, int fd);
 };
 struct disk {
     const struct disk_ops *ops;
 };
 
-/* disk_real - the machine's own.  One static instance. */
+/* disk_real() returns the static instance that uses the real file system. */
 struct disk *disk_real(void);
 
-/* disk_write_all, disk_read_all - the whole range, continuing after short counts and EINTR; a
- * count of 0 before the end is -EIO (write) or fewer bytes (read: returns how many). */
+/* disk_write_all() and disk_read_all() transfer the whole range at file offset `at`, retrying after
+ * short transfers and EINTR. A write that makes no progress returns -EIO. disk_read_all() returns
+ * the number of bytes read, which is smaller at the end of the file. */
 int disk_write_all(struct disk *disk, int fd, uint64_t at, const void *from, size_t bytes);
 ssize_t disk_read_all(struct disk *disk, int fd, uint64_t at, void *to, size_t bytes);
-/* disk_read_file - a small one, up to room: its bytes, or -errno (-ENOMEM if to is NULL). */
+/* disk_read_file() reads at most `capacity` bytes of the small file dir/name. It returns the number
+ * of bytes or a negative errno, which is -ENOMEM if `to` is NULL. */
 ssize_t disk_read_file(struct disk *disk, const char *dir, const char *name, char *to, size_t room);
-/* disk_zero - write zeros over [from, to).  disk_fill - and sync. */
+/* disk_zero() writes zeros to the range [from, to). disk_fill() does the same and then syncs the
+ * file. */
 int disk_zero(struct disk *disk, int fd, uint64_t from, uint64_t to);
 int disk_fill(struct disk *disk, int fd, uint64_t from, uint64_t to);
 
-/* disk_replace - from now on dir/name has these bytes, durably: written beside it, synced, renamed,
- * and the folder synced.  *ret_either (may be NULL): it has failed so late that a restart may find
- * the new ones as well as the old. */
+/* disk_replace() atomically and durably replaces the content of dir/name. It writes and syncs a
+ * temporary file, renames it, and syncs the directory. If ret_either is not NULL, *ret_either is
+ * set to true if the failure came after the rename, so that a restart may find either the old or
+ * the new content. */
 int disk_replace(struct disk *disk, const char *dir, const char *name, const void *at, size_t bytes,
                  bool *ret_either);
 
-/* disk_rewrite - the same for an operator's file, always on the real disk: it keeps its owner and
- * mode, and a link stays one.  *ret_step, after a failure: what cannot be done ("write beside"). */
+/* disk_rewrite() is like disk_replace(), for a file that the operator owns. It always uses the real
+ * file system. It preserves the file's owner and mode, and a symbolic link to it stays a link.
+ * After a failure, *ret_step describes the failed step, for a message of the form "cannot STEP
+ * PATH". */
 int disk_rewrite(const char *path, const void *at, size_t bytes, const char **ret_step);
 
-/* disk_identity - the function above, or 0 when the table has none. */
+/* disk_identity() calls the identity() operation, or returns 0 if the disk has none. */
 uint64_t disk_identity(struct disk *disk, int fd);
 
-/* disk_lock - keep a second process out of a folder: locks dir/lock, and writes our pid into it for
- * the sentence the other one prints.  Always the real disk.  Returns a descriptor to keep open, or
- * a negative errno; *ret_pid (may be NULL) is the holder's when it is -EWOULDBLOCK. */
+/* disk_lock() locks the file dir/lock, so that no second process uses the directory. It writes our
+ * pid to the file for the other process's error message. It always uses the real file system.
+ * Returns: a descriptor that must stay open, or a negative errno. On -EWOULDBLOCK, *ret_pid is the
+ * pid of the lock holder, unless ret_pid is NULL. */
 int disk_lock(const char *dir, int *ret_pid);
 void disk_unlock(int fd);
 

@@ -1,4 +1,4 @@
-/* error.c - see error.h. */
+/* This file implements error messages and assertion failures (see error.h). */
 #include "core/base/error.h"
 
 #include <stdarg.h>

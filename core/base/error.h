@@ -1,23 +1,24 @@
-/* error.h - what went wrong, as a code and a sentence for a person; and assertions.
+/* This header declares error reporting and assertions.
  *
- * Operating errors are returned: 0 or a negative LOOM_E_*, with a sentence in a struct error when
- * the caller brought one.  Programmer errors are LOOM_ASSERT, which stays on in release builds.
- */
+ * A function that can fail at run time returns 0 or a negative LOOM_E_* code. It also stores a
+ * human-readable message if the caller passed a struct error. Programming errors are caught by
+ * LOOM_ASSERT(), which stays enabled in release builds. */
 #ifndef CORE_BASE_ERROR_H
 #define CORE_BASE_ERROR_H
 
 #include <loomcache/plugin.h>
 
 struct error {
-    int code; /* 0 or LOOM_E_* */
+    int code; /* 0 or a LOOM_E_* code. */
     char text[508];
 };
 
-/* error_set - record code and sentence, return code.  error may be NULL. */
+/* error_set() stores code and a formatted message in *error and returns code. error may be NULL. */
 int error_set(struct error *error, int code, const char *format, ...) LOOM_PRINTF(3, 4);
-/* error_wrap - put a prefix before the sentence: "prefix: sentence".  Returns error's code. */
+/* error_wrap() changes the message to "prefix: message", with a formatted prefix. It returns
+ * error->code. */
 int error_wrap(struct error *error, const char *format, ...) LOOM_PRINTF(2, 3);
-/* error_name - the fixed sentence of a code. */
+/* error_name() returns the static description of a LOOM_E_* code. */
 const char *error_name(int code);
 
 #define LOOM_ASSERT(condition)                                                                     \

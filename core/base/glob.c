@@ -1,9 +1,9 @@
-/* glob.c - see glob.h.
+/* This file compiles and matches glob patterns (see glob.h).
  *
- * A token takes exactly one byte out of a set; a piece is the tokens between two stars.  The first
- * piece must begin the text and the last must end it.  Each of the others is taken where it occurs
- * first: a later place could only leave the rest less text to choose from.
- */
+ * A token matches exactly one byte from a set. A segment is the sequence of tokens between two
+ * stars. The first segment must match at the start of the text, and the last segment at its end.
+ * Every other segment is matched at its earliest occurrence, because a later match could only leave
+ * less text for the remaining segments. */
 #include "core/base/glob.h"
 
 #include <string.h>
@@ -11,13 +11,14 @@
 enum { TOKEN_AFTER_STAR = 1 << 0, TOKEN_LITERAL = 1 << 1 };
 
 struct glob {
-    size_t n_tokens, n_words; /* n_words: of a row, which has a bit for each token */
-    size_t n_head, n_tail;    /* tokens before the first star, and after the last */
+    /* n_words is the length of a bit mask that has one bit per token. */
+    size_t n_tokens, n_words;
+    size_t n_head, n_tail; /* Number of tokens before the first star and after the last star. */
     bool has_star, too_long;
-    uint64_t *state;  /* a row, for glob_shift_and() */
-    char *literals;   /* by token: its byte, with TOKEN_LITERAL */
-    uint8_t *flags;   /* by token, and one for the end */
-    uint64_t takes[]; /* a row for each byte: the tokens that take it */
+    uint64_t *state;  /* One mask, which is the state of glob_shift_and(). */
+    char *literals;   /* For each token with TOKEN_LITERAL, its byte. */
+    uint8_t *flags;   /* Flags of each token, plus one element for the end. */
+    uint64_t takes[]; /* For each byte value, the mask of the tokens that match it. */
 };
 
 /* ---- compiling ------------------------------------------------------------------------------- */
@@ -33,7 +34,7 @@ static unsigned glob_fold(char byte, bool nocase)
     return nocase && c >= 'A' && c <= 'Z' ? c + 32 : c;
 }
 
-/* byte_set_add - a to b, whichever is the lower. */
+/* byte_set_add() adds the inclusive range between a and b, which may be in either order. */
 static void byte_set_add(struct byte_set *set, unsigned a, unsigned b)
 {
     unsigned from = a < b ? a : b, to = a < b ? b : a;
@@ -43,8 +44,8 @@ static void byte_set_add(struct byte_set *set, unsigned a, unsigned b)
                          (w == to / 64 ? UINT64_MAX >> (63 - to % 64) : UINT64_MAX);
 }
 
-/* glob_read_class - at is behind its '['; returns where the next token begins.  An unclosed class
- * ends with the pattern, as in Redis. */
+/* glob_read_class() parses a character class, with `at` pointing just after the '['. It returns the
+ * start of the next token. As in Redis, an unclosed class extends to the end of the pattern. */
 static const char *glob_read_class(const char *at, const char *end, bool nocase,
                                    struct byte_set *set)
 {
@@ -61,7 +62,8 @@ static const char *glob_read_class(const char *at, const char *end, bool nocase,
     return at < end ? at + 1 : at;
 }
 
-/* glob_add_token - the one that begins at `at`; returns where the next begins. */
+/* glob_add_token() compiles the token that starts at `at` and returns the start of the next
+ * token. */
 static const char *glob_add_token(struct glob *glob, const char *at, const char *end, bool nocase)
 {
     struct byte_set set = {{0}};
@@ -92,7 +94,7 @@ static size_t glob_max_tokens(struct slice pattern, size_t text_max_bytes)
     return pattern.bytes < text_max_bytes ? pattern.bytes : text_max_bytes;
 }
 
-/* The result is odd, so that the rows do not compete for the same cache sets. */
+/* The result is odd, so that the masks do not compete for the same cache sets. */
 static size_t glob_row_words(size_t max_tokens) { return (max_tokens / 64 + 1) | 1; }
 
 size_t glob_bytes(struct slice pattern, size_t text_max_bytes)
@@ -139,7 +141,7 @@ static const uint64_t *glob_row(const struct glob *glob, char byte)
     return &glob->takes[(unsigned char)byte * glob->n_words];
 }
 
-/* glob_is_at - do n tokens from first on take these very bytes? */
+/* glob_is_at() returns true if the n tokens starting at `first` match the n bytes at `at`. */
 static bool glob_is_at(const struct glob *glob, size_t first, size_t n, const char *at)
 {
     for (size_t i = first; i < first + n; i++)
@@ -147,8 +149,9 @@ static bool glob_is_at(const struct glob *glob, size_t first, size_t n, const ch
     return true;
 }
 
-/* glob_shift_and - where the first occurrence of tokens first to last ends; NULL: there is none.
- * Baeza-Yates and Gonnet (1992): bit i of the state says that the tokens up to i end here. */
+/* glob_shift_and() returns the end of the earliest match of the tokens from first to last, or NULL.
+ * It uses the Shift-And algorithm (Baeza-Yates and Gonnet, 1992): bit i of the state is set if the
+ * tokens up to i match the text that ends at the current byte. */
 static const char *glob_shift_and(struct glob *glob, size_t first, size_t last, const char *at,
                                   const char *end)
 {
@@ -196,7 +199,8 @@ bool glob_match(struct glob *glob, struct slice text)
     return at != NULL;
 }
 
-/* glob_step - over the token at `at`, if it takes this byte; NULL: it does not. */
+/* glob_step() returns the position after the token at `at` if that token matches byte, and
+ * otherwise NULL. */
 static const char *glob_step(const char *at, const char *end, char byte)
 {
     if (*at == '[') {

@@ -1,9 +1,10 @@
-/* glob.h - patterns as Redis has them: * ? [a-z] [^a] \x.  Compiled once, matched often.
+/* This header declares Redis-style glob patterns: * ? [a-z] [^a] \x. A pattern is compiled once and
+ * matched many times.
  *
- * Patterns and names both come from clients, so no pair of them may be slow.  Compiling is linear
- * in the pattern.  Matching is linear in the text; only a piece between two stars that holds ? or a
- * class costs more: one step per byte of text for each 64 tokens of the piece.
- */
+ * Both patterns and texts come from clients, so no combination of them may be slow. Compiling is
+ * linear in the length of the pattern, and matching is linear in the length of the text. Only a
+ * segment between two stars that contains ? or a character class costs more: one step per text byte
+ * for every 64 tokens in the segment. */
 #ifndef CORE_BASE_GLOB_H
 #define CORE_BASE_GLOB_H
 
@@ -11,19 +12,21 @@
 
 struct glob;
 
-/* glob_compile - for texts of at most text_max_bytes, which bounds its memory: 35 bytes a token.
- * Keeps nothing of the pattern.  nocase is about ASCII only.  NULL: no memory. */
+/* glob_compile() compiles a pattern for texts of at most text_max_bytes. That limit bounds the
+ * memory, which is 35 bytes per token. The result does not reference the pattern. nocase applies
+ * only to ASCII. It returns NULL if memory is exhausted. */
 struct glob *glob_compile(struct slice pattern, size_t text_max_bytes, bool nocase);
-/* glob_compile_into - compiles into glob_bytes() zeroed bytes, aligned to 8, that the caller owns.
+/* glob_compile_into() compiles into glob_bytes() zeroed bytes, aligned to 8, that the caller owns.
  * Do not pass the result to glob_free(). */
 size_t glob_bytes(struct slice pattern, size_t text_max_bytes);
 struct glob *glob_compile_into(void *zeroed, struct slice pattern, size_t text_max_bytes,
                                bool nocase);
-/* glob_match - of the whole text.  One thread at a time: the glob holds the search's state. */
+/* glob_match() returns true if the pattern matches the whole text. Only one thread at a time may
+ * use a glob, because it holds the search state. */
 bool glob_match(struct glob *glob, struct slice text);
-/* glob_match_once - without compiling or any state, for a pattern that is short and not a client's:
- * at worst the product of both lengths. */
+/* glob_match_once() matches without compiling or allocating. Its worst case is the product of the
+ * two lengths, so use it only for short patterns that do not come from a client. */
 bool glob_match_once(struct slice pattern, struct slice text);
-void glob_free(struct glob *glob); /* NULL is fine */
+void glob_free(struct glob *glob); /* glob may be NULL. */
 
 #endif

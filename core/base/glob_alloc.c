@@ -1,5 +1,5 @@
-/* glob_alloc.c - the functions of glob.h that use the core's allocator.  They are kept out of
- * glob.c, because plugins on the public ABI compile that file and cannot call the allocator. */
+/* This file has the functions of glob.h that use the core's allocator. They are kept out of glob.c,
+ * because plugins on the public ABI compile that file and cannot call the allocator. */
 #include "core/base/glob.h"
 #include "core/base/mem.h"
 

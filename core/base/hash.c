@@ -1,4 +1,4 @@
-/* hash.c - see hash.h. */
+/* This file implements the slot hash and the key hash (see hash.h). */
 #include "core/base/hash.h"
 
 #include <string.h>
@@ -6,8 +6,8 @@
 #define XXH_INLINE_ALL
 #include <xxhash.h>
 
-/* crc_after[k][b]: the remainder of byte b with k zero bytes behind it.  Eight bytes are then
- * eight independent look-ups (slicing-by-8, Kounavis and Berry, 2005), 4 KiB in all. */
+/* crc_after[k][b] is the CRC remainder of byte b followed by k zero bytes. With this 4 KiB table,
+ * eight bytes take eight independent lookups (slicing-by-8, Kounavis and Berry, 2005). */
 static uint16_t crc_after[8][256];
 
 __attribute__((constructor)) static void crc_after_build(void)

@@ -1,4 +1,4 @@
-/* index.c - see index.h. */
+/* This file implements the intrusive hash table (see index.h). */
 #include "core/base/index.h"
 
 #include "core/base/error.h"
@@ -14,7 +14,8 @@ static void index_link(struct index *index, struct index_node *node)
     *chain = node;
 }
 
-/* index_resize - without memory it stays as it is: its chains are only longer. */
+/* index_resize() rehashes the table. If memory is exhausted, the table keeps its size and merely
+ * has longer chains. */
 static void index_resize(struct index *index, size_t n_chains)
 {
     struct index to = {mem_zalloc(MEM_CONN, n_chains * sizeof *to.chains), index->n, n_chains};

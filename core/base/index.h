@@ -1,6 +1,8 @@
-/* index.h - a chained hash table of nodes that are part of their owners.  It knows hashes only: the
- * caller walks a chain and compares.  Zeroed is empty, and an empty one holds no memory.
- * Thread: [owner].  O(1), but for the moments in which it is resized. */
+/* This is an intrusive hash table with chaining. It stores only hashes, so the caller walks a chain
+ * and compares the keys. A zeroed table is empty, and an empty table holds no memory.
+ *
+ * Thread: one thread at a time.
+ * Cost: O(1), except when the table is resized. */
 #ifndef CORE_BASE_INDEX_H
 #define CORE_BASE_INDEX_H
 
@@ -14,15 +16,17 @@ struct index_node {
 
 struct index {
     struct index_node **chains;
-    size_t n, n_chains; /* the latter is 0 or a power of two */
+    size_t n, n_chains; /* n_chains is 0 or a power of two. */
 };
 
-/* index_chain - the first of the nodes that may have this hash; NULL: none. */
+/* index_chain() returns the first node of the chain for this hash, or NULL if the chain is
+ * empty. */
 static inline struct index_node *index_chain(const struct index *index, uint64_t hash)
 {
     return index->n_chains != 0 ? index->chains[hash & (index->n_chains - 1)] : NULL;
 }
-int index_add(struct index *index, struct index_node *node); /* LOOM_E_NOMEM */
+/* index_add() inserts a node that has its hash set. It returns 0 or LOOM_E_NOMEM. */
+int index_add(struct index *index, struct index_node *node);
 void index_remove(struct index *index, const struct index_node *node);
 
 #endif

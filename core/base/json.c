@@ -1,4 +1,4 @@
-/* json.c - see json.h. */
+/* This file implements the JSON writer (see json.h). */
 #include "core/base/json.h"
 
 #include <stdarg.h>
@@ -27,7 +27,8 @@ static void put(struct json *json, struct slice text)
     }
 }
 
-/* Ends a call that began at start_bytes. If a part of it did not fit, all of it is taken back. */
+/* finish() ends a call that began at start_bytes. If part of the call's output did not fit, all of
+ * it is removed. */
 static void finish(struct json *json, size_t start_bytes)
 {
     if (json->file != NULL) return;
@@ -53,7 +54,8 @@ void json_raw(struct json *json, const char *format, ...)
     finish(json, start_bytes);
 }
 
-/* Consumes the first character of *text and returns its output, which may point into scratch. */
+/* escape_next() consumes the first character of *text and returns its escaped form, which may point
+ * into scratch. */
 static struct slice escape_next(struct slice *text, enum json_style style,
                                 char scratch[JSON_ESCAPE_BYTES + 1])
 {

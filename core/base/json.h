@@ -1,9 +1,8 @@
-/* json.h - the JSON writer, for a buffer of fixed size or a stdio stream.
+/* This header declares a JSON writer for a fixed-size buffer or a stdio stream.
  *
  * The caller writes the punctuation, the names and the numbers with json_raw(), and any other text
- * with json_string(). The writer does not allocate and does not log.
- * Thread: [owner].
- */
+ * with json_string(). The writer does not allocate and does not log. Only one thread at a time may
+ * use a writer. */
 #ifndef CORE_BASE_JSON_H
 #define CORE_BASE_JSON_H
 
@@ -14,36 +13,39 @@
 
 /* Every style escapes the quotation mark, the backslash, the control characters and DEL. */
 enum json_style {
-    JSON_UTF8,       /* Valid UTF-8 is copied. Each byte of an invalid sequence becomes U+FFFD. */
-    JSON_UTF8_SHORT, /* The same, with \n, \r and \t for newline, carriage return and tab. */
-    JSON_ASCII,      /* Each byte above 127 is escaped as the code point of that number. */
+    JSON_UTF8, /* Valid UTF-8 is copied. Each byte of an invalid sequence becomes U+FFFD. */
+    /* Like JSON_UTF8, but with \n, \r and \t for newline, carriage return and tab. */
+    JSON_UTF8_SHORT,
+    JSON_ASCII, /* Each byte above 127 is escaped as the code point of that number. */
 };
 
 /* No byte of a string takes more than this in the output. */
 #define JSON_ESCAPE_BYTES 6
 
 struct json {
-    FILE *file; /* NULL when writing into the buffer */
+    FILE *file; /* The output stream, or NULL when writing into the buffer. */
     char *buffer;
     size_t capacity_bytes, used_bytes;
     enum json_style style;
     bool truncated; /* A call did not fit into the buffer. It and all later calls wrote nothing. */
 };
 
-/* json_to_buffer - returns a writer that borrows the buffer and always keeps it NUL-terminated.
+/* json_to_buffer() returns a writer that borrows the buffer and always keeps it NUL-terminated.
  * capacity_bytes includes the NUL, so it is at least 1. */
 struct json json_to_buffer(char *buffer, size_t capacity_bytes, enum json_style style);
-/* json_to_file - returns a writer that borrows the stream. ferror() reports its write errors. */
+/* json_to_file() returns a writer that borrows the stream. ferror() reports its write errors. */
 struct json json_to_file(FILE *file, enum json_style style);
 
-/* json_raw - writes formatted text without escaping it. */
+/* json_raw() writes formatted text without escaping it. */
 void json_raw(struct json *json, const char *format, ...) LOOM_PRINTF(2, 3);
-/* json_string - writes prefix unescaped, then text as a quoted string. text may hold any bytes. */
+/* json_string() writes prefix unescaped, then text as a quoted string. text may hold any bytes. */
 void json_string(struct json *json, const char *prefix, struct slice text);
-/* json_member - writes ,"name":"text", a member that follows another one. name is not escaped. */
+/* json_member() writes ,"name":"text", which is a member that follows another member. name is not
+ * escaped. */
 void json_member(struct json *json, const char *name, struct slice text);
 
-/* json_string_bytes - returns the length of text as a JSON string, with its quotation marks. */
+/* json_string_bytes() returns the length of text as a JSON string, including its quotation
+ * marks. */
 size_t json_string_bytes(struct slice text, enum json_style style);
 
 #endif

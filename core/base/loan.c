@@ -1,4 +1,4 @@
-/* loan.c - see loan.h. */
+/* This file poisons borrowed buffers when their lifetime ends (see buffer_poison.h). */
 #include "core/base/loan.h"
 
 #include <stdlib.h>
@@ -21,17 +21,18 @@ void loan_end(void *at, size_t bytes)
     if (!LOOM_POISON_LOANS || bytes == 0) return;
     memset(at, LOAN_POISON, n);
     if (bytes > n) memset((char *)at + bytes - n, LOAN_POISON, n);
-    __asm__ volatile("" : : "r"(at) : "memory"); /* or a free() behind it makes these dead stores */
+    /* Without this barrier, the compiler could remove the stores if free() follows. */
+    __asm__ volatile("" : : "r"(at) : "memory");
 }
 
-/* Large buffers are mostly untouched: poisoning them whole would fault in every page. */
+/* Large buffers are mostly untouched, so poisoning all of one would fault in every page. */
 void loan_free(void *at, size_t bytes)
 {
     if (LOOM_POISON_FREED) loan_end(at, bytes < FREED_BYTES ? bytes : FREED_BYTES);
 }
 
-/* Not mem_alloc(): the copy must not count as the node's memory, nor as a test's k-th
- * allocation. */
+/* The copy does not use mem_alloc(), because it must count neither as the node's memory nor as an
+ * allocation for fault injection. */
 struct slice loan_begin(struct slice bytes)
 {
     char *copy;

@@ -1,30 +1,35 @@
-/* loan.h - borrowed bytes, and the end of a loan.
+/* This header defines the lifetime of borrowed buffers and the poisoning that detects violations.
  *
- * THE CONTRACT, in every room: a slice or pointer that a function is handed (a received message, a
- * command's arguments, a log entry's payload, scratch memory, a reply's buffer, an entry's key or
- * value) is borrowed until that function returns, unless its header names a longer loan.  A callee
- * that wants the bytes afterwards copies them, or holds their blob.
+ * The following rule applies everywhere in the code. A slice or pointer that is passed to a
+ * function is borrowed until that function returns, unless the function's header specifies a longer
+ * lifetime. This covers received messages, command arguments, the payload of a Raft log entry,
+ * scratch memory, reply buffers, and an entry's key or value. A callee that needs the bytes later
+ * must copy them or take a reference to their blob.
  *
- * A stale slice usually still reads the right bytes, and so passes every test.  Therefore lenders
- * say when a loan ends, and every build with tests overwrites the bytes then (LOOM_POISON_LOANS),
- * and the first 16 KiB of what is freed.  In a release these functions are empty.  [any-thread]
- */
+ * A stale slice usually still reads the right bytes, so tests would not notice it. Owners therefore
+ * call buffer_poison() when a borrowed buffer's lifetime ends. Builds with tests
+ * (LOOM_POISON_BUFFERS) then overwrite the bytes, and also overwrite the first 16 KiB of freed
+ * memory. In a release build these functions do nothing. Any thread may call them. */
 #ifndef CORE_BASE_LOAN_H
 #define CORE_BASE_LOAN_H
 
 #include "core/base/bytes.h"
 
 #define LOAN_POISON 0xdb
-/* Of a longer loan, so much at either end: a test's large values stay as fast as a user's. */
+/* Only this many bytes at each end of a larger buffer are poisoned, so that large values stay fast
+ * in tests. */
 #define LOAN_POISON_BYTES (256u << 10)
 
-/* loan_end - no borrower may read these bytes any more; their owner will use the memory again. */
+/* buffer_poison() marks the end of a borrowed buffer's lifetime. No borrower may read the bytes
+ * afterwards, and the owner will reuse the memory. */
 void loan_end(void *at, size_t bytes);
-/* loan_free - the same just before free(); left to AddressSanitizer where there is one. */
+/* buffer_poison_freed() poisons memory just before free(). It does nothing under AddressSanitizer,
+ * which has its own check. */
 void loan_free(void *at, size_t bytes);
 
-/* For bytes that the lender may not overwrite.  loan_begin - what to lend in their place: a copy
- * where loans are poisoned, else the bytes themselves.  loan_return - that loan ends. */
+/* These functions are for bytes that the owner may not overwrite. buffer_borrow() returns the slice
+ * to pass to the borrower. That is a copy if poisoning is enabled, and otherwise the original.
+ * buffer_return() ends the lifetime of that slice. */
 struct slice loan_begin(struct slice bytes);
 void loan_return(struct slice lent, struct slice bytes);
 

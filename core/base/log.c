@@ -1,9 +1,8 @@
-/* log.c - see log.h.
+/* This file implements the diagnostic log (see log.h).
  *
- * A line is put together on the stack and leaves in one write(2), so that lines of several threads
- * (and of other processes that append to the file) never mix.  What a line says may come from a
- * client: control characters are written as escapes, so no client can forge a line.
- */
+ * A line is assembled on the stack and written with one write(2), so lines from several threads, or
+ * from other processes that append to the file, never interleave. A message may contain client
+ * input. Control characters are therefore escaped, so that a client cannot forge a line. */
 #include "core/base/log.h"
 
 #include <errno.h>
@@ -18,10 +17,11 @@
 #include "core/base/clock.h"
 #include "core/base/json.h"
 
-#define MESSAGE_BYTES 1024 /* before escaping; what is longer ends in "..." */
+/* A longer message is truncated and ends in "...". The limit applies before escaping. */
+#define MESSAGE_BYTES 1024
 
-/* The descriptor, once it is ours, stays the same number for good: a new target is put under it
- * with dup3(), so that a thread in the middle of write() never meets a closed or foreign one. */
+/* Once a log file has been opened, this descriptor number never changes. A new destination is
+ * installed with dup3(), so that a concurrent write() never uses a closed or reused descriptor. */
 static int target = STDERR_FILENO;
 static int level_least = LOOM_LOG_INFO;
 static int format_now = LOG_TEXT;
@@ -79,8 +79,9 @@ bool log_wanted(enum loom_log_level level)
     return (int)level >= __atomic_load_n(&level_least, __ATOMIC_RELAXED);
 }
 
-/* May this line be written?  *ret_missed: how many were not, in earlier seconds.  Two threads at
- * the turn of a second may let a line more through; none is lost uncounted. */
+/* may_write() returns true if the call site's rate limit allows another line. *ret_missed is the
+ * number of lines suppressed in earlier seconds. Two threads that race at the start of a second may
+ * let one extra line through, but every suppressed line is counted. */
 static bool may_write(struct log_place *place, uint64_t second, uint32_t *ret_missed)
 {
     uint64_t before = __atomic_load_n(&place->second, __ATOMIC_RELAXED);
@@ -92,13 +93,14 @@ static bool may_write(struct log_place *place, uint64_t second, uint32_t *ret_mi
         *ret_missed = __atomic_exchange_n(&place->n_dropped, 0, __ATOMIC_RELAXED);
     }
     if (__atomic_fetch_add(&place->n_written, 1, __ATOMIC_RELAXED) < LOG_BURST) return true;
-    /* Hold the counter where it is: four thousand million lines a second must not wrap it. */
+    /* Clamp the counter, so that it cannot wrap around. */
     __atomic_store_n(&place->n_written, LOG_BURST, __ATOMIC_RELAXED);
     __atomic_fetch_add(&place->n_dropped, 1, __ATOMIC_RELAXED);
     return false;
 }
 
-/* Copy text (NUL-terminated) to at: at most 4 bytes for each of its.  Returns the end. */
+/* escaped() copies the C string text to `at`, with control characters and invalid UTF-8 escaped. It
+ * writes at most 4 bytes per input byte and returns the end of the output. */
 static char *escaped(char *at, const char *text)
 {
     static const char hex[] = "0123456789abcdef";
@@ -127,7 +129,7 @@ static void put_line(enum loom_log_level level, const char *from, uint64_t now_m
                      const char *message)
 {
     char line[MESSAGE_BYTES * JSON_ESCAPE_BYTES + 1024], stamp[32];
-    char name[65]; /* of a room or plugin */
+    char name[65]; /* Name of the component or plugin. */
     time_t seconds = (time_t)(now_ms / 1000);
     struct tm tm;
     char *end = line;
@@ -158,7 +160,8 @@ static void put_line(enum loom_log_level level, const char *from, uint64_t now_m
 void log_line(struct log_place *place, enum loom_log_level level, const char *from,
               const char *format, ...)
 {
-    int errno_before = errno; /* callers log between a failure and its handling */
+    /* Preserve errno, because callers log before they handle a failure. */
+    int errno_before = errno;
     char message[MESSAGE_BYTES];
     uint64_t now_ms = clock_unix_ms();
     uint32_t n_missed;
@@ -172,7 +175,7 @@ void log_line(struct log_place *place, enum loom_log_level level, const char *fr
         put_line(level, from, now_ms, message);
     }
     if (may) {
-        errno = errno_before; /* for %m */
+        errno = errno_before; /* The format may contain %m. */
         va_start(args, format);
         if (vsnprintf(message, sizeof message, format, args) >= (int)sizeof message)
             memcpy(message + sizeof message - 4, "...", 4);

@@ -1,9 +1,9 @@
-/* log.h - one line per event on standard error or into a file, as text or JSON.
+/* The diagnostic log writes one line per event to standard error or to a file, as text or JSON.
  *
- * A line has a level, a room or plugin it comes from, and a message.  Lines that repeat faster than
- * LOG_BURST a second from one place are counted instead of written, and the count is written once a
- * second, so that no load can flood the disk.  Thread: [any-thread].
- */
+ * A line has a level, the name of the component or plugin that wrote it, and a message. Each call
+ * site writes at most LOG_BURST lines per second, so that no load can flood the disk. Further lines
+ * are counted, and the count is written with that call site's first line in a later second. Any
+ * thread may log. */
 #ifndef CORE_BASE_LOG_H
 #define CORE_BASE_LOG_H
 
@@ -17,15 +17,16 @@ enum log_format { LOG_TEXT, LOG_JSON };
 struct log_setup {
     enum loom_log_level level;
     enum log_format format;
-    const char *file; /* NULL or "": standard error */
+    const char *file; /* Path of the log file. NULL or "" means standard error. */
 };
 
-/* log_setup - set up or change (SIGHUP reopens the file).  LOOM_E_IO: the old target stays. */
+/* log_setup() applies the log settings and reopens the file. It is called at startup and on SIGHUP.
+ * On LOOM_E_IO the previous destination stays in use. */
 int log_setup(const struct log_setup *settings, struct error *error);
 void log_level_set(enum loom_log_level level);
 bool log_wanted(enum loom_log_level level);
 
-/* One static place per call site keeps the rate. */
+/* Each call site has one static instance of this struct for rate limiting. */
 struct log_place {
     uint64_t second;
     uint32_t n_written, n_dropped;

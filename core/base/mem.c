@@ -1,5 +1,5 @@
-/* mem.c - see mem.h.  The allocator is whatever malloc() is: jemalloc in the shipped binary, the
- * sanitizers' own in their builds. */
+/* This file implements the counted heap (see mem.h) on top of malloc(). That is jemalloc in the
+ * released binary, and the sanitizer's allocator in sanitizer builds. */
 #include "core/base/mem.h"
 
 #include <malloc.h>
@@ -8,21 +8,24 @@
 
 #include "core/base/loan.h"
 
-/* jemalloc's, when it is linked in: the size class of a request without allocating it. */
+/* jemalloc provides this function if it is linked in. It returns the size class of a request
+ * without allocating. */
 extern size_t nallocx(size_t bytes, int flags) __attribute__((weak));
 
-/* jemalloc reads it before main(), and MALLOC_CONF after it.  A thread of its own gives memory back
- * to the kernel.  That interrupts all processors; an allocating thread would do it, and wait,
- * perhaps with a partition locked: 7 ms were seen in a virtual machine. */
+/* jemalloc reads this string before main(), and then the MALLOC_CONF environment variable. It
+ * enables a background thread that returns memory to the kernel. Returning memory interrupts all
+ * processors. Otherwise an allocating thread would do it, possibly with a partition locked, and
+ * delays of 7 ms were measured in a virtual machine. */
 extern const char *malloc_conf;
 const char *malloc_conf = "background_thread:true,max_background_threads:1";
 
-/* One line per purpose: two threads that count connections and buffers do not share one. */
+/* Each counter has its own cache line, so that threads that count different purposes do not
+ * contend. */
 static struct {
     int64_t bytes;
 } __attribute__((aligned(64))) used[MEM_PURPOSES];
 
-static uint64_t fail_at; /* 0 unless a test counts */
+static uint64_t fail_at; /* This is 0 unless a test injects a failure. */
 static uint64_t asked;
 static int counting;
 

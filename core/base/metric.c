@@ -1,7 +1,8 @@
-/* metric.c - see metric.h. */
+/* This file implements log-linear histograms (see metric.h). */
 #include "core/base/metric.h"
 
-/* Values under 8 have a bucket each; above, the power of two and the three bits behind it. */
+/* Each value below 8 has its own bucket. For larger values, the highest set bit and the next three
+ * bits select the bucket. */
 static unsigned bucket_of(uint64_t value)
 {
     unsigned power, bucket;
@@ -12,7 +13,8 @@ static unsigned bucket_of(uint64_t value)
     return bucket < HISTOGRAM_BUCKETS ? bucket : HISTOGRAM_BUCKETS - 1;
 }
 
-/* The largest value that falls into the bucket (the last one's: without the rest). */
+/* upper_edge() returns the largest value of a bucket. It ignores that the last bucket also counts
+ * all larger values. */
 static uint64_t upper_edge(unsigned bucket)
 {
     unsigned shift;
@@ -44,7 +46,8 @@ void histogram_merge(struct histogram *into, const struct histogram *from)
 
 uint64_t histogram_quantile(const struct histogram *histogram, double q)
 {
-    /* Counted over the buckets, not taken from count: a writer may be between the two. */
+    /* The total is summed from the buckets, because a concurrent writer may have updated a bucket
+     * but not yet `count`. */
     uint64_t n = histogram_up_to(histogram, UINT64_MAX), seen = 0;
     double want = (q < 0 ? 0 : q > 1 ? 1 : q) * (double)n;
 
@@ -53,7 +56,7 @@ uint64_t histogram_quantile(const struct histogram *histogram, double q)
         seen += METRIC_READ(histogram->buckets[i]);
         if (seen > 0 && (double)seen >= want) return upper_edge(i);
     }
-    return METRIC_READ(histogram->max); /* the last bucket has no edge */
+    return METRIC_READ(histogram->max); /* The last bucket has no upper bound. */
 }
 
 uint64_t histogram_up_to(const struct histogram *histogram, uint64_t bound)

@@ -1,9 +1,9 @@
-/* metric.h - counters and histograms that one thread writes and any thread may read.
+/* This header declares counters and histograms that one thread writes and any thread may read.
  *
- * A writer owns its block (a loop's, a partition's), so counting is a plain add published with a
- * relaxed store; the control thread adds the blocks up.  Histograms have log-linear buckets: 8 per
- * power of two, so a quantile is off by 12.5 % at most.
- */
+ * Each block of counters has one writer, such as an event loop or the holder of a partition's lock.
+ * An increment is therefore a plain addition followed by a relaxed store. The control thread sums
+ * the blocks. Histograms have 8 log-linear buckets per power of two, so the error of a quantile is
+ * at most 12.5 %. */
 #ifndef CORE_BASE_METRIC_H
 #define CORE_BASE_METRIC_H
 
@@ -16,16 +16,20 @@
                      __ATOMIC_RELAXED)
 #define METRIC_SET(gauge, value) __atomic_store_n(&(gauge), (value), __ATOMIC_RELAXED)
 
-#define HISTOGRAM_BUCKETS 256 /* 0 to 2^34 - 1 of the unit (ns: 17 s); the last takes the rest */
+/* The buckets cover 0 to 2^34 - 1 (17 s in nanoseconds). The last bucket also counts all larger
+ * values. */
+#define HISTOGRAM_BUCKETS 256
 struct histogram {
     uint64_t count, sum, max;
     uint64_t buckets[HISTOGRAM_BUCKETS];
 };
 void histogram_add(struct histogram *histogram, uint64_t value, uint64_t n_times);
 void histogram_merge(struct histogram *into, const struct histogram *from);
-/* histogram_quantile - upper edge of the bucket that holds quantile q (0 to 1); 0 when empty. */
+/* histogram_quantile() returns the upper bound of the bucket that holds quantile q (0 to 1), or 0
+ * if the histogram is empty. */
 uint64_t histogram_quantile(const struct histogram *histogram, double q);
-/* histogram_up_to - how many observations were <= bound (to the bucket's precision). */
+/* histogram_up_to() returns the number of observations that were at most `bound`, to the precision
+ * of a bucket. */
 uint64_t histogram_up_to(const struct histogram *histogram, uint64_t bound);
 
 #endif

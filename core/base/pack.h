@@ -1,7 +1,8 @@
-/* pack.h - numbers and texts into bytes and out of them, with every bound checked once, at the end.
+/* These functions serialize and parse numbers and strings. A bounds error sets a sticky flag, so
+ * the caller checks only once, at the end.
  *
- * Little-endian; a text is u8 bytes | bytes, without its zero.  Thread: [owner], pure.
- */
+ * Numbers are little-endian. A string is a u8 length followed by its bytes, without a NUL. The
+ * functions have no global state. */
 #ifndef CORE_BASE_PACK_H
 #define CORE_BASE_PACK_H
 
@@ -10,7 +11,8 @@
 
 #include "core/base/bytes.h"
 
-/* le_put, le_get - a number of so many bytes, where the caller has checked the bounds. */
+/* le_put() and le_get() write and read a little-endian number of the given width. The caller checks
+ * the bounds. */
 static inline char *le_put(void *to, uint64_t value, size_t bytes)
 {
     char *at = to;
@@ -28,7 +30,8 @@ static inline uint64_t le_get(const void *from, size_t bytes)
     return value;
 }
 
-/* varint_put - LEB128, where there is room for VARINT_BYTES; returns its end. */
+/* varint_put() writes value as LEB128 and returns the end of the output. `at` must have space for
+ * VARINT_BYTES. */
 #define VARINT_BYTES 10u
 static inline char *varint_put(char *at, uint64_t value)
 {
@@ -37,7 +40,8 @@ static inline char *varint_put(char *at, uint64_t value)
     return at;
 }
 
-/* varint_take - *at moves on.  false: it is cut off, or too long. */
+/* varint_take() reads a LEB128 number and advances *at. It returns false if the number is truncated
+ * or too long. */
 static inline bool varint_take(const char **at, const char *end, uint64_t *ret)
 {
     *ret = 0;
@@ -52,7 +56,7 @@ static inline bool varint_take(const char **at, const char *end, uint64_t *ret)
 
 struct pack {
     char *start, *at, *end;
-    bool full; /* something did not fit: nothing of it is good */
+    bool full; /* True if something did not fit. The whole output is then invalid. */
 };
 static inline struct pack pack_into(void *at, size_t room)
 {
@@ -78,7 +82,7 @@ static inline void pack_u8(struct pack *p, uint8_t value) { pack_number(p, value
 static inline void pack_u16(struct pack *p, uint16_t value) { pack_number(p, value, 2); }
 static inline void pack_u32(struct pack *p, uint32_t value) { pack_number(p, value, 4); }
 static inline void pack_u64(struct pack *p, uint64_t value) { pack_number(p, value, 8); }
-/* pack_text - at most 255 bytes of it. */
+/* pack_text() writes a string, truncated to 255 bytes. */
 static inline void pack_text(struct pack *p, const char *text)
 {
     size_t n = strlen(text) < 255 ? strlen(text) : 255;
@@ -86,7 +90,7 @@ static inline void pack_text(struct pack *p, const char *text)
     pack_u8(p, (uint8_t)n);
     pack_bytes(p, text, n);
 }
-/* packed - all that was written; empty: it did not fit. */
+/* packed() returns the output so far, or an empty slice if it did not fit. */
 static inline struct slice packed(const struct pack *p)
 {
     return slice_of(p->start, p->full ? 0 : (size_t)(p->at - p->start));
@@ -94,7 +98,8 @@ static inline struct slice packed(const struct pack *p)
 
 struct unpack {
     const char *at, *end;
-    bool bad; /* it ended too soon, or a text was none: nothing of it is good */
+    /* True if the input ended early or a string was invalid. All results are then invalid. */
+    bool bad;
 };
 static inline struct unpack unpack_of(struct slice bytes)
 {
@@ -122,7 +127,8 @@ static inline uint8_t unpack_u8(struct unpack *u) { return (uint8_t)unpack_numbe
 static inline uint16_t unpack_u16(struct unpack *u) { return (uint16_t)unpack_number(u, 2); }
 static inline uint32_t unpack_u32(struct unpack *u) { return (uint32_t)unpack_number(u, 4); }
 static inline uint64_t unpack_u64(struct unpack *u) { return unpack_number(u, 8); }
-/* unpack_text - one that fits into room with its zero, and has no blanks or control bytes. */
+/* unpack_text() reads a string into `to` and NUL-terminates it. It sets u->bad if the string does
+ * not fit or contains spaces or control characters. */
 static inline void unpack_text(struct unpack *u, char *to, size_t room)
 {
     size_t n = unpack_u8(u);
@@ -136,13 +142,13 @@ static inline void unpack_text(struct unpack *u, char *to, size_t room)
     for (size_t i = 0; i < n; i++)
         if ((unsigned char)to[i] <= ' ' || to[i] == 0x7f) u->bad = true;
 }
-/* unpack_rest - everything that is left. */
+/* unpack_rest() returns the remaining input without consuming it. */
 static inline struct slice unpack_rest(const struct unpack *u)
 {
     return u->bad ? slice_of("", 0) : slice_of(u->at, unpack_left(u));
 }
 
-/* unpack_slice - the next bytes, borrowed. */
+/* unpack_slice() consumes the given number of bytes and returns them as a borrowed slice. */
 static inline struct slice unpack_slice(struct unpack *u, uint64_t bytes)
 {
     if (bytes > unpack_left(u)) u->bad = true;
@@ -152,8 +158,9 @@ static inline struct slice unpack_slice(struct unpack *u, uint64_t bytes)
     return taken;
 }
 
-/* A layout lists the members of a struct as they stand on the wire, for both directions, and ends
- * with {0}.  A member may be wider than its bytes there: unpack into a zeroed struct. */
+/* An array of pack_field lists the members of a struct in wire order, for both packing and
+ * unpacking. It ends with {0}. A member may be wider than its wire encoding, so unpack into a
+ * zeroed struct. */
 struct pack_field {
     uint16_t offset, bytes;
 };

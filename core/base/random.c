@@ -1,4 +1,4 @@
-/* random.c - see random.h. */
+/* This file implements the pseudorandom generator and the entropy source (see random.h). */
 #include "core/base/random.h"
 
 #include <errno.h>
@@ -6,7 +6,8 @@
 
 #include "core/base/error.h"
 
-/* splitmix64 (Steele, Lea and Flood, 2014): spreads any seed over the state, never to all zeros. */
+/* split() is splitmix64 (Steele, Lea and Flood, 2014). It expands any seed into a state that is
+ * never all zeros. */
 static uint64_t split(uint64_t *state)
 {
     uint64_t z = *state += UINT64_C(0x9e3779b97f4a7c15);
@@ -36,8 +37,8 @@ uint64_t random_next(struct random *random)
     return ret;
 }
 
-/* Multiply instead of divide, and draw again in the few cases that would favour small numbers
- * (Lemire, 2019). */
+/* This is Lemire's method (2019). It multiplies instead of dividing, and retries in the few cases
+ * that would bias the result. */
 uint64_t random_below(struct random *random, uint64_t n)
 {
     unsigned __int128 product;

@@ -1,4 +1,4 @@
-/* secret.c - see secret.h. */
+/* This file reads a password or key from a file (see secret.h). */
 #include "core/base/secret.h"
 
 #include <errno.h>
@@ -9,7 +9,8 @@
 
 int secret_read(const char *path, char *ret, size_t bytes, struct error *error)
 {
-    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK); /* a FIFO would be waited for */
+    /* Without O_NONBLOCK, opening a FIFO would block. */
+    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
     struct stat st = {0};
     ssize_t n = fd >= 0 && fstat(fd, &st) == 0 ? read(fd, ret, bytes) : -1;
     const char *why = n < 0 ? strerror(errno) : NULL;
@@ -18,7 +19,8 @@ int secret_read(const char *path, char *ret, size_t bytes, struct error *error)
     if (why == NULL && !S_ISREG(st.st_mode)) why = "it is no regular file";
     if (why == NULL && (size_t)n == bytes) why = "it is too long";
     while (why == NULL && n > 0 && (ret[n - 1] == '\n' || ret[n - 1] == '\r')) n--;
-    /* Else a secret that was not delivered would mean: none is needed. */
+    /* An empty file is rejected, because a secret that failed to be provisioned would otherwise
+     * disable authentication. */
     if (why == NULL && n == 0) why = "it is empty";
     for (ssize_t i = 0; why == NULL && i < n; i++)
         if ((unsigned char)ret[i] < ' ') why = "expected one line of text";

@@ -1,9 +1,9 @@
-/* sm.h - declared state machines, after dqlite's sm.h.
+/* This header provides state machines with declared transitions, modeled on dqlite's sm.h.
  *
- * A machine is an enum, a table with a row for each of its states, and one function that moves it
- * and asserts its invariant.  A move that the table does not allow is a programmer's error and ends
- * the process, so input must be checked against the state before it leads to a move.
- */
+ * A state machine consists of an enum, a table with one element per state, and one function that
+ * performs transitions and asserts the invariant. A transition that the table does not allow is a
+ * programming error and aborts the process. Input must therefore be validated against the state
+ * before it causes a transition. */
 #ifndef CORE_BASE_SM_H
 #define CORE_BASE_SM_H
 
@@ -14,12 +14,12 @@
 
 struct sm_state {
     const char *name;
-    uint32_t moves; /* SM_TO(a) | SM_TO(b): the states that may follow */
+    uint32_t moves; /* The allowed next states, as SM_TO(a) | SM_TO(b). */
 };
 #define SM_TO(state) (1u << (state))
 
-/* SM_MOVE - by one thread at a time; others may load the state atomically.  Its arguments are
- * evaluated twice. */
+/* SM_MOVE() performs a checked transition. Only one thread at a time may use it on a state, but
+ * other threads may load the state atomically. It evaluates its arguments twice. */
 #define SM_MOVE(table, state, to)                                                                  \
     (sm_check(table, __atomic_load_n(&(state), __ATOMIC_RELAXED), to, __FILE__, __LINE__),         \
      __atomic_store_n(&(state), to, __ATOMIC_RELEASE))

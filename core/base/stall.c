@@ -1,4 +1,4 @@
-/* stall.c - see stall.h. */
+/* This file runs the per-thread stall callbacks during long-running work (see stall.h). */
 #include "core/base/stall.h"
 
 #include <time.h>
@@ -6,10 +6,10 @@
 #include "core/base/clock.h"
 #include "core/base/metric.h"
 
-#define QUIET_MS 1000u /* one command of a script may take so long without a sign */
+#define QUIET_MS 1000u /* One command of a script may run this long without reporting progress. */
 
 bool stall_is_expected;
-static uint64_t worked_ms; /* relaxed: the last sign of any thread */
+static uint64_t worked_ms; /* Relaxed atomic: the last time that any thread reported progress. */
 
 static __thread struct {
     void (*attend)(void *arg, bool is_announced);

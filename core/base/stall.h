@@ -1,35 +1,41 @@
-/* stall.h - what a thread does while long work keeps it from its event loop.
+/* These functions keep a thread responsive while long-running work, such as a busy script, keeps it
+ * from its event loop.
  *
- * A script may hold its locks for longer than an election timeout.  The thread that runs it, and
- * each that waits for one of those locks, then calls its own attend() from time to time: the
- * cluster's thread tells the other nodes that it is alive, an I/O thread answers -BUSY.  A thread
- * that stands still for another reason (a disk, a debugger) does not, and is taken for dead.
+ * A script may hold its locks for longer than an election timeout. The thread that runs the script,
+ * and every thread that waits for one of its locks, then periodically calls its own stall callback.
+ * In that callback the cluster thread sends heartbeats to the other nodes, and an I/O thread
+ * replies -BUSY. A thread that is blocked for another reason (a disk, a debugger) does not run its
+ * callback, so other nodes consider the node dead.
  *
- * attend() runs in the middle of whatever its thread was doing, with any locks held: it takes only
- * leaves, and touches nothing that may be half changed.
- */
+ * The callback interrupts the thread's current work, possibly with any locks held. It may take only
+ * leaf locks and must not touch state that may be partly updated. */
 #ifndef CORE_BASE_STALL_H
 #define CORE_BASE_STALL_H
 
 #include <pthread.h>
 #include <stdbool.h>
 
-#define STALL_EVERY_MS 20u /* between two calls of attend() */
+#define STALL_EVERY_MS 20u /* Interval between two calls of the stall callback. */
 
-/* stall_attend_with - for the calling thread. */
+/* stall_set_callback() sets the stall callback of the calling thread. is_announced is true if the
+ * call comes from stall_announce(). */
 void stall_attend_with(void (*attend)(void *arg, bool is_announced), void *arg);
-/* stall_expect - from now on there may be such work in this process.  [any-thread] */
+/* stall_expect() declares that long-running work may occur in this process from now on. Any thread
+ * may call it. */
 void stall_expect(void);
-/* stall_goes_on - by the thread that does the work, every few milliseconds.  Reads the clock. */
+/* stall_report_progress() must be called every few milliseconds by the thread that does the
+ * long-running work. It reads the clock and runs the thread's callback when that is due. */
 void stall_goes_on(void);
 
-/* stall_announce - the same before a long piece of it, in which no sign can be given. */
+/* stall_announce() runs the callback immediately. Call it before a long operation during which
+ * stall_report_progress() cannot be called. */
 void stall_announce(void);
 
-extern bool stall_is_expected; /* relaxed */
+extern bool stall_is_expected; /* Relaxed atomic, set by stall_expect(). */
 void stall_wait(pthread_mutex_t *lock);
 
-/* stall_lock - as pthread_mutex_lock(), of a lock under which such work is done. */
+/* stall_lock() is pthread_mutex_lock() for a lock that may be held during long-running work. It
+ * runs the thread's stall callback while it waits. */
 static inline void stall_lock(pthread_mutex_t *lock)
 {
     if (__builtin_expect(!__atomic_load_n(&stall_is_expected, __ATOMIC_RELAXED), 1))

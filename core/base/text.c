@@ -1,4 +1,4 @@
-/* text.c - see text.h. */
+/* This file implements the growable byte buffer (see text.h). */
 #include "core/base/text.h"
 
 #include <stdarg.h>
@@ -35,7 +35,7 @@ void text_add_va(struct text *text, const char *format, va_list args)
     va_end(measured);
     if (at == NULL) return;
     vsnprintf(at, (size_t)n + 1, format, args);
-    text->used--; /* the NUL */
+    text->used--; /* The terminating NUL does not count as content. */
 }
 
 void text_add(struct text *text, const char *format, ...)

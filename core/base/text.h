@@ -1,5 +1,6 @@
-/* text.h - bytes that grow at their end: lines of a reply, a file's contents, an array.  The first
- * failure stays: add on, and look once.  Thread: [owner]. */
+/* A struct text is a growable byte buffer, for example for the lines of a reply, a file's content
+ * or an array. An allocation failure is sticky, so the caller can append repeatedly and check once
+ * at the end. Only one thread at a time may use a buffer. */
 #ifndef CORE_BASE_TEXT_H
 #define CORE_BASE_TEXT_H
 
@@ -8,13 +9,14 @@
 #include "core/base/bytes.h"
 #include "core/base/error.h"
 
-struct text { /* zeroed is empty */
+struct text { /* A zeroed struct is an empty buffer. */
     char *at;
     size_t used, room;
-    bool failed; /* no memory: what follows is not written */
+    bool failed; /* True after an allocation failed. Later appends do nothing. */
 };
 
-/* text_extend - so many more bytes, not yet written; NULL: failed.  Its bytes may move. */
+/* text_extend() appends `bytes` uninitialized bytes and returns their address, or NULL if the
+ * buffer has failed. The content of the buffer may move. */
 char *text_extend(struct text *text, size_t bytes);
 void text_add(struct text *text, const char *format, ...) LOOM_PRINTF(2, 3);
 void text_add_va(struct text *text, const char *format, va_list args) LOOM_PRINTF(2, 0);

@@ -1,4 +1,4 @@
-/* http.c - see http.h. */
+/* This file parses HTTP requests and writes response headers (see http.h). */
 #include "core/protocol/http.h"
 
 #include <ctype.h>
@@ -10,7 +10,8 @@
 
 static struct slice http_skip(struct slice s, size_t n) { return slice_of(s.at + n, s.bytes - n); }
 
-/* How many bytes come before the first of the stops. */
+/* http_span_until() returns the number of bytes before the first occurrence of any character in
+ * stops. */
 static size_t http_span_until(struct slice s, const char *stops)
 {
     size_t n = 0;
@@ -19,8 +20,8 @@ static size_t http_span_until(struct slice s, const char *stops)
     return n;
 }
 
-/* A method or a header's name (RFC 9110 5.6.2) and the mark that ends it, off the front of line.
- * Empty: there is none. */
+/* http_take_token() removes a method or header name (RFC 9110, 5.6.2) and the delimiter `mark` from
+ * the start of *line. It returns the token, or an empty slice if there is no valid token. */
 static struct slice http_take_token(struct slice *line, char mark)
 {
     struct slice token = slice_of(line->at, http_span_until(*line, " \"(),/:;<=>?@[\\]{}"));
@@ -32,7 +33,8 @@ static struct slice http_take_token(struct slice *line, char mark)
     return token;
 }
 
-/* "/path?query", "http://host/path?query" or "*". */
+/* http_parse_target() extracts the path from a request target, which is "/path?query",
+ * "http://host/path?query" or "*". */
 static int http_parse_target(struct slice target, struct slice *ret_path)
 {
     size_t n = http_span_until(target, ":") + strlen("://");
@@ -44,7 +46,8 @@ static int http_parse_target(struct slice target, struct slice *ret_path)
         target = http_skip(target, n + http_span_until(http_skip(target, n), "/?"));
     else if (target.bytes == 0 || (*target.at != '/' && !slice_is(target, "*"))) return 400;
     n = http_span_until(target, "?");
-    *ret_path = n > 0 ? slice_of(target.at, n) : slice_of_text("/"); /* "http://host" */
+    /* The target "http://host" has the path "/". */
+    *ret_path = n > 0 ? slice_of(target.at, n) : slice_of_text("/");
     return HTTP_OK;
 }
 
@@ -58,7 +61,7 @@ static int http_parse_request_line(struct slice line, struct http_request *ret)
     if (memcmp(version, " HTTP/", 6) != 0) return 400;
     if (!isdigit(version[6]) || version[7] != '.' || !isdigit(version[8])) return 400;
     if (version[6] != '1') return 505;
-    /* Methods are told apart by case (RFC 9110 9.1). */
+    /* Methods are case-sensitive (RFC 9110, 9.1). */
     ret->head = slice_equal(method, slice_of_text("HEAD"));
     if (!ret->head && !slice_equal(method, slice_of_text("GET"))) return 405;
     return http_parse_target(target, &ret->path);
@@ -69,7 +72,8 @@ static int http_check_header(struct slice line)
     struct slice value = line, name = http_take_token(&value, ':');
     uint64_t body_bytes = 0;
 
-    /* No blank before the colon, no folded lines: both have been used to smuggle requests. */
+    /* Whitespace before the colon and folded lines are rejected, because both have been used for
+     * request smuggling. */
     if (name.bytes == 0) return 400;
     for (size_t i = 0; i < value.bytes; i++)
         if (iscntrl((unsigned char)value.at[i]) && value.at[i] != '\t') return 400;
@@ -88,12 +92,13 @@ int http_parse(struct slice bytes, struct http_request *ret)
         const char *newline = memchr(line.at, '\n', line.bytes);
         bool first = request.path.bytes == 0;
 
-        /* The limit that is passed first decides, however many bytes are there already. */
+        /* The limit that is exceeded first determines the status, regardless of how much input has
+         * arrived. */
         n = newline ? (size_t)(newline + 1 - line.at) : line.bytes;
         if (first && n > HTTP_LINE_BYTES && at + HTTP_LINE_BYTES <= HTTP_REQUEST_BYTES) return 414;
         if (at + n > HTTP_REQUEST_BYTES) return 431;
         if (newline == NULL) break;
-        /* RFC 9112 2.2 allows LF without CR, and blank lines before the request. */
+        /* RFC 9112, 2.2 allows LF without CR, and blank lines before the request. */
         line.bytes = n - 1 - (n > 1 && newline[-1] == '\r');
         if (line.bytes > 0) {
             int status = first ? http_parse_request_line(line, &request) : http_check_header(line);

@@ -1,45 +1,47 @@
-/* http.h - the smallest HTTP/1.1 server there can be: GET and HEAD, bytes in, bytes out.
+/* This header declares a minimal HTTP/1.1 request parser and response writer for GET and HEAD.
  *
- * It serves /health and its like on 8080, /metrics on 9090, and GET /health on the client port.
- * Why not a library: the client port must tell HTTP from RESP by itself, so a parser has to be
- * here anyway; this way there is one to bound and to fuzz, no second event loop, no thread of its
- * own, and it is smaller than the glue would be.
+ * They serve /health and related paths on port 8080, /metrics on port 9090, and GET /health on the
+ * client port. No library is used, because the client port must distinguish HTTP from RESP and
+ * needs a parser anyway. This leaves one parser to bound and to fuzz, needs no second event loop or
+ * extra thread, and is smaller than the glue code for a library.
  *
- * Pure functions: no sockets, no state, no allocation.  The caller collects what arrives, up to
- * HTTP_REQUEST_BYTES, and asks again when there is more; the answer does not depend on how the
- * bytes were cut.  Source: RFC 9110 and 9112 (2022).  More lenient: a missing Host is not refused,
- * so that a person with netcat gets an answer.
- */
+ * The functions use no sockets, state or allocation. The caller buffers up to HTTP_REQUEST_BYTES of
+ * input and parses it again when more arrives. The result does not depend on how the input was
+ * split. The parser follows RFC 9110 and RFC 9112 (2022), but accepts a missing Host header so that
+ * it can be used with netcat. */
 #ifndef CORE_PROTOCOL_HTTP_H
 #define CORE_PROTOCOL_HTTP_H
 
 #include "core/base/bytes.h"
 
-#define HTTP_REQUEST_BYTES 8192 /* request line and headers */
-#define HTTP_LINE_BYTES 4096    /* the request line */
-#define HTTP_HEAD_BYTES 512     /* room that http_head() needs at most */
+#define HTTP_REQUEST_BYTES 8192 /* Maximum size of the request line and the headers. */
+#define HTTP_LINE_BYTES 4096    /* Maximum size of the request line. */
+#define HTTP_HEAD_BYTES 512     /* Buffer size that http_head() needs. */
 
 struct http_request {
-    struct slice path; /* "/metrics"; as sent, without query and host; percent signs untouched */
-    bool head;         /* the body is not wanted, only its length */
+    /* The path, such as "/metrics", without host and query. Percent escapes are not decoded. */
+    struct slice path;
+    bool head; /* True for HEAD, where the response has a length but no body. */
 };
 
-#define HTTP_MORE 0 /* unfinished: read on (and answer 408 when that takes too long) */
+/* The request is incomplete. Keep reading, and respond with 408 after a timeout. */
+#define HTTP_MORE 0
 #define HTTP_OK 200
 
-/* http_parse - look at a request.
- *   ret  filled when HTTP_OK; it points into the bytes
- * Returns HTTP_MORE, HTTP_OK, or the status to answer with before closing: 400 malformed, 405 not
- * GET or HEAD, 413 with a body, 414 or 431 too large, 505 not HTTP/1. */
+/* http_parse() parses a request. On HTTP_OK it fills *ret, which points into `bytes`.
+ * Returns: HTTP_MORE, HTTP_OK, or the error status to send before closing the connection. That is
+ * 400 for a malformed request, 405 for a method other than GET and HEAD, 413 for a request with a
+ * body, 414 or 431 for an oversized request, and 505 for a version other than HTTP/1. */
 int http_parse(struct slice bytes, struct http_request *ret);
 
-/* http_head - the head of an answer, up to the blank line; the caller sends the body behind it.
- *   at            room for HTTP_HEAD_BYTES
- *   content_type  at most 128 bytes
- * Returns its length.  405 says what is allowed; every answer ends its connection. */
+/* http_head() writes the status line, the headers and the blank line of a response, and returns
+ * their length. The caller sends the body afterwards. `at` must have space for HTTP_HEAD_BYTES, and
+ * content_type must be at most 128 bytes long. A 405 response has an Allow header. Every response
+ * has "Connection: close". */
 size_t http_head(char *at, int status, const char *content_type, uint64_t body_bytes);
 
-/* http_reason - "Not Found" of 404; "Unknown" of what is not answered here. */
+/* http_reason() returns the reason phrase of a status, such as "Not Found" for 404. It returns
+ * "Unknown" for a status that this server does not use. */
 const char *http_reason(int status);
 
 #endif

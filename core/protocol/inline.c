@@ -1,4 +1,4 @@
-/* inline.c - see inline.h. */
+/* This file parses inline commands (see inline.h). */
 #include "core/protocol/inline.h"
 
 #include <string.h>
@@ -10,7 +10,7 @@ size_t inline_count(struct slice line)
     size_t n = 0;
     bool in_word = false;
 
-    /* Blanks inside quotes only make this too high. */
+    /* Whitespace inside quotes makes the count too high, which is harmless. */
     for (size_t i = 0; i < line.bytes; i++) {
         n += !in_word && !blank(line.at[i]);
         in_word = !blank(line.at[i]);
@@ -26,8 +26,8 @@ static int hex_digit(char c)
     return -1;
 }
 
-/* One escape of a "..." string, at the backslash with a byte behind it: its value, and where the
- * next byte is. */
+/* escape() decodes one escape sequence of a double-quoted string into *ret and returns the position
+ * after it. `from` points at the backslash, which must be followed by at least one byte. */
 static char *escape(char *from, const char *end, char *ret)
 {
     if (from[1] == 'x' && end - from >= 4 && hex_digit(from[2]) >= 0 && hex_digit(from[3]) >= 0) {
@@ -45,8 +45,9 @@ static char *escape(char *from, const char *end, char *ret)
     return from + 2;
 }
 
-/* The part of an argument between quotes, from the opening one on.  Where it goes on behind the
- * closing one, or NULL: there is none, or something sticks to it. */
+/* unquote() copies the quoted part of an argument to *to, with `from` pointing at the opening
+ * quote. It returns the position after the closing quote. It returns NULL if that quote is missing
+ * or is not followed by whitespace or the end of the line. */
 static char *unquote(char *from, const char *end, char **to)
 {
     char quote = *from++;
@@ -76,7 +77,7 @@ int inline_split(char *line, size_t bytes, struct slice *args)
         while (from < end && blank(*from)) from++;
         if (from == end) return n;
         to = start = from;
-        /* What is written is never longer than what was read. */
+        /* Unquoting in place is safe, because the output is never longer than the input. */
         while (from < end && !blank(*from)) {
             if (*from == '"' || *from == '\'') {
                 from = unquote(from, end, &to);
@@ -92,7 +93,8 @@ int inline_split(char *line, size_t bytes, struct slice *args)
 bool inline_is_http(struct slice line)
 {
     static const char version[] = " HTTP/1.";
-    const size_t n_version = sizeof version - 1 + 1; /* and a digit */
+    /* The extra byte is the minor version digit. */
+    const size_t n_version = sizeof version - 1 + 1;
     size_t i = 0;
 
     while (line.bytes > 0 && (line.at[line.bytes - 1] == '\n' || line.at[line.bytes - 1] == '\r'))

@@ -1,20 +1,21 @@
-/* inline.h - commands typed by people: one line, arguments between blanks, quotes where needed.
+/* This header declares the parser for inline commands. An inline command is one line of
+ * whitespace-separated, optionally quoted arguments, as a person would type it.
  *
- * The rules are Redis': "..." knows \n \r \t \b \a \" \\ and \xHH, '...' knows \' only, and a
- * closing quote must be followed by a blank or the end.
- */
+ * The rules are the same as in Redis. Double quotes support \n \r \t \b \a \" \\ and \xHH. Single
+ * quotes support only \'. A closing quote must be followed by whitespace or the end of the line. */
 #ifndef CORE_PROTOCOL_INLINE_H
 #define CORE_PROTOCOL_INLINE_H
 
 #include "core/base/bytes.h"
 
-/* inline_count - no line of this kind has more arguments than this. */
+/* inline_count() returns an upper bound for the number of arguments in line. */
 size_t inline_count(struct slice line);
-/* inline_split - cut a line (without its newline) into arguments, unquoting in place.
- *   args  room for inline_count() of them; they point into the line
- * Returns how many; -1: quotes do not match. */
+/* inline_split() splits a line, given without its newline, into arguments and unquotes them in
+ * place. args must have space for inline_count() elements, which will point into the line. It
+ * returns the number of arguments, or -1 if the quotes are unbalanced. */
 int inline_split(char *line, size_t bytes, struct slice *args);
-/* inline_is_http - does the line look like "GET /path HTTP/1.1"? */
+/* inline_is_http() returns true if the line looks like an HTTP request line ("GET /path
+ * HTTP/1.1"). */
 bool inline_is_http(struct slice line);
 
 #endif

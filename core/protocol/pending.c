@@ -1,4 +1,5 @@
-/* pending.c - see pending.h; also resp_room() and what else concerns an unfinished command. */
+/* This file implements the incremental command parser (see pending.h) and the functions of resp.h
+ * that deal with an incomplete command. */
 #include "core/protocol/pending.h"
 
 #include <stdio.h>
@@ -10,8 +11,11 @@
 #include "core/protocol/inline.h"
 
 #define ERROR_BYTES sizeof(((struct resp_batch *)NULL)->error)
-#define BLOB_FIRST_BYTES ((UINT64_C(1) << 20) - sizeof(struct loom_blob)) /* believed, unseen */
-#define ROOM_MIN_BYTES (16u << 10) /* less is not worth a read of its own */
+/* At most this much is allocated on the strength of an announced length, before any data has
+ * arrived. */
+#define BLOB_FIRST_BYTES ((UINT64_C(1) << 20) - sizeof(struct loom_blob))
+/* A smaller remainder is not worth a separate read into the blob. */
+#define ROOM_MIN_BYTES (16u << 10)
 
 struct resp_pending *pending_new(void)
 {
@@ -36,7 +40,8 @@ static enum pending_result wrong(char *error, const char *text)
     return PENDING_WRONG;
 }
 
-/* Room for one more argument: doubling, and never more than were announced. */
+/* args_grow() doubles the capacity of the argument arrays, up to the announced number of
+ * arguments. */
 static bool args_grow(struct resp_pending *p)
 {
     uint32_t room = p->room_args ? p->room_args * 2 : 8;
@@ -57,7 +62,8 @@ static bool args_grow(struct resp_pending *p)
     return true;
 }
 
-/* The argument has arrived: body and blob move into the lists. */
+/* args_push() appends the completed argument, and its blob if it has one, to the argument
+ * arrays. */
 static bool args_push(struct resp_pending *p)
 {
     if (p->n_args == p->room_args && !args_grow(p)) return false;
@@ -66,7 +72,7 @@ static bool args_push(struct resp_pending *p)
         if (p->blobs == NULL) return false;
     }
     if (p->blob != NULL) {
-        p->blob->bytes = p->body_bytes; /* without its end */
+        p->blob->bytes = p->body_bytes; /* The blob's length excludes the CRLF. */
         p->blobs[p->n_args] = p->blob;
     }
     p->args[p->n_args++] = slice_of(p->body, p->body_bytes);
@@ -74,9 +80,9 @@ static bool args_push(struct resp_pending *p)
     return true;
 }
 
-/* Make the blob twice as large, or as large as it will be.  The two bytes of the end go in, too,
- * so that one read can bring both.  Growing may copy it while the thread's other clients wait, so
- * the announced length is believed once an eighth has come. */
+/* blob_grow() doubles the blob, or grows it to its final size. The final size includes the CRLF, so
+ * that one read can receive both. Growing may copy the blob while the thread's other clients wait,
+ * so the full announced length is allocated once an eighth of it has arrived. */
 static bool blob_grow(struct resp_pending *p)
 {
     uint64_t all = p->body_bytes + 2, room = p->blob ? p->room_blob * 2 : BLOB_FIRST_BYTES;
@@ -91,7 +97,8 @@ static bool blob_grow(struct resp_pending *p)
     return true;
 }
 
-/* Collect a line up to CRLF in p->line, without it.  WAITS, READY, or WRONG: too long to be one. */
+/* line_feed() collects a line in p->line, without its CRLF. It returns PENDING_NEED_MORE,
+ * PENDING_READY, or PENDING_ERROR if the line is too long. */
 static enum pending_result line_feed(struct resp_pending *p, struct slice *input)
 {
     while (input->bytes > 0) {
@@ -180,7 +187,8 @@ static enum pending_result body_feed(struct resp_pending *p, struct slice *input
         p->n_body += n;
         p->n_taken += n;
     }
-    /* A wrong first byte of the end is told when both are there, however they came. */
+    /* The CRLF is checked only when both bytes have arrived, so that the result does not depend on
+     * how the input was split. */
     if (p->n_body < all) return PENDING_WAITS;
     if (memcmp(p->body + p->body_bytes, "\r\n", 2) != 0)
         return wrong(error, "expected CRLF after a bulk string");
@@ -203,7 +211,8 @@ static bool text_push(struct resp_pending *p, struct slice piece)
     return true;
 }
 
-/* The line is complete in p->text, with its newline. */
+/* inline_ready() splits the complete line in p->text, which includes its newline, into
+ * arguments. */
 static enum pending_result inline_ready(struct resp_pending *p, char *error)
 {
     struct slice line = slice_of(p->text, p->n_text);
@@ -270,7 +279,7 @@ bool resp_room(struct resp_pending *p, char **ret_at, size_t *ret_bytes)
     if (p == NULL || p->blob == NULL) return false;
     all = p->body_bytes + 2;
     if (all - p->n_body < ROOM_MIN_BYTES) return false;
-    /* If it cannot grow, resp_parse() will meet the same and say so. */
+    /* If the blob cannot grow, resp_parse() will fail in the same way and report the error. */
     if (p->n_body == p->room_blob && !blob_grow(p)) return false;
     *ret_at = p->body + p->n_body;
     *ret_bytes = p->room_blob - p->n_body;

@@ -1,56 +1,59 @@
-/* pending.h - a command whose end has not arrived yet; resp.c's own, see resp.h.
+/* This header declares the incremental parser for a command that has not arrived completely. It is
+ * private to resp.c (see resp.h).
  *
- * A small machine that takes bytes as they come and copies each once.  It stands in one of four
- * states, and what it decides depends on the bytes so far, never on where they were cut:
+ * The parser is a state machine that consumes bytes as they arrive and copies each byte once. Its
+ * result depends only on the bytes, never on how they were split into reads. It has four main
+ * states:
  *
- *   COUNT   *3\r\n          collecting the line that says how many arguments follow
- *   LENGTH  $5\r\n          collecting the line that says how long the next one is
- *   BODY    hello\r\n       filling that argument
- *   INLINE  set key 1\r\n   collecting a command without lengths
- */
+ *   COUNT   *3\r\n          reading the number of arguments
+ *   LENGTH  $5\r\n          reading the length of the next argument
+ *   BODY    hello\r\n       reading that argument
+ *   INLINE  set key 1\r\n   reading an inline command */
 #ifndef CORE_PROTOCOL_PENDING_H
 #define CORE_PROTOCOL_PENDING_H
 
 #include "core/protocol/resp.h"
 
-#define PENDING_LINE_BYTES 32 /* a count or length, with its mark: 20 digits and some */
+#define PENDING_LINE_BYTES 32 /* A count or length line has a type byte and up to 20 digits. */
 
 struct resp_pending {
-    struct resp_pending *next; /* in resp_batch.finished */
+    struct resp_pending *next; /* Link in the list resp_batch.finished. */
     enum { PENDING_START, PENDING_COUNT, PENDING_LENGTH, PENDING_BODY, PENDING_INLINE } state;
     uint32_t n_args, room_args, n_wanted;
-    uint64_t n_taken; /* bytes of the command so far */
+    uint64_t n_taken; /* Number of bytes of the command consumed so far. */
     struct slice *args;
-    struct loom_blob **blobs; /* NULL until there is one, then room_args long */
+    /* NULL until an argument is in a blob, then an array of args_capacity elements. */
+    struct loom_blob **blobs;
 
     char line[PENDING_LINE_BYTES];
     uint32_t n_line;
 
-    char *text; /* INLINE */
+    char *text; /* The line of an inline command. */
     size_t n_text, room_text;
 
-    /* BODY: the argument and its end, body_bytes + 2 in all, in the scratch or in a blob. */
+    /* In state BODY, `body` receives the argument and its CRLF (body_bytes + 2 bytes). It points
+     * into scratch memory or into a blob. */
     char *body;
     uint64_t body_bytes, n_body;
     struct loom_blob *blob;
-    uint64_t room_blob; /* grows as bytes arrive */
+    uint64_t room_blob; /* The blob grows as bytes arrive. */
     struct scratch scratch;
 };
 
-/* pending_new - NULL: out of memory. */
+/* pending_new() returns a parser in its initial state, or NULL if memory is exhausted. */
 struct resp_pending *pending_new(void);
 void pending_free(struct resp_pending *p);
 
 enum pending_result {
-    PENDING_READY,   /* args are complete */
-    PENDING_NONE,    /* it was an empty command */
-    PENDING_WAITS,   /* the input is used up */
-    PENDING_IS_HTTP, /* args[0] is the request line */
-    PENDING_WRONG,   /* error says why */
+    PENDING_READY,   /* The arguments are complete. */
+    PENDING_NONE,    /* The command was empty. */
+    PENDING_WAITS,   /* All input was consumed and more is needed. */
+    PENDING_IS_HTTP, /* The input is HTTP, and args[0] is the request line. */
+    PENDING_WRONG,   /* The input is invalid, and `error` has the message. */
     PENDING_NOMEM
 };
-/* pending_feed - take what belongs to this command from the input.
- *   error  room for 80 bytes */
+/* pending_feed() consumes the bytes of *input that belong to this command. `error` must have space
+ * for 80 bytes. */
 enum pending_result pending_feed(struct resp_pending *p, const struct resp_limits *limits,
                                  struct slice *input, char *error);
 

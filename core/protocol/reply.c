@@ -1,4 +1,5 @@
-/* reply.c - see reply.h.  First what is written, then what is sent. */
+/* This file implements the reply buffer (see reply.h). The functions that write replies come first,
+ * followed by the functions that send them. */
 #include "core/protocol/reply.h"
 
 #include <math.h>
@@ -10,7 +11,7 @@
 #include "core/base/loan.h"
 #include "core/base/mem.h"
 
-#define KEEP_BYTES (256u << 10) /* a buffer up to this size stays from one use to the next */
+#define KEEP_BYTES (256u << 10) /* A buffer of up to this size is kept for reuse. */
 #define KEEP_BLOBS 64u
 #define FIRST_BYTES 1024u
 #define ERROR_BYTES 512u
@@ -18,10 +19,11 @@
 static void fail(struct reply *reply, enum reply_failure why)
 {
     if (reply->failed == REPLY_WELL) reply->failed = (uint8_t)why;
-    reply->end = reply->bytes; /* nothing more goes in */
+    reply->end = reply->bytes; /* This blocks all further writes. */
 }
 
-/* How far bytes may grow: the buffer's end, or the limit if that is nearer. */
+/* set_end() sets reply->end to the end of the buffer, or to the output limit if that comes
+ * first. */
 static void set_end(struct reply *reply)
 {
     size_t most = reply->room;
@@ -109,7 +111,8 @@ int reply_sink_write(void *reply, const void *bytes, size_t n)
     return ((struct reply *)reply)->failed ? LOOM_E_NOMEM : 0;
 }
 
-/* What has a mark, its bytes, and an end: + simple string, the comma of a double, ( big number. */
+/* reply_line() writes a type byte, text and CRLF. `mark` is '+' for a simple string, ',' for a
+ * double or '(' for a big number. */
 static inline void reply_line(struct reply *reply, char mark, const char *text, size_t n)
 {
     char *at = reply_reserve(reply, n + 3);
@@ -138,7 +141,8 @@ void reply_double(struct reply *reply, double value)
     char text[40];
     int n = 0;
 
-    if (value != 0 && fabs(value) < 1e15 && value == (double)(int64_t)value) { /* most scores */
+    /* Most sorted set scores are integers. */
+    if (value != 0 && fabs(value) < 1e15 && value == (double)(int64_t)value) {
         n = (int)bytes_from_i64(text, (int64_t)value);
     } else if (isnan(value)) {
         n = snprintf(text, sizeof text, "nan");
@@ -202,7 +206,8 @@ void reply_error(struct reply *reply, const char *format, ...)
     reply_commit(reply, at);
 }
 
-/* A place in the list, before the blob is held: a failure leaves nothing behind. */
+/* blob_slot() returns a free element of the blob list, or NULL if memory is exhausted. It is called
+ * before a reference is taken, so that a failure leaks nothing. */
 static struct reply_blob *blob_place(struct reply *reply)
 {
     if (reply->n_blobs == reply->room_blobs) {
@@ -218,7 +223,8 @@ static struct reply_blob *blob_place(struct reply *reply)
     return &reply->blobs[reply->n_blobs];
 }
 
-/* The blob goes to the end of what is there; the hold is the caller's. */
+/* blob_push() appends a blob to the output. If it returns true, the caller must take a reference to
+ * the blob for the reply. */
 static bool blob_push(struct reply *reply, struct loom_blob *blob, const char *from, size_t n)
 {
     size_t waiting = reply_waiting(reply);
@@ -282,7 +288,8 @@ size_t reply_later(struct reply *reply)
     return place;
 }
 
-/* Put the head in its place and close the gap behind it. */
+/* head_at() writes a header into the space reserved by reply_later() and closes the gap after
+ * it. */
 static void head_at(struct reply *reply, size_t place, char mark, uint64_t n)
 {
     size_t behind = place + REPLY_HEAD_BYTES, gap;
@@ -314,20 +321,23 @@ void reply_rewind(struct reply *reply, size_t bytes)
     uint32_t keep = reply->n_blobs;
 
     LOOM_ASSERT(bytes >= reply->start && bytes <= reply->bytes);
-    /* A blob stands between its head and its CRLF, never at the edge of a value. */
+    /* A blob always lies between its header and its CRLF, so it is never exactly at the rewind
+     * position. */
     while (keep > reply->blob_start && reply->blobs[keep - 1].at > bytes) keep--;
     drop_blobs(reply, keep);
     reply->bytes = bytes;
     set_end(reply);
 }
 
-/* One piece after the other as it is sent: bytes up to the next blob, the blob, and so on. */
+/* This iterator returns the output in sending order, alternating between buffered bytes and
+ * blobs. */
 struct walk {
     const struct reply *reply;
-    size_t at;     /* in the reply's bytes */
-    uint32_t next; /* blob */
+    size_t at;     /* Offset in the reply's buffer. */
+    uint32_t next; /* Index of the next blob. */
 };
-/* The next piece, never empty; false: no more.  *ret_blob: NULL for bytes. */
+/* walk_next() stores the next non-empty chunk of output in *ret, or returns false at the end.
+ * *ret_blob is NULL if the chunk is from the buffer. */
 static bool walk_next(struct walk *walk, struct slice *ret, const struct reply_blob **ret_blob)
 {
     const struct reply *r = walk->reply;
@@ -365,7 +375,8 @@ size_t reply_iovecs(const struct reply *reply, size_t offset, struct iovec *ret,
     return n;
 }
 
-/* Bring what waits to the front once it is the smaller half: each byte moves once on average. */
+/* compact() moves the unsent bytes to the front of the buffer once they are no more than the sent
+ * bytes. Each byte is thus moved at most once on average. */
 static void compact(struct reply *reply)
 {
     size_t waits = reply->bytes - reply->start;

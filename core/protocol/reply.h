@@ -1,16 +1,17 @@
-/* reply.h - answers in RESP2 or RESP3, gathered for one write.
+/* A struct reply collects RESP2 or RESP3 replies, so that they can be sent with one write.
  *
- * A reply is a growing run of bytes, and a list of blobs that go between them: large values are
- * sent from where they are stored, held until they have left.
+ * It consists of a growable byte buffer and a list of blobs that are inserted at offsets in that
+ * buffer. Large values are thus sent without copying, and each blob stays referenced until it has
+ * been sent.
  *
  *     bytes   $65536 CRLF | CRLF +OK CRLF $40000 CRLF | CRLF
  *                         ^ blob 0                    ^ blob 1
  *
- * Usually it belongs to a thread and is used again for each read; what the socket did not take
- * moves into one that the connection owns (reply_move_rest).  Writing functions never report
- * errors: once memory or the limit is reached, `failed` says so, the rest is not written, and the
- * connection must be closed after what was complete before.  Thread: [owner].
- */
+ * A reply usually belongs to a thread and is reused for each read. Output that the socket did not
+ * accept moves to a reply that the connection owns (reply_move_rest()). The writing functions
+ * return no errors. When memory runs out or the limit is reached, they set `failed` and write
+ * nothing more. The connection must then be closed after the replies that were already complete.
+ * Only one thread at a time may use a reply. */
 #ifndef CORE_PROTOCOL_REPLY_H
 #define CORE_PROTOCOL_REPLY_H
 
@@ -25,34 +26,37 @@
 enum reply_failure { REPLY_WELL = 0, REPLY_NOMEM, REPLY_OVER_LIMIT };
 
 struct reply_blob {
-    size_t at; /* the blob goes before this byte of the reply */
+    size_t at; /* The blob is sent before the byte at this buffer offset. */
     struct loom_blob *blob;
     const char *from;
     size_t n;
 };
 
-/* Zeroed is empty, RESP2 and without limit; reply_begin() says otherwise. */
+/* A zeroed reply is empty, uses RESP2 and has no limit. reply_begin() sets the protocol and the
+ * limit. */
 struct reply {
     char *at;
-    size_t start, bytes; /* what waits is at[start] to at[bytes - 1] */
-    size_t end;          /* bytes may grow to here: room and limit in one */
+    size_t start, bytes; /* The unsent data is at[start] to at[bytes - 1]. */
+    size_t end;          /* Maximum for `bytes`, given both the capacity and the limit. */
     size_t room;
-    size_t limit; /* of reply_waiting(); 0: none */
+    size_t limit; /* Maximum for reply_waiting(), or 0 for no limit. */
     struct reply_blob *blobs;
     uint32_t blob_start, n_blobs, room_blobs;
-    size_t blob_bytes; /* of those that wait */
-    uint8_t proto;     /* 3: RESP3; else RESP2 */
-    uint8_t failed;    /* enum reply_failure */
+    size_t blob_bytes; /* Number of unsent bytes in blobs. */
+    uint8_t proto;     /* 3 means RESP3, and any other value means RESP2. */
+    uint8_t failed;    /* A value of enum reply_failure. */
 };
 
-/* reply_begin - empty it, keeping a modest buffer, and set proto and limit. */
+/* reply_begin() empties the reply and sets its protocol version and limit. It keeps the buffer
+ * unless that is large. */
 void reply_begin(struct reply *reply, int proto, size_t limit_bytes);
 void reply_free(struct reply *reply);
 
-/* reply_grow - the slow side of reply_reserve(). */
+/* reply_grow() is the slow path of reply_reserve(). */
 char *reply_grow(struct reply *reply, size_t bytes) __attribute__((cold));
 
-/* reply_reserve - room for so many bytes; NULL: failed.  reply_commit() counts what was used. */
+/* reply_reserve() returns a pointer to at least `bytes` free bytes, or NULL if the reply has
+ * failed. Call reply_commit() with the end of the data that was written. */
 static inline char *reply_reserve(struct reply *reply, size_t bytes)
 {
     if (__builtin_expect(reply->end - reply->bytes < bytes, 0)) return reply_grow(reply, bytes);
@@ -63,9 +67,10 @@ static inline void reply_commit(struct reply *reply, const char *to)
     reply->bytes = (size_t)(to - reply->at);
 }
 
-#define REPLY_HEAD_BYTES 24 /* a mark, 20 digits, CRLF: what reply_head() may write */
+#define REPLY_HEAD_BYTES 24 /* reply_head() writes at most a type byte, 20 digits and CRLF. */
 
-/* reply_head - mark, number, CRLF at a reserved place; returns the end. */
+/* reply_head() writes the type byte `mark`, the number n and CRLF to reserved space. It returns the
+ * end of the output. */
 static inline char *reply_head(char *at, char mark, uint64_t n)
 {
     *at++ = mark;
@@ -90,7 +95,8 @@ static inline void reply_raw(struct reply *reply, const void *bytes, size_t n)
     memcpy(at, bytes, n);
     reply->bytes += n;
 }
-/* reply_sink_write - reply_raw() as the function of a struct loom_sink.  LOOM_E_NOMEM: failed. */
+/* reply_sink_write() is reply_raw() in the form of a struct loom_sink callback. It returns
+ * LOOM_E_NOMEM if the reply has failed. */
 int reply_sink_write(void *reply, const void *bytes, size_t n);
 
 static inline void reply_head_only(struct reply *reply, char mark, uint64_t n)
@@ -101,7 +107,7 @@ static inline void reply_head_only(struct reply *reply, char mark, uint64_t n)
 }
 
 static inline void reply_ok(struct reply *reply) { reply_raw(reply, "+OK\r\n", 5); }
-/* reply_simple - "+text"; text without CR and LF. */
+/* reply_simple() writes the simple string "+text". text must not contain CR or LF. */
 void reply_simple(struct reply *reply, const char *text);
 
 static inline void reply_int(struct reply *reply, int64_t value)
@@ -120,7 +126,8 @@ static inline void reply_int(struct reply *reply, int64_t value)
     reply_commit(reply, at);
 }
 
-/* What has a length, its bytes, and an end: $ bulk, = verbatim. */
+/* reply_sized() writes a length-prefixed string. `mark` is '$' for a bulk string or '=' for a
+ * verbatim string. */
 static inline void reply_sized(struct reply *reply, char mark, const void *bytes, size_t n)
 {
     char *at = reply_reserve(reply, n + REPLY_HEAD_BYTES + 2);
@@ -141,14 +148,16 @@ static inline void reply_text(struct reply *reply, const char *text)
 {
     reply_bulk(reply, text, strlen(text));
 }
-void reply_bulk_int(struct reply *reply, int64_t value); /* the digits as a bulk string */
+/* reply_bulk_int() writes the decimal digits of value as a bulk string. */
+void reply_bulk_int(struct reply *reply, int64_t value);
 
 static inline void reply_null(struct reply *reply)
 {
     if (reply->proto == 3) reply_raw(reply, "_\r\n", 3);
     else reply_raw(reply, "$-1\r\n", 5);
 }
-/* Where RESP2 has a null array: EXEC after a WATCHed key has changed. */
+/* reply_null_array() writes a null that is a null array in RESP2, such as the reply of EXEC after a
+ * watched key has changed. */
 static inline void reply_null_array(struct reply *reply)
 {
     if (reply->proto == 3) reply_raw(reply, "_\r\n", 3);
@@ -156,13 +165,13 @@ static inline void reply_null_array(struct reply *reply)
 }
 
 static inline void reply_array(struct reply *reply, uint64_t n) { reply_head_only(reply, '*', n); }
-/* n pairs; in RESP2 an array of 2n. */
+/* reply_map() writes the header of a map with n pairs. In RESP2 that is an array of 2n elements. */
 static inline void reply_map(struct reply *reply, uint64_t n)
 {
     if (reply->proto == 3) reply_head_only(reply, '%', n);
     else reply_head_only(reply, '*', 2 * n);
 }
-/* One pair of a map. */
+/* reply_pair_text() and reply_pair_int() write one name and value of a map. */
 static inline void reply_pair_text(struct reply *reply, const char *name, const char *text)
 {
     reply_text(reply, name);
@@ -186,50 +195,60 @@ static inline void reply_bool(struct reply *reply, bool value)
     if (reply->proto == 3) reply_raw(reply, value ? "#t\r\n" : "#f\r\n", 4);
     else reply_int(reply, value);
 }
-/* reply_double - the shortest digits that read back as the same number. */
+/* reply_double() writes the shortest decimal form that parses back to the same number. */
 void reply_double(struct reply *reply, double value);
-/* reply_big_number - an optional '-' and digits of any length; in RESP2 a bulk string. */
+/* reply_big_number() writes an integer of any length, given as an optional '-' and digits. In RESP2
+ * it is a bulk string. */
 void reply_big_number(struct reply *reply, struct slice digits);
-/* reply_verbatim - text for people; kind has three letters ("txt"); in RESP2 a bulk string. */
+/* reply_verbatim() writes human-readable text with a three-letter format, such as "txt". In RESP2
+ * it is a bulk string. */
 void reply_verbatim(struct reply *reply, const char *kind, struct slice text);
 
-/* reply_error - "ERR what happened": the code first, no mark.  CR and LF, which could come from
- * what the user sent, become blanks; beyond 512 bytes it is cut. */
+/* reply_error() writes an error reply. The text begins with the error code ("ERR ..."), without the
+ * leading '-'. CR and LF, which could come from client input, are replaced by spaces. The text is
+ * truncated to fit 512 bytes. */
 void reply_error(struct reply *reply, const char *format, ...) LOOM_PRINTF(2, 3);
 
-/* reply_blob - bytes of a blob as a bulk string, sent from where they are.  Takes a hold. */
+/* reply_blob() writes n bytes of a blob, starting at `from`, as a bulk string without copying them.
+ * It takes a reference to the blob. */
 void reply_blob(struct reply *reply, struct loom_blob *blob, const char *from, size_t n);
-/* reply_relay - a blob that holds a reply in RESP.  Its long strings are sent from where they are,
- * the rest is copied. */
+/* reply_relay() appends a blob that already contains RESP-encoded replies. Long strings in it are
+ * sent without copying, and the rest is copied. */
 void reply_relay(struct reply *reply, struct loom_blob *blob);
 
-/* reply_later - leave a place for an array's or map's head whose number comes later.  Fill in the
- * inner ones first.  Cost of filling in: what was written since is moved once. */
+/* reply_later() reserves space for the header of an array or map of still unknown length, and
+ * returns its offset. reply_array_at() or reply_map_at() fills in the header. Fill in nested
+ * headers before outer headers. Filling in a header moves all the data written after it once. */
 size_t reply_later(struct reply *reply);
 void reply_array_at(struct reply *reply, size_t place, uint64_t n);
 void reply_map_at(struct reply *reply, size_t place, uint64_t n);
 
-/* reply_rewind - forget what was written since bytes was this many.  Not in the middle of a value,
- * and nothing may have been cut in between.  A failure stays. */
+/* reply_rewind() discards everything written since reply->bytes had the given value. That position
+ * must not be inside a value, and reply_cut() must not have been called since. It does not clear
+ * `failed`. */
 void reply_rewind(struct reply *reply, size_t bytes);
 
-/* reply_waiting - bytes to send, blobs included. */
+/* reply_waiting() returns the number of unsent bytes, including blobs. */
 static inline size_t reply_waiting(const struct reply *reply)
 {
     return reply->bytes - reply->start + reply->blob_bytes;
 }
-/* reply_iovecs - what to send, from offset (in bytes as sent) on, at most cap pieces; how many. */
+/* reply_iovecs() fills at most cap iovecs with the unsent output, skipping its first `offset`
+ * bytes. It returns the number of iovecs. */
 size_t reply_iovecs(const struct reply *reply, size_t offset, struct iovec *ret, size_t cap);
-/* reply_cut - the first n bytes have been sent. */
+/* reply_cut() removes the first n bytes of the output after they have been sent. */
 void reply_cut(struct reply *reply, size_t n);
-/* reply_copy - at most n bytes as sent, from offset on, go to the end of to; blobs get one more
- * hold.  reply_flatten - the same into plain memory, blobs too. */
+/* reply_copy() appends at most n bytes of the unsent output of `from`, starting at offset, to `to`.
+ * It takes a new reference to blobs instead of copying them. reply_flatten() copies the same range,
+ * including the blobs, to plain memory. */
 void reply_copy(struct reply *to, const struct reply *from, size_t offset, size_t n);
 void reply_flatten(const struct reply *reply, size_t offset, char *to, size_t n);
-/* reply_move_front - the first n bytes, as sent and whole values, go to the end of to. */
+/* reply_move_front() moves the first n bytes of the output of `from` to the end of `to`. They must
+ * consist of complete values. */
 void reply_move_front(struct reply *to, struct reply *from, size_t n);
-/* reply_move_rest - what from holds beyond offset goes to the end of to; from is then empty.
- * Bytes are copied, holds of blobs change hands.  to->failed when it has no room. */
+/* reply_move_rest() appends the output of `from` after offset to `to`, and empties `from`. It
+ * copies the buffered bytes and transfers the blob references. It sets to->failed if the output
+ * does not fit. */
 void reply_move_rest(struct reply *to, struct reply *from, size_t offset);
 
 #endif

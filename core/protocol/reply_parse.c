@@ -1,4 +1,4 @@
-/* reply_parse.c - see reply_parse.h. */
+/* This file parses RESP replies that this process has written (see reply_parse.h). */
 #include "core/protocol/reply_parse.h"
 
 #include <string.h>
@@ -6,7 +6,7 @@
 #include "core/base/bytes.h"
 #include "core/base/error.h"
 
-/* take_line - consumes this many bytes and the CRLF that follows them. */
+/* take_line() consumes the given number of bytes and the CRLF that follows them. */
 static struct loom_span take_line(struct loom_span *reply, size_t bytes)
 {
     const struct loom_span taken = {reply->at, bytes};

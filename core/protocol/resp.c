@@ -1,17 +1,18 @@
-/* resp.c - see resp.h.  Here: what lies whole in the input.  pending.c has the rest.
+/* This file implements the fast path of the request parser, for commands that are completely in the
+ * input (see resp.h). pending.c has the slow path.
  *
- * The quick way only ever says yes: whatever is odd (a sign, a limit, an end that is missing) goes
- * to the careful way, which reads the command again from its beginning and decides.  That happens
- * once per input at most for an unfinished command, so the work stays linear.
- */
+ * The fast path never rejects a command. It leaves anything unusual (a sign, an exceeded limit, a
+ * missing end) to the slow path, which parses the command again from its start. For an incomplete
+ * command this happens at most once per input, so the work stays linear. */
 #include "core/protocol/resp.h"
 
 #include "core/protocol/pending.h"
 
-#define SCRATCH_KEEP_BYTES (128u << 10) /* by a thread, between batches */
+/* A thread keeps this much scratch memory between batches. */
+#define SCRATCH_KEEP_BYTES (128u << 10)
 
-/* A mark, a number without sign or leading zeros, CRLF: what follows it, or NULL when it is
- * anything else.  At most 9 digits. */
+/* number() parses a type byte, a number of at most 9 digits without sign or leading zeros, and
+ * CRLF. It returns the position after the CRLF, or NULL for any other input. */
 static inline const char *number(const char *p, const char *end, uint32_t *ret)
 {
     uint32_t value;
@@ -35,7 +36,8 @@ static inline const char *number(const char *p, const char *end, uint32_t *ret)
     return p + 2;
 }
 
-/* A command that lies whole in the input and is in no way odd. */
+/* parse_whole() parses a well-formed command that is completely in the input. It returns false for
+ * anything else. */
 __attribute__((always_inline)) static inline bool parse_whole(struct resp_batch *batch,
                                                               const struct resp_limits *limits,
                                                               struct slice *input,
@@ -47,7 +49,8 @@ __attribute__((always_inline)) static inline bool parse_whole(struct resp_batch 
 
     if (*p != '*' || (p = number(p, end, &n)) == NULL || n == 0 || n > limits->max_args)
         return false;
-    /* No argument is sent in less than 6 bytes: do not reserve what cannot be there. */
+    /* An argument takes at least 6 bytes, so do not allocate for more arguments than the input can
+     * hold. */
     if ((size_t)(end - p) < (size_t)n * 6) return false;
     args = scratch_take(&batch->scratch, n * sizeof *args);
     if (args == NULL) return false;
@@ -71,7 +74,7 @@ odd:
     return false;
 }
 
-/* Blank lines, as telnet and older clients send them between commands. */
+/* skip_blank_lines() skips the empty lines that telnet and older clients send between commands. */
 static void skip_blank_lines(struct slice *input)
 {
     for (;;) {
@@ -84,7 +87,7 @@ static void skip_blank_lines(struct slice *input)
     }
 }
 
-/* The pending command has come to an end, good or bad: it moves into the batch, or goes. */
+/* finish_pending() moves a completed pending command into the batch, or frees it after an error. */
 static enum resp_result settle(struct resp_batch *batch, struct resp_pending **pending,
                                enum pending_result how, struct resp_command *ret)
 {
@@ -101,8 +104,8 @@ static enum resp_result settle(struct resp_batch *batch, struct resp_pending **p
     return how == PENDING_WRONG ? RESP_ERROR : RESP_NOMEM;
 }
 
-/* This function is exported, so link-time optimisation would not inline it into the read loop as it
- * does a function with one caller.  The call costs about 40 instructions per command. */
+/* This function is exported, so link-time optimization would not inline it into the read loop as it
+ * does a function with one caller. The call would cost about 40 instructions per command. */
 __attribute__((always_inline)) inline enum resp_result
 resp_parse(struct resp_batch *batch, struct resp_pending **pending,
            const struct resp_limits *limits, struct slice *input, struct resp_command *ret)
@@ -146,7 +149,8 @@ void resp_batch_free(struct resp_batch *batch)
 
 /* ---- peeking --------------------------------------------------------------------------------- */
 
-/* peek_line - the number behind this mark; moves behind the line's end.  false: it is not that. */
+/* peek_line() parses the type byte `mark`, a number and CRLF, and advances *at past them. It
+ * returns false for any other input. */
 static bool peek_line(const char **at, const char *end, char mark, size_t *ret)
 {
     const char *p = *at;

@@ -1,26 +1,27 @@
-/* resp.h - bytes from a client become commands (RESP, inline commands), without sockets.
+/* This header declares the request parser, which turns client input (RESP or inline commands) into
+ * commands. It does not use sockets.
  *
- * Two things last.  A batch belongs to a thread: it holds what the commands parsed since the last
- * resp_release() point to.  A pending command belongs to a connection: one pointer, NULL as long
- * as nothing is unfinished, so an idle connection costs nothing.
+ * The parser has two kinds of state. A batch belongs to a thread and owns the memory of the
+ * commands parsed since the last resp_release(). A pending command belongs to a connection and
+ * holds an incomplete command. It is one pointer, which is NULL if there is none, so an idle
+ * connection needs no parser memory.
  *
  *     read n bytes into the thread's buffer
  *     while (resp_parse(&batch, &conn->pending, &limits, &input, &command) == RESP_COMMAND)
  *         ... keep or execute command ...
  *     resp_release(&batch)
  *
- * A command that lies whole in the input is not copied: its arguments point into the input.  What
- * is unfinished at the end of the input is copied once into the pending command, which remembers
- * where it stopped: the work is linear in the bytes, however they arrive.  A large argument is
- * gathered in a blob that a command can keep, and resp_room() lets the socket write into it
- * directly.
+ * A command that is completely in the input is not copied, and its arguments point into the input.
+ * An incomplete command at the end of the input is copied once into the pending command, where
+ * parsing later resumes. The work is therefore linear in the input, however it arrives. A large
+ * argument is collected in a blob that the command can keep, and resp_read_buffer() lets the caller
+ * read from the socket directly into that blob.
  *
- * Whether a command is accepted, and what it says, never depends on how its bytes were cut.
+ * Neither the acceptance nor the content of a command depends on how its bytes were split.
  *
- * Loans (base/loan.h).  A parsed command points into the input or the batch, and is good until
- * resp_release() or the next read; a reply's bytes until reply_begin(); scratch until
- * scratch_reset().
- */
+ * Ownership: a parsed command points into the input or the batch, and is valid until resp_release()
+ * or the next read. The bytes of a reply are valid until reply_begin(), and scratch memory until
+ * scratch_reset(). */
 #ifndef CORE_PROTOCOL_RESP_H
 #define CORE_PROTOCOL_RESP_H
 
@@ -30,14 +31,16 @@
 #include "core/base/bytes.h"
 #include "core/protocol/scratch.h"
 
-/* What a client may ask for; given with each call, so that it can change after AUTH. */
+/* These limits on requests are passed with each call, so that they can change after AUTH. */
 struct resp_limits {
-    uint32_t max_args;          /* of one command */
-    uint32_t max_inline_bytes;  /* of a command without lengths */
-    uint64_t max_bulk_bytes;    /* of one argument */
-    uint64_t max_command_bytes; /* of one command, as sent */
-    uint32_t big_bulk_bytes;    /* an unfinished argument of this size is gathered in a blob */
-    bool unauthenticated;       /* the words of the first two limits' errors */
+    uint32_t max_args;          /* Maximum number of arguments per command. */
+    uint32_t max_inline_bytes;  /* Maximum size of an inline command. */
+    uint64_t max_bulk_bytes;    /* Maximum size of one argument. */
+    uint64_t max_command_bytes; /* Maximum size of one command on the wire. */
+    /* An incomplete argument of at least this size is collected in a blob. */
+    uint32_t big_bulk_bytes;
+    /* True to use Redis' "unauthenticated" error texts for max_args and max_bulk_bytes. */
+    bool unauthenticated;
 };
 #define RESP_LIMITS                                                                                \
     {.max_args = 1024 * 1024,                                                                      \
@@ -45,7 +48,7 @@ struct resp_limits {
      .max_bulk_bytes = 512u << 20,                                                                 \
      .max_command_bytes = UINT64_C(1) << 30,                                                       \
      .big_bulk_bytes = 32 << 10}
-/* Before authentication, as Redis has it. */
+/* These are Redis' limits for a connection that has not authenticated. */
 #define RESP_LIMITS_UNAUTHENTICATED                                                                \
     {.max_args = 10,                                                                               \
      .max_inline_bytes = 64 << 10,                                                                 \
@@ -54,67 +57,74 @@ struct resp_limits {
      .big_bulk_bytes = 32 << 10,                                                                   \
      .unauthenticated = true}
 
-struct resp_pending; /* the beginning of a command */
+struct resp_pending; /* An incomplete command (pending.h). */
 
-/* One command.  Good until resp_release(), and as long as the input that it points into. */
+/* A parsed command is valid until resp_release(), and only as long as the input that it points
+ * into. */
 struct resp_command {
-    uint32_t argc;            /* at least 1 */
-    struct slice *argv;       /* the name is argv[0] */
-    struct loom_blob **blobs; /* NULL, or argc of them: argv[i] is all of blobs[i], if not NULL */
+    uint32_t argc;      /* There is at least one argument. */
+    struct slice *argv; /* argv[0] is the command name. */
+    /* NULL, or an array of argc elements. If blobs[i] is not NULL, argv[i] is its whole content. */
+    struct loom_blob **blobs;
 };
 
-/* The blob of an argument, borrowed (hold it to keep it); NULL: only the bytes are there. */
+/* resp_blob() returns the blob that holds argument i, or NULL if it is not in a blob. The blob is
+ * borrowed, so take a reference to keep it. */
 static inline struct loom_blob *resp_blob(const struct resp_command *command, uint32_t i)
 {
     return command->blobs ? command->blobs[i] : NULL;
 }
 
-/* Owned by a thread.  Zeroed is ready. */
+/* A batch is owned by one thread. A zeroed batch is ready for use. */
 struct resp_batch {
     struct scratch scratch;
-    struct resp_pending *finished; /* commands that were carried over, until the release */
-    char error[80];                /* after RESP_ERROR: "Protocol error: ..." */
+    /* Completed pending commands, which are kept until resp_release(). */
+    struct resp_pending *finished;
+    char error[80]; /* After RESP_ERROR, the message "Protocol error: ...". */
 };
 
 enum resp_result {
-    RESP_COMMAND, /* *ret is one; there may be more in the input */
-    RESP_MORE,    /* the input is used up */
-    RESP_HTTP,    /* an HTTP request line: ret->argv[0] is the line with its end, argc 1; what
-                     follows it is still in the input.  This is no RESP connection. */
-    RESP_ERROR,   /* batch->error says why; answer it, then close */
-    RESP_NOMEM    /* the command is lost, and so is the place in the stream: close */
+    RESP_COMMAND, /* *ret is a command. The input may contain more. */
+    RESP_MORE,    /* All input was consumed. */
+    /* The client sent an HTTP request line and does not use RESP. ret->argv[0] is that line with
+     * its line ending, and argc is 1. The rest of the request is still in the input. */
+    RESP_HTTP,
+    RESP_ERROR, /* The input is invalid. Reply with batch->error and close the connection. */
+    /* Memory is exhausted and the parser has lost its position. Close the connection. */
+    RESP_NOMEM
 };
 
-/* resp_parse - the next command.
- *   pending  the connection's pointer
- *   input    what was read; moved past what was taken
- *   ret      untouched unless RESP_COMMAND or RESP_HTTP
- * Empty commands (blank lines, *0) are skipped as Redis does.
- * Cost: about 10 ns for a GET of 16 bytes that lies whole in the input (measured, -O3); then it
- * allocates nothing. */
+/* resp_parse() parses the next command and advances *input past the consumed bytes. *pending is the
+ * connection's incomplete command. *ret is written only for RESP_COMMAND and RESP_HTTP. As in
+ * Redis, empty commands (blank lines, *0) are skipped.
+ * Cost: about 10 ns and no allocation for a GET with a 16-byte key that is completely in the input
+ * (measured with -O3). */
 enum resp_result resp_parse(struct resp_batch *batch, struct resp_pending **pending,
                             const struct resp_limits *limits, struct slice *input,
                             struct resp_command *ret);
 
-/* resp_peek_key - a guess at the key of the first command: its second word, if the command lies
- * that far in the input and is no inline one.  A hint for prefetching; consumes nothing.  Some 10
- * ns. */
+/* resp_peek_key() guesses the key of the first command in the input, as a hint for prefetching.
+ * *ret is the first argument after the command name. It returns false for an inline command, or if
+ * that argument has not arrived. It consumes nothing and takes about 10 ns. */
 bool resp_peek_key(struct slice input, struct slice *ret);
 
-/* resp_release - the commands of the batch have been executed: let go of what they pointed to. */
+/* resp_release() releases the memory of the batch's commands after they have been executed. */
 void resp_release(struct resp_batch *batch);
-/* resp_batch_free - as the release, and nothing is kept for next time. */
+/* resp_batch_free() is like resp_release(), but keeps no memory for reuse. */
 void resp_batch_free(struct resp_batch *batch);
 
-/* resp_room - where the socket may write next, if a large argument is on its way: true, and a
- * place for at most *ret_bytes bytes.  After n bytes have been put there call resp_filled(), then
- * resp_parse() with an empty input.  false: read elsewhere and call resp_parse() as usual. */
+/* resp_read_buffer() returns true if a large argument is being received. The caller may then read
+ * up to *ret_bytes bytes from the socket directly to *ret_at. After reading n bytes, it calls
+ * resp_filled() and then resp_parse() with empty input. If the result is false, the caller reads
+ * into its own buffer and calls resp_parse() as usual. */
 bool resp_room(struct resp_pending *pending, char **ret_at, size_t *ret_bytes);
 void resp_filled(struct resp_pending *pending, size_t n);
 
-/* resp_pending_bytes - memory that an unfinished command holds; 0 for NULL. */
+/* resp_pending_bytes() returns the memory that an incomplete command uses, or 0 if pending is
+ * NULL. */
 size_t resp_pending_bytes(const struct resp_pending *pending);
-/* resp_forget - the connection goes away in the middle of a command.  *pending becomes NULL. */
+/* resp_forget() frees an incomplete command, for example when its connection closes. It sets
+ * *pending to NULL. */
 void resp_forget(struct resp_pending **pending);
 
 #endif

@@ -1,4 +1,4 @@
-/* scratch.c - see scratch.h. */
+/* This file implements the bump allocator for scratch memory (see scratch.h). */
 #include "core/protocol/scratch.h"
 
 #include <stdint.h>
@@ -7,11 +7,12 @@
 #include "core/base/mem.h"
 
 #define CHUNK_MIN_BYTES 512u
-#define CHUNK_MAX_BYTES (128u << 10) /* except for a piece that is larger by itself */
+/* A chunk is larger than this only if a single allocation needs it. */
+#define CHUNK_MAX_BYTES (128u << 10)
 
 struct scratch_chunk {
     struct scratch_chunk *older;
-    size_t bytes; /* with this head */
+    size_t bytes; /* Size of the chunk, including this header. */
 };
 
 static void chunk_open(struct scratch *scratch, struct scratch_chunk *chunk)

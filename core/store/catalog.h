@@ -56,8 +56,8 @@ struct catalog {
     } queues[CATALOG_FUNCTION];
     uint64_t n[CATALOG_KINDS], script_bytes, library_bytes;
     uint64_t sum; /* Sum of the hashes of all items, for the digest. */
-    /* From this Raft log timestamp on (in microseconds), the data that scripts have added is
-     * considered to be accounted for by the memory limit. */
+    /* Raft log time in microseconds by which eviction is assumed to have caught up with the data
+     * that scripts added. Scripts that write are refused while it is too far in the future. */
     uint64_t settled_us;
     struct catalog_item *users; /* The ACL users, or NULL. The item's name is its version. */
     uint64_t n_evicted; /* Number of scripts that this node evicted. It is not replicated. */

@@ -337,7 +337,8 @@ void store_set_limits(struct store *store, uint64_t max_memory, uint64_t max_ite
         items -= p->items.used;
         policy_resize(p);
     }
-    METRIC_SET(store->spared.until_ms, 0); /* they fitted the old limit */
+    /* The protected keys were admitted under the old limit, so their protection ends. */
+    METRIC_SET(store->spared.until_ms, 0);
     METRIC_SET(store->pool_bytes, bytes);
     METRIC_SET(store->pool_items, items);
     partition_set_unlock(&all, store);

@@ -182,8 +182,8 @@ static inline void partition_revive(struct partition *p, loom_entry *e)
 /* partition_claim_over() subtracts e from the partition's totals of claimed entries. */
 void partition_claim_over(struct partition *p, const loom_entry *e);
 /* logged_swapped() cancels all claims in the physical databases a and b after SWAPDB. The Raft log
- * entries that list those victims by logical database would no longer find them. The caller holds
- * all locks. */
+ * entries that list the victims by logical database would no longer find them. The caller holds all
+ * locks. */
 void logged_swapped(struct store *store, uint8_t a, uint8_t b);
 
 /* ---- value.c ------------------------------------------------------------------------------ */
