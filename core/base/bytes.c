@@ -214,9 +214,9 @@ const char *bytes_nearest(const char *text, const char *const *candidates, size_
     return ret;
 }
 
-void bytes_suggest(const char *text, const char *candidate, char *best, size_t room)
+void bytes_suggest(const char *text, const char *candidate, char *best, size_t capacity)
 {
     const char *both[] = {best, candidate};
 
-    if (bytes_nearest(text, both, 2) == candidate) snprintf(best, room, "%s", candidate);
+    if (bytes_nearest(text, both, 2) == candidate) snprintf(best, capacity, "%s", candidate);
 }

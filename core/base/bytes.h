@@ -59,7 +59,7 @@ bool bytes_equal_secret(struct slice a, struct slice b);
 const char *bytes_nearest(const char *text, const char *const *candidates, size_t n);
 /* bytes_suggest() is like bytes_nearest(), for one candidate at a time. It copies candidate to the
  * buffer `best` if it is closer to text than the current content. `best` must initially be "". */
-void bytes_suggest(const char *text, const char *candidate, char *best, size_t room);
+void bytes_suggest(const char *text, const char *candidate, char *best, size_t capacity);
 /* DID_YOU_MEAN() expands to the three arguments for a "%s%s%s" that appends the suggestion, if any,
  * to a message. */
 #define DID_YOU_MEAN(best) *(best) ? "; did you mean " : "", best, *(best) ? "?" : ""

@@ -7,21 +7,21 @@ static struct pretence {
     uint64_t (*us)(void *arg);
     void *arg;
     uint64_t unix_ahead_us;
-} pretence;
+} simulated;
 
 void clock_pretend(uint64_t (*us)(void *arg), void *arg, uint64_t unix_ahead_us)
 {
-    pretence = (struct pretence){us, arg, unix_ahead_us};
+    simulated = (struct pretence){us, arg, unix_ahead_us};
 }
 
 static uint64_t now_ns(clockid_t which)
 {
     struct timespec t;
 
-    if (__builtin_expect(pretence.us != NULL, 0)) {
-        uint64_t us = pretence.us(pretence.arg);
+    if (__builtin_expect(simulated.us != NULL, 0)) {
+        uint64_t us = simulated.us(simulated.arg);
 
-        return (which == CLOCK_REALTIME ? us + pretence.unix_ahead_us : us) * 1000u;
+        return (which == CLOCK_REALTIME ? us + simulated.unix_ahead_us : us) * 1000u;
     }
     clock_gettime(which, &t); /* The call cannot fail for these clocks. */
     return (uint64_t)t.tv_sec * UINT64_C(1000000000) + (uint64_t)t.tv_nsec;

@@ -67,7 +67,7 @@ static void real_start(struct disk *disk, int fd, uint64_t at, uint64_t bytes)
     sync_file_range(fd, (off_t)at, (off_t)bytes, SYNC_FILE_RANGE_WRITE);
 }
 
-static int real_sync_names(struct disk *disk, int fd)
+static int real_sync_dir_fd(struct disk *disk, int fd)
 {
     (void)disk;
     return fsync(fd) != 0 ? -errno : 0;
@@ -75,7 +75,7 @@ static int real_sync_names(struct disk *disk, int fd)
 
 static int real_sync_dir(struct disk *disk, const char *dir)
 {
-    int fd = real_open(disk, dir, DISK_FOLDER), rc = fd < 0 ? fd : real_sync_names(disk, fd);
+    int fd = real_open(disk, dir, DISK_FOLDER), rc = fd < 0 ? fd : real_sync_dir_fd(disk, fd);
 
     if (fd >= 0) close(fd);
     return rc;
@@ -120,18 +120,18 @@ static int real_make_dir(struct disk *disk, const char *dir)
 static int real_list(struct disk *disk, const char *dir, int (*each)(void *arg, const char *name),
                      void *arg)
 {
-    DIR *folder = opendir(dir);
+    DIR *stream = opendir(dir);
     struct dirent *entry;
     int rc = 0;
 
     (void)disk;
-    if (folder == NULL) return -errno;
+    if (stream == NULL) return -errno;
     /* cppcheck-suppress readdirCalled ; Only one thread uses this directory stream. */
-    for (errno = 0; rc == 0 && (entry = readdir(folder)) != NULL; errno = 0)
+    for (errno = 0; rc == 0 && (entry = readdir(stream)) != NULL; errno = 0)
         if (strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0)
             rc = each(arg, entry->d_name);
     if (rc == 0 && errno != 0) rc = -errno;
-    closedir(folder);
+    closedir(stream);
     return rc;
 }
 
@@ -168,7 +168,7 @@ static const struct disk_ops real_ops = {
     .sync = real_sync,
     .start = real_start,
     .sync_dir = real_sync_dir,
-    .sync_names = real_sync_names,
+    .sync_names = real_sync_dir_fd,
     .size = real_size,
     .resize = real_resize,
     .rename = real_rename,
@@ -218,7 +218,8 @@ ssize_t disk_read_all(struct disk *disk, int fd, uint64_t at, void *to, size_t b
     return (ssize_t)done;
 }
 
-ssize_t disk_read_file(struct disk *disk, const char *dir, const char *name, char *to, size_t room)
+ssize_t disk_read_file(struct disk *disk, const char *dir, const char *name, char *to,
+                       size_t capacity)
 {
     char path[4096];
 
@@ -226,7 +227,7 @@ ssize_t disk_read_file(struct disk *disk, const char *dir, const char *name, cha
     int fd = disk->ops->open(disk, path, DISK_READ);
 
     if (fd < 0) return fd;
-    ssize_t bytes = to != NULL ? disk_read_all(disk, fd, 0, to, room) : -ENOMEM;
+    ssize_t bytes = to != NULL ? disk_read_all(disk, fd, 0, to, capacity) : -ENOMEM;
 
     disk->ops->close(disk, fd);
     return bytes;
@@ -285,15 +286,15 @@ int disk_replace(struct disk *disk, const char *dir, const char *name, const voi
 
 int disk_rewrite(const char *path, const void *at, size_t bytes, const char **ret_step)
 {
-    char real[PATH_MAX], beside[PATH_MAX + 8];
+    char real[PATH_MAX], temp_path[PATH_MAX + 8];
     struct stat old;
 
     if (realpath(path, real) == NULL) snprintf(real, sizeof real, "%s", path);
-    snprintf(beside, sizeof beside, "%s.XXXXXX", real);
-    int fd = mkostemp(beside, O_CLOEXEC);
+    snprintf(temp_path, sizeof temp_path, "%s.XXXXXX", real);
+    int fd = mkostemp(temp_path, O_CLOEXEC);
     int rc = fd < 0 ? -errno : disk_write_all(disk_real(), fd, 0, at, bytes);
 
-    *ret_step = "write beside";
+    *ret_step = "write a temporary file next to";
     if (fd < 0) return rc;
     if (rc == 0 && stat(real, &old) == 0 &&
         ((fchown(fd, old.st_uid, old.st_gid) != 0 && errno != EPERM) ||
@@ -302,13 +303,13 @@ int disk_rewrite(const char *path, const void *at, size_t bytes, const char **re
     if (rc == 0 && fsync(fd) != 0) rc = -errno;
     close(fd);
     if (rc == 0) *ret_step = "replace";
-    if (rc == 0 && rename(beside, real) != 0) rc = -errno;
+    if (rc == 0 && rename(temp_path, real) != 0) rc = -errno;
     if (rc != 0) {
-        unlink(beside);
+        unlink(temp_path);
         return rc;
     }
     /* The rename is durable only after the directory is synced. */
-    *ret_step = "write the folder of";
+    *ret_step = "sync the directory of";
     return real_sync_dir(disk_real(), dirname(real));
 }
 

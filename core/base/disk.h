@@ -67,7 +67,8 @@ int disk_write_all(struct disk *disk, int fd, uint64_t at, const void *from, siz
 ssize_t disk_read_all(struct disk *disk, int fd, uint64_t at, void *to, size_t bytes);
 /* disk_read_file() reads at most `capacity` bytes of the small file dir/name. It returns the number
  * of bytes or a negative errno, which is -ENOMEM if `to` is NULL. */
-ssize_t disk_read_file(struct disk *disk, const char *dir, const char *name, char *to, size_t room);
+ssize_t disk_read_file(struct disk *disk, const char *dir, const char *name, char *to,
+                       size_t capacity);
 /* disk_zero() writes zeros to the range [from, to). disk_fill() does the same and then syncs the
  * file. */
 int disk_zero(struct disk *disk, int fd, uint64_t from, uint64_t to);

@@ -38,8 +38,8 @@ const char *error_name(int code)
 {
     switch (code) {
     case 0: return "success";
-#define X(name, number, sentence)                                                                  \
-    case number: return sentence;
+#define X(name, number, description)                                                               \
+    case number: return description;
         LOOM_ERROR_MAP(X)
 #undef X
     default: return "unknown error";

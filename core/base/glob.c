@@ -95,34 +95,35 @@ static size_t glob_max_tokens(struct slice pattern, size_t text_max_bytes)
 }
 
 /* The result is odd, so that the masks do not compete for the same cache sets. */
-static size_t glob_row_words(size_t max_tokens) { return (max_tokens / 64 + 1) | 1; }
+static size_t glob_mask_words(size_t max_tokens) { return (max_tokens / 64 + 1) | 1; }
 
 size_t glob_bytes(struct slice pattern, size_t text_max_bytes)
 {
     size_t max_tokens = glob_max_tokens(pattern, text_max_bytes);
 
-    return sizeof(struct glob) + 257 * glob_row_words(max_tokens) * sizeof(uint64_t) +
+    return sizeof(struct glob) + 257 * glob_mask_words(max_tokens) * sizeof(uint64_t) +
            2 * max_tokens + 1;
 }
 
 struct glob *glob_compile_into(void *zeroed, struct slice pattern, size_t text_max_bytes,
                                bool nocase)
 {
-    size_t room = glob_max_tokens(pattern, text_max_bytes), n_words = glob_row_words(room);
-    size_t row_bytes = n_words * sizeof(uint64_t);
+    size_t max_tokens = glob_max_tokens(pattern, text_max_bytes),
+           n_words = glob_mask_words(max_tokens);
+    size_t mask_bytes = n_words * sizeof(uint64_t);
     struct glob *glob = zeroed;
 
     glob->n_words = n_words;
     glob->state = glob->takes + 256 * n_words;
     glob->literals = (char *)(glob->state + n_words);
-    glob->flags = (uint8_t *)glob->literals + room;
+    glob->flags = (uint8_t *)glob->literals + max_tokens;
     for (const char *at = pattern.at, *end = at + pattern.bytes; at < end && !glob->too_long;) {
         if (*at == '*') {
             glob->flags[glob->n_tokens] |= TOKEN_AFTER_STAR;
             glob->has_star = true;
             glob->n_tail = 0;
             at++;
-        } else if (glob->n_tokens == room) {
+        } else if (glob->n_tokens == max_tokens) {
             glob->too_long = true;
         } else {
             at = glob_add_token(glob, at, end, nocase);
@@ -130,13 +131,13 @@ struct glob *glob_compile_into(void *zeroed, struct slice pattern, size_t text_m
             else glob->n_head++;
         }
     }
-    if (nocase) memcpy(&glob->takes['A' * n_words], &glob->takes['a' * n_words], 26 * row_bytes);
+    if (nocase) memcpy(&glob->takes['A' * n_words], &glob->takes['a' * n_words], 26 * mask_bytes);
     return glob;
 }
 
 /* ---- matching -------------------------------------------------------------------------------- */
 
-static const uint64_t *glob_row(const struct glob *glob, char byte)
+static const uint64_t *glob_mask(const struct glob *glob, char byte)
 {
     return &glob->takes[(unsigned char)byte * glob->n_words];
 }
@@ -145,7 +146,7 @@ static const uint64_t *glob_row(const struct glob *glob, char byte)
 static bool glob_is_at(const struct glob *glob, size_t first, size_t n, const char *at)
 {
     for (size_t i = first; i < first + n; i++)
-        if ((glob_row(glob, *at++)[i / 64] >> i % 64 & 1) == 0) return false;
+        if ((glob_mask(glob, *at++)[i / 64] >> i % 64 & 1) == 0) return false;
     return true;
 }
 
@@ -159,13 +160,13 @@ static const char *glob_shift_and(struct glob *glob, size_t first, size_t last, 
 
     memset(&state[first / 64], 0, (last / 64 - first / 64 + 1) * sizeof *state);
     while (at < end) {
-        const uint64_t *row = glob_row(glob, *at++);
+        const uint64_t *mask = glob_mask(glob, *at++);
         uint64_t carry = UINT64_C(1) << first % 64;
 
         for (size_t w = first / 64; w <= last / 64; w++) {
             uint64_t was = state[w];
 
-            state[w] = (was << 1 | carry) & row[w];
+            state[w] = (was << 1 | carry) & mask[w];
             carry = was >> 63;
         }
         if (state[last / 64] >> last % 64 & 1) return at;

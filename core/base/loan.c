@@ -44,11 +44,11 @@ struct slice loan_begin(struct slice bytes)
     return slice_of(copy, bytes.bytes);
 }
 
-void loan_return(struct slice lent, struct slice bytes)
+void loan_return(struct slice borrowed, struct slice bytes)
 {
-    void *copy = (void *)(uintptr_t)lent.at;
+    void *copy = (void *)(uintptr_t)borrowed.at;
 
-    if (lent.at == bytes.at) return;
-    loan_end(copy, lent.bytes);
+    if (borrowed.at == bytes.at) return;
+    loan_end(copy, borrowed.bytes);
     free(copy);
 }

@@ -31,6 +31,6 @@ void loan_free(void *at, size_t bytes);
  * to pass to the borrower. That is a copy if poisoning is enabled, and otherwise the original.
  * buffer_return() ends the lifetime of that slice. */
 struct slice loan_begin(struct slice bytes);
-void loan_return(struct slice lent, struct slice bytes);
+void loan_return(struct slice borrowed, struct slice bytes);
 
 #endif

@@ -36,15 +36,15 @@ static int retarget(const char *file, struct error *error)
     if (file == NULL || *file == '\0') {
         if (held == STDERR_FILENO) return 0;
         if (dup3(STDERR_FILENO, held, O_CLOEXEC) < 0)
-            return error_set(error, LOOM_E_IO, "log: standard error cannot be used: %s",
+            return error_set(error, LOOM_E_IO, "cannot redirect the log to standard error: %s",
                              strerror(errno));
         return 0;
     }
     fd = open(file, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0640);
     if (fd < 0)
         return error_set(error, LOOM_E_IO,
-                         "log: %s cannot be opened for appending: %s; give a path whose folder "
-                         "exists and is writable, or leave it empty for standard error",
+                         "cannot open log file %s: %s. Use a path in an existing, writable "
+                         "directory, or leave the setting empty to log to standard error",
                          file, strerror(errno));
     if (held == STDERR_FILENO) {
         __atomic_store_n(&target, fd, __ATOMIC_RELAXED);
@@ -53,7 +53,7 @@ static int retarget(const char *file, struct error *error)
     if (dup3(fd, held, O_CLOEXEC) < 0) {
         int why = errno;
         close(fd);
-        return error_set(error, LOOM_E_IO, "log: %s cannot be used: %s", file, strerror(why));
+        return error_set(error, LOOM_E_IO, "cannot switch to log file %s: %s", file, strerror(why));
     }
     close(fd);
     return 0;
@@ -82,20 +82,20 @@ bool log_wanted(enum loom_log_level level)
 /* may_write() returns true if the call site's rate limit allows another line. *ret_missed is the
  * number of lines suppressed in earlier seconds. Two threads that race at the start of a second may
  * let one extra line through, but every suppressed line is counted. */
-static bool may_write(struct log_place *place, uint64_t second, uint32_t *ret_missed)
+static bool may_write(struct log_place *site, uint64_t second, uint32_t *ret_missed)
 {
-    uint64_t before = __atomic_load_n(&place->second, __ATOMIC_RELAXED);
+    uint64_t before = __atomic_load_n(&site->second, __ATOMIC_RELAXED);
 
     *ret_missed = 0;
-    if (before != second && __atomic_compare_exchange_n(&place->second, &before, second, false,
+    if (before != second && __atomic_compare_exchange_n(&site->second, &before, second, false,
                                                         __ATOMIC_RELAXED, __ATOMIC_RELAXED)) {
-        __atomic_store_n(&place->n_written, 0, __ATOMIC_RELAXED);
-        *ret_missed = __atomic_exchange_n(&place->n_dropped, 0, __ATOMIC_RELAXED);
+        __atomic_store_n(&site->n_written, 0, __ATOMIC_RELAXED);
+        *ret_missed = __atomic_exchange_n(&site->n_dropped, 0, __ATOMIC_RELAXED);
     }
-    if (__atomic_fetch_add(&place->n_written, 1, __ATOMIC_RELAXED) < LOG_BURST) return true;
+    if (__atomic_fetch_add(&site->n_written, 1, __ATOMIC_RELAXED) < LOG_BURST) return true;
     /* Clamp the counter, so that it cannot wrap around. */
-    __atomic_store_n(&place->n_written, LOG_BURST, __ATOMIC_RELAXED);
-    __atomic_fetch_add(&place->n_dropped, 1, __ATOMIC_RELAXED);
+    __atomic_store_n(&site->n_written, LOG_BURST, __ATOMIC_RELAXED);
+    __atomic_fetch_add(&site->n_dropped, 1, __ATOMIC_RELAXED);
     return false;
 }
 
@@ -128,7 +128,7 @@ static char *escaped(char *at, const char *text)
 static void put_line(enum loom_log_level level, const char *from, uint64_t now_ms,
                      const char *message)
 {
-    char line[MESSAGE_BYTES * JSON_ESCAPE_BYTES + 1024], stamp[32];
+    char line[MESSAGE_BYTES * JSON_ESCAPE_BYTES + 1024], timestamp[32];
     char name[65]; /* Name of the component or plugin. */
     time_t seconds = (time_t)(now_ms / 1000);
     struct tm tm;
@@ -136,19 +136,20 @@ static void put_line(enum loom_log_level level, const char *from, uint64_t now_m
     ssize_t n;
 
     gmtime_r(&seconds, &tm);
-    strftime(stamp, sizeof stamp, "%Y-%m-%dT%H:%M:%S", &tm);
+    strftime(timestamp, sizeof timestamp, "%Y-%m-%dT%H:%M:%S", &tm);
     snprintf(name, sizeof name, "%s", from);
     if (__atomic_load_n(&format_now, __ATOMIC_RELAXED) == LOG_JSON) {
         struct json json = json_to_buffer(line, sizeof line, JSON_UTF8_SHORT);
 
-        json_raw(&json, "{\"time\":\"%s.%03uZ\",\"level\":\"%s\"", stamp, (unsigned)(now_ms % 1000),
-                 level_json[level]);
+        json_raw(&json, "{\"time\":\"%s.%03uZ\",\"level\":\"%s\"", timestamp,
+                 (unsigned)(now_ms % 1000), level_json[level]);
         json_member(&json, "from", slice_of_text(name));
         json_member(&json, "message", slice_of_text(message));
         json_raw(&json, "}\n");
         end += json.used_bytes;
     } else {
-        end += sprintf(end, "%s.%03uZ %s ", stamp, (unsigned)(now_ms % 1000), level_text[level]);
+        end +=
+            sprintf(end, "%s.%03uZ %s ", timestamp, (unsigned)(now_ms % 1000), level_text[level]);
         end = stpcpy(escaped(end, name), ": ");
         end = stpcpy(escaped(end, message), "\n");
     }
@@ -157,7 +158,7 @@ static void put_line(enum loom_log_level level, const char *from, uint64_t now_m
     } while (n < 0 && errno == EINTR);
 }
 
-void log_line(struct log_place *place, enum loom_log_level level, const char *from,
+void log_line(struct log_place *site, enum loom_log_level level, const char *from,
               const char *format, ...)
 {
     /* Preserve errno, because callers log before they handle a failure. */
@@ -168,10 +169,10 @@ void log_line(struct log_place *place, enum loom_log_level level, const char *fr
     bool may;
     va_list args;
 
-    may = may_write(place, now_ms / 1000, &n_missed);
+    may = may_write(site, now_ms / 1000, &n_missed);
     if (n_missed > 0) {
-        snprintf(message, sizeof message, "%u more lines like the next one were left out",
-                 n_missed);
+        snprintf(message, sizeof message,
+                 "log rate limit exceeded: suppressed %u lines like the next one", n_missed);
         put_line(level, from, now_ms, message);
     }
     if (may) {

@@ -31,13 +31,13 @@ struct log_place {
     uint64_t second;
     uint32_t n_written, n_dropped;
 };
-void log_line(struct log_place *place, enum loom_log_level level, const char *from,
+void log_line(struct log_place *site, enum loom_log_level level, const char *from,
               const char *format, ...) LOOM_PRINTF(4, 5);
 
 #define LOG_AT(level_, from_, ...)                                                                 \
     do {                                                                                           \
-        static struct log_place log_place_;                                                        \
-        if (log_wanted(level_)) log_line(&log_place_, level_, from_, __VA_ARGS__);                 \
+        static struct log_place log_site_;                                                         \
+        if (log_wanted(level_)) log_line(&log_site_, level_, from_, __VA_ARGS__);                  \
     } while (0)
 #define LOG_DEBUG(from, ...) LOG_AT(LOOM_LOG_DEBUG, from, __VA_ARGS__)
 #define LOG_INFO(from, ...) LOG_AT(LOOM_LOG_INFO, from, __VA_ARGS__)

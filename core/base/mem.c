@@ -26,13 +26,13 @@ static struct {
 } __attribute__((aligned(64))) used[MEM_PURPOSES];
 
 static uint64_t fail_at; /* This is 0 unless a test injects a failure. */
-static uint64_t asked;
+static uint64_t n_requests;
 static int counting;
 
 bool mem_refuse(void)
 {
     if (__builtin_expect(!__atomic_load_n(&counting, __ATOMIC_RELAXED), 1)) return false;
-    uint64_t k = __atomic_add_fetch(&asked, 1, __ATOMIC_RELAXED);
+    uint64_t k = __atomic_add_fetch(&n_requests, 1, __ATOMIC_RELAXED);
     return k == __atomic_load_n(&fail_at, __ATOMIC_RELAXED);
 }
 
@@ -109,9 +109,9 @@ const char *mem_purpose_name(enum mem_purpose purpose)
 
 void mem_fail_at(uint64_t k)
 {
-    __atomic_store_n(&asked, 0, __ATOMIC_RELAXED);
+    __atomic_store_n(&n_requests, 0, __ATOMIC_RELAXED);
     __atomic_store_n(&fail_at, k, __ATOMIC_RELAXED);
     __atomic_store_n(&counting, 1, __ATOMIC_RELAXED);
 }
 
-uint64_t mem_count(void) { return __atomic_load_n(&asked, __ATOMIC_RELAXED); }
+uint64_t mem_count(void) { return __atomic_load_n(&n_requests, __ATOMIC_RELAXED); }

@@ -58,9 +58,9 @@ struct pack {
     char *start, *at, *end;
     bool full; /* True if something did not fit. The whole output is then invalid. */
 };
-static inline struct pack pack_into(void *at, size_t room)
+static inline struct pack pack_into(void *at, size_t capacity)
 {
-    return (struct pack){at, at, (char *)at + room, false};
+    return (struct pack){at, at, (char *)at + capacity, false};
 }
 static inline void pack_bytes(struct pack *p, const void *from, size_t n)
 {
@@ -129,12 +129,12 @@ static inline uint32_t unpack_u32(struct unpack *u) { return (uint32_t)unpack_nu
 static inline uint64_t unpack_u64(struct unpack *u) { return unpack_number(u, 8); }
 /* unpack_text() reads a string into `to` and NUL-terminates it. It sets u->bad if the string does
  * not fit or contains spaces or control characters. */
-static inline void unpack_text(struct unpack *u, char *to, size_t room)
+static inline void unpack_text(struct unpack *u, char *to, size_t capacity)
 {
     size_t n = unpack_u8(u);
 
     to[0] = '\0';
-    if (n >= room) u->bad = true;
+    if (n >= capacity) u->bad = true;
     if (u->bad) return;
     unpack_bytes(u, to, n);
     if (u->bad) n = 0;
@@ -164,7 +164,8 @@ static inline struct slice unpack_slice(struct unpack *u, uint64_t bytes)
 struct pack_field {
     uint16_t offset, bytes;
 };
-_Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "fields are copied as they are");
+_Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__,
+               "fields are copied in host byte order, which must be little-endian");
 
 static inline void pack_fields(struct pack *p, const struct pack_field *f, const void *from)
 {

@@ -52,15 +52,15 @@ uint64_t random_below(struct random *random, uint64_t n)
     return (uint64_t)(product >> 64);
 }
 
-static struct random *pretence;
+static struct random *simulated;
 
-void random_pretend(struct random *from) { pretence = from; }
+void random_pretend(struct random *from) { simulated = from; }
 
 void random_entropy(void *at, size_t bytes)
 {
     char *p = at;
 
-    for (; pretence != NULL && bytes > 0; bytes--) *p++ = (char)random_next(pretence);
+    for (; simulated != NULL && bytes > 0; bytes--) *p++ = (char)random_next(simulated);
 
     while (bytes > 0) {
         ssize_t n = getrandom(p, bytes, 0);

@@ -16,17 +16,17 @@ int secret_read(const char *path, char *ret, size_t bytes, struct error *error)
     const char *why = n < 0 ? strerror(errno) : NULL;
 
     if (fd >= 0) close(fd);
-    if (why == NULL && !S_ISREG(st.st_mode)) why = "it is no regular file";
-    if (why == NULL && (size_t)n == bytes) why = "it is too long";
+    if (why == NULL && !S_ISREG(st.st_mode)) why = "not a regular file";
+    if (why == NULL && (size_t)n == bytes) why = "the file is too long";
     while (why == NULL && n > 0 && (ret[n - 1] == '\n' || ret[n - 1] == '\r')) n--;
     /* An empty file is rejected, because a secret that failed to be provisioned would otherwise
      * disable authentication. */
-    if (why == NULL && n == 0) why = "it is empty";
+    if (why == NULL && n == 0) why = "the file is empty";
     for (ssize_t i = 0; why == NULL && i < n; i++)
         if ((unsigned char)ret[i] < ' ') why = "expected one line of text";
     if (why != NULL) {
         explicit_bzero(ret, bytes);
-        return error_set(error, LOOM_E_CONFIG, "%.300s cannot be used: %s", path, why);
+        return error_set(error, LOOM_E_CONFIG, "cannot read secret file %.300s: %s", path, why);
     }
     ret[n] = '\0';
     return 0;

@@ -30,7 +30,8 @@ static inline void sm_check(const struct sm_state *table, unsigned from, unsigne
     char text[128];
 
     if (table[from].moves & SM_TO(to)) return;
-    snprintf(text, sizeof text, "state '%s' may follow '%s'", table[to].name, table[from].name);
+    snprintf(text, sizeof text, "invalid transition to state '%s' from '%s'", table[to].name,
+             table[from].name);
     error_assert_failed(text, file, line);
 }
 

@@ -19,7 +19,7 @@
 
 /* stall_set_callback() sets the stall callback of the calling thread. is_announced is true if the
  * call comes from stall_announce(). */
-void stall_attend_with(void (*attend)(void *arg, bool is_announced), void *arg);
+void stall_attend_with(void (*callback)(void *arg, bool is_announced), void *arg);
 /* stall_expect() declares that long-running work may occur in this process from now on. Any thread
  * may call it. */
 void stall_expect(void);

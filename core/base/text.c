@@ -11,16 +11,16 @@
 
 char *text_extend(struct text *text, size_t bytes)
 {
-    size_t room = text->room ? text->room : FIRST_BYTES;
+    size_t capacity = text->room ? text->room : FIRST_BYTES;
 
     if (bytes > SIZE_MAX / 4 - text->used) text->failed = true;
     if (text->failed) return NULL;
-    while (room - text->used < bytes) room *= 2;
-    char *at = room != text->room ? mem_realloc(MEM_BUFFER, text->at, room) : text->at;
+    while (capacity - text->used < bytes) capacity *= 2;
+    char *at = capacity != text->room ? mem_realloc(MEM_BUFFER, text->at, capacity) : text->at;
 
     text->failed = at == NULL;
     if (at == NULL) return NULL;
-    *text = (struct text){at, text->used + bytes, room, false};
+    *text = (struct text){at, text->used + bytes, capacity, false};
     return at + text->used - bytes;
 }
 

@@ -15,7 +15,7 @@
  * arrived. */
 #define BLOB_FIRST_BYTES ((UINT64_C(1) << 20) - sizeof(struct loom_blob))
 /* A smaller remainder is not worth a separate read into the blob. */
-#define ROOM_MIN_BYTES (16u << 10)
+#define DIRECT_READ_MIN_BYTES (16u << 10)
 
 struct resp_pending *pending_new(void)
 {
@@ -34,7 +34,7 @@ void pending_free(struct resp_pending *p)
     mem_free(MEM_BUFFER, p);
 }
 
-static enum pending_result wrong(char *error, const char *text)
+static enum pending_result protocol_error(char *error, const char *text)
 {
     snprintf(error, ERROR_BYTES, "Protocol error: %s", text);
     return PENDING_WRONG;
@@ -44,21 +44,21 @@ static enum pending_result wrong(char *error, const char *text)
  * arguments. */
 static bool args_grow(struct resp_pending *p)
 {
-    uint32_t room = p->room_args ? p->room_args * 2 : 8;
+    uint32_t capacity = p->room_args ? p->room_args * 2 : 8;
     struct slice *args;
     struct loom_blob **blobs;
 
-    if (room > p->n_wanted) room = p->n_wanted;
-    args = mem_realloc(MEM_BUFFER, p->args, room * sizeof *args);
+    if (capacity > p->n_wanted) capacity = p->n_wanted;
+    args = mem_realloc(MEM_BUFFER, p->args, capacity * sizeof *args);
     if (args == NULL) return false;
     p->args = args;
     if (p->blobs != NULL) {
-        blobs = mem_realloc(MEM_BUFFER, p->blobs, room * sizeof(struct loom_blob *));
+        blobs = mem_realloc(MEM_BUFFER, p->blobs, capacity * sizeof(struct loom_blob *));
         if (blobs == NULL) return false;
-        memset(blobs + p->room_args, 0, (room - p->room_args) * sizeof(struct loom_blob *));
+        memset(blobs + p->room_args, 0, (capacity - p->room_args) * sizeof(struct loom_blob *));
         p->blobs = blobs;
     }
-    p->room_args = room;
+    p->room_args = capacity;
     return true;
 }
 
@@ -85,14 +85,14 @@ static bool args_push(struct resp_pending *p)
  * so the full announced length is allocated once an eighth of it has arrived. */
 static bool blob_grow(struct resp_pending *p)
 {
-    uint64_t all = p->body_bytes + 2, room = p->blob ? p->room_blob * 2 : BLOB_FIRST_BYTES;
+    uint64_t all = p->body_bytes + 2, capacity = p->blob ? p->room_blob * 2 : BLOB_FIRST_BYTES;
     struct loom_blob *blob;
 
-    if (room + ROOM_MIN_BYTES > all || p->n_body >= all / 8) room = all;
-    blob = p->blob ? blob_resize(p->blob, room) : blob_new(room);
+    if (capacity + DIRECT_READ_MIN_BYTES > all || p->n_body >= all / 8) capacity = all;
+    blob = p->blob ? blob_resize(p->blob, capacity) : blob_new(capacity);
     if (blob == NULL) return false;
     p->blob = blob;
-    p->room_blob = room;
+    p->room_blob = capacity;
     p->body = loom_blob_at(blob);
     return true;
 }
@@ -121,13 +121,13 @@ static enum pending_result count_feed(struct resp_pending *p, const struct resp_
     int64_t n;
     enum pending_result r = line_feed(p, input);
 
-    if (r == PENDING_WRONG) return wrong(error, "too big mbulk count string");
+    if (r == PENDING_WRONG) return protocol_error(error, "too big mbulk count string");
     if (r != PENDING_READY) return r;
     if (!bytes_to_i64(slice_of(p->line + 1, p->n_line - 1), &n) || n > INT32_MAX)
-        return wrong(error, "invalid multibulk length");
+        return protocol_error(error, "invalid multibulk length");
     if (n > (int64_t)limits->max_args)
-        return wrong(error, limits->unauthenticated ? "unauthenticated multibulk length"
-                                                    : "invalid multibulk length");
+        return protocol_error(error, limits->unauthenticated ? "unauthenticated multibulk length"
+                                                             : "invalid multibulk length");
     if (n <= 0) return PENDING_NONE;
     p->n_wanted = (uint32_t)n;
     p->state = PENDING_LENGTH;
@@ -151,15 +151,15 @@ static enum pending_result length_feed(struct resp_pending *p, const struct resp
         return PENDING_WRONG;
     }
     r = line_feed(p, input);
-    if (r == PENDING_WRONG) return wrong(error, "too big bulk count string");
+    if (r == PENDING_WRONG) return protocol_error(error, "too big bulk count string");
     if (r != PENDING_READY) return r;
     if (!bytes_to_i64(slice_of(p->line + 1, p->n_line - 1), &n) || n < 0)
-        return wrong(error, "invalid bulk length");
+        return protocol_error(error, "invalid bulk length");
     if ((uint64_t)n > limits->max_bulk_bytes)
-        return wrong(error, limits->unauthenticated ? "unauthenticated bulk length"
-                                                    : "invalid bulk length");
+        return protocol_error(error, limits->unauthenticated ? "unauthenticated bulk length"
+                                                             : "invalid bulk length");
     if (p->n_taken + (uint64_t)n + 2 > limits->max_command_bytes)
-        return wrong(error, "too big command");
+        return protocol_error(error, "command exceeds the maximum size");
     p->body_bytes = (uint64_t)n;
     p->n_body = 0;
     p->n_line = 0;
@@ -175,12 +175,12 @@ static enum pending_result body_feed(struct resp_pending *p, struct slice *input
     uint64_t all = p->body_bytes + 2;
 
     while (p->n_body < all && input->bytes > 0) {
-        uint64_t room = p->blob ? p->room_blob : all, n;
-        if (room == p->n_body) {
+        uint64_t capacity = p->blob ? p->room_blob : all, n;
+        if (capacity == p->n_body) {
             if (!blob_grow(p)) return PENDING_NOMEM;
             continue;
         }
-        n = room - p->n_body < input->bytes ? room - p->n_body : input->bytes;
+        n = capacity - p->n_body < input->bytes ? capacity - p->n_body : input->bytes;
         memcpy(p->body + p->n_body, input->at, n);
         input->at += n;
         input->bytes -= n;
@@ -191,23 +191,23 @@ static enum pending_result body_feed(struct resp_pending *p, struct slice *input
      * how the input was split. */
     if (p->n_body < all) return PENDING_WAITS;
     if (memcmp(p->body + p->body_bytes, "\r\n", 2) != 0)
-        return wrong(error, "expected CRLF after a bulk string");
+        return protocol_error(error, "expected CRLF after a bulk string");
     if (!args_push(p)) return PENDING_NOMEM;
     p->state = PENDING_LENGTH;
     return PENDING_READY;
 }
 
-static bool text_push(struct resp_pending *p, struct slice piece)
+static bool text_push(struct resp_pending *p, struct slice chunk)
 {
-    if (p->room_text - p->n_text < piece.bytes) {
-        size_t room = (p->n_text + piece.bytes) * 2;
-        char *text = mem_realloc(MEM_BUFFER, p->text, room);
+    if (p->room_text - p->n_text < chunk.bytes) {
+        size_t capacity = (p->n_text + chunk.bytes) * 2;
+        char *text = mem_realloc(MEM_BUFFER, p->text, capacity);
         if (text == NULL) return false;
         p->text = text;
-        p->room_text = room;
+        p->room_text = capacity;
     }
-    memcpy(p->text + p->n_text, piece.at, piece.bytes);
-    p->n_text += piece.bytes;
+    memcpy(p->text + p->n_text, chunk.at, chunk.bytes);
+    p->n_text += chunk.bytes;
     return true;
 }
 
@@ -229,7 +229,7 @@ static enum pending_result inline_ready(struct resp_pending *p, char *error)
         return PENDING_IS_HTTP;
     }
     n = inline_split(p->text, p->n_text - 1, p->args);
-    if (n < 0) return wrong(error, "unbalanced quotes in request");
+    if (n < 0) return protocol_error(error, "unbalanced quotes in request");
     p->n_args = (uint32_t)n;
     return PENDING_READY;
 }
@@ -243,7 +243,8 @@ static enum pending_result inline_feed(struct resp_pending *p, const struct resp
     if (input->bytes == 0) return PENDING_WAITS;
     newline = memchr(input->at, '\n', input->bytes);
     n = newline ? (size_t)(newline - input->at) : input->bytes;
-    if (p->n_text + n > limits->max_inline_bytes) return wrong(error, "too big inline request");
+    if (p->n_text + n > limits->max_inline_bytes)
+        return protocol_error(error, "too big inline request");
     n += newline != NULL;
     if (!text_push(p, slice_of(input->at, n))) return PENDING_NOMEM;
     input->at += n;
@@ -278,7 +279,7 @@ bool resp_room(struct resp_pending *p, char **ret_at, size_t *ret_bytes)
 
     if (p == NULL || p->blob == NULL) return false;
     all = p->body_bytes + 2;
-    if (all - p->n_body < ROOM_MIN_BYTES) return false;
+    if (all - p->n_body < DIRECT_READ_MIN_BYTES) return false;
     /* If the blob cannot grow, resp_parse() will fail in the same way and report the error. */
     if (p->n_body == p->room_blob && !blob_grow(p)) return false;
     *ret_at = p->body + p->n_body;

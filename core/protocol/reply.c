@@ -40,7 +40,7 @@ static void set_end(struct reply *reply)
 
 char *reply_grow(struct reply *reply, size_t bytes)
 {
-    size_t room, waiting = reply_waiting(reply);
+    size_t capacity, waiting = reply_waiting(reply);
     char *to;
 
     if (reply->failed != REPLY_WELL) return NULL;
@@ -50,17 +50,17 @@ char *reply_grow(struct reply *reply, size_t bytes)
         return NULL;
     }
     if (reply->room - reply->bytes < bytes) {
-        room = reply->room < FIRST_BYTES ? FIRST_BYTES : reply->room * 2;
-        if (reply->limit != 0 && room > reply->start + reply->limit)
-            room = reply->start + reply->limit;
-        if (room < reply->bytes + bytes) room = reply->bytes + bytes;
-        to = mem_realloc(MEM_BUFFER, reply->at, room);
+        capacity = reply->room < FIRST_BYTES ? FIRST_BYTES : reply->room * 2;
+        if (reply->limit != 0 && capacity > reply->start + reply->limit)
+            capacity = reply->start + reply->limit;
+        if (capacity < reply->bytes + bytes) capacity = reply->bytes + bytes;
+        to = mem_realloc(MEM_BUFFER, reply->at, capacity);
         if (to == NULL) {
             fail(reply, REPLY_NOMEM);
             return NULL;
         }
         reply->at = to;
-        reply->room = room;
+        reply->room = capacity;
     }
     set_end(reply);
     return reply->at + reply->bytes;
@@ -208,17 +208,17 @@ void reply_error(struct reply *reply, const char *format, ...)
 
 /* blob_slot() returns a free element of the blob list, or NULL if memory is exhausted. It is called
  * before a reference is taken, so that a failure leaks nothing. */
-static struct reply_blob *blob_place(struct reply *reply)
+static struct reply_blob *blob_slot(struct reply *reply)
 {
     if (reply->n_blobs == reply->room_blobs) {
-        uint32_t room = reply->room_blobs ? reply->room_blobs * 2 : 8;
-        struct reply_blob *blobs = mem_realloc(MEM_BUFFER, reply->blobs, room * sizeof *blobs);
+        uint32_t capacity = reply->room_blobs ? reply->room_blobs * 2 : 8;
+        struct reply_blob *blobs = mem_realloc(MEM_BUFFER, reply->blobs, capacity * sizeof *blobs);
         if (blobs == NULL) {
             fail(reply, REPLY_NOMEM);
             return NULL;
         }
         reply->blobs = blobs;
-        reply->room_blobs = room;
+        reply->room_blobs = capacity;
     }
     return &reply->blobs[reply->n_blobs];
 }
@@ -228,16 +228,16 @@ static struct reply_blob *blob_place(struct reply *reply)
 static bool blob_push(struct reply *reply, struct loom_blob *blob, const char *from, size_t n)
 {
     size_t waiting = reply_waiting(reply);
-    struct reply_blob *place;
+    struct reply_blob *slot;
 
     if (reply->failed != REPLY_WELL) return false;
     if (reply->limit != 0 && (waiting > reply->limit || n > reply->limit - waiting)) {
         fail(reply, REPLY_OVER_LIMIT);
         return false;
     }
-    place = blob_place(reply);
-    if (place == NULL) return false;
-    *place = (struct reply_blob){reply->bytes, blob, from, n};
+    slot = blob_slot(reply);
+    if (slot == NULL) return false;
+    *slot = (struct reply_blob){reply->bytes, blob, from, n};
     reply->n_blobs++;
     reply->blob_bytes += n;
     set_end(reply);
@@ -282,38 +282,38 @@ void reply_relay(struct reply *reply, struct loom_blob *blob)
 
 size_t reply_later(struct reply *reply)
 {
-    size_t place = reply->bytes;
+    size_t offset = reply->bytes;
 
     if (reply_reserve(reply, REPLY_HEAD_BYTES) != NULL) reply->bytes += REPLY_HEAD_BYTES;
-    return place;
+    return offset;
 }
 
 /* head_at() writes a header into the space reserved by reply_later() and closes the gap after
  * it. */
-static void head_at(struct reply *reply, size_t place, char mark, uint64_t n)
+static void head_at(struct reply *reply, size_t offset, char mark, uint64_t n)
 {
-    size_t behind = place + REPLY_HEAD_BYTES, gap;
+    size_t after = offset + REPLY_HEAD_BYTES, gap;
     char *end;
 
     if (reply->failed != REPLY_WELL) return;
-    LOOM_ASSERT(place >= reply->start && behind <= reply->bytes);
-    end = reply_head(reply->at + place, mark, n);
-    gap = (size_t)(reply->at + behind - end);
-    memmove(end, reply->at + behind, reply->bytes - behind);
+    LOOM_ASSERT(offset >= reply->start && after <= reply->bytes);
+    end = reply_head(reply->at + offset, mark, n);
+    gap = (size_t)(reply->at + after - end);
+    memmove(end, reply->at + after, reply->bytes - after);
     reply->bytes -= gap;
-    for (uint32_t i = reply->n_blobs; i > reply->blob_start && reply->blobs[i - 1].at > place; i--)
+    for (uint32_t i = reply->n_blobs; i > reply->blob_start && reply->blobs[i - 1].at > offset; i--)
         reply->blobs[i - 1].at -= gap;
 }
 
-void reply_array_at(struct reply *reply, size_t place, uint64_t n)
+void reply_array_at(struct reply *reply, size_t offset, uint64_t n)
 {
-    head_at(reply, place, '*', n);
+    head_at(reply, offset, '*', n);
 }
 
-void reply_map_at(struct reply *reply, size_t place, uint64_t n)
+void reply_map_at(struct reply *reply, size_t offset, uint64_t n)
 {
-    if (reply->proto == 3) head_at(reply, place, '%', n);
-    else head_at(reply, place, '*', 2 * n);
+    if (reply->proto == 3) head_at(reply, offset, '%', n);
+    else head_at(reply, offset, '*', 2 * n);
 }
 
 void reply_rewind(struct reply *reply, size_t bytes)
@@ -360,16 +360,16 @@ size_t reply_iovecs(const struct reply *reply, size_t offset, struct iovec *ret,
 {
     struct walk walk = {reply, reply->start, reply->blob_start};
     const struct reply_blob *blob;
-    struct slice piece;
+    struct slice chunk;
     size_t n = 0;
 
-    while (n < cap && walk_next(&walk, &piece, &blob)) {
-        if (offset >= piece.bytes) {
-            offset -= piece.bytes;
+    while (n < cap && walk_next(&walk, &chunk, &blob)) {
+        if (offset >= chunk.bytes) {
+            offset -= chunk.bytes;
             continue;
         }
-        ret[n].iov_base = (char *)(uintptr_t)piece.at + offset;
-        ret[n++].iov_len = piece.bytes - offset;
+        ret[n].iov_base = (char *)(uintptr_t)chunk.at + offset;
+        ret[n++].iov_len = chunk.bytes - offset;
         offset = 0;
     }
     return n;
@@ -379,24 +379,24 @@ size_t reply_iovecs(const struct reply *reply, size_t offset, struct iovec *ret,
  * bytes. Each byte is thus moved at most once on average. */
 static void compact(struct reply *reply)
 {
-    size_t waits = reply->bytes - reply->start;
+    size_t unsent = reply->bytes - reply->start;
 
-    if (reply->start < waits || reply->start == 0) return;
-    memmove(reply->at, reply->at + reply->start, waits);
+    if (reply->start < unsent || reply->start == 0) return;
+    memmove(reply->at, reply->at + reply->start, unsent);
     for (uint32_t i = reply->blob_start; i < reply->n_blobs; i++)
         reply->blobs[i].at -= reply->start;
     reply->start = 0;
-    reply->bytes = waits;
+    reply->bytes = unsent;
 }
 
 static void compact_blobs(struct reply *reply)
 {
-    uint32_t waits = reply->n_blobs - reply->blob_start;
+    uint32_t unsent = reply->n_blobs - reply->blob_start;
 
-    if (reply->blob_start < waits || reply->blob_start == 0) return;
-    memmove(reply->blobs, reply->blobs + reply->blob_start, waits * sizeof *reply->blobs);
+    if (reply->blob_start < unsent || reply->blob_start == 0) return;
+    memmove(reply->blobs, reply->blobs + reply->blob_start, unsent * sizeof *reply->blobs);
     reply->blob_start = 0;
-    reply->n_blobs = waits;
+    reply->n_blobs = unsent;
 }
 
 void reply_cut(struct reply *reply, size_t n)
@@ -428,17 +428,17 @@ void reply_copy(struct reply *to, const struct reply *from, size_t offset, size_
 {
     struct walk walk = {from, from->start, from->blob_start};
     const struct reply_blob *blob;
-    struct slice piece;
+    struct slice chunk;
 
-    while (n > 0 && to->failed == REPLY_WELL && walk_next(&walk, &piece, &blob)) {
-        if (offset >= piece.bytes) {
-            offset -= piece.bytes;
+    while (n > 0 && to->failed == REPLY_WELL && walk_next(&walk, &chunk, &blob)) {
+        if (offset >= chunk.bytes) {
+            offset -= chunk.bytes;
             continue;
         }
-        size_t step = piece.bytes - offset < n ? piece.bytes - offset : n;
+        size_t step = chunk.bytes - offset < n ? chunk.bytes - offset : n;
 
-        if (blob == NULL) reply_raw(to, piece.at + offset, step);
-        else if (blob_push(to, blob->blob, piece.at + offset, step)) loom_blob_hold(blob->blob);
+        if (blob == NULL) reply_raw(to, chunk.at + offset, step);
+        else if (blob_push(to, blob->blob, chunk.at + offset, step)) loom_blob_hold(blob->blob);
         offset = 0;
         n -= step;
     }
@@ -448,13 +448,13 @@ void reply_flatten(const struct reply *reply, size_t offset, char *to, size_t n)
 {
     struct walk walk = {reply, reply->start, reply->blob_start};
     const struct reply_blob *blob;
-    struct slice piece;
+    struct slice chunk;
 
-    while (n > 0 && walk_next(&walk, &piece, &blob)) {
-        size_t skip = offset < piece.bytes ? offset : piece.bytes;
-        size_t step = piece.bytes - skip < n ? piece.bytes - skip : n;
+    while (n > 0 && walk_next(&walk, &chunk, &blob)) {
+        size_t skip = offset < chunk.bytes ? offset : chunk.bytes;
+        size_t step = chunk.bytes - skip < n ? chunk.bytes - skip : n;
 
-        memcpy(to, piece.at + skip, step);
+        memcpy(to, chunk.at + skip, step);
         offset -= skip;
         to += step;
         n -= step;

@@ -220,8 +220,8 @@ void reply_relay(struct reply *reply, struct loom_blob *blob);
  * returns its offset. reply_array_at() or reply_map_at() fills in the header. Fill in nested
  * headers before outer headers. Filling in a header moves all the data written after it once. */
 size_t reply_later(struct reply *reply);
-void reply_array_at(struct reply *reply, size_t place, uint64_t n);
-void reply_map_at(struct reply *reply, size_t place, uint64_t n);
+void reply_array_at(struct reply *reply, size_t offset, uint64_t n);
+void reply_map_at(struct reply *reply, size_t offset, uint64_t n);
 
 /* reply_rewind() discards everything written since reply->bytes had the given value. That position
  * must not be inside a value, and reply_cut() must not have been called since. It does not clear

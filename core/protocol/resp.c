@@ -56,20 +56,20 @@ __attribute__((always_inline)) static inline bool parse_whole(struct resp_batch 
     if (args == NULL) return false;
     for (arg = args; arg < args + n; arg++) {
         uint32_t bytes;
-        if (p == end || *p != '$' || (p = number(p, end, &bytes)) == NULL) goto odd;
-        if ((size_t)(end - p) < (size_t)bytes + 2 || bytes > limits->max_bulk_bytes) goto odd;
+        if (p == end || *p != '$' || (p = number(p, end, &bytes)) == NULL) goto slow_path;
+        if ((size_t)(end - p) < (size_t)bytes + 2 || bytes > limits->max_bulk_bytes) goto slow_path;
         arg->at = p;
         arg->bytes = bytes;
         p += bytes;
-        if (p[0] != '\r' || p[1] != '\n') goto odd;
+        if (p[0] != '\r' || p[1] != '\n') goto slow_path;
         p += 2;
     }
-    if ((size_t)(p - input->at) > limits->max_command_bytes) goto odd;
+    if ((size_t)(p - input->at) > limits->max_command_bytes) goto slow_path;
     input->bytes -= (size_t)(p - input->at);
     input->at = p;
     *ret = (struct resp_command){n, args, NULL};
     return true;
-odd:
+slow_path:
     scratch_untake(&batch->scratch, args);
     return false;
 }
@@ -88,20 +88,20 @@ static void skip_blank_lines(struct slice *input)
 }
 
 /* finish_pending() moves a completed pending command into the batch, or frees it after an error. */
-static enum resp_result settle(struct resp_batch *batch, struct resp_pending **pending,
-                               enum pending_result how, struct resp_command *ret)
+static enum resp_result finish_pending(struct resp_batch *batch, struct resp_pending **pending,
+                                       enum pending_result result, struct resp_command *ret)
 {
     struct resp_pending *p = *pending;
 
-    if (how == PENDING_READY || how == PENDING_IS_HTTP) {
+    if (result == PENDING_READY || result == PENDING_IS_HTTP) {
         p->next = batch->finished;
         batch->finished = p;
         *pending = NULL;
         *ret = (struct resp_command){p->n_args, p->args, p->blobs};
-        return how == PENDING_READY ? RESP_COMMAND : RESP_HTTP;
+        return result == PENDING_READY ? RESP_COMMAND : RESP_HTTP;
     }
     resp_forget(pending);
-    return how == PENDING_WRONG ? RESP_ERROR : RESP_NOMEM;
+    return result == PENDING_WRONG ? RESP_ERROR : RESP_NOMEM;
 }
 
 /* This function is exported, so link-time optimization would not inline it into the read loop as it
@@ -111,7 +111,7 @@ resp_parse(struct resp_batch *batch, struct resp_pending **pending,
            const struct resp_limits *limits, struct slice *input, struct resp_command *ret)
 {
     for (;;) {
-        enum pending_result how;
+        enum pending_result result;
         if (*pending == NULL) {
             if (input->bytes > 0 && *input->at != '*') skip_blank_lines(input);
             if (input->bytes == 0) return RESP_MORE;
@@ -119,9 +119,9 @@ resp_parse(struct resp_batch *batch, struct resp_pending **pending,
             *pending = pending_new();
             if (*pending == NULL) return RESP_NOMEM;
         }
-        how = pending_feed(*pending, limits, input, batch->error);
-        if (how == PENDING_WAITS) return RESP_MORE;
-        if (how != PENDING_NONE) return settle(batch, pending, how, ret);
+        result = pending_feed(*pending, limits, input, batch->error);
+        if (result == PENDING_WAITS) return RESP_MORE;
+        if (result != PENDING_NONE) return finish_pending(batch, pending, result, ret);
         resp_forget(pending);
     }
 }

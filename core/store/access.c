@@ -4,7 +4,7 @@
 #define SECONDS_MASK 0xffffffu
 /* The clocks of two threads, or of a thread and a Raft log entry, differ by less than this many
  * seconds. */
-#define AHEAD_S 60
+#define CLOCK_SKEW_MAX_S 60
 /* This is Redis' lfu-log-factor. A million hits bring the counter to 255. */
 #define LOG_FACTOR 10
 
@@ -16,7 +16,7 @@ struct access access_get(struct partition *p, const loom_entry *e)
     uint32_t idle_s = (uint32_t)(p->now_ms / 1000 - (*word >> 8)) & SECONDS_MASK;
     uint32_t count = *word & 0xff;
 
-    if (idle_s > SECONDS_MASK - AHEAD_S) idle_s = 0;
+    if (idle_s > SECONDS_MASK - CLOCK_SKEW_MAX_S) idle_s = 0;
     return (struct access){idle_s, (uint8_t)(count > idle_s / 60 ? count - idle_s / 60 : 0)};
 }
 
@@ -24,7 +24,8 @@ void access_set(struct partition *p, const loom_entry *e, struct access access)
 {
     uint32_t *word = arena_word(&p->arena, e);
 
-    if (access.idle_s > SECONDS_MASK - AHEAD_S) access.idle_s = SECONDS_MASK - AHEAD_S;
+    if (access.idle_s > SECONDS_MASK - CLOCK_SKEW_MAX_S)
+        access.idle_s = SECONDS_MASK - CLOCK_SKEW_MAX_S;
     /* access_get() subtracts the idle minutes again. */
     uint64_t aged = access.count + access.idle_s / 60;
 

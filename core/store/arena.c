@@ -17,11 +17,11 @@
 #endif
 #ifdef ARENA_ASAN
 #include <sanitizer/asan_interface.h>
-#define HIDE(at, bytes) __asan_poison_memory_region(at, bytes)
-#define SHOW(at, bytes) __asan_unpoison_memory_region(at, bytes)
+#define ASAN_HIDE(at, bytes) __asan_poison_memory_region(at, bytes)
+#define ASAN_SHOW(at, bytes) __asan_unpoison_memory_region(at, bytes)
 #else
-#define HIDE(at, bytes) ((void)(at), (void)(bytes))
-#define SHOW(at, bytes) ((void)(at), (void)(bytes))
+#define ASAN_HIDE(at, bytes) ((void)(at), (void)(bytes))
+#define ASAN_SHOW(at, bytes) ((void)(at), (void)(bytes))
 #endif
 
 #define UNIT_BYTES 16384u
@@ -124,8 +124,8 @@ int arena_open(struct arena *arena, uint64_t range_bytes, struct error *error)
     }
     arena->base = NULL;
     return error_set(error, LOOM_E_NOMEM,
-                     "cannot reserve 1 GiB of address space for a partition: raise the limit on "
-                     "virtual memory (ulimit -v) or lower storage.partitions");
+                     "cannot reserve 1 GiB of address space for a partition: raise the virtual "
+                     "memory limit (ulimit -v) or lower storage.partitions");
 }
 
 void arena_close(struct arena *arena)
@@ -133,7 +133,7 @@ void arena_close(struct arena *arena)
     if (arena->base == NULL) return;
     for (uint32_t unit = SLOT_UNITS; unit < arena->n_slots * SLOT_UNITS; unit++)
         mem_free(MEM_OTHER, arena->rows[unit].words);
-    SHOW(arena->base, (size_t)arena->n_slots_committed * SLOT_BYTES);
+    ASAN_SHOW(arena->base, (size_t)arena->n_slots_committed * SLOT_BYTES);
     munmap(arena->base, arena->reserved_bytes);
     munmap(arena->rows, (uint64_t)arena->n_slots_max * SLOT_UNITS * sizeof(struct arena_row));
     memset(arena, 0, sizeof *arena);
@@ -142,13 +142,14 @@ void arena_close(struct arena *arena)
 static bool commit_pages(struct arena *arena)
 {
     uint32_t from = arena->n_slots_committed, to = from + COMMIT_SLOTS;
-    const size_t row_bytes = SLOT_UNITS * sizeof(struct arena_row);
+    const size_t desc_bytes = SLOT_UNITS * sizeof(struct arena_row);
     const size_t page = 4096;
 
     if (to > arena->n_slots_max) to = arena->n_slots_max;
     if (to <= from) return false;
-    size_t rows_from = from * row_bytes / page * page, rows_to = to * row_bytes;
-    if (mprotect((char *)arena->rows + rows_from, rows_to - rows_from, PROT_READ | PROT_WRITE) != 0)
+    size_t table_from = from * desc_bytes / page * page, table_to = to * desc_bytes;
+    if (mprotect((char *)arena->rows + table_from, table_to - table_from, PROT_READ | PROT_WRITE) !=
+        0)
         return false;
     if (mprotect(arena->base + (size_t)from * SLOT_BYTES, (size_t)(to - from) * SLOT_BYTES,
                  PROT_READ | PROT_WRITE) != 0)
@@ -159,7 +160,7 @@ static bool commit_pages(struct arena *arena)
 
 /* ---- slots -------------------------------------------------------------------------------- */
 
-static void row_link(struct arena *arena, enum row_list of, uint32_t *head, uint32_t unit)
+static void unit_link(struct arena *arena, enum row_list of, uint32_t *head, uint32_t unit)
 {
     arena->rows[unit].prev[of] = 0;
     arena->rows[unit].next[of] = *head;
@@ -167,7 +168,7 @@ static void row_link(struct arena *arena, enum row_list of, uint32_t *head, uint
     *head = unit;
 }
 
-static void row_unlink(struct arena *arena, enum row_list of, uint32_t *head, uint32_t unit)
+static void unit_unlink(struct arena *arena, enum row_list of, uint32_t *head, uint32_t unit)
 {
     uint32_t next = arena->rows[unit].next[of], prev = arena->rows[unit].prev[of];
 
@@ -183,7 +184,7 @@ static uint32_t slot_take(struct arena *arena)
     uint32_t unit = arena->free_slots;
 
     if (unit != 0) {
-        row_unlink(arena, OF_SLOTS, &arena->free_slots, unit);
+        unit_unlink(arena, OF_SLOTS, &arena->free_slots, unit);
         if (arena->n_slots_cached > 0) arena->n_slots_cached--;
         return unit;
     }
@@ -191,19 +192,19 @@ static uint32_t slot_take(struct arena *arena)
     return arena->n_slots++ * SLOT_UNITS;
 }
 
-static void slot_give(struct arena *arena, uint32_t unit)
+static void slot_release(struct arena *arena, uint32_t unit)
 {
     arena->rows[unit].slot_state = UNIT_FREE;
     if (arena->n_slots_cached >= CACHED_SLOTS_MAX) {
         char *at = arena->base + (size_t)unit * UNIT_BYTES;
 
-        SHOW(at, SLOT_BYTES);
+        ASAN_SHOW(at, SLOT_BYTES);
         /* If madvise() fails, the pages merely stay resident. */
         madvise(at, SLOT_BYTES, MADV_DONTNEED);
     } else {
         arena->n_slots_cached++;
     }
-    row_link(arena, OF_SLOTS, &arena->free_slots, unit);
+    unit_link(arena, OF_SLOTS, &arena->free_slots, unit);
 }
 
 /* ---- spans -------------------------------------------------------------------------------- */
@@ -218,25 +219,25 @@ static uint32_t unit_take(struct arena *arena)
         if (slot == 0) return 0;
         arena->rows[slot].slot_state = UNIT_CARVED;
         arena->rows[slot].units_free = 0xff;
-        row_link(arena, OF_SLOTS, &arena->open_slots, slot);
+        unit_link(arena, OF_SLOTS, &arena->open_slots, slot);
     }
     uint32_t i = (uint32_t)__builtin_ctz(arena->rows[slot].units_free);
 
     arena->rows[slot].units_free &= (uint8_t)~(1u << i);
-    if (arena->rows[slot].units_free == 0) row_unlink(arena, OF_SLOTS, &arena->open_slots, slot);
+    if (arena->rows[slot].units_free == 0) unit_unlink(arena, OF_SLOTS, &arena->open_slots, slot);
     return slot + i;
 }
 
-static void unit_give(struct arena *arena, uint32_t unit)
+static void unit_release(struct arena *arena, uint32_t unit)
 {
     uint32_t slot = unit & ~(SLOT_UNITS - 1);
     uint8_t before = arena->rows[slot].units_free;
 
     arena->rows[slot].units_free = (uint8_t)(before | 1u << (unit - slot));
-    if (before == 0) row_link(arena, OF_SLOTS, &arena->open_slots, slot);
+    if (before == 0) unit_link(arena, OF_SLOTS, &arena->open_slots, slot);
     if (arena->rows[slot].units_free == 0xff) {
-        row_unlink(arena, OF_SLOTS, &arena->open_slots, slot);
-        slot_give(arena, slot);
+        unit_unlink(arena, OF_SLOTS, &arena->open_slots, slot);
+        slot_release(arena, slot);
     }
 }
 
@@ -246,16 +247,16 @@ static uint32_t span_new(struct arena *arena, uint32_t class)
     uint32_t unit = small ? unit_take(arena) : slot_take(arena);
 
     if (unit == 0) return 0;
-    struct arena_row *row = &arena->rows[unit];
+    struct arena_row *desc = &arena->rows[unit];
 
-    if (!small) row->slot_state = UNIT_SPAN;
-    row->state = UNIT_SPAN;
-    row->class = (uint8_t)class;
-    row->n_used = row->n_fresh = 0;
-    row->free_ref = 0;
+    if (!small) desc->slot_state = UNIT_SPAN;
+    desc->state = UNIT_SPAN;
+    desc->class = (uint8_t)class;
+    desc->n_used = desc->n_fresh = 0;
+    desc->free_ref = 0;
     METRIC_ADD(arena->span_bytes, span_bytes_of(class));
-    HIDE(arena->base + (size_t)unit * UNIT_BYTES, span_bytes_of(class));
-    row_link(arena, OF_SPANS, &arena->partial[class], unit);
+    ASAN_HIDE(arena->base + (size_t)unit * UNIT_BYTES, span_bytes_of(class));
+    unit_link(arena, OF_SPANS, &arena->partial[class], unit);
     return unit;
 }
 
@@ -263,13 +264,13 @@ static void span_drop(struct arena *arena, uint32_t unit)
 {
     uint32_t class = arena->rows[unit].class;
 
-    row_unlink(arena, OF_SPANS, &arena->partial[class], unit);
+    unit_unlink(arena, OF_SPANS, &arena->partial[class], unit);
     arena->rows[unit].state = UNIT_FREE;
     mem_free(MEM_OTHER, arena->rows[unit].words);
     arena->rows[unit].words = NULL;
     METRIC_ADD(arena->span_bytes, -(uint64_t)span_bytes_of(class));
-    if (class_bytes(class) <= SMALL_MAX) unit_give(arena, unit);
-    else slot_give(arena, unit);
+    if (class_bytes(class) <= SMALL_MAX) unit_release(arena, unit);
+    else slot_release(arena, unit);
 }
 
 /* ---- blocks ------------------------------------------------------------------------------- */
@@ -282,19 +283,19 @@ void *arena_alloc(struct arena *arena, size_t bytes)
     char *at;
 
     if (unit == 0 && (unit = span_new(arena, class)) == 0) return NULL;
-    struct arena_row *row = &arena->rows[unit];
+    struct arena_row *desc = &arena->rows[unit];
 
-    if (row->free_ref != 0) {
-        at = arena->base + ((size_t)row->free_ref << 3);
-        SHOW(at, size);
-        memcpy(&row->free_ref, at, sizeof row->free_ref);
+    if (desc->free_ref != 0) {
+        at = arena->base + ((size_t)desc->free_ref << 3);
+        ASAN_SHOW(at, size);
+        memcpy(&desc->free_ref, at, sizeof desc->free_ref);
     } else {
-        at = arena->base + (size_t)unit * UNIT_BYTES + (size_t)row->n_fresh++ * size;
-        SHOW(at, size);
+        at = arena->base + (size_t)unit * UNIT_BYTES + (size_t)desc->n_fresh++ * size;
+        ASAN_SHOW(at, size);
     }
-    row->n_used++;
-    if (row->free_ref == 0 && (row->n_fresh + 1u) * size > span_bytes_of(class))
-        row_unlink(arena, OF_SPANS, &arena->partial[class], unit);
+    desc->n_used++;
+    if (desc->free_ref == 0 && (desc->n_fresh + 1u) * size > span_bytes_of(class))
+        unit_unlink(arena, OF_SPANS, &arena->partial[class], unit);
     METRIC_ADD(arena->used_bytes, size);
     return at;
 }
@@ -310,34 +311,35 @@ static uint32_t unit_of(const struct arena *arena, const void *at)
 uint32_t *arena_word(struct arena *arena, const void *block)
 {
     uint32_t unit = unit_of(arena, block);
-    struct arena_row *row = &arena->rows[unit];
-    uint32_t size = class_bytes(row->class);
+    struct arena_row *desc = &arena->rows[unit];
+    uint32_t size = class_bytes(desc->class);
     size_t offset = (size_t)((const char *)block - arena->base) - (size_t)unit * UNIT_BYTES;
 
-    if (row->words == NULL)
-        row->words = mem_zalloc(MEM_OTHER, span_bytes_of(row->class) / size * sizeof *row->words);
-    return row->words != NULL ? &row->words[offset / size] : NULL;
+    if (desc->words == NULL)
+        desc->words =
+            mem_zalloc(MEM_OTHER, span_bytes_of(desc->class) / size * sizeof *desc->words);
+    return desc->words != NULL ? &desc->words[offset / size] : NULL;
 }
 
 void arena_free(struct arena *arena, void *at, size_t bytes)
 {
     uint32_t unit = unit_of(arena, at), class = class_of(bytes), size = class_bytes(class);
-    struct arena_row *row = &arena->rows[unit];
+    struct arena_row *desc = &arena->rows[unit];
 
-    LOOM_ASSERT(row->state == UNIT_SPAN && row->class == class && row->n_used > 0);
-    bool was_full = row->free_ref == 0 && (row->n_fresh + 1u) * size > span_bytes_of(class);
+    LOOM_ASSERT(desc->state == UNIT_SPAN && desc->class == class && desc->n_used > 0);
+    bool was_full = desc->free_ref == 0 && (desc->n_fresh + 1u) * size > span_bytes_of(class);
 
     loan_end(at, bytes);
-    memcpy(at, &row->free_ref, sizeof row->free_ref);
-    row->free_ref = (uint32_t)((size_t)((char *)at - arena->base) >> 3);
-    HIDE(at, size);
-    row->n_used--;
+    memcpy(at, &desc->free_ref, sizeof desc->free_ref);
+    desc->free_ref = (uint32_t)((size_t)((char *)at - arena->base) >> 3);
+    ASAN_HIDE(at, size);
+    desc->n_used--;
     METRIC_ADD(arena->used_bytes, -(uint64_t)size);
-    if (was_full) row_link(arena, OF_SPANS, &arena->partial[class], unit);
+    if (was_full) unit_link(arena, OF_SPANS, &arena->partial[class], unit);
     /* The last span of a small size class is kept, so that repeatedly adding and deleting one key
      * does not create a span each time. The cached slots have the same effect for large classes. */
-    if (row->n_used == 0 &&
-        (size > SMALL_MAX || row->next[OF_SPANS] != 0 || row->prev[OF_SPANS] != 0))
+    if (desc->n_used == 0 &&
+        (size > SMALL_MAX || desc->next[OF_SPANS] != 0 || desc->prev[OF_SPANS] != 0))
         span_drop(arena, unit);
 }
 
@@ -352,12 +354,12 @@ bool arena_verify(const struct arena *arena)
                                                      : 0;
 
         for (uint32_t i = 0; i < n; i++) {
-            const struct arena_row *row = head + i;
+            const struct arena_row *desc = head + i;
 
             if (n > 1 && (head->units_free >> i & 1)) continue;
-            if (row->state != UNIT_SPAN || row->n_used > row->n_fresh) return false;
-            used += (uint64_t)row->n_used * class_bytes(row->class);
-            spans += span_bytes_of(row->class);
+            if (desc->state != UNIT_SPAN || desc->n_used > desc->n_fresh) return false;
+            used += (uint64_t)desc->n_used * class_bytes(desc->class);
+            spans += span_bytes_of(desc->class);
         }
     }
     return used == arena->used_bytes && spans == arena->span_bytes;

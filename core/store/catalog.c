@@ -17,7 +17,7 @@ static uint64_t item_bytes(const struct catalog_item *item)
     return CATALOG_ITEM_BYTES + item->name.bytes + item->body.bytes;
 }
 
-static uint64_t item_print(const struct catalog_item *item)
+static uint64_t item_fingerprint(const struct catalog_item *item)
 {
     return hash_key(item->name.at, item->name.bytes, item->kind, item->hash);
 }
@@ -91,7 +91,7 @@ static void catalog_count(struct catalog *c, const struct catalog_item *item, in
 
     METRIC_ADD(c->n[item->kind], (uint64_t)sign);
     METRIC_ADD(*bytes, (uint64_t)sign * item_bytes(item));
-    c->sum += (uint64_t)sign * item_print(item);
+    c->sum += (uint64_t)sign * item_fingerprint(item);
 }
 
 static void catalog_link(struct catalog *c, struct catalog_item *item)
@@ -137,7 +137,7 @@ void catalog_remove(struct catalog *c, struct catalog_item *item)
 
 /* metadata_can_fit() returns true if an item of this size can be added, evicting scripts if
  * necessary. A script from EVAL may not evict scripts from SCRIPT LOAD. */
-static bool catalog_has_room(const struct catalog *c, enum catalog_kind kind, uint64_t bytes)
+static bool metadata_can_fit(const struct catalog *c, enum catalog_kind kind, uint64_t bytes)
 {
     uint64_t used = kind_is_script(kind) ? 0 : c->library_bytes;
 
@@ -158,7 +158,7 @@ int catalog_add(struct catalog *c, enum catalog_kind kind, struct slice name, st
         catalog_touch(c, known);
         return 0;
     }
-    if (name.bytes > CATALOG_NAME_MAX || !catalog_has_room(c, kind, bytes)) return LOOM_E_LIMIT;
+    if (name.bytes > CATALOG_NAME_MAX || !metadata_can_fit(c, kind, bytes)) return LOOM_E_LIMIT;
     struct catalog_item *item = item_new(kind, name, body);
 
     if (item == NULL) return LOOM_E_NOMEM;
@@ -175,7 +175,7 @@ int catalog_add(struct catalog *c, enum catalog_kind kind, struct slice name, st
 static void catalog_clear_users(struct catalog *c)
 {
     if (c->users == NULL) return;
-    c->sum -= item_print(c->users);
+    c->sum -= item_fingerprint(c->users);
     item_drop(c->users);
     c->users = NULL;
 }
@@ -187,7 +187,7 @@ int catalog_set_users(struct catalog *c, struct slice version, struct slice text
     if (item == NULL) return LOOM_E_NOMEM;
     catalog_clear_users(c);
     c->users = item;
-    c->sum += item_print(item);
+    c->sum += item_fingerprint(item);
     return 0;
 }
 
@@ -289,8 +289,11 @@ int catalog_load(struct catalog *c, struct slice section, struct error *error)
                  (head[1] != CATALOG_FUNCTION || c->n[CATALOG_LIBRARY] > 0))
             rc = catalog_add(c, head[1], name, body);
     }
-    if (rc == LOOM_E_NOMEM) return error_set(error, rc, "no memory for scripts and functions");
+    if (rc == LOOM_E_NOMEM)
+        return error_set(error, rc,
+                         "cannot load scripts and functions from the snapshot: out of memory");
     if (rc == 0) return 0;
-    return error_set(error, LOOM_E_CORRUPT, "an impossible script or function of %zu bytes",
+    return error_set(error, LOOM_E_CORRUPT,
+                     "invalid script or function in the snapshot: section of %zu bytes",
                      section.bytes);
 }

@@ -12,7 +12,7 @@
 #include "core/store/store_private.h"
 
 /* Minimum free buffer space for a step. Any record that is copied under the lock fits in it. */
-#define STEP_ROOM (128u << 10)
+#define STEP_BUFFER_BYTES (128u << 10)
 /* Number of entries gathered per batch, so that their cache misses overlap. */
 #define FOUND_MAX 64
 #define CLOCK_ENTRIES 8         /* The clock is read after this many entries. */
@@ -20,8 +20,9 @@
 #define CLOCK_VISITS 8          /* The clock is also read after this many scan steps. */
 #define TIDY_US 500 /* Time limit per lock acquisition when the caller gave no budget. */
 
-LOOM_STATIC_ASSERT(CHECKPOINT_RECORD_HEAD_MAX + STORE_KEY_MAX + STORE_INLINE_MAX <= STEP_ROOM,
-                   "whatever lies behind its key fits");
+LOOM_STATIC_ASSERT(CHECKPOINT_RECORD_HEAD_MAX + STORE_KEY_MAX + STORE_INLINE_MAX <=
+                       STEP_BUFFER_BYTES,
+                   "the largest record with an inline value must fit in one step");
 
 /* This struct records the wall-clock time and the thread's CPU time when a partition's lock was
  * taken. */
@@ -175,7 +176,7 @@ static bool step_is_full(const struct step *s)
     return s->records->bytes - s->before + s->taken_bytes >= s->max_bytes;
 }
 
-static void look_at_clock(struct step *s)
+static void check_deadline(struct step *s)
 {
     s->n_since = s->bytes_since = 0;
     if (clock_monotonic_ns() >= s->end_ns) s->stop = true;
@@ -210,7 +211,7 @@ static bool write_entry(struct step *s, loom_entry *e)
     if (s->rc != 0) return false;
     e->size_flags ^= LOOM_ENTRY_MARK;
     if (step_is_full(s)) s->stop = true;
-    else if (++s->n_since >= CLOCK_ENTRIES || s->bytes_since >= CLOCK_BYTES) look_at_clock(s);
+    else if (++s->n_since >= CLOCK_ENTRIES || s->bytes_since >= CLOCK_BYTES) check_deadline(s);
     return true;
 }
 
@@ -246,7 +247,7 @@ static void write_residents(struct step *s)
         if (s->overflow) continue;
         checkpoint->cursor = next;
         checkpoint->scanned = next == 0;
-        if (n_visits % CLOCK_VISITS == 0) look_at_clock(s);
+        if (n_visits % CLOCK_VISITS == 0) check_deadline(s);
     }
 }
 
@@ -258,7 +259,8 @@ int checkpoint_step(struct store *store, uint32_t partition, struct checkpoint_r
     bool more;
 
     LOOM_ASSERT(METRIC_READ(store->checkpoint.under_way));
-    if (checkpoint_records_reserve(records, max_bytes > STEP_ROOM ? max_bytes : STEP_ROOM) != 0)
+    if (checkpoint_records_reserve(records, max_bytes > STEP_BUFFER_BYTES ? max_bytes
+                                                                          : STEP_BUFFER_BYTES) != 0)
         return checkpoint_fail(store, LOOM_E_NOMEM);
     s.before = records->bytes;
     s.max_bytes = max_bytes > 0 ? max_bytes : 1;

@@ -57,16 +57,16 @@ void checkpoint_objects_free(struct checkpoint_object *list)
 int checkpoint_objects_write(struct checkpoint_object **list, struct checkpoint_records *records,
                              size_t until_bytes)
 {
-    struct object_buffer piece = OBJECT_BUFFER;
+    struct object_buffer chunk = OBJECT_BUFFER;
     int rc = 0;
 
     while (*list != NULL && records->bytes < until_bytes) {
         struct checkpoint_object *held = *list;
 
-        piece.bytes = 0;
-        held->object->type->encode(held->object->data, &held->cursor, &piece.writer);
-        held->record.value = slice_of(piece.at, piece.bytes);
-        rc = piece.failed
+        chunk.bytes = 0;
+        held->object->type->encode(held->object->data, &held->cursor, &chunk.writer);
+        held->record.value = slice_of(chunk.at, chunk.bytes);
+        rc = chunk.failed
                  ? LOOM_E_NOMEM
                  : checkpoint_records_reserve(records, checkpoint_record_bytes(&held->record));
         if (rc != 0) break;
@@ -74,6 +74,6 @@ int checkpoint_objects_write(struct checkpoint_object **list, struct checkpoint_
         held->record.kind = CHECKPOINT_PIECE;
         if (held->cursor == 0) checkpoint_object_pop(list);
     }
-    mem_free(MEM_BUFFER, piece.at);
+    mem_free(MEM_BUFFER, chunk.at);
     return rc;
 }

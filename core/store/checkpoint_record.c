@@ -24,7 +24,7 @@ static size_t varint_bytes(uint64_t value)
     return n;
 }
 
-static const char cut_off[] = "it is cut off";
+static const char truncated[] = "the record is truncated";
 
 /* length_get() reads a length, which must be a minimally encoded varint of at most five bytes and
  * not exceed max. It returns NULL on success, `bad` for an invalid length, and `truncated` if the
@@ -33,7 +33,7 @@ static const char *length_get(struct unpack *u, uint64_t max, uint64_t *ret, con
 {
     const char *begin = u->at;
 
-    if (!varint_take(&u->at, u->end, ret)) return u->at - begin < 5 ? cut_off : bad;
+    if (!varint_take(&u->at, u->end, ret)) return u->at - begin < 5 ? truncated : bad;
     return *ret > max || (size_t)(u->at - begin) != varint_bytes(*ret) ? bad : NULL;
 }
 
@@ -78,10 +78,10 @@ static size_t checkpoint_record_pack(const struct checkpoint_record *record, boo
 
 static const char *check_lz4(struct slice value)
 {
-    if (value.bytes <= LZ4_HEAD) return "its compressed value is shorter than its own head";
+    if (value.bytes <= LZ4_HEAD) return "the compressed value is shorter than its header";
     uint64_t raw = le_get(value.at, LZ4_HEAD);
     if (raw <= value.bytes || raw > STORE_VALUE_MAX)
-        return "its compressed value claims an impossible length";
+        return "the compressed value has an invalid uncompressed length";
     return NULL;
 }
 
@@ -96,10 +96,10 @@ static const char *type_get(struct unpack *u, struct checkpoint_record *ret)
         ret->ends_ms = unpack_u64(u);
         ret->key_expires_ms = unpack_u64(u);
     }
-    if (u->bad) return cut_off;
+    if (u->bad) return truncated;
     if (ret->type == NULL || version > ret->type->version ||
         (ret->kind != CHECKPOINT_PACKED && ret->type->object_size == 0))
-        return "its type, or that version of it, is not known to this release";
+        return "the data type or its version is not supported by this release";
     return NULL;
 }
 
@@ -109,25 +109,26 @@ const char *checkpoint_record_parse(struct unpack *u, struct checkpoint_record *
     uint64_t key_bytes, value_bytes;
     uint64_t value_max = kind >= CHECKPOINT_OBJECT ? UINT32_MAX : STORE_VALUE_MAX;
 
-    if (u->bad) return cut_off;
-    if (kind > CHECKPOINT_PIECE) return "its kind is not known to this release";
-    if (flags & ~CHECKPOINT_RECORD_EXPIRES) return "it has flags that this release does not know";
-    if (db >= STORE_DBS) return "its database does not exist";
-    const char *why = length_get(u, STORE_KEY_MAX, &key_bytes, "the length of its key is none");
-    if (why == NULL)
-        why = length_get(u, value_max, &value_bytes, "the length of its value is none");
+    if (u->bad) return truncated;
+    if (kind > CHECKPOINT_PIECE) return "the record kind is not supported by this release";
+    if (flags & ~CHECKPOINT_RECORD_EXPIRES)
+        return "the record has flags that this release does not support";
+    if (db >= STORE_DBS) return "the database number is out of range";
+    const char *why = length_get(u, STORE_KEY_MAX, &key_bytes, "the key length is invalid");
+    if (why == NULL) why = length_get(u, value_max, &value_bytes, "the value length is invalid");
     if (why != NULL) return why;
     *ret =
         (struct checkpoint_record){.kind = kind, .db = db, .expires_ms = flags ? unpack_u64(u) : 0};
-    if (u->bad || unpack_left(u) < key_bytes + value_bytes) return cut_off;
-    if (flags != 0 && ret->expires_ms == 0) return "it expires at a time that means never";
+    if (u->bad || unpack_left(u) < key_bytes + value_bytes) return truncated;
+    if (flags != 0 && ret->expires_ms == 0)
+        return "the expiry flag is set but the expiry time is 0 (never)";
     if (kind >= CHECKPOINT_PACKED && (why = type_get(u, ret)) != NULL) return why;
     ret->key = unpack_slice(u, key_bytes);
     ret->value = unpack_slice(u, value_bytes);
-    if (u->bad) return cut_off;
+    if (u->bad) return truncated;
     if (kind == CHECKPOINT_PACKED && ret->type->check != NULL &&
         !ret->type->check((struct loom_span){ret->value.at, ret->value.bytes}))
-        return "its value is not one of its type";
+        return "the value is not valid for its data type";
     return kind == LOOM_TYPE_STRING_LZ4 ? check_lz4(ret->value) : NULL;
 }
 
@@ -184,9 +185,9 @@ const char *checkpoint_other_parse(struct unpack *u, struct slice *ret)
     uint64_t bytes;
 
     u->at++;
-    const char *why = length_get(u, CHECKPOINT_OTHER_MAX, &bytes, "its length is none");
+    const char *why = length_get(u, CHECKPOINT_OTHER_MAX, &bytes, "the record length is invalid");
     *ret = unpack_slice(u, bytes);
-    return why == NULL && u->bad ? cut_off : why;
+    return why == NULL && u->bad ? truncated : why;
 }
 
 int checkpoint_records_other(struct checkpoint_records *records, struct slice head,
@@ -232,10 +233,11 @@ int checkpoint_chunks_add(struct checkpoint_chunk **list, const struct checkpoin
     struct checkpoint_chunk *chunk = *list;
 
     if (chunk == NULL || chunk->blob != NULL || bytes > chunk->room - chunk->bytes) {
-        size_t room = blob != NULL || bytes > CHUNK_BYTES ? bytes : CHUNK_BYTES;
+        size_t capacity = blob != NULL || bytes > CHUNK_BYTES ? bytes : CHUNK_BYTES;
 
-        if ((chunk = mem_alloc(MEM_CHECKPOINT, sizeof *chunk + room)) == NULL) return LOOM_E_NOMEM;
-        *chunk = (struct checkpoint_chunk){.next = *list, .room = room};
+        if ((chunk = mem_alloc(MEM_CHECKPOINT, sizeof *chunk + capacity)) == NULL)
+            return LOOM_E_NOMEM;
+        *chunk = (struct checkpoint_chunk){.next = *list, .room = capacity};
         *list = chunk;
     }
     chunk->bytes += checkpoint_record_pack(record, blob == NULL, chunk->at + chunk->bytes);

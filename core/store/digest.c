@@ -11,7 +11,7 @@
 #define XXH_INLINE_ALL
 #include <xxhash.h>
 
-#define PIECE_BYTES (256u << 10) /* A value is hashed in chunks of this size. */
+#define CHUNK_BYTES (256u << 10) /* A value is hashed in chunks of this size. */
 #define ENTRY_WORK 1024          /* Finding an entry takes as long as hashing this many bytes. */
 /* Cost of one scan step. It equals the bucket size that used_bytes counts. */
 #define VISIT_WORK 64
@@ -19,7 +19,7 @@
 #define ENCODE_WORK 8
 #define READING_MAX 2048u /* The scan pauses while this many offloaded values are being read. */
 /* Writes can raise the number of reads to this limit. Beyond it, the digest is abandoned. */
-#define READING_LOST 65536u
+#define READING_HARD_MAX 65536u
 #define UNMARKED_MAX 64u
 #define SEARCH_VISITS 256u
 
@@ -82,9 +82,9 @@ static uint64_t weight_of(const loom_entry *e)
 
 /* hash_chunk() hashes the next chunk of a value and returns the work done. After the last chunk, it
  * adds the entry to its range. */
-static int64_t hash_piece(struct digest_value *v)
+static int64_t hash_chunk(struct digest_value *v)
 {
-    size_t bytes = v->rest.bytes < PIECE_BYTES ? v->rest.bytes : PIECE_BYTES;
+    size_t bytes = v->rest.bytes < CHUNK_BYTES ? v->rest.bytes : CHUNK_BYTES;
 
     if (v->object != NULL) {
         bytes = ENCODE_WORK * object_hash_piece(v->object, &v->cursor, &v->hash);
@@ -130,7 +130,7 @@ struct digest_reading {
 
 /* skip_unreadable() handles a value that could not be read. A corrupt value is omitted, which makes
  * the digest differ from other replicas. Any other error invalidates the digest. */
-static void leave_out(struct partition *p, int rc) { p->digest.lost |= rc != LOOM_E_CORRUPT; }
+static void skip_unreadable(struct partition *p, int rc) { p->digest.lost |= rc != LOOM_E_CORRUPT; }
 
 static void hash_read(void *arg, int rc, struct slice stored)
 {
@@ -141,10 +141,10 @@ static void hash_read(void *arg, int rc, struct slice stored)
     if (rc == 0) rc = value_unpack(r->type, &view);
     r->value.rest = slice_of(view.at, view.bytes);
     r->value.range = &own;
-    while (rc == 0 && !r->value.done) hash_piece(&r->value);
+    while (rc == 0 && !r->value.done) hash_chunk(&r->value);
     value_release(&view);
     stall_lock(&r->p->lock);
-    if (rc != 0) leave_out(r->p, rc);
+    if (rc != 0) skip_unreadable(r->p, rc);
     range->sum += own.sum;
     range->weighted += own.weighted;
     r->p->digest.n_reading--;
@@ -155,7 +155,7 @@ static void hash_read(void *arg, int rc, struct slice stored)
 static void hash_offloaded(struct partition *p, loom_entry *e, const struct digest_value *v)
 {
     struct digest_reading *r =
-        p->digest.n_reading < READING_LOST ? mem_alloc(MEM_OTHER, sizeof *r) : NULL;
+        p->digest.n_reading < READING_HARD_MAX ? mem_alloc(MEM_OTHER, sizeof *r) : NULL;
 
     if (r != NULL) *r = (struct digest_reading){*v, p, loom_entry_type(e)};
     if (r != NULL && tier_read_later(p, e, hash_read, r) == 0) {
@@ -163,7 +163,7 @@ static void hash_offloaded(struct partition *p, loom_entry *e, const struct dige
         return;
     }
     mem_free(MEM_OTHER, r);
-    leave_out(p, LOOM_E_NOMEM);
+    skip_unreadable(p, LOOM_E_NOMEM);
 }
 
 /* hash_resident() hashes a value that is in memory, or queues it if it is large. It returns the
@@ -175,17 +175,17 @@ static int64_t hash_resident(struct partition *p, loom_entry *e, struct digest_v
     int rc = value_read(p, e, &view);
 
     if (rc != 0) {
-        leave_out(p, rc);
+        skip_unreadable(p, rc);
         return 0;
     }
     v->blob = view.blob;
     v->rest = slice_of(view.at, view.bytes);
     v->object = view.blob != NULL ? object_in(view.blob) : NULL;
-    bool large = v->object != NULL ? v->object->charge > PIECE_BYTES / ENCODE_WORK
-                                   : view.blob != NULL && view.bytes > PIECE_BYTES;
+    bool large = v->object != NULL ? v->object->charge > CHUNK_BYTES / ENCODE_WORK
+                                   : view.blob != NULL && view.bytes > CHUNK_BYTES;
 
     if (!large || !hash_later(p, v))
-        while (!v->done) work += hash_piece(v);
+        while (!v->done) work += hash_chunk(v);
     value_release(&view);
     return work;
 }
@@ -244,7 +244,7 @@ static void unmarked_each(void *arg, loom_entry *e)
 
 /* scan_bucket() adds the unmarked entries at the scan cursor. The cursor advances only when all of
  * them have been added. */
-static void visit_place(struct partition *p, int64_t *budget)
+static void scan_bucket(struct partition *p, int64_t *budget)
 {
     struct unmarked u = {.mark = p->digest_mark};
     uint64_t next = key_index_scan(&p->keys, p->digest.cursor, unmarked_each, &u);
@@ -260,7 +260,7 @@ static void visit_place(struct partition *p, int64_t *budget)
 static void hash_held(struct partition *p, int64_t *budget)
 {
     while (*budget > 0 && p->digest.large != NULL) {
-        *budget -= hash_piece(p->digest.large);
+        *budget -= hash_chunk(p->digest.large);
         if (p->digest.large->done) drop_first_large(p);
     }
 }
@@ -283,7 +283,7 @@ bool digest_step(struct partition *p, int64_t *budget)
     stall_lock(&p->lock);
     hash_held(p, budget);
     while (*budget > 0 && p->digest.walking && p->digest.n_reading < READING_MAX) {
-        visit_place(p, budget);
+        scan_bucket(p, budget);
         hash_held(p, budget);
     }
     done = !p->digest.walking && p->digest.large == NULL && p->digest.n_reading == 0;

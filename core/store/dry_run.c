@@ -9,7 +9,7 @@
 /* 1/64 of the limit is kept as a margin, because a policy's ghost list grows while it evicts. */
 #define MARGIN_PARTS 64
 /* Keys stay protected long enough to apply the write and to evict any excess over the limit. */
-#define SPARED_MS 5000
+#define PROTECTED_MS 5000
 
 /* ---- counting -------------------------------------------------------------------------------- */
 
@@ -134,7 +134,7 @@ int dry_run_admit(struct store *store, const struct dry_run *dry, uint64_t now_m
     for (uint32_t i = 0; i < dry->n_keys; i++)
         METRIC_SET(store->spared.hashes[i], dry->keys[i].hash);
     METRIC_SET(store->spared.n, dry->n_keys);
-    METRIC_SET(store->spared.until_ms, now_ms + SPARED_MS);
+    METRIC_SET(store->spared.until_ms, now_ms + PROTECTED_MS);
     if (!store->logged) room_clear(store, dry->bytes, now_ms);
     return 0;
 }

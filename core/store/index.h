@@ -31,7 +31,7 @@ struct bucket {
     loom_ref more;                       /* Overflow bucket, or 0 if there is none. */
     loom_ref ref[KEY_INDEX_BUCKET_SLOTS];
 } __attribute__((aligned(64)));
-LOOM_STATIC_ASSERT(sizeof(struct bucket) == 64, "one cache line");
+LOOM_STATIC_ASSERT(sizeof(struct bucket) == 64, "a bucket must fill one cache line");
 
 struct loom_key {
     const void *at;

@@ -57,42 +57,44 @@ bool room_under_share(const struct store *store, int64_t used, int64_t max)
 
 /* Evicting a cold entry frees little memory. Cold entries are therefore preferred only when the
  * item limit or the tier's surplus is the reason for evicting. */
-loom_entry *room_victim(struct partition *p, struct loom_room *room, uint64_t *ret_hash,
-                        bool *ret_drawn)
+loom_entry *room_victim(struct partition *p, struct loom_room *request, uint64_t *ret_hash,
+                        bool *ret_is_fallback)
 {
     const struct store *store = p->store;
 
     if (__builtin_expect(p->tier.cold.n == 0, 1))
-        return policy_victim(p, room, ret_hash, ret_drawn);
+        return policy_victim(p, request, ret_hash, ret_is_fallback);
     bool lacks_items = tier_covers(store) && store_max_items(store) != 0;
     loom_entry *e = lacks_items || tier_has_surplus(store) ? cold_victim(p) : NULL;
 
-    if (e == NULL && ((e = policy_victim(p, room, ret_hash, ret_drawn)) != NULL || room->refuse))
+    if (e == NULL &&
+        ((e = policy_victim(p, request, ret_hash, ret_is_fallback)) != NULL || request->refuse))
         return e;
     if (e == NULL && (!tier_is_pressed(store) || (e = cold_victim(p)) == NULL)) return NULL;
     *ret_hash = entry_hash(p, e);
-    *ret_drawn = true;
+    *ret_is_fallback = true;
     return e;
 }
 
-static bool evict_one(struct partition *p, struct loom_room *room)
+static bool evict_one(struct partition *p, struct loom_room *request)
 {
     loom_entry *e;
     uint64_t hash;
-    bool drawn;
+    bool is_fallback;
 
     if (spared_any(p->store, p->now_ms)) {
-        if ((e = partition_claim(p, room)) == NULL) return false;
+        if ((e = partition_claim(p, request)) == NULL) return false;
         if (!(e->size_flags & ENTRY_DRAWN)) partition_claim_over(p, e);
         hash = entry_hash(p, e);
     } else {
         /* This count drops below if the victim was already cold. */
         uint32_t n_cold = p->tier.cold.n;
 
-        if ((e = room_victim(p, room, &hash, &drawn)) == NULL) return false;
-        if (entry_locator(e) != NULL && p->tier.cold.n == n_cold && cold_spare(p, e, hash, drawn))
+        if ((e = room_victim(p, request, &hash, &is_fallback)) == NULL) return false;
+        if (entry_locator(e) != NULL && p->tier.cold.n == n_cold &&
+            cold_spare(p, e, hash, is_fallback))
             return true;
-        if (!drawn) e->size_flags |= LOOM_ENTRY_CLAIMED;
+        if (!is_fallback) e->size_flags |= LOOM_ENTRY_CLAIMED;
     }
     partition_evict(p, e, hash);
     return true;
@@ -112,7 +114,7 @@ int room_make(struct partition *p, int64_t bytes, int64_t items, enum room_mode 
 }
 
 int room_make_for(struct partition *p, int64_t bytes, int64_t items, enum room_mode mode,
-                  struct loom_room *room)
+                  struct loom_room *request)
 {
     struct store *store = p->store;
     int64_t max_bytes = METRIC_READ(store->max_memory), max_items = METRIC_READ(store->max_items);
@@ -135,9 +137,9 @@ int room_make_for(struct partition *p, int64_t bytes, int64_t items, enum room_m
             (lack_bytes > 0 && room_under_share(store, p->bytes.used, max_bytes)) ||
             (lack_items > 0 && room_under_share(store, p->items.used, max_items));
 
-        room->bytes = (uint64_t)lack_bytes;
-        room->items = (uint64_t)lack_items;
-        if (mode == ROOM_EVICT && !is_under_share && evict_one(p, room)) continue;
+        request->bytes = (uint64_t)lack_bytes;
+        request->items = (uint64_t)lack_items;
+        if (mode == ROOM_EVICT && !is_under_share && evict_one(p, request)) continue;
         if (lack_bytes > 0) borrow(&p->bytes, &store->pool_bytes, lack_bytes);
         if (lack_items > 0) borrow(&p->items, &store->pool_items, lack_items);
         return 0;
@@ -147,7 +149,7 @@ no_space:
     return LOOM_E_NOSPACE;
 }
 
-static void give_back(struct quota *q, int64_t *pool, int64_t max, int64_t keep)
+static void return_to_pool(struct quota *q, int64_t *pool, int64_t max, int64_t keep)
 {
     int64_t slack = q->allowance - (q->used > 0 ? q->used : 0);
 
@@ -162,16 +164,16 @@ void room_return(struct partition *p)
     int64_t max_bytes = METRIC_READ(store->max_memory), max_items = METRIC_READ(store->max_items);
     uint32_t n = store->n_partitions;
 
-    give_back(&p->bytes, &store->pool_bytes, max_bytes, 2 * chunk_of(max_bytes, n));
-    give_back(&p->items, &store->pool_items, max_items, 2 * chunk_of(max_items, n));
+    return_to_pool(&p->bytes, &store->pool_bytes, max_bytes, 2 * chunk_of(max_bytes, n));
+    return_to_pool(&p->items, &store->pool_items, max_items, 2 * chunk_of(max_items, n));
 }
 
 void room_return_all(struct partition *p)
 {
     struct store *store = p->store;
 
-    give_back(&p->bytes, &store->pool_bytes, METRIC_READ(store->max_memory), 0);
-    give_back(&p->items, &store->pool_items, METRIC_READ(store->max_items), 0);
+    return_to_pool(&p->bytes, &store->pool_bytes, METRIC_READ(store->max_memory), 0);
+    return_to_pool(&p->items, &store->pool_items, METRIC_READ(store->max_items), 0);
 }
 
 void room_use(struct partition *p, int64_t bytes, int64_t items)
@@ -218,34 +220,35 @@ struct partition *room_payer(struct store *store, uint32_t first, uint32_t n, bo
     return best;
 }
 
-static bool owes_bytes(const struct store *store, int64_t wanted_bytes)
+static bool is_short_of_bytes(const struct store *store, int64_t wanted_bytes)
 {
     return METRIC_READ(store->max_memory) != 0 && METRIC_READ(store->pool_bytes) < wanted_bytes &&
            !METRIC_READ(store->is_covered);
 }
 
-static bool owes(const struct store *store, int64_t wanted_bytes)
+static bool is_over_limit(const struct store *store, int64_t wanted_bytes)
 {
-    return owes_bytes(store, wanted_bytes) ||
+    return is_short_of_bytes(store, wanted_bytes) ||
            (METRIC_READ(store->max_items) != 0 && METRIC_READ(store->pool_items) < 0);
 }
 
 /* quota_collect() evicts until the pool holds wanted_bytes or victims_max entries have been
  * evicted. */
-static void room_collect(struct store *store, int64_t wanted_bytes, uint64_t victims_max,
-                         uint64_t now_ms)
+static void quota_collect(struct store *store, int64_t wanted_bytes, uint64_t victims_max,
+                          uint64_t now_ms)
 {
     struct partition_set empty = {{0}};
 
-    for (uint64_t n_evicted = 0; n_evicted < victims_max && owes(store, wanted_bytes);) {
+    for (uint64_t n_evicted = 0; n_evicted < victims_max && is_over_limit(store, wanted_bytes);) {
         uint32_t n;
-        struct partition *p = room_payer(store, 0, store->n_partitions,
-                                         owes_bytes(store, wanted_bytes), &empty, now_ms, &n);
+        struct partition *p =
+            room_payer(store, 0, store->n_partitions, is_short_of_bytes(store, wanted_bytes),
+                       &empty, now_ms, &n);
 
         if (p == NULL) return;
         partition_lock(p, now_ms);
         room_return_all(p);
-        for (; n > 0 && owes(store, wanted_bytes); n--, n_evicted++) {
+        for (; n > 0 && is_over_limit(store, wanted_bytes); n--, n_evicted++) {
             if (!evict_one(
                     p, &(struct loom_room){.struct_size = sizeof(struct loom_room), .items = 1})) {
                 partition_set_add(&empty, p->index);
@@ -275,17 +278,18 @@ static void evict_refused(struct store *store, uint64_t now_ms)
 }
 
 /* This function is not inlined, so that every write does not pay for its stack frame. */
-static __attribute__((noinline)) void room_rebalance(struct store *store, uint64_t now_ms)
+static __attribute__((noinline)) void quota_rebalance(struct store *store, uint64_t now_ms)
 {
     if (store->tier != NULL) tier_rebalance(store, now_ms);
-    if (!owes(store, 0) || store->logged) return;
+    if (!is_over_limit(store, 0) || store->logged) return;
     evict_refused(store, now_ms);
-    room_collect(store, 0, REBALANCE_CALL_VICTIMS, now_ms);
+    quota_collect(store, 0, REBALANCE_CALL_VICTIMS, now_ms);
 }
 
 void store_rebalance(struct store *store, uint64_t now_ms)
 {
-    if (__builtin_expect(store->tier != NULL || owes(store, 0), 0)) room_rebalance(store, now_ms);
+    if (__builtin_expect(store->tier != NULL || is_over_limit(store, 0), 0))
+        quota_rebalance(store, now_ms);
 }
 
 bool store_evicts(const struct store *store)
@@ -315,7 +319,7 @@ void room_clear(struct store *store, int64_t bytes, uint64_t now_ms)
     struct partition_stats stats;
 
     store_stats(store, &stats);
-    room_collect(store, bytes, stats.n_items, now_ms);
+    quota_collect(store, bytes, stats.n_items, now_ms);
 }
 
 void store_set_limits(struct store *store, uint64_t max_memory, uint64_t max_items)

@@ -41,21 +41,23 @@ void logged_read(struct partition *p)
     if (p->now_ms < p->stamp_ms) p->now_ms = p->stamp_ms;
 }
 
-void partition_apply(struct partition *p, uint64_t stamp_ms)
+void partition_apply(struct partition *p, uint64_t timestamp_ms)
 {
     LOOM_ASSERT(p->logged);
     stall_lock(&p->lock);
     p->frozen = false;
     p->applies = true;
-    p->now_ms = stamp_ms;
-    if (p->stamp_ms < stamp_ms) p->stamp_ms = stamp_ms;
+    p->now_ms = timestamp_ms;
+    if (p->stamp_ms < timestamp_ms) p->stamp_ms = timestamp_ms;
 }
 
-void partition_set_apply(const struct partition_set *set, struct store *store, uint64_t stamp_ms)
+void partition_set_apply(const struct partition_set *set, struct store *store,
+                         uint64_t timestamp_ms)
 {
     for (uint32_t w = 0; w < STORE_PARTITIONS_MAX / 64; w++)
         for (uint64_t bits = set->bits[w]; bits != 0; bits &= bits - 1)
-            partition_apply(&store->partitions[w * 64 + (uint32_t)__builtin_ctzll(bits)], stamp_ms);
+            partition_apply(&store->partitions[w * 64 + (uint32_t)__builtin_ctzll(bits)],
+                            timestamp_ms);
 }
 
 /* ---- claims ---------------------------------------------------------------------------------- */
@@ -69,9 +71,9 @@ static void count_claim(struct partition *p, const loom_entry *e, int sign)
 
 /* claim() marks e as an eviction victim. A fallback victim, which the policy did not choose, is
  * also removed from the policy, so that the policy cannot choose it later. */
-static loom_entry *claim(struct partition *p, loom_entry *e, uint64_t hash, bool drawn)
+static loom_entry *claim(struct partition *p, loom_entry *e, uint64_t hash, bool is_fallback)
 {
-    if (drawn) {
+    if (is_fallback) {
         const struct policy *policy = policy_of(p, e);
 
         SLOW_POLICY_CALL(policy->ops.removed(policy->self, e, hash, LOOM_DELETED));
@@ -82,27 +84,27 @@ static loom_entry *claim(struct partition *p, loom_entry *e, uint64_t hash, bool
     return e;
 }
 
-static loom_entry *claim_next(struct partition *p, struct loom_room *room)
+static loom_entry *claim_next(struct partition *p, struct loom_room *request)
 {
     uint64_t hash;
-    bool drawn;
+    bool is_fallback;
 
     if ((uint64_t)p->claimed_items >= p->stats.n_items) return NULL;
-    loom_entry *e = room_victim(p, room, &hash, &drawn);
+    loom_entry *e = room_victim(p, request, &hash, &is_fallback);
 
-    return e != NULL ? claim(p, e, hash, drawn) : NULL;
+    return e != NULL ? claim(p, e, hash, is_fallback) : NULL;
 }
 
 /* Entries that are protected by a large write stay claimed until another victim is found. Otherwise
  * the policy might choose them again. */
-loom_entry *partition_claim(struct partition *p, struct loom_room *room)
+loom_entry *partition_claim(struct partition *p, struct loom_room *request)
 {
-    loom_entry *passed[DRY_RUN_KEYS], *e = claim_next(p, room);
+    loom_entry *passed[DRY_RUN_KEYS], *e = claim_next(p, request);
     uint32_t n = 0;
 
     if (!spared_any(p->store, p->now_ms)) return e;
     for (; e != NULL && n < DRY_RUN_KEYS && spared_has(p->store, entry_hash(p, e));
-         e = claim_next(p, room))
+         e = claim_next(p, request))
         passed[n++] = e;
     for (uint32_t i = 0; i < n; i++) partition_unclaim(p, passed[i]);
     return e;
@@ -117,11 +119,11 @@ void partition_unclaim(struct partition *p, loom_entry *e)
         return;
     }
     const struct policy *policy = policy_of(p, e);
-    bool drawn = (e->size_flags & ENTRY_DRAWN) != 0;
+    bool is_fallback = (e->size_flags & ENTRY_DRAWN) != 0;
 
     count_claim(p, e, -1);
     e->size_flags &= ~(LOOM_ENTRY_CLAIMED | ENTRY_DRAWN);
-    if (!drawn) {
+    if (!is_fallback) {
         SLOW_POLICY_CALL(policy->ops.restored(policy->self, e));
         return;
     }
@@ -130,7 +132,7 @@ void partition_unclaim(struct partition *p, loom_entry *e)
     SLOW_POLICY_CALL(policy->ops.inserted(policy->self, e, entry_hash(p, e)));
 }
 
-static struct loom_key name_of(const struct partition *p, const loom_entry *e)
+static struct loom_key logical_key_of(const struct partition *p, const loom_entry *e)
 {
     return (struct loom_key){.at = loom_entry_key(e),
                              .hash = entry_hash(p, e),
@@ -218,19 +220,19 @@ static struct side side_items(struct store *store)
     return (struct side){METRIC_READ(store->max_items), &store->pool_items, &store->flight_items};
 }
 
-static int64_t owed(const struct side *side)
+static int64_t deficit(const struct side *side)
 {
     if (side->max == 0) return 0;
     return METRIC_READ(side->flight->reserved) - METRIC_READ(side->flight->claimed) -
            METRIC_READ(*side->pool);
 }
 
-static void name_claimed(struct partition *p, const loom_entry *e,
-                         struct logged_reservation *reservation,
-                         void (*victim)(void *arg, const struct loom_key *key), void *arg)
+static void report_claimed(struct partition *p, const loom_entry *e,
+                           struct logged_reservation *reservation,
+                           void (*victim)(void *arg, const struct loom_key *key), void *arg)
 {
     int64_t bytes = (int64_t)entry_charge(e);
-    struct loom_key key = name_of(p, e);
+    struct loom_key key = logical_key_of(p, e);
 
     reservation->claimed_bytes += bytes;
     reservation->claimed_items++;
@@ -241,14 +243,14 @@ static void name_claimed(struct partition *p, const loom_entry *e,
 
 /* claim_and_report() claims one more victim, adds it to the reservation and passes it to victim().
  * It returns false if there is none. */
-static bool claim_named(struct partition *p, struct loom_room room,
-                        struct logged_reservation *reservation,
-                        void (*victim)(void *arg, const struct loom_key *key), void *arg)
+static bool claim_and_report(struct partition *p, struct loom_room request,
+                             struct logged_reservation *reservation,
+                             void (*victim)(void *arg, const struct loom_key *key), void *arg)
 {
-    room.struct_size = sizeof room;
-    const loom_entry *e = partition_claim(p, &room);
+    request.struct_size = sizeof request;
+    const loom_entry *e = partition_claim(p, &request);
 
-    if (e != NULL) name_claimed(p, e, reservation, victim, arg);
+    if (e != NULL) report_claimed(p, e, reservation, victim, arg);
     return e != NULL;
 }
 
@@ -258,7 +260,7 @@ static int64_t lack(const struct side *side, const struct quota *quota, int64_t 
                     int64_t found)
 {
     if (side->max == 0) return 0;
-    int64_t lacking = owed(side) - (quota->allowance - quota->used);
+    int64_t lacking = deficit(side) - (quota->allowance - quota->used);
 
     return lacking < wanted - found ? lacking : wanted - found;
 }
@@ -285,16 +287,16 @@ static int claim_for(struct partition *p, int64_t bytes, int64_t items,
         if (lack_items > 0 &&
             room_under_share(p->store, p->items.used - p->claimed_items, in_items.max))
             return 0;
-        const struct loom_room room = {.bytes = lack_bytes > 0 ? (uint64_t)lack_bytes : 0,
-                                       .items = lack_items > 0 ? (uint64_t)lack_items : 0};
+        const struct loom_room request = {.bytes = lack_bytes > 0 ? (uint64_t)lack_bytes : 0,
+                                          .items = lack_items > 0 ? (uint64_t)lack_items : 0};
 
-        if (!claim_named(p, room, reservation, victim, arg)) return 0;
+        if (!claim_and_report(p, request, reservation, victim, arg)) return 0;
     }
     return 0;
 }
 
-static void reserve_room(struct store *store, struct logged_reservation *reservation, int64_t bytes,
-                         int64_t items)
+static void reserve_space(struct store *store, struct logged_reservation *reservation,
+                          int64_t bytes, int64_t items)
 {
     reservation->bytes += bytes;
     reservation->items += items;
@@ -315,12 +317,12 @@ int logged_reserve(struct partition *p, int64_t bytes, int64_t items,
     if (bytes == 0 && items == 0) return 0;
     bool fits = bytes <= in_bytes.max && items <= in_items.max;
 
-    reserve_room(p->store, reservation, bytes, items);
-    if (fits && owed(&in_bytes) <= 0 && owed(&in_items) <= 0) return 0;
+    reserve_space(p->store, reservation, bytes, items);
+    if (fits && deficit(&in_bytes) <= 0 && deficit(&in_items) <= 0) return 0;
     partition_lock(p, now_ms);
     rc = fits ? claim_for(p, bytes, items, reservation, victim, arg) : LOOM_E_NOSPACE;
     if (rc != 0) {
-        reserve_room(p->store, reservation, -bytes, -items);
+        reserve_space(p->store, reservation, -bytes, -items);
         METRIC_ADD(p->stats.oom, 1);
     }
     partition_unlock(p);
@@ -329,7 +331,7 @@ int logged_reserve(struct partition *p, int64_t bytes, int64_t items,
 
 void logged_settled(struct store *store, struct logged_reservation *reservation)
 {
-    reserve_room(store, reservation, -reservation->bytes, -reservation->items);
+    reserve_space(store, reservation, -reservation->bytes, -reservation->items);
     if (reservation->claimed_items != 0) {
         counter_add(&store->flight_bytes.claimed, -reservation->claimed_bytes);
         counter_add(&store->flight_items.claimed, -reservation->claimed_items);
@@ -350,7 +352,7 @@ static int64_t slack(const struct quota *quota)
  * taken from the pool. It costs O(partitions), but only when the pool shows a deficit. */
 static int64_t excess(struct store *store, const struct side *side, bool by_bytes)
 {
-    int64_t left = owed(side);
+    int64_t left = deficit(side);
 
     for (uint32_t i = 0; left > 0 && i < store->n_partitions; i++)
         left -= slack(by_bytes ? &store->partitions[i].bytes : &store->partitions[i].items);
@@ -364,21 +366,21 @@ static struct partition *claim_surplus(struct store *store, uint32_t first, uint
                                        void (*victim)(void *arg, const struct loom_key *key),
                                        void *arg, uint64_t now_ms)
 {
-    struct partition_set asked = {{0}};
+    struct partition_set tried = {{0}};
     struct partition *p;
 
     while (store_evicts(store) && tier_has_surplus(store) &&
-           (p = tier_coldest(store, first, n, &asked)) != NULL) {
-        uint32_t named = 0;
+           (p = tier_coldest(store, first, n, &tried)) != NULL) {
+        uint32_t n_reported = 0;
 
-        partition_set_add(&asked, p->index);
+        partition_set_add(&tried, p->index);
         partition_lock(p, now_ms);
-        for (loom_entry *e; named < SURPLUS_VICTIMS_MAX && named <= p->tier.cold.n / 16 &&
+        for (loom_entry *e; n_reported < SURPLUS_VICTIMS_MAX && n_reported <= p->tier.cold.n / 16 &&
                             tier_has_surplus(store) && (e = cold_victim(p)) != NULL;
-             named++)
-            name_claimed(p, claim(p, e, entry_hash(p, e), true), reservation, victim, arg);
+             n_reported++)
+            report_claimed(p, claim(p, e, entry_hash(p, e), true), reservation, victim, arg);
         partition_unlock(p);
-        if (named > 0) return p;
+        if (n_reported > 0) return p;
     }
     return NULL;
 }
@@ -389,26 +391,26 @@ struct partition *logged_rebalance(struct store *store, uint32_t first, uint32_t
                                    uint64_t now_ms)
 {
     const struct side in_bytes = side_bytes(store), in_items = side_items(store);
-    struct partition_set asked = {{0}};
+    struct partition_set tried = {{0}};
 
     LOOM_ASSERT(first + n <= store->n_partitions);
     for (;;) {
         bool bytes = excess(store, &in_bytes, true) > 0;
 
         if (!bytes && excess(store, &in_items, false) <= 0) break;
-        uint32_t named = 0, n_victims;
-        struct partition *p = room_payer(store, first, n, bytes, &asked, now_ms, &n_victims);
+        uint32_t n_reported = 0, n_victims;
+        struct partition *p = room_payer(store, first, n, bytes, &tried, now_ms, &n_victims);
 
         if (p == NULL || !store_evicts(store)) break;
-        partition_set_add(&asked, p->index);
+        partition_set_add(&tried, p->index);
         partition_lock(p, now_ms);
         room_return_all(p);
-        while (named < n_victims &&
+        while (n_reported < n_victims &&
                (excess(store, &in_bytes, true) > 0 || excess(store, &in_items, false) > 0) &&
-               claim_named(p, (struct loom_room){.items = 1}, reservation, victim, arg))
-            named++;
+               claim_and_report(p, (struct loom_room){.items = 1}, reservation, victim, arg))
+            n_reported++;
         partition_unlock(p);
-        if (named > 0) return p;
+        if (n_reported > 0) return p;
     }
     if (store->tier == NULL) return NULL;
     return claim_surplus(store, first, n, reservation, victim, arg, now_ms);
@@ -418,8 +420,8 @@ bool logged_has_room(struct store *store, int64_t bytes, int64_t items)
 {
     const struct side in_bytes = side_bytes(store), in_items = side_items(store);
 
-    return (in_bytes.max == 0 || owed(&in_bytes) + bytes <= 0) &&
-           (in_items.max == 0 || owed(&in_items) + items <= 0);
+    return (in_bytes.max == 0 || deficit(&in_bytes) + bytes <= 0) &&
+           (in_items.max == 0 || deficit(&in_items) + items <= 0);
 }
 
 int logged_reserve_spread(struct store *store, uint32_t first, uint32_t n, int64_t bytes,
@@ -438,10 +440,10 @@ int logged_reserve_spread(struct store *store, uint32_t first, uint32_t n, int64
     int64_t due_bytes = bytes * n / store->n_partitions + (old_bytes > 0 ? old_bytes : 0);
 
     if (due_bytes > bytes) due_bytes = bytes;
-    reserve_room(store, reservation, bytes, items);
+    reserve_space(store, reservation, bytes, items);
     if (!store_evicts(store) && ((bytes > 0 && excess(store, &in_bytes, true) > 0) ||
                                  (items > 0 && excess(store, &in_items, false) > 0))) {
-        reserve_room(store, reservation, -bytes, -items);
+        reserve_space(store, reservation, -bytes, -items);
         return room_refuse(&store->partitions[first]);
     }
     for (int64_t n_claimed = 0; n_claimed < SPREAD_VICTIMS_MAX;) {
@@ -470,12 +472,12 @@ struct naming {
     void *arg;
 };
 
-static void name_expired(void *arg, loom_entry *e)
+static void report_expired(void *arg, loom_entry *e)
 {
-    const struct naming *naming = arg;
-    const struct loom_key key = name_of(naming->p, e);
+    const struct naming *reporter = arg;
+    const struct loom_key key = logical_key_of(reporter->p, e);
 
-    naming->each(naming->arg, &key);
+    reporter->each(reporter->arg, &key);
 }
 
 uint32_t logged_expired(struct store *store, uint32_t partition, uint64_t now_ms,
@@ -483,12 +485,12 @@ uint32_t logged_expired(struct store *store, uint32_t partition, uint64_t now_ms
                         void *arg)
 {
     struct partition *p = &store->partitions[partition];
-    struct naming naming = {p, each, arg};
+    struct naming reporter = {p, each, arg};
 
     partition_lock(p, now_ms);
     uint64_t start_ns = clock_monotonic_ns();
     key_index_step(&p->keys, INDEX_TICK_BUCKETS);
-    uint64_t n = partition_expired(p, budget_us, LOGGED_EXPIRED_MAX, name_expired, &naming);
+    uint64_t n = partition_expired(p, budget_us, LOGGED_EXPIRED_MAX, report_expired, &reporter);
     room_return(p);
     partition_held(p, start_ns);
     partition_unlock(p);

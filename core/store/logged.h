@@ -33,8 +33,9 @@ bool store_logged(const struct store *store);
 /* partition_apply() locks a partition like partition_lock(), for applying Raft log entries. Lookups
  * then remove entries that have expired by stamp_ms. partition_unlock() releases the lock.
  * partition_set_apply() does the same for several partitions. */
-void partition_apply(struct partition *p, uint64_t stamp_ms);
-void partition_set_apply(const struct partition_set *set, struct store *store, uint64_t stamp_ms);
+void partition_apply(struct partition *p, uint64_t timestamp_ms);
+void partition_set_apply(const struct partition_set *set, struct store *store,
+                         uint64_t timestamp_ms);
 /* partition_freeze() is called before and after a read-only command under partition_apply(). Such a
  * command runs only on the node where its client waits, so its lookups must not remove expired
  * entries. */

@@ -13,7 +13,7 @@
 #include <xxhash.h>
 
 /* Dropping the last reference frees at most this many allocations, because a lock may be held. */
-#define RELEASE_AT_ONCE 256u
+#define RELEASE_INLINE_MAX 256u
 /* If this many objects are waiting, the thread that drops an object frees all of it. */
 #define RECLAIM_WAITING_MAX 16u
 #define GENERATION_BITS 20 /* Generations stay unique for up to 2^20 writes per millisecond. */
@@ -68,7 +68,8 @@ static bool object_release(struct object *object, uint32_t budget)
     if (!is_done) return false;
     if (object->type->share == NULL &&
         object->heap_bytes != mem_charge_of(sizeof *object + object->type->object_size))
-        LOG_WARN("plugin", "a value of the type %s has left %" PRIu64 " bytes behind",
+        LOG_WARN("plugin",
+                 "memory leak detected: a value of type %s failed to free %" PRIu64 " bytes",
                  object->type->name,
                  object->heap_bytes - mem_charge_of(sizeof *object + object->type->object_size));
     mem_free(MEM_BLOB, object);
@@ -87,7 +88,7 @@ static void object_destroy(struct loom_blob *blob)
 {
     struct object *object = (struct object *)(void *)blob;
 
-    if (object_release(object, RELEASE_AT_ONCE)) return;
+    if (object_release(object, RELEASE_INLINE_MAX)) return;
     if (METRIC_READ(waiting.n) >= RECLAIM_WAITING_MAX) {
         while (!object_release(object, UINT32_MAX)) continue;
         return;
@@ -141,13 +142,13 @@ void object_buffer_write(struct loom_writer *to, const void *at, size_t bytes)
 
     if (b->failed || bytes == 0) return;
     if (bytes > b->room - b->bytes) {
-        size_t room = b->bytes + bytes + b->bytes / 2 + 256;
-        char *grown = mem_realloc(MEM_BUFFER, b->at, room);
+        size_t capacity = b->bytes + bytes + b->bytes / 2 + 256;
+        char *grown = mem_realloc(MEM_BUFFER, b->at, capacity);
 
         b->failed = grown == NULL;
         if (b->failed) return;
         b->at = grown;
-        b->room = room;
+        b->room = capacity;
     }
     memcpy(b->at + b->bytes, at, bytes);
     b->bytes += bytes;
@@ -192,18 +193,18 @@ uint64_t object_print(const struct object *object)
 
 int object_copy_by_pieces(const struct object *from, struct object *to)
 {
-    struct object_buffer piece = OBJECT_BUFFER;
+    struct object_buffer chunk = OBJECT_BUFFER;
     uint64_t cursor = 0;
     int rc;
 
     do {
-        piece.bytes = 0;
-        from->type->encode(from->data, &cursor, &piece.writer);
-        rc = piece.failed ? LOOM_E_NOMEM
+        chunk.bytes = 0;
+        from->type->encode(from->data, &cursor, &chunk.writer);
+        rc = chunk.failed ? LOOM_E_NOMEM
                           : from->type->decode(to->data, &to->heap,
-                                               (struct loom_span){piece.at, piece.bytes});
+                                               (struct loom_span){chunk.at, chunk.bytes});
     } while (rc == 0 && cursor != 0);
-    mem_free(MEM_BUFFER, piece.at);
+    mem_free(MEM_BUFFER, chunk.at);
     return rc;
 }
 

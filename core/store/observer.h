@@ -66,9 +66,9 @@ static inline uint64_t fence_ticket(const struct fence *fence)
     return raised > __atomic_load_n(&fence->cleared, __ATOMIC_SEQ_CST) ? raised : 0;
 }
 /* fence_holds() returns true while a reply with this wait id must still be delayed. */
-static inline bool fence_holds(const struct fence *fence, uint64_t ticket)
+static inline bool fence_holds(const struct fence *fence, uint64_t wait_id)
 {
-    return ticket != 0 && ticket > __atomic_load_n(&fence->cleared, __ATOMIC_SEQ_CST);
+    return wait_id != 0 && wait_id > __atomic_load_n(&fence->cleared, __ATOMIC_SEQ_CST);
 }
 /* This flag is true if the current thread has reported a change since the flag was last cleared. */
 extern _Thread_local bool store_has_told;

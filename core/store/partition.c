@@ -14,7 +14,7 @@
 #define TOUCH_TRACKED 0x80u
 #define TOUCH_TIERED 0x20u /* This bit of touch_kind is set if the store has a storage tier. */
 
-static void tell_policy(struct partition *p, loom_entry *e, uint64_t hash)
+static void notify_policy(struct partition *p, loom_entry *e, uint64_t hash)
 {
     uint8_t kind = p->touch_kind & ~(TOUCH_TRACKED | TOUCH_TIERED);
 
@@ -28,7 +28,7 @@ void partition_touch(struct partition *p, loom_entry *e, uint64_t hash)
 {
     p->clock++;
     if ((e->touch & LOOM_TOUCH_COUNT_MASK) < p->touch_max) e->touch++;
-    if (p->touch_kind > LOOM_TOUCH_COUNT) tell_policy(p, e, hash);
+    if (p->touch_kind > LOOM_TOUCH_COUNT) notify_policy(p, e, hash);
 }
 
 void partition_quiet(struct partition *p, bool quiet)
@@ -153,10 +153,10 @@ static void remove_lapsed(struct partition *p, loom_entry *e, uint64_t hash, enu
 
 void partition_evict(struct partition *p, loom_entry *e, uint64_t hash)
 {
-    bool given = (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_DRAWN)) == LOOM_ENTRY_CLAIMED;
+    bool from_policy = (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_DRAWN)) == LOOM_ENTRY_CLAIMED;
 
-    if (given && p->logged) partition_claim_over(p, e);
-    remove_lapsed(p, e, hash, given ? LOOM_EVICTED : LOOM_DELETED);
+    if (from_policy && p->logged) partition_claim_over(p, e);
+    remove_lapsed(p, e, hash, from_policy ? LOOM_EVICTED : LOOM_DELETED);
     METRIC_ADD(p->stats.evictions, 1);
 }
 
@@ -200,16 +200,16 @@ static int replace(const struct store_key *key, loom_entry *old, const struct lo
 
     if (e == NULL) return LOOM_E_NOMEM;
     checkpoint_keep(p, old);
-    bool anew = policy_minds_expiry(p, old, v->expires_ms);
+    bool reinsert = policy_minds_expiry(p, old, v->expires_ms);
 
-    if (anew) policy_remove(p, old, key->key.hash, LOOM_DELETED);
+    if (reinsert) policy_remove(p, old, key->key.hash, LOOM_DELETED);
     if (old == p->refused) METRIC_SET(p->refused, e);
     e->word = old->word;
     e->touch = old->touch;
     if (__builtin_expect(p->tracks, 0)) access_set(p, e, access_get(p, old));
     e->size_flags |= p->checkpoint_mark | p->digest_mark | (old->size_flags & ENTRY_SIDE);
     key_index_replace(&p->keys, old, e, key->key.hash);
-    if (anew) policy_insert(p, e, key->key.hash);
+    if (reinsert) policy_insert(p, e, key->key.hash);
     else policy_move(p, old, e);
     value_account(p, old, -1);
     count_items(p, old, -1);
@@ -240,14 +240,14 @@ int partition_install(const struct store_key *key, loom_entry *old, const struct
         if (rc != 0) return rc;
         if (still) return replace(key, old, v, grown, ret);
     } /* Otherwise the old entry itself was evicted, and the write becomes an insert. */
-    struct loom_room room = {.struct_size = sizeof room,
-                             .refusable = !p->policy->only_expiring || v->expires_ms != 0,
-                             .newcomer_hash = key->key.hash,
-                             .newcomer_bytes = (uint64_t)charge};
+    struct loom_room request = {.struct_size = sizeof request,
+                                .refusable = !p->policy->only_expiring || v->expires_ms != 0,
+                                .newcomer_hash = key->key.hash,
+                                .newcomer_bytes = (uint64_t)charge};
 
-    rc = room_make_for(p, charge, 1, mode, &room);
+    rc = room_make_for(p, charge, 1, mode, &request);
     if (rc == 0) rc = insert(key, v, charge, ret);
-    if (rc == 0 && room.refuse) METRIC_SET(p->refused, *ret);
+    if (rc == 0 && request.refuse) METRIC_SET(p->refused, *ret);
     return rc;
 }
 
@@ -330,24 +330,24 @@ int partition_reserve(const struct store_key *key, uint64_t bytes)
 static int expire_in_place(const struct store_key *key, loom_entry *e, uint64_t expires_ms)
 {
     struct partition *p = key->partition;
-    bool anew = policy_minds_expiry(p, e, expires_ms);
-    bool has = (e->size_flags & LOOM_ENTRY_EXPIRES) != 0, wants = expires_ms != 0;
+    bool reinsert = policy_minds_expiry(p, e, expires_ms);
+    bool has = (e->size_flags & LOOM_ENTRY_EXPIRES) != 0, needs_expiry = expires_ms != 0;
     uint32_t bytes = loom_entry_bytes(e);
-    uint32_t bytes_now = bytes + (wants ? 8 : 0) - (has ? 8 : 0);
+    uint32_t bytes_now = bytes + (needs_expiry ? 8 : 0) - (has ? 8 : 0);
 
     if (arena_charge(bytes) != arena_charge(bytes_now)) return LOOM_E_UNSUPPORTED;
     checkpoint_keep(p, e);
     count_items(p, e, -1);
-    if (anew) policy_remove(p, e, key->key.hash, LOOM_DELETED);
-    if (has != wants) {
+    if (reinsert) policy_remove(p, e, key->key.hash, LOOM_DELETED);
+    if (has != needs_expiry) {
         const char *from = loom_entry_key(e);
         uint32_t rest = e->key_bytes + loom_entry_value_bytes(e);
 
-        memmove((char *)e + sizeof *e + (wants ? 8 : 0), from, rest);
+        memmove((char *)e + sizeof *e + (needs_expiry ? 8 : 0), from, rest);
         e->size_flags ^= LOOM_ENTRY_EXPIRES;
     }
-    if (wants) memcpy(e + 1, &expires_ms, sizeof expires_ms);
-    if (anew) policy_insert(p, e, key->key.hash);
+    if (needs_expiry) memcpy(e + 1, &expires_ms, sizeof expires_ms);
+    if (reinsert) policy_insert(p, e, key->key.hash);
     count_items(p, e, 1);
     return 0;
 }
@@ -434,7 +434,7 @@ static void collect_each(void *arg, loom_entry *e)
 }
 
 /* collect_bucket() collects the matching entries at cursor and returns the next cursor. */
-static uint64_t collect_place(struct partition *p, uint64_t cursor, struct collect *c)
+static uint64_t collect_bucket(struct partition *p, uint64_t cursor, struct collect *c)
 {
     c->n = 0;
     c->more = false;
@@ -447,7 +447,7 @@ static void clear_each(struct partition *p, int db)
     uint64_t cursor = 0;
 
     do {
-        uint64_t next = collect_place(p, cursor, &c);
+        uint64_t next = collect_bucket(p, cursor, &c);
 
         for (uint32_t i = 0; i < c.n; i++)
             remove_hashed(p, c.entries[i], entry_hash(p, c.entries[i]), LOOM_CLEARED);
@@ -542,7 +542,7 @@ uint64_t partition_expired(struct partition *p, uint32_t budget_us, uint64_t n_m
     uint64_t end_ns = clock_monotonic_ns() + budget_us * 1000ull, n = 0;
 
     for (uint64_t steps = 1; budget_us > 0 && p->stats.n_expiring > 0 && n < n_most; steps++) {
-        uint64_t next = collect_place(p, p->expire_cursor, &c);
+        uint64_t next = collect_bucket(p, p->expire_cursor, &c);
         uint32_t i = 0;
 
         for (; i < c.n && n < n_most; i++, n++) each(arg, c.entries[i]);

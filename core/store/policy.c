@@ -105,7 +105,7 @@ static struct policy *policy_new(struct partition *p, const struct store_policy 
     int rc;
 
     if (policy == NULL) {
-        error_set(error, LOOM_E_NOMEM, "no memory for the eviction policy %s",
+        error_set(error, LOOM_E_NOMEM, "cannot create eviction policy %s: out of memory",
                   choice->plugin->name);
         return NULL;
     }
@@ -154,9 +154,9 @@ static void policy_publish(struct partition *p)
 
 int policy_open(struct partition *p, const struct store_policy *choice, struct error *error)
 {
-    struct error unheard;
+    struct error ignored;
 
-    if (error == NULL) error = &unheard;
+    if (error == NULL) error = &ignored;
     p->policy = policy_new(p, choice, error);
     if (p->policy == NULL) return error->code;
     policy_publish(p);
@@ -247,9 +247,9 @@ static void ignore_remove(void *self, loom_entry *e, uint64_t hash, enum loom_re
     (void)self, (void)e, (void)hash, (void)why;
 }
 static void ignore_restore(void *self, loom_entry *e) { (void)self, (void)e; }
-static loom_entry *give_none(void *self, struct loom_room *room)
+static loom_entry *evict_none(void *self, struct loom_room *request)
 {
-    (void)self, (void)room;
+    (void)self, (void)request;
     return NULL;
 }
 
@@ -260,17 +260,19 @@ static __attribute__((cold)) void count_fault(struct policy *policy)
 
     METRIC_ADD(policy->instance->n_faults, 1);
     if (++policy->n_faults == 1)
-        LOG_WARN("plugin", "eviction policy %s gave a victim that is not its own, in partition %u",
+        LOG_WARN("plugin",
+                 "invalid eviction victim: policy %s returned an entry that does not belong to it, "
+                 "in partition %u",
                  name, p->index);
     if (policy->n_faults < POLICY_FAULTS_MAX) return;
     LOG_ERROR("plugin",
-              "eviction policy %s gave %u victims that are not its own, in partition %u: it is not "
-              "asked any more, and victims are drawn at random; swap it for another",
+              "eviction policy disabled: %s returned %u invalid victims in partition %u. Victims "
+              "are now chosen at random. Switch to another policy",
               name, POLICY_FAULTS_MAX, p->index);
     policy->ops = (struct loom_eviction_ops){.fini = policy->ops.fini,
                                              .inserted = ignore_insert,
                                              .removed = ignore_remove,
-                                             .evict = give_none,
+                                             .evict = evict_none,
                                              .restored = ignore_restore};
     partition_quiet(p, false);
 }
@@ -288,13 +290,14 @@ static bool is_resident(struct partition *p, const loom_entry *e, uint64_t *ret_
     return key_index_find(&p->keys, &key) == e;
 }
 
-static loom_entry *ask_victim(struct policy *policy, struct loom_room *room, uint64_t *ret_hash)
+static loom_entry *request_victim(struct policy *policy, struct loom_room *request,
+                                  uint64_t *ret_hash)
 {
     if (policy->n_items == 0 || policy->ops.evict == NULL) return NULL;
     loom_entry *e;
 
-    SLOW_POLICY_CALL(e = policy->ops.evict(policy->self, room));
-    room->refuse = room->refuse && room->refusable && e == NULL;
+    SLOW_POLICY_CALL(e = policy->ops.evict(policy->self, request));
+    request->refuse = request->refuse && request->refusable && e == NULL;
     if (e == NULL || (is_resident(policy->partition, e, ret_hash) && is_candidate(policy, e)))
         return e;
     count_fault(policy);
@@ -303,32 +306,33 @@ static loom_entry *ask_victim(struct policy *policy, struct loom_room *room, uin
 
 /* sample_victim() picks a random victim when the policy returns none. A faulty policy can thus
  * choose badly, but it cannot stop the server. */
-static loom_entry *draw_victim(struct policy *policy)
+static loom_entry *sample_victim(struct policy *policy)
 {
     loom_entry *e;
 
     return policy_sample(policy, &e, 1) == 1 ? e : NULL;
 }
 
-loom_entry *policy_victim(struct partition *p, struct loom_room *room, uint64_t *ret_hash,
-                          bool *ret_drawn)
+loom_entry *policy_victim(struct partition *p, struct loom_room *request, uint64_t *ret_hash,
+                          bool *ret_is_fallback)
 {
     struct policy *policy = p->policy, *former = p->former;
-    loom_entry *e = ask_victim(policy, room, ret_hash);
+    loom_entry *e = request_victim(policy, request, ret_hash);
 
-    *ret_drawn = false;
-    if (e != NULL || room->refuse || policy->ops.evict == NULL) return e;
+    *ret_is_fallback = false;
+    if (e != NULL || request->refuse || policy->ops.evict == NULL) return e;
     /* If the new policy evicts only keys with a TTL, the former policy must not supply other
      * keys. */
     if (former != NULL && policy->only_expiring && !former->only_expiring) former = NULL;
-    if (former != NULL && ((e = ask_victim(former, room, ret_hash)) != NULL || room->refuse))
+    if (former != NULL &&
+        ((e = request_victim(former, request, ret_hash)) != NULL || request->refuse))
         return e;
-    e = draw_victim(policy);
-    if (e == NULL && former != NULL) e = draw_victim(former);
+    e = sample_victim(policy);
+    if (e == NULL && former != NULL) e = sample_victim(former);
     if (e == NULL) return NULL;
     METRIC_ADD(p->stats.evict_fallbacks, 1);
     *ret_hash = entry_hash(p, e);
-    *ret_drawn = true;
+    *ret_is_fallback = true;
     return e;
 }
 
@@ -378,14 +382,14 @@ static void move_unclaimed(void *arg, loom_entry *e)
 
 static void move_some(struct partition *p)
 {
-    struct loom_room room = {.struct_size = sizeof room};
+    struct loom_room request = {.struct_size = sizeof request};
     uint64_t hash;
 
     if (p->former->drained) {
         p->swap_cursor = key_index_scan(&p->keys, p->swap_cursor, move_unclaimed, p);
         return;
     }
-    loom_entry *e = ask_victim(p->former, &room, &hash);
+    loom_entry *e = request_victim(p->former, &request, &hash);
 
     p->former->drained = e == NULL;
     if (e == NULL) return;
@@ -444,10 +448,10 @@ int store_swap_policy(struct store *store, const struct store_policy *choice, st
 {
     struct policy *made[STORE_PARTITIONS_MAX];
     uint64_t now_ms = clock_unix_ms();
-    struct error unheard;
+    struct error ignored;
     uint32_t n = 0;
 
-    if (error == NULL) error = &unheard;
+    if (error == NULL) error = &ignored;
     for (bool good = true; good && n < store->n_partitions; n += good) {
         partition_lock(&store->partitions[n], now_ms);
         good = (made[n] = policy_new(&store->partitions[n], choice, error)) != NULL;

@@ -118,8 +118,8 @@ void policy_touch(struct partition *p, loom_entry *e, uint64_t hash);
 /* policy_victim() returns the next eviction victim, which is not claimed yet. *ret_is_fallback is
  * true if the policy returned none and the core sampled one, which the policy still tracks. The
  * function returns NULL if there is no victim or if the policy set request->refuse. */
-loom_entry *policy_victim(struct partition *p, struct loom_room *room, uint64_t *ret_hash,
-                          bool *ret_drawn);
+loom_entry *policy_victim(struct partition *p, struct loom_room *request, uint64_t *ret_hash,
+                          bool *ret_is_fallback);
 /* policy_clear() notifies the policy that all entries are about to be removed. It returns false if
  * the policy has no cleared() callback and must be notified of each entry. */
 bool policy_clear(struct partition *p);

@@ -11,7 +11,7 @@
 #include "core/store/tier_private.h"
 
 LOOM_STATIC_ASSERT(sizeof(loom_entry) + 8 + STORE_KEY_MAX + STORE_INLINE_MAX <= ARENA_BLOCK_MAX,
-                   "the largest entry fits a block");
+                   "the largest entry must fit in an arena block");
 
 /* ---- callbacks for the index ----------------------------------------------------------------- */
 
@@ -50,7 +50,8 @@ static int partition_open(struct partition *p, struct store *store, uint16_t ind
     const struct key_index_env env = {p->space, link_new, link_free, hash_for_index, charge, p};
 
     if (key_index_open(&p->keys, &env) != 0)
-        return error_set(error, LOOM_E_NOMEM, "no memory for an empty index of 4 KiB");
+        return error_set(error, LOOM_E_NOMEM,
+                         "cannot create the key index of a partition: out of memory (4 KiB)");
     return policy_open(p, policy, error);
 }
 
@@ -99,7 +100,7 @@ struct store *store_open(const struct store_settings *settings, const struct sto
     store->partitions[0].catalog = &store->catalog;
     return store;
 no_memory:
-    error_set(error, LOOM_E_NOMEM, "no memory for %u partitions", n);
+    error_set(error, LOOM_E_NOMEM, "cannot create %u partitions: out of memory", n);
     mem_free(MEM_OTHER, store);
     return NULL;
 }

@@ -82,11 +82,11 @@ int room_make(struct partition *p, int64_t bytes, int64_t items, enum room_mode 
 /* quota_acquire_for() is like quota_acquire(), but describes the write to the eviction policy in
  * *request. The policy sets request->refuse to decline the new entry. */
 int room_make_for(struct partition *p, int64_t bytes, int64_t items, enum room_mode mode,
-                  struct loom_room *room);
+                  struct loom_room *request);
 /* quota_next_victim() returns the result of policy_victim(), or a cold entry, which counts as a
  * fallback victim. */
-loom_entry *room_victim(struct partition *p, struct loom_room *room, uint64_t *ret_hash,
-                        bool *ret_drawn);
+loom_entry *room_victim(struct partition *p, struct loom_room *request, uint64_t *ret_hash,
+                        bool *ret_is_fallback);
 /* quota_can_fit() returns false if an entry of this size can never be kept within the limit. */
 bool room_fits(const struct partition *p, int64_t bytes, enum room_mode mode);
 /* quota_account() records that the partition has grown, or has shrunk if the amounts are
@@ -170,7 +170,7 @@ int partition_install(const struct store_key *key, loom_entry *old, const struct
 void logged_read(struct partition *p);
 /* partition_claim() claims the next eviction victim that is not protected by a large write. The
  * entry stays and is still served. It returns NULL if there is no victim. */
-loom_entry *partition_claim(struct partition *p, struct loom_room *room);
+loom_entry *partition_claim(struct partition *p, struct loom_room *request);
 /* partition_unclaim() returns a claimed or cold entry to the eviction policy. */
 void partition_unclaim(struct partition *p, loom_entry *e);
 /* partition_revive() returns e to the eviction policy if it is claimed or cold. Call it before e is
@@ -272,7 +272,7 @@ void waiters_wake_all(const struct watch *watch);
  * be set. */
 void line_join(struct waiter *waiter);
 void line_leave(struct waiter *waiter);
-struct waiter *line_find(const struct watch *watch, uint64_t ticket);
+struct waiter *line_find(const struct watch *watch, uint64_t wait_id);
 /* waiter_priority_step() is called after the watch's count of signaled waiters or announced writes
  * was decremented. It wakes the yielding clients if no waiter is signaled. */
 void turn_step(struct partition *p, struct watch *watch);

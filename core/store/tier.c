@@ -72,7 +72,8 @@ int tier_open(struct store *store, const struct tier_settings *settings, struct 
 
     LOOM_ASSERT(settings->n_readers > 0 && settings->n_readers <= TIER_READERS_MAX);
     LOOM_ASSERT(!settings->is_warm || !store->logged);
-    if (tier == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for the storage backend");
+    if (tier == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot open the storage backend: out of memory");
     tier->store = store;
     tier->settings = *settings;
     tier->ops = settings->backend->ops;
@@ -103,7 +104,8 @@ int tier_start(struct store *store, struct error *error)
         if (pthread_create(&tier->threads[i], NULL, i == 0 ? tier_writer_main : tier_reader_main,
                            tier) != 0)
             return error_set(error, LOOM_E_IO,
-                             "cannot start the storage backend's threads: the limit on threads?");
+                             "cannot start the threads of the storage backend: check the thread "
+                             "limit (ulimit -u)");
     return 0;
 }
 

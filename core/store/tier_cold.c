@@ -16,7 +16,7 @@
 /* One search for a victim skips at most this many cold entries that may not be evicted. */
 #define PASSED_MAX 64u
 #define CLOCK_BUCKETS 16 /* Number of index buckets that the CLOCK hand visits per step. */
-#define REST_MS 50u
+#define PAUSE_MS 50u
 #define CATCH_UP_MS 50u
 
 /* ---- the cold list --------------------------------------------------------------------------- */
@@ -181,23 +181,23 @@ static void pass_hand(void *arg, loom_entry *e)
 
 /* take_hot_victim() selects a hot entry to demote and removes it from its policy. It returns NULL
  * if this step found none. */
-static loom_entry *give_up(struct partition *p)
+static loom_entry *take_hot_victim(struct partition *p)
 {
-    struct loom_room room = {.struct_size = sizeof room, .items = 1};
+    struct loom_room request = {.struct_size = sizeof request, .items = 1};
     uint64_t n_known = p->policy->n_items + (p->former != NULL ? p->former->n_items : 0), hash;
     struct hand hand = {p, NULL};
-    bool drawn = true;
+    bool is_fallback = true;
 
     /* Under a volatile-* policy, keys with and without a TTL are demoted in proportion to their
      * numbers. */
     if (random_below(&p->random, p->stats.n_items - p->tier.cold.n) < n_known)
-        hand.found = policy_victim(p, &room, &hash, &drawn);
-    if (hand.found == NULL) drawn = true;
+        hand.found = policy_victim(p, &request, &hash, &is_fallback);
+    if (hand.found == NULL) is_fallback = true;
     for (int n = 0; hand.found == NULL && n < CLOCK_BUCKETS; n++)
         p->tier.cursor = key_index_scan(&p->keys, p->tier.cursor, pass_hand, &hand);
     if (hand.found != NULL)
         policy_remove(p, hand.found, entry_hash(p, hand.found),
-                      drawn ? LOOM_DELETED : LOOM_EVICTED);
+                      is_fallback ? LOOM_DELETED : LOOM_EVICTED);
     return hand.found;
 }
 
@@ -212,10 +212,10 @@ static void demote(struct partition *p, loom_entry *e)
     cold_add(p, e);
 }
 
-bool cold_spare(struct partition *p, loom_entry *e, uint64_t hash, bool drawn)
+bool cold_spare(struct partition *p, loom_entry *e, uint64_t hash, bool is_fallback)
 {
     if (entry_locator(e)->place == 0 || e == p->pinned) return false;
-    policy_remove(p, e, hash, drawn ? LOOM_DELETED : LOOM_EVICTED);
+    policy_remove(p, e, hash, is_fallback ? LOOM_DELETED : LOOM_EVICTED);
     demote(p, e);
     return true;
 }
@@ -235,7 +235,7 @@ static bool may_demote(const struct tier *tier)
 
 /* should_demote_more() returns true if demotion should continue once a shortfall has been found. It
  * keeps the write queue bounded. */
-static bool wants_more(const struct tier *tier)
+static bool should_demote_more(const struct tier *tier)
 {
     int64_t headroom = tier_headroom_bytes(tier->store);
     int64_t ahead = headroom / 4 < AHEAD_MAX_BYTES ? headroom / 4 : AHEAD_MAX_BYTES;
@@ -252,7 +252,7 @@ static int64_t hot_bytes(const struct partition *p)
 /* keep_awaited() keeps a fetched value hot, once, if the command that waits for it has not run yet.
  * It returns true if it did so. A large value would immediately be selected again, so demotion in
  * its partition pauses briefly. */
-static bool pardon(struct partition *p, loom_entry *e)
+static bool keep_awaited(struct partition *p, loom_entry *e)
 {
     struct locator *locator = entry_locator(e);
 
@@ -260,11 +260,11 @@ static bool pardon(struct partition *p, loom_entry *e)
     locator->is_awaited = false;
     policy_insert(p, e, entry_hash(p, e));
     if (locator->bytes >= hot_bytes(p) / 8)
-        METRIC_SET(p->tier.rests_until_ms, clock_boot_ms() + REST_MS);
+        METRIC_SET(p->tier.rests_until_ms, clock_boot_ms() + PAUSE_MS);
     return true;
 }
 
-static bool rests(const struct partition *p)
+static bool is_paused(const struct partition *p)
 {
     uint64_t until_ms = METRIC_READ(p->tier.rests_until_ms);
 
@@ -282,15 +282,15 @@ static uint32_t demote_some(struct tier *tier, struct partition *p, uint64_t now
     /* After this many entries, another partition may have the most hot data. */
     uint64_t n_most = n_hot / 16 + 1;
 
-    while (n_hot > 0 && n < STEPS_PER_HOLD && n < n_most && !rests(p) &&
-           (n == 0 || wants_more(tier))) {
-        loom_entry *e = give_up(p);
+    while (n_hot > 0 && n < STEPS_PER_HOLD && n < n_most && !is_paused(p) &&
+           (n == 0 || should_demote_more(tier))) {
+        loom_entry *e = take_hot_victim(p);
 
         if (e == NULL) {
             if (hot_bytes(p) > p->entry_bytes / 64) n += STEPS_PER_HOLD;
             break;
         }
-        if (!pardon(p, e)) demote(p, e);
+        if (!keep_awaited(p, e)) demote(p, e);
         room_return_all(p);
         n++;
     }
@@ -343,12 +343,12 @@ static void shed(struct store *store, uint64_t now_ms)
 
 /* free_memory() evicts surplus cold entries and demotes hot entries. It returns false if memory is
  * still short and it cannot make progress. */
-static bool work_off(struct tier *tier, uint64_t now_ms, uint32_t *n_steps)
+static bool free_memory(struct tier *tier, uint64_t now_ms, uint32_t *n_steps)
 {
     struct store *store = tier->store;
     struct partition_set no_hot = {{0}}, no_cold = {{0}};
     bool is_short = shortfall_bytes(store) > 0, evicts = !store->logged && store_evicts(store);
-    bool any_rests = false;
+    bool any_paused = false;
 
     for (uint32_t n; *n_steps < STEPS_PER_CALL; *n_steps += n) {
         struct partition *p = evicts && tier_has_surplus(store)
@@ -361,10 +361,10 @@ static bool work_off(struct tier *tier, uint64_t now_ms, uint32_t *n_steps)
         }
         if (!is_short) break;
         if (!may_demote(tier) || (p = hottest(store, &no_hot)) == NULL)
-            return shortfall_bytes(store) <= 0 || any_rests;
-        if (!wants_more(tier)) break;
+            return shortfall_bytes(store) <= 0 || any_paused;
+        if (!should_demote_more(tier)) break;
         if ((n = demote_some(tier, p, now_ms)) == 0) partition_set_add(&no_hot, p->index);
-        any_rests |= rests(p);
+        any_paused |= is_paused(p);
     }
     return true;
 }
@@ -376,13 +376,13 @@ bool tier_balance(struct tier *tier, uint64_t now_ms)
     uint32_t n_steps = 0;
 
     if (shortfall_bytes(store) > 0 || stored_excess_bytes(tier, 16) > 0)
-        is_able = work_off(tier, now_ms, &n_steps);
-    bool covers = (is_able || METRIC_READ(tier->writing_bytes) > 0) &&
-                  METRIC_READ(tier->counts.write_failure) == 0 &&
-                  !tier_hangs(tier, &tier->writer_since_ms);
+        is_able = free_memory(tier, now_ms, &n_steps);
+    bool handles_limit = (is_able || METRIC_READ(tier->writing_bytes) > 0) &&
+                         METRIC_READ(tier->counts.write_failure) == 0 &&
+                         !tier_hangs(tier, &tier->writer_since_ms);
 
-    if (covers != tier_covers(store)) METRIC_SET(store->is_covered, covers);
-    if (!covers && is_far_over(store)) shed(store, now_ms);
+    if (handles_limit != tier_covers(store)) METRIC_SET(store->is_covered, handles_limit);
+    if (!handles_limit && is_far_over(store)) shed(store, now_ms);
     if (was_behind && !tier_is_behind(store) && !METRIC_READ(tier->stopping))
         tier->settings.woken(tier->settings.arg);
     return n_steps >= STEPS_PER_CALL;

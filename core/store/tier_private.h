@@ -112,7 +112,7 @@ void cold_promote(struct partition *p, loom_entry *e);
 loom_entry *cold_victim(struct partition *p);
 /* cold_demote_stored() demotes a victim instead of evicting it, if the backend already has its
  * value. It returns true if it did so. */
-bool cold_spare(struct partition *p, loom_entry *e, uint64_t hash, bool drawn);
+bool cold_spare(struct partition *p, loom_entry *e, uint64_t hash, bool is_fallback);
 /* tier_is_pressed() returns true if a partition without hot entries must evict cold entries. Until
  * then, other partitions evict instead, because a hot entry frees about a hundred times as much
  * memory. */

@@ -67,7 +67,7 @@ static void get_values(struct tier *tier, struct loom_io *const *all, size_t n)
 
 /* check_read() verifies the checksum of a completed read, updates the statistics and logs a
  * failure. It returns 0, LOOM_E_CORRUPT, LOOM_E_NOMEM or LOOM_E_IO. */
-static int judge_read(const struct tier_hold *hold, const char *value, int rc)
+static int check_read(const struct tier_hold *hold, const char *value, int rc)
 {
     struct tier *tier = hold->tier;
 
@@ -79,7 +79,8 @@ static int judge_read(const struct tier_hold *hold, const char *value, int rc)
     TIER_COUNT(tier, counts.n_read_errors, 1);
     METRIC_SET(tier->counts.read_failure, rc);
     METRIC_SET(tier->read_failed_ms, clock_boot_ms());
-    LOG_ERROR("storage", "storage backend %s does not give back %llu bytes at place %llu: %s",
+    LOG_ERROR("storage",
+              "cannot read a value from storage backend %s: %llu bytes at location %llu: %s",
               tier->settings.backend->name, (unsigned long long)hold->blob.bytes,
               (unsigned long long)hold->place, error_name(rc));
     return rc;
@@ -91,7 +92,7 @@ int tier_read_hold(const struct loom_blob *blob, char *to)
     struct loom_io io = io_of(hold, to);
 
     get_values(hold->tier, &(struct loom_io *){&io}, 1);
-    return judge_read(hold, to, io.result);
+    return check_read(hold, to, io.result);
 }
 
 static bool is_recovering(const struct tier *tier)
@@ -109,8 +110,10 @@ static int read_to_apply(const struct tier_hold *hold, char *to)
 
     for (uint32_t n = 0; n < APPLY_TRIES; n++)
         if (tier_read_hold(&hold->blob, to) == 0) return 0;
-    error_set(&why, LOOM_E_IO, "storage backend %s has lost a value that the log needs",
-              s->backend->name);
+    error_set(
+        &why, LOOM_E_IO,
+        "cannot apply a Raft log entry: storage backend %s has lost a value that the entry needs",
+        s->backend->name);
     s->fatal(s->arg, &why);
     abort();
 }
@@ -241,7 +244,7 @@ enum tier_value tier_fetch(const struct store_key *key, int64_t *budget_bytes, u
 
 /* finish_fetch() attaches a fetched value to its entry. If compaction has moved the value in the
  * meantime, the result is discarded and the command fetches it again. */
-static void settle_fetch(struct tier_read *read, int rc)
+static void finish_fetch(struct tier_read *read, int rc)
 {
     struct partition *p = read->key.partition;
 
@@ -269,7 +272,7 @@ static void settle_fetch(struct tier_read *read, int rc)
 
 static void read_end(struct tier_read *read, int rc)
 {
-    if (read->done == NULL) settle_fetch(read, rc);
+    if (read->done == NULL) finish_fetch(read, rc);
     else if (rc != 0) read->done(read->arg, rc, slice_of("", 0));
     else read->done(read->arg, 0, slice_of(loom_blob_at(read->value), read->value->bytes));
     loom_blob_drop(read->value);
@@ -283,13 +286,13 @@ static size_t take_reads(struct tier *tier, struct tier_read *ret[READS_PER_CALL
 {
     struct read_queue *queue = tier->fetches.n > 0 ? &tier->fetches : &tier->chores;
     size_t n = 0, n_most = queue->n / tier->settings.n_readers + 1;
-    int64_t room = tier_fetch_budget_bytes(tier->store) / tier->settings.n_readers + 1;
+    int64_t budget_bytes = tier_fetch_budget_bytes(tier->store) / tier->settings.n_readers + 1;
 
-    for (; queue->first != NULL && n < n_most && n < READS_PER_CALL && room > 0; n++) {
+    for (; queue->first != NULL && n < n_most && n < READS_PER_CALL && budget_bytes > 0; n++) {
         ret[n] = queue->first;
         queue->first = ret[n]->next;
         METRIC_ADD(queue->n, UINT32_MAX);
-        room -= (int64_t)ret[n]->hold->blob.bytes;
+        budget_bytes -= (int64_t)ret[n]->hold->blob.bytes;
     }
     if (queue->first == NULL) queue->last = &queue->first;
     return n;
@@ -314,7 +317,7 @@ static void serve_reads(struct tier *tier, struct tier_read **reads, size_t n_ta
     if (n > 0) get_values(tier, all, n);
     for (size_t i = 0; i < n; i++)
         read_end(reads[i],
-                 judge_read(reads[i]->hold, loom_blob_at(reads[i]->value), ios[i].result));
+                 check_read(reads[i]->hold, loom_blob_at(reads[i]->value), ios[i].result));
 }
 
 void *tier_reader_main(void *arg)

@@ -139,7 +139,7 @@ int tier_save(struct store *store, uint32_t within_ms, uint64_t *ret_n_keys, str
     if (!tier->may_save) return 0;
     struct saving *s = mem_zalloc(MEM_OTHER, sizeof *s);
 
-    if (s == NULL) return error_set(error, LOOM_E_NOMEM, "no memory");
+    if (s == NULL) return error_set(error, LOOM_E_NOMEM, "out of memory");
     /* Clear any earlier write failure to try once more. */
     METRIC_SET(tier->counts.write_failure, 0);
     write_all(tier);
@@ -153,8 +153,8 @@ int tier_save(struct store *store, uint32_t within_ms, uint64_t *ret_n_keys, str
     if (rc == 0) *ret_n_keys = s->n_keys;
     mem_free(MEM_OTHER, s);
     if (rc == 0) return 0;
-    return error_set(error, rc, "storage backend %s: %s", tier->settings.backend->name,
-                     error_name(rc));
+    return error_set(error, rc, "write to storage backend %s failed: %s",
+                     tier->settings.backend->name, error_name(rc));
 }
 
 /* ---- starting -------------------------------------------------------------------------------- */
@@ -214,7 +214,7 @@ static int on_found(void *to, const struct loom_io *io)
     f->sum += hash_label(io->label, io->label_bytes, io->value_bytes);
     if (++f->n_keys % 4096 == 0 && clock_boot_ms() >= f->said_ms + PROGRESS_MS) {
         f->said_ms = clock_boot_ms();
-        LOG_INFO("storage", "warm start: %" PRIu64 " keys so far", f->n_keys);
+        LOG_INFO("storage", "warm start in progress: %" PRIu64 " keys loaded", f->n_keys);
     }
     partition_lock(key.partition, clock_unix_ms());
     int rc = insert_found(&key, io);
@@ -231,18 +231,18 @@ static bool needs_other_types(const struct finding *f)
 
 /* accept_recovered() validates the seal, deletes it and restores the database mapping. It returns
  * NULL on success, or the reason why the values cannot be used. */
-static const char *take_found(struct tier *tier, struct finding *f)
+static const char *accept_recovered(struct tier *tier, struct finding *f)
 {
     struct partition_set all = {{0}};
     uint32_t dbs = 0;
 
     for (uint32_t i = 0; i < STORE_DBS; i++) dbs |= 1u << (f->seal.db_map[i] & 31);
-    if (f->seal_io.place == 0) return "the last run has not ended cleanly";
+    if (f->seal_io.place == 0) return "the previous run did not shut down cleanly";
     if (f->seal.sum != f->sum || dbs != (1u << STORE_DBS) - 1)
-        return "they are not those that the last run has left";
-    if (needs_other_types(f)) return "the last run had other types of value";
+        return "the stored values do not match the checksum written at the last shutdown";
+    if (needs_other_types(f)) return "the previous run had different data types";
     tier->ops->drop(tier->instance->self, &(struct loom_io *){&f->seal_io}, 1);
-    if (tier->ops->sync(tier->instance->self) != 0) return "the backend cannot be written";
+    if (tier->ops->sync(tier->instance->self) != 0) return "cannot write to the backend";
     partition_set_all(&all, tier->store);
     partition_set_lock(&all, tier->store, clock_unix_ms());
     for (uint32_t i = 0; i < STORE_DBS; i++) METRIC_SET(tier->store->db_map[i], f->seal.db_map[i]);
@@ -277,8 +277,8 @@ static int begin_empty(struct tier *tier, struct error *error)
     tier_backend_close(tier);
     if ((rc = tier_backend_open(tier, true, error)) != 0) return rc;
     if ((rc = tier->ops->recover(tier->instance->self, refuse_found, NULL)) == 0) return 0;
-    return error_set(error, rc, "storage backend %s cannot begin empty: %s",
-                     tier->settings.backend->name, error_name(rc));
+    return error_set(error, rc, "cannot reset storage backend %s: %s", tier->settings.backend->name,
+                     error_name(rc));
 }
 
 int tier_recover(struct tier *tier, struct error *error)
@@ -287,16 +287,18 @@ int tier_recover(struct tier *tier, struct error *error)
     int rc = tier->ops->recover(tier->instance->self, on_found, &f);
     const char *why = rc != 0 ? error_name(rc) : NULL;
 
-    if (METRIC_READ(tier->stopping)) return error_set(error, LOOM_E_CANCELLED, "the node stops");
+    if (METRIC_READ(tier->stopping))
+        return error_set(error, LOOM_E_CANCELLED, "warm start canceled: the node is shutting down");
     if (why == NULL && needs_other_types(&f) && tier->settings.types_changed != NULL &&
         (rc = tier->settings.types_changed(tier->settings.arg, error)) != 0)
         return rc;
-    if (why == NULL && (f.n_keys > 0 || f.seal_io.place != 0)) why = take_found(tier, &f);
+    if (why == NULL && (f.n_keys > 0 || f.seal_io.place != 0)) why = accept_recovered(tier, &f);
     if (why != NULL) {
-        LOG_WARN("storage", "no warm start, the backend's values are dropped: %s", why);
+        LOG_WARN("storage", "warm start failed, discarding the values in the storage backend: %s",
+                 why);
         if ((rc = begin_empty(tier, error)) != 0) return rc;
     } else {
-        LOG_INFO("storage", "warm start: %" PRIu64 " keys", f.n_keys);
+        LOG_INFO("storage", "warm start complete: %" PRIu64 " keys loaded", f.n_keys);
     }
     tier->may_save = true;
     return 0;

@@ -91,13 +91,15 @@ void tier_release(struct tier *tier, struct drop drop)
 
     pthread_mutex_lock(&tier->lock);
     if (drops->n == drops->room) {
-        size_t room = 2 * drops->room + TIER_BATCH;
-        struct drop *all = mem_realloc(MEM_OTHER, drops->all, room * sizeof *all);
+        size_t capacity = 2 * drops->room + TIER_BATCH;
+        struct drop *all = mem_realloc(MEM_OTHER, drops->all, capacity * sizeof *all);
 
-        if (all != NULL) *drops = (struct drops){all, drops->n, room};
+        if (all != NULL) *drops = (struct drops){all, drops->n, capacity};
     }
     if (drops->n < drops->room) drops->all[drops->n++] = drop;
-    else LOG_WARN("storage", "no memory to drop a value: its room is lost until the next start");
+    else
+        LOG_WARN("storage", "cannot drop a value from the storage backend: out of memory. Its "
+                            "space stays in use until the next restart");
     pthread_mutex_unlock(&tier->lock);
 }
 
@@ -149,7 +151,7 @@ static bool drop_retired(struct tier *tier)
 
 /* finish_write() stores the result of a write in its entry, if the entry still has that value.
  * Otherwise it releases the location that was written. */
-static void settle_write(struct tier *tier, struct tier_write *write)
+static void finish_write(struct tier *tier, struct tier_write *write)
 {
     const struct label *label = (const void *)write->label;
     const struct loom_io *io = &write->io;
@@ -186,17 +188,17 @@ static void settle_write(struct tier *tier, struct tier_write *write)
 /* check_batch() records and logs the result of a write batch. If the disk is full before the
  * configured capacity is reached, it lowers the capacity. It does not do so on the first failure,
  * or while readers prevent space from being freed. */
-static void judge_batch(struct tier *tier, int failure)
+static void check_batch(struct tier *tier, int failure)
 {
     const char *name = tier->settings.backend->name;
     uint64_t now_ms = clock_boot_ms();
     bool was_full = tier->counts.write_failure == LOOM_E_NOSPACE;
 
     if (failure != 0 && METRIC_READ(tier->counts.write_failure) == 0)
-        LOG_ERROR("storage", "storage backend %s takes no more values (%s): they stay in memory",
-                  name, failure == LOOM_E_NOSPACE ? "it is full" : error_name(failure));
+        LOG_ERROR("storage", "cannot write to storage backend %s (%s): values stay in memory", name,
+                  failure == LOOM_E_NOSPACE ? "the backend is full" : error_name(failure));
     if (failure == 0 && METRIC_READ(tier->counts.write_failure) != 0)
-        LOG_INFO("storage", "storage backend %s takes values again", name);
+        LOG_INFO("storage", "storage backend recovered: %s accepts writes again", name);
     METRIC_SET(tier->counts.write_failure, failure);
     if (failure == 0) return;
     METRIC_SET(tier->paused_until_ms, now_ms + (failure == LOOM_E_NOSPACE ? TICK_MS : PAUSE_MS));
@@ -253,8 +255,8 @@ static void put_writes(struct tier *tier, struct tier_write *const *writes, size
     /* Pause before the failed entries become hot again, or they would be demoted again
      * immediately. */
     if (failure != 0) METRIC_SET(tier->paused_until_ms, clock_boot_ms() + PAUSE_MS);
-    for (size_t i = 0; i < n; i++) settle_write(tier, writes[i]);
-    judge_batch(tier, failure);
+    for (size_t i = 0; i < n; i++) finish_write(tier, writes[i]);
+    check_batch(tier, failure);
 }
 
 bool tier_write_step(struct tier *tier)
@@ -274,7 +276,7 @@ void tier_writes_cancel(struct tier *tier)
     for (size_t n; (n = take_writes(tier, writes)) > 0;)
         for (size_t i = 0; i < n; i++) {
             writes[i]->io.result = LOOM_E_CANCELLED;
-            settle_write(tier, writes[i]);
+            finish_write(tier, writes[i]);
         }
 }
 

@@ -166,7 +166,7 @@ static char *edit_in_place(struct partition *p, loom_entry *e, uint64_t bytes)
 
 /* edit_capacity() returns the blob size for an edited value. An existing value gets spare capacity,
  * so that repeated APPEND commands do not copy it each time. */
-static uint64_t edit_room(const loom_entry *e, uint64_t bytes)
+static uint64_t edit_capacity(const loom_entry *e, uint64_t bytes)
 {
     return bytes + (e != NULL ? bytes / 8 : 0);
 }
@@ -176,7 +176,8 @@ static int edit_dry_run(const struct store_key *key, loom_entry *e, uint64_t byt
     const struct loom_blob *blob = e != NULL ? entry_value(e).blob : NULL;
 
     if (bytes > key->partition->store->inline_max)
-        bytes = blob != NULL && bytes <= blob_room(blob) ? blob_room(blob) : edit_room(e, bytes);
+        bytes =
+            blob != NULL && bytes <= blob_room(blob) ? blob_room(blob) : edit_capacity(e, bytes);
     dry_run_put(key, e, bytes, e != NULL && loom_entry_expires_ms(e) != 0);
     return LOOM_E_CANCELLED;
 }
@@ -215,7 +216,8 @@ static int edit_copy(struct partition *p, loom_entry *e, char *to, uint64_t byte
 static int edit_moving(const struct store_key *key, loom_entry **e, uint64_t bytes)
 {
     struct partition *p = key->partition;
-    struct loom_blob *blob = blob_new(bytes > p->store->inline_max ? edit_room(*e, bytes) : bytes);
+    struct loom_blob *blob =
+        blob_new(bytes > p->store->inline_max ? edit_capacity(*e, bytes) : bytes);
 
     if (blob == NULL) return LOOM_E_NOMEM;
     blob->bytes = bytes;

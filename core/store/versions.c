@@ -7,7 +7,7 @@
 #include "core/base/mem.h"
 #include "core/base/random.h"
 
-#define ROOM_MIN 16u
+#define CAPACITY_MIN 16u
 #define DB_MASK UINT64_C(15)
 #define EXISTS UINT64_C(1)
 #define HEAD_BYTES 13u
@@ -46,7 +46,7 @@ static uint64_t generation_since(const struct versions_generation *g, uint64_t k
 static int generation_add(struct versions_generation *g, struct versions_slot slot)
 {
     if (2 * (g->n + 1) > g->room) {
-        struct versions_generation to = {.n = g->n, .room = g->room ? 2 * g->room : ROOM_MIN};
+        struct versions_generation to = {.n = g->n, .room = g->room ? 2 * g->room : CAPACITY_MIN};
 
         to.slots = mem_zalloc(MEM_OTHER, to.room * sizeof *to.slots);
         if (to.slots == NULL) return LOOM_E_NOMEM;
@@ -139,7 +139,8 @@ void versions_forget_db(struct versions *v, int db, bool absent_too)
 
 /* ---- for snapshots --------------------------------------------------------------------------- */
 
-LOOM_STATIC_ASSERT(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "slots are saved as they lie");
+LOOM_STATIC_ASSERT(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__,
+                   "slots are saved in host byte order, which must be little-endian");
 
 static char *generation_save(const struct versions_generation *g, char *at)
 {
@@ -174,7 +175,8 @@ int versions_load(struct versions *v, struct slice saved, struct error *error)
 
     versions_clear(v);
     if (saved.bytes < HEAD_BYTES || (saved.bytes - HEAD_BYTES) % sizeof slot != 0)
-        return error_set(error, LOOM_E_CORRUPT, "versions of watched keys: cut off after %zu bytes",
+        return error_set(error, LOOM_E_CORRUPT,
+                         "cannot load the WATCH version table: truncated after %zu bytes",
                          saved.bytes);
     memcpy(&v->clock, saved.at + 1, 8);
     memcpy(&n_young, saved.at + 9, 4);
@@ -185,9 +187,10 @@ int versions_load(struct versions *v, struct slice saved, struct error *error)
         if (slot.since >> 1 == VERSIONS_NEVER || slot.since >> 1 > v->clock ||
             g->n == VERSIONS_GENERATION_KEYS || generation_since(g, slot.key) != 0)
             return error_set(error, LOOM_E_CORRUPT,
-                             "versions of watched keys: an impossible one at byte %zu", at);
+                             "cannot load the WATCH version table: invalid entry at byte %zu", at);
         if (generation_add(g, slot) != 0)
-            return error_set(error, LOOM_E_NOMEM, "no memory for the versions of watched keys");
+            return error_set(error, LOOM_E_NOMEM,
+                             "cannot load the WATCH version table: out of memory");
     }
     return 0;
 }

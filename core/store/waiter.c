@@ -23,7 +23,7 @@ uint64_t waiters_count_keys(const struct store *store, bool on_removal)
 
 /* ---- signaling ------------------------------------------------------------------------------- */
 
-static void waiter_call(struct waiter *waiter)
+static void waiter_signal(struct waiter *waiter)
 {
     if (!waiter->called) {
         waiter->called = true;
@@ -45,13 +45,13 @@ void waiter_rest(struct waiter *waiter)
 void waiters_wake(const struct watch *watch, const struct loom_type *holds)
 {
     for (struct waiter *first = watch->lines; first != NULL; first = first->next_line)
-        if (first->on_removal || (holds != NULL && first->type == holds)) waiter_call(first);
+        if (first->on_removal || (holds != NULL && first->type == holds)) waiter_signal(first);
 }
 
 void waiters_wake_all(const struct watch *watch)
 {
     for (struct waiter *first = watch->lines; first != NULL; first = first->next_line) {
-        waiter_call(first);
+        waiter_signal(first);
         for (struct waiter *w = first->next; w != first; w = w->next)
             if (w->wake != NULL) w->wake(w);
     }
@@ -66,7 +66,7 @@ bool waiter_is_due(const struct waiter *waiter)
 
 /* ---- queues ---------------------------------------------------------------------------------- */
 
-static struct waiter *line_first(const struct waiter *waiter)
+static struct waiter *queue_first(const struct waiter *waiter)
 {
     struct waiter *first = waiter->line != 0 ? waiter->watch->lines : NULL;
 
@@ -77,20 +77,20 @@ static struct waiter *line_first(const struct waiter *waiter)
 
 bool waiter_is_behind(const struct waiter *waiter)
 {
-    const struct waiter *first = line_first(waiter);
+    const struct waiter *first = queue_first(waiter);
 
     return first != NULL && first->called && first->owner != waiter->owner;
 }
 
-static void line_link(struct waiter *first, struct waiter **place, struct waiter *next_line)
+static void queue_link_first(struct waiter *first, struct waiter **link, struct waiter *next_queue)
 {
-    *place = first;
-    first->line_place = place;
-    first->next_line = next_line;
-    if (next_line != NULL) next_line->line_place = &first->next_line;
+    *link = first;
+    first->line_place = link;
+    first->next_line = next_queue;
+    if (next_queue != NULL) next_queue->line_place = &first->next_line;
 }
 
-static void line_put_before(struct waiter *waiter, struct waiter *other)
+static void queue_insert_before(struct waiter *waiter, struct waiter *other)
 {
     waiter->line_place = NULL;
     waiter->next = other;
@@ -102,13 +102,13 @@ static void line_put_before(struct waiter *waiter, struct waiter *other)
 void line_join(struct waiter *waiter)
 {
     struct watch *watch = waiter->watch;
-    struct waiter *first = line_first(waiter);
+    struct waiter *first = queue_first(waiter);
 
     if (first != NULL) {
-        line_put_before(waiter, first);
+        queue_insert_before(waiter, first);
     } else {
         waiter->next = waiter->previous = waiter;
-        line_link(waiter, &watch->lines, watch->lines);
+        queue_link_first(waiter, &watch->lines, watch->lines);
     }
 }
 
@@ -119,8 +119,8 @@ void line_leave(struct waiter *waiter)
     next->previous = waiter->previous;
     waiter->previous->next = next;
     if (waiter->line_place != NULL && next != waiter) {
-        line_link(next, waiter->line_place, waiter->next_line);
-        if (waiter_is_due(next)) waiter_call(next);
+        queue_link_first(next, waiter->line_place, waiter->next_line);
+        if (waiter_is_due(next)) waiter_signal(next);
     } else if (waiter->line_place != NULL) {
         *waiter->line_place = waiter->next_line;
         if (waiter->next_line != NULL) waiter->next_line->line_place = waiter->line_place;
@@ -131,12 +131,12 @@ void line_leave(struct waiter *waiter)
 
 /* The search runs from both ends, because the waiter is usually the first (being served) or the
  * last (just added). */
-struct waiter *line_find(const struct watch *watch, uint64_t ticket)
+struct waiter *line_find(const struct watch *watch, uint64_t wait_id)
 {
     for (struct waiter *first = watch->lines; first != NULL; first = first->next_line)
         for (struct waiter *a = first, *b = first->previous;; a = a->next, b = b->previous) {
-            if (a->ticket == ticket) return a;
-            if (b->ticket == ticket) return b;
+            if (a->ticket == wait_id) return a;
+            if (b->ticket == wait_id) return b;
             if (a == b || a->next == b) break;
         }
     return NULL;
@@ -169,14 +169,14 @@ int waiter_add(struct waiter *waiter, const struct store_key *key)
     /* A real waiter with the same id is found if the command lists a key twice. */
     if (proxy == NULL || proxy->wake != NULL) {
         line_join(waiter);
-        if (waiter->line_place != NULL && waiter_is_due(waiter)) waiter_call(waiter);
+        if (waiter->line_place != NULL && waiter_is_due(waiter)) waiter_signal(waiter);
         return 0;
     }
     waiter->placed = true;
-    line_put_before(waiter, proxy);
-    if (proxy->line_place != NULL) line_link(waiter, proxy->line_place, proxy->next_line);
+    queue_insert_before(waiter, proxy);
+    if (proxy->line_place != NULL) queue_link_first(waiter, proxy->line_place, proxy->next_line);
     proxy->line_place = NULL;
-    if (proxy->called) waiter_call(waiter);
+    if (proxy->called) waiter_signal(waiter);
     proxy_free(proxy);
     return 0;
 }

@@ -113,7 +113,7 @@ void proxies_set_grace(struct store *store, uint32_t ms);
 void proxy_add(const struct waiter *like, const struct store_key *key, uint64_t timeout_ms);
 /* proxy_clear_signal() clears the signal of a proxy after a later attempt of its client found
  * nothing. */
-void proxy_rest(const struct store_key *key, uint64_t ticket);
-void proxy_remove(const struct store_key *key, uint64_t ticket);
+void proxy_rest(const struct store_key *key, uint64_t wait_id);
+void proxy_remove(const struct store_key *key, uint64_t wait_id);
 
 #endif

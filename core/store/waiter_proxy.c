@@ -11,18 +11,18 @@ struct proxy {
 
 void proxies_set_grace(struct store *store, uint32_t ms) { METRIC_SET(store->proxy_grace_ms, ms); }
 
-static struct waiter *find_ticket(const struct store_key *key, uint64_t ticket)
+static struct waiter *find_wait_id(const struct store_key *key, uint64_t wait_id)
 {
     const struct watch *watch = watch_find(key);
 
-    return watch != NULL ? line_find(watch, ticket) : NULL;
+    return watch != NULL ? line_find(watch, wait_id) : NULL;
 }
 
 static struct proxy *proxy_new(const struct store_key *key)
 {
     struct partition *p = key->partition;
-    bool has_room = p->waiting.n_proxies < PROXIES_MAX / store_n_partitions(p->store);
-    struct proxy *proxy = has_room ? mem_zalloc(MEM_CONN, sizeof *proxy) : NULL;
+    bool under_limit = p->waiting.n_proxies < PROXIES_MAX / store_n_partitions(p->store);
+    struct proxy *proxy = under_limit ? mem_zalloc(MEM_CONN, sizeof *proxy) : NULL;
 
     if (proxy == NULL || (proxy->waiter.watch = partition_watch(key)) == NULL) {
         mem_free(MEM_CONN, proxy);
@@ -47,7 +47,7 @@ void proxy_free(struct waiter *waiter)
 
 void proxy_add(const struct waiter *like, const struct store_key *key, uint64_t timeout_ms)
 {
-    struct waiter *w = find_ticket(key, like->ticket);
+    struct waiter *w = find_wait_id(key, like->ticket);
     struct proxy *proxy = w == NULL ? proxy_new(key) : NULL;
 
     /* The leader's reply arrived before the log entry was applied here. Requeue the waiter in log
@@ -71,23 +71,23 @@ void proxy_add(const struct waiter *like, const struct store_key *key, uint64_t 
     line_join(w);
 }
 
-void proxy_rest(const struct store_key *key, uint64_t ticket)
+void proxy_rest(const struct store_key *key, uint64_t wait_id)
 {
-    struct waiter *w = find_ticket(key, ticket);
+    struct waiter *w = find_wait_id(key, wait_id);
 
     if (w != NULL && w->wake == NULL) waiter_rest(w);
 }
 
-void proxy_remove(const struct store_key *key, uint64_t ticket)
+void proxy_remove(const struct store_key *key, uint64_t wait_id)
 {
-    struct waiter *w = find_ticket(key, ticket);
+    struct waiter *w = find_wait_id(key, wait_id);
 
     if (w != NULL && w->wake == NULL) proxy_free(w);
 }
 
 /* expire_node_proxies() expires all proxies in this queue that belong to the same node as `first`.
  * Otherwise each client of a dead node would delay the queue for another grace period. */
-static void give_up_node(struct waiter *first)
+static void expire_node_proxies(struct waiter *first)
 {
     struct waiter *w = first;
 
@@ -106,7 +106,7 @@ void proxies_sweep(struct partition *p, uint64_t now_ms)
         next = LIST_NEXT(proxy, of_partition);
         if (w->called && w->overdue_ms == 0)
             w->overdue_ms = now_ms + METRIC_READ(p->store->proxy_grace_ms);
-        else if (w->called && w->overdue_ms <= now_ms) give_up_node(w);
+        else if (w->called && w->overdue_ms <= now_ms) expire_node_proxies(w);
     }
     for (proxy = LIST_FIRST(&p->waiting.proxies); proxy != NULL; proxy = next) {
         next = LIST_NEXT(proxy, of_partition);

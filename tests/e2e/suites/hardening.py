@@ -70,14 +70,14 @@ def test_secrets_come_from_files(scene):
         with node.wire() as wire:
             assert wire.ask("PING").startswith("NOAUTH") and wire.ask("AUTH", "hush-1") == "OK"
             assert wire.ask("CONFIG", "SET", "server.requirepass_file", "/etc/hostname").startswith("ERR")
-            for text, words in (("hush-2", "requirepass = *** is applied"), ("", "it is empty; nothing was changed")):
+            for text, words in (("hush-2", "requirepass = *** is applied"), ("", "the file is empty; nothing was changed")):
                 password.write_text(text)
                 node.process.send_signal(signal.SIGHUP)
                 node.wait_log(words)
                 assert wire.ask("AUTH", "hush-2") == "OK"
         assert "hush" not in node.log() and "not known" not in node.log()
         node.stop()
-    for text, words in (("hush\nhush\n", "one line of text"), ("hush" * 200, "= ***"), ("\n", "it is empty")):
+    for text, words in (("hush\nhush\n", "one line of text"), ("hush" * 200, "= ***"), ("\n", "the file is empty")):
         password.write_text(text)
         assert words in (log := refusal(scene, cluster__secret_file=password)) and "hush" not in log, log
     assert "No such file" in refusal(scene, server__requirepass_file="absent")

@@ -165,7 +165,7 @@ def test_argument_limits(scene):
         with node.wire() as wire:  # the same, but the client stops at the line that is too much
             wire.send(b"*1000\r\n$4\r\nMSET\r\n" + (b"$500000\r\n%s\r\n" % (b"x" * 500_000)) * 4)
             wire.send(b"$500000\r\n")
-            last_words(wire, "Protocol error: too big command")
+            last_words(wire, "Protocol error: command exceeds the maximum size")
         healthy(other)
     assert node.metrics()["loomcache_protocol_errors_total"] == 4
 

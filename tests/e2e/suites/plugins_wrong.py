@@ -96,7 +96,7 @@ def test_nonsense_and_nothing_do_not_stop_the_node(scene):
             assert set(fill(wire, 300)) == {"OK"} and wire.ask("DBSIZE") == 10
             faults = node.metrics()['loomcache_plugin_faults_total{kind="eviction",plugin="wrong"}']
             assert faults == (100 if how == "nonsense" else 0)
-            assert ("it is not asked any more" in node.log()) == (how == "nonsense")
+            assert ("eviction policy disabled" in node.log()) == (how == "nonsense")
             assert wire.ask("PLUGIN", "SWAP", "eviction", "lru") == "OK" and set(fill(wire, 30)) == {"OK"}
 
 
@@ -110,7 +110,7 @@ def test_a_leak_is_named(scene):
     node = scene.node(plugins__load=fixture("stack_leaky"), plugins__commands="stack")
     with node.wire() as wire:
         assert wire.ask("STACK.PUSH", "s", 7) == 7 and wire.ask("DEL", "s") == 1
-        node.wait_log("a value of the type stack has left")
+        node.wait_log("a value of type stack failed to free")
 
 
 def test_a_refused_newcomer_serves_its_transaction(scene):

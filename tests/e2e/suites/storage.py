@@ -143,7 +143,7 @@ def test_full_disk(scene):
     node = scene.node(**on_disk(disk.at / "values", storage__save_within=0))
     with node.wire() as wire:
         fill(wire, range(8000))
-        node.wait_log("takes no more values (it is full)")
+        node.wait_log("(the backend is full): values stay in memory")
         until(lambda: info(wire, "storage_capacity") < 32 * MIB or fill(wire, range(7000, 8000)), "a smaller capacity")
         assert len(present(wire, range(8000))) > 1000
 
@@ -207,7 +207,7 @@ def test_unreadable_value_under_a_log(scene):
         assert present(wire, range(2000)) == list(range(2000))
         moody.become("get_lies")
         wire.send(command("EVAL", "return redis.call('RENAME', '0', 'to')", 0))  # not fetched: it is in the log
-        assert life.node.ended() == 3 and "has lost a value that the log needs" in life.node.log()
+        assert life.node.ended() == 3 and "has lost a value that the entry needs" in life.node.log()
     moody.calm()
     with life.start().wire() as wire:
         assert wire.ask("GET", "to") == value(0)

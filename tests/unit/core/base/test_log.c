@@ -140,7 +140,7 @@ Test(log, floods_are_counted)
         unsigned told;
         char *at = strstr(line, "server: ");
         cr_assert_not_null(at);
-        if (sscanf(at, "server: %u more lines like the next", &told) == 1) {
+        if (sscanf(at, "server: log rate limit exceeded: suppressed %u lines like the next", &told) == 1) {
             n_told += told;
             n_summaries++;
         }
@@ -156,7 +156,7 @@ Test(log, the_next_second_tells_how_many_were_left_out)
     open_log(LOG_TEXT);
     log_line(&place, LOOM_LOG_ERROR, "server", "again");
     cr_assert_eq(n_lines(path), 2u);
-    cr_assert(matches(content, "^[^ ]* ERROR server: 7 more lines like the next one were left out\n"
+    cr_assert(matches(content, "^[^ ]* ERROR server: log rate limit exceeded: suppressed 7 lines like the next one\n"
                                "[^ ]* ERROR server: again\n$"),
               "%s", content);
     cr_assert_eq(place.n_dropped, 0u);

@@ -340,14 +340,14 @@ Test(door, damaged_records_are_refused, .init = open_plain, .fini = close_clean)
         const char *why;
     } cases[] = {
 #define CASE(bytes, why) {{bytes, sizeof bytes - 1}, why}
-        CASE("\2\0\0\1\1\4pile\1k!", "not one of its type"),
-        CASE("\2\0\0\1\1\4pole\1kx", "not known to this release"),
-        CASE("\2\0\0\1\1\4pile\2kx", "not known to this release"),
-        CASE("\2\0\0\1\1\4pile\1k", "cut off"),
-        CASE("\3\0\0\1\1\4pile\1" "generatiends_ms.expires.k!", "not one of its type"),
-        CASE("\3\0\0\1\1\4pile\1" "1234", "cut off"),
+        CASE("\2\0\0\1\1\4pile\1k!", "not valid for its data type"),
+        CASE("\2\0\0\1\1\4pole\1kx", "not supported by this release"),
+        CASE("\2\0\0\1\1\4pile\2kx", "not supported by this release"),
+        CASE("\2\0\0\1\1\4pile\1k", "truncated"),
+        CASE("\3\0\0\1\1\4pile\1" "generatiends_ms.expires.k!", "not valid for its data type"),
+        CASE("\3\0\0\1\1\4pile\1" "1234", "truncated"),
         CASE("\4\0\0\1\1\4pile\1kx", "has not begun"),
-        CASE("\5\0\0\1\1kx", "not known to this release")};
+        CASE("\5\0\0\1\1kx", "not supported by this release")};
     /* clang-format on */
 
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {

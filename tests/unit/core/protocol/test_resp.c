@@ -160,10 +160,10 @@ Test(resp, limits)
            "[5:aaaaa][5:bbbbb][5:ccccc]\nend\n");
     limits.max_command_bytes = 36;
     expect(slice_of("*3\r\n$5\r\naaaaa\r\n$5\r\nbbbbb\r\n$5\r\nccccc\r\n", 37), &limits,
-           "error Protocol error: too big command\n");
+           "error Protocol error: command exceeds the maximum size\n");
     /* Told as soon as the length is known, before the bytes are there. */
     expect(slice_of("*3\r\n$5\r\naaaaa\r\n$5\r\nbbbbb\r\n$5\r\n", 30), &limits,
-           "error Protocol error: too big command\n");
+           "error Protocol error: command exceeds the maximum size\n");
     expect(slice_of("get 67890123456789 0\n", 21), &limits, "[3:get][14:67890123456789][1:0]\nend\n");
     expect(slice_of("get 67890123456789 01\n", 22), &limits, "error Protocol error: too big inline request\n");
     memset(line, 'A', sizeof line);
@@ -234,7 +234,7 @@ Test(resp, many_large_arguments)
     limits.max_command_bytes = bytes - 1;
     for (size_t each = 777; each < 200000; each *= 5) {
         struct said cut = say(slice_of(at, bytes), &limits, said_each, each);
-        cr_assert_str_eq(cut.text, "error Protocol error: too big command\n");
+        cr_assert_str_eq(cut.text, "error Protocol error: command exceeds the maximum size\n");
         said_free(&cut);
     }
     free(at);

@@ -52,24 +52,24 @@ Test(checkpoint_load, refuses_what_is_no_record)
 
     cr_assert_eq(load(GOOD, 7, 1, &error), 0, "%s", error.text);
     cr_assert_eq(load("", 0, 0, &error), 0);
-    REFUSED("", 1, "record 1 of 1, at byte 0 of 0: it is cut off");
+    REFUSED("", 1, "record 1 of 1, at byte 0 of 0: the record is truncated");
     REFUSED(GOOD, 0, "it should not be there");
-    REFUSED(GOOD, 2, "record 2 of 2, at byte 7 of 7: it is cut off");
+    REFUSED(GOOD, 2, "record 2 of 2, at byte 7 of 7: the record is truncated");
     REFUSED(GOOD "x", 1, "record 2 of 1, at byte 7 of 8: it should not be there");
     REFUSED("\5\0\0\1\1kv", 1, "kind");
     REFUSED("\0\2\0\1\1kv", 1, "flags");
     REFUSED("\0\0\x10\1\1kv", 1, "database");
-    REFUSED("\0\0\0\x81\0\1kv", 1, "length of its key");                 /* longer than it need be */
-    REFUSED("\0\0\0\x80\x80\x04\1kv", 1, "length of its key");           /* 65536 */
-    REFUSED("\0\0\0\x81\x80\x80\x80\x80\x01kv", 1, "length of its key"); /* six bytes */
-    REFUSED("\0\0\0\1\x81\x80\x80\x80\x02kv", 1, "length of its value"); /* 512 MiB and 1 */
-    REFUSED("\0\0\0\1\xff\xff\xff\xff\xff", 1, "length of its value");
-    REFUSED("\0\0\0\1\x80\x80\x80\x80\x02kv", 1, "cut off"); /* 512 MiB would be a length */
+    REFUSED("\0\0\0\x81\0\1kv", 1, "key length is invalid");                 /* longer than it need be */
+    REFUSED("\0\0\0\x80\x80\x04\1kv", 1, "key length is invalid");           /* 65536 */
+    REFUSED("\0\0\0\x81\x80\x80\x80\x80\x01kv", 1, "key length is invalid"); /* six bytes */
+    REFUSED("\0\0\0\1\x81\x80\x80\x80\x02kv", 1, "value length is invalid"); /* 512 MiB and 1 */
+    REFUSED("\0\0\0\1\xff\xff\xff\xff\xff", 1, "value length is invalid");
+    REFUSED("\0\0\0\1\x80\x80\x80\x80\x02kv", 1, "truncated"); /* 512 MiB would be a length */
     REFUSED("\0\1\0\1\1\0\0\0\0\0\0\0\0kv", 1, "never");
-    REFUSED("\0\1\0\1\1\1\0\0\0\0\0\0\0k", 1, "cut off");
-    REFUSED("\1\0\0\1\4k\5\0\0\0", 1, "shorter than its own head");
-    REFUSED("\1\0\0\1\5k\5\0\0\0v", 1, "impossible length");
-    REFUSED("\1\0\0\1\5k\0\0\0\x30v", 1, "impossible length");
+    REFUSED("\0\1\0\1\1\1\0\0\0\0\0\0\0k", 1, "truncated");
+    REFUSED("\1\0\0\1\4k\5\0\0\0", 1, "shorter than its header");
+    REFUSED("\1\0\0\1\5k\5\0\0\0v", 1, "invalid uncompressed length");
+    REFUSED("\1\0\0\1\5k\0\0\0\x30v", 1, "invalid uncompressed length");
     REFUSED(GOOD "\0\0\0\2\0kk" GOOD, 3, "record 3 of 3, at byte 14 of 21: its key was there before");
 }
 
@@ -102,7 +102,7 @@ Test(checkpoint_load, every_truncation_is_refused)
     struct error error;
 
     cr_assert_eq(load(records.at, records.bytes, 40, &error), 0, "%s", error.text);
-    for (size_t bytes = 0; bytes < records.bytes; bytes++) refused(records.at, bytes, 40, "it is cut off");
+    for (size_t bytes = 0; bytes < records.bytes; bytes++) refused(records.at, bytes, 40, "the record is truncated");
     for (uint64_t n = 0; n < 40; n++) refused(records.at, records.bytes, n, "it should not be there");
     checkpoint_records_free(&records);
 }
