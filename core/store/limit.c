@@ -1,17 +1,22 @@
-/* limit.c - the memory and item limits: one pool, a quota per partition.  The idea: store.h.
+/* This file enforces the memory and item limits with one node-wide pool and a quota per partition.
+ * store.h explains the scheme.
  *
- * The other partitions read quotas (store_rebalance, logged_rebalance); only the lock's holder
- * writes. */
+ * Only the thread that holds a partition's lock writes its quota. store_rebalance() and
+ * logged_rebalance() read the quotas of all partitions without their locks. */
 
 #include "core/base/clock.h"
 #include "core/store/tier_private.h"
 
-#define REBALANCE_VICTIMS 128 /* under one hold of a lock; then another may be the largest */
-#define REBALANCE_PARTS 16    /* for a large write: at most this part of its entries at once */
+/* Maximum victims per lock acquisition. After that, another partition may be the largest. */
+#define REBALANCE_VICTIMS 128
+/* For a large write, a partition evicts at most 1/16 of its entries in one batch. */
+#define REBALANCE_PARTS 16
 
-#define REBALANCE_CALL_VICTIMS 8192 /* of one store_rebalance(): a few milliseconds */
+/* Maximum victims per store_rebalance() call, which takes a few milliseconds. */
+#define REBALANCE_CALL_VICTIMS 8192
 
-/* What a partition takes from the pool at once, so that the pool's line is seldom fought over. */
+/* chunk_of() returns the amount that a partition takes from the pool at a time. Taking chunks
+ * reduces contention on the pool's cache line. */
 static int64_t chunk_of(int64_t max, uint32_t n_partitions)
 {
     int64_t chunk = max / ((int64_t)n_partitions * 256);
@@ -19,7 +24,8 @@ static int64_t chunk_of(int64_t max, uint32_t n_partitions)
     return chunk < 1 ? 1 : chunk > 65536 ? 65536 : chunk;
 }
 
-/* grow - from the pool, if it has what is lacking.  Returns what is still lacking. */
+/* grow() raises the quota from the pool so that `need` more fits. It returns 0 on success, or the
+ * missing amount if the pool has too little. */
 static int64_t grow(struct partition *p, struct quota *q, int64_t *pool, int64_t max, int64_t need)
 {
     int64_t lacking = q->used + need - q->allowance, chunk = chunk_of(max, p->store->n_partitions);
@@ -49,42 +55,46 @@ bool room_under_share(const struct store *store, int64_t used, int64_t max)
     return used < max / store->n_partitions / 2;
 }
 
-/* A cold entry frees little memory: it goes first only where that is not what is lacking. */
-loom_entry *room_victim(struct partition *p, struct loom_room *room, uint64_t *ret_hash,
-                        bool *ret_drawn)
+/* Evicting a cold entry frees little memory. Cold entries are therefore preferred only when the
+ * item limit or the tier's surplus is the reason for evicting. */
+loom_entry *room_victim(struct partition *p, struct loom_room *request, uint64_t *ret_hash,
+                        bool *ret_is_fallback)
 {
     const struct store *store = p->store;
 
     if (__builtin_expect(p->tier.cold.n == 0, 1))
-        return policy_victim(p, room, ret_hash, ret_drawn);
+        return policy_victim(p, request, ret_hash, ret_is_fallback);
     bool lacks_items = tier_covers(store) && store_max_items(store) != 0;
     loom_entry *e = lacks_items || tier_has_surplus(store) ? cold_victim(p) : NULL;
 
-    if (e == NULL && ((e = policy_victim(p, room, ret_hash, ret_drawn)) != NULL || room->refuse))
+    if (e == NULL &&
+        ((e = policy_victim(p, request, ret_hash, ret_is_fallback)) != NULL || request->refuse))
         return e;
     if (e == NULL && (!tier_is_pressed(store) || (e = cold_victim(p)) == NULL)) return NULL;
     *ret_hash = entry_hash(p, e);
-    *ret_drawn = true;
+    *ret_is_fallback = true;
     return e;
 }
 
-static bool evict_one(struct partition *p, struct loom_room *room)
+static bool evict_one(struct partition *p, struct loom_room *request)
 {
     loom_entry *e;
     uint64_t hash;
-    bool drawn;
+    bool is_fallback;
 
     if (spared_any(p->store, p->now_ms)) {
-        if ((e = partition_claim(p, room)) == NULL) return false;
+        if ((e = partition_claim(p, request)) == NULL) return false;
         if (!(e->size_flags & ENTRY_DRAWN)) partition_claim_over(p, e);
         hash = entry_hash(p, e);
     } else {
-        uint32_t n_cold = p->tier.cold.n; /* is less afterwards if the victim was cold already */
+        /* This count drops below if the victim was already cold. */
+        uint32_t n_cold = p->tier.cold.n;
 
-        if ((e = room_victim(p, room, &hash, &drawn)) == NULL) return false;
-        if (entry_locator(e) != NULL && p->tier.cold.n == n_cold && cold_spare(p, e, hash, drawn))
+        if ((e = room_victim(p, request, &hash, &is_fallback)) == NULL) return false;
+        if (entry_locator(e) != NULL && p->tier.cold.n == n_cold &&
+            cold_spare(p, e, hash, is_fallback))
             return true;
-        if (!drawn) e->size_flags |= LOOM_ENTRY_CLAIMED;
+        if (!is_fallback) e->size_flags |= LOOM_ENTRY_CLAIMED;
     }
     partition_evict(p, e, hash);
     return true;
@@ -104,12 +114,13 @@ int room_make(struct partition *p, int64_t bytes, int64_t items, enum room_mode 
 }
 
 int room_make_for(struct partition *p, int64_t bytes, int64_t items, enum room_mode mode,
-                  struct loom_room *room)
+                  struct loom_room *request)
 {
     struct store *store = p->store;
     int64_t max_bytes = METRIC_READ(store->max_memory), max_items = METRIC_READ(store->max_items);
 
-    if (p->logged) mode = ROOM_BORROW; /* what was proposed has paid already: logged_reserve() */
+    /* logged_reserve() already made space when the write was proposed. */
+    if (p->logged) mode = ROOM_BORROW;
     if (p->borrows) mode = ROOM_BORROW;
     if (!room_fits(p, bytes, mode)) goto no_space;
     for (;;) {
@@ -126,9 +137,9 @@ int room_make_for(struct partition *p, int64_t bytes, int64_t items, enum room_m
             (lack_bytes > 0 && room_under_share(store, p->bytes.used, max_bytes)) ||
             (lack_items > 0 && room_under_share(store, p->items.used, max_items));
 
-        room->bytes = (uint64_t)lack_bytes;
-        room->items = (uint64_t)lack_items;
-        if (mode == ROOM_EVICT && !is_under_share && evict_one(p, room)) continue;
+        request->bytes = (uint64_t)lack_bytes;
+        request->items = (uint64_t)lack_items;
+        if (mode == ROOM_EVICT && !is_under_share && evict_one(p, request)) continue;
         if (lack_bytes > 0) borrow(&p->bytes, &store->pool_bytes, lack_bytes);
         if (lack_items > 0) borrow(&p->items, &store->pool_items, lack_items);
         return 0;
@@ -138,7 +149,7 @@ no_space:
     return LOOM_E_NOSPACE;
 }
 
-static void give_back(struct quota *q, int64_t *pool, int64_t max, int64_t keep)
+static void return_to_pool(struct quota *q, int64_t *pool, int64_t max, int64_t keep)
 {
     int64_t slack = q->allowance - (q->used > 0 ? q->used : 0);
 
@@ -153,16 +164,16 @@ void room_return(struct partition *p)
     int64_t max_bytes = METRIC_READ(store->max_memory), max_items = METRIC_READ(store->max_items);
     uint32_t n = store->n_partitions;
 
-    give_back(&p->bytes, &store->pool_bytes, max_bytes, 2 * chunk_of(max_bytes, n));
-    give_back(&p->items, &store->pool_items, max_items, 2 * chunk_of(max_items, n));
+    return_to_pool(&p->bytes, &store->pool_bytes, max_bytes, 2 * chunk_of(max_bytes, n));
+    return_to_pool(&p->items, &store->pool_items, max_items, 2 * chunk_of(max_items, n));
 }
 
 void room_return_all(struct partition *p)
 {
     struct store *store = p->store;
 
-    give_back(&p->bytes, &store->pool_bytes, METRIC_READ(store->max_memory), 0);
-    give_back(&p->items, &store->pool_items, METRIC_READ(store->max_items), 0);
+    return_to_pool(&p->bytes, &store->pool_bytes, METRIC_READ(store->max_memory), 0);
+    return_to_pool(&p->items, &store->pool_items, METRIC_READ(store->max_items), 0);
 }
 
 void room_use(struct partition *p, int64_t bytes, int64_t items)
@@ -173,7 +184,7 @@ void room_use(struct partition *p, int64_t bytes, int64_t items)
     if (bytes < 0 && p->store->n_partitions > 1) room_return(p);
 }
 
-/* ---- paying debts ---------------------------------------------------------------------------- */
+/* ---- rebalancing ----------------------------------------------------------------------------- */
 
 int room_refuse(struct partition *p)
 {
@@ -183,9 +194,9 @@ int room_refuse(struct partition *p)
     return LOOM_E_NOSPACE;
 }
 
-/* After a large write the largest in bytes is one that holds a large value, and it would lose all
- * its small ones, new and old.  Keys are spread evenly, so the partition with the most entries has
- * the oldest: that one pays then. */
+/* After a large write, the partition with the most bytes is the one that holds the large value.
+ * Evicting from it would remove all its small entries, new and old. Keys are spread evenly, so the
+ * partition with the most entries has the oldest entries, and that partition is chosen instead. */
 struct partition *room_payer(struct store *store, uint32_t first, uint32_t n, bool by_bytes,
                              const struct partition_set *empty, uint64_t now_ms,
                              uint32_t *ret_n_victims)
@@ -209,33 +220,35 @@ struct partition *room_payer(struct store *store, uint32_t first, uint32_t n, bo
     return best;
 }
 
-static bool owes_bytes(const struct store *store, int64_t wanted_bytes)
+static bool is_short_of_bytes(const struct store *store, int64_t wanted_bytes)
 {
     return METRIC_READ(store->max_memory) != 0 && METRIC_READ(store->pool_bytes) < wanted_bytes &&
            !METRIC_READ(store->is_covered);
 }
 
-static bool owes(const struct store *store, int64_t wanted_bytes)
+static bool is_over_limit(const struct store *store, int64_t wanted_bytes)
 {
-    return owes_bytes(store, wanted_bytes) ||
+    return is_short_of_bytes(store, wanted_bytes) ||
            (METRIC_READ(store->max_items) != 0 && METRIC_READ(store->pool_items) < 0);
 }
 
-/* room_collect - evict until the pool holds wanted_bytes, or so many victims have gone. */
-static void room_collect(struct store *store, int64_t wanted_bytes, uint64_t victims_max,
-                         uint64_t now_ms)
+/* quota_collect() evicts until the pool holds wanted_bytes or victims_max entries have been
+ * evicted. */
+static void quota_collect(struct store *store, int64_t wanted_bytes, uint64_t victims_max,
+                          uint64_t now_ms)
 {
     struct partition_set empty = {{0}};
 
-    for (uint64_t n_evicted = 0; n_evicted < victims_max && owes(store, wanted_bytes);) {
+    for (uint64_t n_evicted = 0; n_evicted < victims_max && is_over_limit(store, wanted_bytes);) {
         uint32_t n;
-        struct partition *p = room_payer(store, 0, store->n_partitions,
-                                         owes_bytes(store, wanted_bytes), &empty, now_ms, &n);
+        struct partition *p =
+            room_payer(store, 0, store->n_partitions, is_short_of_bytes(store, wanted_bytes),
+                       &empty, now_ms, &n);
 
         if (p == NULL) return;
         partition_lock(p, now_ms);
         room_return_all(p);
-        for (; n > 0 && owes(store, wanted_bytes); n--, n_evicted++) {
+        for (; n > 0 && is_over_limit(store, wanted_bytes); n--, n_evicted++) {
             if (!evict_one(
                     p, &(struct loom_room){.struct_size = sizeof(struct loom_room), .items = 1})) {
                 partition_set_add(&empty, p->index);
@@ -247,7 +260,8 @@ static void room_collect(struct store *store, int64_t wanted_bytes, uint64_t vic
     }
 }
 
-/* evict_refused - newcomers whose room was borrowed, since the policy preferred what it has. */
+/* evict_refused() evicts the new entries that the policy declined to admit. They were stored on
+ * borrowed quota. */
 static void evict_refused(struct store *store, uint64_t now_ms)
 {
     for (uint32_t i = 0; i < store->n_partitions; i++) {
@@ -263,18 +277,19 @@ static void evict_refused(struct store *store, uint64_t now_ms)
     }
 }
 
-/* noinline: else every write pays for this frame. */
-static __attribute__((noinline)) void room_rebalance(struct store *store, uint64_t now_ms)
+/* This function is not inlined, so that every write does not pay for its stack frame. */
+static __attribute__((noinline)) void quota_rebalance(struct store *store, uint64_t now_ms)
 {
     if (store->tier != NULL) tier_rebalance(store, now_ms);
-    if (!owes(store, 0) || store->logged) return;
+    if (!is_over_limit(store, 0) || store->logged) return;
     evict_refused(store, now_ms);
-    room_collect(store, 0, REBALANCE_CALL_VICTIMS, now_ms);
+    quota_collect(store, 0, REBALANCE_CALL_VICTIMS, now_ms);
 }
 
 void store_rebalance(struct store *store, uint64_t now_ms)
 {
-    if (__builtin_expect(store->tier != NULL || owes(store, 0), 0)) room_rebalance(store, now_ms);
+    if (__builtin_expect(store->tier != NULL || is_over_limit(store, 0), 0))
+        quota_rebalance(store, now_ms);
 }
 
 bool store_evicts(const struct store *store)
@@ -297,13 +312,14 @@ bool store_is_full(const struct store *store)
            (max_items != 0 && stats.n_items >= max_items);
 }
 
-/* Other threads may fill what is cleared: no more victims than there are entries now. */
+/* Other threads may refill the freed space, so the number of victims is limited to the current
+ * number of entries. */
 void room_clear(struct store *store, int64_t bytes, uint64_t now_ms)
 {
     struct partition_stats stats;
 
     store_stats(store, &stats);
-    room_collect(store, bytes, stats.n_items, now_ms);
+    quota_collect(store, bytes, stats.n_items, now_ms);
 }
 
 void store_set_limits(struct store *store, uint64_t max_memory, uint64_t max_items)
@@ -325,7 +341,8 @@ void store_set_limits(struct store *store, uint64_t max_memory, uint64_t max_ite
         items -= p->items.used;
         policy_resize(p);
     }
-    METRIC_SET(store->spared.until_ms, 0); /* they fitted the old limit */
+    /* The protected keys were admitted under the old limit, so their protection ends. */
+    METRIC_SET(store->spared.until_ms, 0);
     METRIC_SET(store->pool_bytes, bytes);
     METRIC_SET(store->pool_items, items);
     partition_set_unlock(&all, store);

@@ -1,4 +1,5 @@
-/* store.c - the partitions together: opening, closing, sums, databases, locks.  See store.h. */
+/* This file implements the store as a whole: opening and closing, totals, databases and locks (see
+ * store.h). */
 #include "core/store/store.h"
 
 #include <stdlib.h>
@@ -10,9 +11,9 @@
 #include "core/store/tier_private.h"
 
 LOOM_STATIC_ASSERT(sizeof(loom_entry) + 8 + STORE_KEY_MAX + STORE_INLINE_MAX <= ARENA_BLOCK_MAX,
-                   "the largest entry fits a block");
+                   "the largest entry must fit in an arena block");
 
-/* ---- what the index calls back --------------------------------------------------------------- */
+/* ---- callbacks for the index ----------------------------------------------------------------- */
 
 static struct bucket *link_new(void *p)
 {
@@ -27,7 +28,7 @@ static void link_free(void *p, struct bucket *link)
 
 static uint64_t hash_for_index(void *p, const loom_entry *e) { return entry_hash(p, e); }
 
-/* Memory of the index counts against the limit like entries do. */
+/* The index's memory counts against the memory limit, like entries. */
 static void charge(void *p, int64_t bytes) { room_use(p, bytes, 0); }
 
 /* ---- opening and closing --------------------------------------------------------------------- */
@@ -49,7 +50,8 @@ static int partition_open(struct partition *p, struct store *store, uint16_t ind
     const struct key_index_env env = {p->space, link_new, link_free, hash_for_index, charge, p};
 
     if (key_index_open(&p->keys, &env) != 0)
-        return error_set(error, LOOM_E_NOMEM, "no memory for an empty index of 4 KiB");
+        return error_set(error, LOOM_E_NOMEM,
+                         "cannot create the key index of a partition: out of memory (4 KiB)");
     return policy_open(p, policy, error);
 }
 
@@ -98,7 +100,7 @@ struct store *store_open(const struct store_settings *settings, const struct sto
     store->partitions[0].catalog = &store->catalog;
     return store;
 no_memory:
-    error_set(error, LOOM_E_NOMEM, "no memory for %u partitions", n);
+    error_set(error, LOOM_E_NOMEM, "cannot create %u partitions: out of memory", n);
     mem_free(MEM_OTHER, store);
     return NULL;
 }
@@ -210,7 +212,7 @@ uint64_t store_max_items(const struct store *store)
     return (uint64_t)__atomic_load_n(&store->max_items, __ATOMIC_RELAXED);
 }
 
-/* ---- sums ------------------------------------------------------------------------------------ */
+/* ---- totals ---------------------------------------------------------------------------------- */
 
 void store_stats(const struct store *store, struct partition_stats *ret)
 {

@@ -1,4 +1,4 @@
-/* versions.c - see versions.h. */
+/* This file implements the replicated version table for WATCH (see versions.h). */
 #include "core/store/versions.h"
 
 #include <string.h>
@@ -7,14 +7,14 @@
 #include "core/base/mem.h"
 #include "core/base/random.h"
 
-#define ROOM_MIN 16u
+#define CAPACITY_MIN 16u
 #define DB_MASK UINT64_C(15)
 #define EXISTS UINT64_C(1)
 #define HEAD_BYTES 13u
 
 struct versions_slot {
-    uint64_t key;   /* hash of the name, and the database in DB_MASK */
-    uint64_t since; /* clock << 1 | EXISTS; 0: the slot is free */
+    uint64_t key;   /* Hash of the key name, with the database in the DB_MASK bits. */
+    uint64_t since; /* clock << 1 | EXISTS, or 0 if the slot is free. */
 };
 
 static uint64_t key_of_name(struct slice name, uint8_t db)
@@ -29,7 +29,7 @@ static uint32_t generation_home(const struct versions_generation *g, uint64_t ke
     return (uint32_t)(key * g->multiplier >> (64 - __builtin_ctz(g->room)));
 }
 
-/* generation_probe - the key's slot, or the free one where it would be. */
+/* generation_probe() returns the slot of the key, or the free slot where it would be inserted. */
 static struct versions_slot *generation_probe(const struct versions_generation *g, uint64_t key)
 {
     uint32_t i = generation_home(g, key);
@@ -46,7 +46,7 @@ static uint64_t generation_since(const struct versions_generation *g, uint64_t k
 static int generation_add(struct versions_generation *g, struct versions_slot slot)
 {
     if (2 * (g->n + 1) > g->room) {
-        struct versions_generation to = {.n = g->n, .room = g->room ? 2 * g->room : ROOM_MIN};
+        struct versions_generation to = {.n = g->n, .room = g->room ? 2 * g->room : CAPACITY_MIN};
 
         to.slots = mem_zalloc(MEM_OTHER, to.room * sizeof *to.slots);
         if (to.slots == NULL) return LOOM_E_NOMEM;
@@ -62,7 +62,8 @@ static int generation_add(struct versions_generation *g, struct versions_slot sl
     return 0;
 }
 
-/* generation_remove - slots that may not stay behind a gap move up (Knuth, 6.4, algorithm R). */
+/* generation_remove() removes a key and moves later slots back to close the gap in their probe
+ * sequence (Knuth, section 6.4, algorithm R). */
 static void generation_remove(struct versions_generation *g, uint64_t key)
 {
     if (generation_since(g, key) == 0) return;
@@ -84,7 +85,8 @@ static void generation_remove_db(struct versions_generation *g, int db, bool abs
 
         while (slot->since != 0 && (absent_too || (slot->since & EXISTS)) &&
                (db < 0 || (int)(slot->key & DB_MASK) == db))
-            generation_remove(g, slot->key); /* another key may move into the slot */
+            /* Another key may move into this slot, hence the loop. */
+            generation_remove(g, slot->key);
     }
 }
 
@@ -137,7 +139,8 @@ void versions_forget_db(struct versions *v, int db, bool absent_too)
 
 /* ---- for snapshots --------------------------------------------------------------------------- */
 
-LOOM_STATIC_ASSERT(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "slots are saved as they lie");
+LOOM_STATIC_ASSERT(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__,
+                   "slots are saved in host byte order, which must be little-endian");
 
 static char *generation_save(const struct versions_generation *g, char *at)
 {
@@ -172,7 +175,8 @@ int versions_load(struct versions *v, struct slice saved, struct error *error)
 
     versions_clear(v);
     if (saved.bytes < HEAD_BYTES || (saved.bytes - HEAD_BYTES) % sizeof slot != 0)
-        return error_set(error, LOOM_E_CORRUPT, "versions of watched keys: cut off after %zu bytes",
+        return error_set(error, LOOM_E_CORRUPT,
+                         "cannot load the WATCH version table: truncated after %zu bytes",
                          saved.bytes);
     memcpy(&v->clock, saved.at + 1, 8);
     memcpy(&n_young, saved.at + 9, 4);
@@ -183,9 +187,10 @@ int versions_load(struct versions *v, struct slice saved, struct error *error)
         if (slot.since >> 1 == VERSIONS_NEVER || slot.since >> 1 > v->clock ||
             g->n == VERSIONS_GENERATION_KEYS || generation_since(g, slot.key) != 0)
             return error_set(error, LOOM_E_CORRUPT,
-                             "versions of watched keys: an impossible one at byte %zu", at);
+                             "cannot load the WATCH version table: invalid entry at byte %zu", at);
         if (generation_add(g, slot) != 0)
-            return error_set(error, LOOM_E_NOMEM, "no memory for the versions of watched keys");
+            return error_set(error, LOOM_E_NOMEM,
+                             "cannot load the WATCH version table: out of memory");
     }
     return 0;
 }
