@@ -13,7 +13,7 @@ asan_scenarios="$asan_scenarios|eviction|cli_tools|node_clients|scan_growth|copi
 asan_scenarios="$asan_scenarios|disk_full|persistence|recovery|durable_limits|cluster_one_group"
 asan_scenarios="$asan_scenarios|types_limits|plugins_frozen|plugins_wrong|durable_data|partitions"
 asan_scenarios="$asan_scenarios|failover"
-asan_programs='unit_(wal_replica|store|wal_journal|kit)'
+asan_programs='unit_(wal_replica|store|wal_files|kit)'
 asan_models='*damage/every_*|*power/*|@(store|store_faults|logged_model|adapter_sim)/*'
 
 # failures_of LOG - the lines "FAILED: case: reason" that stand right before its last count. A step

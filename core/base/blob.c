@@ -16,7 +16,7 @@ struct loom_blob *blob_new(uint64_t bytes)
     return blob;
 }
 
-uint64_t blob_room(const struct loom_blob *blob)
+uint64_t blob_capacity(const struct loom_blob *blob)
 {
     return malloc_usable_size((void *)(uintptr_t)blob) - sizeof *blob;
 }

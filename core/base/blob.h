@@ -29,7 +29,7 @@ static inline void loom_blob_drop(struct loom_blob *blob)
  * MEM_BLOB. It returns NULL if memory is exhausted. */
 struct loom_blob *blob_new(uint64_t bytes);
 /* blob_capacity() returns the length to which the blob can grow without being reallocated. */
-uint64_t blob_room(const struct loom_blob *blob);
+uint64_t blob_capacity(const struct loom_blob *blob);
 /* blob_resize() changes the length of a blob that has exactly one reference. It returns the blob,
  * which may have moved. If memory is exhausted, it returns NULL and the blob is unchanged. */
 struct loom_blob *blob_resize(struct loom_blob *blob, uint64_t bytes);

@@ -3,15 +3,15 @@
 
 #include <time.h>
 
-static struct pretence {
+static struct simulated_clock {
     uint64_t (*us)(void *arg);
     void *arg;
     uint64_t unix_ahead_us;
 } simulated;
 
-void clock_pretend(uint64_t (*us)(void *arg), void *arg, uint64_t unix_ahead_us)
+void clock_simulate(uint64_t (*us)(void *arg), void *arg, uint64_t unix_ahead_us)
 {
-    simulated = (struct pretence){us, arg, unix_ahead_us};
+    simulated = (struct simulated_clock){us, arg, unix_ahead_us};
 }
 
 static uint64_t now_ns(clockid_t which)

@@ -14,7 +14,7 @@ uint64_t clock_thread_ns(void); /* CPU time of the calling thread. Reading it is
 /* clock_simulate() replaces all the clocks above with the function us(), which returns
  * microseconds. The Unix clock is unix_ahead_us ahead of it. Pass NULL to restore the real clocks.
  * It is only for single-threaded simulations. */
-void clock_pretend(uint64_t (*us)(void *arg), void *arg, uint64_t unix_ahead_us);
+void clock_simulate(uint64_t (*us)(void *arg), void *arg, uint64_t unix_ahead_us);
 
 /* The steady clock provides Unix time in milliseconds for timestamps. It never goes backward and
  * never jumps.

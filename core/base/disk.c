@@ -18,12 +18,12 @@
 #define FILE_MODE 0600 /* The files hold clients' data, so other users may not read them. */
 #define DIR_MODE 0700
 
-static int real_open(struct disk *disk, const char *path, enum disk_how how)
+static int real_open(struct disk *disk, const char *path, enum disk_open_mode how)
 {
     static const int flags[] = {[DISK_READ] = O_RDONLY,
                                 [DISK_WRITE] = O_RDWR,
                                 [DISK_CREATE] = O_RDWR | O_CREAT | O_EXCL,
-                                [DISK_FOLDER] = O_RDONLY | O_DIRECTORY};
+                                [DISK_DIRECTORY] = O_RDONLY | O_DIRECTORY};
     int fd;
 
     (void)disk;
@@ -75,7 +75,7 @@ static int real_sync_dir_fd(struct disk *disk, int fd)
 
 static int real_sync_dir(struct disk *disk, const char *dir)
 {
-    int fd = real_open(disk, dir, DISK_FOLDER), rc = fd < 0 ? fd : real_sync_dir_fd(disk, fd);
+    int fd = real_open(disk, dir, DISK_DIRECTORY), rc = fd < 0 ? fd : real_sync_dir_fd(disk, fd);
 
     if (fd >= 0) close(fd);
     return rc;
@@ -168,7 +168,7 @@ static const struct disk_ops real_ops = {
     .sync = real_sync,
     .start = real_start,
     .sync_dir = real_sync_dir,
-    .sync_names = real_sync_dir_fd,
+    .sync_dir_fd = real_sync_dir_fd,
     .size = real_size,
     .resize = real_resize,
     .rename = real_rename,

@@ -14,16 +14,16 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-enum disk_how {
-    DISK_READ,   /* Open an existing file for reading. */
-    DISK_WRITE,  /* Open an existing file for reading and writing. */
-    DISK_CREATE, /* Create a file for reading and writing. It must not exist. */
-    DISK_FOLDER  /* Open a directory, for sync_dir_fd(). */
+enum disk_open_mode {
+    DISK_READ,     /* Open an existing file for reading. */
+    DISK_WRITE,    /* Open an existing file for reading and writing. */
+    DISK_CREATE,   /* Create a file for reading and writing. It must not exist. */
+    DISK_DIRECTORY /* Open a directory, for sync_dir_fd(). */
 };
 
 struct disk;
 struct disk_ops {
-    int (*open)(struct disk *disk, const char *path, enum disk_how how);
+    int (*open)(struct disk *disk, const char *path, enum disk_open_mode how);
     void (*close)(struct disk *disk, int fd);
     ssize_t (*read)(struct disk *disk, int fd, uint64_t at, void *to, size_t bytes);
     ssize_t (*write)(struct disk *disk, int fd, uint64_t at, const void *from, size_t bytes);
@@ -35,7 +35,7 @@ struct disk_ops {
     int (*sync_dir)(struct disk *disk, const char *dir);
     /* sync_dir_fd() is like sync_dir(), for a directory that is already open. It works even when
      * the process has run out of descriptors. */
-    int (*sync_names)(struct disk *disk, int fd);
+    int (*sync_dir_fd)(struct disk *disk, int fd);
     int64_t (*size)(struct disk *disk, int fd);
     int (*resize)(struct disk *disk, int fd, uint64_t bytes);
     int (*rename)(struct disk *disk, const char *from, const char *to);

@@ -18,7 +18,7 @@ struct glob {
     uint64_t *state;  /* One mask, which is the state of glob_shift_and(). */
     char *literals;   /* For each token with TOKEN_LITERAL, its byte. */
     uint8_t *flags;   /* Flags of each token, plus one element for the end. */
-    uint64_t takes[]; /* For each byte value, the mask of the tokens that match it. */
+    uint64_t masks[]; /* For each byte value, the mask of the tokens that match it. */
 };
 
 /* ---- compiling ------------------------------------------------------------------------------- */
@@ -84,7 +84,7 @@ static const char *glob_add_token(struct glob *glob, const char *at, const char 
         for (uint64_t bits = set.words[w]; bits != 0; bits &= bits - 1) {
             size_t byte = w * 64 + (size_t)__builtin_ctzll(bits);
 
-            glob->takes[byte * glob->n_words + i / 64] |= UINT64_C(1) << i % 64;
+            glob->masks[byte * glob->n_words + i / 64] |= UINT64_C(1) << i % 64;
         }
     return at;
 }
@@ -114,7 +114,7 @@ struct glob *glob_compile_into(void *zeroed, struct slice pattern, size_t text_m
     struct glob *glob = zeroed;
 
     glob->n_words = n_words;
-    glob->state = glob->takes + 256 * n_words;
+    glob->state = glob->masks + 256 * n_words;
     glob->literals = (char *)(glob->state + n_words);
     glob->flags = (uint8_t *)glob->literals + max_tokens;
     for (const char *at = pattern.at, *end = at + pattern.bytes; at < end && !glob->too_long;) {
@@ -131,7 +131,7 @@ struct glob *glob_compile_into(void *zeroed, struct slice pattern, size_t text_m
             else glob->n_head++;
         }
     }
-    if (nocase) memcpy(&glob->takes['A' * n_words], &glob->takes['a' * n_words], 26 * mask_bytes);
+    if (nocase) memcpy(&glob->masks['A' * n_words], &glob->masks['a' * n_words], 26 * mask_bytes);
     return glob;
 }
 
@@ -139,7 +139,7 @@ struct glob *glob_compile_into(void *zeroed, struct slice pattern, size_t text_m
 
 static const uint64_t *glob_mask(const struct glob *glob, char byte)
 {
-    return &glob->takes[(unsigned char)byte * glob->n_words];
+    return &glob->masks[(unsigned char)byte * glob->n_words];
 }
 
 /* glob_is_at() returns true if the n tokens starting at `first` match the n bytes at `at`. */

@@ -74,7 +74,7 @@ void log_level_set(enum loom_log_level level)
     __atomic_store_n(&level_least, (int)level, __ATOMIC_RELAXED);
 }
 
-bool log_wanted(enum loom_log_level level)
+bool log_level_enabled(enum loom_log_level level)
 {
     return (int)level >= __atomic_load_n(&level_least, __ATOMIC_RELAXED);
 }
@@ -82,7 +82,7 @@ bool log_wanted(enum loom_log_level level)
 /* may_write() returns true if the call site's rate limit allows another line. *ret_missed is the
  * number of lines suppressed in earlier seconds. Two threads that race at the start of a second may
  * let one extra line through, but every suppressed line is counted. */
-static bool may_write(struct log_place *site, uint64_t second, uint32_t *ret_missed)
+static bool may_write(struct log_site *site, uint64_t second, uint32_t *ret_missed)
 {
     uint64_t before = __atomic_load_n(&site->second, __ATOMIC_RELAXED);
 
@@ -158,7 +158,7 @@ static void put_line(enum loom_log_level level, const char *from, uint64_t now_m
     } while (n < 0 && errno == EINTR);
 }
 
-void log_line(struct log_place *site, enum loom_log_level level, const char *from,
+void log_line(struct log_site *site, enum loom_log_level level, const char *from,
               const char *format, ...)
 {
     /* Preserve errno, because callers log before they handle a failure. */

@@ -24,20 +24,20 @@ struct log_setup {
  * On LOOM_E_IO the previous destination stays in use. */
 int log_setup(const struct log_setup *settings, struct error *error);
 void log_level_set(enum loom_log_level level);
-bool log_wanted(enum loom_log_level level);
+bool log_level_enabled(enum loom_log_level level);
 
 /* Each call site has one static instance of this struct for rate limiting. */
-struct log_place {
+struct log_site {
     uint64_t second;
     uint32_t n_written, n_dropped;
 };
-void log_line(struct log_place *site, enum loom_log_level level, const char *from,
+void log_line(struct log_site *site, enum loom_log_level level, const char *from,
               const char *format, ...) LOOM_PRINTF(4, 5);
 
 #define LOG_AT(level_, from_, ...)                                                                 \
     do {                                                                                           \
-        static struct log_place log_site_;                                                         \
-        if (log_wanted(level_)) log_line(&log_site_, level_, from_, __VA_ARGS__);                  \
+        static struct log_site log_site_;                                                          \
+        if (log_level_enabled(level_)) log_line(&log_site_, level_, from_, __VA_ARGS__);           \
     } while (0)
 #define LOG_DEBUG(from, ...) LOG_AT(LOOM_LOG_DEBUG, from, __VA_ARGS__)
 #define LOG_INFO(from, ...) LOG_AT(LOOM_LOG_INFO, from, __VA_ARGS__)

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/base/loan.h"
+#include "core/base/buffer_poison.h"
 
 /* jemalloc provides this function if it is linked in. It returns the size class of a request
  * without allocating. */
@@ -72,7 +72,7 @@ void mem_free(enum mem_purpose purpose, void *at)
     size_t bytes = malloc_usable_size(at);
 
     count(purpose, -(int64_t)bytes);
-    loan_free(at, bytes);
+    buffer_poison_freed(at, bytes);
     free(at);
 }
 

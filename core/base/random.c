@@ -54,7 +54,7 @@ uint64_t random_below(struct random *random, uint64_t n)
 
 static struct random *simulated;
 
-void random_pretend(struct random *from) { simulated = from; }
+void random_simulate(struct random *from) { simulated = from; }
 
 void random_entropy(void *at, size_t bytes)
 {

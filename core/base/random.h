@@ -18,6 +18,6 @@ uint64_t random_below(struct random *random, uint64_t n);
 void random_entropy(void *at, size_t bytes);
 /* random_simulate() makes random_entropy() use the generator `from` instead of the kernel. Pass
  * NULL to undo that. It is only for single-threaded simulations. */
-void random_pretend(struct random *from);
+void random_simulate(struct random *from);
 
 #endif

@@ -17,7 +17,7 @@ static __thread struct {
     uint64_t called_ms;
 } own;
 
-void stall_attend_with(void (*callback)(void *arg, bool is_announced), void *arg)
+void stall_set_callback(void (*callback)(void *arg, bool is_announced), void *arg)
 {
     own.callback = callback;
     own.arg = arg;
@@ -35,7 +35,7 @@ static void run_callback_if_due(uint64_t now_ms)
     own.callback(own.arg, false);
 }
 
-void stall_goes_on(void)
+void stall_report_progress(void)
 {
     uint64_t now_ms = clock_boot_ms();
 

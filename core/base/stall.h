@@ -19,13 +19,13 @@
 
 /* stall_set_callback() sets the stall callback of the calling thread. is_announced is true if the
  * call comes from stall_announce(). */
-void stall_attend_with(void (*callback)(void *arg, bool is_announced), void *arg);
+void stall_set_callback(void (*callback)(void *arg, bool is_announced), void *arg);
 /* stall_expect() declares that long-running work may occur in this process from now on. Any thread
  * may call it. */
 void stall_expect(void);
 /* stall_report_progress() must be called every few milliseconds by the thread that does the
  * long-running work. It reads the clock and runs the thread's callback when that is due. */
-void stall_goes_on(void);
+void stall_report_progress(void);
 
 /* stall_announce() runs the callback immediately. Call it before a long operation during which
  * stall_report_progress() cannot be called. */

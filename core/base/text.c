@@ -11,12 +11,12 @@
 
 char *text_extend(struct text *text, size_t bytes)
 {
-    size_t capacity = text->room ? text->room : FIRST_BYTES;
+    size_t capacity = text->capacity ? text->capacity : FIRST_BYTES;
 
     if (bytes > SIZE_MAX / 4 - text->used) text->failed = true;
     if (text->failed) return NULL;
     while (capacity - text->used < bytes) capacity *= 2;
-    char *at = capacity != text->room ? mem_realloc(MEM_BUFFER, text->at, capacity) : text->at;
+    char *at = capacity != text->capacity ? mem_realloc(MEM_BUFFER, text->at, capacity) : text->at;
 
     text->failed = at == NULL;
     if (at == NULL) return NULL;

@@ -11,7 +11,7 @@
 
 struct text { /* A zeroed struct is an empty buffer. */
     char *at;
-    size_t used, room;
+    size_t used, capacity;
     bool failed; /* True after an allocation failed. Later appends do nothing. */
 };
 

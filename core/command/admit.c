@@ -19,7 +19,7 @@ int admit_call(const struct call *call)
     /* Even a small addition to a large collection can be a large write if keys must be evicted for
      * it. Commands of data types therefore skip the dry run only while enough memory is free. */
     if (!(call->command->flags & COMMAND_EXPANDS) && admit_argument_bytes(call) <= large_bytes &&
-        (!command_is_of_type(call->command) || logged_has_room(call->store, large_bytes, 0)))
+        (!command_is_of_type(call->command) || logged_has_space(call->store, large_bytes, 0)))
         return 0;
     dry_run_init(&dry);
     execute_dry_run(call, &dry);
@@ -34,7 +34,7 @@ void admit_each_write(const struct call *exec, const struct transaction *t,
 
     call.session = &session;
     for (const struct queued *q = t->first; q != NULL; q = q->next) {
-        if (q->said || !(q->command->flags & COMMAND_WRITE)) continue;
+        if (q->has_reply || !(q->command->flags & COMMAND_WRITE)) continue;
         session.db = q->db;
         call.command = q->command;
         call.argc = q->argc;

@@ -13,24 +13,24 @@
 static void join_wait_queues(const struct call *call, const struct loom_wait *wait)
 {
     const struct waiter waiter = {.type = call->command->type,
-                                  .line = wait->line,
-                                  .ticket = call->ticket & ~BLOCKING_AGAIN,
+                                  .queue_id = wait->line,
+                                  .wait_id = call->wait_id & ~BLOCKING_RETRY,
                                   .on_removal = wait->on_removal};
 
     for (uint32_t i = 0; i < call->n_keys && (wait->n_keys == 0 || i < wait->n_keys); i++)
-        if (call->ticket & BLOCKING_AGAIN) proxy_rest(&call->keys[i], waiter.ticket);
+        if (call->wait_id & BLOCKING_RETRY) proxy_clear_signal(&call->keys[i], waiter.wait_id);
         else proxy_add(&waiter, &call->keys[i], wait->timeout_ms);
 }
 
 static void leave_wait_queues(const struct call *call, uint64_t wait_id)
 {
     for (uint32_t i = 0; i < call->n_keys; i++)
-        proxy_remove(&call->keys[i], wait_id & ~BLOCKING_AGAIN);
+        proxy_remove(&call->keys[i], wait_id & ~BLOCKING_RETRY);
 }
 
 void blocking_served(const struct call *call)
 {
-    if (call->ticket & BLOCKING_AGAIN) leave_wait_queues(call, call->ticket);
+    if (call->wait_id & BLOCKING_RETRY) leave_wait_queues(call, call->wait_id);
 }
 
 static void run_unwait(struct call *call)
@@ -42,8 +42,8 @@ static void run_unwait(struct call *call)
     reply_ok(call->reply);
 }
 
-const struct command command_rows_blocking[] = {
-    CMD_ROW(BLOCKING_UNWAIT, run_unwait, -3,
+const struct command command_defs_blocking[] = {
+    CMD_DEF(BLOCKING_UNWAIT, run_unwait, -3,
             COMMAND_WRITE | COMMAND_FAST | COMMAND_NO_SCRIPT | COMMAND_PROTOCOL_3, "cluster",
             "1.0.0", "wait-id key [key ...]",
             "Internal command that a node sends to remove its blocked client from the wait queues "
@@ -58,7 +58,7 @@ void blocking_begin(struct call *call, const struct loom_wait *wait)
     char head[HEAD_BYTES];
 
     waiters_expect(call->store);
-    if (call->ticket != 0 && wait->line != 0) join_wait_queues(call, wait);
+    if (call->wait_id != 0 && wait->line != 0) join_wait_queues(call, wait);
     le_put(head, wait->timeout_ms, 8);
     le_put(head + 8, wait->line, 8);
     le_put(head + 16, wait->n_keys, 4);
@@ -93,12 +93,12 @@ static bool parse_bulk(struct slice *rest, struct slice *ret)
     return true;
 }
 
-struct blocking_notice *blocking_parse(const struct reply *reply, size_t offset)
+struct blocking_marker *blocking_parse(const struct reply *reply, size_t offset)
 {
     size_t bytes = reply_waiting(reply) - offset;
     char first[REPLY_HEAD_BYTES];
     struct slice rest = slice_of(first, bytes < sizeof first ? bytes : sizeof first), head;
-    struct blocking_notice *marker;
+    struct blocking_marker *marker;
     uint64_t n;
 
     reply_flatten(reply, offset, first, rest.bytes);

@@ -25,7 +25,7 @@
 
 #define BLOCKING_MARK ">"
 /* This bit in call.wait_id is set if the call is not the first attempt. */
-#define BLOCKING_AGAIN UINT64_C(1)
+#define BLOCKING_RETRY UINT64_C(1)
 #define BLOCKING_UNWAIT "loom.unwait"
 
 /* blocking_begin() writes the would-block marker to the call's reply, except for its last element.
@@ -36,7 +36,7 @@ void blocking_begin(struct call *call, const struct loom_wait *wait);
 void blocking_served(const struct call *call);
 
 /* This struct holds a parsed would-block marker. */
-struct blocking_notice {
+struct blocking_marker {
     /* wait.argc is the length of argv below, which holds the arguments for the retry. */
     struct loom_wait wait;
     struct slice timeout_reply;
@@ -47,6 +47,6 @@ struct blocking_notice {
  * Ownership: the result is a single MEM_CONN allocation with copies of all data. The caller frees
  * it.
  * Returns: NULL if memory is exhausted or the marker is malformed. */
-struct blocking_notice *blocking_parse(const struct reply *reply, size_t offset);
+struct blocking_marker *blocking_parse(const struct reply *reply, size_t offset);
 
 #endif

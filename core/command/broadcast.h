@@ -22,7 +22,7 @@ enum broadcast_topic {
     BROADCAST_EVENTS, /* This topic and the following topics need peer protocol 3. */
     BROADCAST_TRACKING,
     BROADCAST_WAIT,
-    BROADCAST_CENSUS,
+    BROADCAST_SUBSCRIBER_COUNTS,
     BROADCAST_USERS, /* This topic needs peer protocol 4. */
     BROADCAST_TOPICS
 };

@@ -8,7 +8,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "core/command/promise.h"
+#include "core/command/pending_reply.h"
 
 bool call_error(struct call *call, const char *format, ...)
 {

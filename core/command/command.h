@@ -10,7 +10,7 @@
  * only on the store, the arguments and call->now_ms, so that a log of commands can be replayed on
  * another node.
  *
- * Ownership (see base/loan.h): the arguments and keys of a call are valid until run() returns. A
+ * Ownership (see base/buffer_poison.h): the arguments and keys of a call are valid until run() returns. A
  * decoded log record is valid as long as its payload. A transaction owns copies of all its
  * arguments (arguments.h). */
 #ifndef CORE_COMMAND_COMMAND_H
@@ -126,7 +126,7 @@ struct command {
     enum command_shape shape;
     /* For a command that uses the plugin API (command_api.h): the definition that this struct was
      * translated from. It is NULL for other commands. */
-    const struct loom_command *door;
+    const struct loom_command *api_def;
     /* The data type of the plugin that defines the command, or NULL. */
     const struct loom_type *type;
     /* For COMMAND_NORMALIZED: the function that rewrites the arguments, or NULL for the standard
@@ -147,7 +147,7 @@ struct command {
 };
 /* CMD_DEF() initializes a struct command. The argument after syntax_ is the summary. Designated
  * initializers for other members, such as CMD_KEYS(), may follow it. */
-#define CMD_ROW(name_, run_, arity_, flags_, group_, since_, syntax_, ...)                         \
+#define CMD_DEF(name_, run_, arity_, flags_, group_, since_, syntax_, ...)                         \
     {.name = name_,                                                                                \
      .run = run_,                                                                                  \
      .arity = arity_,                                                                              \
@@ -160,7 +160,7 @@ struct command {
 
 /* command_is_active() returns true if the command exists in the given epochs. Other threads may
  * update *epochs concurrently. */
-static inline bool command_in_force(const struct command *command, const struct epochs *epochs)
+static inline bool command_is_active(const struct command *command, const struct epochs *epochs)
 {
     uint8_t epoch = __atomic_load_n(&epochs->of[command->set], __ATOMIC_RELAXED);
 
@@ -173,20 +173,20 @@ static inline bool command_in_force(const struct command *command, const struct 
  * commands. */
 static inline bool command_is_of_type(const struct command *command)
 {
-    return command->door != NULL && !(command->door->flags & LOOM_CMD_STRINGS);
+    return command->api_def != NULL && !(command->api_def->flags & LOOM_CMD_STRINGS);
 }
 
 /* This struct lists the arguments of one call that are keys. n is the total number of keys. Each
  * run is a range of keys that starts at the argument `first`, with a distance of `step` between
  * keys. */
-struct key_places {
+struct key_positions {
     uint32_t n, step;
     struct {
         uint32_t first, n;
     } runs[LOOM_KEY_GROUPS];
 };
 /* key_positions_at() returns the argument index of key i, which must be less than positions->n. */
-static inline uint32_t key_places_at(const struct key_places *positions, uint32_t i)
+static inline uint32_t key_positions_at(const struct key_positions *positions, uint32_t i)
 {
     size_t run = 0;
 
@@ -221,7 +221,7 @@ struct call {
     uint32_t ordinal;
     /* The id of the blocked client, for a blocking command in a cluster's Raft log (blocking.h). It
      * is 0 for other calls. */
-    uint64_t ticket;
+    uint64_t wait_id;
     /* may_yield is true if the command can still be postponed so that blocked clients are served
      * first. `yielded` is true if it was postponed (blocked_priority.h). */
     bool may_yield, yielded;
@@ -234,10 +234,10 @@ struct call {
     /* True if the session belongs to no connection, because the call runs for the log or for
      * another node. */
     bool detached;
-    bool admitted; /* True if the call has been passed to hooks.audit_check (execute.h). */
+    bool audit_checked; /* True if the call has been passed to hooks.audit_check (execute.h). */
     /* True if the call is one step of another command, which publishes the keyspace event
      * itself. */
-    bool unannounced;
+    bool suppress_events;
 };
 
 /* ---- the command table ---------------------------------------------------------------------- */
@@ -260,7 +260,7 @@ static inline const struct command *command_find_in(struct slice name, const str
 {
     const struct command *command = command_find(name);
 
-    return command != NULL && command_in_force(command, epochs) ? command : NULL;
+    return command != NULL && command_is_active(command, epochs) ? command : NULL;
 }
 /* command_child() returns the subcommand of `parent` with the given name, ignoring case, or
  * NULL. */
@@ -277,8 +277,8 @@ const struct command *command_at(size_t i);
 size_t command_index(const struct command *command);
 /* command_key_positions() computes which arguments are keys. It returns false, with no keys in
  * *ret, if the arguments do not match the key positions of the definition. */
-bool command_key_places(const struct command *command, uint32_t argc, const struct slice *argv,
-                        struct key_places *ret);
+bool command_key_positions(const struct command *command, uint32_t argc, const struct slice *argv,
+                           struct key_positions *ret);
 /* command_keys() stores the argument indexes of up to `capacity` keys in ret[]. It returns the
  * total number of keys, or -1 if the arguments do not match the definition. */
 int command_keys(const struct command *command, uint32_t argc, const struct slice *argv,
@@ -299,8 +299,8 @@ static inline bool command_logged(const struct command *command, uint32_t argc)
 }
 
 /* These are the command tables of this directory. */
-extern const struct command command_rows_transaction[];
-extern const struct command command_rows_blocking[];
+extern const struct command command_defs_transaction[];
+extern const struct command command_defs_blocking[];
 
 /* cmd_help() implements the HELP subcommand of any command. It generates the text from the
  * definitions of the subcommands. */

@@ -31,7 +31,7 @@ struct epochs {
  * it. */
 struct epoch_set {
     const char *name;
-    uint8_t least, newest;
+    uint8_t oldest, newest;
     /* A checksum of the command definitions and types for each epoch, starting with `oldest`. */
     uint32_t digests[EPOCH_SPAN_MAX];
     uint32_t options_digest; /* A checksum of the options that must be equal on all nodes. */

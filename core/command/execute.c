@@ -5,11 +5,11 @@
 
 #include "core/base/clock.h"
 #include "core/command/admit.h"
+#include "core/command/blocked_priority.h"
 #include "core/command/blocking.h"
 #include "core/command/call.h"
 #include "core/command/normalize.h"
 #include "core/command/stats.h"
-#include "core/command/turn.h"
 #include "core/store/logged.h"
 #include "core/store/waiter.h"
 
@@ -68,14 +68,14 @@ static bool key_fits(struct call *call, struct slice name)
  * returns false. */
 static bool keys_make(struct executor *x, struct call *call)
 {
-    struct key_places positions;
+    struct key_positions positions;
 
     call->n_keys = 0;
-    if (!command_key_places(call->command, call->argc, call->argv, &positions))
+    if (!command_key_positions(call->command, call->argc, call->argv, &positions))
         return call_syntax_error(call);
     if (!executor_keys(x, positions.n)) return call_failed(call, LOOM_E_NOMEM);
     for (uint32_t i = 0; i < positions.n; i++) {
-        struct slice name = call->argv[key_places_at(&positions, i)];
+        struct slice name = call->argv[key_positions_at(&positions, i)];
 
         if (!key_fits(call, name)) return false;
         store_key_make(x->store, name, call->session->db, &x->keys[i]);
@@ -214,8 +214,8 @@ static void reject(struct executor *x, struct call *call, const struct command *
                    struct prepared *prepared)
 {
     prepared->not_run = true;
-    call->session->admitted = false;
-    transaction_spoil(call->session);
+    call->session->audit_checked = false;
+    transaction_mark_aborted(call->session);
     if (def != NULL) METRIC_ADD(x->stats[command_index(def)].rejected, 1);
 }
 
@@ -243,7 +243,7 @@ static bool validate_call(struct call *call)
         if (hooks->failed != NULL) hooks->failed(hooks->arg, call, slice_of("NOAUTH", 6));
         return false;
     }
-    if (__builtin_expect(session_only_listens(call->session), 0) &&
+    if (__builtin_expect(session_is_resp2_subscriber(call->session), 0) &&
         !(command->flags & COMMAND_SUBSCRIBED))
         return call_error(call, "Can't execute '%s': only %s are allowed in this context",
                           command->name, call->executor->subscriber_commands);
@@ -264,7 +264,7 @@ static bool can_join_pending(const struct call *call)
     const struct command *command = call->command;
 
     return call->session->waiting == SESSION_REQUESTS && !session_in_multi(call->session) &&
-           !session_only_listens(call->session) && command != NULL &&
+           !session_is_resp2_subscriber(call->session) && command != NULL &&
            (command->flags & (COMMAND_READ | COMMAND_WRITE)) &&
            !(command->flags & (COMMAND_SUBCOMMANDS | COMMAND_OWN_LOCKS)) &&
            (!(command->flags & COMMAND_GROWS) || store_can_write(call->store)) &&
@@ -275,7 +275,7 @@ static void hold_call(struct executor *x, struct call *call)
 {
     /* A preceding CLIENT REPLY SKIP must still apply to this command when it is retried. */
     call->session->reply_skip_next = call->silent && !call->session->reply_off;
-    call->session->admitted |= call->admitted;
+    call->session->audit_checked |= call->audit_checked;
     x->hooks.hold(x->hooks.arg, call);
 }
 
@@ -287,12 +287,12 @@ static bool deferred(struct executor *x, struct call *call, struct prepared *pre
     if (!(call->command->flags & COMMAND_WRITE) && call->session->waiting == SESSION_CLEAR &&
         !(x->propose_reads && (call->command->flags & COMMAND_ROUTED)))
         return false;
-    enum execute_way action =
+    enum execute_action action =
         x->hooks.propose(x->hooks.arg, call, prepared->hashed ? &prepared->key : NULL);
 
     if (action == EXECUTE_NOW) return false;
     if (action == EXECUTE_HOLD) {
-        call->session->attended = METRIC_READ(x->attention) != 0;
+        call->session->intercepted = METRIC_READ(x->intercept_mask) != 0;
         hold_call(x, call);
     }
     prepared->not_run = true;
@@ -366,7 +366,7 @@ static void run_normalized(struct executor *x, struct call *call, struct prepare
     if (normalize_begin(call, &normalized) == 0) {
         run_checked(x, call, prepared);
     } else {
-        transaction_spoil(call->session);
+        transaction_mark_aborted(call->session);
         call_failed(call, LOOM_E_NOMEM);
     }
     normalize_end(call, &normalized);
@@ -379,13 +379,14 @@ run_after_blocked_clients(struct executor *x, struct call *call, struct prepared
 {
     bool normalized = call->command->flags & COMMAND_NORMALIZED;
 
-    if (x->hooks.yield == NULL || !turn_yields(call, prepared->hashed ? &prepared->key : NULL)) {
+    if (x->hooks.yield == NULL ||
+        !priority_yields(call, prepared->hashed ? &prepared->key : NULL)) {
         call->may_yield = x->hooks.yield != NULL;
         if (normalized) run_normalized(x, call, prepared);
         else run_checked(x, call, prepared);
     }
     if (!call->yielded) return;
-    call->session->attended = METRIC_READ(x->attention) != 0;
+    call->session->intercepted = METRIC_READ(x->intercept_mask) != 0;
     hold_call(x, call);
     prepared->not_run = true;
 }
@@ -405,7 +406,7 @@ void execute_locked(struct executor *x, struct call *call)
     size_t before = call->reply->bytes;
     uint64_t start_ns = call->detached ? 0 : clock_monotonic_ns();
 
-    if (__builtin_expect(METRIC_READ(x->attention), 0)) x->hooks.nested(x->hooks.arg, call);
+    if (__builtin_expect(METRIC_READ(x->intercept_mask), 0)) x->hooks.nested(x->hooks.arg, call);
     run_locked(call);
     if (call->detached) return;
     stats_count_run(call, slice_of("", 0), clock_monotonic_ns() - start_ns);
@@ -419,7 +420,7 @@ static __attribute__((cold, noinline)) bool is_intercepted(struct executor *x, s
 {
     size_t before = call->reply->bytes;
 
-    if (x->hooks.attend(x->hooks.arg, call)) return false;
+    if (x->hooks.intercept(x->hooks.arg, call)) return false;
     if (call->reply->bytes != before) reject(x, call, prepared->command, prepared);
     else hold_call(x, call);
     return true;
@@ -453,17 +454,17 @@ static __attribute__((noinline)) void run_administrative(struct executor *x, str
 {
     struct reply *reply = call->reply;
     size_t before = reply->bytes;
-    bool again = call->session->admitted;
+    bool again = call->session->audit_checked;
 
-    call->session->admitted = false;
-    call->admitted = x->hooks.admit != NULL &&
-                     ((call->command->flags & COMMAND_ADMIN) || call->command->first_key == 0);
-    if (call->admitted && !x->hooks.admit(x->hooks.arg, call, again)) {
+    call->session->audit_checked = false;
+    call->audit_checked = x->hooks.audit_check != NULL &&
+                          ((call->command->flags & COMMAND_ADMIN) || call->command->first_key == 0);
+    if (call->audit_checked && !x->hooks.audit_check(x->hooks.arg, call, again)) {
         reject(x, call, prepared->command, prepared);
         return;
     }
     run_authorized(x, call, prepared);
-    if (call->admitted && reply->bytes > before && reply->at[before] == '-')
+    if (call->audit_checked && reply->bytes > before && reply->at[before] == '-')
         x->hooks.failed(x->hooks.arg, call,
                         slice_of(reply->at + before + 1, reply->bytes - before - 1));
 }
@@ -473,7 +474,8 @@ static __attribute__((noinline)) void run_administrative(struct executor *x, str
 static __attribute__((noinline)) bool is_unauthorized(struct executor *x, struct call *call,
                                                       struct prepared *prepared)
 {
-    enum execute_way action = x->hooks.judge ? x->hooks.judge(x->hooks.arg, call) : EXECUTE_NOW;
+    enum execute_action action =
+        x->hooks.authorize ? x->hooks.authorize(x->hooks.arg, call) : EXECUTE_NOW;
 
     if (action == EXECUTE_TAKEN) reject(x, call, call->command, prepared);
     return action != EXECUTE_NOW;
@@ -501,10 +503,11 @@ static void run_item(struct executor *x, struct call *call, struct prepared *pre
     session->reply_skip_next = false;
     reply->proto = session->proto;
     if (!validate_call(call)) reject(x, call, def, prepared);
-    else if (__builtin_expect(batch_ns >= session->unjudged_until_ns, 0) &&
+    else if (__builtin_expect(batch_ns >= session->authorize_from_ns, 0) &&
              is_unauthorized(x, call, prepared))
         prepared->not_run = true;
-    else if (__builtin_expect(METRIC_READ(x->attention), 0) && is_intercepted(x, call, prepared))
+    else if (__builtin_expect(METRIC_READ(x->intercept_mask), 0) &&
+             is_intercepted(x, call, prepared))
         prepared->not_run = true;
     else if (__builtin_expect(call->command->flags & (COMMAND_ADMIN | COMMAND_ALL_KEYS), 0))
         run_administrative(x, call, prepared);

@@ -8,7 +8,7 @@
 #ifndef CORE_COMMAND_EXECUTE_H
 #define CORE_COMMAND_EXECUTE_H
 
-#include "core/command/allowance.h"
+#include "core/command/build_quota.h"
 #include "core/command/command.h"
 #include "core/command/session.h"
 
@@ -37,7 +37,7 @@ struct error_stats {
 };
 
 /* This enum is the result of a hook that determines how a command proceeds. */
-enum execute_way {
+enum execute_action {
     EXECUTE_NOW,   /* The executor runs the command now. */
     EXECUTE_TAKEN, /* The hook has taken over the command and its reply. */
     EXECUTE_HOLD   /* The command must wait until the session's pending requests have finished. */
@@ -55,7 +55,7 @@ struct execute_hooks {
      * an EXEC that contains a write, or a read while the session has pending requests or
      * executor.propose_reads is set. `key` is the key of a single-key command, and NULL
      * otherwise. */
-    enum execute_way (*propose)(void *arg, struct call *call, const struct store_key *key);
+    enum execute_action (*propose)(void *arg, struct call *call, const struct store_key *key);
     /* hold() saves the command, which may not be validated yet, and executes it after the session's
      * pending requests have finished. */
     void (*hold)(void *arg, struct call *call);
@@ -65,11 +65,11 @@ struct execute_hooks {
     /* authorize() checks the ACL permissions for a validated command. It is called once the time
      * session.authorize_from_ns has been reached. EXECUTE_TAKEN means that the command was denied
      * and the error reply is written. EXECUTE_HOLD means that the command was passed to hold(). */
-    enum execute_way (*judge)(void *arg, struct call *call);
+    enum execute_action (*authorize)(void *arg, struct call *call);
     /* intercept() is called while executor.intercept_mask is not 0. It receives each validated
      * command before the command is queued, run or proposed. If it returns false, the command is
      * rejected if the hook wrote an error reply, and is held otherwise. */
-    bool (*attend)(void *arg, struct call *call);
+    bool (*intercept)(void *arg, struct call *call);
     /* nested() is called under the same condition, before each command that EXEC or a script
      * runs. */
     void (*nested)(void *arg, const struct call *call);
@@ -80,7 +80,7 @@ struct execute_hooks {
     /* audit_check() receives a command that may be administrative, before the command is queued,
      * run or proposed. It returns false after writing an error reply to refuse the command. `again`
      * is true if the command passed this check earlier and was then held. */
-    bool (*admit)(void *arg, struct call *call, bool again);
+    bool (*audit_check)(void *arg, struct call *call, bool again);
     /* failed() reports that such a command, or any command of an unauthenticated client, was
      * immediately answered with the given error. */
     void (*failed)(void *arg, const struct call *call, struct slice error);
@@ -117,11 +117,11 @@ struct executor {
     uint32_t loading;
     /* An atomic bit mask that modules set. While it is not 0, every command goes through
      * hooks.intercept. */
-    uint32_t attention;
+    uint32_t intercept_mask;
     struct store_key *keys; /* A reusable array that executor_keys() grows. */
-    uint32_t keys_room;
-    uint32_t n_untimed;         /* The number of commands applied since apply_ns was measured. */
-    struct allowance allowance; /* The memory quota of the log entry that is being applied. */
+    uint32_t keys_capacity;
+    uint32_t n_untimed;       /* The number of commands applied since apply_ns was measured. */
+    struct build_quota quota; /* The memory quota of the log entry that is being applied. */
     struct script_buffers *script;
     bool error_is_counted; /* The next error reply repeats that of a nested command. */
     struct error_stats errors;

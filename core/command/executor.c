@@ -19,11 +19,11 @@ int executor_open(struct executor *x, struct store *store, struct error *error)
 
 bool executor_keys(struct executor *x, uint32_t n)
 {
-    if (n <= x->keys_room) return true;
+    if (n <= x->keys_capacity) return true;
     void *to = mem_realloc(MEM_BUFFER, x->keys, n * sizeof *x->keys);
     if (to == NULL) return false;
     x->keys = to;
-    x->keys_room = n;
+    x->keys_capacity = n;
     return true;
 }
 
@@ -37,5 +37,5 @@ void executor_close(struct executor *x)
     x->script = NULL;
     x->stats = NULL;
     x->keys = NULL;
-    x->keys_room = 0;
+    x->keys_capacity = 0;
 }

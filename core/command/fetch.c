@@ -16,7 +16,7 @@ static bool takes_string_options(const struct command *command)
 {
     const uint32_t shape = LOOM_CMD_PAIRS | LOOM_CMD_AT_OPTION;
 
-    return command->door != NULL && (command->door->flags & shape) == shape &&
+    return command->api_def != NULL && (command->api_def->flags & shape) == shape &&
            command->first_key == command->last_key;
 }
 
@@ -31,14 +31,14 @@ static bool ignores_values(const struct command *command, uint32_t argc, const s
 static void fetch_keys(struct fetching *f, const struct command *command, uint32_t argc,
                        const struct slice *argv, uint8_t db)
 {
-    struct key_places positions;
+    struct key_positions positions;
     struct store_key key;
 
     if (command->first_key == 0 || ignores_values(command, argc, argv) ||
-        !command_key_places(command, argc, argv, &positions))
+        !command_key_positions(command, argc, argv, &positions))
         return;
     for (uint32_t i = 0; i < positions.n && f->budget_bytes > 0; i++) {
-        struct slice name = argv[key_places_at(&positions, i)];
+        struct slice name = argv[key_positions_at(&positions, i)];
 
         if (name.bytes > STORE_KEY_MAX) continue;
         store_key_make(f->store, name, db, &key);
@@ -58,7 +58,7 @@ struct fetched fetch_call(const struct call *call)
         fetch_keys(&f, call->command, call->argc, call->argv, session->db);
     else if (slice_is(call->argv[0], "exec"))
         for (const struct queued *q = session->transaction->first; q != NULL; q = q->next)
-            if (!q->said) fetch_keys(&f, q->command, q->argc, q->argv, session->db);
+            if (!q->has_reply) fetch_keys(&f, q->command, q->argc, q->argv, session->db);
     return f.fetched;
 }
 

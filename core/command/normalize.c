@@ -61,11 +61,11 @@ static int normalize_options(struct call *call, struct normalized *n, uint32_t f
 static int normalize_pairs(struct call *call, struct normalized *n, const struct command *def,
                            uint32_t name)
 {
-    struct key_places keys;
+    struct key_positions keys;
 
-    command_key_places(def, call->argc - name, call->argv + name, &keys);
+    command_key_positions(def, call->argc - name, call->argv + name, &keys);
     if (keys.n == 0) return 0;
-    return normalize_options(call, n, name + key_places_at(&keys, keys.n - 1) + 2);
+    return normalize_options(call, n, name + key_positions_at(&keys, keys.n - 1) + 2);
 }
 
 /* normalize_api_command() converts the time argument of a command that uses the plugin API. The
@@ -73,7 +73,7 @@ static int normalize_pairs(struct call *call, struct normalized *n, const struct
 static int normalize_api_command(struct call *call, struct normalized *n, const struct command *def,
                                  uint32_t key)
 {
-    uint32_t flags = def->door->flags;
+    uint32_t flags = def->api_def->flags;
 
     if (flags & LOOM_CMD_AT_S) return normalize_time(call, n, key + 1, 1000);
     if (flags & LOOM_CMD_AT_MS) return normalize_time(call, n, key + 1, 1);
@@ -96,7 +96,7 @@ int normalize_begin(struct call *call, struct normalized *n)
     const struct command *def = key == 1 ? call->command : command_find(call->argv[key - 1]);
 
     if (def == NULL) return 0;
-    if (def->door != NULL) return normalize_api_command(call, n, def, key);
+    if (def->api_def != NULL) return normalize_api_command(call, n, def, key);
     if (def->normalize == NULL || def->first_key != 1 || def->key_groups != NULL) return 0;
     return def->normalize(call, n);
 }

@@ -8,7 +8,7 @@
 void session_init(struct session *session, uint64_t id)
 {
     *session = (struct session){
-        .id = id, .unjudged_until_ns = UINT64_MAX, .proto = 2, .last_command = UINT16_MAX};
+        .id = id, .authorize_from_ns = UINT64_MAX, .proto = 2, .last_command = UINT16_MAX};
 }
 
 void session_close(struct session *session)

@@ -8,7 +8,7 @@
 
 /* A transaction holds the queue of MULTI and the keys of WATCH. It is allocated on first use. */
 struct transaction;
-struct rights; /* Defined by the ACL plugin. */
+struct permissions; /* Defined by the ACL plugin. */
 /* A subscriber holds a client's subscriptions and undelivered messages. A module defines it. */
 struct subscriber;
 
@@ -40,10 +40,10 @@ struct session {
     char *name, *lib_name, *lib_version;
     struct subscriber *subscriber; /* NULL if the client has never subscribed. */
     /* The user's ACL permissions (borrowed). NULL means that everything is permitted. */
-    struct rights *rights;
+    struct permissions *permissions;
     /* From this time of clock_monotonic_ns() onward, the session's commands are passed to
      * hooks.authorize. */
-    uint64_t unjudged_until_ns;
+    uint64_t authorize_from_ns;
     /* With CLIENT TRACKING: the id of the client that receives the invalidation messages, or 0 for
      * this client. */
     uint64_t redirect;
@@ -66,9 +66,9 @@ struct session {
     /* True with CLIENT TRACKING. A read must then not return data older than an invalidation that
      * the client has received. */
     bool tracks;
-    bool monitors; /* True after MONITOR. */
-    bool attended; /* True if the next command was already passed to hooks.intercept. */
-    bool admitted; /* True if the next command was already passed to hooks.audit_check. */
+    bool monitors;      /* True after MONITOR. */
+    bool intercepted;   /* True if the next command was already passed to hooks.intercept. */
+    bool audit_checked; /* True if the next command was already passed to hooks.audit_check. */
     /* True if the client has sent CLUSTER or READONLY, so it can handle -MOVED. */
     bool cluster_client;
     bool readonly; /* True after READONLY: the client accepts stale reads from a follower. */
@@ -90,7 +90,7 @@ static inline bool session_is_subscribed(const struct session *session)
 /* session_is_resp2_subscriber() returns true if the client is subscribed and uses RESP2. Such a
  * client may send only a few commands, because it could not distinguish most replies from published
  * messages. */
-static inline bool session_only_listens(const struct session *session)
+static inline bool session_is_resp2_subscriber(const struct session *session)
 {
     return session->subscriber != NULL && session->proto == 2 && session_is_subscribed(session);
 }
@@ -110,6 +110,6 @@ uint32_t session_watched(const struct session *session);
 void transaction_queue(struct call *call);
 /* transaction_mark_aborted() records an error during queuing, so that EXEC replies -EXECABORT. It
  * does nothing outside MULTI. */
-void transaction_spoil(struct session *session);
+void transaction_mark_aborted(struct session *session);
 
 #endif

@@ -85,18 +85,18 @@ void stats_count_run(const struct call *call, struct slice reply_start, uint64_t
 
 /* This struct is a read position in a reply. The reply may come from another node, so its contents
  * are not trusted. */
-struct reply_place {
+struct reply_cursor {
     const struct reply *reply;
     size_t at;
     uint32_t blob; /* The index of the next blob of the reply. */
 };
 
-static struct reply_place cursor_first(const struct reply *reply)
+static struct reply_cursor cursor_first(const struct reply *reply)
 {
-    return (struct reply_place){reply, reply->start, reply->blob_start};
+    return (struct reply_cursor){reply, reply->start, reply->blob_start};
 }
 
-static struct slice cursor_rest(const struct reply_place *cursor)
+static struct slice cursor_rest(const struct reply_cursor *cursor)
 {
     if (cursor->at >= cursor->reply->bytes) return slice_of("", 0);
     return slice_of(cursor->reply->at + cursor->at, cursor->reply->bytes - cursor->at);
@@ -104,7 +104,7 @@ static struct slice cursor_rest(const struct reply_place *cursor)
 
 /* cursor_step() advances past one value or past the header of an aggregate. It returns the number
  * of values in the aggregate, or 0 for any other value. */
-static uint64_t cursor_step(struct reply_place *cursor)
+static uint64_t cursor_step(struct reply_cursor *cursor)
 {
     const struct reply *reply = cursor->reply;
     struct slice rest = cursor_rest(cursor);
@@ -133,18 +133,19 @@ static uint64_t shares_of(const struct queued *q)
 /* count_queued() counts the queued commands of a transaction. It skips commands that access no
  * data, because they ran on this node and were counted then. */
 static void count_queued(const struct call *exec, const struct transaction *t,
-                         struct reply_place *cursor, uint64_t ns)
+                         struct reply_cursor *cursor, uint64_t ns)
 {
     struct call call = *exec;
     uint64_t n_shares = 0;
 
     for (const struct queued *q = t->first; q != NULL; q = q->next)
-        if (!q->said) n_shares += shares_of(q);
+        if (!q->has_reply) n_shares += shares_of(q);
     for (const struct queued *q = t->first; q != NULL && n_shares > 0; q = q->next) {
         call.command = q->command;
         call.argc = q->argc;
         call.argv = q->argv;
-        if (!q->said) stats_count_run(&call, cursor_rest(cursor), ns * shares_of(q) / n_shares);
+        if (!q->has_reply)
+            stats_count_run(&call, cursor_rest(cursor), ns * shares_of(q) / n_shares);
         for (uint64_t n = 1; n > 0 && cursor_rest(cursor).bytes > 0; n--) n += cursor_step(cursor);
     }
 }
@@ -152,7 +153,7 @@ static void count_queued(const struct call *exec, const struct transaction *t,
 void stats_count_reply(const struct call *call, const struct transaction *t,
                        const struct reply *reply, uint64_t ns)
 {
-    struct reply_place cursor = cursor_first(reply);
+    struct reply_cursor cursor = cursor_first(reply);
 
     if (t == NULL) stats_count_run(call, cursor_rest(&cursor), ns);
     else if (!count_if_error(call->executor, call->command, cursor_rest(&cursor)) &&
@@ -162,7 +163,7 @@ void stats_count_reply(const struct call *call, const struct transaction *t,
 
 void stats_count_refusal(const struct call *call, const struct reply *reply)
 {
-    const struct reply_place cursor = cursor_first(reply);
+    const struct reply_cursor cursor = cursor_first(reply);
     struct executor *x = call->executor;
 
     if (!(call->command->flags & (COMMAND_READ | COMMAND_WRITE)))

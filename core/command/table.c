@@ -30,7 +30,7 @@ struct name {
 
 struct slot {
     struct name name;
-    uint32_t row_plus_1; /* The command's index plus 1; 0 marks a free slot. */
+    uint32_t index_plus_1; /* The command's index plus 1; 0 marks a free slot. */
 };
 
 static struct command defs[COMMANDS_MAX];
@@ -90,7 +90,7 @@ static inline struct slot *slot_of(const struct name *name)
 
     for (;; i = (i + 1) % SLOTS) {
         struct slot *slot = &slots[i];
-        if (slot->row_plus_1 == 0) return slot;
+        if (slot->index_plus_1 == 0) return slot;
         if (slot->name.head == name->head && slot->name.tail == name->tail &&
             slot->name.bytes == name->bytes)
             return slot;
@@ -157,7 +157,7 @@ const struct command *command_find(struct slice text)
 
     if (!name_load(text, &name)) return find_long_name(text);
     slot = slot_of(&name);
-    return slot->row_plus_1 != 0 ? &defs[slot->row_plus_1 - 1] : NULL;
+    return slot->index_plus_1 != 0 ? &defs[slot->index_plus_1 - 1] : NULL;
 }
 
 const struct command *command_child(const struct command *parent, struct slice name)
@@ -220,13 +220,13 @@ static uint32_t find_key_group(const struct loom_keys *group, uint32_t step, uin
     return (uint32_t)(group->half ? n / 2 : n);
 }
 
-bool command_key_places(const struct command *command, uint32_t argc, const struct slice *argv,
-                        struct key_places *ret)
+bool command_key_positions(const struct command *command, uint32_t argc, const struct slice *argv,
+                           struct key_positions *ret)
 {
     const struct loom_keys *groups = command->key_groups;
     int64_t first = command->first_key, last = command->last_key, step = command->key_step;
 
-    *ret = (struct key_places){.step = step > 0 ? (uint32_t)step : 1};
+    *ret = (struct key_positions){.step = step > 0 ? (uint32_t)step : 1};
     for (size_t i = 0; groups != NULL && i < LOOM_KEY_GROUPS && groups[i].access != 0; i++) {
         ret->runs[i].n = find_key_group(&groups[i], ret->step, argc, argv, &ret->runs[i].first);
         ret->n += ret->runs[i].n;
@@ -242,10 +242,10 @@ bool command_key_places(const struct command *command, uint32_t argc, const stru
 int command_keys(const struct command *command, uint32_t argc, const struct slice *argv,
                  uint32_t *ret, uint32_t capacity)
 {
-    struct key_places positions;
+    struct key_positions positions;
 
-    if (!command_key_places(command, argc, argv, &positions)) return -1;
+    if (!command_key_positions(command, argc, argv, &positions)) return -1;
     for (uint32_t i = 0; i < positions.n && i < capacity; i++)
-        ret[i] = key_places_at(&positions, i);
+        ret[i] = key_positions_at(&positions, i);
     return (int)positions.n;
 }

@@ -49,7 +49,7 @@ void transaction_trim(struct session *session)
     METRIC_SET(session->transaction, NULL);
 }
 
-void transaction_forget(struct transaction *t)
+void transaction_destroy(struct transaction *t)
 {
     free_queue(t);
     mem_free(MEM_CONN, t);
@@ -78,12 +78,12 @@ uint32_t session_watched(const struct session *session)
 void transaction_refuse(struct call *call)
 {
     call_error(call, "Command not allowed inside a transaction");
-    transaction_spoil(call->session);
+    transaction_mark_aborted(call->session);
 }
 
-void transaction_spoil(struct session *session)
+void transaction_mark_aborted(struct session *session)
 {
-    if (session_in_multi(session)) session->transaction->spoiled = true;
+    if (session_in_multi(session)) session->transaction->aborted = true;
 }
 
 /* ---- queueing ------------------------------------------------------------------------------- */
@@ -94,24 +94,24 @@ void transaction_spoil(struct session *session)
 static int gather_partitions(struct transaction *t, const struct call *call)
 {
     const struct command *command = call->command;
-    struct key_places positions;
+    struct key_positions positions;
 
     if (command->flags & (COMMAND_ALL_KEYS | COMMAND_OWN_LOCKS)) {
-        t->wide = true;
+        t->locks_all = true;
         if ((command->flags & COMMAND_ROUTED) && !(command->flags & COMMAND_SCRIPT))
-            t->wide_data = true;
+            t->accesses_all = true;
     }
     /* A malformed command has no keys here. It replies with a syntax error when it runs. */
-    command_key_places(command, call->argc, call->argv, &positions);
-    if (positions.n > t->keys_room) {
+    command_key_positions(command, call->argc, call->argv, &positions);
+    if (positions.n > t->keys_capacity) {
         void *keys = mem_realloc(MEM_CONN, t->keys, positions.n * sizeof *t->keys);
 
         if (keys == NULL) return LOOM_E_NOMEM;
         t->keys = keys;
-        t->keys_room = positions.n;
+        t->keys_capacity = positions.n;
     }
     for (uint32_t i = 0; i < positions.n; i++) {
-        struct slice name = call->argv[key_places_at(&positions, i)];
+        struct slice name = call->argv[key_positions_at(&positions, i)];
         uint16_t slot = hash_slot(name.at, name.bytes);
 
         if (name.bytes > STORE_KEY_MAX) return LOOM_E_INVALID;
@@ -142,7 +142,7 @@ int transaction_add(struct transaction *t, const struct call *call)
     if (q == NULL) return LOOM_E_NOMEM;
     q->next = NULL;
     q->command = call->command;
-    q->said = false;
+    q->has_reply = false;
     q->db = call->session->db;
     q->argc = call->argc;
     q->blobs = arguments_copy(call, q->argv);
@@ -163,7 +163,7 @@ void transaction_queue(struct call *call)
     /* An aborted transaction never runs, so no further commands are stored for it. */
     if ((call->command->flags & COMMAND_GROWS) && !store_can_write(call->store))
         rc = LOOM_E_NOSPACE;
-    else if (!t->spoiled) rc = over_limit(t, call) ? LOOM_E_LIMIT : transaction_add(t, call);
+    else if (!t->aborted) rc = over_limit(t, call) ? LOOM_E_LIMIT : transaction_add(t, call);
     if (rc == LOOM_E_LIMIT)
         call_error(call, "transaction is too large (the limits are %u commands and %u bytes)",
                    TRANSACTION_COMMANDS_MAX, TRANSACTION_BYTES_MAX);
@@ -171,7 +171,7 @@ void transaction_queue(struct call *call)
         call_error(call, "key is too long (the limit is %u bytes)", STORE_KEY_MAX);
     else if (rc != 0) call_failed(call, rc);
     else reply_simple(call->reply, "QUEUED");
-    if (rc != 0) transaction_spoil(call->session);
+    if (rc != 0) transaction_mark_aborted(call->session);
 }
 
 /* ---- running -------------------------------------------------------------------------------- */
@@ -197,14 +197,14 @@ static struct call queued_call(const struct call *exec, const struct queued *q)
 static void run_queued(struct call *exec, struct transaction *t, const struct queued *q)
 {
     struct call call = queued_call(exec, q);
-    struct key_places positions;
+    struct key_positions positions;
 
-    if (q->said) {
+    if (q->has_reply) {
         reply_raw(call.reply, q->argv[0].at, q->argv[0].bytes);
         return;
     }
     if (exec->applying) exec->session->db = q->db;
-    if (!command_key_places(q->command, q->argc, q->argv, &positions)) {
+    if (!command_key_positions(q->command, q->argc, q->argv, &positions)) {
         call_syntax_error(&call);
         return;
     }
@@ -212,7 +212,7 @@ static void run_queued(struct call *exec, struct transaction *t, const struct qu
     call.keys = t->keys;
     call.n_keys = positions.n;
     for (uint32_t i = 0; i < positions.n; i++)
-        store_key_make(call.store, call.argv[key_places_at(&positions, i)], call.session->db,
+        store_key_make(call.store, call.argv[key_positions_at(&positions, i)], call.session->db,
                        &t->keys[i]);
     bool freeze = exec->applying && !(q->command->flags & COMMAND_WRITE);
 
@@ -229,7 +229,7 @@ void transaction_run(struct call *exec, struct transaction *t)
     for (const struct queued *q = t->first; q != NULL; q = q->next) run_queued(exec, t, q);
 }
 
-int transaction_run_side(struct call *exec, struct transaction *t, struct queued *q)
+int transaction_run_early(struct call *exec, struct transaction *t, struct queued *q)
 {
     struct call call = queued_call(exec, q);
     struct reply side = {0};
@@ -243,13 +243,13 @@ int transaction_run_side(struct call *exec, struct transaction *t, struct queued
 
     if (text == NULL || side.failed || side.n_blobs > 0) rc = LOOM_E_NOMEM;
     else if (bytes != 0) memcpy(text, side.at + side.start, bytes);
-    q->said = true;
+    q->has_reply = true;
     q->argv[0] = slice_of(text, bytes);
     reply_free(&side);
     return rc;
 }
 
-int transaction_answer(struct transaction *t, struct queued *q, const char *error)
+int transaction_set_error(struct transaction *t, struct queued *q, const char *error)
 {
     char *text = scratch_take(&t->scratch, strlen(error) + 4);
 
@@ -259,7 +259,7 @@ int transaction_answer(struct transaction *t, struct queued *q, const char *erro
     q->argc = 1;
     /* Any command that accesses no data works as a placeholder. */
     q->command = command_find(slice_of("multi", 5));
-    q->said = true;
+    q->has_reply = true;
     q->argv[0] = slice_of(text, (size_t)sprintf(text, "-%s\r\n", error));
     return 0;
 }
@@ -272,7 +272,7 @@ static int run_unlocked(struct call *exec, struct transaction *t)
 
     if (watched_changed_now(&t->watched, exec->store, exec->now_ms)) return LOOM_E_CANCELLED;
     for (struct queued *q = t->first; rc == 0 && q != NULL; q = q->next)
-        if (q->command->flags & COMMAND_UNLOCKED) rc = transaction_run_side(exec, t, q);
+        if (q->command->flags & COMMAND_UNLOCKED) rc = transaction_run_early(exec, t, q);
     return rc;
 }
 
@@ -286,7 +286,7 @@ static void run_all(struct call *exec, struct transaction *t)
         call_failed(exec, rc);
         return;
     }
-    if (t->wide) partition_set_all(&set, exec->store);
+    if (t->locks_all) partition_set_all(&set, exec->store);
     watched_partitions(&t->watched, &set);
     partition_set_lock(&set, exec->store, exec->now_ms);
     bool changed = rc != 0 || watched_changed(&t->watched, exec->now_ms);
@@ -310,7 +310,7 @@ static void run_exec(struct call *call)
         call_error(call, "EXEC without MULTI");
         return;
     }
-    if (t->spoiled) {
+    if (t->aborted) {
         reply_error(call->reply, "EXECABORT Transaction discarded because of previous errors.");
     } else if ((t->flags & COMMAND_GROWS) && !store_can_write(call->store)) {
         reply_error(call->reply, "EXECABORT Transaction discarded because of: OOM command not "
@@ -359,23 +359,23 @@ static void run_discard(struct call *call)
 
 /* ---- command definitions -------------------------------------------------------------------- */
 
-const struct command command_rows_transaction[] = {
-    CMD_ROW("multi", run_multi, 1, COMMAND_FAST | COMMAND_LOADING | COMMAND_IN_MULTI,
+const struct command command_defs_transaction[] = {
+    CMD_DEF("multi", run_multi, 1, COMMAND_FAST | COMMAND_LOADING | COMMAND_IN_MULTI,
             "transactions", "1.2.0", "",
             "Starts a transaction: later commands are queued until EXEC or DISCARD."),
-    CMD_ROW("exec", run_exec, 1,
+    CMD_DEF("exec", run_exec, 1,
             COMMAND_LOADING | COMMAND_IN_MULTI | COMMAND_OWN_LOCKS | COMMAND_NO_SLOWLOG,
             "transactions", "1.2.0", "",
             "Executes all queued commands atomically, unless a watched key has changed."),
-    CMD_ROW("discard", run_discard, 1,
+    CMD_DEF("discard", run_discard, 1,
             COMMAND_FAST | COMMAND_LOADING | COMMAND_IN_MULTI | COMMAND_OWN_LOCKS, "transactions",
             "2.0.0", "", "Discards all queued commands and unwatches all keys."),
-    CMD_ROW("watch", transaction_run_watch, -2,
+    CMD_DEF("watch", transaction_run_watch, -2,
             COMMAND_FAST | COMMAND_LOADING | COMMAND_IN_MULTI | COMMAND_WATCHES, "transactions",
             "2.2.0", "key [key ...]",
             "Watches keys, so that the next EXEC is aborted if any of them has changed.",
             CMD_KEYS(1, -1, 1), LOOM_USES(LOOM_USE_METADATA)),
-    CMD_ROW("unwatch", transaction_run_unwatch, 1,
+    CMD_DEF("unwatch", transaction_run_unwatch, 1,
             COMMAND_FAST | COMMAND_LOADING | COMMAND_OWN_LOCKS, "transactions", "2.2.0", "",
             "Stops watching all keys."),
     {.name = NULL},

@@ -27,7 +27,7 @@ struct queued {
     uint32_t argc;
     /* The command's database, for use after the transaction is detached from its session. */
     uint8_t db;
-    bool said; /* True if the command has already run. argv[0] then holds its reply. */
+    bool has_reply; /* True if the command has already run. argv[0] then holds its reply. */
     struct slice argv[];
 };
 
@@ -36,7 +36,7 @@ struct queued {
 enum watched_kind {
     WATCHED_LOCAL, /* The version is that of this node's struct watch. */
     /* There is no version yet, because the WATCH is still going through the Raft log. */
-    WATCHED_ASKED,
+    WATCHED_PENDING,
     WATCHED_LOGGED /* The version comes from the Raft log (store/versions.h). */
 };
 
@@ -53,28 +53,28 @@ struct watched {
 /* This hash table holds the watched keys, with open addressing by the key's hash. A key that is
  * watched twice has only one slot. */
 struct watched_set {
-    struct watched *places;
+    struct watched *slots;
     /* The number of keys and of slots. The capacity is 0 or a power of two, and at most half of it
      * is used. */
-    uint32_t n, room;
+    uint32_t n, capacity;
     uint64_t name_bytes;
 };
 
 /* This struct is a watched key as it is stored in a log entry. A 64-bit fingerprint represents the
  * key's state at the time of WATCH. */
-struct watched_print {
+struct watched_fingerprint {
     struct slice key;
-    uint64_t print;
+    uint64_t fingerprint;
     uint8_t db;      /* The logical database number. */
     bool by_version; /* True if the fingerprint is a version from the Raft log. */
 };
 
 struct transaction {
     bool in_multi;
-    bool spoiled; /* True after an error during queuing. EXEC then replies -EXECABORT. */
-    bool wide;    /* True if some command needs the locks of all partitions. */
+    bool aborted;   /* True after an error during queuing. EXEC then replies -EXECABORT. */
+    bool locks_all; /* True if some command needs the locks of all partitions. */
     /* True if such a command also accesses data, like FLUSHALL and unlike UNWATCH. */
-    bool wide_data;
+    bool accesses_all;
     /* For ACL checks: the database of the last queued SELECT plus 1, or 0 if there was none. */
     uint8_t selected;
     uint32_t flags; /* The union of the flags of all queued commands. */
@@ -86,11 +86,11 @@ struct transaction {
     /* This array has space for the keys of the command with the most keys, so that EXEC allocates
      * no memory. */
     struct store_key *keys;
-    uint32_t keys_room;
+    uint32_t keys_capacity;
     struct watched_set watched;
     /* These fingerprints replace `watched` once the transaction has been submitted to the log. */
-    struct watched_print *prints;
-    uint32_t n_prints;
+    struct watched_fingerprint *fingerprints;
+    uint32_t n_fingerprints;
 };
 
 /* ---- transaction.c -------------------------------------------------------------------------- */
@@ -116,13 +116,13 @@ void transaction_run(struct call *exec, struct transaction *t);
 /* transaction_run_early() runs the queued command q now, before the others and with no lock held.
  * It saves the reply, which transaction_run() later writes at the command's position. It returns 0
  * or LOOM_E_NOMEM. */
-int transaction_run_side(struct call *exec, struct transaction *t, struct queued *q);
+int transaction_run_early(struct call *exec, struct transaction *t, struct queued *q);
 /* transaction_set_error() makes `error` the reply of the queued command q, which then does not run.
  * The text must begin with the error code. The function returns 0 or LOOM_E_NOMEM. */
-int transaction_answer(struct transaction *t, struct queued *q, const char *error);
+int transaction_set_error(struct transaction *t, struct queued *q, const char *error);
 /* transaction_destroy() frees a transaction, including its queue and its fingerprints. Its watches
  * must already be released. */
-void transaction_forget(struct transaction *t);
+void transaction_destroy(struct transaction *t);
 /* transaction_free() discards the session's queue and unwatches its keys. The calling thread must
  * not hold a partition lock. */
 void transaction_free(struct session *session);
@@ -144,11 +144,11 @@ void watched_clear(struct watched_set *set, uint64_t now_ms, bool locked);
 /* transaction_watch_begin() is called before a WATCH is submitted to a cluster's Raft log. The
  * session watches the keys from then on. The function briefly locks partitions. On failure, it
  * writes an error reply and returns false. */
-bool transaction_watch_ask(struct call *call);
+bool transaction_watch_begin(struct call *call);
 /* transaction_watch_complete() records the version of the keys when that WATCH completes.
  * VERSIONS_NEVER means that it failed. The next EXEC is then aborted, because a pipelining client
  * may already have sent it. */
-void transaction_watch_answer(struct session *session, uint64_t version);
+void transaction_watch_complete(struct session *session, uint64_t version);
 
 /* These functions implement WATCH and UNWATCH. */
 void transaction_run_watch(struct call *call);

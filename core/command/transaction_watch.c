@@ -11,24 +11,24 @@
  * inserted. */
 static struct watched *watched_slot(const struct watched_set *set, const struct watch *watch)
 {
-    uint32_t i = (uint32_t)watch_hash(watch) & (set->room - 1);
+    uint32_t i = (uint32_t)watch_hash(watch) & (set->capacity - 1);
 
-    while (set->places[i].watch != NULL && set->places[i].watch != watch)
-        i = (i + 1) & (set->room - 1);
-    return &set->places[i];
+    while (set->slots[i].watch != NULL && set->slots[i].watch != watch)
+        i = (i + 1) & (set->capacity - 1);
+    return &set->slots[i];
 }
 
 static bool watched_reserve(struct watched_set *set)
 {
     struct watched_set to = *set;
 
-    if (2 * (set->n + 1) <= set->room) return true;
-    to.room = set->room != 0 ? set->room * 2 : SLOTS_MIN;
-    to.places = mem_zalloc(MEM_CONN, to.room * sizeof *to.places);
-    if (to.places == NULL) return false;
-    for (uint32_t i = 0; i < set->room; i++)
-        if (set->places[i].watch != NULL) *watched_slot(&to, set->places[i].watch) = set->places[i];
-    mem_free(MEM_CONN, set->places);
+    if (2 * (set->n + 1) <= set->capacity) return true;
+    to.capacity = set->capacity != 0 ? set->capacity * 2 : SLOTS_MIN;
+    to.slots = mem_zalloc(MEM_CONN, to.capacity * sizeof *to.slots);
+    if (to.slots == NULL) return false;
+    for (uint32_t i = 0; i < set->capacity; i++)
+        if (set->slots[i].watch != NULL) *watched_slot(&to, set->slots[i].watch) = set->slots[i];
+    mem_free(MEM_CONN, set->slots);
     *set = to;
     return true;
 }
@@ -67,8 +67,8 @@ static int watched_add(struct watched_set *set, const struct store_key *key, str
 
 bool watched_changed(const struct watched_set *set, uint64_t now_ms)
 {
-    for (uint32_t i = 0; i < set->room; i++) {
-        const struct watched *w = &set->places[i];
+    for (uint32_t i = 0; i < set->capacity; i++) {
+        const struct watched *w = &set->slots[i];
 
         if (w->watch == NULL) continue;
         if (w->kind == WATCHED_LOCAL ? w->version != watch_version(w->watch)
@@ -81,8 +81,8 @@ bool watched_changed(const struct watched_set *set, uint64_t now_ms)
 
 void watched_partitions(const struct watched_set *set, struct partition_set *ret)
 {
-    for (uint32_t i = 0; i < set->room; i++)
-        if (set->places[i].watch != NULL) partition_set_add(ret, set->places[i].partition->index);
+    for (uint32_t i = 0; i < set->capacity; i++)
+        if (set->slots[i].watch != NULL) partition_set_add(ret, set->slots[i].partition->index);
 }
 
 bool watched_changed_now(const struct watched_set *set, struct store *store, uint64_t now_ms)
@@ -99,15 +99,15 @@ bool watched_changed_now(const struct watched_set *set, struct store *store, uin
 
 void watched_clear(struct watched_set *set, uint64_t now_ms, bool locked)
 {
-    for (uint32_t i = 0; i < set->room; i++) {
-        struct watched *w = &set->places[i];
+    for (uint32_t i = 0; i < set->capacity; i++) {
+        struct watched *w = &set->slots[i];
 
         if (w->watch == NULL) continue;
         if (!locked) partition_lock(w->partition, now_ms);
         partition_unwatch(w->partition, w->watch);
         if (!locked) partition_unlock(w->partition);
     }
-    mem_free(MEM_CONN, set->places);
+    mem_free(MEM_CONN, set->slots);
     *set = (struct watched_set){0};
 }
 
@@ -145,16 +145,16 @@ static bool watch_keys(struct call *call, enum watched_kind kind)
     return rc == 0;
 }
 
-bool transaction_watch_ask(struct call *call) { return watch_keys(call, WATCHED_ASKED); }
+bool transaction_watch_begin(struct call *call) { return watch_keys(call, WATCHED_PENDING); }
 
-void transaction_watch_answer(struct session *session, uint64_t version)
+void transaction_watch_complete(struct session *session, uint64_t version)
 {
     const struct transaction *t = session->transaction;
 
-    for (uint32_t i = 0; t != NULL && i < t->watched.room; i++) {
-        struct watched *w = &t->watched.places[i];
+    for (uint32_t i = 0; t != NULL && i < t->watched.capacity; i++) {
+        struct watched *w = &t->watched.slots[i];
 
-        if (w->watch == NULL || w->kind != WATCHED_ASKED) continue;
+        if (w->watch == NULL || w->kind != WATCHED_PENDING) continue;
         w->kind = WATCHED_LOGGED;
         w->version = version;
     }

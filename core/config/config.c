@@ -12,7 +12,7 @@
 void config_lock(struct config *config) { pthread_mutex_lock(&config->state->lock); }
 void config_unlock(struct config *config) { pthread_mutex_unlock(&config->state->lock); }
 const char *config_file(const struct config *config) { return config->state->sources.file; }
-const char *config_folder(const struct config *config) { return config->state->folder; }
+const char *config_working_dir(const struct config *config) { return config->state->working_dir; }
 
 void config_on_change(struct config *config,
                       int (*on_change)(void *arg, const struct config_key *key,
@@ -31,10 +31,10 @@ void config_get_plain(const struct config *config, const struct config_key *key,
 {
     (void)config;
     switch (key->value.type) {
-    case LOOM_OPT_BOOL: strcpy(ret, key->value.as.truth ? "yes" : "no"); break;
+    case LOOM_OPT_BOOL: strcpy(ret, key->value.as.boolean ? "yes" : "no"); break;
     case OPTION_US: snprintf(ret, OPTION_TEXT_MAX, "%" PRId64, key->value.as.us); break;
     case LOOM_OPT_SIZE:
-    case LOOM_OPT_MS: snprintf(ret, OPTION_TEXT_MAX, "%" PRIu64, key->value.as.whole); break;
+    case LOOM_OPT_MS: snprintf(ret, OPTION_TEXT_MAX, "%" PRIu64, key->value.as.integer); break;
     default: snprintf(ret, OPTION_TEXT_MAX, "%s", key->text);
     }
 }
@@ -50,7 +50,7 @@ static bool config_name_matches(struct glob *glob, const char *name)
  * requirepass, which Redis shows too. */
 static bool is_hidden(const struct config_key *key)
 {
-    return key->row.secret && *key->text != '\0' && strcmp(key->name, "server.requirepass") != 0;
+    return key->def.secret && *key->text != '\0' && strcmp(key->name, "server.requirepass") != 0;
 }
 
 int config_get(struct config *config, struct slice glob,
@@ -68,11 +68,11 @@ int config_get(struct config *config, struct slice glob,
             each(arg, key->name, is_hidden(key) ? HIDDEN : key->text);
     }
     for (const struct config_key *key = first; key < end; key++) {
-        const char *const names[] = {key->row.redis, key->row.redis_before};
+        const char *const names[] = {key->def.redis, key->def.redis_old_name};
 
         for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
             if (!config_name_matches(wanted, names[i])) continue;
-            (key->row.get ? key->row.get : config_get_plain)(config, key, value);
+            (key->def.get ? key->def.get : config_get_plain)(config, key, value);
             each(arg, names[i], is_hidden(key) ? HIDDEN : value);
         }
     }
@@ -86,8 +86,8 @@ int config_get(struct config *config, struct slice glob,
 /* The changes of one CONFIG SET command. pair_of maps each change to the index of its name-value
  * pair. */
 struct config_batch {
-    struct config_change changes[CONFIG_ROWS_MAX];
-    size_t pair_of[CONFIG_ROWS_MAX], n;
+    struct config_change changes[CONFIG_DEFS_MAX];
+    size_t pair_of[CONFIG_DEFS_MAX], n;
 };
 
 /* config_translate() converts a Redis name and value to a LoomCache key and value. It leaves
@@ -100,8 +100,9 @@ static int config_translate(const struct config *config, const char *name, const
 
     for (size_t i = 0; i < config->state->n_keys; i++) {
         struct config_key *key = &config->state->keys[i];
-        const struct config_row *def = &key->row;
-        bool is_old_name = def->redis_before != NULL && strcasecmp(def->redis_before, name) == 0;
+        const struct config_def *def = &key->def;
+        bool is_old_name =
+            def->redis_old_name != NULL && strcasecmp(def->redis_old_name, name) == 0;
 
         if (!is_old_name && (def->redis == NULL || strcasecmp(def->redis, name) != 0)) continue;
         if (def->get == NULL || (def->set && (def->settable == NULL || def->settable(config)))) {
@@ -109,7 +110,7 @@ static int config_translate(const struct config *config, const char *name, const
             return def->set ? def->set(value, ret, error) : 0;
         }
         def->get(config, key, ret->text);
-        if (def->advice || strcasecmp(ret->text, value) == 0) return 0;
+        if (def->ignores_set || strcasecmp(ret->text, value) == 0) return 0;
         return error_set(error, LOOM_E_CONFIG,
                          "this setting is \"%s\" and cannot be changed at run time",
                          PRINTABLE(64, ret->text));
@@ -117,8 +118,8 @@ static int config_translate(const struct config *config, const char *name, const
     for (size_t i = 0; i < config->state->n_keys; i++) {
         const struct config_key *key = &config->state->keys[i];
         bytes_suggest(name, key->name, suggestion, sizeof suggestion);
-        if (key->row.redis != NULL)
-            bytes_suggest(name, key->row.redis, suggestion, sizeof suggestion);
+        if (key->def.redis != NULL)
+            bytes_suggest(name, key->def.redis, suggestion, sizeof suggestion);
     }
     return error_set(error, LOOM_E_UNSUPPORTED, "unknown setting '%s'%s%s%s", PRINTABLE(64, name),
                      DID_YOU_MEAN(suggestion));
@@ -129,12 +130,12 @@ static int config_translate(const struct config *config, const char *name, const
 static int config_encode(const struct config *config, const char *name, struct slice bytes,
                          char ret[OPTION_TEXT_MAX], struct error *error)
 {
-    for (size_t i = 0; i < config->state->n_rows; i++) {
+    for (size_t i = 0; i < config->state->n_defs; i++) {
         const struct config_key *key = &config->state->keys[i];
         bool is_named = strcasecmp(key->name, name) == 0 ||
-                        (key->row.redis != NULL && strcasecmp(key->row.redis, name) == 0);
+                        (key->def.redis != NULL && strcasecmp(key->def.redis, name) == 0);
 
-        if (is_named && key->row.spell != NULL && key->row.spell(bytes, ret)) return 0;
+        if (is_named && key->def.encode != NULL && key->def.encode(bytes, ret)) return 0;
     }
     if (bytes.bytes >= OPTION_TEXT_MAX || memchr(bytes.at, '\0', bytes.bytes))
         return error_set(error, LOOM_E_CONFIG, "expected text of at most %d bytes without NUL",
@@ -166,7 +167,7 @@ static int config_batch_add(const struct config *config, struct config_batch *ba
         rc = error_set(error, LOOM_E_CONFIG,
                        "[%s] %s cannot be changed at run time. Set it in the configuration file "
                        "and restart the node",
-                       key->row.section, key->row.option.key);
+                       key->def.section, key->def.option.key);
     for (size_t i = 0; i < batch->n && rc == 0; i++)
         if (batch->changes[i].key == key)
             rc = error_set(error, LOOM_E_CONFIG, "the same setting is given twice");

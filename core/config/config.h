@@ -56,22 +56,22 @@ struct config {
         const char *requirepass; /* Live. It is "" if there is no password. */
         bool persistence_enabled;
         uint32_t databases;
-        uint32_t max_clients;             /* Live. */
-        uint64_t query_buffer_max_bytes;  /* Live. */
-        uint64_t bulk_max_bytes;          /* Live. */
-        uint32_t args_max;                /* Live. */
-        uint64_t inline_max_bytes;        /* Live. */
-        uint64_t output_buffer_max_bytes; /* Live. */
-        uint32_t turn_grace_ms;           /* Live. */
-        uint32_t turn_max_ms;             /* Live. */
-        uint32_t idle_timeout_ms;         /* Live. 0 disables the timeout. */
+        uint32_t max_clients;               /* Live. */
+        uint64_t query_buffer_max_bytes;    /* Live. */
+        uint64_t bulk_max_bytes;            /* Live. */
+        uint32_t args_max;                  /* Live. */
+        uint64_t inline_max_bytes;          /* Live. */
+        uint64_t output_buffer_max_bytes;   /* Live. */
+        uint32_t blocked_priority_grace_ms; /* Live. */
+        uint32_t blocked_priority_max_ms;   /* Live. */
+        uint32_t idle_timeout_ms;           /* Live. 0 disables the timeout. */
         /* Live, but a change affects only new connections. 0 disables keepalive. */
         uint32_t tcp_keepalive_ms;
         uint32_t backlog;
         uint32_t login_timeout_ms;    /* Live. 0 disables the timeout. */
         const char *admin_socket;     /* The socket's path, or "" for none. */
         uint32_t admin_socket_access; /* An enum config_access. */
-        bool admin_socket_only, confine;
+        bool admin_socket_only, sandbox;
     } server;
     struct {
         const char *backend;
@@ -268,6 +268,6 @@ int config_reload(struct config *config,
 /* config_file() returns the path of the configuration file, or NULL if there is none. */
 const char *config_file(const struct config *config);
 /* config_working_dir() returns the working directory at startup. */
-const char *config_folder(const struct config *config);
+const char *config_working_dir(const struct config *config);
 
 #endif

@@ -50,13 +50,13 @@ int config_load_bundled(struct config *config, struct error *error)
                             error);
 
     if (rc != 0 && disable != NULL)
-        option_wrap(error, disable->place, disable->section, disable->key, disable->value);
+        option_wrap(error, disable->location, disable->section, disable->key, disable->value);
     if (rc == 0) rc = bundled_load(plugins_setting(config, "path"), error);
     BUNDLED_EACH (entry) {
         const char *rest = bundled_is_left_out(entry) ? entry->settings : "";
 
         while (rc == 0 && next_fixed_setting(&rest, name, &value))
-            if (strcmp(config_find(config, name)->row.option.preset, value) != 0)
+            if (strcmp(config_find(config, name)->def.option.preset, value) != 0)
                 rc = config_imply(config, name, value, "[plugins] disable", error);
     }
     return rc;
@@ -73,7 +73,7 @@ int config_check_fixed_settings(const struct config *config, struct error *error
             if (strcmp(config_find(config, name)->text, value) == 0) continue;
             int rc = refuse_setting(entry, error);
 
-            return config->state->is_loaded ? rc : config_blame(config, name, rc, error);
+            return config->state->is_loaded ? rc : config_wrap_error(config, name, rc, error);
         }
     }
     return 0;
@@ -107,7 +107,7 @@ int config_check_disabled_entry(const struct config *config, const struct ini_en
     refuse_setting(owner, error);
     /* The message omits the value, because only the disabled plugin defines whether it is a
      * secret. */
-    return error_wrap(error, "%.200s: [%s] %s", entry->place, PRINTABLE(64, entry->section),
+    return error_wrap(error, "%.200s: [%s] %s", entry->location, PRINTABLE(64, entry->section),
                       PRINTABLE(64, entry->key));
 }
 

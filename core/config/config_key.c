@@ -35,7 +35,7 @@ int config_no_memory(struct error *error)
     return error_set(error, LOOM_E_NOMEM, "cannot load the configuration: out of memory");
 }
 
-int config_row_parse(const struct config_row *def, const char *text, struct option_value *ret,
+int config_def_parse(const struct config_def *def, const char *text, struct option_value *ret,
                      struct error *error)
 {
     int rc = option_parse(&def->option, text, ret, error);
@@ -50,7 +50,7 @@ int config_stage(struct config_key *key, const char *text, struct config_change 
 {
     struct option_value value = {0};
     char canonical[OPTION_TEXT_MAX], *copy;
-    int rc = config_row_parse(&key->row, text, &value, error);
+    int rc = config_def_parse(&key->def, text, &value, error);
 
     if (rc != 0) return rc;
     copy = mem_strdup(MEM_CONFIG, option_format(&value, canonical, sizeof canonical));
@@ -67,14 +67,14 @@ void config_swap(struct config_change *change)
 
     key->value = change->value;
     key->text = change->text;
-    if (key->values != NULL) option_store(&key->row.option, key->values, &key->value);
+    if (key->values != NULL) option_store(&key->def.option, key->values, &key->value);
     *change = previous;
 }
 
 bool config_is_live(const struct config *config, const struct config_key *key)
 {
-    if (key->plugin == NULL) return key->row.apply != NULL;
-    return (key->row.option.flags & LOOM_LIVE) || !config_uses(config, key->plugin);
+    if (key->plugin == NULL) return key->def.apply != NULL;
+    return (key->def.option.flags & LOOM_LIVE) || !config_uses(config, key->plugin);
 }
 
 int config_verify(struct config *config, struct config_change *changes, size_t n,
@@ -95,7 +95,7 @@ static int config_notify_change(const struct config_state *state,
                                 const struct config_change *change, struct error *error)
 {
     if (state->on_change == NULL) return 0;
-    if (option_equal(&change->value, &change->key->value) && !change->key->row.always_applied)
+    if (option_equal(&change->value, &change->key->value) && !change->key->def.always_applied)
         return 0;
     return state->on_change(state->arg, change->key, error);
 }
@@ -104,7 +104,7 @@ int config_commit(struct config *config, struct config_change *changes, size_t n
                   enum config_origin origin, size_t *ret_at, struct error *error)
 {
     int rc = config_verify(config, changes, n, error);
-    enum config_origin old_origins[CONFIG_ROWS_MAX];
+    enum config_origin old_origins[CONFIG_DEFS_MAX];
     size_t n_notified = 0;
 
     *ret_at = n - 1;

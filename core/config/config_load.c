@@ -24,13 +24,13 @@ void config_warn(struct config *config, const char *format, ...)
 /* --- keys ------------------------------------------------------------------------------------- */
 
 struct config_key *config_insert_key(struct config_state *state, size_t at,
-                                     const struct config_row *def)
+                                     const struct config_def *def)
 {
     struct config_key *keys = state->keys;
 
     if (state->n_keys == CONFIG_KEYS_MAX) return NULL;
     memmove(&keys[at + 1], &keys[at], (state->n_keys++ - at) * sizeof *keys);
-    keys[at] = (struct config_key){.row = *def};
+    keys[at] = (struct config_key){.def = *def};
     if (def->section != NULL)
         snprintf(keys[at].name, sizeof keys[at].name, "%s.%s", def->section, def->option.key);
     return &keys[at];
@@ -40,7 +40,7 @@ void config_drop_key(struct config_state *state)
 {
     struct config_key *key = &state->keys[--state->n_keys];
 
-    if (key->row.secret && key->text != NULL) explicit_bzero(key->text, strlen(key->text));
+    if (key->def.secret && key->text != NULL) explicit_bzero(key->text, strlen(key->text));
     mem_free(MEM_CONFIG, key->text);
     mem_free(MEM_CONFIG, key->loaded);
 }
@@ -54,28 +54,28 @@ int config_add_table(struct config *config, const struct config_table *table, st
     LOOM_ASSERT(state->n_tables < CONFIG_TABLES_MAX);
     state->tables[state->n_tables] = table;
     state->values[state->n_tables++] = values;
-    for (const struct config_row *def = table->rows; def->section != NULL; def++) {
+    for (const struct config_def *def = table->defs; def->section != NULL; def++) {
         /* Insert the key after the last key of its section. Several tables may share a section. */
-        size_t at = state->n_rows;
-        for (size_t i = 0; i < state->n_rows; i++)
-            if (strcmp(state->keys[i].row.section, def->section) == 0) at = i + 1;
+        size_t at = state->n_defs;
+        for (size_t i = 0; i < state->n_defs; i++)
+            if (strcmp(state->keys[i].def.section, def->section) == 0) at = i + 1;
         if (config_insert_key(state, at, def) == NULL) return config_no_memory(error);
         state->keys[at].values = values;
-        state->n_rows++;
+        state->n_defs++;
     }
-    LOOM_ASSERT(state->n_rows <= CONFIG_ROWS_MAX);
+    LOOM_ASSERT(state->n_defs <= CONFIG_DEFS_MAX);
     return 0;
 }
 
 int config_load_key(struct config_key *key, const struct ini *sources, struct error *error)
 {
-    const char *text = config_source_text(sources, &key->row, &key->origin);
-    bool derived = *text == '\0' && key->row.if_empty != NULL;
+    const char *text = config_source_text(sources, &key->def, &key->origin);
+    bool derived = *text == '\0' && key->def.if_empty != NULL;
     char machine_default[OPTION_TEXT_MAX];
     struct config_change change = {0};
     int rc;
 
-    if (derived) key->row.if_empty(machine_default, (size_t)key->row.option.max + 1);
+    if (derived) key->def.if_empty(machine_default, (size_t)key->def.option.max + 1);
     rc = config_stage(key, derived ? machine_default : text, &change, error);
     if (rc != 0) return rc;
     config_swap(&change);
@@ -85,7 +85,7 @@ int config_load_key(struct config_key *key, const struct ini *sources, struct er
 
 /* --- read-only Redis settings, which exist only for CONFIG GET and CONFIG SET ----------------- */
 
-static bool config_add_constant(struct config_state *state, struct config_row def, const char *text)
+static bool config_add_constant(struct config_state *state, struct config_def def, const char *text)
 {
     if (def.get == NULL) def.get = config_get_plain;
     struct config_key *key = config_insert_key(state, state->n_keys, &def);
@@ -129,13 +129,13 @@ static bool config_add_constants(struct config *config)
         {"stream-node-max-entries", "100"},   {"stream-node-max-bytes", "4096"}};
     struct config_state *state = config->state;
     bool ok = config_add_constant(
-        state, (struct config_row){.redis = "maxmemory-samples", .get = get_samples}, "");
+        state, (struct config_def){.redis = "maxmemory-samples", .get = get_samples}, "");
 
     for (size_t i = 0; i < sizeof absent / sizeof *absent && ok; i++)
-        ok = config_add_constant(state, (struct config_row){.redis = absent[i]}, "no");
+        ok = config_add_constant(state, (struct config_def){.redis = absent[i]}, "no");
     for (size_t i = 0; i < sizeof ignored / sizeof *ignored && ok; i++)
-        ok = config_add_constant(state, (struct config_row){.redis = ignored[i][0], .advice = true},
-                                 ignored[i][1]);
+        ok = config_add_constant(
+            state, (struct config_def){.redis = ignored[i][0], .ignores_set = true}, ignored[i][1]);
     return ok;
 }
 
@@ -158,8 +158,8 @@ static int config_fill(struct config *config, const struct config_owner *owner,
         if (tables[i]->prepare != NULL) rc = tables[i]->prepare(config, environment, error);
 
     if (rc == 0) rc = config_read_secrets(config, &state->sources, error);
-    if (rc == 0) rc = config_check_rows(config, &state->sources, error);
-    for (size_t i = 0; i < state->n_rows && rc == 0; i++)
+    if (rc == 0) rc = config_check_entries(config, &state->sources, error);
+    for (size_t i = 0; i < state->n_defs && rc == 0; i++)
         rc = config_load_key(&state->keys[i], &state->sources, error);
     if (rc == 0) rc = config_verify(config, NULL, 0, error);
     for (size_t i = state->n_tables; i-- > 0 && rc == 0;)
@@ -187,7 +187,8 @@ int config_open(const struct config_owner *owner, const struct config_args *args
     if (config == NULL) return config_no_memory(error);
     config->state = (void *)(config + 1);
     pthread_mutex_init(&config->state->lock, NULL);
-    if (getcwd(config->state->folder, PATH_MAX) == NULL) strcpy(config->state->folder, "/");
+    if (getcwd(config->state->working_dir, PATH_MAX) == NULL)
+        strcpy(config->state->working_dir, "/");
     rc = config_fill(config, owner, args, environment ? environment : none, error);
     if (rc == 0) *ret = config;
     else config_free(config);

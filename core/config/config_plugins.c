@@ -7,7 +7,7 @@
 #include "core/base/metric.h"
 #include "core/config/config_private.h"
 #include "core/plugin/host.h"
-#include "core/plugin/trial.h"
+#include "core/plugin/preflight.h"
 
 #define VOLATILE "volatile-"
 #define ALLKEYS "allkeys-"
@@ -17,7 +17,7 @@
 static int adopt_key(struct config *config, const struct plugin *plugin, struct config_plugin *own,
                      const struct loom_option *option, struct error *error)
 {
-    const struct config_row def = {.section = plugin->section,
+    const struct config_def def = {.section = plugin->section,
                                    .option = *option,
                                    .secret = (option->flags & LOOM_SECRET) != 0};
     struct config_key *key = config_insert_key(config->state, config->state->n_keys, &def);
@@ -71,12 +71,12 @@ const struct option_setting *config_settings(const struct config *config, enum p
     for (size_t i = 0; own != NULL && i < own->n_keys; i++) {
         const struct config_key *key = &state->keys[own->first_key + i];
         const struct ini_entry *entry =
-            ini_find(&state->sources, key->row.section, key->row.option.key);
+            ini_find(&state->sources, key->def.section, key->def.option.key);
 
         if (key->origin == CONFIG_FROM_DEFAULT) continue;
         own->settings[(*ret_n)++] = (struct option_setting){
-            key->row.option.key, key->text,
-            entry != NULL && key->origin != CONFIG_FROM_CLIENT ? entry->place : "at run time"};
+            key->def.option.key, key->text,
+            entry != NULL && key->origin != CONFIG_FROM_CLIENT ? entry->location : "at run time"};
     }
     return *ret_n > 0 ? own->settings : NULL;
 }
@@ -207,7 +207,7 @@ static int validate_node_wide(const struct config *c, const struct plugin *plugi
     const struct option_setting *settings = config_settings(c, plugin->kind, plugin->name, &n);
     int rc = plugin_check(plugin, settings, n, error);
 
-    return rc != 0 || config_uses(c, plugin) ? rc : trial_run(plugin, settings, n, error);
+    return rc != 0 || config_uses(c, plugin) ? rc : preflight_run(plugin, settings, n, error);
 }
 
 int config_choose_node_wide(struct config *c, struct error *error)
@@ -234,24 +234,24 @@ int config_choose_plugins(struct config *c, struct error *error)
     char file[PATH_MAX];
     int rc = registry_create(c->plugins.path, &c->registry, error);
 
-    if (rc == LOOM_E_CONFIG) return config_blame(c, "plugins.path", rc, error);
+    if (rc == LOOM_E_CONFIG) return config_wrap_error(c, "plugins.path", rc, error);
     while (rc == 0 && option_next_word(&files, file, sizeof file))
-        rc = config_blame(c, "plugins.load", registry_load(c->registry, file, error), error);
+        rc = config_wrap_error(c, "plugins.load", registry_load(c->registry, file, error), error);
     if (rc != 0) return rc;
     if (strcmp(c->storage.backend, "memory") != 0 &&
         (rc = config_load_plugin(c, PLUGIN_STORAGE, c->storage.backend, &c->storage_plugin, error)))
-        return config_blame(c, "storage.backend", rc, error);
+        return config_wrap_error(c, "storage.backend", rc, error);
     if ((rc = config_find_policy(c, &c->eviction_plugin, &c->only_expiring, error)))
-        return config_blame(c, "eviction.policy", rc, error);
+        return config_wrap_error(c, "eviction.policy", rc, error);
     if ((rc = config_load_plugin(c, PLUGIN_DISCOVERY, c->discovery.plugin, &c->discovery_plugin,
                                  error)))
-        return config_blame(c, "discovery.plugin", rc, error);
+        return config_wrap_error(c, "discovery.plugin", rc, error);
     if ((rc = choose_list(c, PLUGIN_EXPORTER, c->exporter.plugins, CONFIG_EXPORTERS_MAX,
                           c->exporter_plugins, &c->n_exporters, error)))
-        return config_blame(c, "exporter.plugins", rc, error);
+        return config_wrap_error(c, "exporter.plugins", rc, error);
     rc = choose_list(c, PLUGIN_COMMAND, c->plugins.commands, CONFIG_COMMANDS_MAX,
                      c->command_plugins, &c->n_commands, error);
-    return config_blame(c, "plugins.commands", rc, error);
+    return config_wrap_error(c, "plugins.commands", rc, error);
 }
 
 int config_check_chosen(const struct config *config, struct error *error)

@@ -8,7 +8,7 @@
 #include "core/config/config_table.h"
 
 #define CONFIG_TABLES_MAX 48
-#define CONFIG_ROWS_MAX 256 /* The maximum number of definitions in all tables together. */
+#define CONFIG_DEFS_MAX 256 /* The maximum number of definitions in all tables together. */
 /* The maximum number of keys, including plugin options and constants. */
 #define CONFIG_KEYS_MAX 768
 
@@ -29,11 +29,11 @@ struct config_state {
      * field in a struct of values. They are the Redis names without a LoomCache equivalent,
      * followed by the options of each loaded plugin. */
     struct config_key keys[CONFIG_KEYS_MAX];
-    size_t n_keys, n_rows;
+    size_t n_keys, n_defs;
     /* The index is the plugin's index in the registry. */
     struct config_plugin *plugins[REGISTRY_PLUGINS_MAX];
     bool is_loaded;
-    char folder[PATH_MAX];
+    char working_dir[PATH_MAX];
     int (*on_change)(void *arg, const struct config_key *key, struct error *error);
     void *arg;
     struct server *server; /* The node that was passed to config_on_reload(). */
@@ -62,7 +62,7 @@ int config_check_fixed_settings(const struct config *config, struct error *error
 /* config_insert_key() inserts a new key at this index, and moves the later keys up. It returns NULL
  * if the array is full. */
 struct config_key *config_insert_key(struct config_state *state, size_t at,
-                                     const struct config_row *def);
+                                     const struct config_def *def);
 /* config_load_key() gives a key its initial value, from the sources or from its default. */
 int config_load_key(struct config_key *key, const struct ini *sources, struct error *error);
 /* config_drop_key() removes and frees the last key. */
@@ -90,7 +90,7 @@ struct config_change {
 
 /* config_def_parse() parses and validates a value. On failure it returns LOOM_E_CONFIG with a
  * message of the form "expected ...". The caller adds the source location. */
-int config_row_parse(const struct config_row *def, const char *text, struct option_value *ret,
+int config_def_parse(const struct config_def *def, const char *text, struct option_value *ret,
                      struct error *error);
 /* config_stage() parses text into a change without applying it. The caller frees ret->text. */
 int config_stage(struct config_key *key, const char *text, struct config_change *ret,
@@ -141,13 +141,14 @@ int config_read_plugin_variables(struct config *config, char *const *environment
                                  struct error *error);
 /* config_check_entries() verifies that every entry outside a plugin's section is a valid value of a
  * known setting. */
-int config_check_rows(const struct config *config, const struct ini *sources, struct error *error);
+int config_check_entries(const struct config *config, const struct ini *sources,
+                         struct error *error);
 /* config_check_plugins() loads each plugin that has a section in the sources, and validates the
  * entries of that section. */
 int config_check_plugins(const struct config *config, const struct ini *sources,
                          struct error *error);
 /* config_source_text() returns the value of a setting in the sources, or its default. */
-const char *config_source_text(const struct ini *sources, const struct config_row *def,
+const char *config_source_text(const struct ini *sources, const struct config_def *def,
                                enum config_origin *ret_origin);
 /* config_section_plugin() splits a section name such as "eviction.s3fifo". It returns the plugin's
  * name and stores its kind. It returns NULL if the section does not belong to a plugin. */

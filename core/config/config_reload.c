@@ -13,7 +13,7 @@ struct reload {
     struct config_change changes[CONFIG_KEYS_MAX];
     enum config_origin origins[CONFIG_KEYS_MAX];
     size_t n;
-    void (*said)(void *arg, enum loom_log_level level, const char *message);
+    void (*report)(void *arg, enum loom_log_level level, const char *message);
     void *arg;
 };
 
@@ -21,17 +21,17 @@ struct reload {
  * them is applied. */
 static int reload_stage(struct reload *r, struct error *error)
 {
-    struct config_change live[CONFIG_ROWS_MAX];
+    struct config_change live[CONFIG_DEFS_MAX];
     size_t n_live = 0;
 
     const struct config_state *state = r->config->state;
 
     /* Start with the plugins' keys, so that a newly selected plugin starts with its new options. */
     for (size_t i = 0; i < state->n_keys; i++) {
-        struct config_key *key = &r->config->state->keys[(state->n_rows + i) % state->n_keys];
-        if (key->row.section == NULL) continue;
+        struct config_key *key = &r->config->state->keys[(state->n_defs + i) % state->n_keys];
+        if (key->def.section == NULL) continue;
         struct config_change *change = &r->changes[r->n];
-        const char *text = config_source_text(&r->sources, &key->row, &r->origins[r->n]);
+        const char *text = config_source_text(&r->sources, &key->def, &r->origins[r->n]);
         int rc = config_stage(key, text, change, error);
         if (rc != 0) return rc;
         if (strcmp(change->text, key->loaded) == 0) {
@@ -42,7 +42,7 @@ static int reload_stage(struct reload *r, struct error *error)
             mem_free(MEM_CONFIG, change->text);
             continue;
         }
-        if (key->row.apply != NULL) live[n_live++] = *change;
+        if (key->def.apply != NULL) live[n_live++] = *change;
         r->n++;
     }
     return config_verify(r->config, live, n_live, error);
@@ -54,7 +54,7 @@ static size_t reload_span(const struct reload *r, size_t first)
 {
     size_t end = first;
 
-    while (end < r->n && r->changes[end].key->row.with_section) end++;
+    while (end < r->n && r->changes[end].key->def.with_section) end++;
     return end > first ? end - first : 1;
 }
 
@@ -79,9 +79,9 @@ static int reload_apply(struct reload *r, size_t first, size_t n, struct error *
         const char *text = level == LOOM_LOG_INFO ? key->text : changes[i].text;
 
         snprintf(message, sizeof message, "configuration reload: [%s] %s = %.200s %s%.300s",
-                 key->row.section, key->row.option.key, key->row.secret ? "***" : text, outcome,
+                 key->def.section, key->def.option.key, key->def.secret ? "***" : text, outcome,
                  why.text);
-        r->said(r->arg, level, message);
+        r->report(r->arg, level, message);
         if (level != LOOM_LOG_INFO) continue;
         char *loaded = mem_strdup(MEM_CONFIG, text);
 
@@ -102,7 +102,7 @@ int config_reload(struct config *config,
                   void *arg, struct error *error)
 {
     const struct ini *at_start = &config->state->sources;
-    struct reload r = {.config = config, .said = report, .arg = arg};
+    struct reload r = {.config = config, .report = report, .arg = arg};
     int rc;
 
     config_lock(config);
@@ -112,7 +112,7 @@ int config_reload(struct config *config,
             at_start->entries[i].line != CONFIG_SECRET_LINE)
             rc = ini_add(&r.sources, &at_start->entries[i], error);
     if (rc == 0) rc = config_read_secrets(config, &r.sources, error);
-    if (rc == 0) rc = config_check_rows(config, &r.sources, error);
+    if (rc == 0) rc = config_check_entries(config, &r.sources, error);
     if (rc == 0) rc = config_check_plugins(config, &r.sources, error);
     if (rc == 0) rc = config_adopt_plugins(config, error);
     if (rc == 0) rc = reload_stage(&r, error);

@@ -42,12 +42,12 @@ static bool line_sets_key(struct slice line, const char *name)
 
 static void draft_set(struct draft *draft, const struct config_key *key)
 {
-    const char *name = key->row.option.key, *section_end = NULL, *comment_end = NULL, *at;
+    const char *name = key->def.option.key, *section_end = NULL, *comment_end = NULL, *at;
     char header[2 * OPTION_KEY_MAX], setting[OPTION_TEXT_MAX + 64], added[LINE_MAX_BYTES];
     struct slice rest = slice_of(draft->at, draft->bytes);
     bool in_section = false;
 
-    snprintf(header, sizeof header, "[%s]", key->row.section);
+    snprintf(header, sizeof header, "[%s]", key->def.section);
     snprintf(setting, sizeof setting, "%s =%s%s", name, *key->text ? " " : "", key->text);
     while (rest.bytes > 0) {
         struct slice whole = ini_take_line(&rest), line = ini_strip(whole);
@@ -81,12 +81,12 @@ static int draft_read_back(const struct draft *draft, const struct config_state 
     for (size_t i = 0; i < state->n_keys && rc == 0; i++) {
         const struct config_key *key = &state->keys[i];
         if (key->origin != CONFIG_FROM_CLIENT) continue;
-        const struct ini_entry *entry = ini_find(&ini, key->row.section, key->row.option.key);
+        const struct ini_entry *entry = ini_find(&ini, key->def.section, key->def.option.key);
         if (entry != NULL && strcmp(entry->value, key->text) == 0) continue;
         rc = error_set(error, LOOM_E_CONFIG,
                        "cannot write the value of [%s] %s to an INI file: leading or trailing "
                        "whitespace, or a ';' after whitespace, would be lost",
-                       key->row.section, key->row.option.key);
+                       key->def.section, key->def.option.key);
     }
     ini_free(&ini);
     return rc;
@@ -106,7 +106,7 @@ static int draft_install(const struct draft *draft, const char *path, struct err
 static int rewrite_adopt(struct config_key *key, const struct ini *sources, struct error *error)
 {
     if (key->origin != CONFIG_FROM_CLIENT) return 0;
-    const struct ini_entry *entry = ini_find(sources, key->row.section, key->row.option.key);
+    const struct ini_entry *entry = ini_find(sources, key->def.section, key->def.option.key);
 
     if (entry == NULL || entry->rank == CONFIG_FROM_FILE) {
         char *copy = mem_strdup(MEM_CONFIG, key->text);

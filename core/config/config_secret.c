@@ -46,7 +46,7 @@ bool config_is_secret_file(const struct config *config, const struct ini_entry *
                config_names_secret_file(plugin, entry->key);
     const struct config_key *key = config_find_in(config, entry->section, own);
 
-    return key != NULL && key->row.secret && !config_find_in(config, entry->section, entry->key);
+    return key != NULL && key->def.secret && !config_find_in(config, entry->section, entry->key);
 }
 
 int config_read_secrets(const struct config *config, struct ini *sources, struct error *error)
@@ -64,11 +64,12 @@ int config_read_secrets(const struct config *config, struct ini *sources, struct
         bool is_outranked = plain != NULL && plain->rank >= entry->rank && *plain->value != '\0';
 
         rc = is_outranked ? 0 : secret_read(entry->value, text, sizeof text, error);
-        if (rc != 0) error_wrap(error, "%.150s: [%s] %s", entry->place, entry->section, entry->key);
+        if (rc != 0)
+            error_wrap(error, "%.150s: [%s] %s", entry->location, entry->section, entry->key);
         if (rc == 0 && !is_outranked)
             rc = ini_add(sources,
-                         &(struct ini_entry){entry->section, own, text, entry->place, entry->rank,
-                                             CONFIG_SECRET_LINE},
+                         &(struct ini_entry){entry->section, own, text, entry->location,
+                                             entry->rank, CONFIG_SECRET_LINE},
                          error);
         explicit_bzero(text, sizeof text);
     }

@@ -9,7 +9,7 @@
 #define PREFIX "LOOMCACHE_"
 #define STARTS(text, literal) (strncmp(text, literal, sizeof literal - 1) == 0)
 
-const char *config_source_text(const struct ini *sources, const struct config_row *def,
+const char *config_source_text(const struct ini *sources, const struct config_def *def,
                                enum config_origin *ret_origin)
 {
     const struct ini_entry *entry = ini_find(sources, def->section, def->option.key);
@@ -23,31 +23,31 @@ const struct ini *config_sources(const struct config *config) { return &config->
 int config_imply(struct config *config, const char *name, const char *value, const char *location,
                  struct error *error)
 {
-    const struct config_row *def = &config_find(config, name)->row;
+    const struct config_def *def = &config_find(config, name)->def;
     struct ini_entry entry = {def->section, def->option.key,     value,
                               location,     CONFIG_FROM_DEFAULT, 0};
 
     return ini_add(&config->state->sources, &entry, error);
 }
 
-int config_blame(const struct config *config, const char *name, int rc, struct error *error)
+int config_wrap_error(const struct config *config, const char *name, int rc, struct error *error)
 {
     const struct config_key *key = config_find(config, name);
-    const char *section = key->row.section, *own = key->row.option.key;
+    const char *section = key->def.section, *own = key->def.option.key;
     const struct ini_entry *entry = ini_find(&config->state->sources, section, own);
 
-    if (rc != 0) option_wrap(error, entry ? entry->place : "default", section, own, key->text);
+    if (rc != 0) option_wrap(error, entry ? entry->location : "default", section, own, key->text);
     return rc;
 }
 
 /* --- the environment -------------------------------------------------------------------------- */
 
 struct variable {
-    char name[CONFIG_NAME_MAX], place[CONFIG_NAME_MAX + 16];
+    char name[CONFIG_NAME_MAX], location[CONFIG_NAME_MAX + 16];
     const char *value;
     bool service_link; /* True for a "tcp://..." value, which Kubernetes sets for a Service. */
     /* The setting that the variable sets, or NULL if it matches none. */
-    const struct config_row *row;
+    const struct config_def *def;
     /* The setting's key, with "_file" appended if the variable names a secret's file
      * (config_secret.c). */
     char key[OPTION_KEY_MAX + 8];
@@ -65,15 +65,15 @@ static bool variable_parse(const struct config_state *state, const char *text, s
     if (STARTS(text, PREFIX "SERVICE_") || STARTS(text, PREFIX "PORT")) return false;
     *ret = (struct variable){.value = equals + 1, .service_link = STARTS(equals, "=tcp://")};
     snprintf(ret->name, sizeof ret->name, "%.*s", (int)(equals - text), text);
-    snprintf(ret->place, sizeof ret->place, "environment %.*s", (int)(equals - text), text);
-    for (size_t i = 0; i < state->n_rows && !ret->service_link; i++) {
-        const struct config_row *def = &state->keys[i].row;
+    snprintf(ret->location, sizeof ret->location, "environment %.*s", (int)(equals - text), text);
+    for (size_t i = 0; i < state->n_defs && !ret->service_link; i++) {
+        const struct config_def *def = &state->keys[i].def;
         option_env_name(def->section, def->option.key, name, sizeof name);
         if (strncmp(name, ret->name, strlen(name)) != 0) continue;
         const char *rest = ret->name + strlen(name);
 
         if (*rest != '\0' && !(def->secret && strcmp(rest, "_FILE") == 0)) continue;
-        ret->row = def;
+        ret->def = def;
         snprintf(ret->key, sizeof ret->key, "%s%s", def->option.key, *rest != '\0' ? "_file" : "");
     }
     return true;
@@ -82,7 +82,7 @@ static bool variable_parse(const struct config_state *state, const char *text, s
 static int variable_add(struct config *config, const struct variable *var, const char *section,
                         const char *key, struct error *error)
 {
-    struct ini_entry entry = {section, key, var->value, var->place, CONFIG_FROM_ENVIRONMENT, 0};
+    struct ini_entry entry = {section, key, var->value, var->location, CONFIG_FROM_ENVIRONMENT, 0};
 
     return ini_add(&config->state->sources, &entry, error);
 }
@@ -91,8 +91,8 @@ static void variable_warn_unknown(struct config *config, const char *unknown)
 {
     char name[CONFIG_NAME_MAX], suggestion[CONFIG_NAME_MAX] = "";
 
-    for (size_t i = 0; i < config->state->n_rows; i++) {
-        const struct config_row *def = &config->state->keys[i].row;
+    for (size_t i = 0; i < config->state->n_defs; i++) {
+        const struct config_def *def = &config->state->keys[i].def;
         option_env_name(def->section, def->option.key, name, sizeof name);
         bytes_suggest(unknown, name, suggestion, sizeof suggestion);
     }
@@ -128,7 +128,7 @@ static int variable_add_for_plugin(struct config *config, const struct variable 
         if (registry_has(config->registry, kind, name)) {
             int rc = registry_find(config->registry, kind, name, &plugin, error);
             if (rc != 0) {
-                error_wrap(error, "%s", var->place);
+                error_wrap(error, "%s", var->location);
                 return rc;
             }
             if (options_find(plugin->options, key) != NULL || config_names_secret_file(plugin, key))
@@ -148,11 +148,11 @@ int config_read_bundled_variables(struct config *config, char *const *environmen
 
     for (; *environment != NULL && rc == 0; environment++) {
         if (!variable_parse(config->state, *environment, &var) || var.service_link) continue;
-        if (var.row == NULL && *var.value != '\0')
+        if (var.def == NULL && *var.value != '\0')
             rc = config_check_disabled_variable(config, var.name, error);
-        else if (var.row != NULL &&
-                 config_find_in(config, var.row->section, var.row->option.key)->values != config)
-            rc = variable_add(config, &var, var.row->section, var.key, error);
+        else if (var.def != NULL &&
+                 config_find_in(config, var.def->section, var.def->option.key)->values != config)
+            rc = variable_add(config, &var, var.def->section, var.key, error);
     }
     return rc;
 }
@@ -164,7 +164,7 @@ int config_read_plugin_variables(struct config *config, char *const *environment
     int rc = 0;
 
     for (; *environment != NULL && rc == 0; environment++) {
-        if (!variable_parse(config->state, *environment, &var) || var.row != NULL) continue;
+        if (!variable_parse(config->state, *environment, &var) || var.def != NULL) continue;
         if (STARTS(*environment, PREFIX "NODES=") || STARTS(*environment, PREFIX "SEEDS="))
             continue; /* The env discovery plugin reads these two variables itself. */
         /* A disabled plugin's variable gets here only if it is empty or optional. */
@@ -210,8 +210,8 @@ int config_read_sources(struct config *config, const struct config_args *args,
     struct variable var;
 
     for (; *environment != NULL && rc == 0; environment++)
-        if (variable_parse(config->state, *environment, &var) && var.row != NULL)
-            rc = variable_add(config, &var, var.row->section, var.key, error);
+        if (variable_parse(config->state, *environment, &var) && var.def != NULL)
+            rc = variable_add(config, &var, var.def->section, var.key, error);
     for (size_t i = 0; i < args->n_sets && rc == 0; i++)
         rc = config_read_set(&config->state->sources, args->sets[i], error);
     return rc;
@@ -234,23 +234,23 @@ static int section_unknown(const struct config_state *state, const struct ini_en
 {
     char shown[64], suggestion[CONFIG_NAME_MAX] = "";
 
-    for (size_t i = 0; i < state->n_rows; i++)
-        bytes_suggest(entry->section, state->keys[i].row.section, suggestion, sizeof suggestion);
+    for (size_t i = 0; i < state->n_defs; i++)
+        bytes_suggest(entry->section, state->keys[i].def.section, suggestion, sizeof suggestion);
     option_printable(entry->section, shown, sizeof shown);
     if (*suggestion != '\0')
         return error_set(error, LOOM_E_CONFIG, "%.200s: unknown section [%s]; did you mean [%s]?",
-                         entry->place, shown, suggestion);
+                         entry->location, shown, suggestion);
     return error_set(
         error, LOOM_E_CONFIG,
         "%.200s: unknown section [%s]. A plugin's section must be named [eviction.<name>], "
         "[storage.<name>], [discovery.<name>], [exporter.<name>] or [command.<name>]",
-        entry->place, shown);
+        entry->location, shown);
 }
 
 static int config_check_entry(const struct config_state *state, const struct ini_entry *entry,
                               struct error *error)
 {
-    const struct config_row *found = NULL;
+    const struct config_def *found = NULL;
     char suggestion[CONFIG_NAME_MAX] = "";
     struct option_value value;
     bool has_section = false;
@@ -261,11 +261,11 @@ static int config_check_entry(const struct config_state *state, const struct ini
         if (table->open_section == NULL || strcmp(table->open_section, entry->section) != 0)
             continue;
         if (table->check_entry(entry, error) == 0) return 0;
-        option_wrap(error, entry->place, entry->section, entry->key, "***");
+        option_wrap(error, entry->location, entry->section, entry->key, "***");
         return LOOM_E_CONFIG;
     }
-    for (size_t i = 0; i < state->n_rows; i++) {
-        const struct config_row *def = &state->keys[i].row;
+    for (size_t i = 0; i < state->n_defs; i++) {
+        const struct config_def *def = &state->keys[i].def;
         if (strcmp(def->section, entry->section) != 0) continue;
         has_section = true;
         if (strcmp(def->option.key, entry->key) == 0) found = def;
@@ -276,13 +276,14 @@ static int config_check_entry(const struct config_state *state, const struct ini
         error_set(error, LOOM_E_CONFIG, "unknown key; did you mean %s?", suggestion);
     else if (found == NULL)
         error_set(error, LOOM_E_CONFIG, "unknown key; `loomcache --describe` lists all keys");
-    else if (config_row_parse(found, entry->value, &value, error) == 0) return 0;
-    option_wrap(error, entry->place, entry->section, entry->key,
+    else if (config_def_parse(found, entry->value, &value, error) == 0) return 0;
+    option_wrap(error, entry->location, entry->section, entry->key,
                 found != NULL && found->secret ? "***" : entry->value);
     return LOOM_E_CONFIG;
 }
 
-int config_check_rows(const struct config *config, const struct ini *sources, struct error *error)
+int config_check_entries(const struct config *config, const struct ini *sources,
+                         struct error *error)
 {
     enum plugin_kind kind;
     int rc = 0;
@@ -305,12 +306,12 @@ int config_check_plugins(const struct config *config, const struct ini *sources,
 
     for (size_t i = 0; i < sources->n && rc == 0; i++) {
         const struct ini_entry *entry = &sources->entries[i];
-        const struct option_setting setting = {entry->key, entry->value, entry->place};
+        const struct option_setting setting = {entry->key, entry->value, entry->location};
         const char *name = config_section_plugin(entry->section, &kind);
         if (name == NULL || config_is_secret_file(config, entry)) continue;
         rc = registry_find(config->registry, kind, name, &plugin, error);
         if (rc == 0) rc = options_apply(plugin->options, entry->section, &setting, 1, NULL, error);
-        else error_wrap(error, "%.200s: [%.100s]", entry->place, entry->section);
+        else error_wrap(error, "%.200s: [%.100s]", entry->location, entry->section);
     }
     return rc;
 }

@@ -4,7 +4,7 @@
  * table. Then run `scripts/generate BUILD`, which adds it to config/loomcache.ini and to the
  * manual.
  *
- *   #define CONFIG_VALUES struct durable_config
+ *   #define CONFIG_VALUES struct wal_config
  *   CONFIG_DEF("persistence", "interval", MS, persistence.interval_ms, "1000ms", 1, MINUTE_MS,
  *              "The time between two syncs if sync = interval.", .apply = durable_apply), */
 #ifndef CORE_CONFIG_CONFIG_TABLE_H
@@ -27,7 +27,7 @@ struct config_translation {
 };
 
 /* The definition of one setting. All members after option are optional. */
-struct config_row {
+struct config_def {
     const char *section;
     struct loom_option option;
     /* verify() makes the checks that the type and range cannot express. Its error message has the
@@ -38,7 +38,7 @@ struct config_row {
     void (*if_empty)(char *ret, size_t bytes);
     /* encode() lets CONFIG SET accept bytes that a configuration file cannot hold. It may write a
      * text form of them to ret, and returns true if it did. */
-    bool (*spell)(struct slice bytes, char ret[OPTION_TEXT_MAX]);
+    bool (*encode)(struct slice bytes, char ret[OPTION_TEXT_MAX]);
     bool secret; /* If true, the value never appears in a log line or an error message. */
 
     /* apply() is the setter. A key with a setter is live, which means that CONFIG SET and SIGHUP
@@ -55,18 +55,18 @@ struct config_row {
      * buffer of OPTION_TEXT_MAX bytes, and set() parses that format. The Redis name is read-only if
      * it has get() without set(), or if settable() returns false. */
     /* The Redis name, and an older Redis name that is still accepted. Either may be NULL. */
-    const char *redis, *redis_before;
+    const char *redis, *redis_old_name;
     void (*get)(const struct config *config, const struct config_key *key, char *ret);
     int (*set)(const char *value, struct config_translation *ret, struct error *error);
     bool (*settable)(const struct config *config);
     /* If true, CONFIG SET accepts any value for this read-only name and ignores it. */
-    bool advice;
+    bool ignores_set;
 };
 /* CONFIG_DEF defines a setting. T is U32, SIZE, MS, BOOL, STR, US or CHOICE. A CHOICE needs
  * .option.choices, a NULL-terminated array of words, and its uint32_t field holds the index. If min
  * equals max, the range is not checked. The variable arguments are the help text, followed by
  * designated initializers. */
-#define CONFIG_ROW(section_, key_, T, field, default_, min_, max_, ...)                            \
+#define CONFIG_DEF(section_, key_, T, field, default_, min_, max_, ...)                            \
     {.section = section_,                                                                          \
      .option.key = key_,                                                                           \
      .option.type = LOOM_OPT_##T,                                                                  \
@@ -84,7 +84,7 @@ struct config_row {
 #define DAY_MS (24 * 60 * MINUTE_MS)
 
 struct config_table {
-    const struct config_row *rows; /* The definitions, terminated by {0}. */
+    const struct config_def *defs; /* The definitions, terminated by {0}. */
     size_t values_bytes;           /* The size of the struct that holds the values. */
     /* Each of these hooks may be NULL. prepare() runs before any key has a value, and may call
      * config_imply(). check() validates conditions across keys, at startup and before each change.
@@ -110,7 +110,7 @@ enum config_origin {
 
 /* A setting's definition together with its current value. */
 struct config_key {
-    struct config_row row;
+    struct config_def def;
     char name[CONFIG_NAME_MAX]; /* The full name, such as "server.port". */
     void *values; /* The struct that holds the key's field, or NULL if it has no field. */
     const struct plugin *plugin; /* The plugin that has this key as an option, or NULL. */
@@ -154,7 +154,7 @@ int config_imply(struct config *config, const char *name, const char *value, con
                  struct error *error);
 /* config_wrap_error() prefixes the error message with the key's source location and value, such as
  * "loomcache.ini:31: [eviction] policy = siev: ". It does nothing if rc is 0, and returns rc. */
-int config_blame(const struct config *config, const char *name, int rc, struct error *error);
+int config_wrap_error(const struct config *config, const char *name, int rc, struct error *error);
 /* config_warn() records a warning, which is printed after the configuration has been loaded. */
 void config_warn(struct config *config, const char *format, ...) LOOM_PRINTF(2, 3);
 

@@ -2,7 +2,7 @@
 #include "core/plugin/describe.h"
 
 #include "core/base/json.h"
-#include "core/plugin/idle.h"
+#include "core/plugin/stub_host.h"
 
 /* --- writing ---------------------------------------------------------------------------------- */
 
@@ -110,10 +110,10 @@ int describe_plugin(FILE *out, enum describe_format format, const struct plugin 
                                                   .live = (table[i].flags & LOOM_LIVE) != 0});
         examples[i] = (struct option_setting){table[i].key, table[i].preset, "default"};
     }
-    int rc = idle_open(plugin, examples, n, &instance, error);
+    int rc = stub_host_open(plugin, examples, n, &instance, error);
 
     if (rc != 0) return rc == LOOM_E_NOMEM ? rc : 0;
-    rc = idle_start(instance);
+    rc = stub_host_start(instance);
     describe_counters(out, format, instance);
     if (rc == 0) plugin_instance_stop(instance);
     plugin_instance_destroy(instance);

@@ -27,11 +27,11 @@ static void host_log(const struct loom_host *host, enum loom_log_level level, co
     va_list args;
 
     if ((unsigned)level > LOOM_LOG_ERROR) level = LOOM_LOG_ERROR;
-    if (instance->env.quiet || !log_wanted(level)) return;
+    if (instance->env.quiet || !log_level_enabled(level)) return;
     va_start(args, format);
     vsnprintf(line, sizeof line, format, args);
     va_end(args);
-    log_line(&instance->places[level], level, instance->plugin->section, "%s", line);
+    log_line(&instance->log_sites[level], level, instance->plugin->section, "%s", line);
 }
 
 static int host_fail(const struct loom_host *host, int code, const char *key, const char *format,
@@ -40,10 +40,11 @@ static int host_fail(const struct loom_host *host, int code, const char *key, co
     struct plugin_instance *instance = plugin_host_instance(host);
     va_list args;
 
-    instance->why.code = code;
-    snprintf(instance->why_key, sizeof instance->why_key, "%s", key != NULL ? key : "");
+    instance->last_error.code = code;
+    snprintf(instance->last_error_key, sizeof instance->last_error_key, "%s",
+             key != NULL ? key : "");
     va_start(args, format);
-    vsnprintf(instance->why.text, sizeof instance->why.text, format, args);
+    vsnprintf(instance->last_error.text, sizeof instance->last_error.text, format, args);
     va_end(args);
     return code;
 }
@@ -166,7 +167,8 @@ static int own_strings(struct plugin_instance *instance, const struct option_set
     for (size_t i = 0; i < n; i++) {
         const struct option_setting *set = option_setting_find(settings, n_settings, table[i].key);
 
-        if (set != NULL && (instance->places_set[i] = mem_strdup(MEM_PLUGIN, set->place)) == NULL)
+        if (set != NULL &&
+            (instance->option_locations[i] = mem_strdup(MEM_PLUGIN, set->location)) == NULL)
             return LOOM_E_NOMEM;
         if (table[i].type != LOOM_OPT_STR) continue;
         option_load(&table[i], instance->self, &value);
@@ -182,17 +184,17 @@ static int own_strings(struct plugin_instance *instance, const struct option_set
 static int report_start_error(const struct plugin_instance *instance, int code, struct error *error)
 {
     const struct plugin *plugin = instance->plugin;
-    const struct loom_option *option = options_find(plugin->options, instance->why_key);
+    const struct loom_option *option = options_find(plugin->options, instance->last_error_key);
     char text[OPTION_TEXT_MAX];
     struct option_value value;
 
     if (code >= 0) code = LOOM_E_CONFIG;
-    const char *why = instance->why.code != 0 ? instance->why.text : error_name(code);
+    const char *why = instance->last_error.code != 0 ? instance->last_error.text : error_name(code);
 
     if (option == NULL)
         return error_set(error, code, "cannot start %s %s: %.400s", plugin_kind_noun(plugin->kind),
                          plugin->name, why);
-    const char *location = instance->places_set[option - plugin->options];
+    const char *location = instance->option_locations[option - plugin->options];
 
     option_load(option, instance->self, &value);
     error_set(error, code, "%.400s", why);
@@ -274,7 +276,7 @@ void plugin_instance_destroy(struct plugin_instance *instance)
                  instance->plugin->section, (long long)instance->used_bytes);
     for (size_t i = 0; i < OPTIONS_MAX; i++) {
         free_string(instance->strings[i]);
-        mem_free(MEM_PLUGIN, instance->places_set[i]);
+        mem_free(MEM_PLUGIN, instance->option_locations[i]);
     }
     for (uint32_t i = 0; i < instance->n_counters; i++) mem_free(MEM_PLUGIN, instance->counters[i]);
     mem_free(MEM_PLUGIN, instance);

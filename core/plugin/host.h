@@ -17,7 +17,7 @@
  * loomcache/plugin.h specifies the threads of the host functions. Memory accounting uses one atomic
  * addition per call, so metrics can read it at any time.
  *
- * Ownership (see base/loan.h): data that a plugin passes to the host are valid until that call
+ * Ownership (see base/buffer_poison.h): data that a plugin passes to the host are valid until that call
  * returns, and the host copies any that it keeps. The headers in include/loomcache/ specify which
  * of the host's pointers a plugin may keep longer. */
 #ifndef CORE_PLUGIN_HOST_H
@@ -64,17 +64,17 @@ struct plugin_instance {
     const struct plugin *plugin;
     void *self; /* The plugin's own state, initially zeroed except for the options. */
     struct plugin_env env;
-    struct error why;             /* The error from the last call of host->fail(). */
-    char why_key[OPTION_KEY_MAX]; /* The option that this error is about, or "". */
-    uint64_t n_faults;            /* The number of API violations by the plugin (atomic). */
+    struct error last_error;             /* The error from the last call of host->fail(). */
+    char last_error_key[OPTION_KEY_MAX]; /* The option that this error is about, or "". */
+    uint64_t n_faults;                   /* The number of API violations by the plugin (atomic). */
     /* The size of `self` plus all memory that the plugin has allocated or charged. Read it with
      * METRIC_READ(). */
     int64_t used_bytes;
-    struct log_place places[4]; /* The state of the log's rate limit for each level. */
+    struct log_site log_sites[4]; /* The state of the log's rate limit for each level. */
     /* Owned copies of the values of string options, by option index. */
     char *strings[OPTIONS_MAX];
     /* The source location of each option's value, or NULL if the option has its default. */
-    char *places_set[OPTIONS_MAX];
+    char *option_locations[OPTIONS_MAX];
     struct plugin_counter *counters[PLUGIN_COUNTERS_MAX];
     uint32_t n_counters;              /* Read this count with plugin_instance_counters(). */
     LIST_ENTRY(plugin_instance) link; /* The link in the registry's list of instances. */

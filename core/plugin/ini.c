@@ -103,13 +103,13 @@ static char *next_line(char *ret, int size, void *from)
 int ini_add(struct ini *ini, const struct ini_entry *entry, struct error *error)
 {
     struct ini_entry copy = *entry, *entries;
-    const char **texts[] = {&copy.section, &copy.key, &copy.value, &copy.place};
+    const char **texts[] = {&copy.section, &copy.key, &copy.value, &copy.location};
     size_t bytes = 0;
     char *at; /* The four strings share one allocation. */
 
     if (ini->n == 2 * (size_t)INI_ENTRIES_MAX)
         return error_set(error, LOOM_E_CONFIG, "%s: too many settings: the limit is %zu in total",
-                         entry->place, ini->n);
+                         entry->location, ini->n);
     for (size_t i = 0; i < 4; i++) bytes += strlen(*texts[i]) + 1;
     entries = mem_realloc(MEM_CONFIG, ini->entries, (ini->n + 1) * sizeof *entries);
     if (entries != NULL) ini->entries = entries;

@@ -33,7 +33,7 @@
 struct ini_entry {
     const char *section, *key, *value; /* The struct ini owns these strings. */
     /* The source location for messages, such as "loomcache.ini:42". The struct ini owns it. */
-    const char *place;
+    const char *location;
     uint32_t rank;
     uint32_t line; /* The line number, or 0 if the entry is not from the file. */
 };

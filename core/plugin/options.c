@@ -114,7 +114,7 @@ static bool parse_us(const char *text, int64_t *ret)
 static bool parse_choice(const char *const *choices, const char *text, struct option_value *ret)
 {
     for (size_t i = 0; i < OPTION_CHOICES_MAX && choices[i] != NULL; i++) {
-        ret->as.whole = i;
+        ret->as.integer = i;
         ret->choice = choices[i];
         if (strcasecmp(choices[i], text) == 0) return true;
     }
@@ -126,11 +126,11 @@ static bool parse_any(const struct loom_option *option, const char *text, struct
     switch (option->type) {
     case LOOM_OPT_CHOICE: return parse_choice(option->choices, text, ret);
     case LOOM_OPT_U32:
-        return parse_with_unit(text, no_units, &ret->as.whole) && ret->as.whole <= UINT32_MAX;
-    case LOOM_OPT_SIZE: return parse_with_unit(text, size_units, &ret->as.whole);
+        return parse_with_unit(text, no_units, &ret->as.integer) && ret->as.integer <= UINT32_MAX;
+    case LOOM_OPT_SIZE: return parse_with_unit(text, size_units, &ret->as.integer);
     case LOOM_OPT_MS:
-        return parse_with_unit(text, ms_units, &ret->as.whole) && ret->as.whole <= UINT32_MAX;
-    case LOOM_OPT_BOOL: return parse_boolean(text, &ret->as.truth);
+        return parse_with_unit(text, ms_units, &ret->as.integer) && ret->as.integer <= UINT32_MAX;
+    case LOOM_OPT_BOOL: return parse_boolean(text, &ret->as.boolean);
     case LOOM_OPT_FLOAT: return parse_real(text, &ret->as.real);
     case LOOM_OPT_STR: ret->as.text = text; return parse_text(text);
     case OPTION_US: return parse_us(text, &ret->as.us);
@@ -146,7 +146,7 @@ static bool in_range(const struct loom_option *option, const struct option_value
     switch (option->type) {
     case LOOM_OPT_U32:
     case LOOM_OPT_SIZE:
-    case LOOM_OPT_MS: number = (double)value->as.whole; break;
+    case LOOM_OPT_MS: number = (double)value->as.integer; break;
     case LOOM_OPT_FLOAT: number = value->as.real; break;
     case OPTION_US: number = (double)value->as.us; break;
     case LOOM_OPT_STR: number = (double)strlen(value->as.text); break;
@@ -218,7 +218,7 @@ void option_store(const struct loom_option *option, void *instance,
                   const struct option_value *value)
 {
     char *field = (char *)instance + option->offset;
-    uint32_t narrow = (uint32_t)value->as.whole;
+    uint32_t narrow = (uint32_t)value->as.integer;
 
     if (field_bytes(option->type) == sizeof(uint32_t)) memcpy(field, &narrow, sizeof narrow);
     else memcpy(field, &value->as, field_bytes(option->type));
@@ -229,24 +229,24 @@ void option_load(const struct loom_option *option, const void *instance, struct 
     const void *field = (const char *)instance + option->offset;
 
     *ret = (struct option_value){.type = option->type};
-    if (field_bytes(option->type) == sizeof(uint32_t)) ret->as.whole = *(const uint32_t *)field;
+    if (field_bytes(option->type) == sizeof(uint32_t)) ret->as.integer = *(const uint32_t *)field;
     else memcpy(&ret->as, field, field_bytes(option->type));
-    if (option->type == LOOM_OPT_CHOICE) ret->choice = option->choices[ret->as.whole];
+    if (option->type == LOOM_OPT_CHOICE) ret->choice = option->choices[ret->as.integer];
 }
 
 bool option_equal(const struct option_value *a, const struct option_value *b)
 {
     if (a->type != b->type) return false;
     switch (a->type) {
-    case LOOM_OPT_BOOL: return a->as.truth == b->as.truth;
+    case LOOM_OPT_BOOL: return a->as.boolean == b->as.boolean;
     case LOOM_OPT_FLOAT: return a->as.real == b->as.real;
     case LOOM_OPT_STR: return strcmp(a->as.text, b->as.text) == 0;
     case OPTION_US: return a->as.us == b->as.us;
-    default: return a->as.whole == b->as.whole;
+    default: return a->as.integer == b->as.integer;
     }
 }
 
-bool option_is_preset(const struct loom_option *option, const struct option_value *value)
+bool option_is_default(const struct loom_option *option, const struct option_value *value)
 {
     struct option_value default_value;
 
@@ -273,10 +273,10 @@ static void format_real(double value, char *at, size_t bytes)
 char *option_format(const struct option_value *value, char *at, size_t bytes)
 {
     switch (value->type) {
-    case LOOM_OPT_U32: snprintf(at, bytes, "%" PRIu64, value->as.whole); break;
-    case LOOM_OPT_SIZE: format_with_unit(value->as.whole, size_units, at, bytes); break;
-    case LOOM_OPT_MS: format_with_unit(value->as.whole, ms_units, at, bytes); break;
-    case LOOM_OPT_BOOL: snprintf(at, bytes, "%s", value->as.truth ? "true" : "false"); break;
+    case LOOM_OPT_U32: snprintf(at, bytes, "%" PRIu64, value->as.integer); break;
+    case LOOM_OPT_SIZE: format_with_unit(value->as.integer, size_units, at, bytes); break;
+    case LOOM_OPT_MS: format_with_unit(value->as.integer, ms_units, at, bytes); break;
+    case LOOM_OPT_BOOL: snprintf(at, bytes, "%s", value->as.boolean ? "true" : "false"); break;
     case LOOM_OPT_FLOAT: format_real(value->as.real, at, bytes); break;
     case LOOM_OPT_STR: snprintf(at, bytes, "%s", value->as.text); break;
     case LOOM_OPT_CHOICE: snprintf(at, bytes, "%s", value->choice); break;
@@ -294,7 +294,7 @@ static void format_bound(uint32_t type, double bound, char *at, size_t bytes)
     struct option_value value = {.type = type, .as.real = bound};
 
     if (type == OPTION_US) value.as.us = (int64_t)bound;
-    else if (type != LOOM_OPT_FLOAT) value.as.whole = (uint64_t)bound;
+    else if (type != LOOM_OPT_FLOAT) value.as.integer = (uint64_t)bound;
     option_format(&value, at, bytes);
 }
 
@@ -457,7 +457,7 @@ int options_apply(const struct loom_option *table, const char *section,
         int rc = option ? option_parse(option, s->value, &value, error)
                         : options_unknown(table, s->key, error);
         if (rc != 0) {
-            option_wrap(error, s->place, section, s->key, option_shown(option, s->value));
+            option_wrap(error, s->location, section, s->key, option_shown(option, s->value));
             return rc;
         }
         if (instance != NULL) option_store(option, instance, &value);

@@ -29,15 +29,15 @@
 /* This struct holds one configured key and value. Its source location is a text such as
  * "loomcache.ini:42" or "environment LOOMCACHE_LOG_LEVEL". */
 struct option_setting {
-    const char *key, *value, *place;
+    const char *key, *value, *location;
 };
 
 struct option_value {
     uint32_t type; /* A value of enum loom_option_type, or OPTION_US. */
     union {
-        uint64_t whole; /* For U32, SIZE, MS and CHOICE. */
-        int64_t us;     /* For OPTION_US. */
-        bool truth;
+        uint64_t integer; /* For U32, SIZE, MS and CHOICE. */
+        int64_t us;       /* For OPTION_US. */
+        bool boolean;
         double real;
         const char *text; /* For STR. It points into the text that was parsed. */
     } as;
@@ -86,7 +86,7 @@ char *option_env_name(const char *section, const char *key, char *at, size_t byt
 void option_store(const struct loom_option *option, void *instance,
                   const struct option_value *value);
 void option_load(const struct loom_option *option, const void *instance, struct option_value *ret);
-bool option_is_preset(const struct loom_option *option, const struct option_value *value);
+bool option_is_default(const struct loom_option *option, const struct option_value *value);
 bool option_equal(const struct option_value *a, const struct option_value *b);
 
 /* option_format() formats a value as a user would write it ("64MiB", "250ms"), so that it parses

@@ -14,7 +14,7 @@
 #include "core/base/bytes.h"
 #include "core/base/disk.h"
 #include "core/base/mem.h"
-#include "core/plugin/blame.h"
+#include "core/plugin/attribution.h"
 #include "core/plugin/bundled.h"
 #include "core/plugin/offer.h"
 #include "core/plugin/options.h"
@@ -32,10 +32,10 @@ struct file {
 };
 
 struct registry {
-    char *path;                          /* The search path as it was given. */
-    char *folders[REGISTRY_FOLDERS_MAX]; /* Pointers into `split`. */
-    char *split;                         /* A copy of `path` with each ':' replaced by NUL. */
-    size_t n_folders;
+    char *path;                    /* The search path as it was given. */
+    char *dirs[REGISTRY_DIRS_MAX]; /* Pointers into `split`. */
+    char *split;                   /* A copy of `path` with each ':' replaced by NUL. */
+    size_t n_dirs;
     struct file files[FILES_MAX];
     size_t n_files;
     struct plugin *plugins[REGISTRY_PLUGINS_MAX];
@@ -63,12 +63,11 @@ int registry_create(const char *path, struct registry **ret, struct error *error
     if (registry->path == NULL || registry->split == NULL) rc = no_memory(error);
     for (rest = registry->split; rc == 0 && (dir = strsep(&rest, ":")) != NULL;) {
         if (*dir == '\0') continue;
-        if (registry->n_folders < REGISTRY_FOLDERS_MAX)
-            registry->folders[registry->n_folders++] = dir;
+        if (registry->n_dirs < REGISTRY_DIRS_MAX) registry->dirs[registry->n_dirs++] = dir;
         else
             rc = error_set(error, LOOM_E_CONFIG,
                            "invalid plugin search path: it has more than %d directories",
-                           REGISTRY_FOLDERS_MAX);
+                           REGISTRY_DIRS_MAX);
     }
     if (rc != 0) registry_destroy(registry);
     else *ret = registry;
@@ -80,7 +79,7 @@ void registry_destroy(struct registry *registry)
     if (registry == NULL) return;
     LOOM_ASSERT(LIST_EMPTY(&registry->instances.list));
     for (size_t i = 0; i < registry->n_plugins; i++) {
-        blame_remove(registry->plugins[i]);
+        attribution_remove(registry->plugins[i]);
         mem_free(MEM_CONFIG, registry->plugins[i]);
     }
     for (size_t i = 0; i < registry->n_files; i++) mem_free(MEM_CONFIG, registry->files[i].path);
@@ -187,7 +186,7 @@ static int take_file(struct registry *registry, const char *path, const struct s
     if (rc == 0) {
         registry->files[registry->n_files++] = (struct file){copy, st->st_dev, st->st_ino};
         for (size_t i = n_before; i < registry->n_plugins; i++)
-            blame_add(registry->plugins[i], about);
+            attribution_add(registry->plugins[i], about);
         return 0;
     }
     while (registry->n_plugins > n_before)
@@ -216,8 +215,8 @@ static int load_path(struct registry *registry, const char *path, struct error *
 static bool in_search_path(const struct registry *registry, const char *file, char *ret,
                            size_t bytes)
 {
-    for (size_t i = 0; i < registry->n_folders; i++) {
-        int n = snprintf(ret, bytes, "%s/%s", registry->folders[i], file);
+    for (size_t i = 0; i < registry->n_dirs; i++) {
+        int n = snprintf(ret, bytes, "%s/%s", registry->dirs[i], file);
         struct stat st;
 
         if (n > 0 && (size_t)n < bytes && stat(ret, &st) == 0) return true;
@@ -233,8 +232,7 @@ int registry_load(struct registry *registry, const char *file, struct error *err
     if (*file != '\0' && in_search_path(registry, file, path, sizeof path))
         return load_path(registry, path, error);
     return error_set(error, LOOM_E_CONFIG, "cannot find plugin file \"%.100s\" in %.300s", file,
-                     registry->n_folders ? registry->path
-                                         : "any directory ([plugins] path is empty)");
+                     registry->n_dirs ? registry->path : "any directory ([plugins] path is empty)");
 }
 
 /* parse_file_name() extracts the kind and the name from a file name such as eviction_sieve.so. */
@@ -286,14 +284,14 @@ static int refuse_absent(const struct registry *registry, enum plugin_kind kind,
     const char *shown = PRINTABLE(OPTION_KEY_MAX + 4, name);
     struct guess guess = {kind, name, ""};
 
-    if (registry->n_folders == 0)
+    if (registry->n_dirs == 0)
         return error_set(error, LOOM_E_CONFIG, "cannot find %s \"%s\": [plugins] path is empty",
                          plugin_kind_noun(kind), shown);
     for (size_t i = 0; i < registry->n_plugins; i++)
         if (registry->plugins[i]->kind == kind)
             bytes_suggest(name, registry->plugins[i]->name, guess.near, sizeof guess.near);
-    for (size_t i = 0; i < registry->n_folders; i++)
-        disk_real()->ops->list(disk_real(), registry->folders[i], guess_by_file, &guess);
+    for (size_t i = 0; i < registry->n_dirs; i++)
+        disk_real()->ops->list(disk_real(), registry->dirs[i], guess_by_file, &guess);
     return error_set(error, LOOM_E_CONFIG, "cannot find %s \"%s\" (%s) in %.250s%s%s%s%s",
                      plugin_kind_noun(kind), shown, file, registry->path, DID_YOU_MEAN(guess.near),
                      *guess.near ? "" : ". Install it there, or choose another one");
@@ -349,7 +347,7 @@ int registry_load_all(struct registry *registry, struct error *error)
 {
     int rc = 0;
 
-    for (size_t i = 0; i < registry->n_folders && rc == 0; i++)
-        rc = load_directory(registry, registry->folders[i], error);
+    for (size_t i = 0; i < registry->n_dirs && rc == 0; i++)
+        rc = load_directory(registry, registry->dirs[i], error);
     return rc;
 }

@@ -38,7 +38,7 @@ enum plugin_kind {
 #define REGISTRY_PLUGINS_MAX 256
 #define REGISTRY_OFFERS_MAX 64            /* The maximum number of offers in one file. */
 #define REGISTRY_INSTANCE_MAX (16u << 20) /* The maximum size of one instance in bytes. */
-#define REGISTRY_FOLDERS_MAX 16
+#define REGISTRY_DIRS_MAX 16
 
 struct registry;
 

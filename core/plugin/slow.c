@@ -16,7 +16,7 @@
  * that note. */
 enum { NOTE_FREE, NOTE_TAKEN, NOTE_WRITTEN };
 
-_Thread_local volatile uint8_t slow_marks[SLOW_SORTS];
+_Thread_local volatile uint8_t slow_marks[SLOW_CATEGORIES];
 
 static void slow_timer_set(timer_t timer, uint64_t ns, bool repeats)
 {
@@ -54,18 +54,19 @@ void slow_close(struct slow_watch *watch)
     timer_delete(watch->again);
 }
 
-static void slow_count(enum slow_sort category)
+static void slow_count(enum slow_category category)
 {
-    static const uint32_t kinds[SLOW_SORTS] = {[SLOW_POLICY] = 1u << PLUGIN_EVICTION,
-                                               [SLOW_FUNCTION] = 1u << PLUGIN_COMMAND | NODE_WIDE,
-                                               [SLOW_CALLED_BACK] = NODE_WIDE};
-    char where[BLAME_TEXT_BYTES];
-    const struct plugin *plugin =
-        blame_among(kinds[category], category == SLOW_CALLED_BACK ? "a callback" : NULL, where);
+    static const uint32_t kinds[SLOW_CATEGORIES] = {[SLOW_POLICY] = 1u << PLUGIN_EVICTION,
+                                                    [SLOW_FUNCTION] =
+                                                        1u << PLUGIN_COMMAND | NODE_WIDE,
+                                                    [SLOW_CALLED_BACK] = NODE_WIDE};
+    char where[ATTRIBUTION_TEXT_BYTES];
+    const struct plugin *plugin = attribution_find_kinds(
+        kinds[category], category == SLOW_CALLED_BACK ? "a callback" : NULL, where);
 
     /* The caller is a bundled plugin, which uses the same API but is not tracked. */
     if (plugin == NULL) return;
-    struct blame_record *record = blame_record(plugin);
+    struct attribution_record *record = attribution_record(plugin);
     uint32_t note = NOTE_FREE;
 
     __atomic_fetch_add(&record->n_slow, 1, __ATOMIC_RELAXED);
@@ -76,9 +77,10 @@ static void slow_count(enum slow_sort category)
     __atomic_store_n(&record->note, NOTE_WRITTEN, __ATOMIC_RELEASE);
 }
 
-void slow_look(struct slow_watch *watch)
+void slow_poll(struct slow_watch *watch)
 {
-    for (enum slow_sort category = 0; watch->limit_ns != 0 && category < SLOW_SORTS; category++) {
+    for (enum slow_category category = 0; watch->limit_ns != 0 && category < SLOW_CATEGORIES;
+         category++) {
         if (slow_marks[category] == SLOW_BEGUN) {
             slow_marks[category] = SLOW_SEEN;
             watch->due_ns[category] = clock_thread_ns() + watch->limit_ns;
@@ -95,7 +97,7 @@ void slow_look(struct slow_watch *watch)
 
 static void report_plugin(void *arg, const struct plugin *plugin)
 {
-    struct blame_record *record = blame_record(plugin);
+    struct attribution_record *record = attribution_record(plugin);
 
     (void)arg;
     if (__atomic_load_n(&record->note, __ATOMIC_ACQUIRE) != NOTE_WRITTEN ||
@@ -109,4 +111,4 @@ static void report_plugin(void *arg, const struct plugin *plugin)
     __atomic_store_n(&record->note, NOTE_FREE, __ATOMIC_RELEASE);
 }
 
-void slow_say(void) { blame_each(NULL, report_plugin, NULL); }
+void slow_report(void) { attribution_each(NULL, report_plugin, NULL); }

@@ -16,14 +16,14 @@
 
 #include <time.h>
 
-#include "core/plugin/blame.h"
+#include "core/plugin/attribution.h"
 
 enum slow_mark { SLOW_NO_CALL, SLOW_BEGUN, SLOW_SEEN, SLOW_COUNTED };
 /* Each category of calls has its own mark, because a command may call an eviction policy and then
  * continue. */
-enum slow_sort { SLOW_POLICY, SLOW_FUNCTION, SLOW_CALLED_BACK, SLOW_SORTS };
+enum slow_category { SLOW_POLICY, SLOW_FUNCTION, SLOW_CALLED_BACK, SLOW_CATEGORIES };
 
-extern _Thread_local volatile uint8_t slow_marks[SLOW_SORTS];
+extern _Thread_local volatile uint8_t slow_marks[SLOW_CATEGORIES];
 
 #define SLOW_MARKED(category, after, ...)                                                          \
     do {                                                                                           \
@@ -42,7 +42,7 @@ extern _Thread_local volatile uint8_t slow_marks[SLOW_SORTS];
 /* This struct holds the slow-call timers of one thread. */
 struct slow_watch {
     uint64_t limit_ns; /* The limit for one call; 0 disables detection. */
-    uint64_t due_ns[SLOW_SORTS];
+    uint64_t due_ns[SLOW_CATEGORIES];
     timer_t busy, again;
 };
 
@@ -51,9 +51,9 @@ struct slow_watch {
 void slow_open(struct slow_watch *watch, uint32_t limit_ms, int signal_number);
 void slow_close(struct slow_watch *watch);
 /* slow_poll() checks the marks of the current thread. The signal handler must call it. */
-void slow_look(struct slow_watch *watch);
+void slow_poll(struct slow_watch *watch);
 /* slow_report() logs the slow calls that slow_poll() has found, at most once a minute for each
  * plugin. One thread calls it for the whole process. */
-void slow_say(void);
+void slow_report(void);
 
 #endif

@@ -37,28 +37,29 @@ void pending_free(struct resp_pending *p)
 static enum pending_result protocol_error(char *error, const char *text)
 {
     snprintf(error, ERROR_BYTES, "Protocol error: %s", text);
-    return PENDING_WRONG;
+    return PENDING_ERROR;
 }
 
 /* args_grow() doubles the capacity of the argument arrays, up to the announced number of
  * arguments. */
 static bool args_grow(struct resp_pending *p)
 {
-    uint32_t capacity = p->room_args ? p->room_args * 2 : 8;
+    uint32_t capacity = p->args_capacity ? p->args_capacity * 2 : 8;
     struct slice *args;
     struct loom_blob **blobs;
 
-    if (capacity > p->n_wanted) capacity = p->n_wanted;
+    if (capacity > p->n_expected) capacity = p->n_expected;
     args = mem_realloc(MEM_BUFFER, p->args, capacity * sizeof *args);
     if (args == NULL) return false;
     p->args = args;
     if (p->blobs != NULL) {
         blobs = mem_realloc(MEM_BUFFER, p->blobs, capacity * sizeof(struct loom_blob *));
         if (blobs == NULL) return false;
-        memset(blobs + p->room_args, 0, (capacity - p->room_args) * sizeof(struct loom_blob *));
+        memset(blobs + p->args_capacity, 0,
+               (capacity - p->args_capacity) * sizeof(struct loom_blob *));
         p->blobs = blobs;
     }
-    p->room_args = capacity;
+    p->args_capacity = capacity;
     return true;
 }
 
@@ -66,9 +67,9 @@ static bool args_grow(struct resp_pending *p)
  * arrays. */
 static bool args_push(struct resp_pending *p)
 {
-    if (p->n_args == p->room_args && !args_grow(p)) return false;
+    if (p->n_args == p->args_capacity && !args_grow(p)) return false;
     if (p->blob != NULL && p->blobs == NULL) {
-        p->blobs = mem_zalloc(MEM_BUFFER, p->room_args * sizeof(struct loom_blob *));
+        p->blobs = mem_zalloc(MEM_BUFFER, p->args_capacity * sizeof(struct loom_blob *));
         if (p->blobs == NULL) return false;
     }
     if (p->blob != NULL) {
@@ -85,14 +86,14 @@ static bool args_push(struct resp_pending *p)
  * so the full announced length is allocated once an eighth of it has arrived. */
 static bool blob_grow(struct resp_pending *p)
 {
-    uint64_t all = p->body_bytes + 2, capacity = p->blob ? p->room_blob * 2 : BLOB_FIRST_BYTES;
+    uint64_t all = p->body_bytes + 2, capacity = p->blob ? p->blob_capacity * 2 : BLOB_FIRST_BYTES;
     struct loom_blob *blob;
 
     if (capacity + DIRECT_READ_MIN_BYTES > all || p->n_body >= all / 8) capacity = all;
     blob = p->blob ? blob_resize(p->blob, capacity) : blob_new(capacity);
     if (blob == NULL) return false;
     p->blob = blob;
-    p->room_blob = capacity;
+    p->blob_capacity = capacity;
     p->body = loom_blob_at(blob);
     return true;
 }
@@ -109,10 +110,10 @@ static enum pending_result line_feed(struct resp_pending *p, struct slice *input
             p->n_line--;
             return PENDING_READY;
         }
-        if (p->n_line == sizeof p->line) return PENDING_WRONG;
+        if (p->n_line == sizeof p->line) return PENDING_ERROR;
         p->line[p->n_line++] = c;
     }
-    return PENDING_WAITS;
+    return PENDING_NEED_MORE;
 }
 
 static enum pending_result count_feed(struct resp_pending *p, const struct resp_limits *limits,
@@ -121,7 +122,7 @@ static enum pending_result count_feed(struct resp_pending *p, const struct resp_
     int64_t n;
     enum pending_result r = line_feed(p, input);
 
-    if (r == PENDING_WRONG) return protocol_error(error, "too big mbulk count string");
+    if (r == PENDING_ERROR) return protocol_error(error, "too big mbulk count string");
     if (r != PENDING_READY) return r;
     if (!bytes_to_i64(slice_of(p->line + 1, p->n_line - 1), &n) || n > INT32_MAX)
         return protocol_error(error, "invalid multibulk length");
@@ -129,7 +130,7 @@ static enum pending_result count_feed(struct resp_pending *p, const struct resp_
         return protocol_error(error, limits->unauthenticated ? "unauthenticated multibulk length"
                                                              : "invalid multibulk length");
     if (n <= 0) return PENDING_NONE;
-    p->n_wanted = (uint32_t)n;
+    p->n_expected = (uint32_t)n;
     p->state = PENDING_LENGTH;
     p->n_line = 0;
     return PENDING_READY;
@@ -141,17 +142,17 @@ static enum pending_result length_feed(struct resp_pending *p, const struct resp
     int64_t n;
     enum pending_result r;
 
-    if (input->bytes == 0) return PENDING_WAITS;
+    if (input->bytes == 0) return PENDING_NEED_MORE;
     if (p->n_line == 0 && *input->at != '$') {
         unsigned char c = (unsigned char)*input->at;
         snprintf(error, ERROR_BYTES,
                  c >= 0x20 && c < 0x7f ? "Protocol error: expected '$', got '%c'"
                                        : "Protocol error: expected '$', got '\\x%02x'",
                  c);
-        return PENDING_WRONG;
+        return PENDING_ERROR;
     }
     r = line_feed(p, input);
-    if (r == PENDING_WRONG) return protocol_error(error, "too big bulk count string");
+    if (r == PENDING_ERROR) return protocol_error(error, "too big bulk count string");
     if (r != PENDING_READY) return r;
     if (!bytes_to_i64(slice_of(p->line + 1, p->n_line - 1), &n) || n < 0)
         return protocol_error(error, "invalid bulk length");
@@ -175,7 +176,7 @@ static enum pending_result body_feed(struct resp_pending *p, struct slice *input
     uint64_t all = p->body_bytes + 2;
 
     while (p->n_body < all && input->bytes > 0) {
-        uint64_t capacity = p->blob ? p->room_blob : all, n;
+        uint64_t capacity = p->blob ? p->blob_capacity : all, n;
         if (capacity == p->n_body) {
             if (!blob_grow(p)) return PENDING_NOMEM;
             continue;
@@ -189,7 +190,7 @@ static enum pending_result body_feed(struct resp_pending *p, struct slice *input
     }
     /* The CRLF is checked only when both bytes have arrived, so that the result does not depend on
      * how the input was split. */
-    if (p->n_body < all) return PENDING_WAITS;
+    if (p->n_body < all) return PENDING_NEED_MORE;
     if (memcmp(p->body + p->body_bytes, "\r\n", 2) != 0)
         return protocol_error(error, "expected CRLF after a bulk string");
     if (!args_push(p)) return PENDING_NOMEM;
@@ -199,12 +200,12 @@ static enum pending_result body_feed(struct resp_pending *p, struct slice *input
 
 static bool text_push(struct resp_pending *p, struct slice chunk)
 {
-    if (p->room_text - p->n_text < chunk.bytes) {
+    if (p->text_capacity - p->n_text < chunk.bytes) {
         size_t capacity = (p->n_text + chunk.bytes) * 2;
         char *text = mem_realloc(MEM_BUFFER, p->text, capacity);
         if (text == NULL) return false;
         p->text = text;
-        p->room_text = capacity;
+        p->text_capacity = capacity;
     }
     memcpy(p->text + p->n_text, chunk.at, chunk.bytes);
     p->n_text += chunk.bytes;
@@ -240,7 +241,7 @@ static enum pending_result inline_feed(struct resp_pending *p, const struct resp
     const char *newline;
     size_t n;
 
-    if (input->bytes == 0) return PENDING_WAITS;
+    if (input->bytes == 0) return PENDING_NEED_MORE;
     newline = memchr(input->at, '\n', input->bytes);
     n = newline ? (size_t)(newline - input->at) : input->bytes;
     if (p->n_text + n > limits->max_inline_bytes)
@@ -249,7 +250,7 @@ static enum pending_result inline_feed(struct resp_pending *p, const struct resp
     if (!text_push(p, slice_of(input->at, n))) return PENDING_NOMEM;
     input->at += n;
     input->bytes -= n;
-    return newline ? inline_ready(p, error) : PENDING_WAITS;
+    return newline ? inline_ready(p, error) : PENDING_NEED_MORE;
 }
 
 enum pending_result pending_feed(struct resp_pending *p, const struct resp_limits *limits,
@@ -260,7 +261,7 @@ enum pending_result pending_feed(struct resp_pending *p, const struct resp_limit
     do {
         switch (p->state) {
         case PENDING_START:
-            if (input->bytes == 0) return PENDING_WAITS;
+            if (input->bytes == 0) return PENDING_NEED_MORE;
             p->state = *input->at == '*' ? PENDING_COUNT : PENDING_INLINE;
             r = PENDING_READY;
             break;
@@ -269,11 +270,11 @@ enum pending_result pending_feed(struct resp_pending *p, const struct resp_limit
         case PENDING_BODY: r = body_feed(p, input, error); break;
         default: return inline_feed(p, limits, input, error);
         }
-    } while (r == PENDING_READY && (p->n_args == 0 || p->n_args < p->n_wanted));
+    } while (r == PENDING_READY && (p->n_args == 0 || p->n_args < p->n_expected));
     return r;
 }
 
-bool resp_room(struct resp_pending *p, char **ret_at, size_t *ret_bytes)
+bool resp_read_buffer(struct resp_pending *p, char **ret_at, size_t *ret_bytes)
 {
     uint64_t all;
 
@@ -281,15 +282,15 @@ bool resp_room(struct resp_pending *p, char **ret_at, size_t *ret_bytes)
     all = p->body_bytes + 2;
     if (all - p->n_body < DIRECT_READ_MIN_BYTES) return false;
     /* If the blob cannot grow, resp_parse() will fail in the same way and report the error. */
-    if (p->n_body == p->room_blob && !blob_grow(p)) return false;
+    if (p->n_body == p->blob_capacity && !blob_grow(p)) return false;
     *ret_at = p->body + p->n_body;
-    *ret_bytes = p->room_blob - p->n_body;
+    *ret_bytes = p->blob_capacity - p->n_body;
     return true;
 }
 
 void resp_filled(struct resp_pending *p, size_t n)
 {
-    LOOM_ASSERT(p->blob != NULL && n <= p->room_blob - p->n_body);
+    LOOM_ASSERT(p->blob != NULL && n <= p->blob_capacity - p->n_body);
     p->n_body += n;
     p->n_taken += n;
 }
@@ -297,9 +298,9 @@ void resp_filled(struct resp_pending *p, size_t n)
 size_t resp_pending_bytes(const struct resp_pending *p)
 {
     if (p == NULL) return 0;
-    return sizeof *p + p->scratch.held_bytes + p->room_text +
-           p->room_args * (sizeof *p->args + (p->blobs ? sizeof *p->blobs : 0)) +
-           (p->blob ? p->room_blob : 0);
+    return sizeof *p + p->scratch.held_bytes + p->text_capacity +
+           p->args_capacity * (sizeof *p->args + (p->blobs ? sizeof *p->blobs : 0)) +
+           (p->blob ? p->blob_capacity : 0);
 }
 
 void resp_forget(struct resp_pending **pending)

@@ -19,7 +19,7 @@
 struct resp_pending {
     struct resp_pending *next; /* Link in the list resp_batch.finished. */
     enum { PENDING_START, PENDING_COUNT, PENDING_LENGTH, PENDING_BODY, PENDING_INLINE } state;
-    uint32_t n_args, room_args, n_wanted;
+    uint32_t n_args, args_capacity, n_expected;
     uint64_t n_taken; /* Number of bytes of the command consumed so far. */
     struct slice *args;
     /* NULL until an argument is in a blob, then an array of args_capacity elements. */
@@ -29,14 +29,14 @@ struct resp_pending {
     uint32_t n_line;
 
     char *text; /* The line of an inline command. */
-    size_t n_text, room_text;
+    size_t n_text, text_capacity;
 
     /* In state BODY, `body` receives the argument and its CRLF (body_bytes + 2 bytes). It points
      * into scratch memory or into a blob. */
     char *body;
     uint64_t body_bytes, n_body;
     struct loom_blob *blob;
-    uint64_t room_blob; /* The blob grows as bytes arrive. */
+    uint64_t blob_capacity; /* The blob grows as bytes arrive. */
     struct scratch scratch;
 };
 
@@ -45,11 +45,11 @@ struct resp_pending *pending_new(void);
 void pending_free(struct resp_pending *p);
 
 enum pending_result {
-    PENDING_READY,   /* The arguments are complete. */
-    PENDING_NONE,    /* The command was empty. */
-    PENDING_WAITS,   /* All input was consumed and more is needed. */
-    PENDING_IS_HTTP, /* The input is HTTP, and args[0] is the request line. */
-    PENDING_WRONG,   /* The input is invalid, and `error` has the message. */
+    PENDING_READY,     /* The arguments are complete. */
+    PENDING_NONE,      /* The command was empty. */
+    PENDING_NEED_MORE, /* All input was consumed and more is needed. */
+    PENDING_IS_HTTP,   /* The input is HTTP, and args[0] is the request line. */
+    PENDING_ERROR,     /* The input is invalid, and `error` has the message. */
     PENDING_NOMEM
 };
 /* pending_feed() consumes the bytes of *input that belong to this command. `error` must have space

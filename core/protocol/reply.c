@@ -7,8 +7,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "core/base/buffer_poison.h"
 #include "core/base/error.h"
-#include "core/base/loan.h"
 #include "core/base/mem.h"
 
 #define KEEP_BYTES (256u << 10) /* A buffer of up to this size is kept for reuse. */
@@ -18,7 +18,7 @@
 
 static void fail(struct reply *reply, enum reply_failure why)
 {
-    if (reply->failed == REPLY_WELL) reply->failed = (uint8_t)why;
+    if (reply->failed == REPLY_NO_FAILURE) reply->failed = (uint8_t)why;
     reply->end = reply->bytes; /* This blocks all further writes. */
 }
 
@@ -26,9 +26,9 @@ static void fail(struct reply *reply, enum reply_failure why)
  * first. */
 static void set_end(struct reply *reply)
 {
-    size_t most = reply->room;
+    size_t most = reply->capacity;
 
-    if (reply->failed != REPLY_WELL) {
+    if (reply->failed != REPLY_NO_FAILURE) {
         most = reply->bytes;
     } else if (reply->limit != 0) {
         size_t left = reply->limit > reply->blob_bytes ? reply->limit - reply->blob_bytes : 0;
@@ -43,14 +43,14 @@ char *reply_grow(struct reply *reply, size_t bytes)
     size_t capacity, waiting = reply_waiting(reply);
     char *to;
 
-    if (reply->failed != REPLY_WELL) return NULL;
+    if (reply->failed != REPLY_NO_FAILURE) return NULL;
     if (bytes > SIZE_MAX / 4 - waiting ||
         (reply->limit != 0 && (waiting > reply->limit || bytes > reply->limit - waiting))) {
         fail(reply, REPLY_OVER_LIMIT);
         return NULL;
     }
-    if (reply->room - reply->bytes < bytes) {
-        capacity = reply->room < FIRST_BYTES ? FIRST_BYTES : reply->room * 2;
+    if (reply->capacity - reply->bytes < bytes) {
+        capacity = reply->capacity < FIRST_BYTES ? FIRST_BYTES : reply->capacity * 2;
         if (reply->limit != 0 && capacity > reply->start + reply->limit)
             capacity = reply->start + reply->limit;
         if (capacity < reply->bytes + bytes) capacity = reply->bytes + bytes;
@@ -60,7 +60,7 @@ char *reply_grow(struct reply *reply, size_t bytes)
             return NULL;
         }
         reply->at = to;
-        reply->room = capacity;
+        reply->capacity = capacity;
     }
     set_end(reply);
     return reply->at + reply->bytes;
@@ -78,20 +78,20 @@ static void drop_blobs(struct reply *reply, uint32_t from)
 void reply_begin(struct reply *reply, int proto, size_t limit_bytes)
 {
     drop_blobs(reply, reply->blob_start);
-    loan_end(reply->at, reply->bytes);
-    if (reply->room > KEEP_BYTES) {
+    buffer_poison(reply->at, reply->bytes);
+    if (reply->capacity > KEEP_BYTES) {
         mem_free(MEM_BUFFER, reply->at);
         reply->at = NULL;
-        reply->room = 0;
+        reply->capacity = 0;
     }
-    if (reply->room_blobs > KEEP_BLOBS) {
+    if (reply->blobs_capacity > KEEP_BLOBS) {
         mem_free(MEM_BUFFER, reply->blobs);
         reply->blobs = NULL;
-        reply->room_blobs = 0;
+        reply->blobs_capacity = 0;
     }
     reply->start = reply->bytes = 0;
     reply->blob_start = reply->n_blobs = 0;
-    reply->failed = REPLY_WELL;
+    reply->failed = REPLY_NO_FAILURE;
     reply->proto = (uint8_t)proto;
     reply->limit = limit_bytes;
     set_end(reply);
@@ -210,15 +210,15 @@ void reply_error(struct reply *reply, const char *format, ...)
  * before a reference is taken, so that a failure leaks nothing. */
 static struct reply_blob *blob_slot(struct reply *reply)
 {
-    if (reply->n_blobs == reply->room_blobs) {
-        uint32_t capacity = reply->room_blobs ? reply->room_blobs * 2 : 8;
+    if (reply->n_blobs == reply->blobs_capacity) {
+        uint32_t capacity = reply->blobs_capacity ? reply->blobs_capacity * 2 : 8;
         struct reply_blob *blobs = mem_realloc(MEM_BUFFER, reply->blobs, capacity * sizeof *blobs);
         if (blobs == NULL) {
             fail(reply, REPLY_NOMEM);
             return NULL;
         }
         reply->blobs = blobs;
-        reply->room_blobs = capacity;
+        reply->blobs_capacity = capacity;
     }
     return &reply->blobs[reply->n_blobs];
 }
@@ -230,7 +230,7 @@ static bool blob_push(struct reply *reply, struct loom_blob *blob, const char *f
     size_t waiting = reply_waiting(reply);
     struct reply_blob *slot;
 
-    if (reply->failed != REPLY_WELL) return false;
+    if (reply->failed != REPLY_NO_FAILURE) return false;
     if (reply->limit != 0 && (waiting > reply->limit || n > reply->limit - waiting)) {
         fail(reply, REPLY_OVER_LIMIT);
         return false;
@@ -295,7 +295,7 @@ static void head_at(struct reply *reply, size_t offset, char mark, uint64_t n)
     size_t after = offset + REPLY_HEAD_BYTES, gap;
     char *end;
 
-    if (reply->failed != REPLY_WELL) return;
+    if (reply->failed != REPLY_NO_FAILURE) return;
     LOOM_ASSERT(offset >= reply->start && after <= reply->bytes);
     end = reply_head(reply->at + offset, mark, n);
     gap = (size_t)(reply->at + after - end);
@@ -430,7 +430,7 @@ void reply_copy(struct reply *to, const struct reply *from, size_t offset, size_
     const struct reply_blob *blob;
     struct slice chunk;
 
-    while (n > 0 && to->failed == REPLY_WELL && walk_next(&walk, &chunk, &blob)) {
+    while (n > 0 && to->failed == REPLY_NO_FAILURE && walk_next(&walk, &chunk, &blob)) {
         if (offset >= chunk.bytes) {
             offset -= chunk.bytes;
             continue;
@@ -464,7 +464,7 @@ void reply_flatten(const struct reply *reply, size_t offset, char *to, size_t n)
 void reply_move_rest(struct reply *to, struct reply *from, size_t offset)
 {
     reply_copy(to, from, offset, SIZE_MAX);
-    if (from->failed != REPLY_WELL && to->failed == REPLY_WELL)
+    if (from->failed != REPLY_NO_FAILURE && to->failed == REPLY_NO_FAILURE)
         fail(to, (enum reply_failure)from->failed);
     reply_begin(from, from->proto, from->limit);
 }

@@ -23,7 +23,7 @@
 #include "core/base/blob.h"
 #include "core/base/bytes.h"
 
-enum reply_failure { REPLY_WELL = 0, REPLY_NOMEM, REPLY_OVER_LIMIT };
+enum reply_failure { REPLY_NO_FAILURE = 0, REPLY_NOMEM, REPLY_OVER_LIMIT };
 
 struct reply_blob {
     size_t at; /* The blob is sent before the byte at this buffer offset. */
@@ -38,10 +38,10 @@ struct reply {
     char *at;
     size_t start, bytes; /* The unsent data is at[start] to at[bytes - 1]. */
     size_t end;          /* Maximum for `bytes`, given both the capacity and the limit. */
-    size_t room;
+    size_t capacity;
     size_t limit; /* Maximum for reply_waiting(), or 0 for no limit. */
     struct reply_blob *blobs;
-    uint32_t blob_start, n_blobs, room_blobs;
+    uint32_t blob_start, n_blobs, blobs_capacity;
     size_t blob_bytes; /* Number of unsent bytes in blobs. */
     uint8_t proto;     /* 3 means RESP3, and any other value means RESP2. */
     uint8_t failed;    /* A value of enum reply_failure. */

@@ -101,7 +101,7 @@ static enum resp_result finish_pending(struct resp_batch *batch, struct resp_pen
         return result == PENDING_READY ? RESP_COMMAND : RESP_HTTP;
     }
     resp_forget(pending);
-    return result == PENDING_WRONG ? RESP_ERROR : RESP_NOMEM;
+    return result == PENDING_ERROR ? RESP_ERROR : RESP_NOMEM;
 }
 
 /* This function is exported, so link-time optimization would not inline it into the read loop as it
@@ -120,7 +120,7 @@ resp_parse(struct resp_batch *batch, struct resp_pending **pending,
             if (*pending == NULL) return RESP_NOMEM;
         }
         result = pending_feed(*pending, limits, input, batch->error);
-        if (result == PENDING_WAITS) return RESP_MORE;
+        if (result == PENDING_NEED_MORE) return RESP_MORE;
         if (result != PENDING_NONE) return finish_pending(batch, pending, result, ret);
         resp_forget(pending);
     }

@@ -117,7 +117,7 @@ void resp_batch_free(struct resp_batch *batch);
  * up to *ret_bytes bytes from the socket directly to *ret_at. After reading n bytes, it calls
  * resp_filled() and then resp_parse() with empty input. If the result is false, the caller reads
  * into its own buffer and calls resp_parse() as usual. */
-bool resp_room(struct resp_pending *pending, char **ret_at, size_t *ret_bytes);
+bool resp_read_buffer(struct resp_pending *pending, char **ret_at, size_t *ret_bytes);
 void resp_filled(struct resp_pending *pending, size_t n);
 
 /* resp_pending_bytes() returns the memory that an incomplete command uses, or 0 if pending is

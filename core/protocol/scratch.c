@@ -3,7 +3,7 @@
 
 #include <stdint.h>
 
-#include "core/base/loan.h"
+#include "core/base/buffer_poison.h"
 #include "core/base/mem.h"
 
 #define CHUNK_MIN_BYTES 512u
@@ -63,5 +63,5 @@ void scratch_reset(struct scratch *scratch, size_t keep_bytes)
     if (keep == NULL) return;
     keep->older = NULL;
     chunk_open(scratch, keep);
-    loan_end(scratch->at, (size_t)((keep == newest ? used_to : scratch->end) - scratch->at));
+    buffer_poison(scratch->at, (size_t)((keep == newest ? used_to : scratch->end) - scratch->at));
 }

@@ -34,32 +34,32 @@ static struct slice user_of(struct session *session)
 static void log_event(const struct audit_event *event)
 {
     /* Denials have their own rate limit, so that a flood of them cannot suppress other lines. */
-    static struct log_place rate_limits[2];
+    static struct log_site rate_limits[2];
     bool is_denied = event->outcome == AUDIT_DENIED;
     enum loom_log_level level =
         event->kind == AUDIT_LOGIN && !is_denied ? LOOM_LOG_DEBUG : LOOM_LOG_INFO;
-    char name[64], user[64], message[AUDIT_WHAT_BYTES];
+    char name[64], user[64], message[AUDIT_MESSAGE_BYTES];
 
-    if (!log_wanted(level)) return;
+    if (!log_level_enabled(level)) return;
     snprintf(name, sizeof name, "%.*s", (int)event->user.bytes,
              event->user.bytes > 0 ? event->user.at : "");
     log_line(&rate_limits[is_denied], level, "audit", "%s %s: %s%s%s%s%s",
              audit_kind_name(event->kind), audit_outcome_name(event->outcome),
-             option_printable(event->what, message, sizeof message), *name ? "; user " : "",
+             option_printable(event->message, message, sizeof message), *name ? "; user " : "",
              option_printable(name, user, sizeof user), *event->from ? " from " : "", event->from);
 }
 
 bool audit_report(struct server *server, const struct audit_event *event, const char *format, ...)
 {
     struct audit_event completed = *event;
-    char message[AUDIT_WHAT_BYTES], peer[64] = "";
+    char message[AUDIT_MESSAGE_BYTES], peer[64] = "";
     bool is_recorded = true;
     va_list args;
 
     va_start(args, format);
     vsnprintf(message, sizeof message, format, args);
     va_end(args);
-    completed.what = message;
+    completed.message = message;
     if (completed.session != NULL && completed.user.at == NULL)
         completed.user = user_of(completed.session);
     if (completed.session != NULL && completed.from == NULL)
@@ -74,7 +74,7 @@ bool audit_report(struct server *server, const struct audit_event *event, const 
 
 /* server.admin_socket_only is enforced here in the core, so that disabling a plugin cannot switch
  * it off. */
-bool audit_admit(void *loop, struct call *call, bool again)
+bool audit_check_command(void *loop, struct call *call, bool again)
 {
     struct server *server = server_of(call);
 
@@ -89,12 +89,12 @@ bool audit_admit(void *loop, struct call *call, bool again)
         return false;
     }
     MODULES_EACH (module)
-        if (module->command_admit != NULL && !module->command_admit(call, again)) return false;
+        if (module->command_audit != NULL && !module->command_audit(call, again)) return false;
     return true;
 }
 
-void audit_failed(void *loop, const struct call *call, struct slice error)
+void audit_on_command_error(void *loop, const struct call *call, struct slice error)
 {
     (void)loop;
-    MODULES_TELL(command_failed, call, error);
+    MODULES_NOTIFY(command_failed, call, error);
 }

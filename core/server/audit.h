@@ -19,7 +19,7 @@
 
 #include "core/server/server.h"
 
-#define AUDIT_WHAT_BYTES 400
+#define AUDIT_MESSAGE_BYTES 400
 
 enum audit_kind {
     AUDIT_LOGIN,   /* A login by password or by certificate. */
@@ -54,8 +54,8 @@ struct audit_event {
     struct session *session;
     /* The user name if it is not the session's user, such as the name given to AUTH. */
     struct slice user;
-    const char *from; /* The remote "address:port", for an event without a session. */
-    const char *what; /* The formatted text. audit_report() fills it in. */
+    const char *from;    /* The remote "address:port", for an event without a session. */
+    const char *message; /* The formatted text. audit_report() fills it in. */
     /* True for a command that applications may run. Such events must not displace other events from
      * the audit log. */
     bool is_ordinary;
@@ -73,8 +73,8 @@ bool audit_report(struct server *server, const struct audit_event *event, const 
  * audit_check_command() runs before the command, and returns false after writing an error reply.
  * audit_on_command_error() runs if the command replied with an error. Both call the corresponding
  * hook of every module. */
-bool audit_admit(void *loop, struct call *call, bool again);
-void audit_failed(void *loop, const struct call *call, struct slice error);
+bool audit_check_command(void *loop, struct call *call, bool again);
+void audit_on_command_error(void *loop, const struct call *call, struct slice error);
 
 const char *audit_kind_name(enum audit_kind kind);
 const char *audit_outcome_name(enum audit_outcome outcome);

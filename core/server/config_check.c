@@ -2,13 +2,13 @@
  * a node. */
 #include <stdio.h>
 
-#include "core/command/door.h"
+#include "core/command/command_api.h"
 #include "core/config/config_private.h"
-#include "core/plugin/idle.h"
+#include "core/plugin/stub_host.h"
 #include "core/server/config_core.h"
-#include "core/server/facts.h"
 #include "core/server/module.h"
 #include "core/server/run.h"
+#include "core/server/statistics.h"
 
 #define EXIT_CONFIG 2
 
@@ -46,8 +46,8 @@ static int check_commands(const struct config *config, struct error *error)
         const struct option_setting *settings =
             config_settings(config, PLUGIN_COMMAND, plugin->name, &n);
 
-        rc = idle_open(plugin, settings, n, &instances[i], error);
-        if (rc == 0) rc = door_register_plugin(instances[i], error);
+        rc = stub_host_open(plugin, settings, n, &instances[i], error);
+        if (rc == 0) rc = command_api_register_plugin(instances[i], error);
     }
     for (size_t i = 0; i < config->n_commands; i++) plugin_instance_destroy(instances[i]);
     return rc;
@@ -72,7 +72,7 @@ int config_check(const struct config_args *args, char *const *environment, FILE 
 }
 
 static void config_describe_def(FILE *out, enum describe_format format,
-                                const struct config_row *def)
+                                const struct config_def *def)
 {
     bool true_alias = def->get == NULL || (def->set != NULL && def->settable == NULL);
     const struct describe_option option = {.section = def->section,
@@ -93,11 +93,11 @@ int config_describe(const struct config_args *args, char *const *environment, FI
 
     if (config == NULL) return EXIT_CONFIG;
     size_t n_metrics;
-    const struct describe_metric *metrics = facts_describe(config, &n_metrics);
+    const struct describe_metric *metrics = statistics_describe(config, &n_metrics);
 
     rc = metrics != NULL ? registry_load_all(config->registry, &error) : config_no_memory(&error);
-    for (size_t i = 0; i < config->state->n_rows; i++)
-        config_describe_def(out, format, &config->state->keys[i].row);
+    for (size_t i = 0; i < config->state->n_defs; i++)
+        config_describe_def(out, format, &config->state->keys[i].def);
     for (size_t i = 0; i < n_metrics; i++) describe_metric(out, format, &metrics[i]);
     for (size_t i = 0; rc == 0 && i < registry_count(config->registry); i++)
         rc = describe_plugin(out, format, registry_at(config->registry, i), &error);

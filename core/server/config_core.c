@@ -37,7 +37,7 @@ uint32_t config_threads(const struct config *config)
 
 uint32_t config_second_port(const struct config *config)
 {
-    return config->second_port != NULL ? (uint32_t)config->second_port->value.as.whole : 0;
+    return config->second_port != NULL ? (uint32_t)config->second_port->value.as.integer : 0;
 }
 
 uint32_t config_client_port(const struct config *config)
@@ -56,13 +56,13 @@ static int verify_id(const struct option_value *value, struct error *error)
 
 static int verify_databases(const struct option_value *value, struct error *error)
 {
-    if (value->as.whole == 16) return 0;
+    if (value->as.integer == 16) return 0;
     return error_set(error, LOOM_E_CONFIG, "expected 16: the number of databases is fixed");
 }
 
 int config_verify_power_of_two(const struct option_value *value, struct error *error)
 {
-    uint64_t n = value->as.whole;
+    uint64_t n = value->as.integer;
 
     if (n != 0 && (n & (n - 1)) == 0) return 0;
     return error_set(error, LOOM_E_CONFIG,
@@ -216,7 +216,7 @@ static int set_level(const char *value, struct config_translation *ret, struct e
 static void get_seconds(const struct config *config, const struct config_key *key, char *ret)
 {
     (void)config;
-    snprintf(ret, OPTION_TEXT_MAX, "%" PRIu64, (key->value.as.whole + 999) / 1000);
+    snprintf(ret, OPTION_TEXT_MAX, "%" PRIu64, (key->value.as.integer + 999) / 1000);
 }
 
 static int set_seconds(const char *value, struct config_translation *ret, struct error *error)
@@ -234,7 +234,7 @@ static void get_output_limit(const struct config *config, const struct config_ke
     const struct config_key *pubsub = config_find(config, "server.subscriber_buffer_max");
 
     snprintf(ret, OPTION_TEXT_MAX, "normal %" PRIu64 " 0 0 slave 0 0 0 pubsub %" PRIu64 " 0 0",
-             key->value.as.whole, (pubsub != NULL ? pubsub : key)->value.as.whole);
+             key->value.as.integer, (pubsub != NULL ? pubsub : key)->value.as.integer);
 }
 
 /* set_output_limit() parses Redis' client-output-buffer-limit, which consists of groups of class,
@@ -303,203 +303,203 @@ static const char *const format_choices[] = {"text", "json", NULL};
 
 #define CONFIG_VALUES struct config
 /* clang-format off */
-static const struct config_row defs[] = {
-    CONFIG_ROW("node", "id", STR, node.id, "", 0, 64,
+static const struct config_def defs[] = {
+    CONFIG_DEF("node", "id", STR, node.id, "", 0, 64,
         "The name of this node, which is shown in logs and metrics. If empty, the host name is "
         "used.",
         .verify = verify_id, .accepts = "up to 64 letters, digits, dots, dashes and underscores",
         .if_empty = default_id),
 
-    CONFIG_ROW("server", "enabled", BOOL, server.enabled, "true", 0, 0,
+    CONFIG_DEF("server", "enabled", BOOL, server.enabled, "true", 0, 0,
         "Whether the node serves clients. If false, only the health and metrics ports are open."),
-    CONFIG_ROW("server", "bind", STR, server.bind, "localhost", 0, 1024,
+    CONFIG_DEF("server", "bind", STR, server.bind, "localhost", 0, 1024,
         "The addresses to listen on, separated by commas. localhost means 127.0.0.1 and ::1, "
         "and * means every address.",
         .verify = config_verify_bind, .accepts = CONFIG_ACCEPTS_BIND, .redis = "bind",
         .get = get_bind),
-    CONFIG_ROW("server", "port", U32, server.port, "7654", 0, 65535,
+    CONFIG_DEF("server", "port", U32, server.port, "7654", 0, 65535,
         "The TCP port for clients. 0 disables this port.",
         .redis = "port"),
-    CONFIG_ROW("server", "threads", U32, server.threads, "0", 0, 64,
+    CONFIG_DEF("server", "threads", U32, server.threads, "0", 0, 64,
         "The number of I/O threads. 0 starts one per processor, up to 64.",
         .redis = "io-threads", .get = get_threads),
-    CONFIG_ROW("server", "allow_open", BOOL, server.allow_open, "false", 0, 0,
+    CONFIG_DEF("server", "allow_open", BOOL, server.allow_open, "false", 0, 0,
         "Whether clients on other machines may connect without a password.",
         .redis = "protected-mode", .get = get_protected),
-    CONFIG_ROW("server", "requirepass", STR, server.requirepass, "", 0, 512,
+    CONFIG_DEF("server", "requirepass", STR, server.requirepass, "", 0, 512,
         "The password of the default user, or sha256: followed by its hash. If empty, no "
         "password is required. Use requirepass_file to read the password from a file.",
-        .secret = true, .spell = encode_password, .apply = apply_password, .redis = "requirepass"),
-    CONFIG_ROW("server", "persistence_enabled", BOOL, server.persistence_enabled, "false", 0, 0,
+        .secret = true, .encode = encode_password, .apply = apply_password, .redis = "requirepass"),
+    CONFIG_DEF("server", "persistence_enabled", BOOL, server.persistence_enabled, "false", 0, 0,
         "Whether the data is stored on disk, in persistence.dir. If false, it is kept only in "
         "memory.",
         .redis = "appendonly", .get = config_get_plain),
-    CONFIG_ROW("server", "databases", U32, server.databases, "16", 0, 0,
+    CONFIG_DEF("server", "databases", U32, server.databases, "16", 0, 0,
         "The number of databases that SELECT can choose from. It is always 16.",
         .verify = verify_databases, .accepts = "16", .redis = "databases"),
-    CONFIG_ROW("server", "max_clients", U32, server.max_clients, "10000", 1, 1000000,
+    CONFIG_DEF("server", "max_clients", U32, server.max_clients, "10000", 1, 1000000,
         "The maximum number of client connections. A further connection gets an error and is "
         "closed.",
         .apply = server_apply_max_clients, .redis = "maxclients"),
-    CONFIG_ROW("server", "query_buffer_max", SIZE, server.query_buffer_max_bytes, "1GiB",
+    CONFIG_DEF("server", "query_buffer_max", SIZE, server.query_buffer_max_bytes, "1GiB",
         MIB_BYTES, TIB_BYTES,
         "The maximum size of the input that one client has sent and that has not been executed "
         "yet. A client that exceeds it is disconnected.",
         .apply = server_apply_limits, .redis = "client-query-buffer-limit"),
-    CONFIG_ROW("server", "bulk_max", SIZE, server.bulk_max_bytes, "512MiB", MIB_BYTES,
+    CONFIG_DEF("server", "bulk_max", SIZE, server.bulk_max_bytes, "512MiB", MIB_BYTES,
         512 * MIB_BYTES,
         "The maximum size of one command argument, and therefore of one value.",
         .apply = server_apply_limits, .redis = "proto-max-bulk-len"),
-    CONFIG_ROW("server", "args_max", U32, server.args_max, "1048576", 1024, 16777216,
+    CONFIG_DEF("server", "args_max", U32, server.args_max, "1048576", 1024, 16777216,
         "The maximum number of arguments of one command, including its name.",
         .apply = server_apply_limits),
-    CONFIG_ROW("server", "inline_max", SIZE, server.inline_max_bytes, "64KiB", KIB_BYTES,
+    CONFIG_DEF("server", "inline_max", SIZE, server.inline_max_bytes, "64KiB", KIB_BYTES,
         MIB_BYTES,
         "The maximum length of an inline command, which is a command sent as a plain line of text.",
         .apply = server_apply_limits),
-    CONFIG_ROW("server", "output_buffer_max", SIZE, server.output_buffer_max_bytes, "1GiB",
+    CONFIG_DEF("server", "output_buffer_max", SIZE, server.output_buffer_max_bytes, "1GiB",
         MIB_BYTES, TIB_BYTES,
         "The maximum size of the unsent replies for one client. A client that reads too slowly "
         "and exceeds it is disconnected.",
         .apply = server_apply_limits, .redis = "client-output-buffer-limit",
         .get = get_output_limit, .set = set_output_limit),
-    CONFIG_ROW("server", "idle_timeout", MS, server.idle_timeout_ms, "0", 0, 30 * DAY_MS,
+    CONFIG_DEF("server", "idle_timeout", MS, server.idle_timeout_ms, "0", 0, 30 * DAY_MS,
         "A client that has sent nothing for this long is disconnected. 0 disables the timeout.",
         .apply = server_apply_limits, .redis = "timeout", .get = get_seconds, .set = set_seconds),
-    CONFIG_ROW("server", "turn_max", MS, server.turn_max_ms, "50ms", 0, MINUTE_MS,
+    CONFIG_DEF("server", "turn_max", MS, server.blocked_priority_max_ms, "50ms", 0, MINUTE_MS,
         "After a push, clients blocked on that key (BLPOP, XREAD) are served first. Other "
         "commands on the key wait at most this long. 0 disables this priority.",
         .apply = server_apply_limits),
-    CONFIG_ROW("server", "turn_grace", MS, server.turn_grace_ms, "1s", 100, MINUTE_MS,
+    CONFIG_DEF("server", "turn_grace", MS, server.blocked_priority_grace_ms, "1s", 100, MINUTE_MS,
         "In a cluster, blocked clients are served in their order of arrival. If the first one "
         "is connected to another node and does not respond within this time, it is skipped.",
         .apply = server_apply_limits),
-    CONFIG_ROW("server", "tcp_keepalive", MS, server.tcp_keepalive_ms, "300s", 0, DAY_MS,
+    CONFIG_DEF("server", "tcp_keepalive", MS, server.tcp_keepalive_ms, "300s", 0, DAY_MS,
         "TCP keepalive probes are sent after a connection has been idle for this long, to "
         "detect dead peers. 0 disables the probes.",
         .apply = server_apply_limits, .redis = "tcp-keepalive", .get = get_seconds,
         .set = set_seconds),
-    CONFIG_ROW("server", "backlog", U32, server.backlog, "511", 1, 65535,
+    CONFIG_DEF("server", "backlog", U32, server.backlog, "511", 1, 65535,
         "The maximum number of connections that the kernel queues until the node accepts them.",
         .redis = "tcp-backlog"),
-    CONFIG_ROW("server", "login_timeout", MS, server.login_timeout_ms, "30s", 0, DAY_MS,
+    CONFIG_DEF("server", "login_timeout", MS, server.login_timeout_ms, "30s", 0, DAY_MS,
         "A connection that must authenticate is closed if it has not done so within this time. "
         "0 disables the timeout.",
         .apply = server_apply_limits),
-    CONFIG_ROW("server", "admin_socket", STR, server.admin_socket, "", 0, 107,
+    CONFIG_DEF("server", "admin_socket", STR, server.admin_socket, "", 0, 107,
         "The path of a Unix socket that accepts commands and health requests. If empty, no "
         "socket is created."),
-    CONFIG_ROW("server", "admin_socket_access", CHOICE, server.admin_socket_access, "owner", 0, 0,
+    CONFIG_DEF("server", "admin_socket_access", CHOICE, server.admin_socket_access, "owner", 0, 0,
         "The users that may connect to admin_socket: owner (file mode 0600) or group (0660).",
         .option.choices = access_choices),
-    CONFIG_ROW("server", "admin_socket_only", BOOL, server.admin_socket_only, "false", 0, 0,
+    CONFIG_DEF("server", "admin_socket_only", BOOL, server.admin_socket_only, "false", 0, 0,
         "Whether administrative commands (@admin) are accepted only on admin_socket."),
-    CONFIG_ROW("server", "confine", BOOL, server.confine, "true", 0, 0,
+    CONFIG_DEF("server", "confine", BOOL, server.sandbox, "true", 0, 0,
         "Whether the process, including its plugins, runs in a sandbox. The sandbox drops "
         "unneeded Linux capabilities and blocks unneeded system calls with seccomp."),
 
-    CONFIG_ROW("storage", "backend", STR, storage.backend, "memory", 0, OPTION_KEY_MAX - 1,
+    CONFIG_DEF("storage", "backend", STR, storage.backend, "memory", 0, OPTION_KEY_MAX - 1,
         "The storage plugin (such as file or lmdb) that holds the values that do not fit in "
         "memory. With memory, no storage plugin is used."),
-    CONFIG_ROW("storage", "max_stored", SIZE, storage.max_stored_bytes, "10GiB", 8 * MIB_BYTES,
+    CONFIG_DEF("storage", "max_stored", SIZE, storage.max_stored_bytes, "10GiB", 8 * MIB_BYTES,
         1024 * TIB_BYTES,
         "The maximum disk space that the storage backend may use."),
-    CONFIG_ROW("storage", "readers", U32, storage.readers, "4", 1, TIER_READERS_MAX,
+    CONFIG_DEF("storage", "readers", U32, storage.readers, "4", 1, TIER_READERS_MAX,
         "The number of threads that read from the storage backend. Set it to the number of "
         "reads that the disk can serve in parallel."),
-    CONFIG_ROW("storage", "timeout", MS, storage.timeout_ms, "5s", 10, MINUTE_MS,
+    CONFIG_DEF("storage", "timeout", MS, storage.timeout_ms, "5s", 10, MINUTE_MS,
         "A command that has waited this long for a value from the storage backend fails with "
         "-IOERR."),
-    CONFIG_ROW("storage", "save_within", MS, storage.save_within_ms, "10s", 0, 60 * MINUTE_MS,
+    CONFIG_DEF("storage", "save_within", MS, storage.save_within_ms, "10s", 0, 60 * MINUTE_MS,
         "At shutdown, a node without persistence spends at most this long saving its values to "
         "the storage backend, so that it has them after a restart. With 0, it restarts empty."),
-    CONFIG_ROW("storage", "max_memory", SIZE, storage.max_memory_bytes, "1GiB", 0,
+    CONFIG_DEF("storage", "max_memory", SIZE, storage.max_memory_bytes, "1GiB", 0,
         1024 * TIB_BYTES,
         "The memory limit for stored items, including the allocator's overhead. 0 means no limit.",
         .apply = apply_store_limits, .redis = "maxmemory"),
-    CONFIG_ROW("storage", "max_items", U32, storage.max_items, "0", 0, UINT32_MAX,
+    CONFIG_DEF("storage", "max_items", U32, storage.max_items, "0", 0, UINT32_MAX,
         "The maximum number of stored items. 0 means no limit.",
         .apply = apply_store_limits),
-    CONFIG_ROW("storage", "rss_max", SIZE, storage.rss_max_bytes, "0", 0, 1024 * TIB_BYTES,
+    CONFIG_DEF("storage", "rss_max", SIZE, storage.rss_max_bytes, "0", 0, 1024 * TIB_BYTES,
         "Writes are refused while the resident memory (RSS) of the process exceeds this size. 0 "
         "means no limit.",
         .apply = config_read_on_use),
-    CONFIG_ROW("storage", "partitions", U32, storage.partitions, "16", 1, 256,
+    CONFIG_DEF("storage", "partitions", U32, storage.partitions, "16", 1, 256,
         "The number of partitions of the keyspace, each with its own lock. It must be a power "
         "of two.",
         .verify = config_verify_power_of_two, .accepts = CONFIG_ACCEPTS_POWER_OF_TWO),
-    CONFIG_ROW("storage", "compress", CHOICE, storage.compress, "none", 0, 0,
+    CONFIG_DEF("storage", "compress", CHOICE, storage.compress, "none", 0, 0,
         "The compression of stored values: none or lz4. A value is stored compressed only if "
         "that makes it smaller.",
         .option.choices = compress_choices, .apply = apply_compression),
-    CONFIG_ROW("storage", "compress_min", SIZE, storage.compress_min_bytes, "1KiB", 64,
+    CONFIG_DEF("storage", "compress_min", SIZE, storage.compress_min_bytes, "1KiB", 64,
         512 * MIB_BYTES,
         "Values smaller than this are not compressed.",
         .apply = apply_compression),
-    CONFIG_ROW("storage", "inline_max", SIZE, storage.inline_max_bytes, "16KiB", KIB_BYTES,
+    CONFIG_DEF("storage", "inline_max", SIZE, storage.inline_max_bytes, "16KiB", KIB_BYTES,
         31 * KIB_BYTES,
         "Values up to this size are stored next to their key. Larger values are allocated "
         "separately, and are sent to clients without being copied."),
-    CONFIG_ROW("storage", "track_access", BOOL, storage.track_access, "false", 0, 0,
+    CONFIG_DEF("storage", "track_access", BOOL, storage.track_access, "false", 0, 0,
         "Whether the time and frequency of access are recorded for each key, for OBJECT "
         "IDLETIME and OBJECT FREQ. This costs 4 bytes per key."),
-    CONFIG_ROW("storage", "expire_interval", MS, storage.expire_interval_ms, "100ms", 10,
+    CONFIG_DEF("storage", "expire_interval", MS, storage.expire_interval_ms, "100ms", 10,
         MINUTE_MS,
         "The interval of the background search for expired keys.",
         .apply = apply_expire_interval, .redis = "hz", .get = get_hz),
 
-    CONFIG_ROW("eviction", "policy", STR, eviction.policy, "wtinylfu", 0, CONFIG_POLICY_BYTES - 1,
+    CONFIG_DEF("eviction", "policy", STR, eviction.policy, "wtinylfu", 0, CONFIG_POLICY_BYTES - 1,
         "The eviction plugin that chooses the keys to evict at the memory limit. With none, "
         "nothing is evicted and writes fail. With volatile-NAME, only keys with a TTL are "
         "evicted. Redis' policy names are accepted too.",
         .apply = plugins_apply_policy, .redis = "maxmemory-policy", .get = get_policy,
         .set = set_policy),
 
-    CONFIG_ROW("discovery", "plugin", STR, discovery.plugin, "static", 0, OPTION_KEY_MAX - 1,
+    CONFIG_DEF("discovery", "plugin", STR, discovery.plugin, "static", 0, OPTION_KEY_MAX - 1,
         "The discovery plugin that supplies the addresses of the other nodes.",
         .apply = plugins_apply_node_wide),
 
-    CONFIG_ROW("exporter", "plugins", STR, exporter.plugins, "prometheus", 0, 400,
+    CONFIG_DEF("exporter", "plugins", STR, exporter.plugins, "prometheus", 0, 400,
         "The exporter plugins that publish the metrics, separated by commas. If empty, no "
         "metrics are published.",
         .apply = plugins_apply_node_wide),
 
-    CONFIG_ROW("plugins", "path", STR, plugins.path, "", 0, 2048,
+    CONFIG_DEF("plugins", "path", STR, plugins.path, "", 0, 2048,
         "The directories that are searched for plugins, separated by colons. If empty, plugins/ "
         "next to the executable is used, or else the installation directory.",
         .if_empty = plugin_file_default_path),
-    CONFIG_ROW("plugins", "disable", STR, plugins.disable, "", 0, 1024,
+    CONFIG_DEF("plugins", "disable", STR, plugins.disable, "", 0, 1024,
         "The bundled plugins that are not loaded, separated by commas, for example lua, tls, "
         "cluster."),
-    CONFIG_ROW("plugins", "optional_variables", STR, plugins.optional_variables, "", 0, 1024,
+    CONFIG_DEF("plugins", "optional_variables", STR, plugins.optional_variables, "", 0, 1024,
         "The environment variables, separated by commas, that are ignored instead of refused if "
         "their plugin is disabled. This is meant for the defaults of a container image."),
-    CONFIG_ROW("plugins", "load", STR, plugins.load, "", 0, 2048,
+    CONFIG_DEF("plugins", "load", STR, plugins.load, "", 0, 2048,
         "Additional plugin files to load, separated by commas. Each is a path, or a name that "
         "is searched for in plugins.path."),
-    CONFIG_ROW("plugins", "commands", STR, plugins.commands, "", 0, 1024,
+    CONFIG_DEF("plugins", "commands", STR, plugins.commands, "", 0, 1024,
         "The plugins that add commands and data types, separated by commas. A cluster uses a "
         "plugin only if all of its nodes have it."),
-    CONFIG_ROW("plugins", "watchdog", MS, plugins.watchdog_ms, "10s", 0, DAY_MS,
+    CONFIG_DEF("plugins", "watchdog", MS, plugins.watchdog_ms, "10s", 0, DAY_MS,
         "The node exits if one call into a plugin has used this much CPU time. 0 disables the "
         "limit."),
-    CONFIG_ROW("plugins", "slow", MS, plugins.slow_ms, "5ms", 0, DAY_MS,
+    CONFIG_DEF("plugins", "slow", MS, plugins.slow_ms, "5ms", 0, DAY_MS,
         "A call into a plugin that uses more CPU time than this is counted and logged. 0 "
         "disables the check."),
 
-    CONFIG_ROW("log", "level", CHOICE, log.level, "info", 0, 0,
+    CONFIG_DEF("log", "level", CHOICE, log.level, "info", 0, 0,
         "The lowest severity that is logged: debug, info, warn or error.",
         .option.choices = level_choices, .apply = server_apply_log, .redis = "loglevel",
         .get = get_level, .set = set_level),
-    CONFIG_ROW("log", "format", CHOICE, log.format, "text", 0, 0,
+    CONFIG_DEF("log", "format", CHOICE, log.format, "text", 0, 0,
         "The format of log lines: text or json.",
         .option.choices = format_choices, .apply = server_apply_log),
-    CONFIG_ROW("log", "file", STR, log.file, "", 0, 2048,
+    CONFIG_DEF("log", "file", STR, log.file, "", 0, 2048,
         "The file that log lines are appended to. It is reopened on SIGHUP. If empty, the log "
         "goes to standard error.",
         .apply = server_apply_log, .redis = "logfile"),
 
-    CONFIG_ROW("shutdown", "drain", MS, shutdown.drain_ms, "200ms", 0, 10 * MINUTE_MS,
+    CONFIG_DEF("shutdown", "drain", MS, shutdown.drain_ms, "200ms", 0, 10 * MINUTE_MS,
         "At shutdown, the node waits at most this long for outstanding replies to be sent "
         "before it closes the client connections.",
         .apply = config_read_on_use),
@@ -508,7 +508,7 @@ static const struct config_row defs[] = {
 /* clang-format on */
 
 const struct config_table config_core_table = {
-    .rows = defs, .check = check_open_port, .warn = warn_open_port};
+    .defs = defs, .check = check_open_port, .warn = warn_open_port};
 
 static int add_module_tables(struct config *config, struct error *error)
 {

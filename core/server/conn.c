@@ -15,7 +15,7 @@
 #include <sys/ioctl.h>
 #include <unistd.h>
 
-#include "core/base/loan.h"
+#include "core/base/buffer_poison.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/command/stats.h"
@@ -24,7 +24,7 @@
 #include "core/server/conn_filter.h"
 #include "core/server/conn_output.h"
 #include "core/server/conn_requests.h"
-#include "core/server/conn_stranger.h"
+#include "core/server/conn_unauth.h"
 #include "core/server/listen.h"
 #include "core/server/login.h"
 #include "core/server/module.h"
@@ -43,8 +43,8 @@ static void unlink_conn(struct conn *conn)
      * and CLIENT LIST inside EXEC takes the two locks in the opposite order. */
     transaction_free(&conn->session);
     requests_drop(conn);
-    if (conn->session.subscriber != NULL) MODULES_TELL(subscriber_ended, conn);
-    MODULES_TELL(client_closed, loop->server, conn->session.id);
+    if (conn->session.subscriber != NULL) MODULES_NOTIFY(subscriber_ended, conn);
+    MODULES_NOTIFY(client_closed, loop->server, conn->session.id);
     login_end(conn);
     pthread_mutex_lock(&loop->conns_lock);
     if (loop->idle_cursor == conn) loop->idle_cursor = LIST_NEXT(conn, link);
@@ -52,7 +52,7 @@ static void unlink_conn(struct conn *conn)
     session_close(&conn->session);
     pthread_mutex_unlock(&loop->conns_lock);
     /* The connection is unlinked, so no other thread can give it a tracker any more. */
-    if (conn->tracker != NULL) MODULES_TELL(tracker_ended, conn);
+    if (conn->tracker != NULL) MODULES_NOTIFY(tracker_ended, conn);
 }
 
 static void on_closed(uv_handle_t *handle)
@@ -74,7 +74,7 @@ void conn_close(struct conn *conn, const char *reason)
     LOG_DEBUG("server", "client connection closed: id %" PRIu64 ": %s", conn->session.id, reason);
     conn->closing = CONN_CLOSED;
     if (conn->filter != NULL) filter_of(conn)->close(conn);
-    stranger_remove(conn);
+    unauth_remove(conn);
     unlink_conn(conn);
     METRIC_ADD(conn->loop->stats.query_buffer_bytes, 0 - (uint64_t)conn->pending_bytes);
     conn->pending_bytes = 0;
@@ -120,9 +120,9 @@ void conn_finish(struct conn *conn)
     }
 }
 
-void conn_leave(struct conn *conn)
+void conn_close_after_next_reply(struct conn *conn)
 {
-    if (conn->closing == CONN_OPEN) conn->leaving = true;
+    if (conn->closing == CONN_OPEN) conn->draining = true;
 }
 
 /* can_finish_draining() returns true if a draining connection can close: it has no unread input,
@@ -131,7 +131,7 @@ static bool can_finish_draining(const struct conn *conn)
 {
     int n = 0;
 
-    return conn->leaving && conn->closing == CONN_OPEN && !conn->queued &&
+    return conn->draining && conn->closing == CONN_OPEN && !conn->queued &&
            !conn_has_requests(conn) && conn->pending == NULL && conn->session.transaction == NULL &&
            ioctl(conn->fd, SIOCINQ, &n) == 0 && n == 0;
 }
@@ -166,8 +166,8 @@ static void flush(struct conn *conn)
         return;
     }
     for (int i = 0; conn->output == NULL && written < total && i < WRITE_ROUNDS; i++) {
-        struct iovec iovecs[OUTPUT_PIECES];
-        size_t n = reply_iovecs(reply, written, iovecs, OUTPUT_PIECES);
+        struct iovec iovecs[OUTPUT_IOVECS_MAX];
+        size_t n = reply_iovecs(reply, written, iovecs, OUTPUT_IOVECS_MAX);
         int rc = uv_try_write((uv_stream_t *)&conn->tcp, (uv_buf_t *)(void *)iovecs, (unsigned)n);
 
         if (rc == UV_EAGAIN) break;
@@ -185,13 +185,13 @@ bool conn_begin_reply(struct conn *conn)
 {
     uint64_t limit = METRIC_READ(conn->loop->server->limits.output_buffer_max);
 
-    conn->loop->addressed = conn;
+    conn->loop->reply_target = conn;
     reply_begin(&conn->loop->reply, conn->session.proto, limit);
     bool has_tracker = METRIC_READ(conn->tracker) != NULL;
 
     if (__builtin_expect(!has_tracker && conn->session.subscriber == NULL, 1)) return true;
-    if (conn->session.subscriber != NULL) MODULES_TELL(subscriber_addressed, conn);
-    if (has_tracker) MODULES_TELL(tracker_addressed, conn);
+    if (conn->session.subscriber != NULL) MODULES_NOTIFY(subscriber_before_reply, conn);
+    if (has_tracker) MODULES_NOTIFY(tracker_before_reply, conn);
     /* Send the push messages separately, because the replies may be delayed. */
     if (conn->closing != CONN_CLOSED) flush(conn);
     reply_begin(&conn->loop->reply, conn->session.proto, limit);
@@ -208,7 +208,7 @@ void conn_send_reply(struct conn *conn, bool close)
         setsockopt(conn->fd, IPPROTO_TCP, TCP_CORK, &on, sizeof on);
     }
     flush(conn);
-    conn->loop->addressed = NULL;
+    conn->loop->reply_target = NULL;
     if (conn->closing == CONN_FINISHING || (close && conn->closing == CONN_OPEN)) conn_finish(conn);
     /* If the connection was closed, release its unsent reply now instead of at the next command.
      * The reply can be as large as the output buffer limit. */
@@ -253,7 +253,7 @@ static void run_batch(struct conn *conn, struct execute_item *items, size_t *n)
     METRIC_ADD(loop->stats.commands, *n);
     execute_batch(&loop->executor, &conn->session, &loop->reply, items, *n, loop->now_ms);
     resp_release(&loop->batch);
-    if (conn->stranger.listed) stranger_ran(conn);
+    if (conn->unauth.listed) unauth_count_command(conn);
     *n = 0;
 }
 
@@ -293,7 +293,7 @@ static void reply_fatal_error(struct conn *conn, const char *error)
 {
     stats_count_error(&conn->loop->executor, NULL, slice_of_text(error));
     if (conn_has_requests(conn)) {
-        requests_last_words(conn, error);
+        requests_queue_fatal_error(conn, error);
         return;
     }
     reply_error(&conn->loop->reply, "%s", error);
@@ -309,7 +309,7 @@ static void serve(struct conn *conn, struct slice input)
 
     if (!conn_begin_reply(conn)) return;
     METRIC_SET(conn->active_ms, loop->now_ms);
-    if (conn->session.subscriber != NULL && !had_requests) MODULES_TELL(subscriber_served, conn);
+    if (conn->session.subscriber != NULL && !had_requests) MODULES_NOTIFY(subscriber_served, conn);
     switch (parse_and_execute(conn, &input, &http)) {
     case RESP_HTTP: answer_http(conn, http); return;
     case RESP_ERROR:
@@ -335,7 +335,7 @@ static void serve_counted(struct conn *conn, struct slice input)
 {
     serve(conn, input);
     /* The input is in the loop's read buffer, and must not be used after this point. */
-    loan_end((char *)(uintptr_t)input.at, input.bytes);
+    buffer_poison((char *)(uintptr_t)input.at, input.bytes);
     if (conn->closing == CONN_CLOSED) return;
     if (conn->pending != NULL || conn->pending_bytes != 0) {
         size_t held = resp_pending_bytes(conn->pending);
@@ -343,7 +343,7 @@ static void serve_counted(struct conn *conn, struct slice input)
         METRIC_ADD(conn->loop->stats.query_buffer_bytes, (uint64_t)held - conn->pending_bytes);
         METRIC_SET(conn->pending_bytes, held);
     }
-    if (conn->stranger.listed) stranger_weigh(conn, input.bytes);
+    if (conn->unauth.listed) unauth_check_limits(conn, input.bytes);
 }
 
 /* prefetch_keys() guesses the key of each queued read and prefetches all of these keys together.
@@ -356,17 +356,17 @@ static void prefetch_keys(struct loop *loop)
         struct loop_read *read = &loop->reads[i];
         struct slice name;
 
-        read->hinted = resp_peek_key(read->input, &name) && name.bytes <= STORE_KEY_MAX;
-        if (!read->hinted) continue;
+        read->has_key = resp_peek_key(read->input, &name) && name.bytes <= STORE_KEY_MAX;
+        if (!read->has_key) continue;
         store_key_make(store, name, read->conn->session.db, &read->key);
         store_prefetch(&read->key, 0);
     }
     for (int stage = 1; stage <= 2; stage++)
         for (uint32_t i = 0; i < loop->n_reads; i++)
-            if (loop->reads[i].hinted) store_prefetch(&loop->reads[i].key, stage);
+            if (loop->reads[i].has_key) store_prefetch(&loop->reads[i].key, stage);
 }
 
-void conn_serve_turn(struct loop *loop)
+void conn_serve_reads(struct loop *loop)
 {
     if (loop->n_reads > 1) prefetch_keys(loop);
     for (uint32_t i = 0; i < loop->n_reads; i++) {
@@ -377,10 +377,10 @@ void conn_serve_turn(struct loop *loop)
     }
     loop->n_reads = 0;
     loop->read_used = 0;
-    if (loop->queue != NULL) requests_turn(loop);
+    if (loop->queue != NULL) requests_process(loop);
 }
 
-void conn_on_turn_end(uv_check_t *check) { conn_serve_turn(check->data); }
+void conn_on_iteration_end(uv_check_t *check) { conn_serve_reads(check->data); }
 
 static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *ret)
 {
@@ -389,7 +389,7 @@ static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *ret)
     size_t capacity;
 
     (void)suggested;
-    if (conn->pending != NULL && resp_room(conn->pending, &ret->base, &capacity)) {
+    if (conn->pending != NULL && resp_read_buffer(conn->pending, &ret->base, &capacity)) {
         ret->len = capacity;
         return;
     }
@@ -408,7 +408,7 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
 
     if (n == 0 || conn->closing == CONN_CLOSED) return;
     if (n < 0) {
-        conn_serve_turn(loop); /* The client may have sent a last command before closing. */
+        conn_serve_reads(loop); /* The client may have sent a last command before closing. */
         if (n == UV_EOF && conn->closing != CONN_CLOSED &&
             (conn_has_requests(conn) || conn->output != NULL)) {
             uv_read_stop(stream); /* Replies are still outstanding, so close gracefully. */
@@ -435,11 +435,14 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
         (struct loop_read){.conn = conn, .input = slice_of(buffer->base, (size_t)n)};
     conn->queued = true;
     loop->read_used += ((uint32_t)n + 63) & ~63u;
-    if (loop->n_reads == LOOP_TURN || LOOP_BUFFER_BYTES - loop->read_used < LOOP_READ_BYTES)
-        conn_serve_turn(loop);
+    if (loop->n_reads == LOOP_READS_MAX || LOOP_BUFFER_BYTES - loop->read_used < LOOP_READ_BYTES)
+        conn_serve_reads(loop);
 }
 
-void conn_room(struct conn *conn, uv_buf_t *ret) { on_alloc((uv_handle_t *)&conn->tcp, 0, ret); }
+void conn_read_buffer(struct conn *conn, uv_buf_t *ret)
+{
+    on_alloc((uv_handle_t *)&conn->tcp, 0, ret);
+}
 
 void conn_received(struct conn *conn, ssize_t n, const uv_buf_t *buffer)
 {
@@ -480,11 +483,11 @@ struct conn *conn_open(struct loop *loop, int fd)
     session_init(&conn->session, __atomic_add_fetch(&server->next_client_id, 1, __ATOMIC_RELAXED));
     login_begin(conn);
     conn->created_ms = conn->active_ms = loop->now_ms;
-    conn->leaving = METRIC_READ(server->stopping);
+    conn->draining = METRIC_READ(server->stopping);
     pthread_mutex_lock(&loop->conns_lock);
     LIST_INSERT_HEAD(&loop->conns, conn, link);
     pthread_mutex_unlock(&loop->conns_lock);
-    stranger_add(conn);
+    unauth_add(conn);
     if (uv_tcp_open(&conn->tcp, fd) != 0) {
         conn_close(conn, "cannot add the socket to the event loop");
         close(fd);

@@ -6,7 +6,7 @@
  * find the connection from its session.
  *
  * Ownership: input is in the loop's shared read buffer, and is valid only until the connection has
- * been served (base/loan.h). Incomplete commands, held commands, pending requests and the slow log
+ * been served (base/buffer_poison.h). Incomplete commands, held commands, pending requests and the slow log
  * keep copies.
  * Thread: the connection's loop, unless stated otherwise. */
 #ifndef CORE_SERVER_CONN_H
@@ -27,7 +27,7 @@ enum conn_state { CONN_OPEN = 0, CONN_FINISHING, CONN_LINGERING, CONN_CLOSED };
 
 /* The state of a connection that has not yet run a command as an authenticated client (see
  * conn_unauth.h). */
-struct conn_stranger {
+struct conn_unauth {
     TAILQ_ENTRY(conn) link;
     uint32_t held_bytes;
     uint16_t n_commands;
@@ -37,15 +37,15 @@ struct conn_stranger {
 /* The authentication state of a connection (see login.h). user and name are written under the
  * loop's conns_lock. */
 struct conn_login {
-    struct user *user;   /* The ACL module's user object, or NULL if none has been needed yet. */
-    const char *name;    /* The name of that user. */
-    uint64_t print;      /* Fingerprint of the user's credentials at login, or 0 before a login. */
-    uint32_t generation; /* The version of the user table when the user was looked up. */
+    struct user *user;    /* The ACL module's user object, or NULL if none has been needed yet. */
+    const char *name;     /* The name of that user. */
+    uint64_t fingerprint; /* Fingerprint of the user's credentials at login, or 0 before a login. */
+    uint32_t generation;  /* The version of the user table when the user was looked up. */
     /* False if the login was checked against a user table that may have been out of date. */
-    bool is_proved;
-    bool is_own; /* True if the user is defined in this node's own configuration. */
+    bool is_verified;
+    bool is_local_user; /* True if the user is defined in this node's own configuration. */
     /* True if logins->as() found no such user while the user table may have been out of date. */
-    bool is_unnamed;
+    bool is_lookup_pending;
     bool is_trusted; /* True if the connection was opened by conn_open_trusted(). */
 };
 
@@ -53,7 +53,7 @@ struct conn {
     struct session session; /* This member must be first, because conn_of() casts it. */
     struct loop *loop;
     LIST_ENTRY(conn) link;
-    struct conn_stranger stranger;
+    struct conn_unauth unauth;
     struct conn_login login;
     uv_tcp_t tcp;
     struct resp_pending *pending;
@@ -72,15 +72,15 @@ struct conn {
     struct tracker *tracker;
     /* The state for yielding to blocked clients (conn_priority.h), or NULL until it is first
      * needed. */
-    struct turn_client *turn;
+    struct priority_client *priority;
     uint64_t created_ms, active_ms; /* Unix times of creation and of the last activity. */
     size_t pending_bytes, output_bytes;
     int fd; /* The socket. CLIENT LIST uses it from other threads, which must not access tcp. */
     uint8_t closing; /* An enum conn_state. */
-    bool http;    /* True after an HTTP response. Input is then discarded until the peer closes. */
-    bool ended;   /* True once the peer has shut down its sending side. */
-    bool leaving; /* True if the connection closes after its next reply. */
-    bool queued;  /* True while its input is in loop->reads and has not been served. */
+    bool http;     /* True after an HTTP response. Input is then discarded until the peer closes. */
+    bool ended;    /* True once the peer has shut down its sending side. */
+    bool draining; /* True if the connection closes after its next reply. */
+    bool queued;   /* True while its input is in loop->reads and has not been served. */
 };
 
 static inline struct conn *conn_of(struct session *session)
@@ -96,9 +96,9 @@ struct conn *conn_open(struct loop *loop, int fd);
  * is reached. */
 void conn_open_trusted(struct loop *loop, int fd);
 /* conn_serve_reads() serves the input that was read in this event-loop iteration. */
-void conn_serve_turn(struct loop *loop);
+void conn_serve_reads(struct loop *loop);
 /* conn_on_iteration_end() is the libuv callback that calls conn_serve_reads() after polling. */
-void conn_on_turn_end(uv_check_t *check);
+void conn_on_iteration_end(uv_check_t *check);
 /* conn_close() closes the connection immediately and discards unsent replies. The reason goes to
  * the debug log. */
 void conn_close(struct conn *conn, const char *reason);
@@ -110,7 +110,7 @@ void conn_finish(struct conn *conn);
 /* conn_close_after_next_reply() makes the connection close after its next reply. The reply and the
  * FIN are sent in one TCP segment, so a client that checks its socket before each request never
  * sends to a closed connection. A client that sends nothing stays connected. */
-void conn_leave(struct conn *conn);
+void conn_close_after_next_reply(struct conn *conn);
 /* conn_sweep() closes the connection if it has lingered long enough. The loop calls it
  * periodically. quiet_ms is the time since the last activity. */
 void conn_sweep(struct conn *conn, uint64_t quiet_ms);
@@ -124,7 +124,7 @@ void conn_send_reply(struct conn *conn, bool close);
 /* conn_write_page() writes the response to an HTTP request line into loop->reply. */
 void conn_write_page(struct conn *conn, struct slice line);
 /* conn_read_buffer() returns the buffer into which a filter writes the next plaintext input. */
-void conn_room(struct conn *conn, uv_buf_t *ret);
+void conn_read_buffer(struct conn *conn, uv_buf_t *ret);
 /* conn_received() processes n bytes in a buffer from conn_read_buffer(). A negative n is a libuv
  * error or UV_EOF. */
 void conn_received(struct conn *conn, ssize_t n, const uv_buf_t *buffer);

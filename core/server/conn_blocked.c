@@ -4,8 +4,8 @@
 #include "core/base/mem.h"
 #include "core/command/blocking.h"
 #include "core/command/stats.h"
+#include "core/server/conn_priority.h"
 #include "core/server/conn_requests.h"
-#include "core/server/conn_turn.h"
 #include "core/store/waiter.h"
 
 /* The interval at which a blocked client checks that this node still applies the writes to its
@@ -17,19 +17,19 @@ enum blocked_ending { ENDING_NONE, ENDING_TIMEOUT, ENDING_ERROR };
 
 struct blocked {
     struct conn *conn;
-    struct blocking_notice *notice; /* The would-block marker from the first attempt. */
+    struct blocking_marker *marker; /* The would-block marker from the first attempt. */
     const struct command *command;
     uv_timer_t timer;
     uint64_t until_ms; /* The deadline on the uv_now() clock, or 0 for no timeout. */
     /* The id in the other members' wait queues, or 0 if they do not track this client. */
-    uint64_t ticket;
+    uint64_t wait_id;
     uint8_t state; /* An enum blocked_state. */
     uint8_t db;    /* The physical database in which the waiters are registered. */
     bool silent;
     bool due;     /* True if the command must be rerun. */
     bool polling; /* True if the timer triggers the next rerun. */
     /* True if the command is rerun because its -WRONGTYPE error may have been out of date. */
-    bool doubted;
+    bool retrying_wrong_type;
     /* The next three members are protected by the loop's post_lock. */
     struct blocked *next_woken;
     bool woken;
@@ -68,11 +68,11 @@ void blocked_run_woken(struct loop *loop)
     for (struct blocked *b = loop->woken; b != NULL; b = b->next_woken) {
         b->woken = false;
         b->due = true;
-        requests_look_again(b->conn);
+        requests_mark_ready(b->conn);
     }
     loop->woken = NULL;
     pthread_mutex_unlock(&loop->post_lock);
-    if (turn_clients_run(loop) || any) requests_turn(loop);
+    if (priority_clients_run(loop) || any) requests_process(loop);
 }
 
 bool blocked_unblock(struct server *server, uint64_t client_id, bool with_error)
@@ -94,7 +94,7 @@ static bool applies_key_writes(const struct blocked *b)
     const struct loop *loop = b->conn->loop;
 
     for (uint32_t i = 0; loop->queue != NULL && i < b->n_waiters; i++)
-        if (!loop->server->log->applies(loop->queue, b->waiters[i].partition)) return false;
+        if (!loop->server->wal->applies(loop->queue, b->waiters[i].partition)) return false;
     return true;
 }
 
@@ -147,18 +147,18 @@ static void rearm_waiters(struct blocked *b)
         bool again = b->due || b->woken;
 
         pthread_mutex_unlock(&loop->post_lock);
-        if (!again) waiter_rest(&b->waiters[i]);
+        if (!again) waiter_clear_signal(&b->waiters[i]);
         partition_unlock(b->waiters[i].partition);
     }
 }
 
-uint64_t blocked_ticket(struct conn *conn)
+uint64_t blocked_wait_id(struct conn *conn)
 {
     static uint32_t n_wait_ids;
     const struct server *server = conn->loop->server;
 
     if (conn->blocked != NULL)
-        return conn->blocked->ticket != 0 ? conn->blocked->ticket | BLOCKING_AGAIN : 0;
+        return conn->blocked->wait_id != 0 ? conn->blocked->wait_id | BLOCKING_RETRY : 0;
     if (server->cluster == NULL) return 0;
     uint64_t node = hash_key(server->run_id, sizeof server->run_id, 0, 0) >> 33 | 1;
 
@@ -168,26 +168,26 @@ uint64_t blocked_ticket(struct conn *conn)
 void blocked_unwait(struct loop *loop, uint64_t wait_id, uint8_t db, uint32_t argc,
                     const struct slice *argv)
 {
-    struct key_places positions;
+    struct key_positions positions;
     char digits[24];
 
     if (METRIC_READ(loop->server->stopping) ||
-        !command_key_places(command_resolve(argc, argv), argc, argv, &positions))
+        !command_key_positions(command_resolve(argc, argv), argc, argv, &positions))
         return;
     struct slice *words = mem_alloc(MEM_CONN, (2 + positions.n) * sizeof *words);
 
     if (words == NULL) return;
     words[0] = slice_of(BLOCKING_UNWAIT, sizeof BLOCKING_UNWAIT - 1);
     words[1] = slice_of(digits, bytes_from_i64(digits, (int64_t)wait_id));
-    for (uint32_t i = 0; i < positions.n; i++) words[2 + i] = argv[key_places_at(&positions, i)];
+    for (uint32_t i = 0; i < positions.n; i++) words[2 + i] = argv[key_positions_at(&positions, i)];
     requests_send(loop, db, 2 + positions.n, words);
     mem_free(MEM_CONN, words);
 }
 
-static int join_wait_queues(struct blocked *b, const struct key_places *positions)
+static int join_wait_queues(struct blocked *b, const struct key_positions *positions)
 {
     struct loop *loop = b->conn->loop;
-    const struct loom_wait *wait = &b->notice->wait;
+    const struct loom_wait *wait = &b->marker->wait;
     int rc = 0;
 
     b->db = store_db(loop->server->store, b->conn->session.db);
@@ -195,12 +195,12 @@ static int join_wait_queues(struct blocked *b, const struct key_places *position
         struct store_key key;
 
         b->waiters[i] = (struct waiter){.type = b->command->type,
-                                        .line = wait->line,
-                                        .ticket = b->ticket,
+                                        .queue_id = wait->line,
+                                        .wait_id = b->wait_id,
                                         .on_removal = wait->on_removal,
                                         .wake = on_key_changed,
                                         .owner = b};
-        store_key_make(loop->server->store, b->notice->argv[key_places_at(positions, i)],
+        store_key_make(loop->server->store, b->marker->argv[key_positions_at(positions, i)],
                        b->conn->session.db, &key);
         partition_lock(key.partition, loop->now_ms);
         rc = waiter_add(&b->waiters[i], &key);
@@ -215,12 +215,12 @@ static int join_wait_queues(struct blocked *b, const struct key_places *position
  * physical database. */
 static int follow_database(struct blocked *b)
 {
-    struct key_places positions;
+    struct key_positions positions;
 
     if (b->db == store_db(b->conn->loop->server->store, b->conn->session.db)) return 0;
     leave_wait_queues(b);
-    b->ticket = 0; /* The other members queued this client in the previous database. */
-    command_key_places(b->command, b->notice->wait.argc, b->notice->argv, &positions);
+    b->wait_id = 0; /* The other members queued this client in the previous database. */
+    command_key_positions(b->command, b->marker->wait.argc, b->marker->argv, &positions);
     return join_wait_queues(b, &positions);
 }
 
@@ -236,15 +236,15 @@ static void set_blocked(struct conn *conn, struct blocked *b)
     METRIC_ADD(loop->stats.n_blocked, b != NULL ? 1 : UINT64_MAX);
 }
 
-static int blocked_begin(struct conn *conn, struct blocking_notice *marker, uint64_t wait_id)
+static int blocked_begin(struct conn *conn, struct blocking_marker *marker, uint64_t wait_id)
 {
     const struct command *command = command_resolve(marker->wait.argc, marker->argv);
     struct loop *loop = conn->loop;
     struct blocked *b = NULL;
-    struct key_places positions;
+    struct key_positions positions;
 
     if (command != NULL &&
-        command_key_places(command, marker->wait.argc, marker->argv, &positions)) {
+        command_key_positions(command, marker->wait.argc, marker->argv, &positions)) {
         if (marker->wait.n_keys != 0 && marker->wait.n_keys < positions.n)
             positions.n = marker->wait.n_keys;
         b = mem_zalloc(MEM_CONN, sizeof *b + positions.n * sizeof *b->waiters);
@@ -254,9 +254,9 @@ static int blocked_begin(struct conn *conn, struct blocking_notice *marker, uint
         return LOOM_E_NOMEM;
     }
     b->conn = conn;
-    b->notice = marker;
+    b->marker = marker;
     b->command = command;
-    b->ticket = marker->wait.line != 0 ? wait_id : 0;
+    b->wait_id = marker->wait.line != 0 ? wait_id : 0;
     b->n_waiters = positions.n;
     uv_update_time(&loop->uv);
     /* Add 1 ms, because the loop's clock is truncated to milliseconds and the timeout must never be
@@ -272,7 +272,7 @@ static void on_blocked_closed(uv_handle_t *timer)
 {
     struct blocked *b = timer->data;
 
-    mem_free(MEM_CONN, b->notice);
+    mem_free(MEM_CONN, b->marker);
     mem_free(MEM_CONN, b);
 }
 
@@ -284,8 +284,8 @@ void blocked_end(struct conn *conn)
     if (b == NULL) return;
     /* Time spent blocked does not count toward the idle timeout. */
     METRIC_SET(conn->active_ms, loop->now_ms);
-    if (b->ticket != 0)
-        blocked_unwait(loop, b->ticket, conn->session.db, b->notice->wait.argc, b->notice->argv);
+    if (b->wait_id != 0)
+        blocked_unwait(loop, b->wait_id, conn->session.db, b->marker->wait.argc, b->marker->argv);
     leave_wait_queues(b);
     set_blocked(conn, NULL); /* After this, no other thread can find or wake b. */
     pthread_mutex_lock(&loop->post_lock);
@@ -310,7 +310,7 @@ bool blocked_park(struct conn *conn, const struct reply *reply, size_t offset, b
         rc = follow_database(conn->blocked);
         if (rc == 0) rearm_waiters(conn->blocked);
     } else {
-        struct blocking_notice *marker = blocking_parse(reply, offset);
+        struct blocking_marker *marker = blocking_parse(reply, offset);
 
         if (marker != NULL) rc = blocked_begin(conn, marker, wait_id);
     }
@@ -320,7 +320,7 @@ bool blocked_park(struct conn *conn, const struct reply *reply, size_t offset, b
     }
     conn->blocked->state = BLOCKED_PARKED;
     conn->blocked->silent = silent;
-    conn->blocked->doubted = false;
+    conn->blocked->retrying_wrong_type = false;
     conn->session.waiting = SESSION_HELD;
     start_timer(conn->blocked);
     return true;
@@ -348,18 +348,18 @@ static bool wrong_type_is_transient(struct blocked *b)
 
     if (!applies_key_writes(b) || follow_database(b) != 0) return false;
     if (!any_key_is_due(b)) {
-        b->doubted = false;
+        b->retrying_wrong_type = false;
         return true;
     }
     /* A value of the right type may have arrived after the command ran, so retry. Retry only once,
      * because a busy source key would wake the client forever. */
     pthread_mutex_lock(&loop->post_lock);
-    b->doubted = !b->doubted && (b->due || b->woken);
+    b->retrying_wrong_type = !b->retrying_wrong_type && (b->due || b->woken);
     pthread_mutex_unlock(&loop->post_lock);
-    return b->doubted;
+    return b->retrying_wrong_type;
 }
 
-bool blocked_goes_on(struct conn *conn, struct slice reply)
+bool blocked_keeps_waiting(struct conn *conn, struct slice reply)
 {
     struct blocked *b = conn->blocked;
 
@@ -368,7 +368,7 @@ bool blocked_goes_on(struct conn *conn, struct slice reply)
         b->polling = true;
     } else if (!slice_begins(reply, "-WRONGTYPE") || !wrong_type_is_transient(b)) {
         /* Applying the successful command has removed the client from all members' wait queues. */
-        if (!slice_begins(reply, "-")) b->ticket = 0;
+        if (!slice_begins(reply, "-")) b->wait_id = 0;
         return false;
     }
     rearm_waiters(b);
@@ -392,7 +392,7 @@ static void reply_ending(const struct blocked *b, struct loop *loop)
     if (failed) stats_count_error(&loop->executor, b->command, slice_of(error, sizeof error - 1));
     if (b->silent) return;
     if (failed) reply_error(&loop->reply, error);
-    else reply_raw(&loop->reply, b->notice->timeout_reply.at, b->notice->timeout_reply.bytes);
+    else reply_raw(&loop->reply, b->marker->timeout_reply.at, b->marker->timeout_reply.bytes);
 }
 
 /* yields_on_other_key() returns true if the client must wait for an earlier client. A client that
@@ -406,7 +406,7 @@ static bool yields_on_other_key(struct blocked *b)
         const struct waiter *w = &b->waiters[i];
 
         partition_lock(w->partition, b->conn->loop->now_ms);
-        yields = waiter_is_behind(w) && turn_client_yield(b->conn, w->partition, w->watch);
+        yields = waiter_is_behind(w) && priority_client_yield(b->conn, w->partition, w->watch);
         partition_unlock(w->partition);
     }
     return yields;
@@ -421,7 +421,7 @@ bool blocked_step(struct conn *conn)
     if (b->state == BLOCKED_PARKED && METRIC_READ(b->ending) != ENDING_NONE) {
         reply_ending(b, loop);
     } else if (b->state == BLOCKED_PARKED) {
-        const struct execute_item item = {b->notice->wait.argc, b->notice->argv, NULL};
+        const struct execute_item item = {b->marker->wait.argc, b->marker->argv, NULL};
         struct reply *reply = &loop->reply;
         size_t before = reply->bytes;
 
@@ -434,7 +434,7 @@ bool blocked_step(struct conn *conn)
         /* The client is parked again, or its command is pending in the WAL. */
         if (session->waiting != SESSION_CLEAR) return false;
         if (reply->bytes > before &&
-            blocked_goes_on(conn, slice_of(reply->at + before, reply->bytes - before))) {
+            blocked_keeps_waiting(conn, slice_of(reply->at + before, reply->bytes - before))) {
             reply_rewind(reply, before);
             return false;
         }

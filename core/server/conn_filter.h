@@ -37,7 +37,7 @@ struct conn_filter_ops {
     /* try_send() sends without blocking, and returns false unless all bytes were sent. */
     bool (*try_send)(struct conn *conn, struct slice bytes);
     void (*end)(struct conn *conn); /* end() signals the end of the output to the peer. */
-    /* These two functions are used while a busy script blocks the loop (conn_stalled.h). peek()
+    /* These two functions are used while a busy script blocks the loop (busy_conns.h). peek()
      * returns the decoded input, which is valid until the next call. consume() drops the first
      * bytes of that input, and returns false if the connection is broken. */
     struct slice (*peek)(struct conn *conn);

@@ -14,8 +14,8 @@ struct conn_output {
     struct reply sending, waiting;
     /* With TLS, the encrypted bytes that are being written. They were taken from the front of
      * `sending`. */
-    struct reply sealed;
-    size_t n_asked; /* The size in bytes of the write in progress, or 0 if there is none. */
+    struct reply encrypted;
+    size_t write_bytes; /* The size in bytes of the write in progress, or 0 if there is none. */
 };
 
 void output_free(struct conn *conn)
@@ -23,7 +23,7 @@ void output_free(struct conn *conn)
     if (conn->output == NULL) return;
     reply_free(&conn->output->sending);
     reply_free(&conn->output->waiting);
-    reply_free(&conn->output->sealed);
+    reply_free(&conn->output->encrypted);
     mem_free(MEM_BUFFER, conn->output);
     conn->output = NULL;
 }
@@ -34,9 +34,9 @@ static void on_written(uv_write_t *request, int status)
 {
     struct conn_output *output = request->data;
     struct conn *conn = output->conn;
-    size_t n = output->n_asked;
+    size_t n = output->write_bytes;
 
-    output->n_asked = 0;
+    output->write_bytes = 0;
     if (conn->closing == CONN_CLOSED) return; /* on_closed() in conn.c frees the output buffer. */
     if (status < 0) {
         conn_close(conn, uv_strerror(status));
@@ -66,22 +66,23 @@ static void on_written(uv_write_t *request, int status)
 static void send_output(struct conn *conn)
 {
     struct conn_output *output = conn->output;
-    struct iovec iovecs[OUTPUT_PIECES];
+    struct iovec iovecs[OUTPUT_IOVECS_MAX];
 
-    if (conn->filter != NULL && !filter_of(conn)->encode(conn, &output->sending, &output->sealed)) {
+    if (conn->filter != NULL &&
+        !filter_of(conn)->encode(conn, &output->sending, &output->encrypted)) {
         conn_close(conn, "cannot encrypt the output");
         return;
     }
-    size_t n = reply_iovecs(conn->filter != NULL ? &output->sealed : &output->sending, 0, iovecs,
-                            OUTPUT_PIECES);
+    size_t n = reply_iovecs(conn->filter != NULL ? &output->encrypted : &output->sending, 0, iovecs,
+                            OUTPUT_IOVECS_MAX);
 
-    for (size_t i = 0; i < n; i++) output->n_asked += iovecs[i].iov_len;
+    for (size_t i = 0; i < n; i++) output->write_bytes += iovecs[i].iov_len;
     output->request.data = output;
     int rc = uv_write(&output->request, (uv_stream_t *)&conn->tcp, (uv_buf_t *)(void *)iovecs,
                       (unsigned)n, on_written);
 
     if (rc < 0) {
-        output->n_asked = 0;
+        output->write_bytes = 0;
         conn_close(conn, uv_strerror(rc));
     }
 }
@@ -101,7 +102,7 @@ void output_keep(struct conn *conn, struct reply *reply, size_t written)
         conn->output = output;
     }
     if (reply != NULL)
-        reply_move_rest(output->n_asked ? &output->waiting : &output->sending, reply, written);
+        reply_move_rest(output->write_bytes ? &output->waiting : &output->sending, reply, written);
     size_t bytes = reply_waiting(&output->sending) + reply_waiting(&output->waiting);
 
     METRIC_SET(conn->output_bytes, bytes);
@@ -115,7 +116,7 @@ void output_keep(struct conn *conn, struct reply *reply, size_t written)
                  "server.output_buffer_max is %" PRIu64,
                  conn->session.id, bytes, METRIC_READ(loop->server->limits.output_buffer_max));
         conn_close(conn, "output buffer limit exceeded");
-    } else if (output->n_asked == 0) {
+    } else if (output->write_bytes == 0) {
         send_output(conn);
     }
 }

@@ -8,7 +8,7 @@
 
 #include "core/server/conn.h"
 
-#define OUTPUT_PIECES 64 /* The maximum number of iovecs in one write. */
+#define OUTPUT_IOVECS_MAX 64 /* The maximum number of iovecs in one write. */
 
 /* output_keep() moves the reply, except for its first `written` bytes, to the connection's output
  * buffer. reply may be NULL. The bytes are sent when the socket is writable, after any unsent TLS

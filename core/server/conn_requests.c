@@ -10,8 +10,8 @@
 #include "core/command/blocking.h"
 #include "core/command/stats.h"
 #include "core/server/conn_blocked.h"
-#include "core/server/conn_stall.h"
-#include "core/server/conn_turn.h"
+#include "core/server/conn_priority.h"
+#include "core/server/conn_suspend.h"
 #include "core/server/login.h"
 #include "core/server/module.h"
 #include "core/store/waiter.h"
@@ -90,9 +90,9 @@ static void make_ready(struct conn_requests *t)
     loop->ready = t;
 }
 
-void requests_look_again(struct conn *conn) { make_ready(conn->requests); }
+void requests_mark_ready(struct conn *conn) { make_ready(conn->requests); }
 
-void requests_append(struct conn_requests *t, struct promise *request)
+void requests_append(struct conn_requests *t, struct pending_reply *request)
 {
     request->owner = t;
     request->after = NULL;
@@ -104,28 +104,28 @@ void requests_append(struct conn_requests *t, struct promise *request)
     if (request->done) make_ready(t);
 }
 
-static enum execute_way on_propose(void *arg, struct call *call, const struct store_key *key)
+static enum execute_action on_propose(void *arg, struct call *call, const struct store_key *key)
 {
     struct loop *loop = arg;
     struct conn_requests *t = requests_of(conn_of(call->session));
     size_t before = call->reply->bytes;
-    struct promise *request;
-    enum execute_way action;
+    struct pending_reply *request;
+    enum execute_action action;
 
     if (t == NULL) {
         call_failed(call, LOOM_E_NOMEM);
         return EXECUTE_TAKEN;
     }
-    if (call->command->flags & COMMAND_BLOCKS) call->ticket = blocked_ticket(t->conn);
-    else if (waiters_expected(call->store)) turn_client_announce(t->conn, call, key);
-    action = loop->server->log->propose(loop->queue, call, key, &request);
-    if (t->conn->turn != NULL) turn_client_proposed(t->conn, request);
+    if (call->command->flags & COMMAND_BLOCKS) call->wait_id = blocked_wait_id(t->conn);
+    else if (waiters_expected(call->store)) priority_client_announce(t->conn, call, key);
+    action = loop->server->wal->propose(loop->queue, call, key, &request);
+    if (t->conn->priority != NULL) priority_client_proposed(t->conn, request);
     if (action == EXECUTE_TAKEN && request != NULL) {
         requests_append(t, request);
         if (call->command->flags & COMMAND_BLOCKS) call->session->waiting = SESSION_HELD;
     }
     if (action == EXECUTE_TAKEN && request != NULL && request->done) {
-        const struct reply reply = promise_peek_reply(request);
+        const struct reply reply = pending_reply_peek(request);
 
         stats_count_refusal(call, &reply);
     }
@@ -165,10 +165,10 @@ static void on_hold(void *arg, struct call *call)
     /* The command comes from the held queue, so it stays at the front of that queue. */
     if (t->resuming) {
         conn->session.waiting = SESSION_HELD;
-        t->returned = true;
+        t->held_again = true;
         return;
     }
-    if (METRIC_READ(call->executor->attention)) MODULES_TELL(command_held, call);
+    if (METRIC_READ(call->executor->intercept_mask)) MODULES_NOTIFY(command_held, call);
     hold(t, held_new(call));
 }
 
@@ -187,21 +187,22 @@ static bool on_yield(void *arg, struct call *call, struct partition *p, struct w
     (void)arg;
     /* A blocked client that is rerunning its command has the priority itself, so it never yields
      * here. */
-    return conn->blocked == NULL && requests_of(conn) != NULL && turn_client_yield(conn, p, watch);
+    return conn->blocked == NULL && requests_of(conn) != NULL &&
+           priority_client_yield(conn, p, watch);
 }
 
-static bool is_would_block(struct promise *request)
+static bool is_would_block(struct pending_reply *request)
 {
     return request->command != NULL && (request->command->flags & COMMAND_BLOCKS) &&
-           promise_says(request, BLOCKING_MARK);
+           pending_reply_starts_with(request, BLOCKING_MARK);
 }
 
 /* count_request() updates the command statistics for a completed request, even if its client has
  * disconnected. */
-static void count_request(struct loop *loop, struct promise *request)
+static void count_request(struct loop *loop, struct pending_reply *request)
 {
     struct conn_requests *t = request->owner;
-    const struct reply reply = promise_peek_reply(request);
+    const struct reply reply = pending_reply_peek(request);
     const struct call call = {.command = request->command,
                               .executor = &loop->executor,
                               .session = t != NULL ? &t->conn->session : NULL,
@@ -213,13 +214,13 @@ static void count_request(struct loop *loop, struct promise *request)
     stats_count_reply(&call, request->transaction, &reply, request->took_ns);
 }
 
-static void release_request(const struct loop *loop, struct promise *request)
+static void release_request(const struct loop *loop, struct pending_reply *request)
 {
-    if (request->queue != NULL) loop->server->log->free(request);
-    else promise_free(request);
+    if (request->queue != NULL) loop->server->wal->free(request);
+    else pending_reply_free(request);
 }
 
-void requests_done(struct loop *loop, struct promise *request)
+void requests_done(struct loop *loop, struct pending_reply *request)
 {
     if (request->then != NULL) {
         request->then(request->owner, request);
@@ -227,11 +228,11 @@ void requests_done(struct loop *loop, struct promise *request)
         return;
     }
     if (request->command != NULL && !is_would_block(request)) count_request(loop, request);
-    else if (request->owner == NULL && request->line_ticket != 0 &&
-             !(request->line_ticket & BLOCKING_AGAIN))
-        blocked_unwait(loop, request->line_ticket, request->db, request->argc, request->argv);
+    else if (request->owner == NULL && request->client_wait_id != 0 &&
+             !(request->client_wait_id & BLOCKING_RETRY))
+        blocked_unwait(loop, request->client_wait_id, request->db, request->argc, request->argv);
     if (request->command != NULL && !(request->command->flags & COMMAND_READ))
-        request->ticket = fence_ticket(store_fence(loop->server->store));
+        request->ticket = fence_wait_id(store_fence(loop->server->store));
     if (request->owner != NULL) make_ready(request->owner);
     else release_request(loop, request);
 }
@@ -244,7 +245,7 @@ void requests_after_serve(struct conn *conn, bool had_requests)
     struct reply *reply = &conn->loop->reply;
 
     if (t == NULL || t->first == NULL || reply_waiting(reply) == 0 || reply->failed) return;
-    struct promise *queued = promise_said(reply, false);
+    struct pending_reply *queued = pending_reply_new_done(reply, false);
 
     if (queued == NULL) {
         conn_close(conn, "out of memory for queued replies");
@@ -262,18 +263,18 @@ void requests_after_serve(struct conn *conn, bool had_requests)
     make_ready(t);
 }
 
-bool requests_are_under_way(const struct conn *conn)
+bool requests_are_pending(const struct conn *conn)
 {
     return conn->requests != NULL && conn->requests->first != NULL;
 }
 
-void requests_follow(struct conn *conn, struct reply *pushes)
+void requests_append_pushes(struct conn *conn, struct reply *pushes)
 {
-    if (!requests_are_under_way(conn)) {
+    if (!requests_are_pending(conn)) {
         reply_move_rest(&conn->loop->reply, pushes, 0);
         return;
     }
-    struct promise *queued = promise_said(pushes, false);
+    struct pending_reply *queued = pending_reply_new_done(pushes, false);
 
     if (queued != NULL) requests_append(conn->requests, queued);
     else conn_close(conn, "out of memory for queued replies");
@@ -281,19 +282,20 @@ void requests_follow(struct conn *conn, struct reply *pushes)
 
 /* keeps_waiting() returns true if the request's reply must not be sent, because the command blocks
  * or continues to block. */
-static bool keeps_waiting(struct conn *conn, struct promise *request, struct reply *reply)
+static bool keeps_waiting(struct conn *conn, struct pending_reply *request, struct reply *reply)
 {
     bool would_block = is_would_block(request);
 
     /* Without a WAL, the request is a reply that requests_fence() delayed. */
     if (conn->loop->queue == NULL) return false;
     if (!would_block && conn->blocked == NULL) return false;
-    const struct reply peeked = promise_peek_reply(request);
+    const struct reply peeked = pending_reply_peek(request);
 
     if (!would_block)
-        return blocked_goes_on(conn,
-                               slice_of(peeked.at + peeked.start, peeked.bytes - peeked.start));
-    if (!blocked_park(conn, &peeked, 0, request->silent, request->line_ticket) && !request->silent)
+        return blocked_keeps_waiting(
+            conn, slice_of(peeked.at + peeked.start, peeked.bytes - peeked.start));
+    if (!blocked_park(conn, &peeked, 0, request->silent, request->client_wait_id) &&
+        !request->silent)
         reply_error(reply, REQUEST_NO_MEMORY);
     return true;
 }
@@ -304,22 +306,22 @@ static bool send_completed(struct conn_requests *t, struct reply *reply)
 {
     const struct loop *loop = t->conn->loop;
 
-    while (t->first != NULL && t->first->done && !stall_keeps_back(t, t->first)) {
-        struct promise *request = t->first;
+    while (t->first != NULL && t->first->done && !suspend_if_fenced(t, t->first)) {
+        struct pending_reply *request = t->first;
 
         t->first = request->after;
         if (t->first == NULL) t->last = &t->first;
         t->n--;
         t->bytes -= request->bytes;
-        if (t->conn->turn != NULL) turn_client_answered(t->conn, request);
-        if (request->queue != NULL) loop->server->log->conclude(request, &t->conn->session);
-        if (!keeps_waiting(t->conn, request, reply)) promise_reply(request, reply);
+        if (t->conn->priority != NULL) priority_client_answered(t->conn, request);
+        if (request->queue != NULL) loop->server->wal->conclude(request, &t->conn->session);
+        if (!keeps_waiting(t->conn, request, reply)) pending_reply_append_to(request, reply);
         release_request(loop, request);
     }
     return t->first == NULL;
 }
 
-void requests_last_words(struct conn *conn, const char *error)
+void requests_queue_fatal_error(struct conn *conn, const char *error)
 {
     hold(conn->requests, held_new_error(error));
 }
@@ -340,11 +342,11 @@ static bool run_held(struct conn_requests *t, struct held *held, struct reply *r
         return true;
     }
     t->resuming = true;
-    t->returned = false;
+    t->held_again = false;
     execute_batch(&conn->loop->executor, &conn->session, reply, &item, 1, conn->loop->now_ms);
     t->resuming = false;
-    if (!t->returned) stall_let_go(t);
-    return !t->returned;
+    if (!t->held_again) suspend_release(t);
+    return !t->held_again;
 }
 
 /* resume() executes the held commands in order, until one of them must wait again. */
@@ -368,7 +370,7 @@ static void resume(struct conn_requests *t, struct reply *reply)
 
 static bool is_congested(const struct loop *loop)
 {
-    return loop->queue != NULL && loop->server->log->congested(loop->queue);
+    return loop->queue != NULL && loop->server->wal->congested(loop->queue);
 }
 
 static bool may_resume_reading(const struct conn_requests *t)
@@ -419,7 +421,7 @@ static void process_connection(struct conn_requests *t)
 
     if (!conn_begin_reply(conn)) return;
     if (send_completed(t, &loop->reply)) {
-        if (conn->session.subscriber != NULL) MODULES_TELL(subscriber_served, conn);
+        if (conn->session.subscriber != NULL) MODULES_NOTIFY(subscriber_served, conn);
         if (conn->blocked == NULL || blocked_step(conn)) resume(t, &loop->reply);
     }
     requests_served(conn);
@@ -440,10 +442,10 @@ static void process_ready(struct loop *loop)
     }
 }
 
-void requests_turn(struct loop *loop)
+void requests_process(struct loop *loop)
 {
     for (int i = 0; i < ROUNDS_MAX; i++) {
-        if (loop->queue != NULL) loop->server->log->turn(loop->queue, loop->now_ms);
+        if (loop->queue != NULL) loop->server->wal->flush(loop->queue, loop->now_ms);
         if (loop->ready == NULL) break;
         process_ready(loop);
     }
@@ -457,26 +459,26 @@ static void on_queue_wake(void *arg)
     struct loop *loop = arg;
 
     loop_time(loop);
-    loop->server->log->run(loop->queue, loop->now_ms);
-    requests_turn(loop);
+    loop->server->wal->run(loop->queue, loop->now_ms);
+    requests_process(loop);
 }
 
 bool requests_tick(struct loop *loop, uint32_t budget_us)
 {
-    bool behind = loop->server->log->tick(loop->queue, loop->now_ms, budget_us);
+    bool behind = loop->server->wal->tick(loop->queue, loop->now_ms, budget_us);
 
-    requests_turn(loop);
+    requests_process(loop);
     return behind;
 }
 
 /* ---- deferred replies and internal commands -------------------------------------------------- */
 
-struct promise *requests_defer(const struct call *call)
+struct pending_reply *requests_defer(const struct call *call)
 {
     struct conn *conn = conn_of(call->session);
     struct conn_requests *t = requests_of(conn);
     struct reply nothing = {0};
-    struct promise *request = t != NULL ? promise_said(&nothing, true) : NULL;
+    struct pending_reply *request = t != NULL ? pending_reply_new_done(&nothing, true) : NULL;
 
     if (request == NULL) return NULL;
     request->done = false;
@@ -485,21 +487,21 @@ struct promise *requests_defer(const struct call *call)
     return request;
 }
 
-void requests_answer(struct promise *request, struct loop *loop, struct reply *reply)
+void requests_answer(struct pending_reply *request, struct loop *loop, struct reply *reply)
 {
-    promise_keep_reply(request, reply);
+    pending_reply_store(request, reply);
     reply_free(reply);
     request->done = true;
     requests_done(loop, request);
-    requests_turn(loop);
+    requests_process(loop);
 }
 
 /* propose_internal() proposes a command that no client sent. It returns NULL if memory ran out. */
-static struct promise *propose_internal(struct loop *loop, uint8_t db, uint32_t argc,
-                                        const struct slice *argv)
+static struct pending_reply *propose_internal(struct loop *loop, uint8_t db, uint32_t argc,
+                                              const struct slice *argv)
 {
     struct session session = {.db = db, .proto = 2, .authenticated = true};
-    struct promise *request = NULL;
+    struct pending_reply *request = NULL;
     struct reply discarded = {0};
     struct call call = {.command = command_resolve(argc, argv),
                         .executor = &loop->executor,
@@ -511,28 +513,28 @@ static struct promise *propose_internal(struct loop *loop, uint8_t db, uint32_t 
                         .now_ms = loop->now_ms};
 
     reply_begin(&discarded, 2, 0);
-    loop->server->log->propose(loop->queue, &call, NULL, &request);
+    loop->server->wal->propose(loop->queue, &call, NULL, &request);
     reply_free(&discarded);
     return request;
 }
 
 void requests_send(struct loop *loop, uint8_t db, uint32_t argc, const struct slice *argv)
 {
-    struct promise *request = propose_internal(loop, db, argc, argv);
+    struct pending_reply *request = propose_internal(loop, db, argc, argv);
 
     if (request != NULL && request->done) release_request(loop, request);
 }
 
 int requests_submit(struct loop *loop, uint32_t argc, const struct slice *argv,
-                    void (*then)(void *arg, struct promise *request), void *arg)
+                    void (*then)(void *arg, struct pending_reply *request), void *arg)
 {
-    struct promise *request = propose_internal(loop, 0, argc, argv);
+    struct pending_reply *request = propose_internal(loop, 0, argc, argv);
 
     if (request == NULL) return LOOM_E_NOMEM;
     request->then = then;
     request->owner = arg;
     if (request->done) requests_done(loop, request);
-    requests_turn(loop);
+    requests_process(loop);
     return 0;
 }
 
@@ -552,7 +554,7 @@ static void unlink_from_loop(struct conn_requests *t)
             *at = t->next_paused;
             break;
         }
-    stall_leave(t);
+    suspend_remove(t);
 }
 
 void requests_drop(struct conn *conn)
@@ -561,9 +563,9 @@ void requests_drop(struct conn *conn)
 
     if (t == NULL) return;
     blocked_end(conn);
-    turn_client_end(conn);
+    priority_client_end(conn);
     unlink_from_loop(t);
-    for (struct promise *request = t->first, *next; request != NULL; request = next) {
+    for (struct pending_reply *request = t->first, *next; request != NULL; request = next) {
         next = request->after;
         if (request->done) release_request(conn->loop, request);
         else request->owner = NULL;
@@ -580,18 +582,18 @@ void requests_drop(struct conn *conn)
 int requests_open(struct loop *loop, struct error *error)
 {
     loop->executor.hooks.hold = on_hold;
-    loop->executor.hooks.judge = login_judge;
+    loop->executor.hooks.authorize = login_authorize;
     loop->executor.hooks.block = on_block;
-    loop->executor.hooks.attend = stall_attend;
-    loop->executor.hooks.nested = stall_nested;
+    loop->executor.hooks.intercept = suspend_intercept;
+    loop->executor.hooks.nested = suspend_intercept_nested;
     loop->executor.hooks.yield = on_yield;
-    if (loop->server->log == NULL) return 0;
+    if (loop->server->wal == NULL) return 0;
     int rc = waker_open(&loop->uv, &loop->queue_waker, on_queue_wake, loop, false);
 
     if (rc != 0)
         return error_set(error, LOOM_E_IO, "cannot create the wake-up handle of I/O thread %u: %s",
                          loop->index, uv_strerror(rc));
-    loop->queue = loop->server->log->open(loop, error);
+    loop->queue = loop->server->wal->open(loop, error);
     if (loop->queue == NULL) return error->code;
     loop->executor.hooks.propose = on_propose;
     loop->executor.propose_reads = loop->server->routes_reads;
@@ -601,12 +603,12 @@ int requests_open(struct loop *loop, struct error *error)
 void requests_close_handles(struct loop *loop)
 {
     if (loop->queue == NULL) return;
-    loop->server->log->mute(loop->queue);
+    loop->server->wal->stop_waking(loop->queue);
     waker_close(&loop->queue_waker);
 }
 
 void requests_close(struct loop *loop)
 {
-    if (loop->queue != NULL) loop->server->log->close(loop->queue);
+    if (loop->queue != NULL) loop->server->wal->close(loop->queue);
     waker_free(&loop->queue_waker);
 }

@@ -13,7 +13,7 @@
 #define CORE_SERVER_CONN_REQUESTS_H
 
 #include "core/server/conn.h"
-#include "core/server/request_log.h"
+#include "core/server/wal_ops.h"
 
 /* requests_open() installs the hooks in the loop's executor. On a node with a WAL, it also opens
  * the loop's submit queue. [init] */
@@ -40,13 +40,14 @@ void requests_after_serve(struct conn *conn, bool had_requests);
 void requests_fence(struct conn *conn);
 static inline void requests_served(struct conn *conn)
 {
-    if (__builtin_expect(store_has_told || store_writer.client != 0, 0)) requests_fence(conn);
+    if (__builtin_expect(store_change_notified || store_writer.client != 0, 0))
+        requests_fence(conn);
 }
 /* requests_are_pending() returns true if the connection has requests with unsent replies. */
-bool requests_are_under_way(const struct conn *conn);
+bool requests_are_pending(const struct conn *conn);
 /* requests_append_pushes() moves push messages to the end of the connection's pending replies, or
  * into loop->reply if there are none. It closes the connection if memory runs out. */
-void requests_follow(struct conn *conn, struct reply *pushes);
+void requests_append_pushes(struct conn *conn, struct reply *pushes);
 /* requests_postpone() holds the running command, which must not be inside MULTI and must not write
  * a reply. The command runs again after requests_wake() or at the next tick. It returns false if
  * memory ran out. */
@@ -62,36 +63,36 @@ void requests_retry(struct loop *loop);
 bool requests_expect_wake(struct loop *loop);
 /* requests_queue_fatal_error() queues an error after all pending replies. The connection closes
  * when the error has been sent. */
-void requests_last_words(struct conn *conn, const char *error);
+void requests_queue_fatal_error(struct conn *conn, const char *error);
 /* requests_pause_if_full() stops reading from a client that has too many pending requests, or while
  * the submit queue is congested. Reading resumes when the backlog has shrunk. */
 void requests_pause_if_full(struct conn *conn);
 /* requests_process() submits the collected requests to the WAL and sends the replies of the
  * completed requests. It repeats both steps while replies allow held commands to run. */
-void requests_turn(struct loop *loop);
+void requests_process(struct loop *loop);
 /* requests_mark_ready() makes the next requests_process() examine this connection, for example
  * because its blocked command may be ready to run. */
-void requests_look_again(struct conn *conn);
+void requests_mark_ready(struct conn *conn);
 /* requests_tick() runs the periodic housekeeping of the submit queue, such as expiry and deferred
  * eviction, and then calls requests_process(). It returns true if work remains after budget_us. */
 bool requests_tick(struct loop *loop, uint32_t budget_us);
 /* requests_defer() reserves a position in the reply order for the running command, which must not
  * write a reply now. Later commands are answered after it. It returns NULL if memory ran out. */
-struct promise *requests_defer(const struct call *call);
+struct pending_reply *requests_defer(const struct call *call);
 /* requests_answer() completes a request from requests_defer(), and frees reply. If the connection
  * has closed in the meantime, the reply is dropped. */
-void requests_answer(struct promise *request, struct loop *loop, struct reply *reply);
+void requests_answer(struct pending_reply *request, struct loop *loop, struct reply *reply);
 /* requests_submit() submits an internal command, which must have COMMAND_SCRIPT, to the WAL or to a
  * leader. then() is called on this thread when the request completes, and borrows the request. It
  * is never called if the node stops first.
  * Errors: LOOM_E_NOMEM. */
 int requests_submit(struct loop *loop, uint32_t argc, const struct slice *argv,
-                    void (*then)(void *arg, struct promise *request), void *arg);
+                    void (*then)(void *arg, struct pending_reply *request), void *arg);
 /* requests_send() submits an internal command for database db and discards its reply. The command
  * is sent by the next requests_process(). */
 void requests_send(struct loop *loop, uint8_t db, uint32_t argc, const struct slice *argv);
 /* requests_done() is called by the submit queue when a request has completed. */
-void requests_done(struct loop *loop, struct promise *request);
+void requests_done(struct loop *loop, struct pending_reply *request);
 /* requests_drop() detaches the requests of a closing connection, and frees its held commands.
  * Requests in progress complete without a client. */
 void requests_drop(struct conn *conn);

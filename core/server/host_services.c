@@ -56,7 +56,7 @@ static struct plugin_instance *withdraw_services(struct host_services *services)
 {
     struct plugin_instance *instance = services->instance;
 
-    MODULES_TELL(plugin_closed, services->server, services);
+    MODULES_NOTIFY(plugin_closed, services->server, services);
     ext_loop_close(services->loop);
     *services = (struct host_services){0};
     return instance;

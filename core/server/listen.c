@@ -16,7 +16,7 @@
 #include "core/base/mem.h"
 #include "core/config/config_table.h"
 #include "core/server/conn_filter.h"
-#include "core/server/conn_stranger.h"
+#include "core/server/conn_unauth.h"
 #include "core/server/loop.h"
 
 #define ACCEPTS_PER_ITERATION 128
@@ -81,7 +81,7 @@ static struct loop *most_unauthenticated(struct server *server)
     struct loop *best = server->loops[0];
 
     for (uint32_t i = 1; i < server->n_loops; i++)
-        if (METRIC_READ(server->loops[i]->strangers.n) > METRIC_READ(best->strangers.n))
+        if (METRIC_READ(server->loops[i]->unauth.n) > METRIC_READ(best->unauth.n))
             best = server->loops[i];
     return best;
 }
@@ -91,14 +91,14 @@ static uint32_t excess_count(const struct server *server)
     uint32_t n = 0;
 
     for (uint32_t i = 0; i < server->n_loops; i++)
-        n += METRIC_READ(server->loops[i]->strangers.n_newcomers);
+        n += METRIC_READ(server->loops[i]->unauth.n_excess);
     return n;
 }
 
 /* An excess connection is a socket that was accepted while server.max_clients was reached. */
-struct newcomer {
+struct excess_conn {
     int fd;
-    uint32_t n_turns;
+    uint32_t n_attempts;
 };
 
 /* excess_admit() counts an excess connection as a client, if a slot has become free or an
@@ -114,8 +114,8 @@ static bool excess_admit(struct loop *loop)
             return true;
     /* Serve queued input first, so that a connection with a command to run is not closed as
      * unauthenticated. */
-    conn_serve_turn(loop);
-    if (!stranger_displace(loop, LISTEN_NO_PLACE)) return false;
+    conn_serve_reads(loop);
+    if (!unauth_close_oldest(loop, LISTEN_MAX_CLIENTS_ERROR)) return false;
     __atomic_fetch_add(&server->stats.connections_rejected, 1, __ATOMIC_RELAXED);
     __atomic_fetch_add(&server->n_clients, 1, __ATOMIC_RELAXED);
     return true;
@@ -126,36 +126,36 @@ static bool excess_admit(struct loop *loop)
  * be read or closed. */
 static void excess_handle(struct loop *loop, void *arg)
 {
-    struct newcomer *excess = arg;
+    struct excess_conn *excess = arg;
 
     if (excess_admit(loop)) {
         __atomic_fetch_add(&loop->n_conns, 1, __ATOMIC_RELAXED);
         conn_open(loop, excess->fd);
-    } else if (++excess->n_turns < EXCESS_ATTEMPTS && !METRIC_READ(loop->server->stopping) &&
+    } else if (++excess->n_attempts < EXCESS_ATTEMPTS && !METRIC_READ(loop->server->stopping) &&
                loop_post(loop, excess_handle, excess) == 0) {
         return;
     } else if (loop->server->filter != NULL &&
-               loop->server->filter->refuse(loop, excess->fd, LISTEN_NO_PLACE)) {
+               loop->server->filter->refuse(loop, excess->fd, LISTEN_MAX_CLIENTS_ERROR)) {
         __atomic_fetch_add(&loop->server->stats.connections_rejected, 1, __ATOMIC_RELAXED);
     } else {
-        listen_refuse(loop->server, excess->fd, LISTEN_NO_PLACE);
+        listen_refuse(loop->server, excess->fd, LISTEN_MAX_CLIENTS_ERROR);
     }
     mem_free(MEM_CONN, excess);
-    __atomic_fetch_sub(&loop->strangers.n_newcomers, 1, __ATOMIC_RELAXED);
+    __atomic_fetch_sub(&loop->unauth.n_excess, 1, __ATOMIC_RELAXED);
 }
 
 static void excess_post(struct loop *loop, int fd)
 {
-    struct newcomer *excess = mem_zalloc(MEM_CONN, sizeof *excess);
+    struct excess_conn *excess = mem_zalloc(MEM_CONN, sizeof *excess);
 
     if (excess != NULL) {
         excess->fd = fd;
-        __atomic_fetch_add(&loop->strangers.n_newcomers, 1, __ATOMIC_RELAXED);
+        __atomic_fetch_add(&loop->unauth.n_excess, 1, __ATOMIC_RELAXED);
         if (loop_post(loop, excess_handle, excess) == 0) return;
-        __atomic_fetch_sub(&loop->strangers.n_newcomers, 1, __ATOMIC_RELAXED);
+        __atomic_fetch_sub(&loop->unauth.n_excess, 1, __ATOMIC_RELAXED);
     }
     mem_free(MEM_CONN, excess);
-    listen_refuse(loop->server, fd, LISTEN_NO_PLACE);
+    listen_refuse(loop->server, fd, LISTEN_MAX_CLIENTS_ERROR);
 }
 
 static int accept_reserved(struct listeners *all, int listening)
@@ -182,7 +182,7 @@ static void accept_some(struct listener *listener)
     for (int i = 0; i < ACCEPTS_PER_ITERATION; i++) {
         struct loop *crowded = most_unauthenticated(server);
 
-        if (METRIC_READ(crowded->strangers.n_newcomers) >= EXCESS_MAX) {
+        if (METRIC_READ(crowded->unauth.n_excess) >= EXCESS_MAX) {
             usleep(EXCESS_WAIT_US);
             return;
         }
@@ -292,7 +292,7 @@ static int open_all(struct listeners *all, struct error *error)
     if (n < 0) return n;
     for (int i = 0; i < n && i < SERVER_LISTENERS_MAX; i++) {
         if (!addresses[i].loopback && !config->server.allow_open &&
-            !server_password_wanted(all->server))
+            !server_password_required(all->server))
             return error_set(error, LOOM_E_CONFIG,
                              "refusing to accept remote clients without a password: server.bind = "
                              "%s includes %s. Set server.requirepass, or set server.allow_open = "

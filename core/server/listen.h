@@ -18,7 +18,7 @@ int listeners_open(struct server *server, struct listeners **ret, struct error *
 void listeners_close(struct listeners *listeners);
 
 /* This is the reply to a connection that exceeds server.max_clients. */
-#define LISTEN_NO_PLACE "-ERR max number of clients reached\r\n"
+#define LISTEN_MAX_CLIENTS_ERROR "-ERR max number of clients reached\r\n"
 /* listen_refuse() sends an error message to an accepted socket, closes the socket and counts it as
  * rejected. [any-thread] */
 void listen_refuse(struct server *server, int fd, const char *message);

@@ -3,8 +3,8 @@
 
 void login_begin(struct conn *conn)
 {
-    conn->session.authenticated = !server_password_wanted(conn->loop->server);
-    conn->session.unjudged_until_ns = 0;
+    conn->session.authenticated = !server_password_required(conn->loop->server);
+    conn->session.authorize_from_ns = 0;
 }
 
 void login_end(struct conn *conn)
@@ -17,10 +17,10 @@ const char *login_name(const struct conn *conn)
     return conn->login.name != NULL ? conn->login.name : "default";
 }
 
-enum execute_way login_judge(void *loop, struct call *call)
+enum execute_action login_authorize(void *loop, struct call *call)
 {
     (void)loop;
-    return server_of(call)->logins->judge(call);
+    return server_of(call)->logins->authorize(call);
 }
 
 void login_script_refused(const struct call *script, const struct refusal *refusal)

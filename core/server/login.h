@@ -19,7 +19,7 @@ struct login_ops {
      * been written or the command will run again later. */
     bool (*by_password)(struct call *call, struct slice name, struct slice password);
     /* This is the executor's hook that authorizes a command. */
-    enum execute_way (*judge)(struct call *call);
+    enum execute_action (*authorize)(struct call *call);
     /* permits() authorizes a call that bypasses the executor. It writes no reply and updates no
      * counter. It also returns false if it cannot decide yet. */
     bool (*permits)(const struct call *call);
@@ -46,7 +46,7 @@ void login_end(struct conn *conn);
 const char *login_name(const struct conn *conn);
 
 /* login_authorize() is the executor's hook that checks a command against the user's permissions. */
-enum execute_way login_judge(void *loop, struct call *call);
+enum execute_action login_authorize(void *loop, struct call *call);
 /* login_script_refused() reports that a command of this script was denied by the ACL. It is called
  * on the thread that replies to the script's client. */
 void login_script_refused(const struct call *script, const struct refusal *refusal);

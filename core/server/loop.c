@@ -12,7 +12,7 @@
 #include "core/server/conn_blocked.h"
 #include "core/server/conn_filter.h"
 #include "core/server/conn_requests.h"
-#include "core/server/conn_stranger.h"
+#include "core/server/conn_unauth.h"
 #include "core/server/login.h"
 #include "core/server/module.h"
 #include "core/server/timekeeping.h"
@@ -76,7 +76,7 @@ static void run_loop_posts(uv_async_t *wake)
 static void on_before_sleep(uv_prepare_t *prepare)
 {
     uv_prepare_stop(prepare);
-    MODULES_TELL(before_sleep, prepare->data);
+    MODULES_NOTIFY(before_sleep, prepare->data);
 }
 
 void loop_before_sleep(struct loop *loop)
@@ -114,7 +114,7 @@ static void sweep_idle(struct loop *loop)
         uint64_t quiet_ms = loop->now_ms > conn->active_ms ? loop->now_ms - conn->active_ms : 0;
 
         conn_sweep(conn, quiet_ms);
-        if (conn->stranger.listed) stranger_sweep(conn);
+        if (conn->unauth.listed) unauth_sweep(conn);
         if (conn->closing != CONN_CLOSED && conn->blocked == NULL && idle_ms != 0 &&
             quiet_ms > idle_ms && !session_is_subscribed(&conn->session) &&
             !conn->session.monitors && !conn_has_requests(conn)) {
@@ -155,11 +155,12 @@ static void on_housekeeping(uv_timer_t *timer)
     if (loop->queue != NULL) /* On a node with a WAL, keys are removed through WAL entries. */
         has_backlog = requests_tick(loop, budget_us);
     pace_stepped(&loop->pace, has_backlog);
-    if (has_backlog) uv_timer_start(&loop->catch_up, on_housekeeping, PACE_BEHIND_MS, 0);
+    if (has_backlog) uv_timer_start(&loop->catch_up, on_housekeeping, PACE_BACKLOG_MS, 0);
     uint64_t ns = loop->pace.ended_ns - start_ns;
 
-    if (ns > METRIC_READ(loop->stats.turn_max_ns)) METRIC_SET(loop->stats.turn_max_ns, ns);
-    if (expired > 0) MODULES_TELL(keys_expired, loop->server, ns);
+    if (ns > METRIC_READ(loop->stats.eventloop_max_ns))
+        METRIC_SET(loop->stats.eventloop_max_ns, ns);
+    if (expired > 0) MODULES_NOTIFY(keys_expired, loop->server, ns);
 }
 
 static void on_tick(uv_timer_t *timer)
@@ -175,7 +176,7 @@ static void on_tick(uv_timer_t *timer)
     on_reclaim(&loop->reclaim);
     requests_retry(loop);
     if (loop->index == 0 && __atomic_load_n(&server->is_attached, __ATOMIC_ACQUIRE))
-        MODULES_TELL(tick, server, uv_timer_get_repeat(timer));
+        MODULES_NOTIFY(tick, server, uv_timer_get_repeat(timer));
 }
 
 void loop_set_tick(struct loop *loop, void *arg)
@@ -186,19 +187,19 @@ void loop_set_tick(struct loop *loop, void *arg)
 
 static void on_busy_script(void *loop, bool is_announced)
 {
-    if (!is_announced) MODULES_TELL(stalled, loop);
+    if (!is_announced) MODULES_NOTIFY(script_busy, loop);
 }
 
 static void on_slow(void *arg, const struct call *call, uint64_t ns)
 {
     (void)arg;
-    MODULES_TELL(slow_command, call, ns);
+    MODULES_NOTIFY(slow_command, call, ns);
 }
 
-void server_attend(struct server *server, enum attention reason, bool on)
+void server_set_intercept(struct server *server, enum intercept_reason reason, bool on)
 {
     for (uint32_t i = 0; i < METRIC_READ(server->n_loops); i++) {
-        uint32_t *mask = &server->loops[i]->executor.attention;
+        uint32_t *mask = &server->loops[i]->executor.intercept_mask;
 
         if (on) __atomic_fetch_or(mask, reason, __ATOMIC_SEQ_CST);
         else __atomic_fetch_and(mask, ~(uint32_t)reason, __ATOMIC_SEQ_CST);
@@ -214,7 +215,7 @@ static void *loop_main(void *arg)
 
     snprintf(name, sizeof name, "io %u", loop->index);
     pthread_setname_np(pthread_self(), name);
-    stall_attend_with(on_busy_script, loop);
+    stall_set_callback(on_busy_script, loop);
     watchdog_run(&loop->uv);
     return NULL;
 }
@@ -236,7 +237,7 @@ static int loop_init(struct loop *loop, struct server *server, struct error *err
 
     loop->server = server;
     loop->posted_tail = &loop->posted;
-    TAILQ_INIT(&loop->strangers.list);
+    TAILQ_INIT(&loop->unauth.list);
     pthread_mutex_init(&loop->post_lock, NULL);
     pthread_mutex_init(&loop->conns_lock, NULL);
     loop->read_buffer = mem_alloc(MEM_BUFFER, LOOP_BUFFER_BYTES);
@@ -248,8 +249,8 @@ static int loop_init(struct loop *loop, struct server *server, struct error *err
     loop->executor.owner = server;
     loop->executor.loading = server->n_loading > 0;
     loop->executor.hooks = (struct execute_hooks){.slow = on_slow, .arg = loop};
-    loop->executor.hooks.admit = audit_admit;
-    loop->executor.hooks.failed = audit_failed;
+    loop->executor.hooks.audit_check = audit_check_command;
+    loop->executor.hooks.failed = audit_on_command_error;
     loop->executor.hooks.refused = login_script_refused;
     loop->executor.hooks.clock_skew_s = timekeeping_skew_s;
     rc = uv_loop_init(&loop->uv);
@@ -258,12 +259,12 @@ static int loop_init(struct loop *loop, struct server *server, struct error *err
     if (rc == 0) rc = uv_timer_init(&loop->uv, &loop->catch_up);
     if (rc == 0) rc = uv_timer_init(&loop->uv, &loop->reclaim);
     if (rc == 0) rc = uv_prepare_init(&loop->uv, &loop->before_sleep);
-    if (rc == 0) rc = uv_check_init(&loop->uv, &loop->turn_end);
+    if (rc == 0) rc = uv_check_init(&loop->uv, &loop->iteration_end);
     if (rc != 0)
         return error_set(error, LOOM_E_IO, "cannot create the event loop of I/O thread %u: %s",
                          loop->index, uv_strerror(rc));
-    loop->wake.data = loop->tick.data = loop->catch_up.data = loop->turn_end.data = loop;
-    uv_check_start(&loop->turn_end, conn_on_turn_end);
+    loop->wake.data = loop->tick.data = loop->catch_up.data = loop->iteration_end.data = loop;
+    uv_check_start(&loop->iteration_end, conn_on_iteration_end);
     loop_time(loop);
     if (requests_open(loop, error) != 0) return error->code;
     uv_timer_start(&loop->tick, on_tick, every_ms, every_ms);
@@ -291,25 +292,25 @@ struct loop *loop_start(struct server *server, uint32_t index, struct error *err
     return NULL;
 }
 
-void loop_leave(struct loop *loop, void *arg)
+void loop_close_after_next_reply(struct loop *loop, void *arg)
 {
     struct conn *conn;
 
     (void)arg;
-    LIST_FOREACH (conn, &loop->conns, link) conn_leave(conn);
+    LIST_FOREACH (conn, &loop->conns, link) conn_close_after_next_reply(conn);
 }
 
 void loop_drain(struct loop *loop, void *arg)
 {
     (void)arg;
-    conn_serve_turn(loop); /* Serve the commands that have already been read. */
+    conn_serve_reads(loop); /* Serve the commands that have already been read. */
     for (struct conn *conn = LIST_FIRST(&loop->conns), *next; conn != NULL; conn = next) {
         next = LIST_NEXT(conn, link);
         conn_finish(conn);
     }
 }
 
-void loop_cut_off(struct loop *loop, void *arg)
+void loop_close_connections(struct loop *loop, void *arg)
 {
     (void)arg;
     for (struct conn *conn = LIST_FIRST(&loop->conns), *next; conn != NULL; conn = next) {
@@ -320,14 +321,14 @@ void loop_cut_off(struct loop *loop, void *arg)
 
 static void stop_here(struct loop *loop, void *arg)
 {
-    loop_cut_off(loop, arg);
+    loop_close_connections(loop, arg);
     if (loop->filter != NULL) loop->server->filter->stop_loop(loop);
     requests_close_handles(loop);
     uv_close((uv_handle_t *)&loop->tick, NULL);
     uv_close((uv_handle_t *)&loop->catch_up, NULL);
     uv_close((uv_handle_t *)&loop->reclaim, NULL);
     uv_close((uv_handle_t *)&loop->wake, NULL);
-    uv_close((uv_handle_t *)&loop->turn_end, NULL);
+    uv_close((uv_handle_t *)&loop->iteration_end, NULL);
     uv_close((uv_handle_t *)&loop->before_sleep, NULL);
 }
 

@@ -14,7 +14,7 @@
 #define LOOP_READ_BYTES 65536 /* The maximum size of one read. */
 /* The size of the buffer for all reads of one event-loop iteration. */
 #define LOOP_BUFFER_BYTES (4 * LOOP_READ_BYTES)
-#define LOOP_TURN 64 /* The maximum number of connections that are served as one batch. */
+#define LOOP_READS_MAX 64 /* The maximum number of connections that are served as one batch. */
 
 struct conn;
 struct conn_requests; /* It is described in conn_requests.h. */
@@ -26,7 +26,7 @@ struct loop_stats {
     uint64_t commands;
     uint64_t protocol_errors, output_overruns, idle_closed;
     uint64_t n_blocked;          /* The current number of blocked clients. */
-    uint64_t turn_max_ns;        /* The duration of the longest housekeeping step. */
+    uint64_t eventloop_max_ns;   /* The duration of the longest housekeeping step. */
     uint64_t query_buffer_bytes; /* The memory held by incomplete commands. */
 };
 
@@ -36,16 +36,16 @@ struct loop_read {
     struct conn *conn;
     struct slice input;
     struct store_key key;
-    bool hinted;
+    bool has_key;
 };
 
-struct loop_strangers { /* The unauthenticated connections of one loop (see conn_unauth.h). */
-    TAILQ_HEAD(stranger_list, conn) list; /* The connections, oldest first. */
+struct loop_unauth { /* The unauthenticated connections of one loop (see conn_unauth.h). */
+    TAILQ_HEAD(unauth_list, conn) list; /* The connections, oldest first. */
     size_t held_bytes;
     uint32_t n; /* The length of the list. The control thread reads it with METRIC_READ(). */
     /* The atomic number of sockets that were accepted beyond server.max_clients and are queued for
      * this loop, to replace an unauthenticated connection. */
-    uint32_t n_newcomers;
+    uint32_t n_excess;
 };
 
 struct loop {
@@ -62,14 +62,14 @@ struct loop {
     struct reply reply; /* The reply buffer that all connections of the loop share. */
     /* The connection for which reply is being written, or NULL. The pointer is only compared, never
      * dereferenced. */
-    struct conn *addressed;
-    uv_check_t turn_end;
+    struct conn *reply_target;
+    uv_check_t iteration_end;
     /* This handle is active after a module has called loop_before_sleep(). */
     uv_prepare_t before_sleep;
     /* A buffer of LOOP_BUFFER_BYTES. Its first read_used bytes hold the input in reads[]. */
     char *read_buffer;
     uint32_t read_used, n_reads;
-    struct loop_read reads[LOOP_TURN];
+    struct loop_read reads[LOOP_READS_MAX];
     uint64_t now_ms; /* The Unix time, which loop_time() updates in each iteration. */
     /* This lock protects conns, and the strings of a connection that CLIENT LIST shows, such as its
      * name. It is held only briefly. */
@@ -79,7 +79,7 @@ struct loop {
     uint32_t n_conns;
     /* The connection at which the next sweep for idle clients continues. */
     struct conn *idle_cursor;
-    struct loop_strangers strangers;
+    struct loop_unauth unauth;
     /* The filter's state (conn_filter.h), or NULL until a connection is filtered. */
     struct loop_filter *filter;
     struct loop_stats stats;
@@ -89,10 +89,10 @@ struct loop {
     struct waker queue_waker;
     struct conn_requests *ready, *paused;
     /* The connections that wait for a module or for the store's fence. */
-    struct conn_requests *stalled;
-    bool has_stalled; /* An atomic flag. If it is true, requests_wake() wakes this thread. */
+    struct conn_requests *suspended;
+    bool has_suspended; /* An atomic flag. If it is true, requests_wake() wakes this thread. */
     /* The connections that yield to blocked clients (conn_priority.h). */
-    LIST_HEAD(priority_list, turn_client) yielding;
+    LIST_HEAD(priority_list, priority_client) yielding;
     pthread_mutex_t post_lock;
     struct loop_request *posted, **posted_tail;
     /* The blocked clients that have been woken (conn_blocked.h). post_lock protects this list
@@ -109,9 +109,9 @@ void loop_set_tick(struct loop *loop, void *arg);
  * loop_close_after_next_reply() closes each connection after its next reply. loop_drain() closes
  * each as soon as its outstanding replies are sent. loop_close_connections() closes them
  * immediately. */
-void loop_leave(struct loop *loop, void *arg);
+void loop_close_after_next_reply(struct loop *loop, void *arg);
 void loop_drain(struct loop *loop, void *arg);
-void loop_cut_off(struct loop *loop, void *arg);
+void loop_close_connections(struct loop *loop, void *arg);
 /* loop_join() closes the remaining connections and waits for the thread to end. Other threads may
  * still post to the loop and wake it until loop_release() frees it. */
 void loop_join(struct loop *loop);

@@ -5,10 +5,10 @@
 
 #include "core/base/log.h"
 #include "core/server/config_core.h"
-#include "core/server/confine.h"
 #include "core/server/module.h"
 #include "core/server/process.h"
 #include "core/server/run.h"
+#include "core/server/sandbox.h"
 #include "core/server/watchdog.h"
 
 #define EXIT_CONFIG 2 /* The exit code for an invalid configuration. */
@@ -27,7 +27,7 @@ static void enter_sandbox(struct config *config)
 {
     struct error error = {0};
 
-    if (config->server.confine && confine_process(&error) != 0)
+    if (config->server.sandbox && sandbox_enter(&error) != 0)
         config_warn(config, "the sandbox ([server] confine) is incomplete: %s", error.text);
 }
 
@@ -99,7 +99,7 @@ int main(int argc, char **argv)
     case CONFIG_HELP: config_usage(stdout); return 0;
     case CONFIG_COMMANDS:
         if (server_register_commands(&error) != 0) return report_failure(&error);
-        MODULES_TELL(document_commands, stdout);
+        MODULES_NOTIFY(document_commands, stdout);
         return 0;
     case CONFIG_HEALTHCHECK: return healthcheck(&args);
     case CONFIG_VERSION: printf("loomcache %s\n", LOOM_VERSION); return 0;

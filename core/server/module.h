@@ -9,9 +9,9 @@
 #include <stdio.h>
 
 #include "core/config/config_table.h"
-#include "core/server/facts.h"
 #include "core/server/server.h"
 #include "core/server/shutdown.h"
+#include "core/server/statistics.h"
 
 struct audit_event;
 struct conn;
@@ -52,7 +52,7 @@ struct module {
     /* A NULL-terminated array of tables of command definitions. */
     const struct command *const *commands;
     /* The sources of statistics, terminated by a zeroed entry. */
-    const struct fact_source *facts;
+    const struct statistics_source *statistics;
     const struct shutdown_phase *phases; /* The shutdown phases, terminated by a zeroed entry. */
     /* The module's table of functions, for other plugins that run without a server. */
     const void *api;
@@ -79,7 +79,7 @@ struct module {
     void (*tick)(struct server *server, uint64_t every_ms);
     /* script_busy() runs periodically while this thread executes a long script or waits for one
      * (stall.h). */
-    void (*stalled)(struct loop *loop);
+    void (*script_busy)(struct loop *loop);
     void (*keys_expired)(struct server *server, uint64_t took_ns);
     /* slow_command() runs for a command that took at least executor.slow_ns. */
     void (*slow_command)(const struct call *call, uint64_t took_ns);
@@ -91,7 +91,7 @@ struct module {
     void (*subscriber_served)(struct conn *conn);
     void (*subscriber_ended)(struct conn *conn);
     /* This hook is like tracker_before_reply(), and runs before it. */
-    void (*subscriber_addressed)(struct conn *conn);
+    void (*subscriber_before_reply)(struct conn *conn);
     /* subscriber_is_allowed() runs after the permissions of the connection's user have changed. It
      * returns false if the connection has a subscription that they no longer allow. */
     bool (*subscriber_is_allowed)(struct conn *conn);
@@ -101,7 +101,7 @@ struct module {
      * tracker_before_reply() runs before anything is sent to the connection, and anything that it
      * writes to loop->reply is sent first. tracker_ended() runs when the connection is reset or
      * closed. */
-    void (*tracker_addressed)(struct conn *conn);
+    void (*tracker_before_reply)(struct conn *conn);
     void (*tracker_ended)(struct conn *conn);
     /* The next three hooks run only while server_set_intercept() has enabled interception.
      *
@@ -135,7 +135,7 @@ struct module {
     /* These hooks run on the client's thread, for administrative commands and for commands that
      * affect all keys. They are called by audit_check_command() and audit_on_command_error()
      * (audit.h). If command_audit() returns false, it has written an error reply. */
-    bool (*command_admit)(struct call *call, bool again);
+    bool (*command_audit)(struct call *call, bool again);
     void (*command_failed)(const struct call *call, struct slice error);
     /* audited() receives an event of audit.h with every field filled in. It may run on any thread.
      * Its result has the same meaning as that of audit_report(). */
@@ -158,7 +158,7 @@ extern const struct module *modules[];
 void modules_collect(void);
 
 #define MODULES_EACH(m) for (const struct module *const *at_ = modules, *m; (m = *at_); at_++)
-#define MODULES_TELL(event, ...)                                                                   \
+#define MODULES_NOTIFY(event, ...)                                                                 \
     MODULES_EACH (notified_) notified_->event != NULL ? notified_->event(__VA_ARGS__) : (void)0
 
 /* modules_create() allocates the state of every module. It returns 0 or LOOM_E_NOMEM. Call

@@ -14,17 +14,17 @@
 
 #define PACE_BUDGET_US 2000u
 #define PACE_BUDGET_MAX_US 25000u
-#define PACE_BEHIND_MS 1u /* The delay between two steps while there is a backlog. */
+#define PACE_BACKLOG_MS 1u /* The delay between two steps while there is a backlog. */
 
 struct pace {
     uint64_t ended_ns; /* The monotonic time at which the last step ended. */
     /* True if the last step left work undone. */
-    bool behind;
+    bool has_backlog;
 };
 
 static inline uint32_t pace_budget_us(const struct pace *pace)
 {
-    uint64_t us = pace->behind ? (clock_monotonic_ns() - pace->ended_ns) / 2000 : 0;
+    uint64_t us = pace->has_backlog ? (clock_monotonic_ns() - pace->ended_ns) / 2000 : 0;
 
     if (us < PACE_BUDGET_US) return PACE_BUDGET_US;
     return us < PACE_BUDGET_MAX_US ? (uint32_t)us : PACE_BUDGET_MAX_US;
@@ -32,7 +32,7 @@ static inline uint32_t pace_budget_us(const struct pace *pace)
 
 static inline void pace_stepped(struct pace *pace, bool has_backlog)
 {
-    *pace = (struct pace){.ended_ns = clock_monotonic_ns(), .behind = has_backlog};
+    *pace = (struct pace){.ended_ns = clock_monotonic_ns(), .has_backlog = has_backlog};
 }
 
 #endif

@@ -3,8 +3,8 @@
 #include "core/server/plugins.h"
 
 #include "core/base/log.h"
-#include "core/command/door.h"
-#include "core/plugin/trial.h"
+#include "core/command/command_api.h"
+#include "core/plugin/preflight.h"
 #include "core/server/module.h"
 #include "core/store/policy.h"
 
@@ -38,7 +38,7 @@ int plugins_apply_policy(struct server *server, struct error *error)
     choice.settings =
         config_settings(config, PLUGIN_EVICTION, choice.plugin->name, &choice.n_settings);
     rc = plugin_check(choice.plugin, choice.settings, choice.n_settings, error);
-    if (rc == 0) rc = trial_run(choice.plugin, choice.settings, choice.n_settings, error);
+    if (rc == 0) rc = preflight_run(choice.plugin, choice.settings, choice.n_settings, error);
     if (rc == 0) rc = store_swap_policy(server->store, &choice, error);
     if (rc != 0) return rc;
     __atomic_store_n(&config->eviction_plugin, choice.plugin, __ATOMIC_RELEASE);
@@ -58,7 +58,7 @@ int plugins_apply_node_wide(struct server *server, struct error *error)
 int plugins_apply_option(struct server *server, const struct config_key *key, struct error *error)
 {
     const struct plugin *plugin = key->plugin;
-    const struct loom_option *option = options_find(plugin->options, key->row.option.key);
+    const struct loom_option *option = options_find(plugin->options, key->def.option.key);
 
     /* An unused plugin is validated later, when it is selected. By then all of its keys have been
      * set. */
@@ -74,8 +74,8 @@ int plugins_apply_option(struct server *server, const struct config_key *key, st
 
 /* ---- the control thread's part --------------------------------------------------------------- */
 
-void plugins_take_back(struct server *server, const char *key, const char *running,
-                       const struct error *why)
+void plugins_revert_setting(struct server *server, const char *key, const char *running,
+                            const struct error *why)
 {
     const struct config_pair pair = {slice_of_text(key), slice_of_text(running)};
     struct error error;
@@ -92,7 +92,7 @@ static void on_plugins_timer(uv_timer_t *timer)
     uint32_t n = store_n_partitions(server->store), n_steps = 0;
 
     if (__atomic_exchange_n(&server->plugins_changed, false, __ATOMIC_RELAXED))
-        MODULES_TELL(plugins_changed, server);
+        MODULES_NOTIFY(plugins_changed, server);
     for (uint32_t i = 0; i < n && n_steps < STEPS_PER_ITERATION; i++) {
         server->next_to_swap = (server->next_to_swap + 1) % n;
         n_steps += store_swap_step(server->store, server->next_to_swap, clock_unix_ms());
@@ -117,7 +117,7 @@ static int open_commands(struct server *server, const struct plugin *plugin, str
     if (ops->init != NULL && (rc = ops->init(instance->self, &instance->host)) != 0)
         return plugin_instance_failed(instance, rc, error);
     server->command_plugins[server->n_command_plugins++] = instance;
-    return door_register_plugin(instance, error);
+    return command_api_register_plugin(instance, error);
 }
 
 int plugins_open(struct server *server, struct error *error)

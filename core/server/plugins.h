@@ -3,7 +3,7 @@
  *
  * A swap is a change of eviction.policy, discovery.plugin or exporter.plugins, so CONFIG SET,
  * PLUGIN SWAP and SIGHUP all use these functions. The setter loads the plugin, calls its check(),
- * and runs a pre-flight check in a separate process (trial.h). A new eviction policy is started
+ * and runs a pre-flight check in a separate process (preflight.h). A new eviction policy is started
  * before the setter returns. The control thread does the rest. It moves the entries to the new
  * policy in steps (store/policy.h), and notifies the modules, which start and stop their node-wide
  * plugins to match the settings. */
@@ -27,8 +27,8 @@ struct store_policy plugins_policy(const struct config *config);
 
 /* plugins_revert_setting() handles a node-wide plugin that failed to start. It logs the error, and
  * sets the key back to `running`, the names of the plugins that still run. [control] */
-void plugins_take_back(struct server *server, const char *key, const char *running,
-                       const struct error *why);
+void plugins_revert_setting(struct server *server, const char *key, const char *running,
+                            const struct error *why);
 
 /* These functions are setters of configuration keys (see config_table.h). */
 int plugins_apply_policy(struct server *server, struct error *error);

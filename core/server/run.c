@@ -87,7 +87,7 @@ static void on_hangup(uv_signal_t *handle, int number)
         event.outcome = AUDIT_FAILED;
         audit_report(runner->server, &event, "SIGHUP: the configuration is invalid");
     }
-    MODULES_TELL(reload, runner->server);
+    MODULES_NOTIFY(reload, runner->server);
 }
 
 /* ---- signal handles -------------------------------------------------------------------------- */

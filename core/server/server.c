@@ -9,7 +9,7 @@
 #include "core/base/clock.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
-#include "core/command/door.h"
+#include "core/command/command_api.h"
 #include "core/command/script_host.h"
 #include "core/config/config_table.h"
 #include "core/plugin/bundled.h"
@@ -30,9 +30,9 @@ uint64_t server_uptime_ms(const struct server *server)
     return now_ms > server->started_ms ? now_ms - server->started_ms : 0;
 }
 
-bool server_password_wanted(const struct server *server)
+bool server_password_required(const struct server *server)
 {
-    return __atomic_load_n(&server->password_wanted, __ATOMIC_ACQUIRE);
+    return __atomic_load_n(&server->password_required, __ATOMIC_ACQUIRE);
 }
 
 /* ---- live configuration ---------------------------------------------------------------------- */
@@ -50,8 +50,9 @@ int server_apply_limits(struct server *server, struct error *error)
     METRIC_SET(limits->args_max, config->server.args_max);
     METRIC_SET(limits->idle_timeout_ms, config->server.idle_timeout_ms);
     METRIC_SET(limits->login_timeout_ms, config->server.login_timeout_ms);
-    METRIC_SET(limits->turn_max_ms, config->server.turn_max_ms);
-    if (server->store != NULL) proxies_set_grace(server->store, config->server.turn_grace_ms);
+    METRIC_SET(limits->blocked_priority_max_ms, config->server.blocked_priority_max_ms);
+    if (server->store != NULL)
+        proxies_set_grace(server->store, config->server.blocked_priority_grace_ms);
     METRIC_SET(limits->tcp_keepalive_ms, config->server.tcp_keepalive_ms);
     return 0;
 }
@@ -126,11 +127,11 @@ int server_apply_log(struct server *server, struct error *error)
 static int server_apply(void *server, const struct config_key *key, struct error *error)
 {
     int rc = key->plugin != NULL ? plugins_apply_option(server, key, error)
-                                 : key->row.apply(server, error);
+                                 : key->def.apply(server, error);
 
     audit_report(
         server, &(struct audit_event){AUDIT_CONFIG, .outcome = rc == 0 ? AUDIT_DONE : AUDIT_FAILED},
-        "%s = %s", key->name, key->row.secret && *key->text != '\0' ? "***" : key->text);
+        "%s = %s", key->name, key->def.secret && *key->text != '\0' ? "***" : key->text);
     return rc;
 }
 
@@ -151,7 +152,7 @@ static int open_store(struct server *server, struct error *error)
 
     server->store = store_open(&settings, &policy, error);
     if (server->store == NULL) return error->code;
-    proxies_set_grace(server->store, config->server.turn_grace_ms);
+    proxies_set_grace(server->store, config->server.blocked_priority_grace_ms);
     return 0;
 }
 
@@ -169,7 +170,7 @@ static int start_loops(struct server *server, struct error *error)
 
 int server_register_commands(struct error *error)
 {
-    static const struct command *const tables[] = {command_rows_blocking, command_rows_transaction};
+    static const struct command *const tables[] = {command_defs_blocking, command_defs_transaction};
 
     if (command_count() > 0) return 0; /* Tests run several servers in one process. */
     /* Load the bundled plugins, unless loading a configuration has already done so. */
@@ -181,7 +182,7 @@ int server_register_commands(struct error *error)
         if (module->install != NULL) module->install();
     for (size_t i = 0; rc == 0 && i < sizeof tables / sizeof *tables; i++)
         rc = command_register(tables[i]);
-    if (rc == 0) rc = door_register_bundled();
+    if (rc == 0) rc = command_api_register_bundled();
     MODULES_EACH (module)
         for (size_t i = 0; rc == 0 && module->commands != NULL && module->commands[i] != NULL; i++)
             rc = command_register(module->commands[i]);
@@ -239,7 +240,7 @@ int server_open(struct server *server, struct config *config, struct error *erro
 void server_close(struct server *server)
 {
     bool stopping = METRIC_READ(server->stopping);
-    uint64_t began_ns = stopping ? shutdown_last() : 0;
+    uint64_t began_ns = stopping ? shutdown_cleanup_begin() : 0;
 
     config_on_change(server->config, NULL, NULL);
     config_on_reload(server->config, NULL);
@@ -255,12 +256,12 @@ void server_close(struct server *server)
     for (uint32_t i = 0; i < server->n_loops; i++) loop_release(server->loops[i]);
     server->n_loops = 0;
     modules_stop(server, MODULE_CLOSE);
-    shutdown_safe();
+    shutdown_mark_data_safe();
     /* Let libuv finish closing the handles. */
     while (uv_run(&server->uv, UV_RUN_NOWAIT) != 0) continue;
     modules_free(server);
     store_close(server->store);
     plugins_close(server);
     uv_loop_close(&server->uv);
-    if (stopping) shutdown_over(began_ns);
+    if (stopping) shutdown_cleanup_end(began_ns);
 }

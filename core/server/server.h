@@ -35,7 +35,7 @@ struct server_limits {
     uint32_t max_clients;
     uint64_t query_buffer_max, bulk_max, inline_max, output_buffer_max;
     uint32_t args_max;
-    uint32_t idle_timeout_ms, login_timeout_ms, tcp_keepalive_ms, turn_max_ms;
+    uint32_t idle_timeout_ms, login_timeout_ms, tcp_keepalive_ms, blocked_priority_max_ms;
 };
 
 /* Node-wide counters. The counters of each I/O thread are in struct loop_stats (loop.h). */
@@ -72,7 +72,7 @@ struct server {
     const struct tls_api *tls;
     struct certificates *certificates; /* The state that the functions in tls operate on. */
     /* The interface to the WAL (wal_ops.h), or NULL on an in-memory node. */
-    const struct request_log *log;
+    const struct wal_ops *wal;
     /* The interface for messages to other nodes. It is set only in a cluster. */
     const struct broadcast_ops *broadcast;
     struct replica *replica; /* The WAL plugin's state, which is opaque to the core. */
@@ -96,7 +96,7 @@ struct server {
     const struct login_ops *logins;
     /* An atomic flag that is true if new connections must log in. It is first set in
      * MODULE_PREPARE. */
-    bool password_wanted;
+    bool password_required;
     uint32_t expire_paused; /* An atomic flag that DEBUG SET-ACTIVE-EXPIRE 0 sets. */
     /* The atomic end time of CLIENT PAUSE, on the clock of clock_boot_ms(). No key expires before
      * then. */
@@ -129,16 +129,21 @@ uint64_t server_uptime_ms(const struct server *server);
  * [control] */
 void server_loaded(struct server *server, const struct error *failure);
 /* The reasons for intercepting commands. They are bits, so several can be active together. */
-enum attention { ATTEND_PAUSE = 1, ATTEND_MONITOR = 2, ATTEND_TRACKING = 4, ATTEND_TIER = 8 };
+enum intercept_reason {
+    INTERCEPT_PAUSE = 1,
+    INTERCEPT_MONITOR = 2,
+    INTERCEPT_TRACKING = 4,
+    INTERCEPT_TIER = 8
+};
 /* server_set_intercept() switches one reason on or off. While any reason is on, every command is
  * passed to the modules' command_arrived hooks (module.h). Otherwise interception costs one branch
  * per command. [any-thread] */
-void server_attend(struct server *server, enum attention reason, bool on);
+void server_set_intercept(struct server *server, enum intercept_reason reason, bool on);
 /* server_stop() requests an orderly shutdown and returns immediately. The reason is logged.
  * [any-thread] */
 void server_stop(struct server *server, const char *reason);
 /* server_password_required() returns true if a new connection must log in. [any-thread] */
-bool server_password_wanted(const struct server *server);
+bool server_password_required(const struct server *server);
 /* These functions are the setters of keys that can change at run time (see config_table.h). */
 int server_apply_limits(struct server *server, struct error *error);
 int server_apply_max_clients(struct server *server, struct error *error);

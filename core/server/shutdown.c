@@ -30,7 +30,7 @@
 static const struct shutdown_phase *phases[PHASES_MAX];
 static size_t n_phases;
 
-void shutdown_say(struct shutdown *s, const char *format, ...)
+void shutdown_set_outcome(struct shutdown *s, const char *format, ...)
 {
     va_list args;
 
@@ -63,7 +63,7 @@ static uint32_t stop_accepting(struct shutdown *s)
     METRIC_SET(s->server->serving, false);
     listeners_close(s->server->listeners);
     s->server->listeners = NULL;
-    shutdown_say(s, "clients connected: %u", METRIC_READ(s->server->n_clients));
+    shutdown_set_outcome(s, "clients connected: %u", METRIC_READ(s->server->n_clients));
     return 0;
 }
 
@@ -82,7 +82,7 @@ static uint32_t drain_clients(struct shutdown *s)
     struct server *server = s->server;
     uint32_t limit_ms;
 
-    loop_post_all(server, loop_leave, NULL);
+    loop_post_all(server, loop_close_after_next_reply, NULL);
     config_lock(server->config);
     limit_ms = server->config->shutdown.drain_ms;
     config_unlock(server->config);
@@ -95,8 +95,8 @@ static bool clients_drained(struct shutdown *s, bool late)
 {
     uint32_t n_clients = METRIC_READ(s->server->n_clients);
 
-    if (n_clients == 0) shutdown_say(s, "all replies were sent");
-    else if (late) shutdown_say(s, "clients still waiting: %u", n_clients);
+    if (n_clients == 0) shutdown_set_outcome(s, "all replies were sent");
+    else if (late) shutdown_set_outcome(s, "clients still waiting: %u", n_clients);
     if (n_clients > 0 && grace_ends(s)) loop_post_all(s->server, loop_drain, NULL);
     return n_clients == 0;
 }
@@ -118,7 +118,7 @@ static uint32_t close_clients(struct shutdown *s)
     struct server *server = s->server;
     uint32_t n_clients = METRIC_READ(server->n_clients);
 
-    shutdown_say(s, "clients left: %u", n_clients);
+    shutdown_set_outcome(s, "clients left: %u", n_clients);
     if (n_clients > 0) loop_post_all(server, loop_drain, NULL);
     for (uint32_t i = 0; i < server->n_loops; i++)
         if (loop_post(server->loops[i], end_housekeeping, s) == 0)
@@ -137,8 +137,8 @@ static bool clients_closed(struct shutdown *s, bool late)
      * idle. */
     if (late) exit_on_timeout(s);
     if (n_clients == 0 || !grace_ends(s)) return false;
-    shutdown_say(s, "clients forcibly disconnected: %u", n_clients);
-    loop_post_all(server, loop_cut_off, NULL);
+    shutdown_set_outcome(s, "clients forcibly disconnected: %u", n_clients);
+    loop_post_all(server, loop_close_connections, NULL);
     return false;
 }
 
@@ -250,7 +250,7 @@ static void on_cleanup_signal(int number)
     _exit(number == SIGALRM ? late_code : SHUTDOWN_EXIT_SIGNAL);
 }
 
-uint64_t shutdown_last(void)
+uint64_t shutdown_cleanup_begin(void)
 {
     struct sigaction action = {.sa_handler = on_cleanup_signal};
 
@@ -266,6 +266,9 @@ void shutdown_prolong(uint32_t ms)
     if (alarm(0) != 0) alarm(CLEANUP_S + ms / 1000);
 }
 
-void shutdown_safe(void) { late_code = 0; }
+void shutdown_mark_data_safe(void) { late_code = 0; }
 
-void shutdown_over(uint64_t began_ns) { log_phase(LOOM_LOG_INFO, n_phases + 1, began_ns, ""); }
+void shutdown_cleanup_end(uint64_t began_ns)
+{
+    log_phase(LOOM_LOG_INFO, n_phases + 1, began_ns, "");
+}

@@ -53,7 +53,7 @@ struct shutdown {
 };
 
 /* shutdown_set_outcome() sets the text at the end of the current phase's log line. */
-void shutdown_say(struct shutdown *s, const char *format, ...) LOOM_PRINTF(2, 3);
+void shutdown_set_outcome(struct shutdown *s, const char *format, ...) LOOM_PRINTF(2, 3);
 /* shutdown_work() runs a blocking function on libuv's thread pool. Call it from begin(). The
  * process exits if the function has not returned by the phase's time limit. */
 void shutdown_work(struct shutdown *s, void (*work)(struct shutdown *s));
@@ -67,14 +67,14 @@ void shutdown_begin(struct shutdown *s);
 /* shutdown_cleanup_begin() starts the last phase, server_close(), and returns its start time. The
  * event loop no longer runs, so signal handlers take over the time limit and the handling of a
  * second signal. */
-uint64_t shutdown_last(void);
+uint64_t shutdown_cleanup_begin(void);
 /* shutdown_prolong() restarts the time limit of the last phase, extended by ms. */
 void shutdown_prolong(uint32_t ms);
 /* shutdown_mark_data_safe() declares that the remaining work only frees memory. A timeout after
  * this call exits with code 0. */
-void shutdown_safe(void);
+void shutdown_mark_data_safe(void);
 /* shutdown_cleanup_end() logs the duration of the last phase. began_ns is the result of
  * shutdown_cleanup_begin(). */
-void shutdown_over(uint64_t began_ns);
+void shutdown_cleanup_end(uint64_t began_ns);
 
 #endif

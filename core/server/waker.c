@@ -24,10 +24,10 @@ static void on_before(uv_prepare_t *before)
 {
     struct waker *waker = before->data;
 
-    if (__atomic_exchange_n(&waker->wanted, 0, __ATOMIC_SEQ_CST) || waker->always)
+    if (__atomic_exchange_n(&waker->requested, 0, __ATOMIC_SEQ_CST) || waker->always)
         waker->run(waker->arg);
     __atomic_store_n(&waker->asleep, 1, __ATOMIC_SEQ_CST);
-    if (!__atomic_load_n(&waker->wanted, __ATOMIC_SEQ_CST)) {
+    if (!__atomic_load_n(&waker->requested, __ATOMIC_SEQ_CST)) {
         uv_idle_stop(&waker->busy);
         return;
     }
@@ -56,11 +56,11 @@ int waker_open(uv_loop_t *loop, struct waker *waker, void (*run)(void *arg), voi
         return rc;
     }
     uv_prepare_init(loop, &waker->before);
-    uv_check_init(loop, &waker->behind);
+    uv_check_init(loop, &waker->after);
     uv_idle_init(loop, &waker->busy);
-    waker->poll.data = waker->before.data = waker->behind.data = waker;
+    waker->poll.data = waker->before.data = waker->after.data = waker;
     uv_prepare_start(&waker->before, on_before);
-    uv_check_start(&waker->behind, on_after);
+    uv_check_start(&waker->after, on_after);
     return uv_poll_start(&waker->poll, UV_READABLE, on_poll);
 }
 
@@ -68,7 +68,7 @@ void waker_wake(struct waker *waker)
 {
     const uint64_t one = 1;
 
-    if (__atomic_exchange_n(&waker->wanted, 1, __ATOMIC_SEQ_CST)) return;
+    if (__atomic_exchange_n(&waker->requested, 1, __ATOMIC_SEQ_CST)) return;
     if (!__atomic_load_n(&waker->asleep, __ATOMIC_SEQ_CST) ||
         !__atomic_exchange_n(&waker->asleep, 0, __ATOMIC_SEQ_CST))
         return;
@@ -81,7 +81,7 @@ void waker_close(struct waker *waker)
     if (waker->poll.type == UV_UNKNOWN_HANDLE || uv_is_closing((uv_handle_t *)&waker->poll)) return;
     uv_close((uv_handle_t *)&waker->poll, NULL);
     uv_close((uv_handle_t *)&waker->before, NULL);
-    uv_close((uv_handle_t *)&waker->behind, NULL);
+    uv_close((uv_handle_t *)&waker->after, NULL);
     uv_close((uv_handle_t *)&waker->busy, NULL);
 }
 

@@ -21,11 +21,11 @@ struct waker {
     bool always; /* If true, run() is called before every wait, even without a waker_wake(). */
     int fd;      /* The eventfd that interrupts the wait. */
     /* Atomic flags: a call of run() has been requested, and the loop is waiting. */
-    uint32_t wanted, asleep;
+    uint32_t requested, asleep;
     uv_poll_t poll;
     /* This handle runs before the loop waits, and the next one runs afterwards. */
     uv_prepare_t before;
-    uv_check_t behind;
+    uv_check_t after;
     /* While this handle is active the loop does not wait, because more work is pending. */
     uv_idle_t busy;
 };

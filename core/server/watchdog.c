@@ -14,7 +14,7 @@
 #define STUCK_NS 1000000000u
 #define PROBE_SIGNAL SIGURG /* SIGURG is used because debuggers pass it on without stopping. */
 
-enum answer { ANSWER_AWAITED, ANSWER_TURNED, ANSWER_IN_CORE, ANSWER_IN_PLUGIN };
+enum answer { ANSWER_AWAITED, ANSWER_ADVANCED, ANSWER_IN_CORE, ANSWER_IN_PLUGIN };
 
 struct watched_thread {
     struct watched_thread *next;
@@ -23,15 +23,15 @@ struct watched_thread {
     /* The monitored thread owns these members. The watchdog may read `where` once `answer` is
      * ANSWER_IN_PLUGIN. */
     uv_loop_t *uv;
-    uint64_t turn_ms;
+    uint64_t loop_time_ms;
     uint32_t n_returns;
-    char where[BLAME_TEXT_BYTES];
+    char where[ATTRIBUTION_TEXT_BYTES];
     enum answer answer; /* The result of the last probe, accessed atomically. */
     struct slow_watch slow;
     /* The watchdog's lock protects the members below. */
-    bool is_asked;
-    uint64_t asked_ns, step_ns, stuck_ns;
-    char stuck_in[BLAME_TEXT_BYTES];
+    bool is_probed;
+    uint64_t probed_ns, step_ns, stuck_ns;
+    char stuck_in[ATTRIBUTION_TEXT_BYTES];
 };
 
 static struct {
@@ -48,15 +48,15 @@ static _Thread_local struct watched_thread *watched;
 
 static void give_answer(struct watched_thread *t)
 {
-    enum answer answer = ANSWER_TURNED;
+    enum answer answer = ANSWER_ADVANCED;
 
-    if (uv_now(t->uv) == t->turn_ms && blame_n_returns == t->n_returns) {
-        const struct plugin *plugin = blame_stack(t->where);
+    if (uv_now(t->uv) == t->loop_time_ms && attribution_n_returns == t->n_returns) {
+        const struct plugin *plugin = attribution_find(t->where);
 
         answer = plugin != NULL ? ANSWER_IN_PLUGIN : ANSWER_IN_CORE;
     }
-    t->turn_ms = uv_now(t->uv);
-    t->n_returns = blame_n_returns;
+    t->loop_time_ms = uv_now(t->uv);
+    t->n_returns = attribution_n_returns;
     __atomic_store_n(&t->answer, answer, __ATOMIC_RELEASE);
 }
 
@@ -69,7 +69,7 @@ static void on_probe_signal(int number)
 
     (void)number;
     if (t == NULL) return;
-    slow_look(&t->slow);
+    slow_poll(&t->slow);
     if (__atomic_load_n(&t->answer, __ATOMIC_ACQUIRE) == ANSWER_AWAITED) give_answer(t);
     errno = saved;
 }
@@ -78,7 +78,7 @@ static void take_answer(struct watched_thread *t, enum answer answer)
 {
     bool was_stuck = t->stuck_ns >= STUCK_NS;
 
-    t->is_asked = false;
+    t->is_probed = false;
     t->stuck_ns = answer == ANSWER_IN_PLUGIN ? t->stuck_ns + t->step_ns : 0;
     if (t->stuck_ns < STUCK_NS) return;
     memcpy(t->stuck_in, t->where, sizeof t->stuck_in);
@@ -99,17 +99,17 @@ static void check_thread(struct watched_thread *t)
     enum answer answer = __atomic_load_n(&t->answer, __ATOMIC_ACQUIRE);
     struct timespec used;
 
-    if (t->is_asked && answer == ANSWER_AWAITED) return;
-    if (t->is_asked) take_answer(t, answer);
+    if (t->is_probed && answer == ANSWER_AWAITED) return;
+    if (t->is_probed) take_answer(t, answer);
     if (clock_gettime(t->clock, &used) != 0) return;
     uint64_t used_ns = (uint64_t)used.tv_sec * 1000000000u + (uint64_t)used.tv_nsec;
 
     /* A thread that was last seen in a plugin is probed regardless of its CPU time, because it may
      * have returned and be idle. */
-    if (used_ns - t->asked_ns < PROBE_INTERVAL_NS && t->stuck_ns == 0) return;
-    t->step_ns = used_ns - t->asked_ns;
-    t->asked_ns = used_ns;
-    t->is_asked = true;
+    if (used_ns - t->probed_ns < PROBE_INTERVAL_NS && t->stuck_ns == 0) return;
+    t->step_ns = used_ns - t->probed_ns;
+    t->probed_ns = used_ns;
+    t->is_probed = true;
     __atomic_store_n(&t->answer, ANSWER_AWAITED, __ATOMIC_RELEASE);
     pthread_kill(t->thread, PROBE_SIGNAL);
 }
@@ -121,7 +121,7 @@ static void *watchdog_main(void *arg)
     pthread_mutex_lock(&watchdog.lock);
     while (watchdog.is_running) {
         for (struct watched_thread *t = watchdog.first; t != NULL; t = t->next) check_thread(t);
-        slow_say();
+        slow_report();
         uint64_t ns = uv_hrtime() + CHECK_INTERVAL_MS * UINT64_C(1000000);
         const struct timespec until = {(time_t)(ns / 1000000000), (long)(ns % 1000000000)};
 
@@ -135,7 +135,7 @@ int watchdog_start(uint32_t limit_ms, uint32_t slow_ms, struct error *error)
 {
     const struct sigaction action = {.sa_handler = on_probe_signal, .sa_flags = SA_RESTART};
 
-    blame_crashes();
+    attribution_install_crash_handler();
     sigaction(PROBE_SIGNAL, &action, NULL);
     watchdog.limit_ns = limit_ms * 1000000ull;
     watchdog.slow_ms = slow_ms;
@@ -158,7 +158,7 @@ void watchdog_stop(void)
 
 void watchdog_run(uv_loop_t *uv)
 {
-    struct watched_thread self = {.thread = pthread_self(), .uv = uv, .answer = ANSWER_TURNED};
+    struct watched_thread self = {.thread = pthread_self(), .uv = uv, .answer = ANSWER_ADVANCED};
     struct watched_thread **at = &watchdog.first;
 
     pthread_getcpuclockid(self.thread, &self.clock);
@@ -177,13 +177,13 @@ void watchdog_run(uv_loop_t *uv)
     slow_close(&self.slow);
 }
 
-bool watchdog_is_stuck(char ret[BLAME_TEXT_BYTES])
+bool watchdog_is_stuck(char ret[ATTRIBUTION_TEXT_BYTES])
 {
     const struct watched_thread *t;
 
     pthread_mutex_lock(&watchdog.lock);
     for (t = watchdog.first; t != NULL && t->stuck_ns < STUCK_NS;) t = t->next;
-    if (t != NULL) memcpy(ret, t->stuck_in, BLAME_TEXT_BYTES);
+    if (t != NULL) memcpy(ret, t->stuck_in, ATTRIBUTION_TEXT_BYTES);
     pthread_mutex_unlock(&watchdog.lock);
     return t != NULL;
 }

@@ -4,7 +4,7 @@
  * A dedicated thread monitors the CPU time of every thread that has an event loop. It does not use
  * wall-clock time, because a thread that is starved of CPU is not at fault. After each 250 ms of
  * CPU time, the watchdog sends the thread a signal. The handler checks whether the event loop has
- * advanced, and if not, which plugin is running (core/plugin/blame.h). After one second in a
+ * advanced, and if not, which plugin is running (core/plugin/attribution.h). After one second in a
  * plugin, a warning is logged and the health probes fail. After plugins.watchdog the process exits,
  * because the thread holds a lock that no other thread can release. The same threads are monitored
  * for slow calls (core/plugin/slow.h).
@@ -16,7 +16,7 @@
 
 #include <uv.h>
 
-#include "core/plugin/blame.h"
+#include "core/plugin/attribution.h"
 
 #define WATCHDOG_EXIT 4
 
@@ -28,6 +28,6 @@ void watchdog_stop(void);
 void watchdog_run(uv_loop_t *uv);
 /* watchdog_is_stuck() returns true if a thread has been in one plugin call for more than a second.
  * It then writes a description of that call to ret. [any-thread] */
-bool watchdog_is_stuck(char ret[BLAME_TEXT_BYTES]);
+bool watchdog_is_stuck(char ret[ATTRIBUTION_TEXT_BYTES]);
 
 #endif

@@ -34,7 +34,7 @@ void access_set(struct partition *p, const loom_entry *e, struct access access)
                 (uint32_t)(aged < UINT8_MAX ? aged : UINT8_MAX);
 }
 
-void access_note(struct partition *p, const loom_entry *e)
+void access_record(struct partition *p, const loom_entry *e)
 {
     uint8_t count = access_get(p, e).count;
     uint64_t above = count > ACCESS_COUNT_NEW ? count - ACCESS_COUNT_NEW : 0;

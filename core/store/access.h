@@ -24,6 +24,6 @@ struct access {
 struct access access_get(struct partition *p, const loom_entry *e);
 void access_set(struct partition *p, const loom_entry *e, struct access access);
 /* access_record() records an access to e at the partition's current time. */
-void access_note(struct partition *p, const loom_entry *e);
+void access_record(struct partition *p, const loom_entry *e);
 
 #endif

@@ -4,7 +4,7 @@
 #include <string.h>
 #include <sys/mman.h>
 
-#include "core/base/loan.h"
+#include "core/base/buffer_poison.h"
 #include "core/base/mem.h"
 #include "core/base/metric.h"
 
@@ -35,12 +35,12 @@ enum unit_state { UNIT_FREE = 0, UNIT_SPAN, UNIT_CARVED };
 
 /* A unit descriptor can be in two lists. The first holds the spans of one size class that have a
  * free block. The second holds either the free slots or the carved slots that have a free unit. */
-enum row_list { OF_SPANS, OF_SLOTS };
+enum unit_list { OF_SPANS, OF_SLOTS };
 
 /* This descriptor describes one 16 KiB unit. The descriptor of a span is that of its first unit.
  * The list links of a slot are also in the descriptor of its first unit. A slot is in a slot list
  * only while it is not a span itself. */
-struct arena_row {
+struct arena_unit {
     uint32_t *words;           /* The span's side storage for arena_word(), or NULL if unused. */
     uint32_t next[2], prev[2]; /* List links, indexed by enum unit_list. */
     /* Head of the list of freed blocks, which are linked through their first four bytes. */
@@ -112,8 +112,8 @@ int arena_open(struct arena *arena, uint64_t range_bytes, struct error *error)
 
         arena->base = reserve_addresses(range_bytes);
         if (arena->base == NULL) continue;
-        arena->rows = reserve_addresses(n_slots * SLOT_UNITS * sizeof(struct arena_row));
-        if (arena->rows != NULL) {
+        arena->units = reserve_addresses(n_slots * SLOT_UNITS * sizeof(struct arena_unit));
+        if (arena->units != NULL) {
             arena->reserved_bytes = range_bytes;
             arena->n_slots_max = (uint32_t)n_slots;
             /* The first slot stays unused, so that reference 0 can mean "no entry". */
@@ -132,24 +132,24 @@ void arena_close(struct arena *arena)
 {
     if (arena->base == NULL) return;
     for (uint32_t unit = SLOT_UNITS; unit < arena->n_slots * SLOT_UNITS; unit++)
-        mem_free(MEM_OTHER, arena->rows[unit].words);
+        mem_free(MEM_OTHER, arena->units[unit].words);
     ASAN_SHOW(arena->base, (size_t)arena->n_slots_committed * SLOT_BYTES);
     munmap(arena->base, arena->reserved_bytes);
-    munmap(arena->rows, (uint64_t)arena->n_slots_max * SLOT_UNITS * sizeof(struct arena_row));
+    munmap(arena->units, (uint64_t)arena->n_slots_max * SLOT_UNITS * sizeof(struct arena_unit));
     memset(arena, 0, sizeof *arena);
 }
 
 static bool commit_pages(struct arena *arena)
 {
     uint32_t from = arena->n_slots_committed, to = from + COMMIT_SLOTS;
-    const size_t desc_bytes = SLOT_UNITS * sizeof(struct arena_row);
+    const size_t desc_bytes = SLOT_UNITS * sizeof(struct arena_unit);
     const size_t page = 4096;
 
     if (to > arena->n_slots_max) to = arena->n_slots_max;
     if (to <= from) return false;
     size_t table_from = from * desc_bytes / page * page, table_to = to * desc_bytes;
-    if (mprotect((char *)arena->rows + table_from, table_to - table_from, PROT_READ | PROT_WRITE) !=
-        0)
+    if (mprotect((char *)arena->units + table_from, table_to - table_from,
+                 PROT_READ | PROT_WRITE) != 0)
         return false;
     if (mprotect(arena->base + (size_t)from * SLOT_BYTES, (size_t)(to - from) * SLOT_BYTES,
                  PROT_READ | PROT_WRITE) != 0)
@@ -160,21 +160,21 @@ static bool commit_pages(struct arena *arena)
 
 /* ---- slots -------------------------------------------------------------------------------- */
 
-static void unit_link(struct arena *arena, enum row_list of, uint32_t *head, uint32_t unit)
+static void unit_link(struct arena *arena, enum unit_list of, uint32_t *head, uint32_t unit)
 {
-    arena->rows[unit].prev[of] = 0;
-    arena->rows[unit].next[of] = *head;
-    if (*head != 0) arena->rows[*head].prev[of] = unit;
+    arena->units[unit].prev[of] = 0;
+    arena->units[unit].next[of] = *head;
+    if (*head != 0) arena->units[*head].prev[of] = unit;
     *head = unit;
 }
 
-static void unit_unlink(struct arena *arena, enum row_list of, uint32_t *head, uint32_t unit)
+static void unit_unlink(struct arena *arena, enum unit_list of, uint32_t *head, uint32_t unit)
 {
-    uint32_t next = arena->rows[unit].next[of], prev = arena->rows[unit].prev[of];
+    uint32_t next = arena->units[unit].next[of], prev = arena->units[unit].prev[of];
 
-    if (prev != 0) arena->rows[prev].next[of] = next;
+    if (prev != 0) arena->units[prev].next[of] = next;
     else *head = next;
-    if (next != 0) arena->rows[next].prev[of] = prev;
+    if (next != 0) arena->units[next].prev[of] = prev;
 }
 
 /* slot_take() allocates a slot and returns the number of its first unit, or 0 if none is
@@ -194,7 +194,7 @@ static uint32_t slot_take(struct arena *arena)
 
 static void slot_release(struct arena *arena, uint32_t unit)
 {
-    arena->rows[unit].slot_state = UNIT_FREE;
+    arena->units[unit].slot_state = UNIT_FREE;
     if (arena->n_slots_cached >= CACHED_SLOTS_MAX) {
         char *at = arena->base + (size_t)unit * UNIT_BYTES;
 
@@ -217,25 +217,25 @@ static uint32_t unit_take(struct arena *arena)
     if (slot == 0) {
         slot = slot_take(arena);
         if (slot == 0) return 0;
-        arena->rows[slot].slot_state = UNIT_CARVED;
-        arena->rows[slot].units_free = 0xff;
+        arena->units[slot].slot_state = UNIT_CARVED;
+        arena->units[slot].units_free = 0xff;
         unit_link(arena, OF_SLOTS, &arena->open_slots, slot);
     }
-    uint32_t i = (uint32_t)__builtin_ctz(arena->rows[slot].units_free);
+    uint32_t i = (uint32_t)__builtin_ctz(arena->units[slot].units_free);
 
-    arena->rows[slot].units_free &= (uint8_t)~(1u << i);
-    if (arena->rows[slot].units_free == 0) unit_unlink(arena, OF_SLOTS, &arena->open_slots, slot);
+    arena->units[slot].units_free &= (uint8_t)~(1u << i);
+    if (arena->units[slot].units_free == 0) unit_unlink(arena, OF_SLOTS, &arena->open_slots, slot);
     return slot + i;
 }
 
 static void unit_release(struct arena *arena, uint32_t unit)
 {
     uint32_t slot = unit & ~(SLOT_UNITS - 1);
-    uint8_t before = arena->rows[slot].units_free;
+    uint8_t before = arena->units[slot].units_free;
 
-    arena->rows[slot].units_free = (uint8_t)(before | 1u << (unit - slot));
+    arena->units[slot].units_free = (uint8_t)(before | 1u << (unit - slot));
     if (before == 0) unit_link(arena, OF_SLOTS, &arena->open_slots, slot);
-    if (arena->rows[slot].units_free == 0xff) {
+    if (arena->units[slot].units_free == 0xff) {
         unit_unlink(arena, OF_SLOTS, &arena->open_slots, slot);
         slot_release(arena, slot);
     }
@@ -247,7 +247,7 @@ static uint32_t span_new(struct arena *arena, uint32_t class)
     uint32_t unit = small ? unit_take(arena) : slot_take(arena);
 
     if (unit == 0) return 0;
-    struct arena_row *desc = &arena->rows[unit];
+    struct arena_unit *desc = &arena->units[unit];
 
     if (!small) desc->slot_state = UNIT_SPAN;
     desc->state = UNIT_SPAN;
@@ -262,12 +262,12 @@ static uint32_t span_new(struct arena *arena, uint32_t class)
 
 static void span_drop(struct arena *arena, uint32_t unit)
 {
-    uint32_t class = arena->rows[unit].class;
+    uint32_t class = arena->units[unit].class;
 
     unit_unlink(arena, OF_SPANS, &arena->partial[class], unit);
-    arena->rows[unit].state = UNIT_FREE;
-    mem_free(MEM_OTHER, arena->rows[unit].words);
-    arena->rows[unit].words = NULL;
+    arena->units[unit].state = UNIT_FREE;
+    mem_free(MEM_OTHER, arena->units[unit].words);
+    arena->units[unit].words = NULL;
     METRIC_ADD(arena->span_bytes, -(uint64_t)span_bytes_of(class));
     if (class_bytes(class) <= SMALL_MAX) unit_release(arena, unit);
     else slot_release(arena, unit);
@@ -283,7 +283,7 @@ void *arena_alloc(struct arena *arena, size_t bytes)
     char *at;
 
     if (unit == 0 && (unit = span_new(arena, class)) == 0) return NULL;
-    struct arena_row *desc = &arena->rows[unit];
+    struct arena_unit *desc = &arena->units[unit];
 
     if (desc->free_ref != 0) {
         at = arena->base + ((size_t)desc->free_ref << 3);
@@ -305,13 +305,13 @@ static uint32_t unit_of(const struct arena *arena, const void *at)
     uint32_t unit = (uint32_t)((size_t)((const char *)at - arena->base) / UNIT_BYTES);
     uint32_t slot = unit & ~(SLOT_UNITS - 1);
 
-    return arena->rows[slot].slot_state == UNIT_CARVED ? unit : slot;
+    return arena->units[slot].slot_state == UNIT_CARVED ? unit : slot;
 }
 
 uint32_t *arena_word(struct arena *arena, const void *block)
 {
     uint32_t unit = unit_of(arena, block);
-    struct arena_row *desc = &arena->rows[unit];
+    struct arena_unit *desc = &arena->units[unit];
     uint32_t size = class_bytes(desc->class);
     size_t offset = (size_t)((const char *)block - arena->base) - (size_t)unit * UNIT_BYTES;
 
@@ -324,12 +324,12 @@ uint32_t *arena_word(struct arena *arena, const void *block)
 void arena_free(struct arena *arena, void *at, size_t bytes)
 {
     uint32_t unit = unit_of(arena, at), class = class_of(bytes), size = class_bytes(class);
-    struct arena_row *desc = &arena->rows[unit];
+    struct arena_unit *desc = &arena->units[unit];
 
     LOOM_ASSERT(desc->state == UNIT_SPAN && desc->class == class && desc->n_used > 0);
     bool was_full = desc->free_ref == 0 && (desc->n_fresh + 1u) * size > span_bytes_of(class);
 
-    loan_end(at, bytes);
+    buffer_poison(at, bytes);
     memcpy(at, &desc->free_ref, sizeof desc->free_ref);
     desc->free_ref = (uint32_t)((size_t)((char *)at - arena->base) >> 3);
     ASAN_HIDE(at, size);
@@ -348,13 +348,13 @@ bool arena_verify(const struct arena *arena)
     uint64_t used = 0, spans = 0;
 
     for (uint32_t slot = 1; slot < arena->n_slots; slot++) {
-        const struct arena_row *head = &arena->rows[slot * SLOT_UNITS];
+        const struct arena_unit *head = &arena->units[slot * SLOT_UNITS];
         uint32_t n = head->slot_state == UNIT_CARVED ? SLOT_UNITS
                      : head->slot_state == UNIT_SPAN ? 1
                                                      : 0;
 
         for (uint32_t i = 0; i < n; i++) {
-            const struct arena_row *desc = head + i;
+            const struct arena_unit *desc = head + i;
 
             if (n > 1 && (head->units_free >> i & 1)) continue;
             if (desc->state != UNIT_SPAN || desc->n_used > desc->n_fresh) return false;

@@ -28,7 +28,7 @@
 #define ARENA_BLOCK_MAX 98304u
 #define ARENA_CLASSES 185u
 
-struct arena_row; /* The arena keeps one descriptor per 16 KiB unit in a separate table. */
+struct arena_unit; /* The arena keeps one descriptor per 16 KiB unit in a separate table. */
 
 struct arena {
     char *base;
@@ -42,7 +42,7 @@ struct arena {
     uint64_t used_bytes;
     /* Size of all spans, including fragmentation. Other threads read it with METRIC_READ(). */
     uint64_t span_bytes;
-    struct arena_row *rows;
+    struct arena_unit *units;
     uint32_t free_slots; /* Unit number of the first slot in the list of free slots, or 0. */
     uint32_t open_slots; /* Head of the list of carved slots that have a free unit. */
     /* For each size class, the head of the list of spans that have a free block. */

@@ -80,7 +80,7 @@ static bool tidy_partition(struct partition *p, uint32_t budget_us, uint64_t now
 
 bool checkpoint_tidy(struct store *store, uint32_t budget_us, uint64_t now_ms)
 {
-    if (METRIC_READ(store->checkpoint.under_way)) return true;
+    if (METRIC_READ(store->checkpoint.in_progress)) return true;
     for (uint32_t i = 0; i < store->n_partitions; i++)
         if (!tidy_partition(&store->partitions[i], budget_us, now_ms)) return false;
     return true;
@@ -94,7 +94,7 @@ int checkpoint_begin(struct store *store)
     uint32_t idle = 0;
     uint64_t now_ms = clock_unix_ms();
 
-    if (!__atomic_compare_exchange_n(&checkpoint->under_way, &idle, 1, false, __ATOMIC_ACQUIRE,
+    if (!__atomic_compare_exchange_n(&checkpoint->in_progress, &idle, 1, false, __ATOMIC_ACQUIRE,
                                      __ATOMIC_RELAXED))
         return LOOM_E_BUSY;
     METRIC_SET(checkpoint->failed, 0);
@@ -139,10 +139,10 @@ static void partition_end(struct partition *p)
 
 void checkpoint_end(struct store *store)
 {
-    if (!METRIC_READ(store->checkpoint.under_way)) return;
+    if (!METRIC_READ(store->checkpoint.in_progress)) return;
     for (uint32_t i = 0; i < store->n_partitions; i++) partition_end(&store->partitions[i]);
     METRIC_SET(store->checkpoint.waiting_bytes, 0);
-    __atomic_store_n(&store->checkpoint.under_way, 0, __ATOMIC_RELEASE);
+    __atomic_store_n(&store->checkpoint.in_progress, 0, __ATOMIC_RELEASE);
 }
 
 /* ---- one step -------------------------------------------------------------------------------- */
@@ -158,7 +158,7 @@ struct step {
     bool stop;
     int rc;
     uint32_t n_found;
-    bool overflow, choosy;
+    bool overflow, skip_written;
     loom_entry *found[FOUND_MAX];
 };
 
@@ -203,7 +203,7 @@ static bool write_entry(struct step *s, loom_entry *e)
             loom_blob_drop(blob);
         } else {
             /* If the record does not fit, the next step begins with enough space for it. */
-            if (bytes > s->records->room - s->records->bytes) return false;
+            if (bytes > s->records->capacity - s->records->bytes) return false;
             checkpoint_records_add(s->records, &record);
             s->bytes_since += bytes;
         }
@@ -219,9 +219,9 @@ static void found_each(void *arg, loom_entry *e)
 {
     struct step *s = arg;
 
-    if (s->choosy && (e->size_flags & LOOM_ENTRY_MARK) == s->p->checkpoint_mark) return;
+    if (s->skip_written && (e->size_flags & LOOM_ENTRY_MARK) == s->p->checkpoint_mark) return;
     if (s->n_found < FOUND_MAX) {
-        if (!s->choosy) __builtin_prefetch(e);
+        if (!s->skip_written) __builtin_prefetch(e);
         s->found[s->n_found++] = e;
     } else {
         s->overflow = true;
@@ -243,7 +243,7 @@ static void write_residents(struct step *s)
         while (i < s->n_found && !s->stop && write_entry(s, s->found[i])) i++;
         if (i < s->n_found) return;
         /* After an overflow, rescan the bucket and skip the written entries. */
-        s->choosy = s->overflow;
+        s->skip_written = s->overflow;
         if (s->overflow) continue;
         checkpoint->cursor = next;
         checkpoint->scanned = next == 0;
@@ -258,7 +258,7 @@ int checkpoint_step(struct store *store, uint32_t partition, struct checkpoint_r
     struct partition_checkpoint *checkpoint = &s.p->checkpoint;
     bool more;
 
-    LOOM_ASSERT(METRIC_READ(store->checkpoint.under_way));
+    LOOM_ASSERT(METRIC_READ(store->checkpoint.in_progress));
     if (checkpoint_records_reserve(records, max_bytes > STEP_BUFFER_BYTES ? max_bytes
                                                                           : STEP_BUFFER_BYTES) != 0)
         return checkpoint_fail(store, LOOM_E_NOMEM);

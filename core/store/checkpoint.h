@@ -36,7 +36,7 @@
 /* This is a growable buffer of n serialized records. */
 struct checkpoint_records {
     char *at;
-    size_t bytes, room;
+    size_t bytes, capacity;
     uint64_t n;
 };
 void checkpoint_records_free(struct checkpoint_records *records);

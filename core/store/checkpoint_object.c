@@ -71,7 +71,7 @@ int checkpoint_objects_write(struct checkpoint_object **list, struct checkpoint_
                  : checkpoint_records_reserve(records, checkpoint_record_bytes(&held->record));
         if (rc != 0) break;
         checkpoint_records_add(records, &held->record);
-        held->record.kind = CHECKPOINT_PIECE;
+        held->record.kind = CHECKPOINT_OBJECT_CHUNK;
         if (held->cursor == 0) checkpoint_object_pop(list);
     }
     mem_free(MEM_BUFFER, chunk.at);

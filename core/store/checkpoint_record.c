@@ -110,7 +110,7 @@ const char *checkpoint_record_parse(struct unpack *u, struct checkpoint_record *
     uint64_t value_max = kind >= CHECKPOINT_OBJECT ? UINT32_MAX : STORE_VALUE_MAX;
 
     if (u->bad) return truncated;
-    if (kind > CHECKPOINT_PIECE) return "the record kind is not supported by this release";
+    if (kind > CHECKPOINT_OBJECT_CHUNK) return "the record kind is not supported by this release";
     if (flags & ~CHECKPOINT_RECORD_EXPIRES)
         return "the record has flags that this release does not support";
     if (db >= STORE_DBS) return "the database number is out of range";
@@ -162,14 +162,15 @@ int checkpoint_records_reserve(struct checkpoint_records *records, size_t bytes)
 {
     size_t need = records->bytes + bytes;
 
-    if (need <= records->room) return 0;
-    if (need < records->room + records->room / 2) need = records->room + records->room / 2;
+    if (need <= records->capacity) return 0;
+    if (need < records->capacity + records->capacity / 2)
+        need = records->capacity + records->capacity / 2;
     char *at = mem_realloc(MEM_CHECKPOINT, records->at, need);
 
     if (at == NULL) return LOOM_E_NOMEM;
     touch(at + records->bytes, at + need);
     records->at = at;
-    records->room = need;
+    records->capacity = need;
     return 0;
 }
 
@@ -232,12 +233,12 @@ int checkpoint_chunks_add(struct checkpoint_chunk **list, const struct checkpoin
     size_t bytes = checkpoint_record_bytes(record) - (blob != NULL ? record->value.bytes : 0);
     struct checkpoint_chunk *chunk = *list;
 
-    if (chunk == NULL || chunk->blob != NULL || bytes > chunk->room - chunk->bytes) {
+    if (chunk == NULL || chunk->blob != NULL || bytes > chunk->capacity - chunk->bytes) {
         size_t capacity = blob != NULL || bytes > CHUNK_BYTES ? bytes : CHUNK_BYTES;
 
         if ((chunk = mem_alloc(MEM_CHECKPOINT, sizeof *chunk + capacity)) == NULL)
             return LOOM_E_NOMEM;
-        *chunk = (struct checkpoint_chunk){.next = *list, .room = capacity};
+        *chunk = (struct checkpoint_chunk){.next = *list, .capacity = capacity};
         *list = chunk;
     }
     chunk->bytes += checkpoint_record_pack(record, blob == NULL, chunk->at + chunk->bytes);
@@ -248,7 +249,7 @@ int checkpoint_chunks_add(struct checkpoint_chunk **list, const struct checkpoin
 
 uint64_t checkpoint_chunk_charge(const struct checkpoint_chunk *chunk)
 {
-    return sizeof *chunk + chunk->room + (chunk->blob != NULL ? blob_charge(chunk->blob) : 0);
+    return sizeof *chunk + chunk->capacity + (chunk->blob != NULL ? blob_charge(chunk->blob) : 0);
 }
 
 size_t checkpoint_chunk_bytes(const struct checkpoint_chunk *chunk)

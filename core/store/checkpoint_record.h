@@ -10,7 +10,7 @@
 #define CHECKPOINT_RECORD_EXPIRES 1u /* This is the only valid bit in a record's flags. */
 #define CHECKPOINT_RECORD_HEAD_MAX (3 + 3 + 5 + 8 + 2 + TYPES_NAME_MAX + 24)
 /* These record kinds follow LOOM_TYPE_STRING and LOOM_TYPE_STRING_LZ4. */
-enum { CHECKPOINT_PACKED = 2, CHECKPOINT_OBJECT, CHECKPOINT_PIECE };
+enum { CHECKPOINT_PACKED = 2, CHECKPOINT_OBJECT, CHECKPOINT_OBJECT_CHUNK };
 
 /* A larger value is not copied under the partition's lock. A reference to its blob is taken
  * instead. */
@@ -49,7 +49,7 @@ void checkpoint_records_add(struct checkpoint_records *records,
 struct checkpoint_chunk {
     struct checkpoint_chunk *next;
     struct loom_blob *blob;
-    size_t bytes, room;
+    size_t bytes, capacity;
     uint64_t n;
     char at[];
 };

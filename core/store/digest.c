@@ -55,9 +55,9 @@ void digest_add_edit(struct partition *p, loom_entry *e, uint64_t bytes)
     value_release(&view);
 }
 
-void digest_add_catalog(struct partition *p)
+void digest_add_metadata(struct partition *p)
 {
-    if (p->checksum != NULL) *p->checksum += catalog_digest(p->catalog);
+    if (p->checksum != NULL) *p->checksum += metadata_digest(p->metadata);
 }
 
 /* ---- one entry ------------------------------------------------------------------------------- */
@@ -87,7 +87,7 @@ static int64_t hash_chunk(struct digest_value *v)
     size_t bytes = v->rest.bytes < CHUNK_BYTES ? v->rest.bytes : CHUNK_BYTES;
 
     if (v->object != NULL) {
-        bytes = ENCODE_WORK * object_hash_piece(v->object, &v->cursor, &v->hash);
+        bytes = ENCODE_WORK * object_hash_chunk(v->object, &v->cursor, &v->hash);
     } else {
         v->hash = XXH3_64bits_withSeed(v->rest.at, bytes, v->hash);
         v->rest = slice_of(v->rest.at + bytes, v->rest.bytes - bytes);
@@ -199,7 +199,8 @@ int64_t digest_add_entry(struct partition *p, loom_entry *e)
     e->size_flags ^= ENTRY_DIGESTED;
     /* A corrupted key may map to another partition. It must not alter the valid digest of that
      * partition. */
-    if (entry_expired(e, d->stamp_ms) || store_partition_of_slot(p->store, slot) != p) return work;
+    if (entry_expired(e, d->timestamp_ms) || store_partition_of_slot(p->store, slot) != p)
+        return work;
     struct digest_value v = {.range = &p->store->digests[slot / DIGEST_RANGE_SLOTS],
                              .weight = weight_of(e)};
     const struct loom_type *type = value_type(e);
@@ -221,10 +222,10 @@ void digest_begin(struct partition *p, uint64_t stamp_ms)
     stall_lock(&p->lock);
     LOOM_ASSERT(!d->walking && d->large == NULL);
     memset(&p->store->digests[p->index * n], 0, n * sizeof(struct digest_range));
-    if (p->catalog != NULL) p->store->digests[p->index * n].sum = catalog_digest(p->catalog);
+    if (p->metadata != NULL) p->store->digests[p->index * n].sum = metadata_digest(p->metadata);
     for (uint8_t db = 0; db < STORE_DBS; db++) d->logical[store_db(p->store, db)] = db;
     p->digest_mark ^= ENTRY_DIGESTED;
-    d->stamp_ms = stamp_ms;
+    d->timestamp_ms = stamp_ms;
     d->walking = p->stats.n_items > 0;
     d->lost = false;
     pthread_mutex_unlock(&p->lock);

@@ -32,10 +32,10 @@
  * Thread: call it during initialization. */
 uint64_t *digest_track_changes(struct store *store, uint32_t first, uint32_t n);
 
-/* digest_add_metadata() updates the checksum after the replicated metadata (metadata.h) of p may
+/* digest_add_metadata() updates the checksum after the replicated metadata (membership_table.h) of p may
  * have changed. The caller holds the lock. The digest includes the metadata in the partition's
  * first range. */
-void digest_add_catalog(struct partition *p);
+void digest_add_metadata(struct partition *p);
 
 struct digest_range {
     uint64_t sum; /* Sum of the hashes of the entries. */

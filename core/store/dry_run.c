@@ -99,10 +99,10 @@ int64_t dry_run_large_bytes(const struct store *store)
     return max == 0 ? INT64_MAX : (max >> __builtin_ctz(store->n_partitions)) / LARGE_PARTS;
 }
 
-bool spared_has(const struct store *store, uint64_t hash)
+bool protected_keys_has(const struct store *store, uint64_t hash)
 {
-    for (uint32_t i = METRIC_READ(store->spared.n); i > 0; i--)
-        if (METRIC_READ(store->spared.hashes[i - 1]) == hash) return true;
+    for (uint32_t i = METRIC_READ(store->protected_keys.n); i > 0; i--)
+        if (METRIC_READ(store->protected_keys.hashes[i - 1]) == hash) return true;
     return false;
 }
 
@@ -119,22 +119,22 @@ static bool dry_run_fits(const struct store *store, const struct dry_run *dry)
         stall_lock(&p->lock);
         used += p->bytes.used;
         evictable += p->entry_bytes;
-        room_return_all(p);
+        quota_release_all(p);
         pthread_mutex_unlock(&p->lock);
     }
     if (used + dry->bytes <= max) return true;
-    return (store_evicts(store) || tier_covers(store)) &&
+    return (store_evicts(store) || tier_handles_limit(store)) &&
            used - evictable + dry->whole_bytes <= max - max / MARGIN_PARTS;
 }
 
 int dry_run_admit(struct store *store, const struct dry_run *dry, uint64_t now_ms)
 {
     if (dry->n_changes == 0 || (dry->bytes <= 0 && !store->logged)) return 0;
-    if (!dry_run_fits(store, dry)) return room_refuse(store->partitions);
+    if (!dry_run_fits(store, dry)) return quota_refuse_write(store->partitions);
     for (uint32_t i = 0; i < dry->n_keys; i++)
-        METRIC_SET(store->spared.hashes[i], dry->keys[i].hash);
-    METRIC_SET(store->spared.n, dry->n_keys);
-    METRIC_SET(store->spared.until_ms, now_ms + PROTECTED_MS);
-    if (!store->logged) room_clear(store, dry->bytes, now_ms);
+        METRIC_SET(store->protected_keys.hashes[i], dry->keys[i].hash);
+    METRIC_SET(store->protected_keys.n, dry->n_keys);
+    METRIC_SET(store->protected_keys.until_ms, now_ms + PROTECTED_MS);
+    if (!store->logged) quota_make_space(store, dry->bytes, now_ms);
     return 0;
 }

@@ -18,7 +18,7 @@
 /* No eviction policy tracks an entry with this flag. Together with LOOM_ENTRY_CLAIMED, the flag
  * marks a fallback victim that the core chose because the policy returned none. On its own, it
  * marks a cold entry (tier.h), and the tier uses the policy word. */
-#define ENTRY_DRAWN 0x80000000u
+#define ENTRY_UNTRACKED 0x80000000u
 
 /* These are the value types and encodings in the low 4 bits of loom_entry.kind. */
 #define LOOM_TYPE_STRING 0u /* The value is an uncompressed string. */
@@ -44,7 +44,7 @@ struct __attribute__((packed, may_alias)) locator {
     /* True if the last fetch failed and no command has received the error yet. */
     uint32_t is_unreadable : 1;
     /* True if the label in the backend has an outdated expiry time. */
-    uint32_t is_mislabelled : 1;
+    uint32_t has_stale_label : 1;
 };
 
 /* entry_locator() returns the entry's locator, or NULL if it has none. */
@@ -61,7 +61,7 @@ static inline bool entry_is_offloaded(const loom_entry *e)
 }
 static inline bool entry_is_cold(const loom_entry *e)
 {
-    return (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_DRAWN)) == ENTRY_DRAWN;
+    return (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_UNTRACKED)) == ENTRY_UNTRACKED;
 }
 
 /* This struct describes a value in its stored form, as passed to or read from an entry. */

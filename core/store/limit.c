@@ -28,7 +28,7 @@ static int64_t chunk_of(int64_t max, uint32_t n_partitions)
  * missing amount if the pool has too little. */
 static int64_t grow(struct partition *p, struct quota *q, int64_t *pool, int64_t max, int64_t need)
 {
-    int64_t lacking = q->used + need - q->allowance, chunk = chunk_of(max, p->store->n_partitions);
+    int64_t lacking = q->used + need - q->granted, chunk = chunk_of(max, p->store->n_partitions);
 
     if (max == 0 || lacking <= 0 || need <= 0) return 0;
     for (int64_t have = METRIC_READ(*pool); have >= lacking;) {
@@ -37,7 +37,7 @@ static int64_t grow(struct partition *p, struct quota *q, int64_t *pool, int64_t
         if (take > have) take = have;
         if (__atomic_compare_exchange_n(pool, &have, have - take, false, __ATOMIC_RELAXED,
                                         __ATOMIC_RELAXED)) {
-            METRIC_SET(q->allowance, q->allowance + take);
+            METRIC_SET(q->granted, q->granted + take);
             return 0;
         }
     }
@@ -46,25 +46,25 @@ static int64_t grow(struct partition *p, struct quota *q, int64_t *pool, int64_t
 
 static void borrow(struct quota *q, int64_t *pool, int64_t lacking)
 {
-    METRIC_SET(q->allowance, q->allowance + lacking);
+    METRIC_SET(q->granted, q->granted + lacking);
     __atomic_fetch_sub(pool, lacking, __ATOMIC_RELAXED);
 }
 
-bool room_under_share(const struct store *store, int64_t used, int64_t max)
+bool quota_under_share(const struct store *store, int64_t used, int64_t max)
 {
     return used < max / store->n_partitions / 2;
 }
 
 /* Evicting a cold entry frees little memory. Cold entries are therefore preferred only when the
  * item limit or the tier's surplus is the reason for evicting. */
-loom_entry *room_victim(struct partition *p, struct loom_room *request, uint64_t *ret_hash,
-                        bool *ret_is_fallback)
+loom_entry *quota_next_victim(struct partition *p, struct loom_room *request, uint64_t *ret_hash,
+                              bool *ret_is_fallback)
 {
     const struct store *store = p->store;
 
     if (__builtin_expect(p->tier.cold.n == 0, 1))
         return policy_victim(p, request, ret_hash, ret_is_fallback);
-    bool lacks_items = tier_covers(store) && store_max_items(store) != 0;
+    bool lacks_items = tier_handles_limit(store) && store_max_items(store) != 0;
     loom_entry *e = lacks_items || tier_has_surplus(store) ? cold_victim(p) : NULL;
 
     if (e == NULL &&
@@ -82,17 +82,17 @@ static bool evict_one(struct partition *p, struct loom_room *request)
     uint64_t hash;
     bool is_fallback;
 
-    if (spared_any(p->store, p->now_ms)) {
+    if (protected_keys_active(p->store, p->now_ms)) {
         if ((e = partition_claim(p, request)) == NULL) return false;
-        if (!(e->size_flags & ENTRY_DRAWN)) partition_claim_over(p, e);
+        if (!(e->size_flags & ENTRY_UNTRACKED)) partition_claim_over(p, e);
         hash = entry_hash(p, e);
     } else {
         /* This count drops below if the victim was already cold. */
         uint32_t n_cold = p->tier.cold.n;
 
-        if ((e = room_victim(p, request, &hash, &is_fallback)) == NULL) return false;
+        if ((e = quota_next_victim(p, request, &hash, &is_fallback)) == NULL) return false;
         if (entry_locator(e) != NULL && p->tier.cold.n == n_cold &&
-            cold_spare(p, e, hash, is_fallback))
+            cold_demote_stored(p, e, hash, is_fallback))
             return true;
         if (!is_fallback) e->size_flags |= LOOM_ENTRY_CLAIMED;
     }
@@ -100,46 +100,46 @@ static bool evict_one(struct partition *p, struct loom_room *request)
     return true;
 }
 
-bool room_fits(const struct partition *p, int64_t bytes, enum room_mode mode)
+bool quota_can_fit(const struct partition *p, int64_t bytes, enum quota_mode mode)
 {
     int64_t max = METRIC_READ(p->store->max_memory);
 
-    return max == 0 || bytes <= max || mode == ROOM_BORROW || p->logged;
+    return max == 0 || bytes <= max || mode == QUOTA_BORROW || p->logged;
 }
 
-int room_make(struct partition *p, int64_t bytes, int64_t items, enum room_mode mode)
+int quota_acquire(struct partition *p, int64_t bytes, int64_t items, enum quota_mode mode)
 {
-    return room_make_for(p, bytes, items, mode,
-                         &(struct loom_room){.struct_size = sizeof(struct loom_room)});
+    return quota_acquire_for(p, bytes, items, mode,
+                             &(struct loom_room){.struct_size = sizeof(struct loom_room)});
 }
 
-int room_make_for(struct partition *p, int64_t bytes, int64_t items, enum room_mode mode,
-                  struct loom_room *request)
+int quota_acquire_for(struct partition *p, int64_t bytes, int64_t items, enum quota_mode mode,
+                      struct loom_room *request)
 {
     struct store *store = p->store;
     int64_t max_bytes = METRIC_READ(store->max_memory), max_items = METRIC_READ(store->max_items);
 
     /* logged_reserve() already made space when the write was proposed. */
-    if (p->logged) mode = ROOM_BORROW;
-    if (p->borrows) mode = ROOM_BORROW;
-    if (!room_fits(p, bytes, mode)) goto no_space;
+    if (p->logged) mode = QUOTA_BORROW;
+    if (p->borrows) mode = QUOTA_BORROW;
+    if (!quota_can_fit(p, bytes, mode)) goto no_space;
     for (;;) {
         int64_t lack_bytes = grow(p, &p->bytes, &store->pool_bytes, max_bytes, bytes);
         int64_t lack_items = grow(p, &p->items, &store->pool_items, max_items, items);
 
-        if (lack_bytes > 0 && METRIC_READ(store->is_covered)) {
+        if (lack_bytes > 0 && METRIC_READ(store->tier_handles_limit)) {
             borrow(&p->bytes, &store->pool_bytes, lack_bytes);
             lack_bytes = 0;
         }
         if (lack_bytes == 0 && lack_items == 0) return 0;
-        if (mode == ROOM_EVICT && !store_evicts(store)) goto no_space;
+        if (mode == QUOTA_EVICT && !store_evicts(store)) goto no_space;
         bool is_under_share =
-            (lack_bytes > 0 && room_under_share(store, p->bytes.used, max_bytes)) ||
-            (lack_items > 0 && room_under_share(store, p->items.used, max_items));
+            (lack_bytes > 0 && quota_under_share(store, p->bytes.used, max_bytes)) ||
+            (lack_items > 0 && quota_under_share(store, p->items.used, max_items));
 
         request->bytes = (uint64_t)lack_bytes;
         request->items = (uint64_t)lack_items;
-        if (mode == ROOM_EVICT && !is_under_share && evict_one(p, request)) continue;
+        if (mode == QUOTA_EVICT && !is_under_share && evict_one(p, request)) continue;
         if (lack_bytes > 0) borrow(&p->bytes, &store->pool_bytes, lack_bytes);
         if (lack_items > 0) borrow(&p->items, &store->pool_items, lack_items);
         return 0;
@@ -151,14 +151,14 @@ no_space:
 
 static void return_to_pool(struct quota *q, int64_t *pool, int64_t max, int64_t keep)
 {
-    int64_t slack = q->allowance - (q->used > 0 ? q->used : 0);
+    int64_t slack = q->granted - (q->used > 0 ? q->used : 0);
 
     if (max == 0 || slack <= keep) return;
-    METRIC_SET(q->allowance, q->allowance - slack);
+    METRIC_SET(q->granted, q->granted - slack);
     __atomic_fetch_add(pool, slack, __ATOMIC_RELAXED);
 }
 
-void room_return(struct partition *p)
+void quota_release(struct partition *p)
 {
     struct store *store = p->store;
     int64_t max_bytes = METRIC_READ(store->max_memory), max_items = METRIC_READ(store->max_items);
@@ -168,7 +168,7 @@ void room_return(struct partition *p)
     return_to_pool(&p->items, &store->pool_items, max_items, 2 * chunk_of(max_items, n));
 }
 
-void room_return_all(struct partition *p)
+void quota_release_all(struct partition *p)
 {
     struct store *store = p->store;
 
@@ -176,17 +176,17 @@ void room_return_all(struct partition *p)
     return_to_pool(&p->items, &store->pool_items, METRIC_READ(store->max_items), 0);
 }
 
-void room_use(struct partition *p, int64_t bytes, int64_t items)
+void quota_account(struct partition *p, int64_t bytes, int64_t items)
 {
     METRIC_SET(p->bytes.used, p->bytes.used + bytes);
     METRIC_SET(p->items.used, p->items.used + items);
     METRIC_SET(p->stats.used_bytes, (uint64_t)p->bytes.used);
-    if (bytes < 0 && p->store->n_partitions > 1) room_return(p);
+    if (bytes < 0 && p->store->n_partitions > 1) quota_release(p);
 }
 
 /* ---- rebalancing ----------------------------------------------------------------------------- */
 
-int room_refuse(struct partition *p)
+int quota_refuse_write(struct partition *p)
 {
     stall_lock(&p->lock);
     METRIC_ADD(p->stats.oom, 1);
@@ -197,19 +197,19 @@ int room_refuse(struct partition *p)
 /* After a large write, the partition with the most bytes is the one that holds the large value.
  * Evicting from it would remove all its small entries, new and old. Keys are spread evenly, so the
  * partition with the most entries has the oldest entries, and that partition is chosen instead. */
-struct partition *room_payer(struct store *store, uint32_t first, uint32_t n, bool by_bytes,
-                             const struct partition_set *empty, uint64_t now_ms,
-                             uint32_t *ret_n_victims)
+struct partition *quota_pick_partition(struct store *store, uint32_t first, uint32_t n,
+                                       bool by_bytes, const struct partition_set *empty,
+                                       uint64_t now_ms, uint32_t *ret_n_victims)
 {
-    bool evenly = spared_any(store, now_ms);
+    bool evenly = protected_keys_active(store, now_ms);
     struct partition *best = NULL;
     int64_t most = 0;
 
     for (uint32_t i = first; i < first + n; i++) {
         struct partition *p = &store->partitions[i];
         int64_t has = evenly     ? METRIC_READ(p->items.used) - METRIC_READ(p->claimed_items)
-                      : by_bytes ? METRIC_READ(p->bytes.allowance) - METRIC_READ(p->claimed_bytes)
-                                 : METRIC_READ(p->items.allowance) - METRIC_READ(p->claimed_items);
+                      : by_bytes ? METRIC_READ(p->bytes.granted) - METRIC_READ(p->claimed_bytes)
+                                 : METRIC_READ(p->items.granted) - METRIC_READ(p->claimed_items);
 
         if (has <= most || partition_set_has(empty, i)) continue;
         best = p;
@@ -223,7 +223,7 @@ struct partition *room_payer(struct store *store, uint32_t first, uint32_t n, bo
 static bool is_short_of_bytes(const struct store *store, int64_t wanted_bytes)
 {
     return METRIC_READ(store->max_memory) != 0 && METRIC_READ(store->pool_bytes) < wanted_bytes &&
-           !METRIC_READ(store->is_covered);
+           !METRIC_READ(store->tier_handles_limit);
 }
 
 static bool is_over_limit(const struct store *store, int64_t wanted_bytes)
@@ -242,19 +242,19 @@ static void quota_collect(struct store *store, int64_t wanted_bytes, uint64_t vi
     for (uint64_t n_evicted = 0; n_evicted < victims_max && is_over_limit(store, wanted_bytes);) {
         uint32_t n;
         struct partition *p =
-            room_payer(store, 0, store->n_partitions, is_short_of_bytes(store, wanted_bytes),
-                       &empty, now_ms, &n);
+            quota_pick_partition(store, 0, store->n_partitions,
+                                 is_short_of_bytes(store, wanted_bytes), &empty, now_ms, &n);
 
         if (p == NULL) return;
         partition_lock(p, now_ms);
-        room_return_all(p);
+        quota_release_all(p);
         for (; n > 0 && is_over_limit(store, wanted_bytes); n--, n_evicted++) {
             if (!evict_one(
                     p, &(struct loom_room){.struct_size = sizeof(struct loom_room), .items = 1})) {
                 partition_set_add(&empty, p->index);
                 break;
             }
-            room_return_all(p);
+            quota_release_all(p);
         }
         partition_unlock(p);
     }
@@ -272,7 +272,7 @@ static void evict_refused(struct store *store, uint64_t now_ms)
         loom_entry *e = p->refused;
 
         if (e != NULL) partition_evict(p, e, entry_hash(p, e));
-        room_return_all(p);
+        quota_release_all(p);
         partition_unlock(p);
     }
 }
@@ -308,13 +308,13 @@ bool store_is_full(const struct store *store)
 
     if ((max_bytes == 0 && max_items == 0) || store_evicts(store)) return false;
     store_stats(store, &stats);
-    return (max_bytes != 0 && stats.used_bytes >= max_bytes && !tier_covers(store)) ||
+    return (max_bytes != 0 && stats.used_bytes >= max_bytes && !tier_handles_limit(store)) ||
            (max_items != 0 && stats.n_items >= max_items);
 }
 
 /* Other threads may refill the freed space, so the number of victims is limited to the current
  * number of entries. */
-void room_clear(struct store *store, int64_t bytes, uint64_t now_ms)
+void quota_make_space(struct store *store, int64_t bytes, uint64_t now_ms)
 {
     struct partition_stats stats;
 
@@ -335,14 +335,14 @@ void store_set_limits(struct store *store, uint64_t max_memory, uint64_t max_ite
     for (uint32_t i = 0; i < store->n_partitions; i++) {
         struct partition *p = &store->partitions[i];
 
-        METRIC_SET(p->bytes.allowance, p->bytes.used);
-        METRIC_SET(p->items.allowance, p->items.used);
+        METRIC_SET(p->bytes.granted, p->bytes.used);
+        METRIC_SET(p->items.granted, p->items.used);
         bytes -= p->bytes.used;
         items -= p->items.used;
         policy_resize(p);
     }
     /* The protected keys were admitted under the old limit, so their protection ends. */
-    METRIC_SET(store->spared.until_ms, 0);
+    METRIC_SET(store->protected_keys.until_ms, 0);
     METRIC_SET(store->pool_bytes, bytes);
     METRIC_SET(store->pool_items, items);
     partition_set_unlock(&all, store);

@@ -38,7 +38,7 @@ void logged_read(struct partition *p)
 {
     p->frozen = true;
     p->applies = false;
-    if (p->now_ms < p->stamp_ms) p->now_ms = p->stamp_ms;
+    if (p->now_ms < p->timestamp_ms) p->now_ms = p->timestamp_ms;
 }
 
 void partition_apply(struct partition *p, uint64_t timestamp_ms)
@@ -48,7 +48,7 @@ void partition_apply(struct partition *p, uint64_t timestamp_ms)
     p->frozen = false;
     p->applies = true;
     p->now_ms = timestamp_ms;
-    if (p->stamp_ms < timestamp_ms) p->stamp_ms = timestamp_ms;
+    if (p->timestamp_ms < timestamp_ms) p->timestamp_ms = timestamp_ms;
 }
 
 void partition_set_apply(const struct partition_set *set, struct store *store,
@@ -77,7 +77,7 @@ static loom_entry *claim(struct partition *p, loom_entry *e, uint64_t hash, bool
         const struct policy *policy = policy_of(p, e);
 
         SLOW_POLICY_CALL(policy->ops.removed(policy->self, e, hash, LOOM_DELETED));
-        e->size_flags |= ENTRY_DRAWN;
+        e->size_flags |= ENTRY_UNTRACKED;
     }
     e->size_flags |= LOOM_ENTRY_CLAIMED;
     count_claim(p, e, 1);
@@ -90,7 +90,7 @@ static loom_entry *claim_next(struct partition *p, struct loom_room *request)
     bool is_fallback;
 
     if ((uint64_t)p->claimed_items >= p->stats.n_items) return NULL;
-    loom_entry *e = room_victim(p, request, &hash, &is_fallback);
+    loom_entry *e = quota_next_victim(p, request, &hash, &is_fallback);
 
     return e != NULL ? claim(p, e, hash, is_fallback) : NULL;
 }
@@ -102,8 +102,8 @@ loom_entry *partition_claim(struct partition *p, struct loom_room *request)
     loom_entry *passed[DRY_RUN_KEYS], *e = claim_next(p, request);
     uint32_t n = 0;
 
-    if (!spared_any(p->store, p->now_ms)) return e;
-    for (; e != NULL && n < DRY_RUN_KEYS && spared_has(p->store, entry_hash(p, e));
+    if (!protected_keys_active(p->store, p->now_ms)) return e;
+    for (; e != NULL && n < DRY_RUN_KEYS && protected_keys_has(p->store, entry_hash(p, e));
          e = claim_next(p, request))
         passed[n++] = e;
     for (uint32_t i = 0; i < n; i++) partition_unclaim(p, passed[i]);
@@ -119,10 +119,10 @@ void partition_unclaim(struct partition *p, loom_entry *e)
         return;
     }
     const struct policy *policy = policy_of(p, e);
-    bool is_fallback = (e->size_flags & ENTRY_DRAWN) != 0;
+    bool is_fallback = (e->size_flags & ENTRY_UNTRACKED) != 0;
 
     count_claim(p, e, -1);
-    e->size_flags &= ~(LOOM_ENTRY_CLAIMED | ENTRY_DRAWN);
+    e->size_flags &= ~(LOOM_ENTRY_CLAIMED | ENTRY_UNTRACKED);
     if (!is_fallback) {
         SLOW_POLICY_CALL(policy->ops.restored(policy->self, e));
         return;
@@ -206,18 +206,19 @@ void logged_swapped(struct store *store, uint8_t a, uint8_t b)
 struct side {
     int64_t max; /* The limit, or 0 if it is unlimited or the storage tier enforces it. */
     const int64_t *pool;
-    struct flight *flight;
+    struct in_flight *flight;
 };
 
 static struct side side_bytes(struct store *store)
 {
-    return (struct side){tier_covers(store) ? 0 : METRIC_READ(store->max_memory),
-                         &store->pool_bytes, &store->flight_bytes};
+    return (struct side){tier_handles_limit(store) ? 0 : METRIC_READ(store->max_memory),
+                         &store->pool_bytes, &store->in_flight_bytes};
 }
 
 static struct side side_items(struct store *store)
 {
-    return (struct side){METRIC_READ(store->max_items), &store->pool_items, &store->flight_items};
+    return (struct side){METRIC_READ(store->max_items), &store->pool_items,
+                         &store->in_flight_items};
 }
 
 static int64_t deficit(const struct side *side)
@@ -236,8 +237,8 @@ static void report_claimed(struct partition *p, const loom_entry *e,
 
     reservation->claimed_bytes += bytes;
     reservation->claimed_items++;
-    counter_add(&p->store->flight_bytes.claimed, bytes);
-    counter_add(&p->store->flight_items.claimed, 1);
+    counter_add(&p->store->in_flight_bytes.claimed, bytes);
+    counter_add(&p->store->in_flight_items.claimed, 1);
     victim(arg, &key);
 }
 
@@ -260,7 +261,7 @@ static int64_t lack(const struct side *side, const struct quota *quota, int64_t 
                     int64_t found)
 {
     if (side->max == 0) return 0;
-    int64_t lacking = deficit(side) - (quota->allowance - quota->used);
+    int64_t lacking = deficit(side) - (quota->granted - quota->used);
 
     return lacking < wanted - found ? lacking : wanted - found;
 }
@@ -282,10 +283,10 @@ static int claim_for(struct partition *p, int64_t bytes, int64_t items,
         if (lack_bytes <= 0 && lack_items <= 0) return 0;
         if (!store_evicts(p->store)) return LOOM_E_NOSPACE;
         if (lack_bytes > 0 &&
-            room_under_share(p->store, p->bytes.used - p->claimed_bytes, in_bytes.max))
+            quota_under_share(p->store, p->bytes.used - p->claimed_bytes, in_bytes.max))
             return 0;
         if (lack_items > 0 &&
-            room_under_share(p->store, p->items.used - p->claimed_items, in_items.max))
+            quota_under_share(p->store, p->items.used - p->claimed_items, in_items.max))
             return 0;
         const struct loom_room request = {.bytes = lack_bytes > 0 ? (uint64_t)lack_bytes : 0,
                                           .items = lack_items > 0 ? (uint64_t)lack_items : 0};
@@ -300,8 +301,8 @@ static void reserve_space(struct store *store, struct logged_reservation *reserv
 {
     reservation->bytes += bytes;
     reservation->items += items;
-    if (bytes != 0) counter_add(&store->flight_bytes.reserved, bytes);
-    if (items != 0) counter_add(&store->flight_items.reserved, items);
+    if (bytes != 0) counter_add(&store->in_flight_bytes.reserved, bytes);
+    if (items != 0) counter_add(&store->in_flight_items.reserved, items);
 }
 
 int logged_reserve(struct partition *p, int64_t bytes, int64_t items,
@@ -333,8 +334,8 @@ void logged_settled(struct store *store, struct logged_reservation *reservation)
 {
     reserve_space(store, reservation, -reservation->bytes, -reservation->items);
     if (reservation->claimed_items != 0) {
-        counter_add(&store->flight_bytes.claimed, -reservation->claimed_bytes);
-        counter_add(&store->flight_items.claimed, -reservation->claimed_items);
+        counter_add(&store->in_flight_bytes.claimed, -reservation->claimed_bytes);
+        counter_add(&store->in_flight_items.claimed, -reservation->claimed_items);
     }
     *reservation = (struct logged_reservation){0};
 }
@@ -343,7 +344,7 @@ void logged_settled(struct store *store, struct logged_reservation *reservation)
 
 static int64_t slack(const struct quota *quota)
 {
-    int64_t n = METRIC_READ(quota->allowance) - METRIC_READ(quota->used);
+    int64_t n = METRIC_READ(quota->granted) - METRIC_READ(quota->used);
 
     return n > 0 ? n : 0;
 }
@@ -399,12 +400,13 @@ struct partition *logged_rebalance(struct store *store, uint32_t first, uint32_t
 
         if (!bytes && excess(store, &in_items, false) <= 0) break;
         uint32_t n_reported = 0, n_victims;
-        struct partition *p = room_payer(store, first, n, bytes, &tried, now_ms, &n_victims);
+        struct partition *p =
+            quota_pick_partition(store, first, n, bytes, &tried, now_ms, &n_victims);
 
         if (p == NULL || !store_evicts(store)) break;
         partition_set_add(&tried, p->index);
         partition_lock(p, now_ms);
-        room_return_all(p);
+        quota_release_all(p);
         while (n_reported < n_victims &&
                (excess(store, &in_bytes, true) > 0 || excess(store, &in_items, false) > 0) &&
                claim_and_report(p, (struct loom_room){.items = 1}, reservation, victim, arg))
@@ -416,7 +418,7 @@ struct partition *logged_rebalance(struct store *store, uint32_t first, uint32_t
     return claim_surplus(store, first, n, reservation, victim, arg, now_ms);
 }
 
-bool logged_has_room(struct store *store, int64_t bytes, int64_t items)
+bool logged_has_space(struct store *store, int64_t bytes, int64_t items)
 {
     const struct side in_bytes = side_bytes(store), in_items = side_items(store);
 
@@ -444,7 +446,7 @@ int logged_reserve_spread(struct store *store, uint32_t first, uint32_t n, int64
     if (!store_evicts(store) && ((bytes > 0 && excess(store, &in_bytes, true) > 0) ||
                                  (items > 0 && excess(store, &in_items, false) > 0))) {
         reserve_space(store, reservation, -bytes, -items);
-        return room_refuse(&store->partitions[first]);
+        return quota_refuse_write(&store->partitions[first]);
     }
     for (int64_t n_claimed = 0; n_claimed < SPREAD_VICTIMS_MAX;) {
         if (reservation->claimed_bytes - before.claimed_bytes >= due_bytes && n_claimed >= items)
@@ -466,7 +468,7 @@ int64_t logged_growth(const struct store *store, size_t key_bytes, uint64_t valu
 
 /* ---- expiry ---------------------------------------------------------------------------------- */
 
-struct naming {
+struct expiry_reporter {
     struct partition *p;
     void (*each)(void *arg, const struct loom_key *key);
     void *arg;
@@ -474,7 +476,7 @@ struct naming {
 
 static void report_expired(void *arg, loom_entry *e)
 {
-    const struct naming *reporter = arg;
+    const struct expiry_reporter *reporter = arg;
     const struct loom_key key = logical_key_of(reporter->p, e);
 
     reporter->each(reporter->arg, &key);
@@ -485,14 +487,14 @@ uint32_t logged_expired(struct store *store, uint32_t partition, uint64_t now_ms
                         void *arg)
 {
     struct partition *p = &store->partitions[partition];
-    struct naming reporter = {p, each, arg};
+    struct expiry_reporter reporter = {p, each, arg};
 
     partition_lock(p, now_ms);
     uint64_t start_ns = clock_monotonic_ns();
     key_index_step(&p->keys, INDEX_TICK_BUCKETS);
     uint64_t n = partition_expired(p, budget_us, LOGGED_EXPIRED_MAX, report_expired, &reporter);
-    room_return(p);
-    partition_held(p, start_ns);
+    quota_release(p);
+    partition_record_lock_time(p, start_ns);
     partition_unlock(p);
     return (uint32_t)n;
 }

@@ -74,7 +74,7 @@ int logged_reserve_spread(struct store *store, uint32_t first, uint32_t n, int64
                           uint64_t now_ms);
 /* logged_has_space() returns true if this much can be reserved without evicting. It costs a few
  * relaxed loads. */
-bool logged_has_room(struct store *store, int64_t bytes, int64_t items);
+bool logged_has_space(struct store *store, int64_t bytes, int64_t items);
 /* logged_settled() releases a reservation and resets it to zero. */
 void logged_settled(struct store *store, struct logged_reservation *reservation);
 /* logged_rebalance() claims victims if the node exceeds its limit, or will when all writes in

@@ -141,14 +141,14 @@ void object_buffer_write(struct loom_writer *to, const void *at, size_t bytes)
     struct object_buffer *b = (struct object_buffer *)(void *)to;
 
     if (b->failed || bytes == 0) return;
-    if (bytes > b->room - b->bytes) {
+    if (bytes > b->capacity - b->bytes) {
         size_t capacity = b->bytes + bytes + b->bytes / 2 + 256;
         char *grown = mem_realloc(MEM_BUFFER, b->at, capacity);
 
         b->failed = grown == NULL;
         if (b->failed) return;
         b->at = grown;
-        b->room = capacity;
+        b->capacity = capacity;
     }
     memcpy(b->at + b->bytes, at, bytes);
     b->bytes += bytes;
@@ -170,7 +170,7 @@ static void hashing_write(struct loom_writer *to, const void *at, size_t bytes)
     h->bytes += bytes;
 }
 
-size_t object_hash_piece(const struct object *object, uint64_t *cursor, uint64_t *hash)
+size_t object_hash_chunk(const struct object *object, uint64_t *cursor, uint64_t *hash)
 {
     struct hashing h = {.writer = {sizeof h.writer, hashing_write}};
 
@@ -182,7 +182,7 @@ size_t object_hash_piece(const struct object *object, uint64_t *cursor, uint64_t
     return h.bytes;
 }
 
-uint64_t object_print(const struct object *object)
+uint64_t object_fingerprint(const struct object *object)
 {
     uint64_t fingerprint = object->type->fingerprint ? object->type->fingerprint(object->data) : 0;
 
@@ -191,7 +191,7 @@ uint64_t object_print(const struct object *object)
 
 /* ---- copy-on-write --------------------------------------------------------------------------- */
 
-int object_copy_by_pieces(const struct object *from, struct object *to)
+int object_copy_by_chunks(const struct object *from, struct object *to)
 {
     struct object_buffer chunk = OBJECT_BUFFER;
     uint64_t cursor = 0;
@@ -220,7 +220,7 @@ static int unshare_object(const struct store_key *key, loom_entry **e, struct ob
         from->type->share(from->data, copy->data);
         copy->heap_bytes = from->heap_bytes;
     } else {
-        rc = object_copy_by_pieces(from, copy);
+        rc = object_copy_by_chunks(from, copy);
     }
     copy->charge = copy->heap_bytes;
     copy->generation = from->generation;
@@ -229,7 +229,7 @@ static int unshare_object(const struct store_key *key, loom_entry **e, struct ob
     const struct loom_value v = {
         .blob = &copy->blob, .type = LOOM_TYPE_OBJECT, .expires_ms = loom_entry_expires_ms(*e)};
 
-    if (rc == 0) rc = partition_install(key, *e, &v, ROOM_BORROW, e);
+    if (rc == 0) rc = partition_install(key, *e, &v, QUOTA_BORROW, e);
     if (rc == 0) *object = copy;
     loom_blob_drop(&copy->blob);
     return rc;
@@ -273,7 +273,7 @@ void object_recharge(struct partition *p, struct object *object)
 void partition_settle(struct partition *p, struct object *object)
 {
     object_recharge(p, object);
-    if (p->checksum != NULL) *p->checksum += object_print(object);
+    if (p->checksum != NULL) *p->checksum += object_fingerprint(object);
 }
 
 /* ---- objects that expire by themselves ------------------------------------------------------- */

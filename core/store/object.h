@@ -45,17 +45,17 @@ struct object {
 struct object *object_new(const struct loom_type *type, uint64_t now_ms);
 /* object_copy_by_chunks() copies `from` into the empty object `to` with the type's encode() and
  * decode(). It returns LOOM_E_NOMEM or the error of decode(). */
-int object_copy_by_pieces(const struct object *from, struct object *to);
+int object_copy_by_chunks(const struct object *from, struct object *to);
 /* object_of() returns a borrowed pointer to the object of an entry of type LOOM_TYPE_OBJECT. */
 struct object *object_of(loom_entry *e);
 /* object_in() returns the object that a blob represents, or NULL if the blob holds plain bytes. */
 struct object *object_in(const struct loom_blob *blob);
 /* object_fingerprint() returns a hash of the object's generation and of the fingerprint that its
  * type computes, in O(1). */
-uint64_t object_print(const struct object *object);
+uint64_t object_fingerprint(const struct object *object);
 /* object_hash_chunk() encodes the chunk at *cursor, adds it to *hash and returns its size in bytes.
  * Any thread may call it. */
-size_t object_hash_piece(const struct object *object, uint64_t *cursor, uint64_t *hash);
+size_t object_hash_chunk(const struct object *object, uint64_t *cursor, uint64_t *hash);
 /* objects_reclaim() frees about `budget` allocations of unreferenced objects. It returns false if
  * no object is waiting to be freed. Any thread may call it. */
 bool objects_reclaim(uint32_t budget);
@@ -65,7 +65,7 @@ bool objects_reclaim(uint32_t budget);
 struct object_buffer {
     struct loom_writer writer;
     char *at;
-    size_t bytes, room;
+    size_t bytes, capacity;
     bool failed;
 };
 void object_buffer_write(struct loom_writer *to, const void *at, size_t bytes);

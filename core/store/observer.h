@@ -36,8 +36,8 @@ struct observers {
 struct observers *store_observers(struct store *store);
 /* store_enable_events() sets the event classes that are reported. store_enable_changes() turns
  * change notifications on or off. Any thread may call them. */
-void store_ask_events(struct store *store, uint32_t classes);
-void store_ask_changes(struct store *store, bool on);
+void store_enable_events(struct store *store, uint32_t classes);
+void store_enable_changes(struct store *store, bool on);
 
 /* This struct identifies the client on behalf of which the current thread writes to the store. It
  * is zeroed if there is no client. */
@@ -59,7 +59,7 @@ struct fence {
 struct fence *store_fence(struct store *store);
 /* fence_wait_id() returns the fence value that a reply created now must wait for, or 0 if it need
  * not wait. */
-static inline uint64_t fence_ticket(const struct fence *fence)
+static inline uint64_t fence_wait_id(const struct fence *fence)
 {
     uint64_t raised = __atomic_load_n(&fence->raised, __ATOMIC_SEQ_CST);
 
@@ -71,13 +71,13 @@ static inline bool fence_holds(const struct fence *fence, uint64_t wait_id)
     return wait_id != 0 && wait_id > __atomic_load_n(&fence->cleared, __ATOMIC_SEQ_CST);
 }
 /* This flag is true if the current thread has reported a change since the flag was last cleared. */
-extern _Thread_local bool store_has_told;
+extern _Thread_local bool store_change_notified;
 
-void observer_tell_event(const struct partition *p, const struct loom_key *key,
-                         uint32_t event_class, const char *name);
-void observer_tell_change(const struct partition *p, const struct slice *key);
+void observer_notify_event(const struct partition *p, const struct loom_key *key,
+                           uint32_t event_class, const char *name);
+void observer_notify_change(const struct partition *p, const struct slice *key);
 
-static inline bool observer_wants(const struct partition *p, uint32_t event_class)
+static inline bool observer_is_enabled(const struct partition *p, uint32_t event_class)
 {
     return __builtin_expect((METRIC_READ(p->events) & event_class) != 0, 0);
 }
@@ -85,8 +85,8 @@ static inline bool observer_wants(const struct partition *p, uint32_t event_clas
 static inline void observer_event(const struct store_key *key, uint32_t event_class,
                                   const char *name)
 {
-    if (observer_wants(key->partition, event_class))
-        observer_tell_event(key->partition, &key->key, event_class, name);
+    if (observer_is_enabled(key->partition, event_class))
+        observer_notify_event(key->partition, &key->key, event_class, name);
 }
 /* observer_missed() reports that a read did not find the key. */
 static inline void observer_missed(const struct store_key *key)
@@ -97,7 +97,7 @@ static inline void observer_missed(const struct store_key *key)
  * databases calls it once, with any partition that it has locked. */
 static inline void observer_changed_all(const struct partition *p)
 {
-    if (METRIC_READ(p->tells_changes)) observer_tell_change(p, NULL);
+    if (METRIC_READ(p->notifies_changes)) observer_notify_change(p, NULL);
 }
 
 #endif

@@ -18,7 +18,7 @@ static void notify_policy(struct partition *p, loom_entry *e, uint64_t hash)
 {
     uint8_t kind = p->touch_kind & ~(TOUCH_TRACKED | TOUCH_TIERED);
 
-    if (p->touch_kind & TOUCH_TRACKED) access_note(p, e);
+    if (p->touch_kind & TOUCH_TRACKED) access_record(p, e);
     if (entry_is_cold(e)) cold_promote(p, e);
     else if (kind == LOOM_TOUCH_STAMP) e->word.mark.stamp = p->clock;
     else if (kind == TOUCH_EACH) policy_touch(p, e, hash);
@@ -40,11 +40,11 @@ void partition_quiet(struct partition *p, bool quiet)
     /* Hits are counted under every policy, for OBJECT FREQ. */
     if (p->touch_kind == LOOM_TOUCH_COUNT) p->touch_max = ops->touch.max;
     else p->touch_max = quiet || by_entry ? 0 : LOOM_TOUCH_COUNT_MASK;
-    if (p->tracks && !quiet) p->touch_kind |= TOUCH_TRACKED;
+    if (p->tracks_access && !quiet) p->touch_kind |= TOUCH_TRACKED;
     if (p->store->tier != NULL && !quiet) p->touch_kind |= TOUCH_TIERED;
 }
 
-static void missed(const struct store_key *key, enum store_look look)
+static void missed(const struct store_key *key, enum store_lookup_mode look)
 {
     struct partition *p = key->partition;
 
@@ -54,7 +54,7 @@ static void missed(const struct store_key *key, enum store_look look)
     policy_miss(p, key->key.hash);
 }
 
-loom_entry *partition_find(const struct store_key *key, enum store_look look)
+loom_entry *partition_find(const struct store_key *key, enum store_lookup_mode look)
 {
     struct partition *p = key->partition;
     loom_entry *e = key_index_find(&p->keys, &key->key);
@@ -92,12 +92,12 @@ static void count_items(struct partition *p, const loom_entry *e, int sign)
 static void use_entry(struct partition *p, int64_t bytes, int64_t items)
 {
     p->entry_bytes += bytes;
-    room_use(p, bytes, items);
+    quota_account(p, bytes, items);
 }
 
 void partition_recharge(struct partition *p, int64_t bytes)
 {
-    if (bytes > 0) room_make(p, bytes, 0, ROOM_BORROW);
+    if (bytes > 0) quota_acquire(p, bytes, 0, QUOTA_BORROW);
     use_entry(p, bytes, 0);
 }
 
@@ -116,7 +116,7 @@ static void remove_hashed(struct partition *p, loom_entry *e, uint64_t hash, enu
     if (__builtin_expect(entry_is_cold(e), 0)) cold_remove(p, e);
     else policy_remove(p, e, hash, why);
     /* The caller notifies the observer once, with observer_changed_all(). */
-    if (why == LOOM_CLEARED) watch_tell(p, e, hash, true);
+    if (why == LOOM_CLEARED) watch_notify(p, e, hash, true);
     else watch_changed(p, e, hash, true);
     value_account(p, e, -1);
     count_items(p, e, -1);
@@ -141,10 +141,10 @@ static void remove_lapsed(struct partition *p, loom_entry *e, uint64_t hash, enu
     uint32_t event_class = why == LOOM_EXPIRED ? EVENT_EXPIRED : EVENT_EVICTED;
     uint64_t client = store_writer.client;
 
-    if (observer_wants(p, event_class)) {
+    if (observer_is_enabled(p, event_class)) {
         const struct loom_key key = {loom_entry_key(e), hash, e->key_bytes, loom_entry_db(e)};
 
-        observer_tell_event(p, &key, event_class, why == LOOM_EXPIRED ? "expired" : "evicted");
+        observer_notify_event(p, &key, event_class, why == LOOM_EXPIRED ? "expired" : "evicted");
     }
     store_writer.client = 0;
     remove_hashed(p, e, hash, why);
@@ -153,7 +153,8 @@ static void remove_lapsed(struct partition *p, loom_entry *e, uint64_t hash, enu
 
 void partition_evict(struct partition *p, loom_entry *e, uint64_t hash)
 {
-    bool from_policy = (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_DRAWN)) == LOOM_ENTRY_CLAIMED;
+    bool from_policy =
+        (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_UNTRACKED)) == LOOM_ENTRY_CLAIMED;
 
     if (from_policy && p->logged) partition_claim_over(p, e);
     remove_lapsed(p, e, hash, from_policy ? LOOM_EVICTED : LOOM_DELETED);
@@ -183,7 +184,8 @@ static int insert(const struct store_key *key, const struct loom_value *v, int64
     }
     e->size_flags |= p->checkpoint_mark | p->digest_mark;
     p->clock++;
-    if (__builtin_expect(p->tracks, 0)) access_set(p, e, (struct access){0, ACCESS_COUNT_NEW});
+    if (__builtin_expect(p->tracks_access, 0))
+        access_set(p, e, (struct access){0, ACCESS_COUNT_NEW});
     policy_insert(p, e, key->key.hash);
     METRIC_ADD(p->stats.inserts, 1);
     count_items(p, e, 1);
@@ -200,13 +202,13 @@ static int replace(const struct store_key *key, loom_entry *old, const struct lo
 
     if (e == NULL) return LOOM_E_NOMEM;
     checkpoint_keep(p, old);
-    bool reinsert = policy_minds_expiry(p, old, v->expires_ms);
+    bool reinsert = policy_needs_reinsert(p, old, v->expires_ms);
 
     if (reinsert) policy_remove(p, old, key->key.hash, LOOM_DELETED);
     if (old == p->refused) METRIC_SET(p->refused, e);
     e->word = old->word;
     e->touch = old->touch;
-    if (__builtin_expect(p->tracks, 0)) access_set(p, e, access_get(p, old));
+    if (__builtin_expect(p->tracks_access, 0)) access_set(p, e, access_get(p, old));
     e->size_flags |= p->checkpoint_mark | p->digest_mark | (old->size_flags & ENTRY_SIDE);
     key_index_replace(&p->keys, old, e, key->key.hash);
     if (reinsert) policy_insert(p, e, key->key.hash);
@@ -221,7 +223,7 @@ static int replace(const struct store_key *key, loom_entry *old, const struct lo
 }
 
 int partition_install(const struct store_key *key, loom_entry *old, const struct loom_value *v,
-                      enum room_mode mode, loom_entry **ret)
+                      enum quota_mode mode, loom_entry **ret)
 {
     struct partition *p = key->partition;
     int64_t charge = (int64_t)entry_charge_of(key->key.bytes, v);
@@ -231,9 +233,9 @@ int partition_install(const struct store_key *key, loom_entry *old, const struct
         int64_t grown = charge - (int64_t)entry_charge(old);
 
         /* Fail before evicting anything for a value that can never fit. */
-        if (grown > 0 && !room_fits(p, charge, mode)) return room_make(p, charge, 0, mode);
+        if (grown > 0 && !quota_can_fit(p, charge, mode)) return quota_acquire(p, charge, 0, mode);
         p->pinned = old;
-        rc = grown > 0 ? room_make(p, grown, 0, mode) : 0;
+        rc = grown > 0 ? quota_acquire(p, grown, 0, mode) : 0;
         bool still = p->pinned == old;
 
         p->pinned = NULL;
@@ -245,7 +247,7 @@ int partition_install(const struct store_key *key, loom_entry *old, const struct
                                 .newcomer_hash = key->key.hash,
                                 .newcomer_bytes = (uint64_t)charge};
 
-    rc = room_make_for(p, charge, 1, mode, &request);
+    rc = quota_acquire_for(p, charge, 1, mode, &request);
     if (rc == 0) rc = insert(key, v, charge, ret);
     if (rc == 0 && request.refuse) METRIC_SET(p->refused, *ret);
     return rc;
@@ -259,7 +261,7 @@ static bool overwrite(struct partition *p, loom_entry *e, const struct loom_valu
 
     if (v->blob != NULL || (e->size_flags & LOOM_ENTRY_OUTLINE)) return false;
     if (expires != ((e->size_flags & LOOM_ENTRY_EXPIRES) != 0)) return false;
-    if (expires && policy_minds_expiry(p, e, v->expires_ms)) return false;
+    if (expires && policy_needs_reinsert(p, e, v->expires_ms)) return false;
     uint32_t bytes = loom_entry_bytes(e);
     uint32_t bytes_now = bytes - loom_entry_value_bytes(e) + (uint32_t)v->bytes;
 
@@ -294,7 +296,7 @@ int partition_put(const struct store_key *key, const struct store_put *put, loom
     if (e != NULL) partition_revive(p, e);
     v.expires_ms = expires_ms;
     if (e == NULL || !overwrite(p, e, &v))
-        rc = partition_install(key, e, &v, put->borrow ? ROOM_BORROW : ROOM_EVICT, &e);
+        rc = partition_install(key, e, &v, put->borrow ? QUOTA_BORROW : QUOTA_EVICT, &e);
     if (rc == 0) {
         value_account(p, e, 1);
         if (p->checksum != NULL) digest_add_change(p, e, put->value, DIGEST_PUT);
@@ -324,13 +326,13 @@ int partition_reserve(const struct store_key *key, uint64_t bytes)
     if (p->logged) return 0; /* The space was reserved when the write was proposed. */
     bool is_new = store_max_items(p->store) != 0 && partition_find(key, STORE_PEEK) == NULL;
 
-    return room_make(p, (int64_t)bytes, is_new, ROOM_EVICT);
+    return quota_acquire(p, (int64_t)bytes, is_new, QUOTA_EVICT);
 }
 
 static int expire_in_place(const struct store_key *key, loom_entry *e, uint64_t expires_ms)
 {
     struct partition *p = key->partition;
-    bool reinsert = policy_minds_expiry(p, e, expires_ms);
+    bool reinsert = policy_needs_reinsert(p, e, expires_ms);
     bool has = (e->size_flags & LOOM_ENTRY_EXPIRES) != 0, needs_expiry = expires_ms != 0;
     uint32_t bytes = loom_entry_bytes(e);
     uint32_t bytes_now = bytes + (needs_expiry ? 8 : 0) - (has ? 8 : 0);
@@ -379,12 +381,12 @@ int entry_expire(const struct store_key *key, loom_entry *e, uint64_t expires_ms
     rc = expire_in_place(key, e, expires_ms);
     if (entry_locator(e) != NULL) {
         if (rc != 0 && (rc = expire_rebuilding(key, &e, expires_ms)) != 0) return rc;
-        entry_locator(e)->is_mislabelled = true;
+        entry_locator(e)->has_stale_label = true;
     } else if (rc != 0) {
         struct loom_value v = entry_value(e);
 
         v.expires_ms = expires_ms;
-        rc = partition_install(key, e, &v, ROOM_BORROW, &e);
+        rc = partition_install(key, e, &v, QUOTA_BORROW, &e);
         if (rc != 0) return rc;
         value_account(p, e, 1);
     }
@@ -558,7 +560,7 @@ uint64_t partition_expired(struct partition *p, uint32_t budget_us, uint64_t n_m
     return n;
 }
 
-void partition_held(struct partition *p, uint64_t start_ns)
+void partition_record_lock_time(struct partition *p, uint64_t start_ns)
 {
     uint64_t held_ns = clock_monotonic_ns() - start_ns;
 
@@ -576,8 +578,8 @@ uint64_t store_tick(struct store *store, uint32_t partition, uint64_t now_ms, ui
     if (!p->logged)
         removed = partition_expired(p, budget_us, UINT64_MAX, partition_remove_expired, p);
     proxies_sweep(p, now_ms);
-    room_return(p);
-    partition_held(p, start_ns);
+    quota_release(p);
+    partition_record_lock_time(p, start_ns);
     partition_unlock(p);
     store_rebalance(store, now_ms);
     objects_reclaim(RECLAIM_BUDGET);

@@ -18,21 +18,22 @@
 
 static bool is_candidate(const struct policy *policy, const loom_entry *e)
 {
-    return !(e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_DRAWN)) &&
+    return !(e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_UNTRACKED)) &&
            policy_of(policy->partition, e) == policy;
 }
 
 struct search {
     const struct policy *policy;
     loom_entry **found;
-    size_t n, room;
+    size_t n, capacity;
 };
 
 static void keep_candidate(void *arg, loom_entry *e)
 {
     struct search *search = arg;
 
-    if (search->n < search->room && is_candidate(search->policy, e)) search->found[search->n++] = e;
+    if (search->n < search->capacity && is_candidate(search->policy, e))
+        search->found[search->n++] = e;
 }
 
 /* search_on() scans the index for candidates, resuming where the last scan stopped. It is needed
@@ -83,7 +84,7 @@ static uint64_t host_charged(const struct loom_host *host, const loom_entry *e)
 /* A policy's own arrays count against the memory limit, like entries. */
 static void host_charge(void *arg, int64_t bytes)
 {
-    room_use(((struct policy *)arg)->partition, bytes, 0);
+    quota_account(((struct policy *)arg)->partition, bytes, 0);
 }
 
 /* ---- instances ------------------------------------------------------------------------------- */
@@ -201,7 +202,7 @@ int store_change_option(struct store *store, const struct plugin *plugin,
 
 /* ---- entries --------------------------------------------------------------------------------- */
 
-bool policy_minds_expiry(const struct partition *p, const loom_entry *e, uint64_t expires_ms)
+bool policy_needs_reinsert(const struct partition *p, const loom_entry *e, uint64_t expires_ms)
 {
     const struct policy *policy =
         (e->size_flags & ENTRY_SIDE) == p->policy->side ? p->policy : p->former;
@@ -372,7 +373,7 @@ static void move_unclaimed(void *arg, loom_entry *e)
     struct partition *p = arg;
 
     if ((e->size_flags & ENTRY_SIDE) == p->policy->side ||
-        (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_DRAWN)))
+        (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_UNTRACKED)))
         return;
     uint64_t hash = entry_hash(p, e);
 

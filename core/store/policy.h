@@ -108,7 +108,7 @@ static inline void policy_move(struct partition *p, const loom_entry *from, loom
 }
 /* policy_needs_reinsert() returns true if e must be removed from its policy and inserted again when
  * its expiry time changes to expires_ms. */
-bool policy_minds_expiry(const struct partition *p, const loom_entry *e, uint64_t expires_ms);
+bool policy_needs_reinsert(const struct partition *p, const loom_entry *e, uint64_t expires_ms);
 
 /* policy_touch() records a hit when p->touch_kind is TOUCH_EACH. That is the case if the policy
  * needs a callback for each hit, or if the policy depends on the entry because a swap is in

@@ -29,7 +29,7 @@ static void link_free(void *p, struct bucket *link)
 static uint64_t hash_for_index(void *p, const loom_entry *e) { return entry_hash(p, e); }
 
 /* The index's memory counts against the memory limit, like entries. */
-static void charge(void *p, int64_t bytes) { room_use(p, bytes, 0); }
+static void charge(void *p, int64_t bytes) { quota_account(p, bytes, 0); }
 
 /* ---- opening and closing --------------------------------------------------------------------- */
 
@@ -91,13 +91,13 @@ struct store *store_open(const struct store_settings *settings, const struct sto
     store->n_partitions = n;
     store->checkpoint.bound = CHECKPOINT_BOUND_DEFAULT;
     for (uint32_t i = 0; i < n; i++) {
-        store->partitions[i].tracks = settings->track_access;
+        store->partitions[i].tracks_access = settings->track_access;
         if (partition_open(&store->partitions[i], store, (uint16_t)i, policy, error) == 0) continue;
         store->n_partitions = i + 1;
         store_close(store);
         return NULL;
     }
-    store->partitions[0].catalog = &store->catalog;
+    store->partitions[0].metadata = &store->metadata;
     return store;
 no_memory:
     error_set(error, LOOM_E_NOMEM, "cannot create %u partitions: out of memory", n);
@@ -112,7 +112,7 @@ void store_close(struct store *store)
     tier_close(store);
     for (uint32_t i = 0; i < store->n_partitions; i++) partition_close(&store->partitions[i]);
     while (objects_reclaim(UINT32_MAX)) continue;
-    catalog_clear(&store->catalog);
+    metadata_clear(&store->metadata);
     free(store->partitions);
     mem_free(MEM_OTHER, store);
 }

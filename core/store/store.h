@@ -77,12 +77,12 @@ struct partition_stats {
 /* A quota holds the amount that a partition uses and the amount that it was granted from the pool,
  * in bytes or in items. */
 struct quota {
-    int64_t used, allowance;
+    int64_t used, granted;
 };
 
 /* These are the amounts that proposals in a logged store have reserved and have claimed for
  * eviction, until logged_settled() (logged.h). */
-struct flight {
+struct in_flight {
     int64_t reserved, claimed;
 };
 
@@ -90,7 +90,7 @@ struct dry_run; /* Defined in dry_run.h. */
 struct policy;  /* Defined in policy.h. */
 struct watch;
 struct versions;
-struct catalog;
+struct metadata;
 
 struct checkpoint_chunk;
 struct checkpoint_object;
@@ -111,7 +111,7 @@ struct digest_value;
 struct partition_digest {
     struct digest_value *large; /* Large values that still have to be hashed. */
     uint32_t n_reading; /* Number of values being read from the storage backend for hashing. */
-    uint64_t cursor, stamp_ms;
+    uint64_t cursor, timestamp_ms;
     /* Map from physical to logical databases when the digest began. */
     uint8_t logical[STORE_DBS];
     bool walking, lost;
@@ -126,7 +126,7 @@ struct partition_tier {
     /* Backend space that evicting this partition's claimed entries will free. */
     int64_t claimed_stored_bytes;
     /* Demotion pauses until this time, because a command is about to read a large fetched value. */
-    uint64_t rests_until_ms;
+    uint64_t paused_until_ms;
     uint64_t cursor; /* Position of the tier's index scan. */
 };
 
@@ -134,7 +134,7 @@ struct partition_tier {
  * atomics. */
 LIST_HEAD(proxy_list, proxy);
 struct partition_waiting {
-    uint32_t n_turns; /* Number of signaled waiters plus announced writes. */
+    uint32_t n_prioritized; /* Number of signaled waiters plus announced writes. */
     /* Number of keys that clients of this node wait for. Element 1 counts only the keys with a
      * client that also waits for the key's removal. */
     uint32_t n_keys[2];
@@ -156,8 +156,8 @@ struct partition {
     uint32_t checkpoint_mark;
     uint32_t checkpointing; /* True while a checkpoint is in progress. */
     struct store *store;
-    bool tracks; /* True if accesses are tracked (access.h). */
-    bool logged; /* True in a logged store (logged.h). */
+    bool tracks_access; /* True if accesses are tracked (access.h). */
+    bool logged;        /* True in a logged store (logged.h). */
     /* True if the lock holder must not change anything, which applies to reads in a logged
      * store. */
     bool frozen;
@@ -166,8 +166,8 @@ struct partition {
     /* True if every write currently behaves as with store_put.borrow, because a script has started
      * writing. */
     bool borrows;
-    bool tells_changes; /* Atomic. True if change notifications are enabled (observer.h). */
-    uint32_t events;    /* Atomic mask of the enabled event classes (observer.h). */
+    bool notifies_changes; /* Atomic. True if change notifications are enabled (observer.h). */
+    uint32_t events;       /* Atomic mask of the enabled event classes (observer.h). */
     /* If not NULL, writes are only measured while the lock is held (dry_run.h). */
     struct dry_run *dry_run;
     /* The mark (ENTRY_DIGESTED or 0) of entries that the digest need not add. */
@@ -183,7 +183,7 @@ struct partition {
     /* Size and number of the entries that are claimed for eviction. Only logged stores use them. */
     int64_t claimed_bytes, claimed_items;
     /* Timestamp of the newest applied Raft log entry. Only logged stores use it. */
-    uint64_t stamp_ms;
+    uint64_t timestamp_ms;
     uint64_t db_items[STORE_DBS]; /* Number of keys per physical database. */
     uint64_t db_expiring[STORE_DBS];
     uint64_t expire_cursor;
@@ -194,9 +194,9 @@ struct partition {
      * group. */
     struct versions *versions;
     struct partition_waiting waiting;
-    /* The replicated metadata (metadata.h) in the first partition of a store or Raft group,
+    /* The replicated metadata (membership_table.h) in the first partition of a store or Raft group,
      * otherwise NULL. */
-    struct catalog *catalog;
+    struct metadata *metadata;
     struct random random;
     struct arena arena;
     /* Prefetching reads the index without the lock. */
@@ -321,14 +321,14 @@ void partition_set_unlock(const struct partition_set *set, struct store *store);
 
 /* ---- keys, with the partition's lock held --------------------------------------------- */
 
-enum store_look {
+enum store_lookup_mode {
     STORE_READ,  /* Counts as a hit or miss, and as an access for the policy. */
     STORE_WRITE, /* Counts as an access for the policy, but not as a hit or miss. */
     STORE_PEEK   /* Counts as neither. TTL, TYPE, OBJECT and EXISTS use it. */
 };
 /* partition_find() returns the key's entry, or NULL if it is absent or expired. It removes an
  * expired entry, but in a logged store only while a Raft log entry is applied. */
-loom_entry *partition_find(const struct store_key *key, enum store_look look);
+loom_entry *partition_find(const struct store_key *key, enum store_lookup_mode look);
 
 /* A view gives read access to a value. The bytes are borrowed from the entry, or decompressed or
  * loaded into a private buffer. */

@@ -3,9 +3,9 @@
 #ifndef CORE_STORE_STORE_PRIVATE_H
 #define CORE_STORE_STORE_PRIVATE_H
 
-#include "core/store/catalog.h"
 #include "core/store/digest.h"
 #include "core/store/dry_run.h"
+#include "core/store/metadata.h"
 #include "core/store/observer.h"
 #include "core/store/policy.h"
 #include "core/store/store.h"
@@ -14,7 +14,7 @@
 /* This is the state of the store's only checkpoint (checkpoint.h). Several threads access it, so
  * all members except `logical` are relaxed atomics. */
 struct store_checkpoint {
-    uint32_t under_way;
+    uint32_t in_progress;
     int failed; /* A LOOM_E_* code if the checkpoint was canceled or failed. */
     /* Map from physical to logical databases when the checkpoint began. */
     uint8_t logical[STORE_DBS];
@@ -34,7 +34,7 @@ struct store {
     uint8_t db_map[STORE_DBS]; /* Map from logical to physical databases. */
     uint8_t refuse_writes;
     bool logged;
-    bool is_covered;               /* Relaxed atomic that tier_handles_limit() returns. */
+    bool tier_handles_limit;       /* Relaxed atomic that tier_handles_limit() returns. */
     struct tier *tier;             /* The storage tier, or NULL if all values stay in memory. */
     uint32_t proxy_grace_ms;       /* Relaxed atomic, set by proxies_set_grace(). */
     bool had_waiters;              /* Relaxed atomic, set by waiters_expect(). */
@@ -46,7 +46,7 @@ struct store {
         uint64_t until_ms;
         uint32_t n;
         uint64_t hashes[DRY_RUN_KEYS];
-    } spared;
+    } protected_keys;
     struct store_checkpoint checkpoint;
     struct observers observers;
     struct fence fence __attribute__((aligned(64)));
@@ -54,10 +54,10 @@ struct store {
      * means that partitions have borrowed (see store_rebalance()). */
     int64_t pool_bytes __attribute__((aligned(64)));
     int64_t pool_items;
-    struct flight flight_bytes, flight_items;
+    struct in_flight in_flight_bytes, in_flight_items;
     /* Each range is protected by the lock of its partition. */
     struct digest_range digests[DIGEST_RANGES];
-    struct catalog catalog; /* This metadata is used until Raft groups install their own. */
+    struct metadata metadata; /* This metadata is used until Raft groups install their own. */
 };
 
 /* store_key_make_physical() is like store_key_make(), but takes a physical database number, as
@@ -72,46 +72,46 @@ static inline bool partition_set_has(const struct partition_set *set, uint32_t i
 
 /* ---- limit.c ------------------------------------------------------------------------------ */
 
-enum room_mode {
-    ROOM_EVICT, /* Evict from this partition, or borrow if it is well below its fair share. */
-    ROOM_BORROW /* Never evict or refuse, because the current entry must stay (EXPIRE, RENAME). */
+enum quota_mode {
+    QUOTA_EVICT, /* Evict from this partition, or borrow if it is well below its fair share. */
+    QUOTA_BORROW /* Never evict or refuse, because the current entry must stay (EXPIRE, RENAME). */
 };
 /* quota_acquire() lets the partition grow by the given amounts. It returns LOOM_E_NOSPACE if even
  * eviction cannot make the space. */
-int room_make(struct partition *p, int64_t bytes, int64_t items, enum room_mode mode);
+int quota_acquire(struct partition *p, int64_t bytes, int64_t items, enum quota_mode mode);
 /* quota_acquire_for() is like quota_acquire(), but describes the write to the eviction policy in
  * *request. The policy sets request->refuse to decline the new entry. */
-int room_make_for(struct partition *p, int64_t bytes, int64_t items, enum room_mode mode,
-                  struct loom_room *request);
+int quota_acquire_for(struct partition *p, int64_t bytes, int64_t items, enum quota_mode mode,
+                      struct loom_room *request);
 /* quota_next_victim() returns the result of policy_victim(), or a cold entry, which counts as a
  * fallback victim. */
-loom_entry *room_victim(struct partition *p, struct loom_room *request, uint64_t *ret_hash,
-                        bool *ret_is_fallback);
+loom_entry *quota_next_victim(struct partition *p, struct loom_room *request, uint64_t *ret_hash,
+                              bool *ret_is_fallback);
 /* quota_can_fit() returns false if an entry of this size can never be kept within the limit. */
-bool room_fits(const struct partition *p, int64_t bytes, enum room_mode mode);
+bool quota_can_fit(const struct partition *p, int64_t bytes, enum quota_mode mode);
 /* quota_account() records that the partition has grown, or has shrunk if the amounts are
  * negative. */
-void room_use(struct partition *p, int64_t bytes, int64_t items);
+void quota_account(struct partition *p, int64_t bytes, int64_t items);
 /* quota_release() returns the partition's unused quota to the pool if it is more than a small
  * reserve. quota_release_all() always returns it. */
-void room_return(struct partition *p);
-void room_return_all(struct partition *p);
+void quota_release(struct partition *p);
+void quota_release_all(struct partition *p);
 /* quota_under_share() returns true if `used` is less than half of a partition's fair share of
  * `max`. */
-bool room_under_share(const struct store *store, int64_t used, int64_t max);
+bool quota_under_share(const struct store *store, int64_t used, int64_t max);
 /* quota_refuse_write() counts a write that was refused for lack of space and returns
  * LOOM_E_NOSPACE. It takes the partition's lock. */
-int room_refuse(struct partition *p);
+int quota_refuse_write(struct partition *p);
 /* quota_make_space() evicts from all partitions until the pool has `bytes` free. It is not for
  * logged stores. The caller holds no lock. */
-void room_clear(struct store *store, int64_t bytes, uint64_t now_ms);
+void quota_make_space(struct store *store, int64_t bytes, uint64_t now_ms);
 /* quota_pick_partition() returns the partition in [first, first + n) that should evict next to
  * bring the node under its limit. It skips the partitions in `empty` and returns NULL if no
  * partition has anything to evict. *ret_n_victims is the maximum number of evictions before the
  * caller must pick again. */
-struct partition *room_payer(struct store *store, uint32_t first, uint32_t n, bool by_bytes,
-                             const struct partition_set *empty, uint64_t now_ms,
-                             uint32_t *ret_n_victims);
+struct partition *quota_pick_partition(struct store *store, uint32_t first, uint32_t n,
+                                       bool by_bytes, const struct partition_set *empty,
+                                       uint64_t now_ms, uint32_t *ret_n_victims);
 
 /* ---- dry_run.c ---------------------------------------------------------------------------- */
 
@@ -124,11 +124,11 @@ void dry_run_put(const struct store_key *key, const loom_entry *old, uint64_t by
 void dry_run_grow(const struct store_key *key, const loom_entry *e, uint64_t bytes);
 /* protected_keys_active() returns true while the keys of the last large write are protected from
  * eviction. protected_keys_has() tests whether a hash belongs to one of them. */
-static inline bool spared_any(const struct store *store, uint64_t now_ms)
+static inline bool protected_keys_active(const struct store *store, uint64_t now_ms)
 {
-    return now_ms < METRIC_READ(store->spared.until_ms);
+    return now_ms < METRIC_READ(store->protected_keys.until_ms);
 }
-bool spared_has(const struct store *store, uint64_t hash);
+bool protected_keys_has(const struct store *store, uint64_t hash);
 
 /* ---- partition.c -------------------------------------------------------------------------- */
 
@@ -157,12 +157,12 @@ void partition_evict(struct partition *p, loom_entry *e, uint64_t hash);
 int entry_expire(const struct store_key *key, loom_entry *e, uint64_t expires_ms, loom_entry **ret);
 /* partition_record_lock_time() records how long periodic maintenance has held the lock since
  * start_ns. */
-void partition_held(struct partition *p, uint64_t start_ns);
+void partition_record_lock_time(struct partition *p, uint64_t start_ns);
 /* partition_install() makes v the value of key. It inserts an entry if old is NULL. Otherwise it
  * replaces old and keeps its eviction state. If v->at is NULL, the caller fills in the value
  * part. */
 int partition_install(const struct store_key *key, loom_entry *old, const struct loom_value *v,
-                      enum room_mode mode, loom_entry **ret);
+                      enum quota_mode mode, loom_entry **ret);
 
 /* ---- logged.c ----------------------------------------------------------------------------- */
 
@@ -177,7 +177,7 @@ void partition_unclaim(struct partition *p, loom_entry *e);
  * changed. */
 static inline void partition_revive(struct partition *p, loom_entry *e)
 {
-    if (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_DRAWN)) partition_unclaim(p, e);
+    if (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_UNTRACKED)) partition_unclaim(p, e);
 }
 /* partition_claim_over() subtracts e from the partition's totals of claimed entries. */
 void partition_claim_over(struct partition *p, const loom_entry *e);
@@ -251,11 +251,11 @@ int checkpoint_fail(struct store *store, int code);
 struct watch {
     struct index_node node; /* This member must be first. */
     /* The key's wait queues, and the clients that yield to them (waiter.h). */
-    struct waiter *lines, *yielding;
+    struct waiter *queues, *yielding;
     uint64_t version;
     /* Deadline of the blocked clients' priority, or 0 if no command has yielded yet. */
-    uint64_t turn_ends_ms;
-    uint32_t n_called, n_announced;
+    uint64_t priority_ends_ms;
+    uint32_t n_signaled, n_announced;
     uint32_t n_waiters[2]; /* Number of local waiters, indexed like partition_waiting.n_keys. */
     uint32_t refs;
     uint16_t key_bytes;
@@ -270,12 +270,12 @@ void waiters_wake(const struct watch *watch, const struct loom_type *holds);
 void waiters_wake_all(const struct watch *watch);
 /* waiter_enqueue() and waiter_dequeue() add a waiter to its queue and remove it. waiter->watch must
  * be set. */
-void line_join(struct waiter *waiter);
-void line_leave(struct waiter *waiter);
-struct waiter *line_find(const struct watch *watch, uint64_t wait_id);
+void waiter_enqueue(struct waiter *waiter);
+void waiter_dequeue(struct waiter *waiter);
+struct waiter *waiter_find(const struct watch *watch, uint64_t wait_id);
 /* waiter_priority_step() is called after the watch's count of signaled waiters or announced writes
  * was decremented. It wakes the yielding clients if no waiter is signaled. */
-void turn_step(struct partition *p, struct watch *watch);
+void waiter_priority_step(struct partition *p, struct watch *watch);
 void proxy_free(struct waiter *waiter);
 /* proxies_sweep() removes the proxies that have timed out, and the proxies of clients that did not
  * respond to a signal in time. */
@@ -289,7 +289,7 @@ struct watch *watch_find(const struct store_key *key);
 void watch_bump(struct partition *p, loom_entry *e, uint64_t hash, bool leaving);
 /* watch_notify() notifies the watchers and blocked clients of e that it was written or is being
  * removed. */
-static inline void watch_tell(struct partition *p, loom_entry *e, uint64_t hash, bool leaving)
+static inline void watch_notify(struct partition *p, loom_entry *e, uint64_t hash, bool leaving)
 {
     if (p->watches.n > 0) watch_bump(p, e, hash, leaving);
     if (p->versions != NULL && versions_any(p->versions))
@@ -299,9 +299,9 @@ static inline void watch_tell(struct partition *p, loom_entry *e, uint64_t hash,
 /* watch_changed() calls watch_notify() and also notifies the observer of changes (observer.h). */
 static inline void watch_changed(struct partition *p, loom_entry *e, uint64_t hash, bool leaving)
 {
-    watch_tell(p, e, hash, leaving);
-    if (__builtin_expect(METRIC_READ(p->tells_changes), 0))
-        observer_tell_change(p, &(struct slice){loom_entry_key(e), e->key_bytes});
+    watch_notify(p, e, hash, leaving);
+    if (__builtin_expect(METRIC_READ(p->notifies_changes), 0))
+        observer_notify_change(p, &(struct slice){loom_entry_key(e), e->key_bytes});
 }
 /* watch_bump_all() invalidates all watches of a database and wakes their waiters. If db is
  * negative, it invalidates the watches of all existing keys, and must be called before the keys are

@@ -82,7 +82,7 @@ int tier_open(struct store *store, const struct tier_settings *settings, struct 
     tier->capacity_bytes = (int64_t)settings->max_stored_bytes;
     tier->writes_last = &tier->writes;
     tier->fetches.last = &tier->fetches.first;
-    tier->chores.last = &tier->chores.first;
+    tier->background_reads.last = &tier->background_reads.first;
     pthread_mutex_init(&tier->lock, NULL);
     pthread_condattr_init(&monotonic);
     pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
@@ -145,11 +145,14 @@ void tier_close(struct store *store)
 
 bool store_has_tier(const struct store *store) { return store->tier != NULL; }
 
-bool tier_covers(const struct store *store) { return METRIC_READ(store->is_covered); }
+bool tier_handles_limit(const struct store *store)
+{
+    return METRIC_READ(store->tier_handles_limit);
+}
 
 bool tier_is_behind(const struct store *store)
 {
-    return tier_covers(store) && METRIC_READ(store->pool_bytes) < 0 &&
+    return tier_handles_limit(store) && METRIC_READ(store->pool_bytes) < 0 &&
            store_max_memory(store) != 0 && !tier_hangs(store->tier, &store->tier->writer_since_ms);
 }
 

@@ -66,16 +66,16 @@ int tier_save(struct store *store, uint32_t within_ms, uint64_t *ret_n_keys, str
 bool store_has_tier(const struct store *store);
 /* tier_handles_limit() returns true if the tier can currently free memory, so that the memory limit
  * needs no evictions. It is one relaxed load and may be called with a lock held. */
-bool tier_covers(const struct store *store);
+bool tier_handles_limit(const struct store *store);
 /* tier_is_behind() returns true if memory exceeds the limit until the writer thread catches up. The
  * caller should not add data in the meantime. */
 bool tier_is_behind(const struct store *store);
 
 enum tier_value {
-    TIER_READY,  /* The value is in memory, or the key does not exist. */
-    TIER_COMING, /* A fetch is in progress, or another fetch cannot be started yet. */
-    TIER_ASKED,  /* This call has started a fetch. */
-    TIER_FAILED  /* The last fetch failed. A store that is not logged drops the key instead. */
+    TIER_READY,         /* The value is in memory, or the key does not exist. */
+    TIER_PENDING,       /* A fetch is in progress, or another fetch cannot be started yet. */
+    TIER_FETCH_STARTED, /* This call has started a fetch. */
+    TIER_FAILED /* The last fetch failed. A store that is not logged drops the key instead. */
 };
 /* tier_fetch() starts loading a key's value into memory. *budget_bytes limits the total size of one
  * command's values, and is reduced by the size of this value. Once the budget is used up, the

@@ -31,7 +31,7 @@ static int64_t cold_charge(const loom_entry *e)
 
 void cold_add(struct partition *p, loom_entry *e)
 {
-    e->size_flags |= ENTRY_DRAWN;
+    e->size_flags |= ENTRY_UNTRACKED;
     loom_list_push(&p->space, &p->tier.cold, e);
     METRIC_ADD(p->tier.n_cold, 1);
     METRIC_ADD(p->tier.cold_bytes, cold_charge(e));
@@ -39,7 +39,7 @@ void cold_add(struct partition *p, loom_entry *e)
 
 void cold_remove(struct partition *p, loom_entry *e)
 {
-    e->size_flags &= ~ENTRY_DRAWN;
+    e->size_flags &= ~ENTRY_UNTRACKED;
     loom_list_remove(&p->space, &p->tier.cold, e);
     METRIC_ADD(p->tier.n_cold, -1);
     METRIC_ADD(p->tier.cold_bytes, -cold_charge(e));
@@ -59,7 +59,8 @@ loom_entry *cold_victim(struct partition *p)
         loom_entry *e = loom_at(&p->space, p->tier.cold.oldest);
 
         if ((!policy->only_expiring || (e->size_flags & LOOM_ENTRY_EXPIRES)) &&
-            !(spared_any(p->store, p->now_ms) && spared_has(p->store, entry_hash(p, e)))) {
+            !(protected_keys_active(p->store, p->now_ms) &&
+              protected_keys_has(p->store, entry_hash(p, e)))) {
             cold_promote(p, e);
             return e;
         }
@@ -82,7 +83,7 @@ static int64_t shortfall_bytes(const struct store *store)
 {
     if (store_max_memory(store) == 0) return INT64_MIN / 2;
     return tier_headroom_bytes(store) - METRIC_READ(store->pool_bytes) -
-           METRIC_READ(store->tier->writing_bytes) - METRIC_READ(store->flight_bytes.claimed);
+           METRIC_READ(store->tier->writing_bytes) - METRIC_READ(store->in_flight_bytes.claimed);
 }
 
 static bool is_far_over(const struct store *store)
@@ -172,7 +173,7 @@ static void pass_hand(void *arg, loom_entry *e)
     struct hand *hand = arg;
     uint8_t count = e->touch & LOOM_TOUCH_COUNT_MASK;
 
-    if (hand->found != NULL || (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_DRAWN))) return;
+    if (hand->found != NULL || (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_UNTRACKED))) return;
     const struct policy *policy = policy_of(hand->p, e);
 
     if (count == 0 || (policy != NULL && policy->ops.evict != NULL)) hand->found = e;
@@ -212,7 +213,7 @@ static void demote(struct partition *p, loom_entry *e)
     cold_add(p, e);
 }
 
-bool cold_spare(struct partition *p, loom_entry *e, uint64_t hash, bool is_fallback)
+bool cold_demote_stored(struct partition *p, loom_entry *e, uint64_t hash, bool is_fallback)
 {
     if (entry_locator(e)->place == 0 || e == p->pinned) return false;
     policy_remove(p, e, hash, is_fallback ? LOOM_DELETED : LOOM_EVICTED);
@@ -260,13 +261,13 @@ static bool keep_awaited(struct partition *p, loom_entry *e)
     locator->is_awaited = false;
     policy_insert(p, e, entry_hash(p, e));
     if (locator->bytes >= hot_bytes(p) / 8)
-        METRIC_SET(p->tier.rests_until_ms, clock_boot_ms() + PAUSE_MS);
+        METRIC_SET(p->tier.paused_until_ms, clock_boot_ms() + PAUSE_MS);
     return true;
 }
 
 static bool is_paused(const struct partition *p)
 {
-    uint64_t until_ms = METRIC_READ(p->tier.rests_until_ms);
+    uint64_t until_ms = METRIC_READ(p->tier.paused_until_ms);
 
     return until_ms != 0 && clock_boot_ms() < until_ms;
 }
@@ -291,7 +292,7 @@ static uint32_t demote_some(struct tier *tier, struct partition *p, uint64_t now
             break;
         }
         if (!keep_awaited(p, e)) demote(p, e);
-        room_return_all(p);
+        quota_release_all(p);
         n++;
     }
     partition_unlock(p);
@@ -309,7 +310,7 @@ static uint32_t evict_some(struct partition *p, uint64_t now_ms)
                         (n == 0 || tier_has_surplus(p->store)) && (e = cold_victim(p)) != NULL;
          n++) {
         partition_evict(p, e, entry_hash(p, e));
-        room_return_all(p);
+        quota_release_all(p);
     }
     partition_unlock(p);
     return n;
@@ -321,9 +322,9 @@ static void shed_each(void *arg, loom_entry *e)
 {
     struct partition *p = arg;
 
-    if (entry_locator(e) != NULL && !(e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_DRAWN)) &&
+    if (entry_locator(e) != NULL && !(e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_UNTRACKED)) &&
         is_far_over(p->store))
-        cold_spare(p, e, entry_hash(p, e), true);
+        cold_demote_stored(p, e, entry_hash(p, e), true);
 }
 
 /* shed() drops fetched values from memory again. Without it, reads alone would fill the memory
@@ -333,7 +334,7 @@ static void shed(struct store *store, uint64_t now_ms)
     struct partition *p = hottest(store, &(struct partition_set){{0}});
 
     partition_lock(p, now_ms);
-    room_return_all(p);
+    quota_release_all(p);
     for (uint32_t n = 0; n < STEPS_PER_CALL && is_far_over(store); n++)
         p->tier.cursor = key_index_scan(&p->keys, p->tier.cursor, shed_each, p);
     partition_unlock(p);
@@ -381,7 +382,8 @@ bool tier_balance(struct tier *tier, uint64_t now_ms)
                          METRIC_READ(tier->counts.write_failure) == 0 &&
                          !tier_hangs(tier, &tier->writer_since_ms);
 
-    if (handles_limit != tier_covers(store)) METRIC_SET(store->is_covered, handles_limit);
+    if (handles_limit != tier_handles_limit(store))
+        METRIC_SET(store->tier_handles_limit, handles_limit);
     if (!handles_limit && is_far_over(store)) shed(store, now_ms);
     if (was_behind && !tier_is_behind(store) && !METRIC_READ(tier->stopping))
         tier->settings.woken(tier->settings.arg);
@@ -402,6 +404,6 @@ void tier_rebalance(struct store *store, uint64_t now_ms)
         pthread_mutex_lock(&tier->lock);
         tier_wait(tier, &tier->written, 5);
         pthread_mutex_unlock(&tier->lock);
-        stall_goes_on();
+        stall_report_progress();
     }
 }

@@ -23,7 +23,7 @@ loom_entry *locator_rebuild(struct partition *p, loom_entry *e, const struct loc
         LOOM_ENTRY_OUTLINE | (e->size_flags & (LOOM_ENTRY_MARK | ENTRY_DIGESTED | ENTRY_SIDE));
     to->word = e->word;
     to->touch = e->touch;
-    if (p->tracks) access_set(p, to, access_get(p, e));
+    if (p->tracks_access) access_set(p, to, access_get(p, e));
     if (e == p->refused) METRIC_SET(p->refused, to);
     key_index_replace(&p->keys, e, to, key.hash);
     /* The locator has taken over the old entry's blob, if it had one. */

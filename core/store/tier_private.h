@@ -28,12 +28,12 @@ struct __attribute__((packed, may_alias)) label {
 enum { LABEL_VERSION = 1, LABEL_SEAL = 0x81 };
 
 struct drop {
-    uint64_t place;
+    uint64_t location;
     uint32_t label_bytes, value_bytes;
 };
 struct drops {
     struct drop *all;
-    size_t n, room;
+    size_t n, capacity;
 };
 
 struct read_queue {
@@ -70,7 +70,7 @@ struct tier {
     pthread_cond_t to_write, to_read, written;
     struct tier_write *writes, **writes_last;
     /* Reads for clients, and lower-priority reads for digests. */
-    struct read_queue fetches, chores;
+    struct read_queue fetches, background_reads;
     uint32_t n_reading;
     struct drops released;
     uint32_t generation, n_holds[2];
@@ -112,7 +112,7 @@ void cold_promote(struct partition *p, loom_entry *e);
 loom_entry *cold_victim(struct partition *p);
 /* cold_demote_stored() demotes a victim instead of evicting it, if the backend already has its
  * value. It returns true if it did so. */
-bool cold_spare(struct partition *p, loom_entry *e, uint64_t hash, bool is_fallback);
+bool cold_demote_stored(struct partition *p, loom_entry *e, uint64_t hash, bool is_fallback);
 /* tier_is_pressed() returns true if a partition without hot entries must evict cold entries. Until
  * then, other partitions evict instead, because a hot entry frees about a hundred times as much
  * memory. */

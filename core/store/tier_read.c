@@ -17,7 +17,7 @@
 struct tier_hold {
     struct loom_blob blob;
     struct tier *tier;
-    uint64_t place;
+    uint64_t location;
     uint32_t crc, label_bytes, generation;
 };
 
@@ -40,7 +40,7 @@ static struct tier_hold hold_of(struct partition *p, loom_entry *e)
 
     return (struct tier_hold){.blob = {.refs = 1, .bytes = locator->bytes},
                               .tier = p->store->tier,
-                              .place = locator->place,
+                              .location = locator->place,
                               .crc = locator->crc,
                               .label_bytes = (uint32_t)sizeof(struct label) + e->key_bytes};
 }
@@ -48,7 +48,7 @@ static struct tier_hold hold_of(struct partition *p, loom_entry *e)
 static struct loom_io io_of(const struct tier_hold *hold, char *to)
 {
     return (struct loom_io){.struct_size = sizeof(struct loom_io),
-                            .place = hold->place,
+                            .place = hold->location,
                             .value = to,
                             .label_bytes = hold->label_bytes,
                             .value_bytes = (uint32_t)hold->blob.bytes};
@@ -82,7 +82,7 @@ static int check_read(const struct tier_hold *hold, const char *value, int rc)
     LOG_ERROR("storage",
               "cannot read a value from storage backend %s: %llu bytes at location %llu: %s",
               tier->settings.backend->name, (unsigned long long)hold->blob.bytes,
-              (unsigned long long)hold->place, error_name(rc));
+              (unsigned long long)hold->location, error_name(rc));
     return rc;
 }
 
@@ -128,7 +128,7 @@ int tier_read_locked(struct partition *p, loom_entry *e, char *to)
     TIER_COUNT(tier, counts.n_locked_reads, 1);
     int rc = p->applies ? read_to_apply(&hold, to) : tier_read_hold(&hold.blob, to);
 
-    stall_goes_on();
+    stall_report_progress();
     return rc == 0 ? 0 : LOOM_E_IO;
 }
 
@@ -189,7 +189,7 @@ int tier_read_later(struct partition *p, loom_entry *e,
     if (read == NULL) return LOOM_E_NOMEM;
     read->done = done;
     read->arg = arg;
-    read_push(p->store->tier, &p->store->tier->chores, read);
+    read_push(p->store->tier, &p->store->tier->background_reads, read);
     return 0;
 }
 
@@ -203,14 +203,14 @@ static enum tier_value fetch_begin(const struct store_key *key, loom_entry *e)
     struct tier *tier = key->partition->store->tier;
     struct locator *locator = entry_locator(e);
 
-    if (locator->is_fetching) return TIER_COMING;
+    if (locator->is_fetching) return TIER_PENDING;
     if (locator->is_unreadable) {
         locator->is_unreadable = false; /* The next command tries the fetch again. */
         return TIER_FAILED;
     }
     if (METRIC_READ(tier->fetches.n) >= FETCHES_MAX || tier_is_behind(tier->store) ||
         METRIC_READ(tier->fetching_bytes) >= tier_fetch_budget_bytes(tier->store))
-        return TIER_COMING;
+        return TIER_PENDING;
     struct tier_read *read = read_new(key->partition, e, key->key.bytes);
 
     /* Without memory for a fetch, the command reads the value itself and gets any error. */
@@ -220,7 +220,7 @@ static enum tier_value fetch_begin(const struct store_key *key, loom_entry *e)
     locator->is_fetching = true;
     TIER_COUNT(tier, fetching_bytes, (int64_t)locator->bytes);
     read_push(tier, &tier->fetches, read);
-    return TIER_ASKED;
+    return TIER_FETCH_STARTED;
 }
 
 enum tier_value tier_fetch(const struct store_key *key, int64_t *budget_bytes, uint64_t now_ms)
@@ -253,7 +253,7 @@ static void finish_fetch(struct tier_read *read, int rc)
     struct locator *locator = e != NULL ? entry_locator(e) : NULL;
 
     if (locator != NULL) locator->is_fetching = false;
-    if (locator != NULL && locator->blob == NULL && locator->place == read->hold->place) {
+    if (locator != NULL && locator->blob == NULL && locator->place == read->hold->location) {
         bool is_lost = rc == LOOM_E_IO || rc == LOOM_E_CORRUPT;
 
         if (rc == 0 && entry_is_cold(e)) {
@@ -284,7 +284,7 @@ static void read_end(struct tier_read *read, int rc)
  * in parallel. The caller holds tier.lock. */
 static size_t take_reads(struct tier *tier, struct tier_read *ret[READS_PER_CALL])
 {
-    struct read_queue *queue = tier->fetches.n > 0 ? &tier->fetches : &tier->chores;
+    struct read_queue *queue = tier->fetches.n > 0 ? &tier->fetches : &tier->background_reads;
     size_t n = 0, n_most = queue->n / tier->settings.n_readers + 1;
     int64_t budget_bytes = tier_fetch_budget_bytes(tier->store) / tier->settings.n_readers + 1;
 

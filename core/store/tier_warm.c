@@ -55,7 +55,7 @@ static void save_each(void *arg, loom_entry *e)
 
     if (loom_entry_type(e) == LOOM_TYPE_OBJECT || entry_expired(e, p->now_ms)) return;
     /* A value is written again if its expiry time has changed since it was written. */
-    if (locator != NULL && locator->is_mislabelled && (locator->blob || locator_load(p, e) == 0))
+    if (locator != NULL && locator->has_stale_label && (locator->blob || locator_load(p, e) == 0))
         locator_release(p, e);
     if (locator != NULL && (locator->place != 0 || locator->is_writing)) return;
     if (entry_is_cold(e)) cold_remove(p, e);
@@ -69,7 +69,7 @@ static void sum_each(void *arg, loom_entry *e)
     const struct locator *locator = entry_locator(e);
 
     if (locator == NULL || locator->place == 0) return;
-    if (locator->is_mislabelled) {
+    if (locator->has_stale_label) {
         /* There was no time to rewrite this value, and no more commands run, so it is dropped. */
         locator_release(s->p, e);
         return;
@@ -159,9 +159,9 @@ int tier_save(struct store *store, uint32_t within_ms, uint64_t *ret_n_keys, str
 
 /* ---- starting -------------------------------------------------------------------------------- */
 
-struct finding {
+struct warm_scan {
     struct tier *tier;
-    uint64_t sum, n_keys, said_ms;
+    uint64_t sum, n_keys, logged_ms;
     /* True if a value is not a string. Strings have the same type number with any set of types. */
     bool has_typed_values;
     struct seal seal;
@@ -184,7 +184,7 @@ static int insert_found(const struct store_key *key, const struct loom_io *io)
 
     if (v.type == LOOM_TYPE_OBJECT || key_index_find(&p->keys, &key->key) != NULL)
         return LOOM_E_CORRUPT;
-    if (partition_install(key, NULL, &v, ROOM_BORROW, &e) != 0) return LOOM_E_NOMEM;
+    if (partition_install(key, NULL, &v, QUOTA_BORROW, &e) != 0) return LOOM_E_NOMEM;
     e->size_flags |= LOOM_ENTRY_OUTLINE;
     value_account(p, e, 1);
     policy_remove(p, e, key->key.hash, LOOM_DELETED);
@@ -196,7 +196,7 @@ static int insert_found(const struct store_key *key, const struct loom_io *io)
 
 static int on_found(void *to, const struct loom_io *io)
 {
-    struct finding *f = to;
+    struct warm_scan *f = to;
     struct store_key key;
 
     if (METRIC_READ(f->tier->stopping)) return LOOM_E_CANCELLED;
@@ -212,8 +212,8 @@ static int on_found(void *to, const struct loom_io *io)
     f->has_typed_values |=
         (((const struct label *)io->label)->kind & LOOM_TYPE_MASK) >= LOOM_TYPE_PACKED;
     f->sum += hash_label(io->label, io->label_bytes, io->value_bytes);
-    if (++f->n_keys % 4096 == 0 && clock_boot_ms() >= f->said_ms + PROGRESS_MS) {
-        f->said_ms = clock_boot_ms();
+    if (++f->n_keys % 4096 == 0 && clock_boot_ms() >= f->logged_ms + PROGRESS_MS) {
+        f->logged_ms = clock_boot_ms();
         LOG_INFO("storage", "warm start in progress: %" PRIu64 " keys loaded", f->n_keys);
     }
     partition_lock(key.partition, clock_unix_ms());
@@ -223,7 +223,7 @@ static int on_found(void *to, const struct loom_io *io)
     return rc;
 }
 
-static bool needs_other_types(const struct finding *f)
+static bool needs_other_types(const struct warm_scan *f)
 {
     return f->seal_io.place != 0 && f->seal.sum == f->sum && f->has_typed_values &&
            f->seal.types_hash != hash_types();
@@ -231,7 +231,7 @@ static bool needs_other_types(const struct finding *f)
 
 /* accept_recovered() validates the seal, deletes it and restores the database mapping. It returns
  * NULL on success, or the reason why the values cannot be used. */
-static const char *accept_recovered(struct tier *tier, struct finding *f)
+static const char *accept_recovered(struct tier *tier, struct warm_scan *f)
 {
     struct partition_set all = {{0}};
     uint32_t dbs = 0;
@@ -283,7 +283,7 @@ static int begin_empty(struct tier *tier, struct error *error)
 
 int tier_recover(struct tier *tier, struct error *error)
 {
-    struct finding f = {.tier = tier, .said_ms = clock_boot_ms()};
+    struct warm_scan f = {.tier = tier, .logged_ms = clock_boot_ms()};
     int rc = tier->ops->recover(tier->instance->self, on_found, &f);
     const char *why = rc != 0 ? error_name(rc) : NULL;
 

@@ -90,13 +90,13 @@ void tier_release(struct tier *tier, struct drop drop)
     struct drops *drops = &tier->released;
 
     pthread_mutex_lock(&tier->lock);
-    if (drops->n == drops->room) {
-        size_t capacity = 2 * drops->room + TIER_BATCH;
+    if (drops->n == drops->capacity) {
+        size_t capacity = 2 * drops->capacity + TIER_BATCH;
         struct drop *all = mem_realloc(MEM_OTHER, drops->all, capacity * sizeof *all);
 
         if (all != NULL) *drops = (struct drops){all, drops->n, capacity};
     }
-    if (drops->n < drops->room) drops->all[drops->n++] = drop;
+    if (drops->n < drops->capacity) drops->all[drops->n++] = drop;
     else
         LOG_WARN("storage", "cannot drop a value from the storage backend: out of memory. Its "
                             "space stays in use until the next restart");
@@ -134,7 +134,7 @@ static bool drop_retired(struct tier *tier)
             const struct drop *drop = &tier->retired.all[done + n];
 
             ios[n] = (struct loom_io){.struct_size = sizeof ios[n],
-                                      .place = drop->place,
+                                      .place = drop->location,
                                       .label_bytes = drop->label_bytes,
                                       .value_bytes = drop->value_bytes};
             all[n] = &ios[n];
@@ -168,10 +168,10 @@ static void finish_write(struct tier *tier, struct tier_write *write)
     if (is_wanted && io->result == 0) {
         locator->place = io->place;
         locator->crc = label->crc;
-        locator->is_mislabelled = label->expires_ms != loom_entry_expires_ms(e);
+        locator->has_stale_label = label->expires_ms != loom_entry_expires_ms(e);
         TIER_COUNT(tier, counts.n_values, 1);
         if (entry_is_cold(e)) locator_attach(p, e, NULL);
-        room_return_all(p);
+        quota_release_all(p);
     } else {
         /* The write failed. Make the entry hot, so that it is demoted again later. */
         if (is_wanted && entry_is_cold(e)) cold_promote(p, e);

@@ -66,7 +66,7 @@ int value_hash(struct partition *p, loom_entry *e, uint64_t seed, uint64_t *ret)
 
     if (type != NULL) seed = hash_key(type->name, strlen(type->name), 0, seed);
     if (loom_entry_type(e) == LOOM_TYPE_OBJECT) {
-        do object_hash_piece(object_of(e), &cursor, &seed);
+        do object_hash_chunk(object_of(e), &cursor, &seed);
         while (cursor != 0);
         *ret = seed;
         return 0;

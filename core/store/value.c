@@ -146,7 +146,7 @@ static char *edit_in_place(struct partition *p, loom_entry *e, uint64_t bytes)
 
     if (loom_entry_type(e) != LOOM_TYPE_STRING || entry_locator(e) != NULL) return NULL;
     if (blob != NULL) {
-        if (bytes > blob_room(blob) || bytes <= p->store->inline_max) return NULL;
+        if (bytes > blob_capacity(blob) || bytes <= p->store->inline_max) return NULL;
         checkpoint_keep(p, e); /* The checkpoint may take a reference to the blob. */
         /* A shared blob must not be modified. */
         if (__atomic_load_n(&blob->refs, __ATOMIC_ACQUIRE) != 1) return NULL;
@@ -176,8 +176,8 @@ static int edit_dry_run(const struct store_key *key, loom_entry *e, uint64_t byt
     const struct loom_blob *blob = e != NULL ? entry_value(e).blob : NULL;
 
     if (bytes > key->partition->store->inline_max)
-        bytes =
-            blob != NULL && bytes <= blob_room(blob) ? blob_room(blob) : edit_capacity(e, bytes);
+        bytes = blob != NULL && bytes <= blob_capacity(blob) ? blob_capacity(blob)
+                                                             : edit_capacity(e, bytes);
     dry_run_put(key, e, bytes, e != NULL && loom_entry_expires_ms(e) != 0);
     return LOOM_E_CANCELLED;
 }
@@ -192,7 +192,7 @@ static int edit_install(const struct store_key *key, loom_entry **e, struct loom
                                      blob->bytes > key->partition->store->inline_max ? blob : NULL,
                                  .expires_ms = *e != NULL ? loom_entry_expires_ms(*e) : 0};
     bool is_new = *e == NULL;
-    int rc = partition_install(key, *e, &v, ROOM_EVICT, e);
+    int rc = partition_install(key, *e, &v, QUOTA_EVICT, e);
 
     if (rc == 0 && is_new) observer_event(key, EVENT_NEW, "new");
     return rc;
@@ -278,7 +278,7 @@ int partition_write(const struct store_key *key, loom_entry *e, uint64_t offset,
     int rc;
 
     if (spare != NULL && end > was && end > key->partition->store->inline_max &&
-        end <= blob_room(spare))
+        end <= blob_capacity(spare))
         return write_into_spare(key, e, offset, part, spare);
     rc = partition_edit(key, e, end > was ? end : was, &at);
     if (rc == 0) memcpy(at + offset, part.at, part.bytes);

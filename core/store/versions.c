@@ -26,7 +26,7 @@ static uint64_t key_of_name(struct slice name, uint8_t db)
 
 static uint32_t generation_home(const struct versions_generation *g, uint64_t key)
 {
-    return (uint32_t)(key * g->multiplier >> (64 - __builtin_ctz(g->room)));
+    return (uint32_t)(key * g->multiplier >> (64 - __builtin_ctz(g->capacity)));
 }
 
 /* generation_probe() returns the slot of the key, or the free slot where it would be inserted. */
@@ -34,7 +34,7 @@ static struct versions_slot *generation_probe(const struct versions_generation *
 {
     uint32_t i = generation_home(g, key);
 
-    while (g->slots[i].since != 0 && g->slots[i].key != key) i = (i + 1) & (g->room - 1);
+    while (g->slots[i].since != 0 && g->slots[i].key != key) i = (i + 1) & (g->capacity - 1);
     return &g->slots[i];
 }
 
@@ -45,14 +45,15 @@ static uint64_t generation_since(const struct versions_generation *g, uint64_t k
 
 static int generation_add(struct versions_generation *g, struct versions_slot slot)
 {
-    if (2 * (g->n + 1) > g->room) {
-        struct versions_generation to = {.n = g->n, .room = g->room ? 2 * g->room : CAPACITY_MIN};
+    if (2 * (g->n + 1) > g->capacity) {
+        struct versions_generation to = {.n = g->n,
+                                         .capacity = g->capacity ? 2 * g->capacity : CAPACITY_MIN};
 
-        to.slots = mem_zalloc(MEM_OTHER, to.room * sizeof *to.slots);
+        to.slots = mem_zalloc(MEM_OTHER, to.capacity * sizeof *to.slots);
         if (to.slots == NULL) return LOOM_E_NOMEM;
         random_entropy(&to.multiplier, sizeof to.multiplier);
         to.multiplier |= 1;
-        for (uint32_t i = 0; i < g->room; i++)
+        for (uint32_t i = 0; i < g->capacity; i++)
             if (g->slots[i].since != 0) *generation_probe(&to, g->slots[i].key) = g->slots[i];
         mem_free(MEM_OTHER, g->slots);
         *g = to;
@@ -67,7 +68,7 @@ static int generation_add(struct versions_generation *g, struct versions_slot sl
 static void generation_remove(struct versions_generation *g, uint64_t key)
 {
     if (generation_since(g, key) == 0) return;
-    uint32_t mask = g->room - 1, gap = (uint32_t)(generation_probe(g, key) - g->slots);
+    uint32_t mask = g->capacity - 1, gap = (uint32_t)(generation_probe(g, key) - g->slots);
 
     for (uint32_t i = (gap + 1) & mask; g->slots[i].since != 0; i = (i + 1) & mask) {
         if (((i - generation_home(g, g->slots[i].key)) & mask) < ((i - gap) & mask)) continue;
@@ -80,7 +81,7 @@ static void generation_remove(struct versions_generation *g, uint64_t key)
 
 static void generation_remove_db(struct versions_generation *g, int db, bool absent_too)
 {
-    for (uint32_t i = 0; i < g->room && g->n > 0; i++) {
+    for (uint32_t i = 0; i < g->capacity && g->n > 0; i++) {
         const struct versions_slot *slot = &g->slots[i];
 
         while (slot->since != 0 && (absent_too || (slot->since & EXISTS)) &&
@@ -144,7 +145,7 @@ LOOM_STATIC_ASSERT(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__,
 
 static char *generation_save(const struct versions_generation *g, char *at)
 {
-    for (uint32_t i = 0; i < g->room; i++) {
+    for (uint32_t i = 0; i < g->capacity; i++) {
         if (g->slots[i].since == 0) continue;
         memcpy(at, &g->slots[i], sizeof *g->slots);
         at += sizeof *g->slots;
@@ -199,7 +200,7 @@ static uint64_t generation_digest(const struct versions_generation *g)
 {
     uint64_t sum = 0;
 
-    for (uint32_t i = 0; i < g->room; i++)
+    for (uint32_t i = 0; i < g->capacity; i++)
         if (g->slots[i].since != 0) sum += hash_key(&g->slots[i], sizeof *g->slots, 0, 0);
     return sum;
 }

@@ -29,7 +29,7 @@
 struct versions_slot;
 struct versions_generation {
     struct versions_slot *slots; /* Hash table with linear probing, at most half full. */
-    uint32_t n, room;
+    uint32_t n, capacity;
     /* Random per node. It affects only the position of a key in the table. */
     uint64_t multiplier;
 };

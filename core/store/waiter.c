@@ -25,32 +25,32 @@ uint64_t waiters_count_keys(const struct store *store, bool on_removal)
 
 static void waiter_signal(struct waiter *waiter)
 {
-    if (!waiter->called) {
-        waiter->called = true;
+    if (!waiter->signaled) {
+        waiter->signaled = true;
         waiter->overdue_ms = 0;
-        waiter->watch->n_called++;
-        METRIC_ADD(waiter->partition->waiting.n_turns, 1);
+        waiter->watch->n_signaled++;
+        METRIC_ADD(waiter->partition->waiting.n_prioritized, 1);
     }
     if (waiter->wake != NULL) waiter->wake(waiter);
 }
 
-void waiter_rest(struct waiter *waiter)
+void waiter_clear_signal(struct waiter *waiter)
 {
-    if (!waiter->called) return;
-    waiter->called = false;
-    waiter->watch->n_called--;
-    turn_step(waiter->partition, waiter->watch);
+    if (!waiter->signaled) return;
+    waiter->signaled = false;
+    waiter->watch->n_signaled--;
+    waiter_priority_step(waiter->partition, waiter->watch);
 }
 
 void waiters_wake(const struct watch *watch, const struct loom_type *holds)
 {
-    for (struct waiter *first = watch->lines; first != NULL; first = first->next_line)
+    for (struct waiter *first = watch->queues; first != NULL; first = first->next_queue)
         if (first->on_removal || (holds != NULL && first->type == holds)) waiter_signal(first);
 }
 
 void waiters_wake_all(const struct watch *watch)
 {
-    for (struct waiter *first = watch->lines; first != NULL; first = first->next_line) {
+    for (struct waiter *first = watch->queues; first != NULL; first = first->next_queue) {
         waiter_signal(first);
         for (struct waiter *w = first->next; w != first; w = w->next)
             if (w->wake != NULL) w->wake(w);
@@ -68,10 +68,10 @@ bool waiter_is_due(const struct waiter *waiter)
 
 static struct waiter *queue_first(const struct waiter *waiter)
 {
-    struct waiter *first = waiter->line != 0 ? waiter->watch->lines : NULL;
+    struct waiter *first = waiter->queue_id != 0 ? waiter->watch->queues : NULL;
 
-    while (first != NULL && (first->line != waiter->line || first->type != waiter->type))
-        first = first->next_line;
+    while (first != NULL && (first->queue_id != waiter->queue_id || first->type != waiter->type))
+        first = first->next_queue;
     return first;
 }
 
@@ -79,27 +79,27 @@ bool waiter_is_behind(const struct waiter *waiter)
 {
     const struct waiter *first = queue_first(waiter);
 
-    return first != NULL && first->called && first->owner != waiter->owner;
+    return first != NULL && first->signaled && first->owner != waiter->owner;
 }
 
 static void queue_link_first(struct waiter *first, struct waiter **link, struct waiter *next_queue)
 {
     *link = first;
-    first->line_place = link;
-    first->next_line = next_queue;
-    if (next_queue != NULL) next_queue->line_place = &first->next_line;
+    first->queue_link = link;
+    first->next_queue = next_queue;
+    if (next_queue != NULL) next_queue->queue_link = &first->next_queue;
 }
 
 static void queue_insert_before(struct waiter *waiter, struct waiter *other)
 {
-    waiter->line_place = NULL;
+    waiter->queue_link = NULL;
     waiter->next = other;
     waiter->previous = other->previous;
     other->previous->next = waiter;
     other->previous = waiter;
 }
 
-void line_join(struct waiter *waiter)
+void waiter_enqueue(struct waiter *waiter)
 {
     struct watch *watch = waiter->watch;
     struct waiter *first = queue_first(waiter);
@@ -108,35 +108,35 @@ void line_join(struct waiter *waiter)
         queue_insert_before(waiter, first);
     } else {
         waiter->next = waiter->previous = waiter;
-        queue_link_first(waiter, &watch->lines, watch->lines);
+        queue_link_first(waiter, &watch->queues, watch->queues);
     }
 }
 
-void line_leave(struct waiter *waiter)
+void waiter_dequeue(struct waiter *waiter)
 {
     struct waiter *next = waiter->next;
 
     next->previous = waiter->previous;
     waiter->previous->next = next;
-    if (waiter->line_place != NULL && next != waiter) {
-        queue_link_first(next, waiter->line_place, waiter->next_line);
+    if (waiter->queue_link != NULL && next != waiter) {
+        queue_link_first(next, waiter->queue_link, waiter->next_queue);
         if (waiter_is_due(next)) waiter_signal(next);
-    } else if (waiter->line_place != NULL) {
-        *waiter->line_place = waiter->next_line;
-        if (waiter->next_line != NULL) waiter->next_line->line_place = waiter->line_place;
+    } else if (waiter->queue_link != NULL) {
+        *waiter->queue_link = waiter->next_queue;
+        if (waiter->next_queue != NULL) waiter->next_queue->queue_link = waiter->queue_link;
     }
     /* This comes after the next waiter was signaled, so that the waiters keep their priority. */
-    waiter_rest(waiter);
+    waiter_clear_signal(waiter);
 }
 
 /* The search runs from both ends, because the waiter is usually the first (being served) or the
  * last (just added). */
-struct waiter *line_find(const struct watch *watch, uint64_t wait_id)
+struct waiter *waiter_find(const struct watch *watch, uint64_t wait_id)
 {
-    for (struct waiter *first = watch->lines; first != NULL; first = first->next_line)
+    for (struct waiter *first = watch->queues; first != NULL; first = first->next_queue)
         for (struct waiter *a = first, *b = first->previous;; a = a->next, b = b->previous) {
-            if (a->ticket == wait_id) return a;
-            if (b->ticket == wait_id) return b;
+            if (a->wait_id == wait_id) return a;
+            if (b->wait_id == wait_id) return b;
             if (a == b || a->next == b) break;
         }
     return NULL;
@@ -160,30 +160,30 @@ int waiter_add(struct waiter *waiter, const struct store_key *key)
     struct watch *watch = partition_watch(key);
 
     if (watch == NULL) return LOOM_E_NOMEM;
-    struct waiter *proxy = waiter->ticket != 0 ? line_find(watch, waiter->ticket) : NULL;
+    struct waiter *proxy = waiter->wait_id != 0 ? waiter_find(watch, waiter->wait_id) : NULL;
 
     waiter->partition = key->partition;
     waiter->watch = watch;
-    waiter->called = false;
+    waiter->signaled = false;
     count_waiter(waiter, 1);
     /* A real waiter with the same id is found if the command lists a key twice. */
     if (proxy == NULL || proxy->wake != NULL) {
-        line_join(waiter);
-        if (waiter->line_place != NULL && waiter_is_due(waiter)) waiter_signal(waiter);
+        waiter_enqueue(waiter);
+        if (waiter->queue_link != NULL && waiter_is_due(waiter)) waiter_signal(waiter);
         return 0;
     }
-    waiter->placed = true;
+    waiter->has_position = true;
     queue_insert_before(waiter, proxy);
-    if (proxy->line_place != NULL) queue_link_first(waiter, proxy->line_place, proxy->next_line);
-    proxy->line_place = NULL;
-    if (proxy->called) waiter_signal(waiter);
+    if (proxy->queue_link != NULL) queue_link_first(waiter, proxy->queue_link, proxy->next_queue);
+    proxy->queue_link = NULL;
+    if (proxy->signaled) waiter_signal(waiter);
     proxy_free(proxy);
     return 0;
 }
 
 void waiter_remove(struct waiter *waiter)
 {
-    line_leave(waiter);
+    waiter_dequeue(waiter);
     count_waiter(waiter, -1);
     partition_unwatch(waiter->partition, waiter->watch);
     waiter->watch = NULL;

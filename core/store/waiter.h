@@ -34,20 +34,20 @@ struct waiter {
     /* The caller sets the following members. */
     /* The type to wait for. A value of another type counts as absent. */
     const struct loom_type *type;
-    uint64_t line; /* Queue to join, or 0 for a queue of its own. */
+    uint64_t queue_id; /* Queue to join, or 0 for a queue of its own. */
     /* Cluster-wide id with the node in the upper 32 bits, or 0 if the waiter is unknown to other
      * nodes. */
-    uint64_t ticket;
+    uint64_t wait_id;
     bool on_removal;
     /* True if the queue position is final, because no attempt with this wait id remains to be
      * applied. */
-    bool placed;
+    bool has_position;
     /* wake() runs on any thread with the partition's lock held, and must not call the store. It is
      * NULL for a proxy. */
     void (*wake)(struct waiter *waiter);
     void *owner;
     /* The store sets the following members. */
-    bool called;
+    bool signaled;
     /* For a proxy, the end of its lifetime and the deadline for responding to a signal. */
     uint64_t until_ms, overdue_ms;
     struct partition *partition;
@@ -55,7 +55,7 @@ struct waiter {
     struct waiter *next, *previous; /* Links in the queue, which is a circular list. */
     /* Links between the queues of a key. queue_link is NULL unless this waiter is the first of its
      * queue. */
-    struct waiter *next_line, **line_place;
+    struct waiter *next_queue, **queue_link;
 };
 
 /* waiter_add() puts the waiter in the position of the proxy with its wait id, or else at the end of
@@ -70,7 +70,7 @@ bool waiter_is_due(const struct waiter *waiter);
 bool waiter_is_behind(const struct waiter *waiter);
 /* waiter_clear_signal() clears the signal after the waiter's command has run again and found
  * nothing. */
-void waiter_rest(struct waiter *waiter);
+void waiter_clear_signal(struct waiter *waiter);
 /* waiter_remove() removes the waiter. The next waiter in its queue is signaled if the key has a
  * value for it. */
 void waiter_remove(struct waiter *waiter);
@@ -89,18 +89,18 @@ uint64_t waiters_count_keys(const struct store *store, bool on_removal);
 /* waiter_priority_announce() announces that a write to this key has been proposed to the Raft log.
  * It returns a reference to the key's watch, or NULL if the key has no waiters. Pass the watch to
  * waiter_priority_arrived() when the write has been applied or has failed. */
-struct watch *turn_announce(const struct store_key *key);
-void turn_arrived(struct partition *p, struct watch *watch);
+struct watch *waiter_priority_announce(const struct store_key *key);
+void waiter_priority_arrived(struct partition *p, struct watch *watch);
 /* waiter_priority_find() returns the key's watch if its waiters currently have priority, and
  * otherwise NULL. Announced writes count only if `announced` is true. */
-struct watch *turn_find(const struct store_key *key, bool announced);
+struct watch *waiter_priority_find(const struct store_key *key, bool announced);
 /* waiter_priority_yield() registers a client that yields to the key's waiters. The client is woken
  * when no waiter is signaled any more. Priority delays other clients for at most max_ms in total.
  * The function returns the remaining time in milliseconds, or 0 if the time is over and nothing was
  * registered. waiter_priority_leave() unregisters the client, whether or not it was woken. */
-uint64_t turn_yield(struct waiter *waiter, struct partition *p, struct watch *watch,
-                    uint64_t max_ms);
-void turn_leave(struct waiter *waiter);
+uint64_t waiter_priority_yield(struct waiter *waiter, struct partition *p, struct watch *watch,
+                               uint64_t max_ms);
+void waiter_priority_leave(struct waiter *waiter);
 
 /* ---- proxies (waiter_proxy.c) ---------------------------------------------------------------- */
 
@@ -113,7 +113,7 @@ void proxies_set_grace(struct store *store, uint32_t ms);
 void proxy_add(const struct waiter *like, const struct store_key *key, uint64_t timeout_ms);
 /* proxy_clear_signal() clears the signal of a proxy after a later attempt of its client found
  * nothing. */
-void proxy_rest(const struct store_key *key, uint64_t wait_id);
+void proxy_clear_signal(const struct store_key *key, uint64_t wait_id);
 void proxy_remove(const struct store_key *key, uint64_t wait_id);
 
 #endif

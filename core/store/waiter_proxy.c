@@ -15,7 +15,7 @@ static struct waiter *find_wait_id(const struct store_key *key, uint64_t wait_id
 {
     const struct watch *watch = watch_find(key);
 
-    return watch != NULL ? line_find(watch, wait_id) : NULL;
+    return watch != NULL ? waiter_find(watch, wait_id) : NULL;
 }
 
 static struct proxy *proxy_new(const struct store_key *key)
@@ -38,7 +38,7 @@ void proxy_free(struct waiter *waiter)
 {
     struct proxy *proxy = (struct proxy *)(void *)waiter;
 
-    line_leave(waiter);
+    waiter_dequeue(waiter);
     LIST_REMOVE(proxy, of_partition);
     METRIC_ADD(waiter->partition->waiting.n_proxies, UINT32_MAX);
     partition_unwatch(waiter->partition, waiter->watch);
@@ -47,35 +47,35 @@ void proxy_free(struct waiter *waiter)
 
 void proxy_add(const struct waiter *like, const struct store_key *key, uint64_t timeout_ms)
 {
-    struct waiter *w = find_wait_id(key, like->ticket);
+    struct waiter *w = find_wait_id(key, like->wait_id);
     struct proxy *proxy = w == NULL ? proxy_new(key) : NULL;
 
     /* The leader's reply arrived before the log entry was applied here. Requeue the waiter in log
      * order. */
-    if (w != NULL && !w->placed) {
-        w->placed = true;
+    if (w != NULL && !w->has_position) {
+        w->has_position = true;
         if (w->next == w) return;
-        line_leave(w);
-        line_join(w);
+        waiter_dequeue(w);
+        waiter_enqueue(w);
     }
     if (proxy == NULL) return;
     if (timeout_ms == 0 || timeout_ms > PROXY_LIFE_MS) timeout_ms = PROXY_LIFE_MS;
     w = &proxy->waiter;
     w->type = like->type;
-    w->line = like->line;
-    w->ticket = like->ticket;
+    w->queue_id = like->queue_id;
+    w->wait_id = like->wait_id;
     w->on_removal = like->on_removal;
-    w->placed = true;
+    w->has_position = true;
     w->until_ms =
         key->partition->now_ms + timeout_ms + METRIC_READ(key->partition->store->proxy_grace_ms);
-    line_join(w);
+    waiter_enqueue(w);
 }
 
-void proxy_rest(const struct store_key *key, uint64_t wait_id)
+void proxy_clear_signal(const struct store_key *key, uint64_t wait_id)
 {
     struct waiter *w = find_wait_id(key, wait_id);
 
-    if (w != NULL && w->wake == NULL) waiter_rest(w);
+    if (w != NULL && w->wake == NULL) waiter_clear_signal(w);
 }
 
 void proxy_remove(const struct store_key *key, uint64_t wait_id)
@@ -92,7 +92,7 @@ static void expire_node_proxies(struct waiter *first)
     struct waiter *w = first;
 
     do
-        if (w->wake == NULL && w->ticket >> 32 == first->ticket >> 32) w->until_ms = 0;
+        if (w->wake == NULL && w->wait_id >> 32 == first->wait_id >> 32) w->until_ms = 0;
     while ((w = w->next) != first);
 }
 
@@ -104,9 +104,9 @@ void proxies_sweep(struct partition *p, uint64_t now_ms)
         struct waiter *w = &proxy->waiter;
 
         next = LIST_NEXT(proxy, of_partition);
-        if (w->called && w->overdue_ms == 0)
+        if (w->signaled && w->overdue_ms == 0)
             w->overdue_ms = now_ms + METRIC_READ(p->store->proxy_grace_ms);
-        else if (w->called && w->overdue_ms <= now_ms) expire_node_proxies(w);
+        else if (w->signaled && w->overdue_ms <= now_ms) expire_node_proxies(w);
     }
     for (proxy = LIST_FIRST(&p->waiting.proxies); proxy != NULL; proxy = next) {
         next = LIST_NEXT(proxy, of_partition);

@@ -69,7 +69,7 @@ void watch_bump(struct partition *p, loom_entry *e, uint64_t hash, bool leaving)
 
     if (w == NULL) return;
     w->version++;
-    if (w->lines != NULL) waiters_wake(w, leaving ? NULL : value_type(e));
+    if (w->queues != NULL) waiters_wake(w, leaving ? NULL : value_type(e));
 }
 
 void watch_bump_all(struct partition *p, int db)

@@ -61,7 +61,7 @@ static uint32_t bits_of_definition(const struct command *def)
     if (def->flags & COMMAND_WRITE) bits |= BIT(WRITE);
     if (def->flags & COMMAND_ADMIN) bits |= BIT(ADMIN) | BIT(DANGEROUS);
     if (def->flags & COMMAND_BLOCKS) bits |= BIT(BLOCKING);
-    if (def->door != NULL && (def->flags & COMMAND_SCRIPT)) bits |= BIT(SCRIPTING);
+    if (def->api_def != NULL && (def->flags & COMMAND_SCRIPT)) bits |= BIT(SCRIPTING);
     if (def->children != NULL) bits = BIT(SLOW); /* Each subcommand has its own categories. */
     if (def->acl.categories & (BIT(FAST) | BIT(SLOW))) bits &= ~(uint32_t)(BIT(FAST) | BIT(SLOW));
     return (bits | def->acl.categories) & ~def->excluded_categories;
@@ -146,11 +146,11 @@ uint32_t category_refused_key(const struct command *def, uint32_t argc, const st
                               bool (*allows)(const void *arg, struct slice key, unsigned needs),
                               const void *arg)
 {
-    const struct loom_keys *groups = def->door != NULL ? def->door->keys : def->key_groups;
+    const struct loom_keys *groups = def->api_def != NULL ? def->api_def->keys : def->key_groups;
     /* Always use the key groups of a plugin API command: a single range of keys may combine several
      * access modes. */
     struct command by_groups = *def;
-    struct key_places positions;
+    struct key_positions positions;
 
     if (def->shape == SHAPE_KEYS_OPTION) {
         uint32_t first = migrate_first_key(argc, argv);
@@ -168,7 +168,7 @@ uint32_t category_refused_key(const struct command *def, uint32_t argc, const st
     bool needs_both = has_read_write_option(def, argc, argv);
 
     by_groups.key_groups = groups;
-    command_key_places(&by_groups, argc, argv, &positions);
+    command_key_positions(&by_groups, argc, argv, &positions);
     for (uint32_t run = 0, i = 0; run < LOOM_KEY_GROUPS; run++) {
         uint8_t plain = def->flags & COMMAND_WRITE ? LOOM_KEY_UPDATE : LOOM_KEY_READ;
         uint8_t access = groups != NULL ? groups[run].access : plain;

@@ -3,36 +3,36 @@
 
 #include "core/base/random.h"
 #include "core/command/call.h"
-#include "core/server/cmd_rows.h"
+#include "core/server/cmd_defs.h"
 #include "plugins/acl/acl.h"
 
 #define GENPASS_BITS 256
 #define GENPASS_BITS_MAX 4096
 
-static struct directory *user_table_of(const struct call *call)
+static struct user_table *user_table_of(const struct call *call)
 {
-    return &acl_of(server_of(call))->directory;
+    return &acl_of(server_of(call))->user_table;
 }
 
 /* ---- subcommands that modify users ----------------------------------------------------------- */
 
-static void submit_update(struct call *call, enum change_kind kind)
+static void submit_update(struct call *call, enum acl_update_kind kind)
 {
     size_t bytes = 0;
 
     for (uint32_t i = 0; i < call->argc; i++) bytes += call->argv[i].bytes + 1;
     if (bytes > 2 * USER_LINE_MAX)
         call_error(call, "ACL command too long: the limit is %u bytes", 2 * USER_LINE_MAX);
-    else if (kind >= CHANGE_LOAD && *user_table_of(call)->path == '\0')
+    else if (kind >= ACL_UPDATE_LOAD && *user_table_of(call)->path == '\0')
         call_error(call, "This instance is not configured to use an ACL file. Set acl.file in the "
                          "configuration.");
-    else keeper_take(call, kind);
+    else update_queue_submit(call, kind);
 }
 
-static void run_setuser(struct call *call) { submit_update(call, CHANGE_SETUSER); }
-static void run_deluser(struct call *call) { submit_update(call, CHANGE_DELUSER); }
-static void run_load(struct call *call) { submit_update(call, CHANGE_LOAD); }
-static void run_save(struct call *call) { submit_update(call, CHANGE_SAVE); }
+static void run_setuser(struct call *call) { submit_update(call, ACL_UPDATE_SETUSER); }
+static void run_deluser(struct call *call) { submit_update(call, ACL_UPDATE_DELUSER); }
+static void run_load(struct call *call) { submit_update(call, ACL_UPDATE_LOAD); }
+static void run_save(struct call *call) { submit_update(call, ACL_UPDATE_SAVE); }
 
 /* ---- read-only subcommands ------------------------------------------------------------------- */
 
@@ -44,7 +44,7 @@ static void run_whoami(struct call *call)
 static void reply_users(struct call *call, bool with_rules)
 {
     struct users users = {0};
-    int rc = directory_list(user_table_of(call), &users);
+    int rc = user_table_list(user_table_of(call), &users);
 
     if (rc != 0) call_failed(call, rc);
     else reply_array(call->reply, users.n);
@@ -87,7 +87,7 @@ static void reply_selector(struct reply *reply, const struct selector *selector,
 
 static void run_getuser(struct call *call)
 {
-    struct user *user = directory_find(user_table_of(call), call->argv[2], NULL);
+    struct user *user = user_table_find(user_table_of(call), call->argv[2], NULL);
     struct reply *reply = call->reply;
     size_t before = reply->bytes;
     struct text text = {0};
@@ -106,17 +106,17 @@ static void run_getuser(struct call *call)
     reply_array(reply, user->n_hashes);
     for (uint32_t i = 0; i < user->n_hashes; i++)
         reply_bulk(reply, user_hash_at(user, i).at, LOGIN_HASH_BYTES);
-    reply_selector(reply, user->rights->selectors, &text);
+    reply_selector(reply, user->permissions->selectors, &text);
     reply_text(reply, "selectors");
-    reply_array(reply, user->rights->n_selectors - 1);
-    for (uint32_t i = 1; i < user->rights->n_selectors; i++) {
+    reply_array(reply, user->permissions->n_selectors - 1);
+    for (uint32_t i = 1; i < user->permissions->n_selectors; i++) {
         reply_map(reply, 4);
-        reply_selector(reply, &user->rights->selectors[i], &text);
-        reply_part(reply, "databases", &user->rights->selectors[i], selector_write_dbs, &text);
+        reply_selector(reply, &user->permissions->selectors[i], &text);
+        reply_part(reply, "databases", &user->permissions->selectors[i], selector_write_dbs, &text);
     }
     /* Unlike in Valkey 9.1, "databases" comes last, because node-redis finds "selectors" by its
      * position in the reply. */
-    reply_part(reply, "databases", user->rights->selectors, selector_write_dbs, &text);
+    reply_part(reply, "databases", user->permissions->selectors, selector_write_dbs, &text);
     if (text.failed) {
         reply_rewind(reply, before);
         call_failed(call, LOOM_E_NOMEM);
@@ -127,7 +127,7 @@ static void run_getuser(struct call *call)
 
 static void run_dryrun(struct call *call)
 {
-    struct user *user = directory_find(user_table_of(call), call->argv[2], NULL);
+    struct user *user = user_table_find(user_table_of(call), call->argv[2], NULL);
     const struct slice *argv = call->argv + 3;
     const struct command *def = command_find(argv[0]);
     uint32_t argc = call->argc - 3;
@@ -139,9 +139,9 @@ static void run_dryrun(struct call *call)
     else if (def == NULL) call_error(call, "Command '%.*s' not found", CMD_SHOWN(argv[0], 128));
     else if (!command_takes(def, argc))
         call_error(call, "wrong number of arguments for '%s' command", def->name);
-    else if (rights_allow(user->rights, def, argc, argv, call->session->db, &refusal))
+    else if (permissions_allow(user->permissions, def, argc, argv, call->session->db, &refusal))
         reply_ok(call->reply);
-    else reply_text(call->reply, refusal_text(&refusal, user->rights, true, text));
+    else reply_text(call->reply, refusal_text(&refusal, user->permissions, true, text));
     user_drop(user);
 }
 
@@ -220,11 +220,11 @@ static void run_genpass(struct call *call)
 /* ---- command table --------------------------------------------------------------------------- */
 
 #define SUBCOMMAND(name_, run_, arity_, flags_, syntax_, summary_)                                 \
-    CMD_ROW("acl|" name_, run_, arity_, COMMAND_NO_SCRIPT | (flags_), "server", "6.0.0", syntax_,  \
+    CMD_DEF("acl|" name_, run_, arity_, COMMAND_NO_SCRIPT | (flags_), "server", "6.0.0", syntax_,  \
             summary_, .epoch = ACL_EPOCH)
 /* BASE_SUBCOMMAND defines a subcommand that exists in every epoch (epoch.h). */
 #define BASE_SUBCOMMAND(name, run, arity, flags, syntax, summary)                                  \
-    CMD_ROW("acl|" name, run, arity, COMMAND_NO_SCRIPT | (flags), "server", "6.0.0", syntax,       \
+    CMD_DEF("acl|" name, run, arity, COMMAND_NO_SCRIPT | (flags), "server", "6.0.0", syntax,       \
             summary)
 #define INSPECT_FLAGS (COMMAND_ADMIN | COMMAND_LOADING)
 #define UPDATE_FLAGS (COMMAND_ADMIN | COMMAND_NO_MULTI)
@@ -257,7 +257,7 @@ static const struct command acl_subcommands[] = {
     CMD_END,
 };
 
-const struct command command_rows_acl[] = {
+const struct command command_defs_acl[] = {
     CMD_CONTAINER("acl", acl_subcommands, "server", "6.0.0",
                   "Manages users and their permissions."),
     CMD_END,

@@ -24,24 +24,24 @@ uint64_t throttle_key(const struct throttle *t, const struct sockaddr_storage *f
 }
 
 /* throttle_find_entry() returns the entry for the key or, if none exists, the entry to replace. */
-static struct throttle_place *throttle_find_entry(struct throttle *t, uint64_t key)
+static struct throttle_entry *throttle_find_entry(struct throttle *t, uint64_t key)
 {
-    struct throttle_place *set = t->places[key % THROTTLE_SETS], *least = set;
+    struct throttle_entry *set = t->entries[key % THROTTLE_SETS], *least = set;
 
-    for (struct throttle_place *at = set; at < set + THROTTLE_WAYS; at++) {
+    for (struct throttle_entry *at = set; at < set + THROTTLE_WAYS; at++) {
         if (at->key == key) return at;
         if (at->expires_ms < least->expires_ms) least = at;
     }
     return least;
 }
 
-enum throttle_answer throttle_ask(struct throttle *t, uint64_t key, uint64_t now_ms)
+enum throttle_answer throttle_check(struct throttle *t, uint64_t key, uint64_t now_ms)
 {
     uint64_t delay_ms = METRIC_READ(t->delay_ms);
     enum throttle_answer answer = THROTTLE_TRY;
 
     pthread_mutex_lock(&t->lock);
-    struct throttle_place *entry = throttle_find_entry(t, key);
+    struct throttle_entry *entry = throttle_find_entry(t, key);
 
     if (delay_ms != 0 && entry->key == key &&
         entry->expires_ms > now_ms + (THROTTLE_BURST - 1) * delay_ms) {
@@ -58,10 +58,10 @@ enum throttle_answer throttle_ask(struct throttle *t, uint64_t key, uint64_t now
 void throttle_count_failure(struct throttle *t, uint64_t key, uint64_t now_ms)
 {
     pthread_mutex_lock(&t->lock);
-    struct throttle_place *entry = throttle_find_entry(t, key);
+    struct throttle_entry *entry = throttle_find_entry(t, key);
 
     if (entry->key != key || entry->expires_ms < now_ms)
-        *entry = (struct throttle_place){.key = key, .expires_ms = now_ms};
+        *entry = (struct throttle_entry){.key = key, .expires_ms = now_ms};
     entry->expires_ms += METRIC_READ(t->delay_ms);
     pthread_mutex_unlock(&t->lock);
 }

@@ -29,12 +29,12 @@ struct throttle {
     uint32_t delay_ms; /* Atomic. The setting acl.login_delay; 0 disables throttling. */
     /* Numbers of delayed and refused attempts. Read with METRIC_READ(). */
     uint64_t n_waits, n_refusals;
-    struct throttle_place {
+    struct throttle_entry {
         /* The result of throttle_key(), and the time when all failures of this key have expired. */
         uint64_t key, expires_ms;
         uint64_t counted_ms; /* Start of the interval in which n_waiting counts attempts. */
         uint32_t n_waiting;
-    } places[THROTTLE_SETS][THROTTLE_WAYS];
+    } entries[THROTTLE_SETS][THROTTLE_WAYS];
 };
 
 enum throttle_answer { THROTTLE_TRY, THROTTLE_WAIT, THROTTLE_REFUSE };
@@ -45,7 +45,7 @@ uint64_t throttle_key(const struct throttle *t, const struct sockaddr_storage *f
                       struct slice user);
 /* throttle_check() decides whether a login attempt may proceed now. After THROTTLE_WAIT, the caller
  * repeats the check about ten times per second. */
-enum throttle_answer throttle_ask(struct throttle *t, uint64_t key, uint64_t now_ms);
+enum throttle_answer throttle_check(struct throttle *t, uint64_t key, uint64_t now_ms);
 void throttle_count_failure(struct throttle *t, uint64_t key, uint64_t now_ms);
 
 #endif

@@ -16,7 +16,7 @@ static bool is_hash(struct slice text)
     return text.bytes == LOGIN_HASH_BYTES;
 }
 
-bool user_takes(const struct user *user, struct slice password)
+bool user_accepts_password(const struct user *user, struct slice password)
 {
     char hash[LOGIN_HASH_BYTES];
     bool is_known = false;
@@ -27,7 +27,7 @@ bool user_takes(const struct user *user, struct slice password)
     return user->is_on && (is_known || user->needs_no_password);
 }
 
-uint64_t user_login_print(const struct user *user)
+uint64_t user_login_fingerprint(const struct user *user)
 {
     size_t bytes = user->n_hashes > 0 ? user->n_hashes * (LOGIN_HASH_BYTES + 2) - 2 : 0;
 
@@ -48,7 +48,7 @@ void selector_write_commands(const struct selector *selector, struct text *to)
 {
     text_add(to, selector->all_commands ? "+@all" : "-@all");
     for (uint32_t i = 0; i < selector->rules.n; i++) {
-        const struct rights_word *rule = &selector->rules.all[i];
+        const struct permissions_rule *rule = &selector->rules.all[i];
         size_t at = to->used;
 
         write_word(to, false, rule->allows ? "+" : "-", rule->text);
@@ -89,7 +89,7 @@ void selector_write_channels(const struct selector *selector, struct text *to)
 
 void selector_write_dbs(const struct selector *selector, struct text *to)
 {
-    if (selector->dbs == RIGHTS_ALL_DBS) text_add(to, "alldbs");
+    if (selector->dbs == PERMISSIONS_ALL_DBS) text_add(to, "alldbs");
     else
         for (unsigned db = 0, n = 0; db < STORE_DBS; db++)
             if (selector->dbs >> db & 1) text_add(to, "%s%u", n++ == 0 ? "db=" : ",", db);
@@ -104,7 +104,7 @@ static void selector_write(const struct selector *selector, struct text *to)
     if (!selector->all_channels) text_add(to, "resetchannels ");
     selector_write_channels(selector, to);
     if (selector->all_channels || selector->channels.n > 0) text_add(to, " ");
-    if (selector->dbs != RIGHTS_ALL_DBS) {
+    if (selector->dbs != PERMISSIONS_ALL_DBS) {
         selector_write_dbs(selector, to);
         text_add(to, selector->dbs == 0 ? "resetdbs " : " ");
     }
@@ -117,7 +117,7 @@ static void selector_write(const struct selector *selector, struct text *to)
 struct draft {
     bool is_on, needs_no_password, skips_sanitizing;
     struct text hashes; /* The password hashes, concatenated without separators. */
-    struct rights *rights;
+    struct permissions *permissions;
     unsigned options;
 };
 
@@ -162,15 +162,15 @@ static int draft_word(struct draft *draft, struct slice word, const char **ret_r
         draft->needs_no_password = is_set;
         draft->hashes.used = 0;
     } else if (slice_is(word, "reset")) {
-        rights_drop(draft->rights);
+        permissions_drop(draft->permissions);
         draft->is_on = draft->needs_no_password = draft->skips_sanitizing = false;
         draft->hashes.used = 0;
-        draft->rights = rights_new(draft->options);
-        if (draft->rights == NULL) return LOOM_E_NOMEM;
+        draft->permissions = permissions_new(draft->options);
+        if (draft->permissions == NULL) return LOOM_E_NOMEM;
     } else if (word.bytes > 0 && memchr("><#!", word.at[0], 4) != NULL) {
         return draft_password(draft, word, ret_reason);
     } else {
-        return rights_change(draft->rights, word, draft->options, ret_reason);
+        return permissions_apply_rule(draft->permissions, word, draft->options, ret_reason);
     }
     return 0;
 }
@@ -182,9 +182,9 @@ static void draft_write(const struct draft *draft, struct slice name, struct tex
              draft->needs_no_password ? " nopass" : "", draft->skips_sanitizing ? "skip-" : "");
     for (size_t at = 0; at < draft->hashes.used; at += LOGIN_HASH_BYTES)
         write_word(to, false, "#", slice_of(draft->hashes.at + at, LOGIN_HASH_BYTES));
-    for (uint32_t i = 0; i < draft->rights->n_selectors; i++) {
+    for (uint32_t i = 0; i < draft->permissions->n_selectors; i++) {
         text_add(to, i > 0 ? " (" : " ");
-        selector_write(&draft->rights->selectors[i], to);
+        selector_write(&draft->permissions->selectors[i], to);
         if (i > 0) text_add(to, ")");
     }
 }
@@ -273,21 +273,21 @@ static int draft_begin(struct draft *draft, const struct user *old, unsigned opt
     const char *reason;
     int rc = 0;
 
-    draft->options = old != NULL ? RIGHTS_AS_WRITTEN : options;
-    draft->rights = rights_new(draft->options);
-    if (draft->rights == NULL) return LOOM_E_NOMEM;
+    draft->options = old != NULL ? PERMISSIONS_AS_WRITTEN : options;
+    draft->permissions = permissions_new(draft->options);
+    if (draft->permissions == NULL) return LOOM_E_NOMEM;
     if (old != NULL) rest = slice_of(old->line.at + skipped, old->line.bytes - skipped);
-    while (rc == 0 && rights_next_word(&rest, &word)) rc = draft_word(draft, word, &reason);
+    while (rc == 0 && permissions_next_word(&rest, &word)) rc = draft_word(draft, word, &reason);
     draft->options = options;
     return rc;
 }
 
-int user_change(const struct user *old, const struct user_rules *rules, struct user **ret,
-                struct error *error)
+int user_apply_rules(const struct user *old, const struct user_rules *rules, struct user **ret,
+                     struct error *error)
 {
     uint64_t created_version = slice_equal(rules->name, USER_DEFAULT) ? 0
-                               : old                                  ? old->born
-                                                                      : rules->born;
+                               : old                                  ? old->created_version
+                                                                      : rules->created_version;
     struct text joined = {0}, line = {0};
     struct draft draft = {0};
     int rc = rules_check(rules, error);
@@ -305,7 +305,7 @@ int user_change(const struct user *old, const struct user_rules *rules, struct u
     if (rc == 0)
         rc = line.failed ? LOOM_E_NOMEM : user_parse(text_bytes(&line), created_version, ret);
     if (joined.at != NULL) explicit_bzero(joined.at, joined.used);
-    rights_drop(draft.rights);
+    permissions_drop(draft.permissions);
     text_free(&draft.hashes);
     text_free(&joined);
     text_free(&line);
@@ -320,14 +320,14 @@ int user_declare(const struct user_rules *rules, struct slice text, struct user 
     struct slice word;
 
     split_rules.n_words = 0;
-    for (struct slice rest = text; rights_next_word(&rest, &word);) split_rules.n_words++;
+    for (struct slice rest = text; permissions_next_word(&rest, &word);) split_rules.n_words++;
     struct slice *words = mem_alloc(MEM_CONFIG, (split_rules.n_words + 1) * sizeof *words);
 
     if (words == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot create the ACL user: out of memory");
-    for (uint32_t i = 0; i < split_rules.n_words; i++) rights_next_word(&text, &words[i]);
+    for (uint32_t i = 0; i < split_rules.n_words; i++) permissions_next_word(&text, &words[i]);
     split_rules.words = words;
-    int rc = user_change(NULL, &split_rules, ret, error);
+    int rc = user_apply_rules(NULL, &split_rules, ret, error);
 
     mem_free(MEM_CONFIG, words);
     return rc;
@@ -364,17 +364,17 @@ int user_parse(struct slice line, uint64_t created_version, struct user **ret)
 
     if (user == NULL) return LOOM_E_NOMEM;
     user->refs = 1;
-    user->born = created_version;
+    user->created_version = created_version;
     memcpy(user->name, line.at, name_bytes);
     user->line = slice_of(memcpy(user->name + name_bytes + 1, line.at, line.bytes), line.bytes);
     struct slice rest = slice_of(user->line.at + name_bytes, line.bytes - name_bytes);
 
     if (parse_head(user, &rest)) {
         write_word(&text, true, user->name, rest);
-        rc = text.failed ? LOOM_E_NOMEM : rights_parse(text_bytes(&text), &user->rights);
+        rc = text.failed ? LOOM_E_NOMEM : permissions_parse(text_bytes(&text), &user->permissions);
     }
     text_free(&text);
-    if (rc == 0 && !rights_allow_all(user->rights)) user->limits = user->rights;
+    if (rc == 0 && !permissions_allow_all(user->permissions)) user->limits = user->permissions;
     if (rc == 0) *ret = user;
     else user_drop(user);
     return rc;
@@ -389,6 +389,6 @@ struct user *user_hold(struct user *user)
 void user_drop(struct user *user)
 {
     if (user == NULL || __atomic_sub_fetch(&user->refs, 1, __ATOMIC_ACQ_REL) > 0) return;
-    rights_drop(user->rights);
+    permissions_drop(user->permissions);
     mem_free(MEM_CONFIG, user);
 }

@@ -11,7 +11,7 @@
 
 #include "core/base/text.h"
 #include "core/server/login.h"
-#include "plugins/acl/rights.h"
+#include "plugins/acl/permissions.h"
 
 #define USER_NAME_MAX 128u
 #define USER_LINE_MAX (64u << 10)
@@ -21,17 +21,17 @@ struct user {
     uint32_t refs; /* Atomic reference count. */
     /* Version of the ACL state that created the user. It distinguishes the user from a deleted user
      * of the same name, so that the connections of the deleted user are closed. */
-    uint64_t born;
+    uint64_t created_version;
     bool is_on, needs_no_password, skips_sanitizing;
     uint32_t n_hashes;
     const char *hashes; /* The first password hash inside `line`. Use user_hash_at(). */
-    struct rights *rights;
-    struct rights *limits; /* The same as `permissions`, or NULL if they allow everything. */
+    struct permissions *permissions;
+    struct permissions *limits; /* The same as `permissions`, or NULL if they allow everything. */
     struct slice line;
     char name[];
 };
 
-static inline struct slice user_name(const struct user *user) { return user->rights->name; }
+static inline struct slice user_name(const struct user *user) { return user->permissions->name; }
 static inline struct slice user_hash_at(const struct user *user, uint32_t i)
 {
     return slice_of(user->hashes + i * (LOGIN_HASH_BYTES + 2), LOGIN_HASH_BYTES);
@@ -46,8 +46,8 @@ struct user_rules {
     struct slice name;
     const struct slice *words; /* The rules, split like the arguments of ACL SETUSER. */
     uint32_t n_words;
-    unsigned options; /* Mask of enum permissions_option. */
-    uint64_t born;    /* The created_version to assign if the user is new. */
+    unsigned options;         /* Mask of enum permissions_option. */
+    uint64_t created_version; /* The created_version to assign if the user is new. */
     /* True if errors may be logged. They then identify an invalid rule by its number and do not
      * quote it. */
     bool is_quiet;
@@ -55,8 +55,8 @@ struct user_rules {
 /* user_apply_rules() applies the rules to a copy of `old` and returns a new reference in *ret. If
  * old is NULL, it starts from a disabled user without permissions.
  * Errors: LOOM_E_INVALID with Valkey's error text, or LOOM_E_NOMEM. */
-int user_change(const struct user *old, const struct user_rules *rules, struct user **ret,
-                struct error *error);
+int user_apply_rules(const struct user *old, const struct user_rules *rules, struct user **ret,
+                     struct error *error);
 /* user_declare() creates a new user like user_apply_rules(). It takes the rules from the
  * whitespace-separated `text` instead of rules->words. */
 int user_declare(const struct user_rules *rules, struct slice text, struct user **ret,
@@ -71,11 +71,11 @@ void user_drop(struct user *user);
 
 /* user_accepts_password() returns true if the user is enabled and accepts the password. Hashes are
  * compared in constant time. For a NULL user it returns false. */
-bool user_takes(const struct user *user, struct slice password);
+bool user_accepts_password(const struct user *user, struct slice password);
 
 /* user_login_fingerprint() returns a non-zero hash of the properties that decide a login: the
  * enabled flag, the nopass flag and the password hashes. */
-uint64_t user_login_print(const struct user *user);
+uint64_t user_login_fingerprint(const struct user *user);
 
 /* These functions append one part of a selector to `to`, in the format of ACL GETUSER. */
 void selector_write_commands(const struct selector *selector, struct text *to);

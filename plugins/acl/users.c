@@ -37,13 +37,13 @@ struct user *users_find(const struct users *users, struct slice name)
 
 int users_put(struct users *users, struct user *user)
 {
-    if (users->n == users->room) {
-        uint32_t capacity = users->room != 0 ? 2 * users->room : 8;
+    if (users->n == users->capacity) {
+        uint32_t capacity = users->capacity != 0 ? 2 * users->capacity : 8;
         void *to = mem_realloc(MEM_CONFIG, users->all, capacity * sizeof(struct user *));
 
         if (to == NULL) return LOOM_E_NOMEM;
         users->all = to;
-        users->room = capacity;
+        users->capacity = capacity;
     }
     user_hold(user);
     users_remove(users, user_name(user));
@@ -86,7 +86,8 @@ void users_write(const struct users *users, struct text *to)
     for (uint32_t i = 0; i < users->n; i++) {
         const struct user *user = users->all[i];
 
-        text_add(to, "%" PRIu64 " %.*s\n", user->born, (int)user->line.bytes, user->line.at);
+        text_add(to, "%" PRIu64 " %.*s\n", user->created_version, (int)user->line.bytes,
+                 user->line.at);
     }
 }
 
@@ -114,7 +115,8 @@ int users_read(struct slice text, const struct users *known, struct users *ret)
         if (!bytes_to_u64(cut_word(&line), &created_version)) return LOOM_E_INVALID;
         struct user *user = users_find(known, cut_word(&(struct slice){line.at, line.bytes}));
 
-        if (user != NULL && user->born == created_version && slice_equal(user->line, line))
+        if (user != NULL && user->created_version == created_version &&
+            slice_equal(user->line, line))
             user_hold(user);
         else if ((rc = user_parse(line, created_version, &user)) != 0) return rc;
         rc = users_put(ret, user);
@@ -142,13 +144,13 @@ static int load_line(const struct users_file *file, struct slice line, struct us
     const struct user *known = users_find(file->known, rules.name);
     struct user *user = NULL;
 
-    rules.born = known != NULL ? known->born : file->born;
+    rules.created_version = known != NULL ? known->created_version : file->created_version;
     int rc = user_declare(&rules, line, &user, error);
 
     if (rc != 0) return rc;
     if (users_find(users, rules.name) != NULL)
         rc = error_set(error, LOOM_E_INVALID, "Duplicate user '%s' found", user->name);
-    else if (users_find(file->own, rules.name) != NULL)
+    else if (users_find(file->local, rules.name) != NULL)
         rc = error_set(
             error, LOOM_E_INVALID,
             "Duplicate user '%s': it is also defined in [users]. Remove one of the definitions",

@@ -15,7 +15,7 @@
 
 struct users {
     struct user **all; /* The set holds a reference to each user. */
-    uint32_t n, room;
+    uint32_t n, capacity;
 };
 
 /* users_find() returns a borrowed pointer to the user, or NULL if the name is unknown. */
@@ -39,8 +39,8 @@ struct users_file {
     unsigned options; /* Mask of enum permissions_option. */
     /* Existing users, which keep their created_version. New users get the created_version below. */
     const struct users *known;
-    const struct users *own; /* The users in [users]. The file must not define any of them. */
-    uint64_t born;
+    const struct users *local; /* The users in [users]. The file must not define any of them. */
+    uint64_t created_version;
 };
 /* users_load() reads an ACL file into the empty set *ret, which the caller must free even on
  * failure. An error message includes the line number. */

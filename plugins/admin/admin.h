@@ -5,9 +5,9 @@
 #include "core/server/conn.h"
 #include "core/server/module.h"
 
-extern const struct command command_rows_connection[], command_rows_server[];
-extern const struct command cmd_rows_client[], cmd_rows_config[], cmd_rows_debug[],
-    cmd_rows_plugin[];
+extern const struct command connection_commands[], server_commands[];
+extern const struct command client_subcommands[], config_subcommands[], debug_subcommands[],
+    plugin_subcommands[];
 
 extern const struct module admin_module;
 
@@ -19,7 +19,7 @@ void client_pause(struct call *call);
 void client_unpause(struct call *call);
 /* These two functions are hooks of the module. pause_admits() returns false if the command must
  * wait. */
-bool pause_lets_through(struct call *call, bool again);
+bool pause_admits(struct call *call, bool again);
 void pause_tick(struct server *server, uint64_t every_ms);
 
 /* ---- shared by CLIENT and HELLO -------------------------------------------------------------- */

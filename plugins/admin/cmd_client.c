@@ -5,7 +5,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/text.h"
-#include "core/server/cmd_rows.h"
+#include "core/server/cmd_defs.h"
 #include "core/server/conn_blocked.h"
 #include "plugins/admin/admin.h"
 
@@ -150,10 +150,10 @@ static void run_unblock(struct call *call)
     "[ADDR ip:port] [LADDR ip:port] [IP ip] [NAME name] [LIB-NAME name] [LIB-VER version] "        \
     "[DB db] [FLAGS flags] [MAXAGE seconds] [IDLE seconds]"
 #define SUBCOMMAND(name, run, arity, flags, since, syntax, summary)                                \
-    CMD_ROW("client|" name, run, arity, COMMAND_LOADING | (flags), "connection", since, syntax,    \
+    CMD_DEF("client|" name, run, arity, COMMAND_LOADING | (flags), "connection", since, syntax,    \
             summary)
 
-const struct command cmd_rows_client[] = {
+const struct command client_subcommands[] = {
     SUBCOMMAND("getname", run_getname, 2, 0, "2.6.9", "", "Returns the name of this connection."),
     SUBCOMMAND("help", cmd_help, 2, 0, "5.0.0", "", "Lists the subcommands."),
     SUBCOMMAND("id", run_id, 2, 0, "5.0.0", "", "Returns the ID of this connection."),

@@ -7,7 +7,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/text.h"
-#include "core/server/cmd_rows.h"
+#include "core/server/cmd_defs.h"
 #include "core/server/login.h"
 #include "plugins/admin/admin.h"
 
@@ -58,7 +58,7 @@ struct filter {
 struct choice {
     /* filters[0] must match, and filters[1] (the NOT- forms) must not. */
     struct filter filters[2][FILTER_KINDS];
-    uint64_t me, now_ms;
+    uint64_t caller_id, now_ms;
     struct text text;  /* The output of CLIENT LIST. */
     struct text found; /* The IDs that CLIENT KILL will close. */
 };
@@ -186,7 +186,7 @@ static bool filter_matches(const struct choice *choice, enum filter_kind kind,
     case FILTER_FLAGS: return flags_match(conn, filter->text);
     case FILTER_MAXAGE: return seconds_since(choice, conn->created_ms) >= filter->number;
     case FILTER_IDLE: return seconds_since(choice, METRIC_READ(conn->active_ms)) >= filter->number;
-    case FILTER_SKIPME: return s->id != choice->me || slice_is(filter->text, "no");
+    case FILTER_SKIPME: return s->id != choice->caller_id || slice_is(filter->text, "no");
     default: return address_matches(conn, kind, filter->text);
     }
 }
@@ -224,7 +224,7 @@ static void list_one(void *arg, struct conn *conn)
 
 void client_list(struct call *call)
 {
-    struct choice choice = {.me = call->session->id, .now_ms = call->now_ms};
+    struct choice choice = {.caller_id = call->session->id, .now_ms = call->now_ms};
 
     if (parse_filters(call, &choice)) {
         conn_each(server_of(call), list_one, &choice);
@@ -256,8 +256,8 @@ static void kill_chosen(struct call *call, struct choice *choice)
     const uint64_t *ids = (void *)choice->found.at;
 
     for (size_t i = 0; i < choice->found.used / sizeof *ids; i++) {
-        if (ids[i] == choice->me) call->session->close_after_reply = true;
-        n += ids[i] == choice->me || conn_kill(server_of(call), ids[i]);
+        if (ids[i] == choice->caller_id) call->session->close_after_reply = true;
+        n += ids[i] == choice->caller_id || conn_kill(server_of(call), ids[i]);
     }
     if (call->argc > 3) reply_int(call->reply, (int64_t)n);
     else if (n == 0) call_error(call, "No such client");
@@ -266,7 +266,7 @@ static void kill_chosen(struct call *call, struct choice *choice)
 
 void client_kill(struct call *call)
 {
-    struct choice choice = {.me = call->session->id, .now_ms = call->now_ms};
+    struct choice choice = {.caller_id = call->session->id, .now_ms = call->now_ms};
     bool old_form = call->argc == 3;
 
     choice.filters[0][FILTER_SKIPME] = (struct filter){!old_form, .text = slice_of_text("yes")};

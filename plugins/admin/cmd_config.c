@@ -6,19 +6,19 @@
 
 #include "core/base/mem.h"
 #include "core/base/text.h"
-#include "core/server/cmd_rows.h"
+#include "core/server/cmd_defs.h"
 #include "core/server/conn.h"
 #include "plugins/admin/admin.h"
 
 /* ---- GET ------------------------------------------------------------------------------------- */
 
-struct got {
+struct config_matches {
     struct reply *reply;
     struct text names; /* The names already in the reply, each NUL-terminated. */
     uint64_t n;
 };
 
-static bool seen(const struct got *matches, const char *name)
+static bool seen(const struct config_matches *matches, const char *name)
 {
     const char *at = matches->names.at, *end = at + matches->names.used;
 
@@ -29,7 +29,7 @@ static bool seen(const struct got *matches, const char *name)
 
 static void get_one(void *arg, const char *name, const char *value)
 {
-    struct got *matches = arg;
+    struct config_matches *matches = arg;
 
     if (seen(matches, name)) return;
     text_add_bytes(&matches->names, name, strlen(name) + 1);
@@ -40,7 +40,7 @@ static void get_one(void *arg, const char *name, const char *value)
 
 static void run_get(struct call *call)
 {
-    struct got matches = {.reply = call->reply};
+    struct config_matches matches = {.reply = call->reply};
     size_t before = call->reply->bytes;
     size_t header_at = reply_later(call->reply);
     int rc = 0;
@@ -120,10 +120,10 @@ static void run_resetstat(struct call *call)
 }
 
 #define SUBCOMMAND(name, run, arity, flags, syntax, ...)                                           \
-    CMD_ROW("config|" name, run, arity, COMMAND_ADMIN | COMMAND_LOADING | (flags), "server",       \
+    CMD_DEF("config|" name, run, arity, COMMAND_ADMIN | COMMAND_LOADING | (flags), "server",       \
             "2.0.0", syntax, __VA_ARGS__)
 
-const struct command cmd_rows_config[] = {
+const struct command config_subcommands[] = {
     SUBCOMMAND("get", run_get, -3, COMMAND_UNLOCKED, "parameter [parameter ...]",
                "Returns the settings that match glob patterns, by their LoomCache or Redis names."),
     SUBCOMMAND("help", cmd_help, 2, 0, "", "Lists the subcommands.",

@@ -2,14 +2,14 @@
 #include <string.h>
 
 #include "core/command/transaction.h"
-#include "core/server/cmd_rows.h"
+#include "core/server/cmd_defs.h"
 #include "core/server/login.h"
 #include "plugins/admin/admin.h"
 
 static void run_ping(struct call *call)
 {
     struct slice text = call->argc == 2 ? call->argv[1] : slice_of("", 0);
-    bool as_message = session_only_listens(call->session);
+    bool as_message = session_is_resp2_subscriber(call->session);
 
     if (call->argc > 2) {
         call_wrong_args(call);
@@ -41,9 +41,9 @@ static void run_reset(struct call *call)
 
     /* Releasing watched keys locks partitions, so it must happen before conns_lock is taken. */
     transaction_free(session);
-    if (session->subscriber != NULL) MODULES_TELL(subscriber_ended, conn_of(session));
+    if (session->subscriber != NULL) MODULES_NOTIFY(subscriber_ended, conn_of(session));
     if (METRIC_READ(conn_of(session)->tracker) != NULL)
-        MODULES_TELL(tracker_ended, conn_of(session));
+        MODULES_NOTIFY(tracker_ended, conn_of(session));
     login_end(conn_of(session));
     pthread_mutex_lock(&loop->conns_lock);
     session_reset(session);
@@ -62,7 +62,7 @@ static void run_auth(struct call *call)
         return;
     }
     /* During recovery, the WAL may still give the default user a password. */
-    if (call->argc == 2 && !server_password_wanted(server_of(call)) &&
+    if (call->argc == 2 && !server_password_required(server_of(call)) &&
         !METRIC_READ(call->executor->loading)) {
         call_error(call, "AUTH <password> called without any password configured for the default "
                          "user. Are you sure your configuration is correct?");
@@ -116,7 +116,7 @@ static bool is_replica(struct server *server)
     struct text text = {0};
 
     if (server->cluster == NULL) return false;
-    facts_read(&(struct facts){server, .info = &text}, FACTS_REPLICATION);
+    statistics_read(&(struct statistics_reader){server, .info = &text}, STATISTICS_REPLICATION);
     bool found = text.used > 0 && memmem(text.at, text.used, line, sizeof line - 1) != NULL;
 
     text_free(&text);
@@ -167,9 +167,9 @@ static void run_hello(struct call *call)
 #define OPEN (COMMAND_FAST | COMMAND_LOADING | COMMAND_NO_AUTH)
 #define ANYWHERE (OPEN | COMMAND_IN_MULTI | COMMAND_SUBSCRIBED)
 #define DEFINE(name, run, arity, flags, since, syntax, summary)                                    \
-    CMD_ROW(name, run, arity, flags, "connection", since, syntax, summary)
+    CMD_DEF(name, run, arity, flags, "connection", since, syntax, summary)
 
-const struct command command_rows_connection[] = {
+const struct command connection_commands[] = {
     DEFINE("ping", run_ping, -1, COMMAND_FAST | COMMAND_SUBSCRIBED, "1.0.0", "[message]",
            "Returns PONG, or the given message."),
     DEFINE("echo", run_echo, 2, COMMAND_FAST | COMMAND_LOADING, "1.0.0", "message",
@@ -182,7 +182,7 @@ const struct command command_rows_connection[] = {
     DEFINE("hello", run_hello, -1, OPEN | COMMAND_NO_SLOWLOG, "6.0.0",
            "[protover [AUTH username password] [SETNAME clientname]]",
            "Selects RESP2 or RESP3, and optionally authenticates and names the connection."),
-    CMD_CONTAINER("client", cmd_rows_client, "connection", "2.4.0",
+    CMD_CONTAINER("client", client_subcommands, "connection", "2.4.0",
                   "A container for commands about client connections."),
     CMD_END,
 };

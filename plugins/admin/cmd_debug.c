@@ -9,7 +9,7 @@
 #include "core/base/glob.h"
 #include "core/base/hash.h"
 #include "core/base/mem.h"
-#include "core/server/cmd_rows.h"
+#include "core/server/cmd_defs.h"
 #include "core/server/server.h"
 #include "core/store/types.h"
 #include "plugins/keyspace/keyspace.h"
@@ -93,7 +93,7 @@ static void run_error(struct call *call)
 
 static void run_reload(struct call *call)
 {
-    if (server_of(call)->log != NULL)
+    if (server_of(call)->wal != NULL)
         call_error(call,
                    "DEBUG RELOAD is not supported: restart the node to load its data from disk");
     else
@@ -224,13 +224,13 @@ static void run_protocol(struct call *call)
 /* ---- the table ------------------------------------------------------------------------------- */
 
 #define SUBCOMMAND(name, run, arity, flags, syntax, summary)                                       \
-    CMD_ROW("debug|" name, run, arity, COMMAND_ADMIN | COMMAND_LOADING | (flags), "server",        \
+    CMD_DEF("debug|" name, run, arity, COMMAND_ADMIN | COMMAND_LOADING | (flags), "server",        \
             "1.0.0", syntax, summary)
 #define KEY_SUBCOMMAND(name_, run_, arity_, last_, syntax_, summary_)                              \
-    CMD_ROW("debug|" name_, run_, arity_, COMMAND_ADMIN, "server", "1.0.0", syntax_, summary_,     \
+    CMD_DEF("debug|" name_, run_, arity_, COMMAND_ADMIN, "server", "1.0.0", syntax_, summary_,     \
             CMD_KEYS(2, last_, 1))
 
-const struct command cmd_rows_debug[] = {
+const struct command debug_subcommands[] = {
     SUBCOMMAND(
         "digest", run_digest, 2, COMMAND_OWN_LOCKS, "",
         "Returns a digest of all keys, their values and whether they expire, as 40 hex digits."),

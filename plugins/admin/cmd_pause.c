@@ -2,7 +2,7 @@
  * node's clients wait in order. Commands that have already started continue, including blocking
  * commands. */
 #include "core/command/transaction.h"
-#include "core/server/cmd_rows.h"
+#include "core/server/cmd_defs.h"
 #include "core/server/conn_requests.h"
 #include "plugins/admin/admin.h"
 
@@ -29,7 +29,7 @@ static void pause_set(struct server *server, uint64_t until_ms, bool all, bool f
     }
     METRIC_SET(pause->all, all);
     METRIC_SET(server->paused_until_ms, until_ms);
-    server_attend(server, ATTEND_PAUSE, until_ms != 0);
+    server_set_intercept(server, INTERCEPT_PAUSE, until_ms != 0);
     pthread_mutex_unlock(&pause->lock);
     if (until_ms == 0) requests_wake(server);
 }
@@ -40,7 +40,7 @@ void pause_tick(struct server *server, uint64_t every_ms)
     if (METRIC_READ(server->paused_until_ms) != 0) pause_set(server, 0, false, false);
 }
 
-bool pause_lets_through(struct call *call, bool again)
+bool pause_admits(struct call *call, bool again)
 {
     const struct server *server = server_of(call);
     uint64_t until_ms = METRIC_READ(server->paused_until_ms);

@@ -7,11 +7,11 @@
 #include <string.h>
 
 #include "core/config/config_table.h"
-#include "core/plugin/blame.h"
+#include "core/plugin/attribution.h"
 #include "core/plugin/bundled.h"
 #include "core/plugin/host.h"
 #include "core/plugin/options.h"
-#include "core/server/cmd_rows.h"
+#include "core/server/cmd_defs.h"
 #include "core/server/server.h"
 
 #define SWAP_OPTIONS_MAX 32u
@@ -96,7 +96,7 @@ static void reply_plugin(struct reply *reply, const struct config *config,
     reply_pair_int(reply, "instances", g.n_instances);
     reply_pair_int(reply, "memory-bytes", (int64_t)g.bytes);
     reply_pair_int(reply, "faults", (int64_t)g.n_faults);
-    reply_pair_int(reply, "slow-calls", (int64_t)METRIC_READ(blame_record(plugin)->n_slow));
+    reply_pair_int(reply, "slow-calls", (int64_t)METRIC_READ(attribution_record(plugin)->n_slow));
     reply_text(reply, "options");
     reply_options(reply, config, plugin);
     reply_text(reply, "counters");
@@ -244,11 +244,11 @@ static void run_plugin_swap(struct call *call)
 /* These commands are not allowed in MULTI, because the configuration lock must be taken before
  * partition locks. */
 #define SUBCOMMAND(name, run, arity, flags, syntax, summary)                                       \
-    CMD_ROW("plugin|" name, run, arity,                                                            \
+    CMD_DEF("plugin|" name, run, arity,                                                            \
             COMMAND_ADMIN | COMMAND_LOADING | COMMAND_NO_MULTI | (flags), "server", "1.0.0",       \
             syntax, summary)
 
-const struct command cmd_rows_plugin[] = {
+const struct command plugin_subcommands[] = {
     SUBCOMMAND("help", cmd_help, 2, 0, "", "Lists the subcommands."),
     SUBCOMMAND("info", run_plugin_info, 3, 0, "name",
                "Returns a plugin's options, memory use and counters. The name is sieve or "

@@ -2,7 +2,7 @@
 
 #include "core/base/clock.h"
 #include "core/base/text.h"
-#include "core/server/cmd_rows.h"
+#include "core/server/cmd_defs.h"
 #include "plugins/admin/admin.h"
 
 static void run_time(struct call *call)
@@ -43,7 +43,7 @@ static void run_shutdown(struct call *call)
         call_error(call, "No shutdown in progress.");
         return;
     }
-    if (save && server_of(call)->log == NULL) {
+    if (save && server_of(call)->wal == NULL) {
         call_error(call, "SHUTDOWN SAVE failed: persistence is off (server.persistence_enabled)");
         return;
     }
@@ -57,9 +57,9 @@ static void run_shutdown(struct call *call)
 static void run_modules(struct call *call) { reply_array(call->reply, 0); }
 
 static const struct command module_subcommands[] = {
-    CMD_ROW("module|help", cmd_help, 2, COMMAND_LOADING, "server", "5.0.0", "",
+    CMD_DEF("module|help", cmd_help, 2, COMMAND_LOADING, "server", "5.0.0", "",
             "Lists the subcommands."),
-    CMD_ROW("module|list", run_modules, 2, COMMAND_ADMIN, "server", "4.0.0", "",
+    CMD_DEF("module|list", run_modules, 2, COMMAND_ADMIN, "server", "4.0.0", "",
             "Returns an empty list. Use PLUGIN LIST instead."),
     CMD_END,
 };
@@ -67,12 +67,12 @@ static const struct command module_subcommands[] = {
 /* ---- the table ------------------------------------------------------------------------------- */
 
 #define DEFINE(name, run, arity, flags, since, syntax, ...)                                        \
-    CMD_ROW(name, run, arity, flags, "server", since, syntax, __VA_ARGS__)
+    CMD_DEF(name, run, arity, flags, "server", since, syntax, __VA_ARGS__)
 #define ADMIN COMMAND_ADMIN
 #define LOADING COMMAND_LOADING
 #define FAST (COMMAND_FAST | COMMAND_LOADING)
 
-const struct command command_rows_server[] = {
+const struct command server_commands[] = {
     DEFINE("time", run_time, 1, FAST, "2.6.0", "",
            "Returns the Unix time as seconds and microseconds."),
     DEFINE("lolwut", run_lolwut, -1, COMMAND_FAST, "5.0.0", "[VERSION version]",
@@ -80,14 +80,14 @@ const struct command command_rows_server[] = {
     DEFINE("shutdown", run_shutdown, -1, ADMIN | LOADING | COMMAND_NO_MULTI, "1.0.0",
            "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]",
            "Shuts the node down gracefully. SAVE takes a snapshot first."),
-    CMD_CONTAINER("config", cmd_rows_config, "server", "2.0.0",
+    CMD_CONTAINER("config", config_subcommands, "server", "2.0.0",
                   "A container for commands that read and change settings."),
-    CMD_CONTAINER("debug", cmd_rows_debug, "server", "1.0.0",
+    CMD_CONTAINER("debug", debug_subcommands, "server", "1.0.0",
                   "A container for commands that test suites use.",
                   .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
     CMD_CONTAINER("module", module_subcommands, "server", "4.0.0",
                   "A container for compatibility. Redis modules are not supported; see PLUGIN."),
-    CMD_CONTAINER("plugin", cmd_rows_plugin, "server", "1.0.0",
+    CMD_CONTAINER("plugin", plugin_subcommands, "server", "1.0.0",
                   "A container for commands that inspect, load and swap plugins."),
     CMD_END,
 };

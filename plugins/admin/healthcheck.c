@@ -223,5 +223,5 @@ int healthcheck_run(const struct config *config, struct error *error)
     const struct config_key *health_port = config_find(config, "health.port");
 
     if (health_port == NULL) return probe_client_port(config, error);
-    return probe_health_port(config, (uint32_t)health_port->value.as.whole, error);
+    return probe_health_port(config, (uint32_t)health_port->value.as.integer, error);
 }

@@ -10,7 +10,8 @@
 static void run_command(struct call *call)
 {
     reply_array(call->reply, command_count());
-    for (size_t i = 0; i < command_count(); i++) introspect_reply_row(call->reply, command_at(i));
+    for (size_t i = 0; i < command_count(); i++)
+        introspect_reply_command(call->reply, command_at(i));
 }
 
 static void run_count(struct call *call) { reply_int(call->reply, (int64_t)command_count()); }
@@ -37,7 +38,7 @@ static void run_command_info(struct call *call)
     reply_array(call->reply, call->argc - 2);
     for (uint32_t i = 2; i < call->argc; i++) {
         const struct command *command = find_by_name(call->argv[i]);
-        if (command != NULL) introspect_reply_row(call->reply, command);
+        if (command != NULL) introspect_reply_command(call->reply, command);
         else reply_null(call->reply);
     }
 }
@@ -104,7 +105,7 @@ static void run_command_list(struct call *call)
 
 /* keys_of() finds the command that begins at argument 2, and its keys. It returns NULL after it
  * replies with an error. */
-static const struct command *keys_of(struct call *call, struct key_places *ret)
+static const struct command *keys_of(struct call *call, struct key_positions *ret)
 {
     const struct command *command = command_find(call->argv[2]);
     uint32_t argc = call->argc - 2;
@@ -117,7 +118,7 @@ static const struct command *keys_of(struct call *call, struct key_places *ret)
         call_error(call, "The command has no key arguments");
     } else if (!command_takes(command, argc)) {
         call_error(call, "Invalid number of arguments specified for command");
-    } else if (!command_key_places(command, argc, call->argv + 2, ret) ||
+    } else if (!command_key_positions(command, argc, call->argv + 2, ret) ||
                (ret->n == 0 && command_is_of_type(command))) {
         call_error(call, "Invalid arguments specified for command");
     } else {
@@ -128,13 +129,13 @@ static const struct command *keys_of(struct call *call, struct key_places *ret)
 
 static void reply_keys(struct call *call, bool with_flags)
 {
-    struct key_places positions;
+    struct key_positions positions;
     const struct command *command = keys_of(call, &positions);
 
     if (command == NULL) return;
     reply_array(call->reply, positions.n);
     for (uint32_t i = 0; i < positions.n; i++) {
-        uint32_t at = 2 + key_places_at(&positions, i);
+        uint32_t at = 2 + key_positions_at(&positions, i);
 
         if (with_flags) reply_array(call->reply, 2);
         reply_bulk(call->reply, call->argv[at].at, call->argv[at].bytes);
@@ -146,7 +147,7 @@ static void run_getkeys(struct call *call) { reply_keys(call, false); }
 static void run_getkeysandflags(struct call *call) { reply_keys(call, true); }
 
 #define SUBCOMMAND(name_, run_, arity_, since_, syntax_, summary_)                                 \
-    CMD_ROW("command|" name_, run_, arity_, COMMAND_LOADING, "server", since_, syntax_, summary_,  \
+    CMD_DEF("command|" name_, run_, arity_, COMMAND_LOADING, "server", since_, syntax_, summary_,  \
             .acl.categories = LOOM_CATEGORY_CONNECTION)
 
 static const struct command children[] = {
@@ -166,8 +167,8 @@ static const struct command children[] = {
     {0},
 };
 
-const struct command command_rows_introspect[] = {
-    CMD_ROW("command", run_command, -1, COMMAND_LOADING | COMMAND_SUBCOMMANDS, "server", "2.8.13",
+const struct command introspect_commands[] = {
+    CMD_DEF("command", run_command, -1, COMMAND_LOADING | COMMAND_SUBCOMMANDS, "server", "2.8.13",
             "", "Returns the details of all commands.", .children = children,
             .acl.categories = LOOM_CATEGORY_CONNECTION),
     {0},

@@ -5,11 +5,11 @@
 
 const struct module admin_module = {
     .name = "admin",
-    .commands = (const struct command *const[]){command_rows_connection, command_rows_server,
-                                                command_rows_introspect, NULL},
+    .commands = (const struct command *const[]){connection_commands, server_commands,
+                                                introspect_commands, NULL},
     .state_bytes = sizeof(struct pause),
     .tick = pause_tick,
-    .command_arrived = pause_lets_through,
+    .command_arrived = pause_admits,
     .document_commands = command_document,
     .healthcheck = healthcheck_run,
 };

@@ -42,7 +42,7 @@ static void on_client(uv_poll_t *poll, int status, int events)
     METRIC_ADD(server->stats.connections_received, 1);
     if (METRIC_READ(server->n_clients) < METRIC_READ(server->limits.max_clients) + EXTRA_CLIENTS)
         loop_adopt(server->loops[0], fd);
-    else listen_refuse(server, fd, LISTEN_NO_PLACE);
+    else listen_refuse(server, fd, LISTEN_MAX_CLIENTS_ERROR);
 }
 
 /* remove_stale() deletes a socket that a killed node left at this path. It never deletes a regular

@@ -91,19 +91,21 @@ static bool is_ordinary(const struct command *command)
     return !(command->flags & COMMAND_ADMIN) && strcmp(command->group, "scripting") == 0;
 }
 
-static void describe_call(const struct call *call, uint32_t n_shown, char ret[AUDIT_WHAT_BYTES])
+static void describe_call(const struct call *call, uint32_t n_shown, char ret[AUDIT_MESSAGE_BYTES])
 {
     uint32_t first = strchr(call->command->name, '|') != NULL ? 2 : 1;
-    int n = snprintf(ret, AUDIT_WHAT_BYTES, "%s%s",
+    int n = snprintf(ret, AUDIT_MESSAGE_BYTES, "%s%s",
                      session_in_multi(call->session) ? "in MULTI: " : "", call->command->name);
 
-    for (uint32_t i = first; i < call->argc && i - first < n_shown && n < AUDIT_WHAT_BYTES; i++) {
+    for (uint32_t i = first; i < call->argc && i - first < n_shown && n < AUDIT_MESSAGE_BYTES;
+         i++) {
         size_t bytes = call->argv[i].bytes < ARG_BYTES_MAX ? call->argv[i].bytes : ARG_BYTES_MAX;
 
-        n += snprintf(ret + n, AUDIT_WHAT_BYTES - (size_t)n, " %.*s", (int)bytes, call->argv[i].at);
+        n += snprintf(ret + n, AUDIT_MESSAGE_BYTES - (size_t)n, " %.*s", (int)bytes,
+                      call->argv[i].at);
     }
     if (strcmp(call->command->name, "flushdb") == 0)
-        snprintf(ret + n, AUDIT_WHAT_BYTES - (size_t)n, " of database %u", call->session->db);
+        snprintf(ret + n, AUDIT_MESSAGE_BYTES - (size_t)n, " of database %u", call->session->db);
 }
 
 bool audit_command_admit(struct call *call, bool is_retry)
@@ -112,7 +114,7 @@ bool audit_command_admit(struct call *call, bool is_retry)
     struct audit_policy policy = policy_of(call->command);
     struct audit_event event = {policy.kind, AUDIT_ACCEPTED, .session = call->session,
                                 .is_ordinary = is_ordinary(call->command)};
-    char description[AUDIT_WHAT_BYTES];
+    char description[AUDIT_MESSAGE_BYTES];
 
     if (is_retry || policy.kind == UNRECORDED) return true;
     describe_call(call, policy.n_shown, description);

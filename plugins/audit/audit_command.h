@@ -1,5 +1,5 @@
 /* This header declares the hooks that report administrative commands as audit events. They are the
- * hooks command_admit and command_failed of core/server/module.h.
+ * hooks command_audit and command_failed of core/server/module.h.
  *
  * Thread: the client's I/O thread.
  * Cost: a linear search in a table of command names. */

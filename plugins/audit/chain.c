@@ -14,7 +14,7 @@
 #define TIME_BYTES 24u
 #define SEQ_DIGITS 16
 /* Length of each of the last two JSON members of a line. */
-#define MEMBER_BYTES (sizeof ",\"prev\":\"\"" - 1 + CHAIN_SEAL_BYTES)
+#define MEMBER_BYTES (sizeof ",\"prev\":\"\"" - 1 + CHAIN_DIGEST_BYTES)
 
 const char *chain_name(enum chain chain)
 {
@@ -23,16 +23,16 @@ const char *chain_name(enum chain chain)
     return names[chain];
 }
 
-static bool compute_digest(const char *key, struct slice text, char ret[CHAIN_SEAL_BYTES + 1])
+static bool compute_digest(const char *key, struct slice text, char ret[CHAIN_DIGEST_BYTES + 1])
 {
     const uint8_t *bytes = (const uint8_t *)text.at;
-    uint8_t sum[CHAIN_SEAL_BYTES / 2];
+    uint8_t sum[CHAIN_DIGEST_BYTES / 2];
 
     if (*key != '\0' ? !HMAC(EVP_sha256(), key, (int)strlen(key), bytes, text.bytes, sum, NULL)
                      : !EVP_Digest(bytes, text.bytes, sum, NULL, EVP_sha256(), NULL))
         return false;
     bytes_to_hex(ret, sum, sizeof sum);
-    ret[CHAIN_SEAL_BYTES] = '\0';
+    ret[CHAIN_DIGEST_BYTES] = '\0';
     return true;
 }
 
@@ -41,23 +41,23 @@ size_t chain_append(enum chain chain, const char *key, struct chain_head *head, 
 {
     struct chain_head next = {head->seq + 1, head->first != 0 ? head->first : head->seq + 1, ""};
     time_t seconds = (time_t)(unix_ms / 1000);
-    char timestamp[32] = "", prev[CHAIN_SEAL_BYTES + 1] = "";
+    char timestamp[32] = "", prev[CHAIN_DIGEST_BYTES + 1] = "";
     struct tm parts;
 
     LOOM_ASSERT(body.bytes <= CHAIN_BODY_BYTES);
     if (gmtime_r(&seconds, &parts) != NULL) strftime(timestamp, sizeof timestamp, "%FT%T", &parts);
-    if (*head->seal != '\0') memcpy(prev, head->seal, CHAIN_SEAL_BYTES);
-    else memset(prev, '0', CHAIN_SEAL_BYTES);
+    if (*head->digest != '\0') memcpy(prev, head->digest, CHAIN_DIGEST_BYTES);
+    else memset(prev, '0', CHAIN_DIGEST_BYTES);
     size_t n = (size_t)snprintf(at, CHAIN_LINE_BYTES,
                                 "{\"time\":\"%19.19s.%03uZ\",\"chain\":\"%s\",\"seq\":%" PRIu64
                                 ",\"first\":%" PRIu64 ",%.*s,\"prev\":\"%s\"",
                                 timestamp, (unsigned)(unix_ms % 1000), chain_name(chain), next.seq,
                                 next.first, (int)body.bytes, body.at, prev);
 
-    if (!compute_digest(key, slice_of(at, n), next.seal)) return 0;
+    if (!compute_digest(key, slice_of(at, n), next.digest)) return 0;
     *head = next;
     return n + (size_t)snprintf(at + n, CHAIN_LINE_BYTES - n, ",\"%s\":\"%s\"}\n",
-                                *key != '\0' ? "hmac" : "hash", next.seal);
+                                *key != '\0' ? "hmac" : "hash", next.digest);
 }
 
 /* ---- parsing a line -------------------------------------------------------------------------- */
@@ -78,18 +78,18 @@ static bool take_seq(struct slice *rest, uint64_t *ret)
            take_bytes(rest, n);
 }
 
-static bool take_digest(struct slice *rest, const char *before, char ret[CHAIN_SEAL_BYTES + 1])
+static bool take_digest(struct slice *rest, const char *before, char ret[CHAIN_DIGEST_BYTES + 1])
 {
-    if (!slice_take(rest, before) || rest->bytes < CHAIN_SEAL_BYTES) return false;
-    memcpy(ret, rest->at, CHAIN_SEAL_BYTES);
-    ret[CHAIN_SEAL_BYTES] = '\0';
-    return take_bytes(rest, CHAIN_SEAL_BYTES) && slice_take(rest, "\"");
+    if (!slice_take(rest, before) || rest->bytes < CHAIN_DIGEST_BYTES) return false;
+    memcpy(ret, rest->at, CHAIN_DIGEST_BYTES);
+    ret[CHAIN_DIGEST_BYTES] = '\0';
+    return take_bytes(rest, CHAIN_DIGEST_BYTES) && slice_take(rest, "\"");
 }
 
 int chain_parse(enum chain chain, const char *key, struct slice line, struct chain_head *ret,
-                char ret_prev[CHAIN_SEAL_BYTES + 1], struct error *error)
+                char ret_prev[CHAIN_DIGEST_BYTES + 1], struct error *error)
 {
-    char expected[CHAIN_SEAL_BYTES + 1];
+    char expected[CHAIN_DIGEST_BYTES + 1];
     struct chain_head head = {0};
     struct slice rest = line;
     bool is_line = slice_take(&rest, "{\"time\":\"") && take_bytes(&rest, TIME_BYTES) &&
@@ -102,7 +102,7 @@ int chain_parse(enum chain chain, const char *key, struct slice line, struct cha
     struct slice hashed = slice_of(line.at, line.bytes - rest.bytes);
     bool is_keyed = is_line && memcmp(rest.at, ",\"hmac", 6) == 0;
 
-    if (!is_line || !take_digest(&rest, is_keyed ? ",\"hmac\":\"" : ",\"hash\":\"", head.seal) ||
+    if (!is_line || !take_digest(&rest, is_keyed ? ",\"hmac\":\"" : ",\"hash\":\"", head.digest) ||
         !slice_take(&rest, "}"))
         return error_set(error, LOOM_E_CORRUPT,
                          "invalid audit log line: it does not have the format of chain %s",
@@ -117,7 +117,7 @@ int chain_parse(enum chain chain, const char *key, struct slice line, struct cha
                          "plain hash, which anyone can forge");
     if (!compute_digest(key, hashed, expected))
         return error_set(error, LOOM_E_NOMEM, "cannot compute SHA-256");
-    if (memcmp(expected, head.seal, CHAIN_SEAL_BYTES) != 0)
+    if (memcmp(expected, head.digest, CHAIN_DIGEST_BYTES) != 0)
         return error_set(error, LOOM_E_CORRUPT,
                          "audit log digest mismatch: the line was modified%s",
                          is_keyed ? ", or the key is wrong" : "");
@@ -128,7 +128,7 @@ int chain_parse(enum chain chain, const char *key, struct slice line, struct cha
 char *chain_anchor(enum chain chain, const struct chain_head *head, char ret[CHAIN_ANCHOR_BYTES])
 {
     snprintf(ret, CHAIN_ANCHOR_BYTES, "%s:%" PRIu64 ":%s", chain_name(chain), head->seq,
-             head->seal);
+             head->digest);
     return ret;
 }
 

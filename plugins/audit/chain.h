@@ -25,18 +25,18 @@
 
 #define CHAIN_LINE_BYTES 4096u /* Maximum length of a line, including its newline. */
 #define CHAIN_BODY_BYTES 3700u
-#define CHAIN_SEAL_BYTES 64u /* Number of hexadecimal digits in a digest. */
+#define CHAIN_DIGEST_BYTES 64u /* Number of hexadecimal digits in a digest. */
 #define CHAIN_ANCHOR_BYTES 112u
 
 /* The chains hold administrative changes, events of authenticated clients, and denials of
  * unauthenticated connections. They are rotated separately, so a client that floods one chain
  * cannot displace the events of a more important one. */
-enum chain { CHAIN_CHANGES, CHAIN_CLIENTS, CHAIN_STRANGERS, CHAINS };
+enum chain { CHAIN_CHANGES, CHAIN_CLIENTS, CHAIN_UNAUTHENTICATED, CHAINS };
 const char *chain_name(enum chain chain);
 
 struct chain_head { /* The last line of a chain. It is zeroed if the chain is empty. */
     uint64_t seq, first;
-    char seal[CHAIN_SEAL_BYTES + 1];
+    char digest[CHAIN_DIGEST_BYTES + 1];
 };
 
 /* chain_append() formats the line that follows *head into `at`, which must hold CHAIN_LINE_BYTES,
@@ -50,7 +50,7 @@ size_t chain_append(enum chain chain, const char *key, struct chain_head *head, 
  * Errors: LOOM_E_CORRUPT, LOOM_E_NOMEM, or LOOM_E_CONFIG if the line needs a key and none is
  * given. */
 int chain_parse(enum chain chain, const char *key, struct slice line, struct chain_head *ret,
-                char ret_prev[CHAIN_SEAL_BYTES + 1], struct error *error);
+                char ret_prev[CHAIN_DIGEST_BYTES + 1], struct error *error);
 /* chain_anchor() formats an anchor, such as "changes:8:<digest>", and returns `ret`. An anchor that
  * is stored elsewhere proves the integrity of all lines up to that one. */
 char *chain_anchor(enum chain chain, const struct chain_head *head, char ret[CHAIN_ANCHOR_BYTES]);
@@ -70,7 +70,7 @@ struct chain_reader {
     const char *key;
     struct chain_head anchor; /* The anchor to verify against; its seq is 0 if none is given. */
     /* True if older files may have been archived, so that their absence is not an error. */
-    bool is_part;
+    bool is_partial;
     /* The remaining members are results. They must be zero initially. */
     struct chain_head head;
     /* The seq of the oldest line read, and the number of files read. */

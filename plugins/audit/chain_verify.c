@@ -8,7 +8,7 @@
 
 static int verify_line(struct chain_reader *reader, struct slice line, struct error *error)
 {
-    char prev[CHAIN_SEAL_BYTES + 1];
+    char prev[CHAIN_DIGEST_BYTES + 1];
     struct chain_head head;
     int rc = chain_parse(reader->chain, reader->key, line, &head, prev, error);
 
@@ -18,11 +18,11 @@ static int verify_line(struct chain_reader *reader, struct slice line, struct er
                          "audit log sequence broken: seq %" PRIu64 " follows %" PRIu64
                          ", so lines were removed, added or reordered",
                          head.seq, reader->head.seq);
-    if (reader->oldest != 0 && strcmp(prev, reader->head.seal) != 0)
+    if (reader->oldest != 0 && strcmp(prev, reader->head.digest) != 0)
         return error_set(error, LOOM_E_CORRUPT,
                          "audit log hash chain broken: the \"prev\" field does not match the "
                          "digest of the preceding line");
-    if (head.seq == reader->anchor.seq && strcmp(head.seal, reader->anchor.seal) != 0)
+    if (head.seq == reader->anchor.seq && strcmp(head.digest, reader->anchor.digest) != 0)
         return error_set(error, LOOM_E_CORRUPT,
                          "audit log anchor mismatch: the digest differs from the anchor, so this "
                          "line or an earlier one was rewritten");
@@ -68,7 +68,7 @@ int chain_read_end(const struct chain_reader *reader, struct error *error)
     if (reader->oldest == 0)
         return error_set(error, LOOM_E_CORRUPT,
                          "audit log is empty: chain %s has no files or no lines", name);
-    if (!reader->is_part && reader->oldest > reader->head.first)
+    if (!reader->is_partial && reader->oldest > reader->head.first)
         return error_set(error, LOOM_E_CORRUPT,
                          "audit log lines are missing: chain %s lacks seq %" PRIu64 " to %" PRIu64
                          ", which were not removed by rotation",

@@ -23,7 +23,7 @@ void entry_fill(struct entry *entry, const struct audit_event *event)
     entry->user_bytes = (uint32_t)n;
     if (n > 0) memcpy(entry->user, event->user.at, n);
     snprintf(entry->from, sizeof entry->from, "%s", event->from);
-    snprintf(entry->what, sizeof entry->what, "%s", event->what);
+    snprintf(entry->description, sizeof entry->description, "%s", event->message);
 }
 
 static void add_unless_empty(struct json *json, const char *name, struct slice text)
@@ -40,6 +40,6 @@ size_t entry_format(const struct entry *entry, const char *node_id, char ret[CHA
     add_unless_empty(&json, "user", slice_of(entry->user, entry->user_bytes));
     if (entry->client_id != 0) json_raw(&json, ",\"client\":%" PRIu64, entry->client_id);
     add_unless_empty(&json, "from", slice_of_text(entry->from));
-    add_unless_empty(&json, "what", slice_of_text(entry->what));
+    add_unless_empty(&json, "what", slice_of_text(entry->description));
     return json.used_bytes;
 }

@@ -12,7 +12,7 @@ struct entry {
     enum audit_kind kind;
     enum audit_outcome outcome;
     uint32_t user_bytes;
-    char user[64], from[64], what[AUDIT_WHAT_BYTES];
+    char user[64], from[64], description[AUDIT_MESSAGE_BYTES];
 };
 
 /* entry_fill() copies an event, as passed to the module's `audited` hook, into `entry`. Strings

@@ -49,21 +49,21 @@ static int check_audit(const struct config *config, struct error *error)
 /* No setting can be changed at run time, so that an audited client cannot disable auditing. */
 #define CONFIG_VALUES struct audit_config
 /* clang-format off */
-static const struct config_row audit_settings[] = {
-    CONFIG_ROW("audit", "dir", STR, dir, "", 0, 2048,
+static const struct config_def audit_settings[] = {
+    CONFIG_DEF("audit", "dir", STR, dir, "", 0, 2048,
         "The directory for this node's audit log. If it is empty, audit events go only to the "
         "server log."),
-    CONFIG_ROW("audit", "required", BOOL, required, "false", 0, 0,
+    CONFIG_DEF("audit", "required", BOOL, required, "false", 0, 0,
         "If true, a login or an administrative command is refused unless its audit log entry has "
         "been written to disk."),
-    CONFIG_ROW("audit", "key", STR, key, "", 0, 512,
+    CONFIG_DEF("audit", "key", STR, key, "", 0, 512,
         "The secret HMAC key that signs audit log lines, so that they cannot be forged without "
         "it. If it is empty, a plain hash is used. Set key_file instead to read the key from a "
         "file.",
         .secret = true),
-    CONFIG_ROW("audit", "file_max", SIZE, file_max_bytes, "16MiB", 4 * KIB_BYTES, TIB_BYTES,
+    CONFIG_DEF("audit", "file_max", SIZE, file_max_bytes, "16MiB", 4 * KIB_BYTES, TIB_BYTES,
         "The size at which an audit log file is closed and a new one is started."),
-    CONFIG_ROW("audit", "keep", U32, keep, "8", 0, 100000,
+    CONFIG_DEF("audit", "keep", U32, keep, "8", 0, 100000,
         "The number of files to keep for each of the three hash chains of the audit log. 0 keeps "
         "all files."),
     {0},
@@ -76,7 +76,8 @@ static enum chain chain_of(const struct audit_event *event)
 {
     bool is_authenticated = event->session != NULL && event->session->authenticated;
 
-    if (event->outcome == AUDIT_DENIED) return is_authenticated ? CHAIN_CLIENTS : CHAIN_STRANGERS;
+    if (event->outcome == AUDIT_DENIED)
+        return is_authenticated ? CHAIN_CLIENTS : CHAIN_UNAUTHENTICATED;
     if (event->is_ordinary) return CHAIN_CLIENTS;
     return event->kind == AUDIT_LOGIN || event->kind == AUDIT_ACCESS ? CHAIN_CLIENTS
                                                                      : CHAIN_CHANGES;
@@ -94,8 +95,8 @@ static bool auditing_record(struct server *server, const struct audit_event *eve
 static int auditing_open(struct server *server, struct error *error)
 {
     const struct audit_config *config = config_values(server->config, audit_module.options);
-    const struct trail_settings settings = {config->dir, config->key, config->file_max_bytes,
-                                            config->keep};
+    const struct chain_writer_settings settings = {config->dir, config->key, config->file_max_bytes,
+                                                   config->keep};
     char message[96];
 
     if (*config->dir == '\0') return 0;
@@ -108,7 +109,8 @@ static int auditing_open(struct server *server, struct error *error)
 
 static void auditing_close(struct server *server)
 {
-    const struct audit_event stop = {AUDIT_NODE, AUDIT_DONE, .from = "", .what = "node stopping"};
+    const struct audit_event stop = {AUDIT_NODE, AUDIT_DONE, .from = "",
+                                     .message = "node stopping"};
     struct recorder *recorder = auditing_of(server)->recorder;
 
     for (int i = 0; recorder != NULL && i < CHAINS; i++) recorder_add(recorder, i, &stop, false);
@@ -118,32 +120,36 @@ static void auditing_close(struct server *server)
 
 /* ---- statistics ------------------------------------------------------------------------------ */
 
-static void auditing_statistics(struct facts *f)
+static void auditing_statistics(struct statistics_reader *f)
 {
     const struct auditing *state = auditing_of(f->server);
     char anchor[CHAINS * CHAIN_ANCHOR_BYTES];
     struct recorder_status status = {0};
 
     if (state->recorder != NULL) recorder_status(state->recorder, &status);
-    FACT(f, "audit_written", status.n_written,
-         COUNTER("loomcache_audit_written_total", "Number of events written to the audit log."));
+    STATISTIC(
+        f, "audit_written", status.n_written,
+        COUNTER("loomcache_audit_written_total", "Number of events written to the audit log."));
     for (int i = 0; i < 2; i++)
-        FACT(f, i == 0 ? "audit_dropped_full" : "audit_dropped_flood",
-             i == 0 ? status.n_overflowed : status.n_thinned,
-             COUNTER("loomcache_audit_dropped_total",
-                     "Number of events dropped from the audit log because a queue was full or "
-                     "denials exceeded the rate limit."),
-             LABELS("reason", i == 0 ? "full" : "flood"));
-    FACT(f, "audit_refused", status.n_refused,
-         COUNTER("loomcache_audit_refused_total",
-                 "Number of logins and commands refused because audit.required is set and they "
-                 "could not be recorded."));
-    FACT(f, "audit_failing", status.failure.code != 0,
-         GAUGE("loomcache_audit_failing", "1 while the audit log cannot be written, otherwise 0."));
-    if (state->recorder != NULL) facts_line(f, "audit_anchor:%s", recorder_anchor(&status, anchor));
+        STATISTIC(f, i == 0 ? "audit_dropped_full" : "audit_dropped_flood",
+                  i == 0 ? status.n_overflowed : status.n_rate_limited,
+                  COUNTER("loomcache_audit_dropped_total",
+                          "Number of events dropped from the audit log because a queue was full or "
+                          "denials exceeded the rate limit."),
+                  LABELS("reason", i == 0 ? "full" : "flood"));
+    STATISTIC(
+        f, "audit_refused", status.n_refused,
+        COUNTER("loomcache_audit_refused_total",
+                "Number of logins and commands refused because audit.required is set and they "
+                "could not be recorded."));
+    STATISTIC(
+        f, "audit_failing", status.failure.code != 0,
+        GAUGE("loomcache_audit_failing", "1 while the audit log cannot be written, otherwise 0."));
+    if (state->recorder != NULL)
+        statistics_line(f, "audit_anchor:%s", recorder_anchor(&status, anchor));
     if (status.failure.code != 0)
-        facts_problem(f, PROBLEM_WARNING,
-                      "cannot write the audit log: see the server log for the cause");
+        statistics_problem(f, PROBLEM_WARNING,
+                           "cannot write the audit log: see the server log for the cause");
 }
 
 const struct module audit_module = {
@@ -152,11 +158,12 @@ const struct module audit_module = {
     .options =
         &(const struct config_table){audit_settings, .values_bytes = sizeof(struct audit_config),
                                      .check = check_audit},
-    .facts =
-        (const struct fact_source[]){{FACTS_LOOMCACHE, auditing_statistics, .health = true}, {0}},
+    .statistics =
+        (const struct statistics_source[]){
+            {STATISTICS_LOOMCACHE, auditing_statistics, .health = true}, {0}},
     .start = {[MODULE_OPEN] = auditing_open},
     .stop = {[MODULE_CLOSE] = auditing_close},
-    .command_admit = audit_command_admit,
+    .command_audit = audit_command_admit,
     .command_failed = audit_command_failed,
     .audited = auditing_record,
 };

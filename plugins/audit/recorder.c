@@ -23,21 +23,21 @@ struct queue {
     /* A ring buffer. The writer thread owns the entries from n_taken up to n_added. */
     struct entry entries[RECORDER_QUEUE];
     /* For each entry, where to store the result for a waiting thread, or NULL. */
-    enum audit_write_result *verdicts[RECORDER_QUEUE];
+    enum audit_write_result *waiters[RECORDER_QUEUE];
     uint64_t n_added, n_taken;
     /* Number of dropped events that have not been reported in the audit log yet. */
-    uint64_t n_unsaid;
-    uint64_t say_at_ms, retry_at_ms;
+    uint64_t n_unreported;
+    uint64_t report_at_ms, retry_at_ms;
     /* The second (of the monotonic clock) in which the following two counters count denials. */
     uint64_t second;
     uint32_t n_refusals;
     uint8_t n_refusals_from[ADDRESS_SLOTS];
     struct error failure;
-    struct trail trail; /* Only the writer thread uses this member. */
+    struct chain_writer writer; /* Only the writer thread uses this member. */
 };
 
 struct recorder {
-    struct trail_settings settings;
+    struct chain_writer_settings settings;
     const char *node_id;
     int dir_fd; /* The audit directory, locked with flock(). */
     pthread_t thread;
@@ -89,10 +89,10 @@ static bool await_write(struct recorder *r, struct queue *queue, uint64_t slot)
     uint64_t until_ms = monotonic_ms() + RECORDER_WAIT_MS;
     enum audit_write_result result = WRITE_PENDING;
 
-    queue->verdicts[slot] = &result;
+    queue->waiters[slot] = &result;
     queue->retry_at_ms = 0;
     while (result == WRITE_PENDING && wait_until(r, &r->decided, until_ms)) continue;
-    if (result == WRITE_PENDING) queue->verdicts[slot] = NULL;
+    if (result == WRITE_PENDING) queue->waiters[slot] = NULL;
     return result == WRITE_SYNCED;
 }
 
@@ -102,10 +102,10 @@ bool recorder_add(struct recorder *r, enum chain chain, const struct audit_event
     bool is_accepted = false;
 
     pthread_mutex_lock(&r->lock);
-    if (event->outcome == AUDIT_DENIED && is_flood(queue, event->from)) r->status.n_thinned++;
+    if (event->outcome == AUDIT_DENIED && is_flood(queue, event->from)) r->status.n_rate_limited++;
     else if (queue->n_added - queue->n_taken == RECORDER_QUEUE) r->status.n_overflowed++;
     else is_accepted = true;
-    if (is_accepted || queue->n_unsaid++ == 0) pthread_cond_signal(&r->work);
+    if (is_accepted || queue->n_unreported++ == 0) pthread_cond_signal(&r->work);
     if (is_accepted) {
         uint64_t slot = queue->n_added++ % RECORDER_QUEUE;
 
@@ -140,19 +140,21 @@ char *recorder_anchor(const struct recorder_status *status, char ret[CHAINS * CH
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
-static void batch_entry(const struct recorder *r, struct trail *writer, const struct entry *entry)
+static void batch_entry(const struct recorder *r, struct chain_writer *writer,
+                        const struct entry *entry)
 {
     char body[CHAIN_BODY_BYTES];
 
-    trail_add(writer, entry->unix_ms, slice_of(body, entry_format(entry, r->node_id, body)));
+    chain_writer_add(writer, entry->unix_ms, slice_of(body, entry_format(entry, r->node_id, body)));
 }
 
-static void batch_problem(const struct recorder *r, struct trail *writer, const char *message)
+static void batch_problem(const struct recorder *r, struct chain_writer *writer,
+                          const char *message)
 {
     struct entry entry;
 
     entry_fill(&entry,
-               &(struct audit_event){AUDIT_NODE, AUDIT_FAILED, .from = "", .what = message});
+               &(struct audit_event){AUDIT_NODE, AUDIT_FAILED, .from = "", .message = message});
     batch_entry(r, writer, &entry);
 }
 
@@ -161,29 +163,29 @@ static void batch_problem(const struct recorder *r, struct trail *writer, const 
 static int write_entries(const struct recorder *r, struct queue *queue, uint64_t *end,
                          uint64_t n_dropped, bool sync, struct error *error)
 {
-    struct trail *writer = &queue->trail;
+    struct chain_writer *writer = &queue->writer;
     uint64_t at = queue->n_taken;
     char message[64];
-    int rc = trail_begin(writer, error);
+    int rc = chain_writer_begin(writer, error);
 
     if (rc != 0) return rc;
-    if (*writer->finding != '\0') {
+    if (*writer->problem != '\0') {
         LOG_WARN("audit", "audit log problem detected in chain %s: %s", chain_name(writer->chain),
-                 writer->finding);
-        batch_problem(r, writer, writer->finding);
+                 writer->problem);
+        batch_problem(r, writer, writer->problem);
     }
     snprintf(message, sizeof message, "%" PRIu64 " events were dropped", n_dropped);
     if (n_dropped > 0) batch_problem(r, writer, message);
-    while (at < *end && trail_has_room(writer))
+    while (at < *end && chain_writer_has_space(writer))
         batch_entry(r, writer, &queue->entries[at++ % RECORDER_QUEUE]);
     *end = at;
-    return trail_write(writer, sync, error);
+    return chain_writer_write(writer, sync, error);
 }
 
 static void notify_waiters(struct recorder *r, struct queue *queue, uint64_t end, bool is_durable)
 {
     for (uint64_t at = queue->n_taken; at < end; at++) {
-        enum audit_write_result **result = &queue->verdicts[at % RECORDER_QUEUE];
+        enum audit_write_result **result = &queue->waiters[at % RECORDER_QUEUE];
 
         if (*result == NULL) continue;
         **result = is_durable ? WRITE_SYNCED : WRITE_FAILED;
@@ -199,12 +201,12 @@ static bool write_queue(struct recorder *r, enum chain chain)
 {
     struct queue *queue = &r->queues[chain];
     uint64_t end = queue->n_added, now_ms = monotonic_ms();
-    uint64_t n_dropped = now_ms >= queue->say_at_ms || r->stopping ? queue->n_unsaid : 0;
+    uint64_t n_dropped = now_ms >= queue->report_at_ms || r->stopping ? queue->n_unreported : 0;
     bool sync = chain == CHAIN_CHANGES || r->stopping, had_failed = queue->failure.code != 0;
     struct error error = {0};
 
     for (uint64_t at = queue->n_taken; at < end && !sync; at++)
-        sync = queue->verdicts[at % RECORDER_QUEUE] != NULL;
+        sync = queue->waiters[at % RECORDER_QUEUE] != NULL;
     pthread_mutex_unlock(&r->lock);
     int rc = write_entries(r, queue, &end, n_dropped, sync, &error);
 
@@ -219,10 +221,10 @@ static bool write_queue(struct recorder *r, enum chain chain)
     notify_waiters(r, queue, rc == 0 ? end : queue->n_added, rc == 0);
     if (rc != 0) return false;
     r->status.n_written += end - queue->n_taken;
-    r->status.heads[chain] = queue->trail.head;
+    r->status.heads[chain] = queue->writer.head;
     queue->n_taken = end;
-    queue->n_unsaid -= n_dropped;
-    if (n_dropped > 0) queue->say_at_ms = now_ms + RETRY_MS;
+    queue->n_unreported -= n_dropped;
+    if (n_dropped > 0) queue->report_at_ms = now_ms + RETRY_MS;
     return true;
 }
 
@@ -231,8 +233,8 @@ static bool write_queue(struct recorder *r, enum chain chain)
 static uint64_t due_ms(const struct queue *queue)
 {
     if (queue->n_added > queue->n_taken) return queue->retry_at_ms;
-    if (queue->n_unsaid == 0) return UINT64_MAX;
-    return queue->say_at_ms > queue->retry_at_ms ? queue->say_at_ms : queue->retry_at_ms;
+    if (queue->n_unreported == 0) return UINT64_MAX;
+    return queue->report_at_ms > queue->retry_at_ms ? queue->report_at_ms : queue->retry_at_ms;
 }
 
 static void *recorder_main(void *arg)
@@ -260,7 +262,8 @@ static void *recorder_main(void *arg)
 
 /* ---- opening and closing --------------------------------------------------------------------- */
 
-static struct recorder *recorder_new(const struct trail_settings *settings, const char *node_id)
+static struct recorder *recorder_new(const struct chain_writer_settings *settings,
+                                     const char *node_id)
 {
     struct recorder *r = mem_zalloc(MEM_OTHER, sizeof *r);
 
@@ -272,9 +275,9 @@ static struct recorder *recorder_new(const struct trail_settings *settings, cons
     pthread_cond_init(&r->work, NULL);
     pthread_cond_init(&r->decided, NULL);
     for (int i = 0; i < CHAINS; i++) {
-        r->queues[i].trail.settings = &r->settings;
-        r->queues[i].trail.chain = i;
-        r->queues[i].trail.fd = -1;
+        r->queues[i].writer.settings = &r->settings;
+        r->queues[i].writer.chain = i;
+        r->queues[i].writer.fd = -1;
     }
     return r;
 }
@@ -296,10 +299,10 @@ static int lock_dir(struct recorder *r, struct error *error)
     return error_set(error, LOOM_E_IO, "cannot use audit.dir %.300s: %s", dir, strerror(errno));
 }
 
-int recorder_open(const struct trail_settings *settings, const char *node_id, bool is_required,
-                  const char *message, struct recorder **ret, struct error *error)
+int recorder_open(const struct chain_writer_settings *settings, const char *node_id,
+                  bool is_required, const char *message, struct recorder **ret, struct error *error)
 {
-    const struct audit_event start = {AUDIT_NODE, AUDIT_DONE, .from = "", .what = message};
+    const struct audit_event start = {AUDIT_NODE, AUDIT_DONE, .from = "", .message = message};
     struct recorder *r = recorder_new(settings, node_id);
 
     if (r == NULL)
@@ -340,13 +343,13 @@ void recorder_close(struct recorder *r)
     }
     for (int i = 0; i < CHAINS; i++) {
         struct queue *queue = &r->queues[i];
-        uint64_t n_lost = queue->n_added - queue->n_taken + queue->n_unsaid;
+        uint64_t n_lost = queue->n_added - queue->n_taken + queue->n_unreported;
 
         if (r->running && n_lost > 0)
             LOG_ERROR("audit",
                       "audit events lost at shutdown: cannot write %" PRIu64 " events to chain %s",
                       n_lost, chain_name(i));
-        trail_close(&queue->trail);
+        chain_writer_close(&queue->writer);
     }
     if (r->dir_fd >= 0) close(r->dir_fd);
     pthread_cond_destroy(&r->work);

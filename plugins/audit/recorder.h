@@ -13,7 +13,7 @@
 #define PLUGINS_AUDIT_RECORDER_H
 
 #include "core/server/audit.h"
-#include "plugins/audit/trail.h"
+#include "plugins/audit/chain_writer.h"
 
 #define RECORDER_QUEUE 2048u /* Capacity of each chain's queue, in events. */
 #define RECORDER_REFUSALS_MAX 200u
@@ -25,7 +25,7 @@ struct recorder;
 struct recorder_status {
     /* Numbers of events that were written, dropped because a queue was full, and dropped by the
      * rate limit, and number of events for which recorder_add() with `wait` failed. */
-    uint64_t n_written, n_overflowed, n_thinned, n_refused;
+    uint64_t n_written, n_overflowed, n_rate_limited, n_refused;
     struct chain_head heads[CHAINS];
     /* The first current write error. Its code is 0 if the last write to every chain succeeded. */
     struct error failure;
@@ -35,8 +35,9 @@ struct recorder_status {
  * to each chain. A failure of that write is an error only if is_required is true. The recorder
  * borrows node_id and the strings in `settings`.
  * Errors: LOOM_E_IO, LOOM_E_BUSY if another node uses the directory, or LOOM_E_NOMEM. */
-int recorder_open(const struct trail_settings *settings, const char *node_id, bool is_required,
-                  const char *start_message, struct recorder **ret, struct error *error);
+int recorder_open(const struct chain_writer_settings *settings, const char *node_id,
+                  bool is_required, const char *start_message, struct recorder **ret,
+                  struct error *error);
 /* recorder_close() tries to write the queued events, logs the final anchors (chain.h) and frees the
  * recorder. It accepts NULL. */
 void recorder_close(struct recorder *recorder);

@@ -15,12 +15,12 @@
 #ifndef PLUGINS_CLUSTER_CLUSTERING_H
 #define PLUGINS_CLUSTER_CLUSTERING_H
 
-#include "core/server/cmd_rows.h"
+#include "core/server/cmd_defs.h"
 #include "core/server/host_services.h"
 #include "core/server/module.h"
 #include "core/server/server.h"
+#include "plugins/cluster/bus.h"
 #include "plugins/cluster/copies.h"
-#include "plugins/cluster/mesh.h"
 #include "plugins/cluster/peers.h"
 #include "plugins/cluster/topology.h"
 
@@ -31,12 +31,12 @@ struct discovery {
     bool is_new; /* True until the plugin has delivered its first list of peers. */
 };
 
-struct clustering {    /* The state of the cluster module. */
-    struct mesh *mesh; /* The cluster bus, or NULL on a standalone node. */
+struct clustering {  /* The state of the cluster module. */
+    struct bus *bus; /* The cluster bus, or NULL on a standalone node. */
     /* The old and the new plugin run side by side during a swap. */
     struct discovery discoveries[2];
     /* The instance that supplies the peers, or NULL if none has started. */
-    struct discovery *in_charge;
+    struct discovery *active;
     struct peers peers;
     /* Hash of the warnings logged for the last list of peers, used to suppress repeats. */
     uint64_t warnings_hash;
@@ -49,8 +49,8 @@ struct clustering {    /* The state of the cluster module. */
 
 extern const struct module cluster_module;
 extern const struct broadcast_ops clustering_broadcast;
-extern const struct fact_source cluster_facts[];
-extern const struct command command_rows_cluster[], command_rows_sentinel[], command_rows_wait[];
+extern const struct statistics_source cluster_statistics[];
+extern const struct command command_defs_cluster[], command_defs_sentinel[], command_defs_wait[];
 
 static inline struct clustering *clustering_of(const struct server *server)
 {
@@ -71,14 +71,14 @@ void sentinel_tick(struct server *server, uint64_t every_ms);
 
 /* ---- shared by CLUSTER, LOOM.CLUSTER and SENTINEL -------------------------------------------- */
 
-extern const struct command cmd_rows_loom_cluster[];
+extern const struct command loom_cluster_subcommands[];
 
 /* require_cluster() returns true in a cluster. On a standalone node it replies with an error and
  * returns false. */
 bool require_cluster(struct call *call);
 /* topology_for_call() returns a new topology, which the caller frees. On a standalone node, or if
  * memory is exhausted, it replies with an error and returns NULL. */
-struct topology *topology_asked(struct call *call);
+struct topology *topology_for_call(struct call *call);
 /* reply_topology() replies with the topology as formatted by `form`, or with an error as in
  * topology_for_call(). */
 void reply_topology(struct call *call, void (*form)(const struct topology *t, struct reply *reply));

@@ -16,7 +16,7 @@ bool require_cluster(struct call *call)
     return false;
 }
 
-struct topology *topology_asked(struct call *call)
+struct topology *topology_for_call(struct call *call)
 {
     struct topology *t;
 
@@ -28,7 +28,7 @@ struct topology *topology_asked(struct call *call)
 
 void reply_topology(struct call *call, void (*form)(const struct topology *t, struct reply *reply))
 {
-    struct topology *t = topology_asked(call);
+    struct topology *t = topology_for_call(call);
 
     if (t != NULL) form(t, call->reply);
     topology_free(t);
@@ -36,7 +36,7 @@ void reply_topology(struct call *call, void (*form)(const struct topology *t, st
 
 static void reply_lines(struct call *call, void (*form)(const struct topology *t, struct text *out))
 {
-    struct topology *t = topology_asked(call);
+    struct topology *t = topology_for_call(call);
     struct text text = {0};
 
     if (t == NULL) return;
@@ -88,7 +88,7 @@ static void reply_replicas(struct call *call, const struct topology *t,
 
 static void run_replicas(struct call *call)
 {
-    struct topology *t = topology_asked(call);
+    struct topology *t = topology_for_call(call);
     const struct cluster_node *node = t != NULL ? node_from_argument(call, t) : NULL;
 
     if (node != NULL && topology_master(t, node) != NULL)
@@ -105,7 +105,7 @@ static void run_links(struct call *call) { reply_topology(call, topology_reply_l
 /* run_myid() implements CLUSTER MYID and MYSHARDID. The id of a shard is the id of its master. */
 static void run_myid(struct call *call)
 {
-    struct topology *t = topology_asked(call);
+    struct topology *t = topology_for_call(call);
     const struct cluster_node *self = t != NULL ? topology_self(t) : NULL, *master = NULL;
 
     if (self != NULL && slice_is(call->argv[1], "myshardid")) master = topology_master(t, self);
@@ -116,7 +116,7 @@ static void run_myid(struct call *call)
 
 static void run_failure_reports(struct call *call)
 {
-    struct topology *t = topology_asked(call);
+    struct topology *t = topology_for_call(call);
 
     if (t != NULL && node_from_argument(call, t) != NULL) reply_int(call->reply, 0);
     topology_free(t);
@@ -253,12 +253,12 @@ static void run_asking(struct call *call)
 /* ---- the table ----------------------------------------------------------------------------- */
 
 #define SUBCOMMAND(name, run, arity, since, syntax, ...)                                           \
-    CMD_ROW("cluster|" name, run, arity, COMMAND_LOADING, "cluster", since, syntax, __VA_ARGS__)
+    CMD_DEF("cluster|" name, run, arity, COMMAND_LOADING, "cluster", since, syntax, __VA_ARGS__)
 #define REFUSED(name, since)                                                                       \
-    CMD_ROW("cluster|" name, run_unsupported, -2, COMMAND_ADMIN, "cluster", since,                 \
+    CMD_DEF("cluster|" name, run_unsupported, -2, COMMAND_ADMIN, "cluster", since,                 \
             "[argument ...]", "Not supported. Use loomctl cluster to manage the cluster.")
 
-static const struct command cmd_rows_cluster[] = {
+static const struct command cluster_subcommands[] = {
     SUBCOMMAND("info", run_info, 2, "3.0.0", "",
                "Returns the state of the cluster as name:value lines."),
     SUBCOMMAND("myid", run_myid, 2, "3.0.0", "", "Returns the id of this node."),
@@ -274,9 +274,9 @@ static const struct command cmd_rows_cluster[] = {
                .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
     SUBCOMMAND("links", run_links, 2, "7.0.0", "", "Lists the connections to other nodes."),
     SUBCOMMAND("keyslot", run_keyslot, 3, "3.0.0", "key", "Returns the hash slot of a key."),
-    CMD_ROW("cluster|countkeysinslot", run_count_keys, 3, COMMAND_OWN_LOCKS, "cluster", "3.0.0",
+    CMD_DEF("cluster|countkeysinslot", run_count_keys, 3, COMMAND_OWN_LOCKS, "cluster", "3.0.0",
             "slot", "Counts the local keys in a slot by scanning its partition."),
-    CMD_ROW("cluster|getkeysinslot", run_get_keys, 4, COMMAND_OWN_LOCKS, "cluster", "3.0.0",
+    CMD_DEF("cluster|getkeysinslot", run_get_keys, 4, COMMAND_OWN_LOCKS, "cluster", "3.0.0",
             "slot count", "Lists the local keys in a slot by scanning its partition."),
     SUBCOMMAND("count-failure-reports", run_failure_reports, 3, "3.0.0", "node-id",
                "Always returns 0, because nodes do not exchange failure reports.",
@@ -301,26 +301,26 @@ static const struct command cmd_rows_cluster[] = {
 
 #define FAST (COMMAND_FAST | COMMAND_LOADING)
 
-const struct command command_rows_cluster[] = {
-    CMD_CONTAINER("cluster", cmd_rows_cluster, "cluster", "3.0.0",
+const struct command command_defs_cluster[] = {
+    CMD_CONTAINER("cluster", cluster_subcommands, "cluster", "3.0.0",
                   "A container for Redis Cluster commands."),
-    CMD_CONTAINER("loom.cluster", cmd_rows_loom_cluster, "cluster", "1.0.0",
+    CMD_CONTAINER("loom.cluster", loom_cluster_subcommands, "cluster", "1.0.0",
                   "A container for the administration commands that loomctl cluster uses."),
-    CMD_ROW("readonly", run_readonly, 1, FAST, "cluster", "3.0.0", "",
+    CMD_DEF("readonly", run_readonly, 1, FAST, "cluster", "3.0.0", "",
             "Allows followers to serve this connection's reads, possibly with stale data.",
             .acl.categories = LOOM_CATEGORY_CONNECTION),
-    CMD_ROW("readwrite", run_readwrite, 1, FAST, "cluster", "3.0.0", "",
+    CMD_DEF("readwrite", run_readwrite, 1, FAST, "cluster", "3.0.0", "",
             "Disables READONLY mode for this connection.",
             .acl.categories = LOOM_CATEGORY_CONNECTION),
-    CMD_ROW("asking", run_asking, 1, FAST, "cluster", "3.0.0", "",
+    CMD_DEF("asking", run_asking, 1, FAST, "cluster", "3.0.0", "",
             "Has no effect, because slots are not migrated key by key.",
             .acl.categories = LOOM_CATEGORY_CONNECTION),
-    CMD_ROW("role", run_role, 1, FAST, "server", "2.8.12", "",
+    CMD_DEF("role", run_role, 1, FAST, "server", "2.8.12", "",
             "Returns the replication role of this node, with its master or replicas.",
             .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
-    CMD_ROW("replicaof", run_replicaof, 3, COMMAND_ADMIN, "server", "5.0.0", "<host port | NO ONE>",
+    CMD_DEF("replicaof", run_replicaof, 3, COMMAND_ADMIN, "server", "5.0.0", "<host port | NO ONE>",
             "Accepts only NO ONE, which has no effect."),
-    CMD_ROW("slaveof", run_replicaof, 3, COMMAND_ADMIN, "server", "1.0.0", "<host port | NO ONE>",
+    CMD_DEF("slaveof", run_replicaof, 3, COMMAND_ADMIN, "server", "1.0.0", "<host port | NO ONE>",
             "An alias of REPLICAOF."),
     CMD_END,
 };

@@ -94,7 +94,7 @@ static void write_installs(struct cluster *cluster, const struct topology *t, st
 
         text_add(out, "snapshot transfer of group %u %s %s: %s, %" PRIu64 " %% of %.1f MiB\n",
                  all[i].group, all[i].sending ? "to" : "from", name_of(t, all[i].peer),
-                 all[i].doing, percent, (double)all[i].all_bytes / (1 << 20));
+                 all[i].phase, percent, (double)all[i].all_bytes / (1 << 20));
     }
 }
 
@@ -111,7 +111,8 @@ static void write_progress(struct cluster *cluster, const struct topology *t, st
         text_add(out, "%u %s\n", now.n_leaving,
                  now.n_leaving > 1 ? "nodes are leaving" : "node is leaving");
     if (now.n_moving > 0) text_add(out, "groups changing their members: %u\n", now.n_moving);
-    if (now.n_away > 0) text_add(out, "groups not led by their preferred leader: %u\n", now.n_away);
+    if (now.n_off_preferred_leader > 0)
+        text_add(out, "groups not led by their preferred leader: %u\n", now.n_off_preferred_leader);
     if (now.n_unknown > 0)
         text_add(out, "groups without a recent status report: %u\n", now.n_unknown);
     write_installs(cluster, t, out);
@@ -119,7 +120,7 @@ static void write_progress(struct cluster *cluster, const struct topology *t, st
 
 static void run_status(struct call *call)
 {
-    struct topology *t = topology_asked(call);
+    struct topology *t = topology_for_call(call);
     struct reply *reply = call->reply;
     struct text progress = {0};
 
@@ -151,7 +152,7 @@ static void run_status(struct call *call)
      * "groups". */
     reply_text(reply, "registry");
     reply_array(reply, 1);
-    reply_group(t, &t->registry, reply);
+    reply_group(t, &t->membership_group, reply);
     topology_free(t);
 }
 
@@ -203,18 +204,18 @@ static void diagnose_nodes(struct findings *f, const struct topology *t)
 }
 
 /* The number of groups that have one kind of problem, and the first such group. */
-struct trouble {
+struct group_problem {
     uint32_t n, first;
 };
 
-static void count_problem(struct trouble *problem, uint32_t group)
+static void count_problem(struct group_problem *problem, uint32_t group)
 {
     if (problem->n++ == 0) problem->first = group;
 }
 
 static void diagnose_groups(struct findings *f, const struct topology *t)
 {
-    struct trouble no_leader = {0}, bare_majority = {0}, two_voters = {0};
+    struct group_problem no_leader = {0}, bare_majority = {0}, two_voters = {0};
 
     for (uint32_t k = 0; k < t->n_groups; k++) {
         const struct cluster_group *g = &t->groups[k];
@@ -308,7 +309,7 @@ static void run_check(struct call *call)
 
 static void run_doctor(struct call *call)
 {
-    struct topology *t = topology_asked(call);
+    struct topology *t = topology_for_call(call);
     struct findings f = {.reply = call->reply};
     struct check_view checks;
 
@@ -365,7 +366,7 @@ static void run_remove(struct call *call)
  * Otherwise it replies with an error that lists the voters. */
 static bool may_lead(struct call *call, uint32_t group, const char *name)
 {
-    struct topology *t = topology_asked(call);
+    struct topology *t = topology_for_call(call);
     struct text members = {0};
     bool may = t != NULL && (group >= t->n_groups || t->groups[group].n_voters == 0);
 
@@ -433,7 +434,7 @@ static void run_drain(struct call *call)
 static void run_scrub(struct call *call)
 {
     if (!require_cluster(call)) return;
-    check_ask_scrub(server_of(call)->cluster);
+    check_request_scrub(server_of(call)->cluster);
     reply_ok(call->reply);
 }
 
@@ -442,7 +443,7 @@ static void run_reinstall(struct call *call)
     char name[CLUSTER_NAME_BYTES];
     struct error error = {0};
     int64_t group;
-    struct topology *t = parse_group(call, &group) ? topology_asked(call) : NULL;
+    struct topology *t = parse_group(call, &group) ? topology_for_call(call) : NULL;
     int rc;
 
     if (t == NULL) return;
@@ -451,7 +452,8 @@ static void run_reinstall(struct call *call)
     if (source == NULL)
         rc = error_set(&error, LOOM_E_INVALID, "unknown node: no cluster member is named '%s'",
                        name);
-    else rc = check_ask_reinstall(server_of(call)->cluster, (uint32_t)group, source->id, &error);
+    else
+        rc = check_request_reinstall(server_of(call)->cluster, (uint32_t)group, source->id, &error);
     reply_outcome(call, rc, &error);
     topology_free(t);
 }
@@ -478,10 +480,10 @@ static void run_recover(struct call *call)
 /* ---- the table ----------------------------------------------------------------------------- */
 
 #define SUBCOMMAND(name, run, arity, syntax, summary)                                              \
-    CMD_ROW("loom.cluster|" name, run, arity, COMMAND_ADMIN | COMMAND_LOADING | COMMAND_NO_MULTI,  \
+    CMD_DEF("loom.cluster|" name, run, arity, COMMAND_ADMIN | COMMAND_LOADING | COMMAND_NO_MULTI,  \
             "cluster", "1.0.0", syntax, summary)
 
-const struct command cmd_rows_loom_cluster[] = {
+const struct command loom_cluster_subcommands[] = {
     SUBCOMMAND("status", run_status, 2, "",
                "Returns the nodes, the groups and the changes in progress."),
     SUBCOMMAND("members", run_members, 2, "", "Returns the details of each node."),

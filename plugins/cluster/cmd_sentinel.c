@@ -12,7 +12,7 @@
 #include "plugins/cluster/options.h"
 
 /* The data from which one SENTINEL command is answered. */
-struct watch_view {
+struct sentinel_view {
     struct reply *reply;
     const char *name;
     const struct topology *t;
@@ -46,18 +46,18 @@ static void describe_self(const struct call *call, struct cluster_node *ret)
 
 /* reply_with_view() builds the view and calls `form` to write the reply. If argument 2 is present,
  * it must be the name of the master. */
-static void reply_with_view(struct call *call, void (*form)(const struct watch_view *v))
+static void reply_with_view(struct call *call, void (*form)(const struct sentinel_view *v))
 {
     struct server *server = server_of(call);
-    struct watch_view v = {call->reply, sentinel_name(server), .t = &topology_empty};
+    struct sentinel_view v = {call->reply, sentinel_name(server), .t = &topology_empty};
 
     METRIC_SET(clustering_of(server)->has_sentinel_clients, true);
     if (server->cluster == NULL) {
         describe_self(call, &v.itself);
         v.master = &v.itself;
     } else {
-        if ((v.t = v.own = topology_asked(call)) == NULL) return;
-        v.master = topology_node(v.t, v.t->asked[0]);
+        if ((v.t = v.own = topology_for_call(call)) == NULL) return;
+        v.master = topology_node(v.t, v.t->serving[0]);
     }
     if (v.master != NULL && (call->argc < 3 || slice_equal_text(call->argv[2], v.name))) form(&v);
     else if (call->argc < 3) reply_array(call->reply, 0);
@@ -92,12 +92,12 @@ static void reply_instance(struct reply *reply, const struct cluster_node *node,
     reply_pair_text(reply, "flags", flags);
 }
 
-static uint64_t view_quorum(const struct watch_view *v)
+static uint64_t view_quorum(const struct sentinel_view *v)
 {
     return v->own != NULL ? v->t->groups[0].n_voters / 2 + 1 : 1;
 }
 
-static void form_master(const struct watch_view *v)
+static void form_master(const struct sentinel_view *v)
 {
     uint64_t n_replicas = 0;
 
@@ -111,20 +111,20 @@ static void form_master(const struct watch_view *v)
     reply_number(v->reply, "quorum", view_quorum(v));
 }
 
-static void form_masters(const struct watch_view *v)
+static void form_masters(const struct sentinel_view *v)
 {
     reply_array(v->reply, 1);
     form_master(v);
 }
 
-static void form_address(const struct watch_view *v)
+static void form_address(const struct sentinel_view *v)
 {
     reply_array(v->reply, 2);
     reply_text(v->reply, v->master->host);
     reply_bulk_int(v->reply, v->master->client_port);
 }
 
-static void form_replicas(const struct watch_view *v)
+static void form_replicas(const struct sentinel_view *v)
 {
     size_t header = reply_later(v->reply), n = 0;
     char name[CLUSTER_NAME_BYTES + 8];
@@ -144,7 +144,7 @@ static void form_replicas(const struct watch_view *v)
     reply_array_at(v->reply, header, n);
 }
 
-static void form_sentinels(const struct watch_view *v)
+static void form_sentinels(const struct sentinel_view *v)
 {
     size_t header = reply_later(v->reply), n = 0;
 
@@ -157,7 +157,7 @@ static void form_sentinels(const struct watch_view *v)
     reply_array_at(v->reply, header, n);
 }
 
-static void form_quorum(const struct watch_view *v)
+static void form_quorum(const struct sentinel_view *v)
 {
     if (v->own == NULL || v->t->view.quorum)
         reply_simple(v->reply, "OK Quorum and failover authorization can be reached");
@@ -190,7 +190,7 @@ void sentinel_tick(struct server *server, uint64_t every_ms)
         snprintf(text, sizeof text, "%s %s %s", sentinel_name(server), own->master_address,
                  address);
         if (own->master_id != 0 && METRIC_READ(own->has_sentinel_clients))
-            MODULES_TELL(announced, server, "+switch-master", text);
+            MODULES_NOTIFY(announced, server, "+switch-master", text);
         own->master_id = leader->id;
         memcpy(own->master_address, address, sizeof address);
     }
@@ -198,7 +198,7 @@ void sentinel_tick(struct server *server, uint64_t every_ms)
 }
 
 #define SUBCOMMAND(name, run, arity, syntax, summary)                                              \
-    CMD_ROW("sentinel|" name, run, arity, COMMAND_LOADING, "sentinel", "2.8.4", syntax, summary)
+    CMD_DEF("sentinel|" name, run, arity, COMMAND_LOADING, "sentinel", "2.8.4", syntax, summary)
 
 static const struct command sentinel_subcommands[] = {
     SUBCOMMAND("ckquorum", run_ckquorum, 3, "master-name",
@@ -221,7 +221,7 @@ static const struct command sentinel_subcommands[] = {
     CMD_END,
 };
 
-const struct command command_rows_sentinel[] = {
+const struct command command_defs_sentinel[] = {
     CMD_CONTAINER(
         "sentinel", sentinel_subcommands, "sentinel", "2.8.4",
         "A container for Redis Sentinel commands. The master is named by cluster.sentinel_name."),

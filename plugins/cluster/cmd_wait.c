@@ -5,7 +5,7 @@
 #include "core/base/mem.h"
 #include "core/server/conn_requests.h"
 #include "plugins/cluster/clustering.h"
-#include "plugins/wal/durable.h"
+#include "plugins/wal/wal_plugin.h"
 
 #define POLL_MAX_MS 100u
 
@@ -13,7 +13,7 @@
 struct waiting {
     uv_timer_t timer;
     struct loop *loop;
-    struct promise *request;
+    struct pending_reply *request;
     uint64_t n_wanted; /* Required number of copies, including the master's. */
     uint64_t round;    /* Polling round (copies.h), or a WAL position on a standalone node. */
     uint64_t began_ms, timeout_ms;
@@ -26,7 +26,7 @@ static uint32_t waiting_count(const struct waiting *w)
 
     if (server->cluster != NULL) return copies_count(server, w->round, w->on_disk);
     if (!w->on_disk || server->replica == NULL) return !w->on_disk;
-    return durable_sync(server) == LOG_SYNC_ALWAYS ||
+    return wal_sync_policy(server) == WAL_SYNC_ALWAYS ||
            (w->round != 0 && replica_is_synced(server->replica, w->round));
 }
 
@@ -53,7 +53,7 @@ static void on_waiting_poll(uv_timer_t *timer)
 
     if (n < w->n_wanted && w->request->owner != NULL && !METRIC_READ(server->stopping) &&
         (w->timeout_ms == 0 || waited_ms < w->timeout_ms)) {
-        if (server->cluster != NULL) copies_ask(server);
+        if (server->cluster != NULL) copies_poll(server);
         uv_timer_start(timer, on_waiting_poll, next_ms < POLL_MAX_MS ? next_ms : POLL_MAX_MS, 0);
         return;
     }
@@ -121,11 +121,11 @@ static void run_waitaof(struct call *call)
     }
 }
 
-const struct command command_rows_wait[] = {
-    CMD_ROW("wait", run_wait, 3, 0, "server", "3.0.0", "numreplicas timeout",
+const struct command command_defs_wait[] = {
+    CMD_DEF("wait", run_wait, 3, 0, "server", "3.0.0", "numreplicas timeout",
             "Waits until the given number of replicas have all acknowledged writes.",
             .acl.categories = LOOM_CATEGORY_CONNECTION | LOOM_CATEGORY_BLOCKING),
-    CMD_ROW(
+    CMD_DEF(
         "waitaof", run_waitaof, 4, 0, "server", "7.2.0", "numlocal numreplicas timeout",
         "Waits until all acknowledged writes are synced to disk, regardless of persistence.sync.",
         .acl.categories = LOOM_CATEGORY_CONNECTION | LOOM_CATEGORY_BLOCKING),

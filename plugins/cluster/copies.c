@@ -3,7 +3,7 @@
 
 #include "core/base/pack.h"
 #include "plugins/cluster/clustering.h"
-#include "plugins/wal/durable.h"
+#include "plugins/wal/wal_plugin.h"
 
 enum { COPIES_QUERY = 1, COPIES_REPLY };
 
@@ -19,19 +19,19 @@ static struct copies_node *copies_node(struct copies *all, uint64_t id)
     struct copies_node *slot = all->nodes;
 
     for (size_t i = 0; i <= CLUSTER_NODES_MAX && slot->id != id; i++)
-        if (all->nodes[i].id == id || all->nodes[i].heard_ms < slot->heard_ms)
+        if (all->nodes[i].id == id || all->nodes[i].last_seen_ms < slot->last_seen_ms)
             slot = &all->nodes[i];
     if (slot->id != id) *slot = (struct copies_node){.id = id};
-    slot->heard_ms = clock_boot_ms();
+    slot->last_seen_ms = clock_boot_ms();
     return slot;
 }
 
 /* progress_step() advances this node's work on the rounds of one querying node. It handles one
  * round at a time and then skips to the newest round requested. */
-static void progress_step(struct server *server, struct copies_asker *progress, uint64_t run,
+static void progress_step(struct server *server, struct copies_progress *progress, uint64_t run,
                           uint64_t round)
 {
-    if (progress->run != run) *progress = (struct copies_asker){.run = run};
+    if (progress->run != run) *progress = (struct copies_progress){.run = run};
     if (progress->running > progress->applied &&
         cluster_barrier_reached(server->cluster, progress->barrier)) {
         progress->applied = progress->running;
@@ -70,7 +70,7 @@ uint64_t copies_begin(struct server *server)
     return round;
 }
 
-void copies_ask(struct server *server)
+void copies_poll(struct server *server)
 {
     struct copies *all = copies_of(server);
     uint64_t now_ms = clock_boot_ms();
@@ -78,20 +78,20 @@ void copies_ask(struct server *server)
 
     pthread_mutex_lock(&all->lock);
     /* Poll at most once per millisecond, however many clients are waiting. */
-    if (now_ms > all->asked_ms) {
+    if (now_ms > all->polled_ms) {
         struct copies_node *self = copies_node(all, cluster_self(server->cluster));
         const struct pack p = copies_pack(server, at, COPIES_QUERY, all->run, all->round);
 
-        all->asked_ms = now_ms;
-        progress_step(server, &self->asker, all->run, all->round);
-        self->applied = self->asker.applied;
-        self->synced = self->asker.synced;
+        all->polled_ms = now_ms;
+        progress_step(server, &self->progress, all->run, all->round);
+        self->applied = self->progress.applied;
+        self->synced = self->progress.synced;
         cluster_broadcast(server->cluster, BROADCAST_WAIT, (struct slice[]){packed(&p)}, 1);
     }
     pthread_mutex_unlock(&all->lock);
 }
 
-int copies_heard(void *arg, struct slice payload)
+int copies_receive(void *arg, struct slice payload)
 {
     struct server *server = arg;
     struct copies *all = copies_of(server);
@@ -106,10 +106,10 @@ int copies_heard(void *arg, struct slice payload)
     struct copies_node *node = copies_node(all, id);
 
     if (kind == COPIES_QUERY) {
-        progress_step(server, &node->asker, run, round);
-        struct pack p = copies_pack(server, at, COPIES_REPLY, run, node->asker.applied);
+        progress_step(server, &node->progress, run, round);
+        struct pack p = copies_pack(server, at, COPIES_REPLY, run, node->progress.applied);
 
-        pack_u64(&p, node->asker.synced);
+        pack_u64(&p, node->progress.synced);
         cluster_send(server->cluster, id, BROADCAST_WAIT, (struct slice[]){packed(&p)}, 1);
     } else if (kind == COPIES_REPLY && run == all->run) {
         node->applied = round;
@@ -135,7 +135,7 @@ static uint32_t voters_count(struct copies *all, const struct cluster_group *gro
 
 uint32_t copies_count(struct server *server, uint64_t round, bool on_disk)
 {
-    bool majority_has = !on_disk || durable_sync(server) == LOG_SYNC_ALWAYS;
+    bool majority_has = !on_disk || wal_sync_policy(server) == WAL_SYNC_ALWAYS;
     struct cluster_group group = {0};
     uint32_t fewest = UINT32_MAX;
 

@@ -21,14 +21,14 @@ struct server;
 struct copies { /* A zeroed struct is ready for use. */
     pthread_mutex_t lock;
     uint64_t run, round; /* Random id of this run of the process, and its latest round. */
-    uint64_t asked_ms;
+    uint64_t polled_ms;
     struct copies_node {
-        uint64_t id, heard_ms;
+        uint64_t id, last_seen_ms;
         /* The latest rounds of this node that the other node has applied and synced. */
         uint64_t applied, synced;
-        struct copies_asker { /* The progress of this node on the rounds of the other node. */
+        struct copies_progress { /* The progress of this node on the rounds of the other node. */
             uint64_t run, running, barrier, position, applied, synced;
-        } asker;
+        } progress;
     } nodes[CLUSTER_NODES_MAX + 1];
 };
 
@@ -38,8 +38,8 @@ uint64_t copies_begin(struct server *server);
  * has the fewest. With round 0 it returns the number that acknowledgment alone guarantees. It takes
  * group locks. copies_poll() queries all nodes to advance the current round. */
 uint32_t copies_count(struct server *server, uint64_t round, bool on_disk);
-void copies_ask(struct server *server);
+void copies_poll(struct server *server);
 /* copies_receive() handles a BROADCAST_WAIT message. `arg` is the server. */
-int copies_heard(void *arg, struct slice payload);
+int copies_receive(void *arg, struct slice payload);
 
 #endif

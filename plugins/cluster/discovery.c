@@ -9,21 +9,21 @@
 #include "core/plugin/slow.h"
 #include "core/server/plugins.h"
 #include "plugins/cluster/clustering.h"
-#include "plugins/wal/replica/transport/vetted.h"
+#include "plugins/wal/replica/transport/peer_check.h"
 
-_Static_assert(PEERS_MAX <= VETTED_MAX, "every discovered peer must be validated");
+_Static_assert(PEERS_MAX <= PEER_CHECK_MAX, "every discovered peer must be validated");
 
-struct vetting {
-    struct vetted_peer peers[PEERS_MAX];
+struct discovery_check {
+    struct peer_check_input peers[PEERS_MAX];
     uint16_t cluster_ports[PEERS_MAX];
-    struct vetted verdicts[PEERS_MAX];
+    struct peer_check_result results[PEERS_MAX];
     struct cluster_target targets[PEERS_MAX];
 };
 
 /* choose_targets() validates the discovered peers, stores the usable peers in v->targets and
  * returns their number. It logs the problems with the others, unless they are the same as for the
  * previous list. */
-static size_t choose_targets(struct clustering *c, struct vetting *v, const char *self)
+static size_t choose_targets(struct clustering *c, struct discovery_check *v, const char *self)
 {
     size_t n = 0, n_targets = 0;
 
@@ -32,21 +32,21 @@ static size_t choose_targets(struct clustering *c, struct vetting *v, const char
 
         v->cluster_ports[n] = peer->cluster_port;
         if (strlen(peer->name) < CLUSTER_NAME_BYTES && strlen(peer->host) < CLUSTER_NAME_BYTES)
-            v->peers[n++] = (struct vetted_peer){peer->name, peer->host, peer->port};
+            v->peers[n++] = (struct peer_check_input){peer->name, peer->host, peer->port};
     }
-    vetted_check(v->peers, n, self, v->verdicts);
+    peer_check_all(v->peers, n, self, v->results);
     uint64_t hash = c->peers.n - n;
 
     for (size_t i = 0; i < n; i++)
-        hash = hash_key(v->verdicts[i].text, strlen(v->verdicts[i].text), 0, hash);
+        hash = hash_key(v->results[i].text, strlen(v->results[i].text), 0, hash);
     bool warn = hash != c->warnings_hash;
 
     c->warnings_hash = hash;
     for (size_t i = 0; i < n; i++) {
-        const struct vetted_peer *peer = &v->peers[i];
+        const struct peer_check_input *peer = &v->peers[i];
 
-        if (warn && *v->verdicts[i].text) LOG_WARN("cluster", "discovery: %s", v->verdicts[i].text);
-        if (!vetted_is_used(v->verdicts[i].verdict)) continue;
+        if (warn && *v->results[i].text) LOG_WARN("cluster", "discovery: %s", v->results[i].text);
+        if (!peer_check_is_usable(v->results[i].status)) continue;
         if (v->cluster_ports[i] != 0 || peer->port <= UINT16_MAX - CLUSTER_PORT_OFFSET) {
             struct cluster_target *target = &v->targets[n_targets++];
 
@@ -70,8 +70,8 @@ static size_t choose_targets(struct clustering *c, struct vetting *v, const char
 
 static int update_bus_targets(struct clustering *c, const char *self)
 {
-    struct vetting *v = mem_zalloc(MEM_OTHER, sizeof *v);
-    int rc = v ? mesh_discovered(c->mesh, v->targets, choose_targets(c, v, self)) : LOOM_E_NOMEM;
+    struct discovery_check *v = mem_zalloc(MEM_OTHER, sizeof *v);
+    int rc = v ? bus_discovered(c->bus, v->targets, choose_targets(c, v, self)) : LOOM_E_NOMEM;
 
     mem_free(MEM_OTHER, v);
     return rc;
@@ -83,14 +83,14 @@ static void on_peers_found(void *to, const struct loom_peer *all, size_t n)
     struct server *server = from->services.server;
     struct clustering *c = clustering_of(server);
 
-    if (from != c->in_charge && !from->is_new) return;
-    if (from->is_new && c->in_charge != NULL) METRIC_SET(server->plugins_changed, true);
+    if (from != c->active && !from->is_new) return;
+    if (from->is_new && c->active != NULL) METRIC_SET(server->plugins_changed, true);
     /* The old instance is closed later by discovery_swap(), not from within this callback. */
     from->is_new = false;
-    c->in_charge = from;
+    c->active = from;
     int rc = peers_set(&c->peers, all, n);
 
-    if (rc == 0 && c->mesh != NULL) rc = update_bus_targets(c, server->config->node.id);
+    if (rc == 0 && c->bus != NULL) rc = update_bus_targets(c, server->config->node.id);
     if (rc != 0)
         LOG_WARN(
             "discovery",
@@ -114,7 +114,7 @@ static int start_discovery(struct server *server, struct discovery *d, const str
                            struct error *error)
 {
     const struct loom_discovery_ops *ops = plugin->ops;
-    struct discovery *before = clustering_of(server)->in_charge;
+    struct discovery *before = clustering_of(server)->active;
     int rc = host_services_open(&d->services, server, plugin, error);
 
     if (rc != 0) return rc;
@@ -122,7 +122,7 @@ static int start_discovery(struct server *server, struct discovery *d, const str
     d->is_new = true;
     SLOW_CALL(rc = ops->init(d->services.instance->self, &d->services.instance->host, &d->sink));
     if (rc == 0) return 0;
-    clustering_of(server)->in_charge = before;
+    clustering_of(server)->active = before;
     return host_services_failed(&d->services, rc, error);
 }
 
@@ -132,14 +132,14 @@ int discovery_open(struct server *server, struct error *error)
     struct clustering *c = clustering_of(server);
     int rc = plugin != NULL ? start_discovery(server, &c->discoveries[0], plugin, error) : 0;
 
-    if (plugin != NULL && rc == 0) c->in_charge = &c->discoveries[0];
+    if (plugin != NULL && rc == 0) c->active = &c->discoveries[0];
     return rc;
 }
 
 void discovery_swap(struct server *server)
 {
     struct clustering *c = clustering_of(server);
-    struct discovery *old = c->in_charge;
+    struct discovery *old = c->active;
     struct error error;
 
     if (old == NULL) return;
@@ -160,7 +160,7 @@ void discovery_swap(struct server *server)
     if (start_discovery(server, other, wanted, &error) == 0) return;
     /* Accept the current settings as applied, or the swap would be retried forever. */
     old->services.digest = host_services_digest(&old->services);
-    plugins_take_back(server, "discovery.plugin", plugin_of(old)->name, &error);
+    plugins_revert_setting(server, "discovery.plugin", plugin_of(old)->name, &error);
 }
 
 void discovery_close(struct server *server)
@@ -169,6 +169,6 @@ void discovery_close(struct server *server)
 
     host_services_close(&c->discoveries[1].services);
     host_services_close(&c->discoveries[0].services);
-    c->in_charge = NULL;
+    c->active = NULL;
     peers_free(&c->peers);
 }

@@ -65,7 +65,7 @@ static int check_open_peers(const struct config *config, struct error *error)
 {
     char path[PATH_MAX];
 
-    snprintf(path, sizeof path, "%s/cluster", durable_config(config)->persistence.dir);
+    snprintf(path, sizeof path, "%s/cluster", wal_config(config)->persistence.dir);
     if (!config_cluster_is_open(config) || config->server.allow_open || access(path, F_OK) == 0)
         return 0;
     return error_set(
@@ -79,7 +79,7 @@ static int check_open_peers(const struct config *config, struct error *error)
 static int clustering_open(struct server *server, struct error *error)
 {
     const struct config *config = server->config;
-    struct mesh_settings settings = {.server = server, .calls = &mesh_calls_cluster};
+    struct bus_settings settings = {.server = server, .calls = &bus_calls_cluster};
 
     if (!cluster_config(config)->enabled) return 0;
     if (check_open_peers(config, error) != 0) return error->code;
@@ -92,7 +92,7 @@ static int clustering_open(struct server *server, struct error *error)
     settings.port = (uint16_t)config_cluster_port(config);
     settings.silence_ms = SILENT_ELECTIONS * cluster_config(config)->election_timeout_ms;
     if (settings.silence_ms < SILENT_MIN_MS) settings.silence_ms = SILENT_MIN_MS;
-    return mesh_open(&settings, &clustering_of(server)->mesh, error);
+    return bus_open(&settings, &clustering_of(server)->bus, error);
 }
 
 static void report_members(void *server, const char *description)
@@ -105,7 +105,7 @@ static int clustering_join(struct server *server, struct error *error)
 {
     const struct config *config = server->config;
     const struct cluster_config *own = cluster_config(config);
-    struct mesh *bus = clustering_of(server)->mesh;
+    struct bus *bus = clustering_of(server)->bus;
     char host[CLUSTER_NAME_BYTES];
     struct cluster_settings settings = {.host = host,
                                         .client_port = (uint16_t)config_client_port(config),
@@ -122,7 +122,7 @@ static int clustering_join(struct server *server, struct error *error)
                                         .redirect = own->routing == CONFIG_ROUTING_REDIRECT,
                                         .restart = process_restart,
                                         .secret = *own->secret != '\0' ? own->secret : NULL,
-                                        .wake = mesh_wake,
+                                        .wake = bus_wake,
                                         .arg = bus,
                                         .members_changed = report_members,
                                         .owner = server};
@@ -131,9 +131,9 @@ static int clustering_join(struct server *server, struct error *error)
 
     if (rc != 0 || bus == NULL) return rc;
     own_host(server, host, sizeof host);
-    settings.peer_port = mesh_port(bus);
+    settings.peer_port = bus_port(bus);
     rc = cluster_open(server->replica, &settings, &server->cluster, error);
-    if (rc == 0) rc = mesh_attach(bus, server->cluster, error);
+    if (rc == 0) rc = bus_attach(bus, server->cluster, error);
     if (rc == 0)
         LOG_INFO("cluster", "cluster address: node %s at %s, peer port %u, client port %u",
                  config->node.id, host, settings.peer_port, settings.client_port);
@@ -142,19 +142,20 @@ static int clustering_join(struct server *server, struct error *error)
 
 static int clustering_start(struct server *server, struct error *error)
 {
-    struct mesh *bus = clustering_of(server)->mesh;
+    struct bus *bus = clustering_of(server)->bus;
 
-    if (bus != NULL) cluster_listen(server->cluster, BROADCAST_WAIT, copies_heard, server);
-    return bus != NULL ? mesh_start(bus, error) : 0;
+    if (bus != NULL) cluster_listen(server->cluster, BROADCAST_WAIT, copies_receive, server);
+    return bus != NULL ? bus_start(bus, error) : 0;
 }
 
 /* ---- stopping -------------------------------------------------------------------------------- */
 
 static uint32_t begin_transfer(struct shutdown *s)
 {
-    bool standalone = clustering_of(s->server)->mesh == NULL;
+    bool standalone = clustering_of(s->server)->bus == NULL;
 
-    shutdown_say(s, standalone ? "this node is the only voter" : "this node leads no groups");
+    shutdown_set_outcome(s,
+                         standalone ? "this node is the only voter" : "this node leads no groups");
     return TRANSFER_MS;
 }
 
@@ -162,35 +163,35 @@ static uint32_t begin_transfer(struct shutdown *s)
  * start the transfers. */
 static bool is_transferred(struct shutdown *s, bool late)
 {
-    struct mesh *bus = clustering_of(s->server)->mesh;
-    uint32_t n = bus != NULL ? mesh_transfer(bus) : 0;
+    struct bus *bus = clustering_of(s->server)->bus;
+    uint32_t n = bus != NULL ? bus_transfer(bus) : 0;
 
-    if (late && n == UINT32_MAX) shutdown_say(s, "the cluster bus thread did not respond");
+    if (late && n == UINT32_MAX) shutdown_set_outcome(s, "the cluster bus thread did not respond");
     else if (late && n > 0)
-        shutdown_say(s, "this node still leads %u groups; the other members will elect new leaders",
-                     n);
+        shutdown_set_outcome(
+            s, "this node still leads %u groups; the other members will elect new leaders", n);
     return n == 0;
 }
 
 static uint32_t close_peers(struct shutdown *s)
 {
-    struct mesh *bus = clustering_of(s->server)->mesh;
+    struct bus *bus = clustering_of(s->server)->bus;
 
     if (bus == NULL) {
-        shutdown_say(s, "this node is the only voter");
+        shutdown_set_outcome(s, "this node is the only voter");
         return 0;
     }
-    shutdown_say(s, "peer connections: %u", METRIC_READ(mesh_stats(bus)->n_links));
-    mesh_stop(bus);
+    shutdown_set_outcome(s, "peer connections: %u", METRIC_READ(bus_stats(bus)->n_links));
+    bus_stop(bus);
     return CLOSE_PEERS_MS;
 }
 
 static bool peers_are_closed(struct shutdown *s, bool late)
 {
-    struct mesh *bus = clustering_of(s->server)->mesh;
+    struct bus *bus = clustering_of(s->server)->bus;
 
-    if (bus == NULL || mesh_ended(bus)) return true;
-    if (late) shutdown_say(s, "timed out waiting for the cluster bus thread to exit");
+    if (bus == NULL || bus_ended(bus)) return true;
+    if (late) shutdown_set_outcome(s, "timed out waiting for the cluster bus thread to exit");
     s->phase_failed = late;
     return false;
 }
@@ -205,27 +206,27 @@ static const struct shutdown_phase cluster_phases[] = {
 
 static void clustering_halt(struct server *server)
 {
-    struct mesh *bus = clustering_of(server)->mesh;
+    struct bus *bus = clustering_of(server)->bus;
 
     if (bus == NULL) return;
-    mesh_stop(bus);
-    while (!mesh_ended(bus)) uv_sleep(1);
+    bus_stop(bus);
+    while (!bus_ended(bus)) uv_sleep(1);
 }
 
 static void clustering_close(struct server *server)
 {
     if (server->cluster != NULL) cluster_close(server->cluster);
     server->cluster = NULL;
-    mesh_close(clustering_of(server)->mesh);
+    bus_close(clustering_of(server)->bus);
 }
 
 const struct module cluster_module = {
     .name = "cluster",
     .options = &cluster_options,
     .state_bytes = sizeof(struct clustering),
-    .commands = (const struct command *const[]){command_rows_cluster, command_rows_sentinel,
-                                                command_rows_wait, NULL},
-    .facts = cluster_facts,
+    .commands = (const struct command *const[]){command_defs_cluster, command_defs_sentinel,
+                                                command_defs_wait, NULL},
+    .statistics = cluster_statistics,
     .phases = cluster_phases,
     .tick = sentinel_tick,
     .start = {[MODULE_OPEN] = clustering_open,

@@ -75,7 +75,7 @@ static int check_cluster(const struct config *config, struct error *error)
         error_set(error, LOOM_E_CONFIG,
                   "invalid configuration: " NODES " lists cluster members, but cluster mode "
                   "is disabled. Enable the cluster, or unset the variable");
-        return config_blame(config, "cluster.enabled", LOOM_E_CONFIG, error);
+        return config_wrap_error(config, "cluster.enabled", LOOM_E_CONFIG, error);
     }
     if (!own->enabled) return 0;
     if (!config->server.persistence_enabled)
@@ -99,7 +99,7 @@ static int check_cluster(const struct config *config, struct error *error)
         return error_set(
             error, LOOM_E_CONFIG,
             "port conflict: [cluster] port and [tls] port are both %u. Change one of them", port);
-    if (port == config->server.port || (health != NULL && port == health->value.as.whole))
+    if (port == config->server.port || (health != NULL && port == health->value.as.integer))
         return error_set(
             error, LOOM_E_CONFIG,
             "port conflict: [cluster] port and [%s] port are both %u. Change one of them",
@@ -158,56 +158,56 @@ static const char *const routing_choices[] = {"forward", "redirect", NULL};
 
 #define CONFIG_VALUES struct cluster_config
 /* clang-format off */
-static const struct config_row definitions[] = {
-    CONFIG_ROW("cluster", "enabled", BOOL, enabled, "false", 0, 0,
+static const struct config_def definitions[] = {
+    CONFIG_DEF("cluster", "enabled", BOOL, enabled, "false", 0, 0,
         "Runs this node as a member of a cluster. This requires [server] persistence_enabled.",
         .redis = "cluster-enabled", .get = config_get_plain),
-    CONFIG_ROW("cluster", "expect", U32, expect, "3", 1, 64,
+    CONFIG_DEF("cluster", "expect", U32, expect, "3", 1, 64,
         "This many nodes must be connected to each other before a new cluster is bootstrapped."),
-    CONFIG_ROW("cluster", "replicas", U32, replicas, "3", 1, 7,
+    CONFIG_DEF("cluster", "replicas", U32, replicas, "3", 1, 7,
         "Each Raft group is replicated on this many nodes. Use an odd number."),
-    CONFIG_ROW("cluster", "port", U32, port, "0", 0, 65535,
+    CONFIG_DEF("cluster", "port", U32, port, "0", 0, 65535,
         "Other nodes connect to this TCP port. 0 means [server] port plus 10000, which is the "
         "port that other nodes try by default."),
-    CONFIG_ROW("cluster", "bind", STR, bind, "", 0, 1024,
+    CONFIG_DEF("cluster", "bind", STR, bind, "", 0, 1024,
         "The peer port listens on these addresses, written as in [server] bind. Empty means the "
         "same addresses as [server] bind.",
         .verify = verify_bind_or_none, .accepts = "empty, or addresses as in [server] bind"),
-    CONFIG_ROW("cluster", "host", STR, host, "", 0, 127,
+    CONFIG_DEF("cluster", "host", STR, host, "", 0, 127,
         "Other nodes reach this node at this host name or address. Empty means the host that "
         "discovery lists for node.id, or else the host name of the machine.",
         .verify = verify_host, .accepts = "a host name or an IP address"),
-    CONFIG_ROW("cluster", "routing", CHOICE, routing, "forward", 0, 0,
+    CONFIG_DEF("cluster", "routing", CHOICE, routing, "forward", 0, 0,
         "Selects how a command for a key on another node is handled: forward sends it to that "
         "node, and redirect replies with MOVED.",
         .option.choices = routing_choices),
-    CONFIG_ROW("cluster", "election_timeout", MS, election_timeout_ms, "300ms", 50, MINUTE_MS,
+    CONFIG_DEF("cluster", "election_timeout", MS, election_timeout_ms, "300ms", 50, MINUTE_MS,
         "A follower starts an election after this long without a message from its leader. Use "
         "the same value on every node."),
-    CONFIG_ROW("cluster", "heartbeat", MS, heartbeat_ms, "100ms", 10, MINUTE_MS,
+    CONFIG_DEF("cluster", "heartbeat", MS, heartbeat_ms, "100ms", 10, MINUTE_MS,
         "A leader sends heartbeats at this interval. It must be at most half of election_timeout."),
-    CONFIG_ROW("cluster", "wait", MS, wait_ms, "3s", 0, 10 * MINUTE_MS,
+    CONFIG_DEF("cluster", "wait", MS, wait_ms, "3s", 0, 10 * MINUTE_MS,
         "A command waits this long for a leader before it fails with CLUSTERDOWN. 0 means that "
         "it does not wait."),
-    CONFIG_ROW("cluster", "max_staleness", MS, max_staleness_ms, "10s", 0, DAY_MS,
+    CONFIG_DEF("cluster", "max_staleness", MS, max_staleness_ms, "10s", 0, DAY_MS,
         "After READONLY, a follower serves reads only if its data is at most this old."),
-    CONFIG_ROW("cluster", "replace_after", MS, replace_after_ms, "0", 0, 30 * DAY_MS,
+    CONFIG_DEF("cluster", "replace_after", MS, replace_after_ms, "0", 0, 30 * DAY_MS,
         "A member that is unreachable for this long is removed, and its groups move to other "
         "nodes. 0 disables this."),
-    CONFIG_ROW("cluster", "scrub_interval", MS, scrub_interval_ms, "10min", 0, 30 * DAY_MS,
+    CONFIG_DEF("cluster", "scrub_interval", MS, scrub_interval_ms, "10min", 0, 30 * DAY_MS,
         "The members compare all their data (a scrub) once in this interval. 0 means only on "
         "request."),
-    CONFIG_ROW("cluster", "transfer_rate", SIZE, transfer_rate_bytes, "64MiB", 0, 1024 * TIB_BYTES,
+    CONFIG_DEF("cluster", "transfer_rate", SIZE, transfer_rate_bytes, "64MiB", 0, 1024 * TIB_BYTES,
         "Snapshots are sent to other nodes at no more than this many bytes per second. 0 means "
         "no limit.",
-        .verify = durable_verify_rate, .accepts = DURABLE_ACCEPTS_RATE),
-    CONFIG_ROW("cluster", "lease", BOOL, lease, "false", 0, 0,
+        .verify = wal_verify_rate, .accepts = WAL_ACCEPTS_RATE),
+    CONFIG_DEF("cluster", "lease", BOOL, lease, "false", 0, 0,
         "Lets a leader serve reads without contacting a majority. This is safe only if the "
         "clocks of all nodes run at the same rate."),
-    CONFIG_ROW("cluster", "sentinel_name", STR, sentinel_name, "mymaster", 1, 127,
+    CONFIG_DEF("cluster", "sentinel_name", STR, sentinel_name, "mymaster", 1, 127,
         "Clients that are configured for Redis Sentinel use this master name. It also applies "
         "to a standalone node."),
-    CONFIG_ROW("cluster", "secret", STR, secret, "", 0, 512,
+    CONFIG_DEF("cluster", "secret", STR, secret, "", 0, 512,
         "Nodes must prove that they have this shared secret before they can connect. Empty "
         "means that any node can join. Use secret_file to read it from a file.",
         .secret = true),
@@ -215,7 +215,7 @@ static const struct config_row definitions[] = {
 };
 /* clang-format on */
 
-const struct config_table cluster_options = {.rows = definitions,
+const struct config_table cluster_options = {.defs = definitions,
                                              .values_bytes = sizeof(struct cluster_config),
                                              .prepare = imply_cluster,
                                              .check = check_cluster,

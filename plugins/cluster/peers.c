@@ -102,13 +102,13 @@ static bool copy_peers(struct peers *set, const struct loom_peer *all, size_t n)
 /* ---- changes -------------------------------------------------------------------------------- */
 
 struct changes {
-    size_t n_came, n_gone, n_moved;
+    size_t n_added, n_removed, n_moved;
 };
 
 static void log_change(const struct changes *changes, const char *change,
                        const struct loom_peer *peer)
 {
-    if (changes->n_came + changes->n_gone + changes->n_moved <= LOGGED_CHANGES_MAX)
+    if (changes->n_added + changes->n_removed + changes->n_moved <= LOGGED_CHANGES_MAX)
         LOG_INFO("discovery", "peer %s: %s at %s port %u", change, peer->name, peer->host,
                  peer->port);
 }
@@ -144,10 +144,10 @@ static struct changes compare(const struct peers *old, const struct peers *new)
     while (i < old->n || k < new->n) {
         int order = match(old, i, new, k);
         if (order < 0) {
-            changes.n_gone++;
+            changes.n_removed++;
             log_change(&changes, "no longer discovered", &old->all[i++]);
         } else if (order > 0) {
-            changes.n_came++;
+            changes.n_added++;
             log_change(&changes, "discovered", &new->all[k++]);
         } else {
             const struct loom_peer *a = &old->all[i++], *b = &new->all[k++];
@@ -171,9 +171,9 @@ int peers_set(struct peers *peers, const struct loom_peer *all, size_t n)
                  "exceed the limit of %d",
                  n - new.n, n, PEERS_MAX);
     changes = compare(peers, &new);
-    if (changes.n_came + changes.n_gone + changes.n_moved > 0)
+    if (changes.n_added + changes.n_removed + changes.n_moved > 0)
         LOG_INFO("discovery", "peer list changed: %zu peers (%zu added, %zu removed, %zu moved)",
-                 new.n, changes.n_came, changes.n_gone, changes.n_moved);
+                 new.n, changes.n_added, changes.n_removed, changes.n_moved);
     peers_free(peers);
     *peers = new;
     return 0;

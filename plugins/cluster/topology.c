@@ -32,7 +32,7 @@ static uint64_t choose_serving_node(const struct topology *t, uint32_t group)
 void topology_choose(struct topology *t)
 {
     for (uint32_t i = 0; i < t->n_groups; i++)
-        t->asked[i] = t->view.formed ? choose_serving_node(t, i) : 0;
+        t->serving[i] = t->view.formed ? choose_serving_node(t, i) : 0;
 }
 
 struct topology *topology_new(struct cluster *cluster)
@@ -45,7 +45,7 @@ struct topology *topology_new(struct cluster *cluster)
     while (t->n_groups < t->view.n_groups && t->n_groups < REPLICA_GROUPS_MAX &&
            cluster_group(cluster, t->n_groups, &t->groups[t->n_groups]))
         t->n_groups++;
-    cluster_group(cluster, t->view.n_groups, &t->registry);
+    cluster_group(cluster, t->view.n_groups, &t->membership_group);
     topology_choose(t);
     return t;
 }
@@ -99,7 +99,7 @@ uint32_t topology_serves(const struct topology *t, const struct cluster_node *no
 {
     uint32_t n = 0;
 
-    for (uint32_t i = 0; i < t->n_groups; i++) n += t->asked[i] == node->id;
+    for (uint32_t i = 0; i < t->n_groups; i++) n += t->serving[i] == node->id;
     return n;
 }
 
@@ -108,7 +108,7 @@ bool topology_follows(const struct topology *t, const struct cluster_node *node,
 {
     if (topology_serves(t, node) > 0) return false;
     for (uint32_t i = 0; i < t->n_groups; i++)
-        if (t->asked[i] == leader->id && votes_in(&t->groups[i], node)) return true;
+        if (t->serving[i] == leader->id && votes_in(&t->groups[i], node)) return true;
     return false;
 }
 
@@ -123,7 +123,7 @@ const struct cluster_node *topology_master(const struct topology *t,
         uint32_t n = 0;
 
         for (uint32_t i = 0; i < t->n_groups; i++)
-            n += t->asked[i] == t->nodes[k].id && votes_in(&t->groups[i], node);
+            n += t->serving[i] == t->nodes[k].id && votes_in(&t->groups[i], node);
         if (n > most) {
             most = n;
             best = &t->nodes[k];

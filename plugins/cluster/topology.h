@@ -27,9 +27,9 @@ struct topology {
     uint32_t n_groups; /* Number of data groups. */
     struct cluster_group groups[REPLICA_GROUPS_MAX];
     /* The metadata group, which holds the membership table and no keys. */
-    struct cluster_group registry;
+    struct cluster_group membership_group;
     /* For each group, the id of the node reported to clients: the leader or its substitute. */
-    uint64_t asked[REPLICA_GROUPS_MAX];
+    uint64_t serving[REPLICA_GROUPS_MAX];
 };
 
 /* The topology of a standalone node: a master without replicas. */

@@ -31,7 +31,8 @@ static bool range_of(const struct topology *t, uint32_t group, struct range *ret
 {
     const struct cluster_group *g = &t->groups[group];
 
-    *ret = (struct range){g->slot_first, g->slot_last, .leader = topology_node(t, t->asked[group])};
+    *ret =
+        (struct range){g->slot_first, g->slot_last, .leader = topology_node(t, t->serving[group])};
     for (uint32_t i = 0; i < g->n_voters && i < g->n_members; i++) {
         const struct cluster_node *node = topology_node(t, g->members[i]);
 
@@ -67,7 +68,7 @@ static uint64_t epoch_of(const struct topology *t, const struct cluster_node *no
     uint64_t epoch = 0;
 
     for (uint32_t i = 0; i < t->n_groups; i++)
-        if ((node == NULL || t->asked[i] == node->id) && t->groups[i].term > epoch)
+        if ((node == NULL || t->serving[i] == node->id) && t->groups[i].term > epoch)
             epoch = t->groups[i].term;
     return epoch;
 }
@@ -116,8 +117,8 @@ void topology_write_node(const struct topology *t, const struct cluster_node *no
     for (uint32_t i = 0; i < t->n_groups; i++) {
         int first = t->groups[i].slot_first, last = t->groups[i].slot_last;
 
-        if (t->asked[i] != node->id) continue;
-        while (i + 1 < t->n_groups && t->asked[i + 1] == node->id &&
+        if (t->serving[i] != node->id) continue;
+        while (i + 1 < t->n_groups && t->serving[i + 1] == node->id &&
                t->groups[i + 1].slot_first == last + 1)
             last = t->groups[++i].slot_last;
         text_add(out, first == last ? " %d" : " %d-%d", first, last);

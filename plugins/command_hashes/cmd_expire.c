@@ -295,7 +295,7 @@ static void run_hpexpiretime(struct loom_call *call)
 #define TIMES "EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds"
 
 /* clang-format off */
-const struct loom_command hashes_expire_rows[] = {
+const struct loom_command hashes_expire_defs[] = {
     {"hexpire", run_hexpire, -6, LOOM_CMD_FAST, UPDATES, "7.4.0", "key seconds" CONDITIONS,
      "Makes fields of a hash expire after a number of seconds.", LOOM_USES(LOOM_USE_WRITE)},
     {"hpexpire", run_hpexpire, -6, LOOM_CMD_FAST, UPDATES, "7.4.0", "key milliseconds" CONDITIONS,

@@ -72,7 +72,7 @@ static void reply_all(struct loom_call *call, enum parts parts)
     else loom_reply_array(call, hashes_count(&hash));
     for (collection_seek(&hash.all, HASH_VALUES, 0, &at);
          at.valid && (small || !loom_reply_full(call)); cursor_next(&at))
-        if (!some_expired || !hashes_hides(&hash.all, &at.element))
+        if (!some_expired || !hashes_is_expired(&hash.all, &at.element))
             reply_parts(call, &at.element, parts);
 }
 
@@ -130,7 +130,7 @@ static void reply_random(struct hash *hash, const struct gaps *gaps, int64_t cou
     struct loom_call *call = hash->all.call;
     uint64_t size = hashes_count(hash);
     const uint64_t *ranks;
-    int64_t n = collection_draws(call, count, size, &ranks);
+    int64_t n = collection_random_ranks(call, count, size, &ranks);
 
     if (n < 0) return;
     loom_reply_array(call, (uint64_t)(parts == BOTH && !call->resp3 ? 2 * n : n));
@@ -146,7 +146,7 @@ static void run_hrandfield(struct loom_call *call)
     struct gaps gaps;
     int64_t count = 0;
 
-    if ((call->argc > 2 && argument_draws(call, "withvalues", &count) != 0) ||
+    if ((call->argc > 2 && argument_random_count(call, "withvalues", &count) != 0) ||
         hashes_open(&hash, call) != 0 || find_gaps(&hash, &gaps) != 0)
         return;
     uint64_t size = hashes_count(&hash);
@@ -166,13 +166,13 @@ static void run_hscan(struct loom_call *call)
     static const struct scan_shape shape = {.type = &hashes_type,
                                             .without_values = "novalues",
                                             .reply_value = reply_scanned,
-                                            .hides = hashes_hides};
+                                            .should_skip = hashes_is_expired};
 
     scan_run(call, &shape);
 }
 
 /* clang-format off */
-const struct loom_command hashes_read_rows[] = {
+const struct loom_command hashes_read_defs[] = {
     {"hget", run_hget, 3, LOOM_CMD_FAST, READS, "2.0.0", "key field",
      "Returns the value that a hash holds for one field.", LOOM_ACL_DEFAULT},
     {"hmget", run_hmget, -3, LOOM_CMD_FAST, READS, "2.0.0", "key field [field ...]",

@@ -154,7 +154,7 @@ static void run_hgetdel(struct loom_call *call)
 #define SETS (LOOM_CMD_FAST | LOOM_CMD_GROWS)
 
 /* clang-format off */
-const struct loom_command hashes_write_rows[] = {
+const struct loom_command hashes_write_defs[] = {
     {"hset", run_hset, -4, SETS, UPDATES, "2.0.0", "key field value [field value ...]",
      "Sets fields of a hash, and returns the number of fields that are new.",
      LOOM_USES(LOOM_USE_WRITE)},

@@ -48,7 +48,7 @@ uint64_t hashes_time_of(struct collection *all, const struct element *element)
     return ms;
 }
 
-bool hashes_hides(struct collection *all, const struct element *element)
+bool hashes_is_expired(struct collection *all, const struct element *element)
 {
     uint64_t ms = hashes_time_of(all, element);
 

@@ -15,7 +15,7 @@
 #include "plugins/common/collection/collection.h"
 
 extern const struct loom_type hashes_type;
-extern const struct loom_command hashes_read_rows[], hashes_write_rows[], hashes_expire_rows[];
+extern const struct loom_command hashes_read_defs[], hashes_write_defs[], hashes_expire_defs[];
 
 enum hash_sequence {
     HASH_VALUES, /* Every field, as (collection_hash(field), field, value). */
@@ -50,7 +50,7 @@ uint64_t hashes_count(struct hash *hash);
  * if it has none. */
 uint64_t hashes_time_of(struct collection *all, const struct element *element);
 /* hashes_is_expired() returns true if an element of HASH_VALUES has expired. */
-bool hashes_hides(struct collection *all, const struct element *element);
+bool hashes_is_expired(struct collection *all, const struct element *element);
 
 /* The result of a field lookup, which is valid for one modification. The cursor `at` is at the
  * field, or at the position where it would be inserted. */

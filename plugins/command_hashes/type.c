@@ -134,8 +134,8 @@ const struct loom_type hashes_type = {COLLECTION_TYPE_FIELDS, .version = 1,
                                       .name = "hash",         .encoding = hashes_encoding,
                                       .dump = hashes_dump,    .restore = hashes_restore};
 
-static const struct loom_command *const tables[] = {hashes_read_rows, hashes_write_rows,
-                                                    hashes_expire_rows, NULL};
+static const struct loom_command *const tables[] = {hashes_read_defs, hashes_write_defs,
+                                                    hashes_expire_defs, NULL};
 
 const struct loom_command_ops hashes_commands = {.struct_size = sizeof hashes_commands,
                                                  LOOM_COMMANDS(tables),

@@ -17,13 +17,13 @@ static int get_sketch(struct loom_call *call, uint32_t key, struct loom_span *re
     int rc = loom_look(call, key, NULL, &held);
 
     *ret = rc == 0 && held.packed.at != NULL ? held.packed : sketch_empty;
-    if (rc != 0 || sketch_is_one(*ret)) return rc;
+    if (rc != 0 || sketch_has_valid_header(*ret)) return rc;
     return loom_reply_error(call, "WRONGTYPE Key is not a valid HyperLogLog string value.");
 }
 
 static void run_pfadd(struct loom_call *call)
 {
-    struct mark few[16], *updates = few;
+    struct register_update few[16], *updates = few;
     size_t n = call->argc - 2;
     struct loom_span old;
     struct sketch sketch;
@@ -31,7 +31,7 @@ static void run_pfadd(struct loom_call *call)
     if (get_sketch(call, 0, &old) != 0) return;
     if (n > sizeof few / sizeof *few && (updates = loom_scratch(call, n * sizeof *updates)) == NULL)
         return;
-    for (size_t i = 0; i < n; i++) updates[i] = sketch_mark_of(call->argv[2 + i]);
+    for (size_t i = 0; i < n; i++) updates[i] = sketch_update_for(call->argv[2 + i]);
     if (!sketch_add(old, updates, n, &sketch)) {
         reply_corrupt(call);
         return;

@@ -41,16 +41,16 @@ static uint64_t murmur(struct loom_span text)
     return hash ^ hash >> 47;
 }
 
-struct mark sketch_mark_of(struct loom_span element)
+struct register_update sketch_update_for(struct loom_span element)
 {
     uint64_t hash = murmur(element), rest = hash >> INDEX_BITS | UINT64_C(1) << REST_BITS;
 
-    return (struct mark){hash % SKETCH_REGISTERS, (uint8_t)(__builtin_ctzll(rest) + 1)};
+    return (struct register_update){hash % SKETCH_REGISTERS, (uint8_t)(__builtin_ctzll(rest) + 1)};
 }
 
 bool sketch_is_dense(struct loom_span sketch) { return sketch.at[4] == DENSE; }
 
-bool sketch_is_one(struct loom_span bytes)
+bool sketch_has_valid_header(struct loom_span bytes)
 {
     if (bytes.bytes < SKETCH_HEAD_BYTES || memcmp(bytes.at, "HYLL", 4) != 0) return false;
     return sketch_is_dense(bytes) ? bytes.bytes == SKETCH_DENSE_BYTES : bytes.at[4] == SPARSE;
@@ -86,7 +86,7 @@ static void dense_set(char *sketch, uint32_t index, uint8_t value)
     memcpy(sketch + SKETCH_HEAD_BYTES + index / 4 * 3, &four, 3);
 }
 
-static void dense_add(struct loom_span sketch, const struct mark *updates, size_t n,
+static void dense_add(struct loom_span sketch, const struct register_update *updates, size_t n,
                       struct sketch *ret)
 {
     ret->bytes = 0;
@@ -165,12 +165,12 @@ static void put_run(struct run_writer *w, uint8_t value, uint32_t n)
 /* compare_updates() sorts by register index, and within one register by descending value. */
 static int compare_updates(const void *a, const void *b)
 {
-    const struct mark *x = a, *y = b;
+    const struct register_update *x = a, *y = b;
 
     return x->index != y->index ? x->index - y->index : y->value - x->value;
 }
 
-static bool sparse_add(struct loom_span sketch, const struct mark *updates, size_t n,
+static bool sparse_add(struct loom_span sketch, const struct register_update *updates, size_t n,
                        struct sketch *ret)
 {
     struct run_writer w = {.to = ret};
@@ -231,7 +231,8 @@ void sketch_write(const uint8_t registers[SKETCH_REGISTERS], bool may_be_sparse,
     ret->bytes = SKETCH_DENSE_BYTES;
 }
 
-bool sketch_add(struct loom_span sketch, struct mark *updates, size_t n, struct sketch *ret)
+bool sketch_add(struct loom_span sketch, struct register_update *updates, size_t n,
+                struct sketch *ret)
 {
     if (sketch_is_dense(sketch)) {
         dense_add(sketch, updates, n, ret);

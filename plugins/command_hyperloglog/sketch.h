@@ -20,11 +20,11 @@
 #define SKETCH_DENSE_BYTES (SKETCH_HEAD_BYTES + SKETCH_REGISTERS * 6 / 8)
 
 /* The effect of adding one element: register number `index` is raised to at least `value`. */
-struct mark {
+struct register_update {
     uint16_t index;
     uint8_t value;
 };
-struct mark sketch_mark_of(struct loom_span element);
+struct register_update sketch_update_for(struct loom_span element);
 
 /* An output buffer for a sketch. */
 struct sketch {
@@ -35,12 +35,13 @@ struct sketch {
 extern const struct loom_span sketch_empty;
 /* sketch_has_valid_header() checks the header and the size of a string. Every sketch that is passed
  * to the functions below must have passed this check. */
-bool sketch_is_one(struct loom_span bytes);
+bool sketch_has_valid_header(struct loom_span bytes);
 bool sketch_is_dense(struct loom_span sketch);
 
 /* sketch_add() applies n register updates to a sketch, and writes the result to *ret. It may
  * reorder the updates. ret->bytes is 0 if no register changes. */
-bool sketch_add(struct loom_span sketch, struct mark *updates, size_t n, struct sketch *ret);
+bool sketch_add(struct loom_span sketch, struct register_update *updates, size_t n,
+                struct sketch *ret);
 /* sketch_merge() raises each of the registers to at least its value in the sketch. */
 bool sketch_merge(struct loom_span sketch, uint8_t registers[SKETCH_REGISTERS]);
 /* sketch_write() encodes registers as a sketch. It uses the sparse encoding if may_be_sparse is

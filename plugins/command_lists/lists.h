@@ -7,7 +7,7 @@
 #include "plugins/common/collection/collection.h"
 
 extern const struct loom_type list_type;
-extern const struct loom_command list_end_rows[], list_inside_rows[];
+extern const struct loom_command list_push_pop_defs[], list_index_defs[];
 
 static inline int list_open(struct collection *list, struct loom_call *call, uint32_t key)
 {

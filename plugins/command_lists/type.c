@@ -74,7 +74,7 @@ const struct loom_type list_type = {COLLECTION_TYPE_FIELDS, .version = 1,
                                     .name = "list",         .encoding = list_encoding,
                                     .dump = list_dump,      .restore = list_restore};
 
-static const struct loom_command *const tables[] = {list_end_rows, list_inside_rows, NULL};
+static const struct loom_command *const tables[] = {list_push_pop_defs, list_index_defs, NULL};
 
 const struct loom_command_ops lists_commands = {.struct_size = sizeof lists_commands,
                                                 LOOM_COMMANDS(tables),

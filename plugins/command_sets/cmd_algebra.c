@@ -11,7 +11,7 @@ struct algebra {
     struct loom_held *sources;
     uint32_t n_sources;
     struct collection *result; /* Set that collects the result, or NULL if none is built. */
-    bool answer;           /* True if each member is sent to the client as soon as it is found. */
+    bool replies_directly; /* True if each member is sent to the client as soon as it is found. */
     uint64_t count, limit; /* Number of members found so far, and the LIMIT (0 for none). */
 };
 
@@ -68,8 +68,8 @@ static int walk_source(struct algebra *a, uint32_t source, enum operation operat
         if (operation != UNION && !others_agree(a, member.text, operation == INTERSECTION))
             continue;
         if (a->result != NULL && set_add(a->result, member.text) < 0) return LOOM_E_NOMEM;
-        if (a->answer) loom_reply_bulk(a->call, member.text.at, member.text.bytes);
-        if (++a->count == a->limit || (a->answer && loom_reply_full(a->call))) break;
+        if (a->replies_directly) loom_reply_bulk(a->call, member.text.at, member.text.bytes);
+        if (++a->count == a->limit || (a->replies_directly && loom_reply_full(a->call))) break;
     }
     return 0;
 }
@@ -86,7 +86,7 @@ static int compute(struct algebra *a, uint32_t first_key, enum operation operati
 
 static void run_sinter(struct loom_call *call)
 {
-    struct algebra a = {.call = call, .answer = true};
+    struct algebra a = {.call = call, .replies_directly = true};
     size_t deferred = loom_reply_later(call);
 
     if (compute(&a, 0, INTERSECTION) == 0) loom_reply_end(call, deferred, LOOM_SET, a.count);
@@ -150,7 +150,7 @@ static void run_sintercard(struct loom_call *call)
 #define STORE {LOOM_KEY(LOOM_KEY_OVERWRITE, 1), LOOM_KEYS(LOOM_KEY_READ, 2, -1)}
 
 /* clang-format off */
-const struct loom_command set_algebra_rows[] = {
+const struct loom_command set_algebra_defs[] = {
     {"sinter", run_sinter, -2, 0, READ, "1.0.0", "key [key ...]",
      "Returns the members that are in all of the given sets.", LOOM_ACL_DEFAULT},
     {"sunion", run_sunion, -2, 0, READ, "1.0.0", "key [key ...]",

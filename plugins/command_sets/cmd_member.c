@@ -144,7 +144,7 @@ static void run_srandmember(struct loom_call *call)
         return;
     }
     uint64_t size = set_size(&set);
-    int64_t n = collection_draws(call, count, size, &ranks);
+    int64_t n = collection_random_ranks(call, count, size, &ranks);
     if (n < 0) return;
     loom_reply_array(call, (uint64_t)n);
     for (int64_t i = 0; i < n && !loom_reply_full(call); i++)
@@ -190,7 +190,7 @@ static void run_spop(struct loom_call *call)
 }
 
 /* clang-format off */
-const struct loom_command set_member_rows[] = {
+const struct loom_command set_member_defs[] = {
     {"sadd", run_sadd, -3, LOOM_CMD_FAST | LOOM_CMD_GROWS, UPDATES, "1.0.0",
      "key member [member ...]",
      "Adds members to a set, and returns the number of members that are new.",

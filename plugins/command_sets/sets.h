@@ -16,7 +16,7 @@
 #include "plugins/common/collection/set_layout.h"
 
 extern const struct loom_type set_type;
-extern const struct loom_command set_member_rows[], set_algebra_rows[];
+extern const struct loom_command set_member_defs[], set_algebra_defs[];
 
 static inline int set_open(struct collection *set, struct loom_call *call, uint32_t key)
 {

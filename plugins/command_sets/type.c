@@ -155,7 +155,7 @@ const struct loom_type set_type = {COLLECTION_TYPE_FIELDS, .version = SET_LAYOUT
                                    .name = SET_TYPE_NAME,  .encoding = set_encoding,
                                    .dump = set_dump,       .restore = set_restore};
 
-static const struct loom_command *const tables[] = {set_member_rows, set_algebra_rows, NULL};
+static const struct loom_command *const tables[] = {set_member_defs, set_algebra_defs, NULL};
 
 const struct loom_command_ops sets_commands = {
     .struct_size = sizeof sets_commands, LOOM_COMMANDS(tables), .type = &set_type, .group = "set"};

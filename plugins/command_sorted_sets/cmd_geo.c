@@ -4,12 +4,12 @@
 #include <math.h>
 #include <stdio.h>
 
-int geo_argument_place(struct loom_call *call, uint32_t arg, struct place *ret)
+int geo_argument_point(struct loom_call *call, uint32_t arg, struct geo_point *ret)
 {
     if (argument_double(call, arg, &ret->longitude) ||
         argument_double(call, arg + 1, &ret->latitude))
         return LOOM_E_INVALID;
-    if (place_is_valid(*ret)) return 0;
+    if (geo_point_is_valid(*ret)) return 0;
     return loom_reply_error(call, "ERR invalid longitude,latitude pair %f,%f", ret->longitude,
                             ret->latitude);
 }
@@ -33,7 +33,7 @@ static void reply_degrees(struct loom_call *call, double degrees)
     loom_reply_digits(call, text, n - (text[n - 1] == '.'));
 }
 
-void geo_reply_place(struct loom_call *call, struct place point)
+void geo_reply_point(struct loom_call *call, struct geo_point point)
 {
     loom_reply_array(call, 2);
     reply_degrees(call, point.longitude);
@@ -68,14 +68,14 @@ static void run_geoadd(struct loom_call *call)
         return;
     }
     struct collection set;
-    struct place point;
+    struct geo_point point;
     int64_t counted = 0;
     for (uint32_t arg = first; arg < call->argc; arg += 3)
-        if (geo_argument_place(call, arg, &point)) return;
+        if (geo_argument_point(call, arg, &point)) return;
     if (sorted_set_open(&set, call, 0)) return;
-    for (uint32_t arg = first; arg < call->argc && !geo_argument_place(call, arg, &point);
+    for (uint32_t arg = first; arg < call->argc && !geo_argument_point(call, arg, &point);
          arg += 3) {
-        struct member member = {call->argv[arg + 2], place_to_score(point)};
+        struct member member = {call->argv[arg + 2], geo_point_to_score(point)};
         int outcome = sorted_set_put(&set, &member, options);
         if (outcome < 0) return;
         counted += outcome == PUT_ADDED || (count_changes && outcome == PUT_UPDATED);
@@ -95,10 +95,10 @@ static void reply_points(struct loom_call *call, bool as_text)
             if (as_text) loom_reply_null(call);
             else loom_reply_null_array(call);
         } else if (as_text) {
-            place_to_text(place_of_score(score), text);
+            geo_point_to_text(geo_point_of_score(score), text);
             loom_reply_bulk(call, text, sizeof text);
         } else {
-            geo_reply_place(call, place_of_score(score));
+            geo_reply_point(call, geo_point_of_score(score));
         }
     }
 }
@@ -117,13 +117,13 @@ static void run_geodist(struct loom_call *call)
     if (call->argc == 5 && geo_argument_unit(call, 4, &unit_m)) return;
     if (sorted_set_open(&set, call, 0)) return;
     if (sorted_set_score(&set, call->argv[2], &from) && sorted_set_score(&set, call->argv[3], &to))
-        geo_reply_distance(call,
-                           place_distance_m(place_of_score(from), place_of_score(to)) / unit_m);
+        geo_reply_distance(
+            call, geo_point_distance_m(geo_point_of_score(from), geo_point_of_score(to)) / unit_m);
     else loom_reply_null(call);
 }
 
 /* clang-format off */
-const struct loom_command geo_place_commands[] = {
+const struct loom_command geo_point_commands[] = {
     {"geoadd", run_geoadd, -5, LOOM_CMD_GROWS, UPDATES, "3.2.0",
      "key [NX|XX] [CH] longitude latitude member [longitude latitude member ...]",
      "Adds members with coordinates to a geospatial index, or updates their coordinates.",

@@ -23,14 +23,14 @@ struct search {
     unsigned form;
     struct collection set;
     struct area area;
-    bool from_member, from_place, by_radius, with_distance, with_hash, with_place, any;
+    bool from_member, from_point, by_radius, with_distance, with_hash, with_point, any;
     /* 1 sorts the nearest first, -1 the farthest first, and 0 leaves the hits unsorted. */
     int direction;
-    int64_t most; /* The COUNT option, or 0 for no limit. */
+    int64_t max_count; /* The COUNT option, or 0 for no limit. */
     bool stores, stores_distance;
     uint32_t store_at; /* Argument index of the last STORE or STOREDIST. */
     struct hit *hits;
-    size_t n_hits, room;
+    size_t n_hits, hits_capacity;
 };
 
 /* ---- arguments ------------------------------------------------------------------------------ */
@@ -43,7 +43,7 @@ static int parse_member(struct search *s, uint32_t arg)
     if (!sorted_set_score(&s->set, name, &score))
         return loom_reply_error(s->call, "ERR member %.*s does not exist",
                                 (int)(name.bytes < 128 ? name.bytes : 128), name.at);
-    s->area.center = place_of_score(score);
+    s->area.center = geo_point_of_score(score);
     return 0;
 }
 
@@ -78,13 +78,13 @@ static int parse_shape_option(struct search *s, uint32_t arg)
 {
     struct loom_span word = s->call->argv[arg];
     uint32_t left = s->call->argc - arg - 1;
-    if (left >= 1 && span_is(word, "frommember") && !s->from_place) {
+    if (left >= 1 && span_is(word, "frommember") && !s->from_point) {
         s->from_member = true;
         return parse_member(s, arg + 1) ? LOOM_E_INVALID : 1;
     }
     if (left >= 2 && span_is(word, "fromlonlat") && !s->from_member) {
-        s->from_place = true;
-        return geo_argument_place(s->call, arg + 1, &s->area.center) ? LOOM_E_INVALID : 2;
+        s->from_point = true;
+        return geo_argument_point(s->call, arg + 1, &s->area.center) ? LOOM_E_INVALID : 2;
     }
     if (left >= 2 && span_is(word, "byradius") && !s->area.is_box)
         return parse_radius(s, arg + 1) ? LOOM_E_INVALID : 2;
@@ -104,8 +104,8 @@ static int parse_option(struct search *s, uint32_t arg)
     struct loom_span word = call->argv[arg];
     bool more = arg + 1 < call->argc;
     if (more && span_is(word, "count")) {
-        if (argument_int(call, arg + 1, &s->most)) return LOOM_E_INVALID;
-        return s->most > 0 ? 1 : loom_reply_error(call, "ERR COUNT must be > 0");
+        if (argument_int(call, arg + 1, &s->max_count)) return LOOM_E_INVALID;
+        return s->max_count > 0 ? 1 : loom_reply_error(call, "ERR COUNT must be > 0");
     }
     if (more && s->form & FORM_MAY_STORE &&
         (span_is(word, "store") || span_is(word, "storedist"))) {
@@ -116,7 +116,7 @@ static int parse_option(struct search *s, uint32_t arg)
     }
     if (span_is(word, "withdist")) s->with_distance = true;
     else if (span_is(word, "withhash")) s->with_hash = true;
-    else if (span_is(word, "withcoord")) s->with_place = true;
+    else if (span_is(word, "withcoord")) s->with_point = true;
     else if (span_is(word, "any")) s->any = true;
     else if (span_is(word, "asc")) s->direction = 1;
     else if (span_is(word, "desc")) s->direction = -1;
@@ -128,11 +128,11 @@ static int check_search(struct search *s, uint32_t options_at)
 {
     struct loom_call *call = s->call;
     struct loom_span name = call->argv[0];
-    if (s->stores && (s->with_distance || s->with_hash || s->with_place))
+    if (s->stores && (s->with_distance || s->with_hash || s->with_point))
         return loom_reply_error(
             call, "ERR %s is not compatible with WITHDIST, WITHHASH and WITHCOORD options",
             s->form & FORM_RADIUS ? "STORE option in GEORADIUS" : "GEOSEARCHSTORE");
-    if (!(s->form & FORM_RADIUS) && !s->from_member && !s->from_place)
+    if (!(s->form & FORM_RADIUS) && !s->from_member && !s->from_point)
         return loom_reply_error(call,
                                 "ERR exactly one of FROMMEMBER or FROMLONLAT can be specified "
                                 "for %.*s",
@@ -142,7 +142,7 @@ static int check_search(struct search *s, uint32_t options_at)
                                 "ERR exactly one of BYRADIUS and BYBOX can be "
                                 "specified for %.*s",
                                 (int)name.bytes, name.at);
-    if (s->any && !s->most)
+    if (s->any && !s->max_count)
         return loom_reply_error(call, "ERR the ANY argument requires COUNT argument");
     /* The core has locked the key after the first occurrence of the keyword, so a later occurrence
      * must be refused. */
@@ -159,7 +159,7 @@ static int parse_search(struct search *s)
     if (s->form & FORM_RADIUS) {
         options_at = s->form & FORM_BY_MEMBER ? 5 : 6;
         if (s->form & FORM_BY_MEMBER ? parse_member(s, 2)
-                                     : geo_argument_place(s->call, 2, &s->area.center))
+                                     : geo_argument_point(s->call, 2, &s->area.center))
             return LOOM_E_INVALID;
         /* GEORADIUSBYMEMBER does not parse the radius if the set is empty. */
         s->by_radius = s->form & FORM_BY_MEMBER && !sorted_set_count(&s->set);
@@ -177,9 +177,9 @@ static int parse_search(struct search *s)
 
 static int add_hit(struct search *s, struct member member, double distance_m)
 {
-    if (s->n_hits == s->room) {
-        s->room = s->room ? 2 * s->room : 64;
-        struct hit *hits = loom_scratch(s->call, s->room * sizeof *hits);
+    if (s->n_hits == s->hits_capacity) {
+        s->hits_capacity = s->hits_capacity ? 2 * s->hits_capacity : 64;
+        struct hit *hits = loom_scratch(s->call, s->hits_capacity * sizeof *hits);
         if (!hits) return LOOM_E_NOMEM;
         if (s->n_hits) memcpy(hits, s->hits, s->n_hits * sizeof *hits);
         s->hits = hits;
@@ -200,9 +200,9 @@ static int collect_hits(struct search *s)
         for (; at.valid && member_at(&at).score < ranges[i].end; cursor_next(&at)) {
             struct member member = member_at(&at);
             double distance_m;
-            if (!area_contains(&s->area, place_of_score(member.score), &distance_m)) continue;
+            if (!area_contains(&s->area, geo_point_of_score(member.score), &distance_m)) continue;
             if (add_hit(s, member, distance_m)) return LOOM_E_NOMEM;
-            if (s->any && s->n_hits == (uint64_t)s->most) return 0;
+            if (s->any && s->n_hits == (uint64_t)s->max_count) return 0;
         }
     }
     return 0;
@@ -224,7 +224,7 @@ static int compare_farthest(const void *left, const void *right)
 static void reply_hits(const struct search *s)
 {
     struct loom_call *call = s->call;
-    unsigned n_extras = (unsigned)s->with_distance + s->with_hash + s->with_place;
+    unsigned n_extras = (unsigned)s->with_distance + s->with_hash + s->with_point;
     loom_reply_array(call, s->n_hits);
     for (size_t i = 0; i < s->n_hits; i++) {
         struct member member = s->hits[i].member;
@@ -232,7 +232,7 @@ static void reply_hits(const struct search *s)
         loom_reply_bulk(call, member.name.at, member.name.bytes);
         if (s->with_distance) geo_reply_distance(call, s->hits[i].distance);
         if (s->with_hash) loom_reply_int(call, (int64_t)member.score);
-        if (s->with_place) geo_reply_place(call, place_of_score(member.score));
+        if (s->with_point) geo_reply_point(call, geo_point_of_score(member.score));
     }
 }
 
@@ -254,10 +254,10 @@ static void search(struct loom_call *call, unsigned form)
     struct search s = {.call = call, .form = form, .stores = form & FORM_STORE_FIRST};
     if (sorted_set_open(&s.set, call, s.stores ? 1 : 0) || parse_search(&s) || collect_hits(&s))
         return;
-    if (s.n_hits && (s.direction || (s.most && !s.any)))
+    if (s.n_hits && (s.direction || (s.max_count && !s.any)))
         qsort(s.hits, s.n_hits, sizeof *s.hits,
               s.direction < 0 ? compare_farthest : compare_nearest);
-    if (s.most && s.n_hits > (uint64_t)s.most) s.n_hits = (size_t)s.most;
+    if (s.max_count && s.n_hits > (uint64_t)s.max_count) s.n_hits = (size_t)s.max_count;
     if (s.stores) store_hits(&s);
     else reply_hits(&s);
 }

@@ -141,7 +141,7 @@ static void run_zrandmember(struct loom_call *call)
     enum member_form form = member_form_of(call, call->argc == 4);
     struct collection set;
     int64_t n = 1;
-    if ((call->argc > 2 && argument_draws(call, "withscores", &n)) ||
+    if ((call->argc > 2 && argument_random_count(call, "withscores", &n)) ||
         sorted_set_open(&set, call, 0))
         return;
     uint64_t count = sorted_set_count(&set);
@@ -151,7 +151,7 @@ static void run_zrandmember(struct loom_call *call)
         return;
     }
     const uint64_t *ranks = NULL;
-    if ((n = collection_draws(call, n, count, &ranks)) < 0) return;
+    if ((n = collection_random_ranks(call, n, count, &ranks)) < 0) return;
     member_reply_begin(call, (uint64_t)n, form);
     for (int64_t i = 0; i < n && !loom_reply_full(call); i++)
         reply_at_rank(&set, ranks ? ranks[i] : loom_random(call) % count, form);

@@ -7,7 +7,7 @@
 #include <string.h>
 
 enum range_kind { RANGE_UNSPECIFIED, RANGE_RANKS, RANGE_SCORES, RANGE_NAMES };
-enum direction { DIRECTION_UNSAID, DIRECTION_UP, DIRECTION_DOWN };
+enum direction { DIRECTION_UNSPECIFIED, DIRECTION_UP, DIRECTION_DOWN };
 
 struct bound {
     int64_t rank;
@@ -168,7 +168,7 @@ static void count_range(struct loom_call *call, enum range_kind kind, bool remov
 }
 
 /* clang-format off */
-static void run_zrange(struct loom_call *c) { reply_range(c, RANGE_UNSPECIFIED, DIRECTION_UNSAID); }
+static void run_zrange(struct loom_call *c) { reply_range(c, RANGE_UNSPECIFIED, DIRECTION_UNSPECIFIED); }
 static void run_zrevrange(struct loom_call *c) { reply_range(c, RANGE_RANKS, DIRECTION_DOWN); }
 static void run_byscore(struct loom_call *c) { reply_range(c, RANGE_SCORES, DIRECTION_UP); }
 static void run_revbyscore(struct loom_call *c) { reply_range(c, RANGE_SCORES, DIRECTION_DOWN); }

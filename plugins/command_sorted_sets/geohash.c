@@ -27,7 +27,7 @@ static double edge_of(uint32_t index, double limit, int steps)
     return -limit + index / (double)(1u << steps) * (2 * limit);
 }
 
-static struct cell cell_of(struct place point, double latitude_limit, int steps)
+static struct cell cell_of(struct geo_point point, double latitude_limit, int steps)
 {
     return (struct cell){index_of(point.longitude, LONGITUDE_LIMIT, steps),
                          index_of(point.latitude, latitude_limit, steps), steps};
@@ -60,24 +60,24 @@ static double middle_of(uint32_t index, double limit)
 
 /* ---- points --------------------------------------------------------------------------------- */
 
-bool place_is_valid(struct place point)
+bool geo_point_is_valid(struct geo_point point)
 {
     return fabs(point.longitude) <= LONGITUDE_LIMIT && fabs(point.latitude) <= LATITUDE_LIMIT;
 }
 
-double place_to_score(struct place point)
+double geo_point_to_score(struct geo_point point)
 {
     return (double)cell_bits(cell_of(point, LATITUDE_LIMIT, STEPS));
 }
 
-struct place place_of_score(double score)
+struct geo_point geo_point_of_score(double score)
 {
     uint64_t bits = score >= 0 && score < 0x1p64 ? (uint64_t)score : 0;
-    return (struct place){middle_of(even_bits(bits >> 1), LONGITUDE_LIMIT),
-                          middle_of(even_bits(bits), LATITUDE_LIMIT)};
+    return (struct geo_point){middle_of(even_bits(bits >> 1), LONGITUDE_LIMIT),
+                              middle_of(even_bits(bits), LATITUDE_LIMIT)};
 }
 
-void place_to_text(struct place point, char ret[GEOHASH_TEXT_BYTES])
+void geo_point_to_text(struct geo_point point, char ret[GEOHASH_TEXT_BYTES])
 {
     uint64_t bits = cell_bits(cell_of(point, 90, STEPS));
     for (int i = 0; i < 10; i++)
@@ -90,7 +90,7 @@ static double meridian_distance_m(double from_latitude, double to_latitude)
     return EARTH_RADIUS_M * fabs(to_latitude * DEGREE - from_latitude * DEGREE);
 }
 
-double place_distance_m(struct place a, struct place b)
+double geo_point_distance_m(struct geo_point a, struct geo_point b)
 {
     double v = sin((b.longitude * DEGREE - a.longitude * DEGREE) / 2);
     if (fabs(v) <= 1e-15) return meridian_distance_m(a.latitude, b.latitude);
@@ -101,16 +101,16 @@ double place_distance_m(struct place a, struct place b)
 
 /* ---- areas ---------------------------------------------------------------------------------- */
 
-bool area_contains(const struct area *area, struct place point, double *ret_distance_m)
+bool area_contains(const struct area *area, struct geo_point point, double *ret_distance_m)
 {
     if (area->is_box) {
-        struct place same_latitude = {area->center.longitude, point.latitude};
+        struct geo_point same_latitude = {area->center.longitude, point.latitude};
         if (meridian_distance_m(point.latitude, area->center.latitude) >
                 area->height * area->unit_m / 2 ||
-            place_distance_m(point, same_latitude) > area->width * area->unit_m / 2)
+            geo_point_distance_m(point, same_latitude) > area->width * area->unit_m / 2)
             return false;
     }
-    *ret_distance_m = place_distance_m(area->center, point);
+    *ret_distance_m = geo_point_distance_m(area->center, point);
     return area->is_box || *ret_distance_m <= area->radius * area->unit_m;
 }
 
@@ -131,7 +131,7 @@ struct bounds {
 
 static struct bounds area_bounds(const struct area *area)
 {
-    struct place c = area->center;
+    struct geo_point c = area->center;
     double x_m = area->unit_m * (area->is_box ? area->width / 2 : area->radius);
     double y_m = area->unit_m * (area->is_box ? area->height / 2 : area->radius);
     double y = y_m / EARTH_RADIUS_M / DEGREE;

@@ -12,14 +12,14 @@
 #define GEOHASH_TEXT_BYTES 11
 #define AREA_CELLS 9
 
-struct place {
+struct geo_point {
     double longitude, latitude; /* Coordinates in degrees. */
 };
 
 /* A search area, which is a circle or a box. radius, width and height are in units of unit_m
  * meters. */
 struct area {
-    struct place center;
+    struct geo_point center;
     bool is_box;
     double radius, width, height, unit_m;
 };
@@ -28,17 +28,18 @@ struct score_range {
     double min, end; /* The range includes min and excludes end. */
 };
 
-bool place_is_valid(struct place point);
-double place_to_score(struct place point); /* geo_point_to_score() requires a valid point. */
+bool geo_point_is_valid(struct geo_point point);
+double
+geo_point_to_score(struct geo_point point); /* geo_point_to_score() requires a valid point. */
 /* geo_point_of_score() returns the center of the score's grid cell. It accepts any score. */
-struct place place_of_score(double score);
+struct geo_point geo_point_of_score(double score);
 /* geo_point_to_text() writes the standard geohash string, without a NUL. */
-void place_to_text(struct place point, char ret[GEOHASH_TEXT_BYTES]);
-double place_distance_m(struct place a, struct place b);
+void geo_point_to_text(struct geo_point point, char ret[GEOHASH_TEXT_BYTES]);
+double geo_point_distance_m(struct geo_point a, struct geo_point b);
 
 /* area_contains() returns true if the point is inside the area. *ret_distance_m is then its
  * distance from the center in meters. */
-bool area_contains(const struct area *area, struct place point, double *ret_distance_m);
+bool area_contains(const struct area *area, struct geo_point point, double *ret_distance_m);
 /* area_cover() computes disjoint score ranges that together cover the area. It returns the number
  * of ranges. */
 size_t area_cover(const struct area *area, struct score_range ret[AREA_CELLS]);

@@ -18,7 +18,7 @@ static const struct loom_command *const tables[] = {
     sorted_set_range_commands,
     sorted_set_pop_commands,
     sorted_set_combine_commands,
-    geo_place_commands,
+    geo_point_commands,
     geo_search_commands,
     NULL,
 };

@@ -3,7 +3,7 @@
 #include "plugins/command_streams/group.h"
 
 enum references { KEEP_REFERENCES, DELETE_REFERENCES, ONLY_ACKNOWLEDGED };
-enum outcome { NOT_THERE = -1, DELETED = 1, STILL_REFERENCED = 2 };
+enum outcome { ENTRY_NOT_FOUND = -1, DELETED = 1, STILL_REFERENCED = 2 };
 
 struct deletion {
     enum references references;
@@ -71,7 +71,7 @@ static int delete_entry(struct stream *s, struct deletion *d, const struct group
                         struct stream_id id, enum outcome *ret)
 {
     int rc = group ? pending_remove(s, group, id) : 1;
-    *ret = NOT_THERE;
+    *ret = ENTRY_NOT_FOUND;
     if (rc <= 0) return rc;
     if (d->references == ONLY_ACKNOWLEDGED && is_referenced(s, id)) {
         *ret = STILL_REFERENCED;
@@ -96,7 +96,7 @@ static void delete_entries(struct loom_call *call, bool acknowledges)
         if (stream_id_argument(call, d.first + i, &id)) return;
     loom_reply_array(call, d.n);
     for (uint32_t i = 0; i < d.n; i++) {
-        enum outcome outcome = NOT_THERE;
+        enum outcome outcome = ENTRY_NOT_FOUND;
         if (found && (stream_id_argument(call, d.first + i, &id) ||
                       delete_entry(&s, &d, acknowledges ? &group : NULL, id, &outcome)))
             return;

@@ -57,7 +57,7 @@ static void reply_summary(struct stream *s, const struct group *group)
 }
 
 struct pending_query {
-    int64_t min_idle_ms, most;
+    int64_t min_idle_ms, max_count;
     struct stream_id start, end;
     uint32_t consumer_at; /* Argument index of the consumer's name, or 0 for all consumers. */
 };
@@ -72,7 +72,7 @@ static int parse_query(struct loom_call *call, struct pending_query *q)
         arg += 2;
     }
     if (arg + 3 < call->argc) q->consumer_at = arg + 3;
-    if (argument_int(call, arg + 2, &q->most)) return LOOM_E_INVALID;
+    if (argument_int(call, arg + 2, &q->max_count)) return LOOM_E_INVALID;
     return stream_id_argument_range(call, arg, arg + 1, &q->start, &q->end);
 }
 
@@ -83,7 +83,7 @@ static void reply_query(struct stream *s, const struct group *group, uint64_t li
     size_t deferred = loom_reply_later(call);
     struct cursor at;
     int64_t n = 0;
-    for (pending_next(s, list, &q->start, &at); n < q->most && stream_list_holds(&at, list);
+    for (pending_next(s, list, &q->start, &at); n < q->max_count && stream_list_holds(&at, list);
          cursor_next(&at)) {
         struct stream_id id = stream_id_from_raw(at.element.name);
         struct delivery delivery;

@@ -17,15 +17,15 @@ struct reading {
     struct loom_call *call;
     bool grouped, no_ack, blocks;
     struct loom_span group, consumer;
-    uint64_t most; /* Maximum number of entries per stream (COUNT), or 0 for no limit. */
+    uint64_t max_count; /* Maximum number of entries per stream (COUNT), or 0 for no limit. */
     uint64_t timeout_ms;
     uint32_t keys_at, n_streams;
     /* For each stream, the ID after which to read. ID_MAX represents ">". */
     struct stream_id *after;
     bool relative; /* True if any ID argument was "$" or "+". */
-    uint32_t n_answered;
+    uint32_t n_replied;
     /* Handle from loom_reply_later() for the outer reply, once a stream has been added to it. */
-    size_t place;
+    size_t deferred;
 };
 
 /* ---- arguments ------------------------------------------------------------------------------ */
@@ -67,7 +67,7 @@ static int parse_reading(struct reading *r)
             r->keys_at = arg + 1;
         } else if (left && span_is(word, "count")) {
             if (argument_int(call, ++arg, &count)) return LOOM_E_INVALID;
-            r->most = count < 0 ? 0 : (uint64_t)count;
+            r->max_count = count < 0 ? 0 : (uint64_t)count;
         } else if (left && span_is(word, "block")) {
             if (argument_timeout(call, ++arg, false, &r->timeout_ms)) return LOOM_E_INVALID;
             r->blocks = true;
@@ -124,7 +124,7 @@ static int resolve_id(struct reading *r, struct stream *s, uint32_t key, struct 
 static void begin_stream_reply(struct reading *r, uint32_t key)
 {
     struct loom_span name = r->call->argv[r->keys_at + key];
-    if (!r->n_answered++) r->place = loom_reply_later(r->call);
+    if (!r->n_replied++) r->deferred = loom_reply_later(r->call);
     if (!r->call->resp3) loom_reply_array(r->call, 2);
     loom_reply_bulk(r->call, name.at, name.bytes);
 }
@@ -147,7 +147,7 @@ static void serve_reader(struct reading *r, struct stream *s, uint32_t key)
     begin_stream_reply(r, key);
     size_t deferred = loom_reply_later(r->call);
     do entry_reply(r->call, &walk.chunk, &walk.entry);
-    while (++n != r->most && !loom_reply_full(r->call) && stream_walk_next(&walk));
+    while (++n != r->max_count && !loom_reply_full(r->call) && stream_walk_next(&walk));
     loom_reply_end(r->call, deferred, LOOM_ARRAY, n);
 }
 
@@ -170,7 +170,7 @@ static int deliver_new(struct reading *r, struct stream *s, uint32_t key, struct
             entry_reply(r->call, &walk.chunk, &walk.entry);
             stream_group_advance(s, first, group, walk.entry.id);
             ids[n_ids++] = walk.entry.id;
-            more = ++n != r->most && n < s->header.length;
+            more = ++n != r->max_count && n < s->header.length;
         } while (more && n_ids < DELIVERY_BATCH && (more = stream_walk_next(&walk)));
         for (unsigned i = 0; i < n_ids && !r->no_ack; i++)
             if ((rc = pending_put(s, group, ids[i], delivery))) return rc;
@@ -189,7 +189,7 @@ static int deliver_again(struct reading *r, struct stream *s, uint32_t key,
     uint64_t list = consumer->state.list, n = 0;
     begin_stream_reply(r, key);
     size_t deferred = loom_reply_later(call);
-    for (; (!r->most || n < r->most) && stream_id_increment(&id); n++) {
+    for (; (!r->max_count || n < r->max_count) && stream_id_increment(&id); n++) {
         struct delivery delivery;
         struct cursor at;
         struct walk walk;
@@ -222,7 +222,7 @@ static int serve_consumer(struct reading *r, struct stream *s, uint32_t key, str
                 : deliver_again(r, s, key, group, &consumer);
     if (rc < 0) return rc;
     if (rc && !r->no_ack) consumer.state.active_ms = now_ms;
-    if (r->n_answered || !r->blocks || elapsed_ms(r->call, old.seen_ms) >= WAITING_SEEN_STEP_MS)
+    if (r->n_replied || !r->blocks || elapsed_ms(r->call, old.seen_ms) >= WAITING_SEEN_STEP_MS)
         consumer.state.seen_ms = now_ms;
     if (memcmp(&old, &consumer.state, sizeof old) && (rc = consumer_save(s, group, &consumer)))
         return rc;
@@ -271,8 +271,8 @@ static void read_streams(struct loom_call *call, bool grouped)
         if (!grouped) serve_reader(&r, &s, key);
         else if (serve_consumer(&r, &s, key, &group)) return;
     }
-    if (r.n_answered)
-        loom_reply_end(call, r.place, call->resp3 ? LOOM_MAP : LOOM_ARRAY, r.n_answered);
+    if (r.n_replied)
+        loom_reply_end(call, r.deferred, call->resp3 ? LOOM_MAP : LOOM_ARRAY, r.n_replied);
     else if (!r.blocks || !wait_for_entries(&r)) loom_reply_null_array(call);
 }
 

@@ -16,7 +16,7 @@ struct restoring {
 struct word_list {
     struct loom_span *at;
     char (*digits)[SPAN_DIGITS_BYTES]; /* Text buffers for the items that are integers. */
-    size_t n, room;
+    size_t n, capacity;
 };
 
 /* record_result() records rc if it is the first error. It returns true if no error has occurred so
@@ -48,8 +48,8 @@ static bool push_word(struct restoring *r, struct word_list *list, const struct 
 {
     /* Earlier strings may still point to the old digit buffers. That is safe, because scratch
      * memory is not freed until the command returns. */
-    if (list->n == list->room) {
-        size_t capacity = list->room ? 2 * list->room : 32;
+    if (list->n == list->capacity) {
+        size_t capacity = list->capacity ? 2 * list->capacity : 32;
         struct loom_span *at =
             loom_scratch(r->reader.call, capacity * (sizeof *at + SPAN_DIGITS_BYTES));
         if (!at) return record_result(r, LOOM_E_NOMEM);

@@ -66,15 +66,15 @@ static bool seek_chunk(struct stream *s, struct stream_id id, struct cursor *ret
 
 static void enter_chunk(struct walk *walk)
 {
-    walk->n_places = 0;
+    walk->n_entry_starts = 0;
     walk->rest = span_of("", 0);
     if (!walk->cursor.valid) return;
     chunk_read(&walk->cursor.element, &walk->chunk);
     walk->rest = walk->chunk.entries;
-    while (walk->reverse && walk->n_places < CHUNK_ENTRIES &&
+    while (walk->reverse && walk->n_entry_starts < CHUNK_ENTRIES &&
            chunk_next(&walk->chunk, &walk->rest, &walk->entry) &&
            stream_id_compare(walk->entry.id, walk->end) <= 0)
-        walk->places[walk->n_places++] = walk->entry.whole.at;
+        walk->entry_starts[walk->n_entry_starts++] = walk->entry.whole.at;
 }
 
 void stream_walk_begin(struct walk *walk, struct stream *s, struct stream_id start,
@@ -89,11 +89,11 @@ void stream_walk_begin(struct walk *walk, struct stream *s, struct stream_id sta
 
 static bool walk_back(struct walk *walk)
 {
-    while (!walk->n_places) {
+    while (!walk->n_entry_starts) {
         if (!walk->cursor.valid || !cursor_previous(&walk->cursor)) return false;
         enter_chunk(walk);
     }
-    const char *at = walk->places[--walk->n_places];
+    const char *at = walk->entry_starts[--walk->n_entry_starts];
     walk->rest = span_of(at, (size_t)(walk->chunk.entries.at + walk->chunk.entries.bytes - at));
     chunk_next(&walk->chunk, &walk->rest, &walk->entry);
     return stream_id_compare(walk->entry.id, walk->start) >= 0;

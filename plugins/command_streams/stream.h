@@ -78,9 +78,9 @@ struct walk {
     struct stream_id start, end;
     bool reverse;
     struct loom_span rest;
-    unsigned n_places;
+    unsigned n_entry_starts;
     /* In a reverse walk, the start addresses of the chunk's entries that remain to be visited. */
-    const char *places[CHUNK_ENTRIES];
+    const char *entry_starts[CHUNK_ENTRIES];
     struct cursor cursor;
 };
 void stream_walk_begin(struct walk *walk, struct stream *s, struct stream_id start,

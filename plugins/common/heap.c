@@ -50,17 +50,17 @@ static bool add_block(struct heap *heap)
 {
     const struct loom_host *host = heap->host;
 
-    if (heap->n_blocks == heap->room_blocks) {
-        uint32_t capacity = heap->room_blocks > 0 ? 2 * heap->room_blocks : 8;
+    if (heap->n_blocks == heap->blocks_capacity) {
+        uint32_t capacity = heap->blocks_capacity > 0 ? 2 * heap->blocks_capacity : 8;
         struct heap_node **blocks = host->alloc(host, capacity * sizeof *blocks);
 
         if (blocks == NULL) return false;
         if (heap->blocks != NULL) {
             memcpy(blocks, heap->blocks, heap->n_blocks * sizeof *blocks);
-            host->free(host, heap->blocks, heap->room_blocks * sizeof *blocks);
+            host->free(host, heap->blocks, heap->blocks_capacity * sizeof *blocks);
         }
         heap->blocks = blocks;
-        heap->room_blocks = capacity;
+        heap->blocks_capacity = capacity;
     }
     heap->blocks[heap->n_blocks] = host->alloc(host, BLOCK_BYTES);
     return heap->blocks[heap->n_blocks] != NULL && ++heap->n_blocks > 0;
@@ -132,7 +132,7 @@ void heap_cleared(void *self)
 
     while (heap->n_blocks > 0) host->free(host, heap->blocks[--heap->n_blocks], BLOCK_BYTES);
     if (heap->blocks != NULL)
-        host->free(host, heap->blocks, heap->room_blocks * sizeof *heap->blocks);
+        host->free(host, heap->blocks, heap->blocks_capacity * sizeof *heap->blocks);
     heap_init(self, host, heap->env);
 }
 

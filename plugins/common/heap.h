@@ -20,7 +20,7 @@ struct heap {
     const struct loom_host *host;
     const struct loom_eviction_env *env;
     struct heap_node **blocks;
-    uint32_t n_blocks, room_blocks;
+    uint32_t n_blocks, blocks_capacity;
     uint32_t n, sequence;
 };
 

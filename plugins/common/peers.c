@@ -20,22 +20,22 @@ void peers_init(struct peers *peers, const struct loom_host *host)
 void peers_free(struct peers *peers)
 {
     if (peers->slots != NULL)
-        peers->host->free(peers->host, peers->slots, peers->room * sizeof *peers->slots);
+        peers->host->free(peers->host, peers->slots, peers->capacity * sizeof *peers->slots);
     peers->slots = NULL;
-    peers->n = peers->room = 0;
+    peers->n = peers->capacity = 0;
 }
 
 static int grow(struct peers *peers)
 {
-    size_t capacity = peers->room ? peers->room * 2 : 8;
+    size_t capacity = peers->capacity ? peers->capacity * 2 : 8;
     struct peer_slot *slots = peers->host->alloc(peers->host, capacity * sizeof *slots);
 
     if (slots == NULL) return LOOM_E_NOMEM;
     if (peers->n != 0) memcpy(slots, peers->slots, peers->n * sizeof *slots);
     if (peers->slots != NULL)
-        peers->host->free(peers->host, peers->slots, peers->room * sizeof *slots);
+        peers->host->free(peers->host, peers->slots, peers->capacity * sizeof *slots);
     peers->slots = slots;
-    peers->room = capacity;
+    peers->capacity = capacity;
     return 0;
 }
 
@@ -47,7 +47,7 @@ int peers_add(struct peers *peers, const char *name, const char *host, uint16_t 
     if (name_bytes == 0 || name_bytes >= PEER_TEXT_MAX) return LOOM_E_INVALID;
     if (host_bytes == 0 || host_bytes >= PEER_TEXT_MAX) return LOOM_E_INVALID;
     if (peers->n == PEERS_MAX) return LOOM_E_LIMIT;
-    if (peers->n == peers->room && grow(peers) != 0) return LOOM_E_NOMEM;
+    if (peers->n == peers->capacity && grow(peers) != 0) return LOOM_E_NOMEM;
     slot = &peers->slots[peers->n++];
     memcpy(slot->name, name, name_bytes + 1);
     memcpy(slot->host, host, host_bytes + 1);
@@ -64,7 +64,7 @@ static int compare(const void *a_, const void *b_)
     return by != 0 ? by : (int)a->port - (int)b->port;
 }
 
-void peers_settle(struct peers *peers)
+void peers_sort_unique(struct peers *peers)
 {
     size_t kept = 0;
 
@@ -76,7 +76,7 @@ void peers_settle(struct peers *peers)
     peers->n = kept + 1;
 }
 
-int peers_tell(const struct peers *peers, const struct loom_discovery_sink *sink)
+int peers_report(const struct peers *peers, const struct loom_discovery_sink *sink)
 {
     const struct loom_host *host = peers->host;
     size_t bytes = peers->n * sizeof(struct loom_peer);
@@ -139,7 +139,7 @@ struct element {
     char shown[72];                 /* Printable copy of the element for error messages. */
     const char *name, *host;
     uint16_t port;
-    char *ret_why;
+    char *ret_error;
 };
 
 #define REFUSE(element, ...) refuse(element, LOOM_E_CONFIG, __VA_ARGS__)
@@ -152,7 +152,7 @@ static int refuse(const struct element *e, int code, const char *format, ...)
     va_start(args, format);
     vsnprintf(reason, sizeof reason, format, args);
     va_end(args);
-    snprintf(e->ret_why, PEERS_WHY_MAX, "invalid list element %zu \"%s\": %s; " FORM, e->at,
+    snprintf(e->ret_error, PEERS_ERROR_MAX, "invalid list element %zu \"%s\": %s; " FORM, e->at,
              e->shown, reason);
     return code;
 }
@@ -233,8 +233,8 @@ static int parse_name(struct element *e)
 
 static bool same_address(const struct element *e, const struct peer_slot *slot)
 {
-    uint16_t a = e->port ? e->port : PEER_PORT_PRESET;
-    uint16_t b = slot->port ? slot->port : PEER_PORT_PRESET;
+    uint16_t a = e->port ? e->port : PEER_PORT_DEFAULT;
+    uint16_t b = slot->port ? slot->port : PEER_PORT_DEFAULT;
 
     return a == b && strcasecmp(e->host, slot->host) == 0;
 }
@@ -260,13 +260,13 @@ static int parse_element(struct peers *peers, struct element *e, const char *at,
     rc = peers_add(peers, e->name, e->host, e->port);
     if (rc == LOOM_E_LIMIT) return refuse(e, rc, "the limit of %d peers is exceeded", PEERS_MAX);
     if (rc != 0)
-        snprintf(e->ret_why, PEERS_WHY_MAX, "cannot store %zu peers: out of memory", e->at);
+        snprintf(e->ret_error, PEERS_ERROR_MAX, "cannot store %zu peers: out of memory", e->at);
     return rc;
 }
 
-int peers_parse(struct peers *peers, const char *list, char ret_error[PEERS_WHY_MAX])
+int peers_parse(struct peers *peers, const char *list, char ret_error[PEERS_ERROR_MAX])
 {
-    struct element e = {.at = 1, .ret_why = ret_error};
+    struct element e = {.at = 1, .ret_error = ret_error};
 
     for (const char *at = list;; e.at++) {
         const char *comma = at + strcspn(at, ","), *end = comma;

@@ -25,8 +25,8 @@
 /* Maximum length of a DNS name as text (RFC 1035, 2.3.4), without the NUL. */
 #define PEER_DNS_MAX 253
 /* Buffer size for an error message from peers_parse(), including the NUL. */
-#define PEERS_WHY_MAX 320
-#define PEER_PORT_PRESET 7654
+#define PEERS_ERROR_MAX 320
+#define PEER_PORT_DEFAULT 7654
 
 struct peer_slot {
     uint16_t port;
@@ -35,7 +35,7 @@ struct peer_slot {
 struct peers {
     const struct loom_host *host;
     struct peer_slot *slots;
-    size_t n, room;
+    size_t n, capacity;
 };
 
 /* peers_init() initializes an empty set. It does not allocate. */
@@ -50,17 +50,17 @@ int peers_add(struct peers *peers, const char *name, const char *host, uint16_t 
 
 /* peers_sort_unique() sorts the set by name, host and port, and removes duplicates. It takes O(n
  * log n) time. */
-void peers_settle(struct peers *peers);
+void peers_sort_unique(struct peers *peers);
 
 /* peers_report() calls sink->found() with the whole set. If memory is exhausted, it returns
  * LOOM_E_NOMEM without calling the sink. */
-int peers_tell(const struct peers *peers, const struct loom_discovery_sink *sink);
+int peers_report(const struct peers *peers, const struct loom_discovery_sink *sink);
 
 /* peers_parse() parses a peer list and appends its elements to the set.
  * Errors: LOOM_E_CONFIG, LOOM_E_LIMIT or LOOM_E_NOMEM. ret_error then holds a message that names
  * the element and the accepted syntax.
  * Cost: O(n^2) comparisons. */
-int peers_parse(struct peers *peers, const char *list, char ret_error[PEERS_WHY_MAX]);
+int peers_parse(struct peers *peers, const char *list, char ret_error[PEERS_ERROR_MAX]);
 
 /* peer_is_address() returns true if text is an IPv4 or IPv6 address without brackets. */
 bool peer_is_address(const char *text);

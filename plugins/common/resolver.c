@@ -84,7 +84,7 @@ static void deadline_due(void *arg)
     struct resolver *resolver = arg;
 
     resolver->deadline = 0; /* The timer has fired. */
-    resolver->late = true;
+    resolver->timed_out = true;
     enter(resolver);
     ares_cancel(resolver->channel);
     leave(resolver);
@@ -154,7 +154,7 @@ int resolver_begin(struct resolver *resolver)
     int rc;
 
     if (resolver->channel != NULL) return LOOM_E_BUSY;
-    resolver->ended = resolver->late = resolver->waiting = false;
+    resolver->ended = resolver->timed_out = resolver->waiting = false;
     resolver->deadline = resolver->loop->timer(resolver->host, resolver->settings.timeout_ms, 0,
                                                deadline_due, resolver);
     if (resolver->deadline == 0) return LOOM_E_NOMEM;
@@ -175,7 +175,7 @@ static void deliver(struct resolver *resolver, struct resolver_reply *reply)
 {
     if (resolver->ended || !resolver->waiting) return;
     resolver->waiting = false;
-    if (reply->status == ARES_ECANCELLED && resolver->late) reply->status = ARES_ETIMEOUT;
+    if (reply->status == ARES_ECANCELLED && resolver->timed_out) reply->status = ARES_ETIMEOUT;
     resolver->answer(resolver->arg, reply);
 }
 
@@ -215,12 +215,12 @@ static bool fail_if_timed_out(struct resolver *resolver)
 {
     struct resolver_reply reply = {.status = ARES_ETIMEOUT};
 
-    if (resolver->late) deliver(resolver, &reply);
-    return resolver->late;
+    if (resolver->timed_out) deliver(resolver, &reply);
+    return resolver->timed_out;
 }
 
-void resolver_ask(struct resolver *resolver, const char *name, int type,
-                  void (*answer)(void *arg, const struct resolver_reply *reply), void *arg)
+void resolver_query(struct resolver *resolver, const char *name, int type,
+                    void (*answer)(void *arg, const struct resolver_reply *reply), void *arg)
 {
     begin_query(resolver, answer, arg);
     if (!fail_if_timed_out(resolver))

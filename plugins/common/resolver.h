@@ -49,7 +49,7 @@ struct resolver {
     } watches[RESOLVER_WATCHES]; /* Watched sockets. An id of 0 marks a free slot. */
     uint64_t deadline, retry;    /* Timer ids, or 0 if the timer is not running. */
     uint32_t depth;              /* Number of calls into c-ares that are on the stack. */
-    bool ended, late, waiting;
+    bool ended, timed_out, waiting;
     void (*answer)(void *arg, const struct resolver_reply *reply);
     void *arg;
 };
@@ -76,8 +76,8 @@ static inline bool resolver_busy(const struct resolver *resolver)
 /* resolver_query() sends one DNS query of class IN. It applies the system's search list unless name
  * ends with a dot. answer() is called exactly once, possibly before this function returns, unless
  * the lookup is ended first. Only one query may be pending at a time. */
-void resolver_ask(struct resolver *resolver, const char *name, int type,
-                  void (*answer)(void *arg, const struct resolver_reply *reply), void *arg);
+void resolver_query(struct resolver *resolver, const char *name, int type,
+                    void (*answer)(void *arg, const struct resolver_reply *reply), void *arg);
 /* resolver_addresses() queries the A and AAAA records of name, and also consults the hosts file. A
  * numeric address resolves to itself. */
 void resolver_addresses(struct resolver *resolver, const char *name,

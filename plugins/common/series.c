@@ -26,7 +26,7 @@ uint64_t series_key(const char *name, const char *labels, uint64_t part)
 void series_free(struct series *series, const struct loom_host *host)
 {
     if (series->slots != NULL)
-        host->free(host, series->slots, series->room * sizeof *series->slots);
+        host->free(host, series->slots, series->capacity * sizeof *series->slots);
     memset(series, 0, sizeof *series);
 }
 
@@ -40,13 +40,13 @@ int series_reset(struct series *series, const struct loom_host *host, size_t n)
         return LOOM_E_LIMIT;
     }
     while (capacity < n * 2) capacity *= 2;
-    if (series->room < capacity) {
+    if (series->capacity < capacity) {
         series_free(series, host);
         series->slots = host->alloc(host, capacity * sizeof *series->slots);
         if (series->slots == NULL) return LOOM_E_NOMEM;
-        series->room = capacity;
+        series->capacity = capacity;
     }
-    memset(series->slots, 0, series->room * sizeof *series->slots);
+    memset(series->slots, 0, series->capacity * sizeof *series->slots);
     return 0;
 }
 
@@ -54,16 +54,16 @@ int series_reset(struct series *series, const struct loom_host *host, size_t n)
  * search ends because at least half of the slots are free. */
 static struct series_slot *slot_of(const struct series *series, uint64_t key)
 {
-    size_t at = key & (series->room - 1);
+    size_t at = key & (series->capacity - 1);
 
     while (series->slots[at].key != 0 && series->slots[at].key != key)
-        at = (at + 1) & (series->room - 1);
+        at = (at + 1) & (series->capacity - 1);
     return &series->slots[at];
 }
 
 const struct series_slot *series_find(const struct series *series, uint64_t key)
 {
-    const struct series_slot *slot = series->room != 0 ? slot_of(series, key) : NULL;
+    const struct series_slot *slot = series->capacity != 0 ? slot_of(series, key) : NULL;
 
     return slot != NULL && slot->key == key ? slot : NULL;
 }

@@ -25,7 +25,7 @@ struct series_slot {
 };
 struct series {
     struct series_slot *slots;
-    size_t room, n; /* Number of slots (a power of two, or 0), and number of entries. */
+    size_t capacity, n; /* Number of slots (a power of two, or 0), and number of entries. */
 };
 
 /* series_reset() empties the table and gives it capacity for n entries. It accepts a zeroed table.

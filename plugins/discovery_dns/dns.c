@@ -132,10 +132,10 @@ static int fail_lookup(struct dns *dns, int code, const char *format, ...)
 static void finish_lookup(struct dns *dns)
 {
     resolver_end(&dns->resolver);
-    peers_settle(&dns->peers);
+    peers_sort_unique(&dns->peers);
     dns->n_failures = 0;
     arm(dns, refresh_ms(dns));
-    if (peers_tell(&dns->peers, &dns->sink) != 0)
+    if (peers_report(&dns->peers, &dns->sink) != 0)
         fail_lookup(dns, LOOM_E_NOMEM, "DNS lookup failed: %s: out of memory for %zu peers",
                     dns->name, dns->peers.n);
     peers_free(&dns->peers);
@@ -243,7 +243,7 @@ static void send_query(struct dns *dns)
 
     snprintf(dns->question, sizeof dns->question, "%s%s%s", srv ? dns->service : "", srv ? "." : "",
              dns->name);
-    resolver_ask(&dns->resolver, dns->question, steps[dns->step].type, on_reply, dns);
+    resolver_query(&dns->resolver, dns->question, steps[dns->step].type, on_reply, dns);
 }
 
 static void start_lookup(void *arg)
@@ -271,7 +271,7 @@ static void start_lookup(void *arg)
  * IP address. */
 static int read_servers(struct dns *dns)
 {
-    char why[PEERS_WHY_MAX];
+    char why[PEERS_ERROR_MAX];
     struct peers list;
     size_t n = 0;
     int rc = 0;

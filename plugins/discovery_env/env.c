@@ -28,7 +28,7 @@ static bool is_set(const char *variable)
 static int read_peers(const struct loom_host *host, struct peers *peers)
 {
     const char *variable = is_set("LOOMCACHE_NODES") ? "LOOMCACHE_NODES" : "LOOMCACHE_SEEDS";
-    char why[PEERS_WHY_MAX];
+    char why[PEERS_ERROR_MAX];
 
     peers_init(peers, host);
     int rc = is_set(variable) ? peers_parse(peers, getenv(variable), why) : 0;
@@ -54,7 +54,7 @@ static int init(void *self, const struct loom_host *host, const struct loom_disc
     (void)self;
     if (is_set("LOOMCACHE_NODES") && is_set("LOOMCACHE_SEEDS"))
         host->log(host, LOOM_LOG_INFO, "ignoring LOOMCACHE_SEEDS because LOOMCACHE_NODES is set");
-    if (rc == 0 && (rc = peers_tell(&peers, sink)) != 0)
+    if (rc == 0 && (rc = peers_report(&peers, sink)) != 0)
         host->fail(host, rc, NULL, "out of memory");
     peers_free(&peers);
     return rc;

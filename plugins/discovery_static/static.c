@@ -16,7 +16,7 @@ struct fixed {
 static int check(const void *self, const struct loom_host *host)
 {
     const struct fixed *fixed = self;
-    char why[PEERS_WHY_MAX];
+    char why[PEERS_ERROR_MAX];
     struct peers peers;
 
     peers_init(&peers, host);
@@ -29,14 +29,14 @@ static int check(const void *self, const struct loom_host *host)
 static int init(void *self, const struct loom_host *host, const struct loom_discovery_sink *sink)
 {
     const struct fixed *fixed = self;
-    char why[PEERS_WHY_MAX];
+    char why[PEERS_ERROR_MAX];
     struct peers peers;
     int rc = 0;
 
     peers_init(&peers, host);
     if (fixed->nodes[0] != '\0') rc = peers_parse(&peers, fixed->nodes, why);
     if (rc != 0) host->fail(host, rc, "nodes", "%s", why);
-    else if ((rc = peers_tell(&peers, sink)) != 0) host->fail(host, rc, NULL, "out of memory");
+    else if ((rc = peers_report(&peers, sink)) != 0) host->fail(host, rc, NULL, "out of memory");
     peers_free(&peers);
     return rc;
 }

@@ -8,12 +8,13 @@
 
 struct gdsf {
     struct heap heap;
-    double floor;
+    double base_priority;
 };
 
 static double priority_of(const struct gdsf *g, const loom_entry *e)
 {
-    return g->floor + e->word.mark.stamp * SCALE / (double)g->heap.env->charged(g->heap.host, e);
+    return g->base_priority +
+           e->word.mark.stamp * SCALE / (double)g->heap.env->charged(g->heap.host, e);
 }
 
 static void restored(void *self, loom_entry *e) { heap_add(self, e, priority_of(self, e)); }
@@ -35,7 +36,7 @@ static void accessed(void *self, loom_entry *e, uint64_t hash)
 static loom_entry *evict(void *self, struct loom_room *room)
 {
     (void)room;
-    return heap_pop(self, &((struct gdsf *)self)->floor);
+    return heap_pop(self, &((struct gdsf *)self)->base_priority);
 }
 
 static const struct loom_eviction_ops ops = {

@@ -138,7 +138,7 @@ static void put_group(struct prometheus *prometheus, struct page *page,
 {
     const struct loom_metric *first = group[0];
     const char *type = type_of(first);
-    bool check = prometheus->seen.room != 0;
+    bool check = prometheus->seen.capacity != 0;
 
     if (type == NULL || !is_name(first->name) ||
         (check && !series_add(&prometheus->seen, series_key(first->name, NULL, 0), 0))) {

@@ -41,7 +41,7 @@ struct statsd {
     struct resolver resolver;
     bool by_name;
     /* The timer's id, and the times of the last lookup and of the last successful lookup. */
-    uint64_t timer, asked_ms, resolved_ms;
+    uint64_t timer, lookup_ms, resolved_ms;
     struct sockaddr_storage address;
     socklen_t address_bytes; /* Size of address, or 0 until the address is known. */
     int fd;                  /* UDP socket connected to address, or -1. */
@@ -100,8 +100,8 @@ static void resolve(struct statsd *statsd)
 
     if (!statsd->by_name || resolver_busy(&statsd->resolver)) return;
     if (statsd->address_bytes != 0 && now_ms - statsd->resolved_ms < statsd->resolve_ms) return;
-    if (now_ms - statsd->asked_ms < LOOKUP_INTERVAL_MIN_MS) return;
-    statsd->asked_ms = now_ms;
+    if (now_ms - statsd->lookup_ms < LOOKUP_INTERVAL_MIN_MS) return;
+    statsd->lookup_ms = now_ms;
     if (resolver_begin(&statsd->resolver) == 0)
         resolver_addresses(&statsd->resolver, statsd->target, resolved, statsd);
 }

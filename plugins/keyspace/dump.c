@@ -3,7 +3,7 @@
 #include "core/base/blob.h"
 #include "core/base/mem.h"
 #include "core/command/call.h"
-#include "core/command/door.h"
+#include "core/command/command_api.h"
 #include "core/command/normalize.h"
 #include "core/command/session.h"
 #include "core/store/access.h"
@@ -40,7 +40,7 @@ static void dump_typed(struct call *call, const struct loom_type *type)
     struct object_buffer rdb = OBJECT_BUFFER;
     uint16_t version;
 
-    if (door_dump(call, type, &rdb.writer, &version) == 0) {
+    if (command_api_dump(call, type, &rdb.writer, &version) == 0) {
         object_buffer_write(&rdb.writer, tail, sizeof tail);
         if (rdb.failed) call_failed(call, LOOM_E_NOMEM);
         else reply_bulk(call->reply, rdb.at, rdb_seal(rdb.at, rdb.bytes - sizeof tail, version));
@@ -147,7 +147,7 @@ static void reuse_payload(const struct call *call, struct store_put *put)
  * the old value. */
 static void notify_restored(const struct call *call, const struct restore *restore, bool replaced)
 {
-    if (call->unannounced) return;
+    if (call->suppress_events) return;
     if (restore->expires_ms == 0 || restore->expires_ms > call->now_ms)
         call_notify(call, 0, LOOM_EVENT_GENERIC, "restore");
     else if (replaced) call_notify(call, 0, LOOM_EVENT_GENERIC, "del");
@@ -185,7 +185,7 @@ static void reply_restored(struct call *call, const struct restore *restore)
 {
     struct partition *p = call->keys[0].partition;
     const loom_entry *e =
-        p->tracks && p->dry_run == NULL ? partition_find(&call->keys[0], STORE_PEEK) : NULL;
+        p->tracks_access && p->dry_run == NULL ? partition_find(&call->keys[0], STORE_PEEK) : NULL;
 
     if (e != NULL) access_set(p, e, restore->access);
     reply_ok(call->reply);
@@ -198,7 +198,8 @@ static void restore_typed(struct call *call, const struct restore *restore)
     struct slice payload = call->argv[3];
     int rc = 0;
 
-    if (door_restore(call, slice_of(payload.at, payload.bytes - RDB_TAIL_BYTES)) != 0) return;
+    if (command_api_restore(call, slice_of(payload.at, payload.bytes - RDB_TAIL_BYTES)) != 0)
+        return;
     loom_entry *e =
         expires_ms != 0 && key->partition->dry_run == NULL ? partition_find(key, STORE_PEEK) : NULL;
 
@@ -298,11 +299,11 @@ static int normalize_restore(struct call *call, struct normalized *n)
 
 /* ---- the table ------------------------------------------------------------------------------ */
 
-const struct command command_rows_dump[] = {
-    CMD_ROW("dump", run_dump, 2, COMMAND_READ, "generic", "2.6.0", "key",
+const struct command keyspace_dump_commands[] = {
+    CMD_DEF("dump", run_dump, 2, COMMAND_READ, "generic", "2.6.0", "key",
             "Returns a value serialized in Redis' format, for use with RESTORE.",
             CMD_KEYS(1, 1, 1)),
-    CMD_ROW("restore", run_restore, -4,
+    CMD_DEF("restore", run_restore, -4,
             COMMAND_WRITE | COMMAND_GROWS | COMMAND_EXPANDS | COMMAND_NORMALIZED | COMMAND_BLIND,
             "generic", "2.6.0",
             "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",

@@ -141,14 +141,14 @@ static void run_pexpiretime(struct call *call) { reply_expiry(call, 1, unix_epoc
 /* ---- the table ------------------------------------------------------------------------------ */
 
 #define EXPIRE_COMMAND(name_, run_, normalize_, since_, unit_, summary_)                           \
-    CMD_ROW(name_, run_, -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_BLIND | COMMAND_NORMALIZED,    \
+    CMD_DEF(name_, run_, -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_BLIND | COMMAND_NORMALIZED,    \
             "generic", since_, "key " unit_ " [NX | XX | GT | LT]", summary_, CMD_KEYS(1, 1, 1),   \
             LOOM_USES(LOOM_USE_WRITE), .normalize = normalize_)
 #define QUERY_COMMAND(name_, run_, since_, summary_)                                               \
-    CMD_ROW(name_, run_, 2, COMMAND_READ | COMMAND_FAST | COMMAND_BLIND, "generic", since_, "key", \
+    CMD_DEF(name_, run_, 2, COMMAND_READ | COMMAND_FAST | COMMAND_BLIND, "generic", since_, "key", \
             summary_, CMD_KEYS(1, 1, 1))
 
-const struct command command_rows_expire[] = {
+const struct command keyspace_expire_commands[] = {
     EXPIRE_COMMAND("expire", run_expire, NULL, "1.0.0", "seconds",
                    "Sets a key's time to live in seconds."),
     EXPIRE_COMMAND("pexpire", run_pexpire, NULL, "2.6.0", "milliseconds",
@@ -157,7 +157,7 @@ const struct command command_rows_expire[] = {
                    "Sets a key's expiry as a Unix time in seconds."),
     EXPIRE_COMMAND("pexpireat", run_pexpireat, normalize_pexpireat, "2.6.0",
                    "unix-time-milliseconds", "Sets a key's expiry as a Unix time in milliseconds."),
-    CMD_ROW("persist", run_persist, 2, COMMAND_WRITE | COMMAND_FAST | COMMAND_BLIND, "generic",
+    CMD_DEF("persist", run_persist, 2, COMMAND_WRITE | COMMAND_FAST | COMMAND_BLIND, "generic",
             "2.2.0", "key", "Removes a key's expiry.", CMD_KEYS(1, 1, 1),
             LOOM_USES(LOOM_USE_WRITE)),
     QUERY_COMMAND("ttl", run_ttl, "1.0.0", "Returns a key's remaining time to live in seconds."),

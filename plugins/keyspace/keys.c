@@ -3,7 +3,7 @@
  *
  * Iteration is in scan.c, and expiry is in expire.c. */
 #include "core/base/mem.h"
-#include "core/command/allowance.h"
+#include "core/command/build_quota.h"
 #include "core/command/call.h"
 #include "core/command/session.h"
 #include "core/store/types.h"
@@ -28,7 +28,7 @@ static void run_del(struct call *call)
     reply_int(call->reply, n);
 }
 
-static void count_found(struct call *call, enum store_look look)
+static void count_found(struct call *call, enum store_lookup_mode look)
 {
     int64_t n = 0;
 
@@ -199,8 +199,8 @@ static void run_copy(struct call *call)
     }
     /* A copied string is duplicated in full at its first change. A copied object keeps sharing its
      * unchanged parts. */
-    if (call_is_string(e) && !allowance_admits(call)) return;
-    if (call_is_string(e)) allowance_spend(call, value_bytes(e));
+    if (call_is_string(e) && !build_quota_check(call)) return;
+    if (call_is_string(e)) build_quota_spend(call, value_bytes(e));
     rc = copy_value(call->keys[0].partition, e, &to, false);
     if (rc == 0) observer_event(&to, LOOM_EVENT_GENERIC, "copy_to");
     if (rc != 0) call_failed(call, rc);
@@ -289,45 +289,45 @@ static void run_flushall(struct call *call) { flush(call, -1); }
 
 /* ---- the table ------------------------------------------------------------------------------ */
 
-const struct command command_rows_keys[] = {
-    CMD_ROW("del", run_del, -2, COMMAND_WRITE | COMMAND_BLIND, "generic", "1.0.0", "key [key ...]",
+const struct command keyspace_key_commands[] = {
+    CMD_DEF("del", run_del, -2, COMMAND_WRITE | COMMAND_BLIND, "generic", "1.0.0", "key [key ...]",
             "Deletes keys, and returns the number that existed.", CMD_KEYS(1, -1, 1),
             LOOM_USES(LOOM_USE_WRITE)),
-    CMD_ROW("unlink", run_del, -2, COMMAND_WRITE | COMMAND_FAST | COMMAND_BLIND, "generic", "4.0.0",
+    CMD_DEF("unlink", run_del, -2, COMMAND_WRITE | COMMAND_FAST | COMMAND_BLIND, "generic", "4.0.0",
             "key [key ...]", "Deletes keys, in the same way as DEL.", CMD_KEYS(1, -1, 1),
             LOOM_USES(LOOM_USE_WRITE)),
-    CMD_ROW("exists", run_exists, -2, COMMAND_READ | COMMAND_FAST | COMMAND_BLIND, "generic",
+    CMD_DEF("exists", run_exists, -2, COMMAND_READ | COMMAND_FAST | COMMAND_BLIND, "generic",
             "1.0.0", "key [key ...]",
             "Returns the number of given keys that exist. A key given twice counts twice.",
             CMD_KEYS(1, -1, 1), LOOM_USES(LOOM_USE_METADATA)),
-    CMD_ROW("touch", run_touch, -2, COMMAND_READ | COMMAND_FAST | COMMAND_BLIND, "generic", "3.2.1",
+    CMD_DEF("touch", run_touch, -2, COMMAND_READ | COMMAND_FAST | COMMAND_BLIND, "generic", "3.2.1",
             "key [key ...]", "Marks keys as accessed, and returns the number that exist.",
             CMD_KEYS(1, -1, 1), LOOM_USES(LOOM_USE_METADATA), .always_touches = true),
-    CMD_ROW("type", run_type, 2, COMMAND_READ | COMMAND_FAST | COMMAND_BLIND, "generic", "1.0.0",
+    CMD_DEF("type", run_type, 2, COMMAND_READ | COMMAND_FAST | COMMAND_BLIND, "generic", "1.0.0",
             "key", "Returns the type of a key's value, or none.", CMD_KEYS(1, 1, 1),
             LOOM_USES(LOOM_USE_METADATA)),
-    CMD_ROW("rename", run_rename, 3, COMMAND_WRITE, "generic", "1.0.0", "key newkey",
+    CMD_DEF("rename", run_rename, 3, COMMAND_WRITE, "generic", "1.0.0", "key newkey",
             "Renames a key, and overwrites any key with the new name.", CMD_KEYS(1, 2, 1),
             LOOM_USES_KEYS(LOOM_USE_READ_WRITE, LOOM_USE_WRITE)),
-    CMD_ROW("renamenx", run_renamenx, 3, COMMAND_WRITE | COMMAND_FAST, "generic", "1.0.0",
+    CMD_DEF("renamenx", run_renamenx, 3, COMMAND_WRITE | COMMAND_FAST, "generic", "1.0.0",
             "key newkey", "Renames a key, unless a key with the new name exists.",
             CMD_KEYS(1, 2, 1), LOOM_USES_KEYS(LOOM_USE_READ_WRITE, LOOM_USE_WRITE)),
-    CMD_ROW("copy", run_copy, -3, COMMAND_WRITE | COMMAND_GROWS | COMMAND_EXPANDS, "generic",
+    CMD_DEF("copy", run_copy, -3, COMMAND_WRITE | COMMAND_GROWS | COMMAND_EXPANDS, "generic",
             "6.2.0", "source destination [DB destination-db] [REPLACE]",
             "Copies a value and its expiry to another key.", CMD_KEYS(1, 2, 1),
             LOOM_USES_KEYS(LOOM_USE_READ, LOOM_USE_WRITE), .shape = SHAPE_DB_OPTION),
-    CMD_ROW("move", run_move, 3, COMMAND_WRITE | COMMAND_FAST, "generic", "1.0.0", "key db",
+    CMD_DEF("move", run_move, 3, COMMAND_WRITE | COMMAND_FAST, "generic", "1.0.0", "key db",
             "Moves a key to another database, unless it already exists there.", CMD_KEYS(1, 1, 1),
             .shape = SHAPE_TARGET_DB),
-    CMD_ROW("select", run_select, 2, COMMAND_FAST | COMMAND_LOADING, "connection", "1.0.0", "index",
+    CMD_DEF("select", run_select, 2, COMMAND_FAST | COMMAND_LOADING, "connection", "1.0.0", "index",
             "Selects this connection's database, from 0 to 15.", .shape = SHAPE_CHOOSES_DB),
-    CMD_ROW("swapdb", run_swapdb, 3, COMMAND_WRITE | COMMAND_FAST | COMMAND_ALL_KEYS, "server",
+    CMD_DEF("swapdb", run_swapdb, 3, COMMAND_WRITE | COMMAND_FAST | COMMAND_ALL_KEYS, "server",
             "4.0.0", "index1 index2", "Swaps two databases for all connections.",
             .acl.categories = LOOM_CATEGORY_DANGEROUS, .shape = SHAPE_TWO_DBS, .swaps_dbs = true),
-    CMD_ROW("flushdb", run_flushdb, -1, COMMAND_WRITE | COMMAND_ALL_KEYS, "server", "1.0.0",
+    CMD_DEF("flushdb", run_flushdb, -1, COMMAND_WRITE | COMMAND_ALL_KEYS, "server", "1.0.0",
             "[ASYNC | SYNC]", "Deletes all keys of the selected database.",
             .acl.categories = LOOM_CATEGORY_DANGEROUS),
-    CMD_ROW("flushall", run_flushall, -1, COMMAND_WRITE | COMMAND_ALL_KEYS, "server", "1.0.0",
+    CMD_DEF("flushall", run_flushall, -1, COMMAND_WRITE | COMMAND_ALL_KEYS, "server", "1.0.0",
             "[ASYNC | SYNC]", "Deletes all keys of all databases.",
             .acl.categories = LOOM_CATEGORY_DANGEROUS, .shape = SHAPE_ALL_DBS),
     {.name = NULL},

@@ -9,11 +9,11 @@
 
 #include "core/command/command.h"
 
-extern const struct command command_rows_keys[];
-extern const struct command command_rows_expire[];
-extern const struct command command_rows_scan[];
-extern const struct command command_rows_dump[];
-extern const struct command command_rows_object[];
+extern const struct command keyspace_key_commands[];
+extern const struct command keyspace_expire_commands[];
+extern const struct command keyspace_scan_commands[];
+extern const struct command keyspace_dump_commands[];
+extern const struct command keyspace_object_commands[];
 
 /* command_memory_usage() runs MEMORY USAGE, for the plugin that registers MEMORY. */
 void command_memory_usage(struct call *call);

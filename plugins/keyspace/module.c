@@ -6,7 +6,7 @@
 
 const struct module keyspace_module = {
     .name = "keyspace",
-    .commands =
-        (const struct command *const[]){command_rows_keys, command_rows_expire, command_rows_scan,
-                                        command_rows_dump, command_rows_object, NULL},
+    .commands = (const struct command *const[]){keyspace_key_commands, keyspace_expire_commands,
+                                                keyspace_scan_commands, keyspace_dump_commands,
+                                                keyspace_object_commands, NULL},
 };

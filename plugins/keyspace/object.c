@@ -3,7 +3,7 @@
  * OBJECT ENCODING reports the encoding that Redis would have chosen, because the tests of client
  * libraries check it. LoomCache does not use Redis' encodings internally. */
 #include "core/command/call.h"
-#include "core/command/door.h"
+#include "core/command/command_api.h"
 #include "core/store/access.h"
 #include "core/store/types.h"
 #include "plugins/keyspace/keyspace.h"
@@ -17,7 +17,7 @@ const char *command_encoding(struct call *call, loom_entry *e)
     int64_t number;
     int rc;
 
-    if (!call_is_string(e)) return door_encoding(call, value_type(e));
+    if (!call_is_string(e)) return command_api_encoding(call, value_type(e));
     if (value_bytes(e) > EMBSTR_MAX_BYTES) return "raw";
     if ((rc = value_read(p, e, &view)) != 0) {
         call_failed(call, rc);
@@ -57,7 +57,7 @@ static void run_idletime(struct call *call)
     const loom_entry *e = find_or_null(call);
 
     if (e == NULL) return;
-    if (p->tracks) reply_int(call->reply, (int64_t)access_get(p, e).idle_s);
+    if (p->tracks_access) reply_int(call->reply, (int64_t)access_get(p, e).idle_s);
     else
         call_error(call, "An LFU maxmemory policy is selected, idle time not tracked. Start "
                          "LoomCache with storage.track_access = true to track it.");
@@ -71,7 +71,8 @@ static void run_freq(struct call *call)
     const loom_entry *e = find_or_null(call);
 
     if (e == NULL) return;
-    reply_int(call->reply, p->tracks ? access_get(p, e).count : e->touch & LOOM_TOUCH_COUNT_MASK);
+    reply_int(call->reply,
+              p->tracks_access ? access_get(p, e).count : e->touch & LOOM_TOUCH_COUNT_MASK);
 }
 
 /* parse_samples() validates the SAMPLES option and ignores it, because the exact size of every
@@ -99,7 +100,7 @@ void command_memory_usage(struct call *call)
 /* ---- the table ------------------------------------------------------------------------------ */
 
 #define OBJECT_SUBCOMMAND(name_, run_, since_, summary_)                                           \
-    CMD_ROW("object|" name_, run_, 3, COMMAND_READ, "generic", since_, "key", summary_,            \
+    CMD_DEF("object|" name_, run_, 3, COMMAND_READ, "generic", since_, "key", summary_,            \
             CMD_KEYS(2, 2, 1), LOOM_USES(LOOM_USE_METADATA))
 
 static const struct command object_children[] = {
@@ -112,14 +113,14 @@ static const struct command object_children[] = {
     OBJECT_SUBCOMMAND(
         "freq", run_freq, "4.0.0",
         "Returns a key's access count, which stops at 15 without storage.track_access."),
-    CMD_ROW("object|help", cmd_help, 2, COMMAND_LOADING, "generic", "6.2.0", "",
+    CMD_DEF("object|help", cmd_help, 2, COMMAND_LOADING, "generic", "6.2.0", "",
             "Lists the subcommands."),
     {.name = NULL},
 };
 
 /* The container's own function never runs. One argument is too few, and two select a subcommand. */
-const struct command command_rows_object[] = {
-    CMD_ROW("object", call_wrong_args, -2, COMMAND_READ | COMMAND_SUBCOMMANDS, "generic", "2.2.3",
+const struct command keyspace_object_commands[] = {
+    CMD_DEF("object", call_wrong_args, -2, COMMAND_READ | COMMAND_SUBCOMMANDS, "generic", "2.2.3",
             "subcommand [key]", "A container for commands that inspect how a key is stored.",
             .children = object_children),
     {.name = NULL},

@@ -357,16 +357,16 @@ static void run_dbsize(struct call *call) { reply_int(call->reply, (int64_t)item
 
 /* ---- the table ------------------------------------------------------------------------------ */
 
-const struct command command_rows_scan[] = {
-    CMD_ROW("scan", run_scan, -2, COMMAND_READ | COMMAND_OWN_LOCKS, "generic", "2.8.0",
+const struct command keyspace_scan_commands[] = {
+    CMD_DEF("scan", run_scan, -2, COMMAND_READ | COMMAND_OWN_LOCKS, "generic", "2.8.0",
             "cursor [MATCH pattern] [COUNT count] [TYPE type]",
             "Iterates over the keys incrementally, without blocking the node."),
-    CMD_ROW("keys", run_keys, 2, COMMAND_READ | COMMAND_OWN_LOCKS, "generic", "1.0.0", "pattern",
+    CMD_DEF("keys", run_keys, 2, COMMAND_READ | COMMAND_OWN_LOCKS, "generic", "1.0.0", "pattern",
             "Returns all keys that match a pattern. Prefer SCAN on a large database.",
             .acl.categories = LOOM_CATEGORY_DANGEROUS),
-    CMD_ROW("randomkey", run_randomkey, 1, COMMAND_READ | COMMAND_OWN_LOCKS, "generic", "1.0.0", "",
+    CMD_DEF("randomkey", run_randomkey, 1, COMMAND_READ | COMMAND_OWN_LOCKS, "generic", "1.0.0", "",
             "Returns a random key."),
-    CMD_ROW("dbsize", run_dbsize, 1, COMMAND_READ | COMMAND_FAST | COMMAND_OWN_LOCKS, "server",
+    CMD_DEF("dbsize", run_dbsize, 1, COMMAND_READ | COMMAND_FAST | COMMAND_OWN_LOCKS, "server",
             "1.0.0", "", "Returns the number of keys in the selected database."),
     {.name = NULL},
 };

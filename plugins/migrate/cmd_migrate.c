@@ -5,7 +5,7 @@
 
 #include "core/base/mem.h"
 #include "core/command/arguments.h"
-#include "core/server/cmd_rows.h"
+#include "core/server/cmd_defs.h"
 #include "core/server/conn_requests.h"
 #include "plugins/migrate/migration.h"
 
@@ -16,7 +16,7 @@
 struct migrator {
     struct migration migration;
     struct loop *loop;
-    struct promise *request;
+    struct pending_reply *request;
     pthread_t thread;
     /* The timer keeps the event loop alive until the thread ends. A shutdown cancels the thread. */
     uv_timer_t timer;
@@ -71,7 +71,7 @@ static bool parse_migration(struct call *call, const struct slice *argv, struct 
 
 static void migrator_free(struct migrator *g)
 {
-    const struct dialogue *target = &g->migration.target;
+    const struct resp_client *target = &g->migration.target;
 
     arguments_drop(g->argc, g->blobs);
     mem_free(MEM_CONN, g->migration.sent);
@@ -182,8 +182,8 @@ out:
     migrator_free(g);
 }
 
-const struct command command_rows_migrate[] = {
-    CMD_ROW("migrate", run_migrate, -6,
+const struct command migrate_commands[] = {
+    CMD_DEF("migrate", run_migrate, -6,
             COMMAND_ADMIN | COMMAND_NO_MULTI | COMMAND_NO_SCRIPT | COMMAND_NO_SLOWLOG, "generic",
             "2.6.0",
             "host port key destination-db timeout [COPY] [REPLACE] [AUTH password | "

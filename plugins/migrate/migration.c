@@ -17,20 +17,21 @@ static bool note_failure(struct migration *m, const char *before, const char *te
     return false;
 }
 
-static bool ask_own(struct migration *m, struct heard *ret, uint32_t argc, const struct slice *argv)
+static bool ask_own(struct migration *m, struct resp_client_reply *ret, uint32_t argc,
+                    const struct slice *argv)
 {
-    dialogue_say(&m->own, argc, argv);
-    if (dialogue_hear(&m->own, ret) == '-') return note_failure(m, "", ret->line, "");
+    resp_client_send(&m->own, argc, argv);
+    if (resp_client_receive(&m->own, ret) == '-') return note_failure(m, "", ret->line, "");
     return ret->kind != '\0' ||
            note_failure(m, "IOERR migration failed: its connection to this node was lost", "", "");
 }
 
 static bool ask_target(struct migration *m, uint32_t argc, const struct slice *argv)
 {
-    struct heard reply;
+    struct resp_client_reply reply;
 
-    dialogue_say(&m->target, argc, argv);
-    if (dialogue_hear(&m->target, &reply) == '-')
+    resp_client_send(&m->target, argc, argv);
+    if (resp_client_receive(&m->target, &reply) == '-')
         return note_failure(m, "ERR Target instance replied with error: ", reply.line, "");
     return reply.kind != '\0' ||
            note_failure(m, "IOERR error or timeout ", m->target.failed, " to target instance");
@@ -42,7 +43,7 @@ static bool reach_target(struct migration *m)
     struct error why = {0};
 
     if (m->target.fd >= 0) return m->target.failed == NULL;
-    if (!dialogue_connect(&m->target, m->host, m->port, &why))
+    if (!resp_client_connect(&m->target, m->host, m->port, &why))
         return note_failure(m, "IOERR error or timeout connecting to the client",
                             why.code != 0 ? ": " : "", why.text);
     if ((m->n_auth == 0 || ask_target(m, m->n_auth, m->auth)) &&
@@ -57,7 +58,7 @@ static bool reach_target(struct migration *m)
 static bool send_key(struct migration *m, uint32_t i)
 {
     struct slice key = m->keys[i];
-    struct heard ttl, dump;
+    struct resp_client_reply ttl, dump;
     char digits[24];
 
     if (!ask_own(m, &ttl, WORDS(WORD("PTTL"), key)) || !ask_own(m, &dump, WORDS(WORD("DUMP"), key)))
@@ -81,7 +82,7 @@ static bool send_key(struct migration *m, uint32_t i)
  * arguments. */
 static bool ask_about_keys(struct migration *m, struct slice name, bool all)
 {
-    struct heard reply;
+    struct resp_client_reply reply;
     uint32_t n = 1;
 
     m->words[0] = name;
@@ -94,13 +95,13 @@ static bool ask_about_keys(struct migration *m, struct slice name, bool all)
  * deletes none and returns false. */
 static bool delete_sent(struct migration *m)
 {
-    struct heard reply;
+    struct resp_client_reply reply;
 
     if (!ask_own(m, &reply, WORDS(WORD("MULTI"))) || !ask_about_keys(m, WORD("DEL"), false) ||
         !ask_own(m, &reply, WORDS(WORD("EXEC"))))
         return true;
     if (reply.number < 0) return false;
-    if (dialogue_hear(&m->own, &reply) == '-') note_failure(m, "", reply.line, "");
+    if (resp_client_receive(&m->own, &reply) == '-') note_failure(m, "", reply.line, "");
     return true;
 }
 
@@ -121,7 +122,7 @@ static bool run_round(struct migration *m)
 
 void migration_run(struct migration *m)
 {
-    struct heard reply;
+    struct resp_client_reply reply;
     bool done = !ask_own(m, &reply, WORDS(WORD("SELECT"), m->own_db));
 
     for (int round = 0; !done && round < ROUNDS_MAX; round++) done = run_round(m);
@@ -129,6 +130,6 @@ void migration_run(struct migration *m)
         note_failure(m, "TRYAGAIN migration failed because the keys kept changing: ",
                      "they are still on this node, and the target has older copies", "");
     if (m->reply[0] == '\0') strcpy(m->reply, "+OK");
-    dialogue_close(&m->own);
-    dialogue_close(&m->target);
+    resp_client_close(&m->own);
+    resp_client_close(&m->target);
 }

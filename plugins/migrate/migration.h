@@ -4,14 +4,14 @@
 #define PLUGINS_MIGRATE_MIGRATION_H
 
 #include "core/command/command.h"
-#include "plugins/migrate/dialogue.h"
+#include "plugins/migrate/resp_client.h"
 
-extern const struct command command_rows_migrate[];
+extern const struct command migrate_commands[];
 
-#define MIGRATION_REPLY_BYTES (DIALOGUE_LINE_BYTES + 64)
+#define MIGRATION_REPLY_BYTES (RESP_CLIENT_LINE_BYTES + 64)
 
 struct migration {
-    struct dialogue own, target; /* own is an established connection to this node. */
+    struct resp_client own, target; /* own is an established connection to this node. */
     char host[256], port[24];
     struct slice own_db, target_db;
     struct slice auth[3]; /* The AUTH command for the target. */

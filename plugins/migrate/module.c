@@ -5,5 +5,5 @@
 
 const struct module migrate_module = {
     .name = "migrate",
-    .commands = (const struct command *const[]){command_rows_migrate, NULL},
+    .commands = (const struct command *const[]){migrate_commands, NULL},
 };

@@ -4,15 +4,15 @@
 #include <string.h>
 
 #include "core/base/text.h"
-#include "core/server/cmd_rows.h"
+#include "core/server/cmd_defs.h"
 #include "plugins/monitoring/info.h"
-#include "plugins/monitoring/observe.h"
+#include "plugins/monitoring/monitoring.h"
 
 /* ---- spikes ---------------------------------------------------------------------------------- */
 
 static void run_latest(struct call *call)
 {
-    struct events *events = observe_lock_events(call);
+    struct events *events = monitoring_lock_events(call);
     size_t offset = reply_later(call->reply), n = 0;
 
     for (const struct event_ring *r = events->spikes; r < events->spikes + LATENCY_KINDS; r++) {
@@ -30,7 +30,7 @@ static void run_latest(struct call *call)
 
 static void run_history(struct call *call)
 {
-    struct events *events = observe_lock_events(call);
+    struct events *events = monitoring_lock_events(call);
     struct event_ring found = {0};
 
     for (const struct event_ring *r = events->spikes; r < events->spikes + LATENCY_KINDS; r++)
@@ -46,7 +46,7 @@ static void run_history(struct call *call)
 
 static void run_reset(struct call *call)
 {
-    struct events *events = observe_lock_events(call);
+    struct events *events = monitoring_lock_events(call);
     int64_t n = 0;
 
     for (struct event_ring *r = events->spikes; r < events->spikes + LATENCY_KINDS; r++) {
@@ -89,7 +89,7 @@ static void doctor_ring(struct text *text, size_t number, const struct event_rin
 
 static void run_doctor(struct call *call)
 {
-    struct events *events = observe_lock_events(call);
+    struct events *events = monitoring_lock_events(call);
     struct text text = {0};
     size_t n = 0;
 
@@ -157,10 +157,10 @@ static void run_histogram(struct call *call)
 }
 
 #define SUBCOMMAND(name, run, arity, since, syntax, ...)                                           \
-    CMD_ROW("latency|" name, run, arity, COMMAND_ADMIN | COMMAND_LOADING, "server", since, syntax, \
+    CMD_DEF("latency|" name, run, arity, COMMAND_ADMIN | COMMAND_LOADING, "server", since, syntax, \
             __VA_ARGS__)
 
-const struct command cmd_rows_latency[] = {
+const struct command cmd_defs_latency[] = {
     SUBCOMMAND("doctor", run_doctor, 2, "2.8.13", "",
                "Returns a human-readable report of the latency spikes."),
     SUBCOMMAND("help", cmd_help, 2, "2.8.13", "", "Lists the subcommands.",

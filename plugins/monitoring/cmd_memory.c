@@ -5,7 +5,7 @@
 #include <stdlib.h>
 
 #include "core/base/text.h"
-#include "core/server/cmd_rows.h"
+#include "core/server/cmd_defs.h"
 #include "plugins/keyspace/keyspace.h"
 #include "plugins/monitoring/info.h"
 
@@ -131,18 +131,18 @@ static void run_malloc_stats(struct call *call)
 }
 
 #define SUBCOMMAND(name, run, since, summary)                                                      \
-    CMD_ROW("memory|" name, run, 2, 0, "server", since, "", summary)
+    CMD_DEF("memory|" name, run, 2, 0, "server", since, "", summary)
 
-const struct command cmd_rows_memory[] = {
+const struct command cmd_defs_memory[] = {
     SUBCOMMAND("doctor", run_memory_doctor, "4.0.0",
                "Returns a human-readable report of memory problems."),
-    CMD_ROW("memory|help", cmd_help, 2, COMMAND_LOADING, "server", "4.0.0", "",
+    CMD_DEF("memory|help", cmd_help, 2, COMMAND_LOADING, "server", "4.0.0", "",
             "Lists the subcommands."),
     SUBCOMMAND("malloc-stats", run_malloc_stats, "4.0.0",
                "Returns the internal statistics of the memory allocator."),
     SUBCOMMAND("purge", run_purge, "4.0.0", "Returns unused memory pages to the operating system."),
     SUBCOMMAND("stats", run_stats, "4.0.0", "Returns a breakdown of the node's memory usage."),
-    CMD_ROW("memory|usage", command_memory_usage, -3, COMMAND_READ, "server", "4.0.0",
+    CMD_DEF("memory|usage", command_memory_usage, -3, COMMAND_READ, "server", "4.0.0",
             "key [SAMPLES count]", "Returns the number of bytes that a key and its value use.",
             CMD_KEYS(2, 2, 1), LOOM_USES(LOOM_USE_METADATA),
             .excluded_categories = LOOM_CATEGORY_KEYSPACE),

@@ -1,7 +1,7 @@
 /* This file implements SLOWLOG, which reports the slow commands recorded by events.h. */
-#include "core/server/cmd_rows.h"
+#include "core/server/cmd_defs.h"
 #include "core/server/server.h"
-#include "plugins/monitoring/observe.h"
+#include "plugins/monitoring/monitoring.h"
 
 #define GET_DEFAULT 10
 
@@ -17,7 +17,7 @@ static void slowlog_get(struct call *call)
         call_error(call, "count should be greater than or equal to -1");
         return;
     }
-    struct events *events = observe_lock_events(call);
+    struct events *events = monitoring_lock_events(call);
 
     if (count < 0 || count > events->slow.n) count = events->slow.n;
     reply_array(call->reply, (uint64_t)count);
@@ -33,7 +33,7 @@ static void slowlog_get(struct call *call)
 
 static void slowlog_len(struct call *call)
 {
-    struct events *events = observe_lock_events(call);
+    struct events *events = monitoring_lock_events(call);
 
     reply_int(call->reply, events->slow.n);
     pthread_mutex_unlock(&events->lock);
@@ -41,7 +41,7 @@ static void slowlog_len(struct call *call)
 
 static void slowlog_reset(struct call *call)
 {
-    struct events *events = observe_lock_events(call);
+    struct events *events = monitoring_lock_events(call);
 
     event_ring_trim(&events->slow, 0);
     pthread_mutex_unlock(&events->lock);
@@ -49,10 +49,10 @@ static void slowlog_reset(struct call *call)
 }
 
 #define SUBCOMMAND(name, run, arity, syntax, ...)                                                  \
-    CMD_ROW("slowlog|" name, run, arity, COMMAND_ADMIN | COMMAND_LOADING, "server", "2.2.12",      \
+    CMD_DEF("slowlog|" name, run, arity, COMMAND_ADMIN | COMMAND_LOADING, "server", "2.2.12",      \
             syntax, __VA_ARGS__)
 
-const struct command cmd_rows_slowlog[] = {
+const struct command cmd_defs_slowlog[] = {
     SUBCOMMAND("get", slowlog_get, -2, "[count]",
                "Returns the newest slow-log entries (10 by default). Each has an id, a timestamp, "
                "the duration in microseconds, the arguments, and the client's address and name."),

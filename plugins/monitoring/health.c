@@ -20,13 +20,14 @@ static struct slice shortened(const char *text)
 
 struct health {
     /* This member must be first, because note_problem() casts it to struct health. */
-    struct facts reader;
+    struct statistics_reader reader;
     struct json reasons; /* The reasons as JSON strings, each preceded by a comma. */
-    enum fact_problem worst;
+    enum health_problem worst;
     bool is_stuck;
 };
 
-static void note_problem(struct facts *reader, enum fact_problem problem, const char *message)
+static void note_problem(struct statistics_reader *reader, enum health_problem problem,
+                         const char *message)
 {
     struct health *health = (struct health *)reader;
 
@@ -72,7 +73,7 @@ int health_render(struct server *server, struct slice path, const struct loom_si
     size_t node_bytes = json_string_bytes(shortened(server->config->node.id), JSON_UTF8);
     int status = 404, rc;
 
-    char where[BLAME_TEXT_BYTES];
+    char where[ATTRIBUTION_TEXT_BYTES];
 
     /* Reasons that do not fit in the body are omitted, so that the body stays valid JSON. */
     health.reasons =
@@ -81,11 +82,12 @@ int health_render(struct server *server, struct slice path, const struct loom_si
     /* The other sources are then skipped, because they may need a lock that the stuck thread
      * holds. */
     if (health.is_stuck)
-        facts_problem(&health.reader, PROBLEM_REMOVED, "plugin call is stuck: %s has not returned",
-                      where);
+        statistics_problem(&health.reader, PROBLEM_REMOVED,
+                           "plugin call is stuck: %s has not returned", where);
     MODULES_EACH (module)
-        for (const struct fact_source *s = module->facts; s != NULL && s->state != NULL; s++)
-            if (s->health && !health.is_stuck) s->state(&health.reader);
+        for (const struct statistics_source *s = module->statistics; s != NULL && s->report != NULL;
+             s++)
+            if (s->health && !health.is_stuck) s->report(&health.reader);
     if (slice_equal_text(path, "/livez")) status = health.is_stuck ? 503 : 200;
     else if (slice_equal_text(path, "/health"))
         status = serves && health.worst < PROBLEM_REMOVED ? 200 : 503;

@@ -47,10 +47,11 @@ struct httpd_client {
     size_t in_bytes, sent_bytes;
     /* The TLS session, or NULL for plaintext and before the first bytes arrive. */
     struct tls_session *tls;
-    bool is_answered; /* True once the server has responded to the TLS ClientHello. */
+    bool is_hello_answered; /* True once the server has responded to the TLS ClientHello. */
     /* True while the ClientHello waits for the handshake budget of the next sweep. */
     bool is_paused;
-    bool is_sealed; /* True while the next chunk of out is encrypted but not completely sent. */
+    bool
+        has_encrypted_chunk; /* True while the next chunk of out is encrypted but not completely sent. */
     struct reply out;
     /* The extra byte makes it possible to detect an oversized request. */
     char in[HTTP_REQUEST_BYTES + 1];
@@ -79,7 +80,7 @@ struct httpd_page {
     uint32_t listeners; /* A mask with the bit of each listener that serves this page. */
     struct reply body;  /* The last rendered body. It is cached only while the listener is busy. */
     int status;
-    uint64_t shared_until_ns;
+    uint64_t cached_until_ns;
 };
 
 struct httpd {
@@ -120,13 +121,13 @@ static struct httpd_page *page_find(const struct httpd_listener *listener, struc
  * and this thread must also accept clients and answer health probes. */
 static bool page_render(struct httpd_page *page, const struct httpd_listener *listener)
 {
-    if (uv_hrtime() >= page->shared_until_ns) {
+    if (uv_hrtime() >= page->cached_until_ns) {
         bool is_busy = listener->n_clients >= BUSY_CLIENTS || listener->n_burst >= BUSY_CLIENTS;
         struct loom_sink sink = {reply_sink_write, &page->body};
 
         reply_begin(&page->body, 2, (size_t)listener->httpd->settings.body_max_bytes);
         SLOW_CALLBACK(page->status = page->route.body(page->route.arg, &sink));
-        page->shared_until_ns = is_busy ? uv_hrtime() + CACHE_NS : 0;
+        page->cached_until_ns = is_busy ? uv_hrtime() + CACHE_NS : 0;
     }
     if (page->status >= 200 && page->status <= 599 && !page->body.failed) return true;
     LOG_WARN("httpd", "cannot render HTTP page %s: %s", page->path,
@@ -174,13 +175,13 @@ static ssize_t client_send(struct httpd_client *client)
            n = left < TLS_CHUNK_BYTES ? left : TLS_CHUNK_BYTES;
 
     if (client->tls == NULL) return send(client->fd, at, left, MSG_NOSIGNAL);
-    if (!client->is_sealed && tls_of(client)->write(client->tls, at, n)) {
+    if (!client->has_encrypted_chunk && tls_of(client)->write(client->tls, at, n)) {
         if (n == left) tls_of(client)->end(client->tls);
-        client->is_sealed = true;
+        client->has_encrypted_chunk = true;
     }
-    errno = client->is_sealed ? tls_of(client)->send(client->tls, client->fd) : EPROTO;
-    client->is_sealed = tls_of(client)->output(client->tls).bytes > 0;
-    return errno != 0 ? -1 : client->is_sealed ? 0 : (ssize_t)n;
+    errno = client->has_encrypted_chunk ? tls_of(client)->send(client->tls, client->fd) : EPROTO;
+    client->has_encrypted_chunk = tls_of(client)->output(client->tls).bytes > 0;
+    return errno != 0 ? -1 : client->has_encrypted_chunk ? 0 : (ssize_t)n;
 }
 
 /* client_write() and the following functions that return bool return false if the client must be
@@ -219,7 +220,7 @@ static bool client_answer(struct httpd_client *client, int status, struct http_r
 
     reply_raw(&client->out, head, head_bytes);
     if (!request.head && body.bytes > 0) reply_raw(&client->out, body.at, body.bytes);
-    if (page != NULL && page->shared_until_ns == 0) reply_free(&page->body);
+    if (page != NULL && page->cached_until_ns == 0) reply_free(&page->body);
     client->listener->httpd->stats.requests++;
     client_enter(client, CLIENT_WRITING);
     return !client->out.failed && client_write(client);
@@ -246,7 +247,7 @@ static bool client_read_tls(struct httpd_client *client)
     bool was_established = tls_of(client)->is_established(client->tls);
     uint64_t began_ns = uv_hrtime();
 
-    client->is_paused = !client->is_answered && httpd->handshakes_ns >= HANDSHAKES_NS;
+    client->is_paused = !client->is_hello_answered && httpd->handshakes_ns >= HANDSHAKES_NS;
     if (client->is_paused) return uv_poll_stop(&client->poll) == 0;
     ssize_t n = recv(client->fd, input, sizeof input, 0);
 
@@ -257,7 +258,7 @@ static bool client_read_tls(struct httpd_client *client)
     /* Discard any remaining input, because it exceeds the maximum request size. */
     tls_of(client)->feed(client->tls, (struct slice){0});
     if (!was_established) httpd->handshakes_ns += uv_hrtime() - began_ns;
-    client->is_answered |= tls_of(client)->output(client->tls).bytes > 0;
+    client->is_hello_answered |= tls_of(client)->output(client->tls).bytes > 0;
     if (tls_of(client)->send(client->tls, client->fd) != 0) return false;
     if (!tls_of(client)->is_established(client->tls) && n != TLS_MORE)
         return client_refuse(client, tls_of(client)->failure(client->tls));
@@ -300,8 +301,8 @@ static bool client_read(struct httpd_client *client)
     ssize_t n = recv(client->fd, first, sizeof first, MSG_PEEK);
 
     if (n <= 0) return n < 0 && (errno == EAGAIN || errno == EINTR);
-    if (tls_of(client)->is_opening(slice_of(first, (size_t)n))) {
-        client->tls = tls_of(client)->session(certificates, TLS_FOR_HTTP, TLS_ACCEPTS);
+    if (tls_of(client)->is_client_hello(slice_of(first, (size_t)n))) {
+        client->tls = tls_of(client)->session(certificates, TLS_FOR_HTTP, TLS_ROLE_SERVER);
         return client->tls != NULL && client_read_tls(client);
     }
     if (mode == TLS_EITHER) return client_read_plain(client);
@@ -337,7 +338,7 @@ static void client_check_deadline(struct httpd_client *client, struct httpd *htt
 static uint64_t client_rank_ns(const struct httpd_client *client)
 {
     return client->since_ns +
-           (client->state == CLIENT_READING && client->is_answered ? ROUND_TRIP_NS : 0);
+           (client->state == CLIENT_READING && client->is_hello_answered ? ROUND_TRIP_NS : 0);
 }
 
 /* client_open() adds an accepted client. If the listener is full, it first closes the client that
@@ -556,7 +557,7 @@ int httpd_serve(struct httpd *httpd, const struct httpd_route *route, struct err
     return 0;
 }
 
-void httpd_forget(struct httpd *httpd, const void *owner)
+void httpd_remove_routes(struct httpd *httpd, const void *owner)
 {
     for (struct httpd_page **at = &httpd->pages, *page; (page = *at) != NULL;) {
         if (page->route.owner != owner) {
@@ -586,7 +587,7 @@ int httpd_open(const struct httpd_settings *settings, struct httpd **ret, struct
 void httpd_close(struct httpd *httpd)
 {
     if (httpd == NULL) return;
-    while (httpd->pages != NULL) httpd_forget(httpd, httpd->pages->route.owner);
+    while (httpd->pages != NULL) httpd_remove_routes(httpd, httpd->pages->route.owner);
     uv_close((uv_handle_t *)&httpd->sweep, httpd_free_handle);
 }
 

@@ -75,7 +75,7 @@ int httpd_serve(struct httpd *httpd, const struct httpd_route *route, struct err
 
 /* httpd_remove_routes() removes all routes of one owner, and closes the listeners that have no
  * route left. No body() of that owner is called afterwards. */
-void httpd_forget(struct httpd *httpd, const void *owner);
+void httpd_remove_routes(struct httpd *httpd, const void *owner);
 
 struct httpd_stats {
     /* The numbers of requests answered, of clients closed to admit a new client, and of clients

@@ -1,28 +1,28 @@
 /* This file implements INFO. Section names are case-insensitive, and each requested section is
  * printed once. */
-#include "core/server/cmd_rows.h"
-#include "plugins/monitoring/observe.h"
+#include "core/server/cmd_defs.h"
+#include "plugins/monitoring/monitoring.h"
 
 static const struct {
     const char *title; /* The heading, which is also the section's case-insensitive name. */
     bool usual;        /* True if the section is shown when INFO has no arguments. */
-} sections[FACTS_SECTIONS] = {
-    [FACTS_SERVER] = {"Server", true},
-    [FACTS_CLIENTS] = {"Clients", true},
-    [FACTS_MEMORY] = {"Memory", true},
-    [FACTS_PERSISTENCE] = {"Persistence", true},
-    [FACTS_STATS] = {"Stats", true},
-    [FACTS_REPLICATION] = {"Replication", true},
-    [FACTS_CPU] = {"CPU", true},
-    [FACTS_COMMANDSTATS] = {"Commandstats", false},
-    [FACTS_ERRORSTATS] = {"Errorstats", true},
-    [FACTS_LATENCYSTATS] = {"Latencystats", false},
-    [FACTS_CLUSTER] = {"Cluster", true},
-    [FACTS_KEYSPACE] = {"Keyspace", true},
-    [FACTS_LOOMCACHE] = {"LoomCache", true},
+} sections[STATISTICS_SECTIONS] = {
+    [STATISTICS_SERVER] = {"Server", true},
+    [STATISTICS_CLIENTS] = {"Clients", true},
+    [STATISTICS_MEMORY] = {"Memory", true},
+    [STATISTICS_PERSISTENCE] = {"Persistence", true},
+    [STATISTICS_STATS] = {"Stats", true},
+    [STATISTICS_REPLICATION] = {"Replication", true},
+    [STATISTICS_CPU] = {"CPU", true},
+    [STATISTICS_COMMANDSTATS] = {"Commandstats", false},
+    [STATISTICS_ERRORSTATS] = {"Errorstats", true},
+    [STATISTICS_LATENCYSTATS] = {"Latencystats", false},
+    [STATISTICS_CLUSTER] = {"Cluster", true},
+    [STATISTICS_KEYSPACE] = {"Keyspace", true},
+    [STATISTICS_LOOMCACHE] = {"LoomCache", true},
 };
 
-static bool is_requested(const struct call *call, enum fact_section section)
+static bool is_requested(const struct call *call, enum statistics_section section)
 {
     for (uint32_t i = 1; i < call->argc; i++) {
         if (slice_is(call->argv[i], sections[section].title)) return true;
@@ -35,12 +35,12 @@ static bool is_requested(const struct call *call, enum fact_section section)
 void info_run(struct call *call)
 {
     struct text text = {0};
-    struct facts reader = {.server = server_of(call), .info = &text};
+    struct statistics_reader reader = {.server = server_of(call), .info = &text};
 
-    for (enum fact_section i = 0; i < FACTS_SECTIONS; i++) {
+    for (enum statistics_section i = 0; i < STATISTICS_SECTIONS; i++) {
         if (!is_requested(call, i)) continue;
-        facts_line(&reader, "%s# %s", text.used == 0 ? "" : "\r\n", sections[i].title);
-        facts_read(&reader, i);
+        statistics_line(&reader, "%s# %s", text.used == 0 ? "" : "\r\n", sections[i].title);
+        statistics_read(&reader, i);
     }
     text_reply(call, &text);
 }

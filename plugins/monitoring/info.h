@@ -52,7 +52,7 @@ struct info_totals { /* The counters of all loops, summed. */
     uint64_t commands, errors, bytes_in, bytes_out;
     uint64_t protocol_errors, output_overruns, idle_closed;
     uint64_t query_buffer_bytes, n_blocked;
-    uint64_t turn_max_ns;
+    uint64_t eventloop_max_ns;
 };
 struct info_totals info_totals(const struct server *server);
 /* info_errors() sums the counts of error replies over all loops. */

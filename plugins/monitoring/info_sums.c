@@ -7,7 +7,7 @@
 #include "core/base/mem.h"
 #include "core/command/stats.h"
 #include "core/server/process.h"
-#include "plugins/monitoring/observe.h"
+#include "plugins/monitoring/monitoring.h"
 
 #define SAMPLE_EVERY_NS 100000000ull
 /* Rates are measured over at least this period, if the samples go back that far. */
@@ -26,7 +26,7 @@ struct info_totals info_totals(const struct server *server)
 
     for (uint32_t i = 0; i < loops_of(server); i++) {
         const struct loop *loop = server->loops[i];
-        uint64_t step_ns = METRIC_READ(loop->stats.turn_max_ns);
+        uint64_t step_ns = METRIC_READ(loop->stats.eventloop_max_ns);
 
         sum.commands += METRIC_READ(loop->stats.commands);
         sum.errors += METRIC_READ(loop->executor.n_errors);
@@ -37,7 +37,7 @@ struct info_totals info_totals(const struct server *server)
         sum.idle_closed += METRIC_READ(loop->stats.idle_closed);
         sum.n_blocked += METRIC_READ(loop->stats.n_blocked);
         sum.query_buffer_bytes += METRIC_READ(loop->stats.query_buffer_bytes);
-        if (step_ns > sum.turn_max_ns) sum.turn_max_ns = step_ns;
+        if (step_ns > sum.eventloop_max_ns) sum.eventloop_max_ns = step_ns;
     }
     return sum;
 }
@@ -92,7 +92,7 @@ static uint64_t info_rss_bytes(struct info_history *history)
 
 struct info_memory info_memory(const struct server *server)
 {
-    struct info_history *history = &observe_of(server)->history;
+    struct info_history *history = &monitoring_of(server)->history;
     struct info_memory m = {.rss = info_rss_bytes(history)};
 
     if (server->store == NULL) return m;
@@ -132,14 +132,14 @@ static struct info_sample sample_now(const struct server *server)
 
 uint32_t info_hz(const struct server *server)
 {
-    uint64_t ms = METRIC_READ(observe_of(server)->history.tick_ms);
+    uint64_t ms = METRIC_READ(monitoring_of(server)->history.tick_ms);
 
     return ms == 0 ? 0 : ms < 1000 ? (uint32_t)(1000 / ms) : 1;
 }
 
 void info_tick(struct server *server, uint64_t every_ms)
 {
-    struct info_history *history = &observe_of(server)->history;
+    struct info_history *history = &monitoring_of(server)->history;
     struct info_sample now = sample_now(server);
 
     METRIC_SET(history->tick_ms, every_ms);
@@ -167,7 +167,7 @@ static uint64_t rate(uint64_t before, uint64_t now, uint64_t ns)
  * oldest sample. */
 struct info_rates info_rates(const struct server *server)
 {
-    struct info_history *history = &observe_of(server)->history;
+    struct info_history *history = &monitoring_of(server)->history;
 
     pthread_mutex_lock(&history->lock);
     struct info_sample now = sample_now(server), before = now;
@@ -186,7 +186,7 @@ struct info_rates info_rates(const struct server *server)
 
 void info_connections(const struct server *server, uint64_t *ret_received, uint64_t *ret_rejected)
 {
-    struct info_history *history = &observe_of(server)->history;
+    struct info_history *history = &monitoring_of(server)->history;
 
     pthread_mutex_lock(&history->lock);
     *ret_received = METRIC_READ(server->stats.connections_received) - history->received_before;
@@ -212,7 +212,7 @@ static void reset_loop(struct loop *loop, void *arg)
     METRIC_SET(loop->stats.protocol_errors, 0);
     METRIC_SET(loop->stats.output_overruns, 0);
     METRIC_SET(loop->stats.idle_closed, 0);
-    METRIC_SET(loop->stats.turn_max_ns, 0);
+    METRIC_SET(loop->stats.eventloop_max_ns, 0);
     METRIC_SET(loop->executor.n_errors, 0);
     for (uint32_t i = 0; i < ERROR_STATS_MAX; i++)
         METRIC_SET(loop->executor.errors.all[i].count, 0);
@@ -229,7 +229,7 @@ static void reset_loop(struct loop *loop, void *arg)
 
 int info_reset(struct server *server, struct loop *own)
 {
-    struct info_history *history = &observe_of(server)->history;
+    struct info_history *history = &monitoring_of(server)->history;
     int rc = 0;
 
     store_reset_stats(server->store);

@@ -16,18 +16,18 @@ struct series {
     /* This member must be first, because pointers to it are cast to struct series. */
     struct loom_metric metric;
     char name[160], help[256], labels[LABELS_BYTES];
-    double bounds[FACT_BOUNDS];
-    uint64_t buckets[FACT_BOUNDS];
+    double bounds[STATISTIC_BOUNDS];
+    uint64_t buckets[STATISTIC_BOUNDS];
 };
 
 /* render_labels() formats the labels for the Prometheus exposition format, as in a="1",b="2".
  * Values that do not fit are truncated. */
-static void render_labels(const struct fact *statistic, char *at)
+static void render_labels(const struct statistic *statistic, char *at)
 {
-    const char *end = at + (LABELS_BYTES - FACT_LABELS_MAX * LABEL_NAME_BYTES);
+    const char *end = at + (LABELS_BYTES - STATISTIC_LABELS_MAX * LABEL_NAME_BYTES);
     const char *name = statistic->labels != NULL ? statistic->labels : "";
 
-    for (int i = 0; i < FACT_LABELS_MAX && *name != '\0'; i++) {
+    for (int i = 0; i < STATISTIC_LABELS_MAX && *name != '\0'; i++) {
         int n = (int)strcspn(name, ",");
 
         LOOM_ASSERT(n + 4 < LABEL_NAME_BYTES);
@@ -57,7 +57,7 @@ static bool allocate_series(struct metrics *m)
 /* series_of() finds or creates the series of a statistic. A new series is inserted after the other
  * series with the same name. It returns NULL if memory ran out. After one failure it creates no
  * more series in this sample, because their sums might be incomplete. */
-static struct series *series_of(struct metrics *m, const struct fact *statistic)
+static struct series *series_of(struct metrics *m, const struct statistic *statistic)
 {
     char labels[LABELS_BYTES];
     size_t position = m->n;
@@ -81,9 +81,11 @@ static struct series *series_of(struct metrics *m, const struct fact *statistic)
     return s;
 }
 
-static void sample_statistic(struct facts *reader, const struct fact *statistic)
+static void sample_statistic(struct statistics_reader *reader, const struct statistic *statistic)
 {
-    double per_base_unit = statistic->unit == FACT_NS ? 1e9 : statistic->unit == FACT_MS ? 1e3 : 1;
+    double per_base_unit = statistic->unit == STATISTIC_NS   ? 1e9
+                           : statistic->unit == STATISTIC_MS ? 1e3
+                                                             : 1;
     struct series *s = statistic->no_sample ? NULL : series_of((struct metrics *)reader, statistic);
 
     if (s == NULL) return;
@@ -94,7 +96,7 @@ static void sample_statistic(struct facts *reader, const struct fact *statistic)
     struct histogram copy = {0};
 
     histogram_merge(&copy, statistic->histogram);
-    for (int i = 0; i < FACT_BOUNDS; i++) {
+    for (int i = 0; i < STATISTIC_BOUNDS; i++) {
         s->bounds[i] = (double)statistic->bounds[i] / per_base_unit;
         s->buckets[i] = histogram_up_to(&copy, statistic->bounds[i]);
     }
@@ -102,16 +104,17 @@ static void sample_statistic(struct facts *reader, const struct fact *statistic)
     s->metric.count = histogram_up_to(&copy, UINT64_MAX);
     s->metric.bounds = s->bounds;
     s->metric.buckets = s->buckets;
-    s->metric.n_buckets = FACT_BOUNDS;
+    s->metric.n_buckets = STATISTIC_BOUNDS;
 }
 
 const struct loom_metric *const *metrics_sample(struct metrics *m, struct server *server,
                                                 size_t *ret_n)
 {
-    m->reader = (struct facts){.server = server, .metric = sample_statistic};
+    m->reader = (struct statistics_reader){.server = server, .metric = sample_statistic};
     m->n = 0;
     m->incomplete = false;
-    for (enum fact_section i = 0; i < FACTS_SECTIONS; i++) facts_read(&m->reader, i);
+    for (enum statistics_section i = 0; i < STATISTICS_SECTIONS; i++)
+        statistics_read(&m->reader, i);
     *ret_n = m->n;
     return (const struct loom_metric *const *)m->all;
 }

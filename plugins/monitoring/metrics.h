@@ -7,11 +7,11 @@
 #ifndef PLUGINS_MONITORING_METRICS_H
 #define PLUGINS_MONITORING_METRICS_H
 
-#include "core/server/facts.h"
+#include "core/server/statistics.h"
 
 struct metrics { /* A zeroed struct is a valid empty sample. */
     /* This member must be first, because the reader's callback casts it to struct metrics. */
-    struct facts reader;
+    struct statistics_reader reader;
     /* The n series of this sample, followed by spare series up to n_allocated. */
     struct loom_metric **all;
     size_t n, n_allocated;

@@ -4,19 +4,19 @@
 #include <string.h>
 
 #include "core/plugin/slow.h"
-#include "core/server/cmd_rows.h"
+#include "core/server/cmd_defs.h"
 #include "core/server/conn.h"
 #include "core/server/plugins.h"
 #include "plugins/monitoring/health.h"
 #include "plugins/monitoring/info.h"
-#include "plugins/monitoring/observe.h"
+#include "plugins/monitoring/monitoring.h"
 #include "plugins/monitoring/options.h"
 
 /* ---- slow log and latency monitor ------------------------------------------------------------ */
 
 static void on_slow_command(const struct call *call, uint64_t ns)
 {
-    struct events *events = &observe_of(server_of(call))->events;
+    struct events *events = &monitoring_of(server_of(call))->events;
     char peer[64] = "";
 
     events_add_spike(events, "command", ns, clock_unix_ms());
@@ -27,7 +27,7 @@ static void on_slow_command(const struct call *call, uint64_t ns)
 
 static void on_keys_expired(struct server *server, uint64_t ns)
 {
-    events_add_spike(&observe_of(server)->events, "expire-cycle", ns, clock_unix_ms());
+    events_add_spike(&monitoring_of(server)->events, "expire-cycle", ns, clock_unix_ms());
 }
 
 /* ---- HTTP: health, and the pages of plugins -------------------------------------------------- */
@@ -42,15 +42,15 @@ static int health_body(void *arg, const struct loom_sink *out)
 static int open_health(struct server *server, struct error *error)
 {
     static const char *const health_paths[HEALTH_PATHS] = {"/health", "/livez", "/readyz"};
-    struct observe *state = observe_of(server);
+    struct monitoring *state = monitoring_of(server);
     const struct config *config = server->config;
     int rc = 0;
 
     for (size_t i = 0; i < HEALTH_PATHS && rc == 0; i++) {
         state->pages[i] = (struct health_page){server, health_paths[i]};
         rc = httpd_serve(state->httpd,
-                         &(struct httpd_route){.bind = observe_config(config)->health.bind,
-                                               .port = observe_config(config)->health.port,
+                         &(struct httpd_route){.bind = monitoring_config(config)->health.bind,
+                                               .port = monitoring_config(config)->health.port,
                                                .path = health_paths[i],
                                                .content_type = HEALTH_CONTENT_TYPE,
                                                .body = health_body,
@@ -74,7 +74,7 @@ static int host_serve(const struct loom_host *host, const char *bind, uint32_t p
                                       .arg = arg,
                                       .owner = services};
     struct error error;
-    int rc = httpd_serve(observe_of(services->server)->httpd, &route, &error);
+    int rc = httpd_serve(monitoring_of(services->server)->httpd, &route, &error);
 
     return rc == 0 ? 0 : host->fail(host, rc, NULL, "%s", error.text);
 }
@@ -88,14 +88,14 @@ static const void *http_extension(const char *id)
 
 static void on_plugin_closed(struct server *server, const void *services)
 {
-    httpd_forget(observe_of(server)->httpd, services);
+    httpd_remove_routes(monitoring_of(server)->httpd, services);
 }
 
 /* ---- exporters ------------------------------------------------------------------------------- */
 
 static const struct loom_metric *const *sample_for_exporter(void *server, size_t *ret_n)
 {
-    return metrics_sample(&observe_of(server)->metrics, server, ret_n);
+    return metrics_sample(&monitoring_of(server)->metrics, server, ret_n);
 }
 
 #define EXPORTER_SLOTS (2 * CONFIG_EXPORTERS_MAX)
@@ -104,7 +104,7 @@ static const struct loom_metric *const *sample_for_exporter(void *server, size_t
  * plugin is NULL, it returns a free slot. */
 static struct host_services *find_exporter(struct server *server, const struct plugin *plugin)
 {
-    struct host_services *all = observe_of(server)->exporters;
+    struct host_services *all = monitoring_of(server)->exporters;
 
     for (size_t i = 0; i < EXPORTER_SLOTS; i++)
         if ((all[i].instance != NULL ? all[i].instance->plugin : NULL) == plugin) return &all[i];
@@ -120,7 +120,7 @@ static int open_exporter(struct server *server, const struct plugin *plugin, str
     if (rc != 0) return rc;
     struct plugin_instance *instance = exporter->instance;
 
-    SLOW_CALL(rc = ops->init(instance->self, &instance->host, &observe_of(server)->source));
+    SLOW_CALL(rc = ops->init(instance->self, &instance->host, &monitoring_of(server)->source));
     return rc == 0 ? 0 : host_services_failed(exporter, rc, error);
 }
 
@@ -129,7 +129,7 @@ static int open_exporter(struct server *server, const struct plugin *plugin, str
 static void keep_exporters(struct server *server, const struct plugin *const *kept, size_t n)
 {
     for (size_t i = EXPORTER_SLOTS, k; i-- > 0;) {
-        struct host_services *exporter = &observe_of(server)->exporters[i];
+        struct host_services *exporter = &monitoring_of(server)->exporters[i];
 
         if (exporter->instance == NULL) continue;
         for (k = 0; k < n && kept[k] != exporter->instance->plugin;) k++;
@@ -151,7 +151,7 @@ static void swap_exporters(struct server *server)
     int rc = 0;
 
     for (size_t i = 0; i < EXPORTER_SLOTS; i++) {
-        struct host_services *exporter = &observe_of(server)->exporters[i];
+        struct host_services *exporter = &monitoring_of(server)->exporters[i];
 
         if (exporter->instance != NULL && host_services_is_stale(exporter))
             host_services_close(exporter);
@@ -170,14 +170,14 @@ static void swap_exporters(struct server *server)
     for (size_t i = 0; rc == 0 && i < n; i++)
         if (find_exporter(server, wanted[i]) == NULL) rc = open_exporter(server, wanted[i], &error);
     keep_exporters(server, rc == 0 ? wanted : old, rc == 0 ? n : n_old);
-    if (rc != 0) plugins_take_back(server, "exporter.plugins", names, &error);
+    if (rc != 0) plugins_revert_setting(server, "exporter.plugins", names, &error);
 }
 
 /* ---- the module ------------------------------------------------------------------------------ */
 
 static int monitoring_open(struct server *server, struct error *error)
 {
-    struct observe *state = observe_of(server);
+    struct monitoring *state = monitoring_of(server);
     struct httpd_settings settings = HTTPD_SETTINGS;
 
     state->events = (struct events)EVENTS_OFF;
@@ -185,7 +185,7 @@ static int monitoring_open(struct server *server, struct error *error)
     settings.uv = &server->uv;
     settings.tls = server->tls;
     settings.certificates = server->certificates;
-    settings.allow_open = server->config->server.allow_open || server_password_wanted(server);
+    settings.allow_open = server->config->server.allow_open || server_password_required(server);
     return httpd_open(&settings, &state->httpd, error);
 }
 
@@ -193,7 +193,7 @@ static int monitoring_attach(struct server *server, struct error *error)
 {
     int rc = open_health(server, error);
 
-    if (rc == 0) rc = observe_apply_thresholds(server, error);
+    if (rc == 0) rc = monitoring_apply_thresholds(server, error);
     for (size_t i = 0; rc == 0 && i < server->config->n_exporters; i++)
         rc = open_exporter(server, server->config->exporter_plugins[i], error);
     return rc;
@@ -201,31 +201,31 @@ static int monitoring_attach(struct server *server, struct error *error)
 
 static void monitoring_close(struct server *server)
 {
-    httpd_close(observe_of(server)->httpd);
-    metrics_free(&observe_of(server)->metrics);
-    events_free(&observe_of(server)->events);
+    httpd_close(monitoring_of(server)->httpd);
+    metrics_free(&monitoring_of(server)->metrics);
+    events_free(&monitoring_of(server)->events);
 }
 
 static const struct command monitoring_commands[] = {
-    CMD_ROW("info", info_run, -1, COMMAND_LOADING, "server", "1.0.0", "[section [section ...]]",
+    CMD_DEF("info", info_run, -1, COMMAND_LOADING, "server", "1.0.0", "[section [section ...]]",
             "Returns information and statistics about the node, as name:value lines grouped in "
             "sections.",
             .acl.categories = LOOM_CATEGORY_DANGEROUS),
-    CMD_CONTAINER("latency", cmd_rows_latency, "server", "2.8.13",
+    CMD_CONTAINER("latency", cmd_defs_latency, "server", "2.8.13",
                   "A container for the latency monitoring commands."),
-    CMD_CONTAINER("memory", cmd_rows_memory, "server", "4.0.0",
+    CMD_CONTAINER("memory", cmd_defs_memory, "server", "4.0.0",
                   "A container for the memory diagnostics commands."),
-    CMD_CONTAINER("slowlog", cmd_rows_slowlog, "server", "2.2.12",
+    CMD_CONTAINER("slowlog", cmd_defs_slowlog, "server", "2.2.12",
                   "A container for the slow log commands."),
     CMD_END,
 };
 
 const struct module monitoring_module = {
     .name = "monitoring",
-    .options = &observe_options,
-    .state_bytes = sizeof(struct observe),
+    .options = &monitoring_options,
+    .state_bytes = sizeof(struct monitoring),
     .commands = (const struct command *const[]){monitoring_commands, NULL},
-    .facts = observe_facts,
+    .statistics = monitoring_statistics,
     .start = {[MODULE_OPEN] = monitoring_open, [MODULE_ATTACH] = monitoring_attach},
     .stop = {[MODULE_DETACH] = close_exporters, [MODULE_CLOSE] = monitoring_close},
     .tick = info_tick,

@@ -6,12 +6,12 @@
 #include <string.h>
 
 #include "core/server/server.h"
-#include "plugins/monitoring/observe.h"
+#include "plugins/monitoring/monitoring.h"
 
-int observe_apply_thresholds(struct server *server, struct error *error)
+int monitoring_apply_thresholds(struct server *server, struct error *error)
 {
-    const struct observe_config *own = observe_config(server->config);
-    uint64_t ns = events_configure(&observe_of(server)->events, own->slowlog_threshold_us,
+    const struct observe_config *own = monitoring_config(server->config);
+    uint64_t ns = events_configure(&monitoring_of(server)->events, own->slowlog_threshold_us,
                                    own->slowlog_len, own->latency_threshold_ms);
 
     (void)error;
@@ -23,12 +23,13 @@ int observe_apply_thresholds(struct server *server, struct error *error)
 static int check_health_port(const struct config *config, struct error *error)
 {
     struct config_address mine[CONFIG_ADDRESSES_MAX], other[CONFIG_ADDRESSES_MAX];
-    uint32_t port = observe_config(config)->health.port;
+    uint32_t port = monitoring_config(config)->health.port;
     int n, m;
 
     if (!config->server.enabled || port == 0 || port != config->server.port) return 0;
     n = config_addresses(config->server.bind, mine, CONFIG_ADDRESSES_MAX, error);
-    m = config_addresses(observe_config(config)->health.bind, other, CONFIG_ADDRESSES_MAX, error);
+    m = config_addresses(monitoring_config(config)->health.bind, other, CONFIG_ADDRESSES_MAX,
+                         error);
     for (int i = 0; i < n; i++)
         for (int j = 0; j < m; j++)
             if (mine[i].dual || other[j].dual || strcmp(mine[i].text, other[j].text) == 0)
@@ -55,28 +56,28 @@ static int set_microseconds(const char *value, struct config_translation *ret, s
 
 #define CONFIG_VALUES struct observe_config
 /* clang-format off */
-static const struct config_row defs[] = {
-    CONFIG_ROW("server", "slowlog_threshold", US, slowlog_threshold_us, "10ms", 0, 0,
+static const struct config_def defs[] = {
+    CONFIG_DEF("server", "slowlog_threshold", US, slowlog_threshold_us, "10ms", 0, 0,
         "Commands that take at least this long are recorded in the slow log (SLOWLOG). 0 "
         "records all commands, and off records none.",
-        .apply = observe_apply_thresholds, .redis = "slowlog-log-slower-than",
+        .apply = monitoring_apply_thresholds, .redis = "slowlog-log-slower-than",
         .set = set_microseconds),
-    CONFIG_ROW("server", "slowlog_len", U32, slowlog_len, "128", 0, 100000,
+    CONFIG_DEF("server", "slowlog_len", U32, slowlog_len, "128", 0, 100000,
         "The maximum number of entries in the slow log.",
-        .apply = observe_apply_thresholds, .redis = "slowlog-max-len"),
-    CONFIG_ROW("server", "latency_threshold", MS, latency_threshold_ms, "0", 0, DAY_MS,
+        .apply = monitoring_apply_thresholds, .redis = "slowlog-max-len"),
+    CONFIG_DEF("server", "latency_threshold", MS, latency_threshold_ms, "0", 0, DAY_MS,
         "Events that take at least this long are recorded by the latency monitor (LATENCY). 0 "
         "disables the monitor.",
-        .apply = observe_apply_thresholds, .redis = "latency-monitor-threshold"),
+        .apply = monitoring_apply_thresholds, .redis = "latency-monitor-threshold"),
 
-    CONFIG_ROW("health", "port", U32, health.port, "8080", 0, 65535,
+    CONFIG_DEF("health", "port", U32, health.port, "8080", 0, 65535,
         "The HTTP port for /health, /livez and /readyz. 0 disables this port."),
-    CONFIG_ROW("health", "bind", STR, health.bind, "localhost", 0, 1024,
+    CONFIG_DEF("health", "bind", STR, health.bind, "localhost", 0, 1024,
         "The addresses on which the health port listens, in the same format as [server] bind.",
         .verify = config_verify_bind, .accepts = CONFIG_ACCEPTS_BIND),
     {0},
 };
 /* clang-format on */
 
-const struct config_table observe_options = {
-    .rows = defs, .values_bytes = sizeof(struct observe_config), .check = check_health_port};
+const struct config_table monitoring_options = {
+    .defs = defs, .values_bytes = sizeof(struct observe_config), .check = check_health_port};

@@ -15,15 +15,15 @@ struct observe_config {
     } health;
 };
 
-extern const struct config_table observe_options;
+extern const struct config_table monitoring_options;
 
-static inline const struct observe_config *observe_config(const struct config *config)
+static inline const struct observe_config *monitoring_config(const struct config *config)
 {
-    return config_values(config, &observe_options);
+    return config_values(config, &monitoring_options);
 }
 
 /* monitoring_apply_thresholds() applies the configured thresholds to the slow log, the latency
  * monitor and the I/O threads. */
-int observe_apply_thresholds(struct server *server, struct error *error);
+int monitoring_apply_thresholds(struct server *server, struct error *error);
 
 #endif

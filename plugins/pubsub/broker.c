@@ -34,7 +34,7 @@ struct topic *broker_find(const struct broker *b, enum topic_kind kind, struct s
 
 void broker_trim(struct broker *b, struct topic *topic)
 {
-    while (topic != NULL && topic->n_subscriptions + topic->n_elsewhere == 0 &&
+    while (topic != NULL && topic->n_subscriptions + topic->n_remote == 0 &&
            LIST_EMPTY(&topic->patterns)) {
         struct topic *prefix = topic->prefix;
 
@@ -183,7 +183,7 @@ struct publication {
     struct slice channel, text;
     /* A shared copy of a large message, created for its first subscriber. */
     struct loom_blob *shared;
-    uint64_t n_receivers, n_elsewhere;
+    uint64_t n_receivers, n_remote;
 };
 
 /* push_write() writes one message to an outbox. It returns the encoded bytes if they can be copied
@@ -200,7 +200,7 @@ static struct slice push_write(struct reply *out, const struct topic *topic,
     reply_bulk(out, p->channel.at, p->channel.bytes);
     if (p->shared != NULL) reply_blob(out, p->shared, loom_blob_at(p->shared), p->text.bytes);
     else reply_bulk(out, p->text.at, p->text.bytes);
-    if (p->shared != NULL || out->failed != REPLY_WELL) return slice_of(NULL, 0);
+    if (p->shared != NULL || out->failed != REPLY_NO_FAILURE) return slice_of(NULL, 0);
     return slice_of(out->at + before, out->bytes - before);
 }
 
@@ -210,7 +210,7 @@ static void topic_deliver(struct broker *b, const struct topic *topic, struct pu
     struct slice written[2] = {{0}}; /* The encoded message in RESP2 and in RESP3. */
 
     if (topic == NULL) return;
-    p->n_elsewhere += topic->n_elsewhere;
+    p->n_remote += topic->n_remote;
     if (topic->n_subscriptions == 0) return;
     if (p->shared == NULL && p->text.bytes >= SHARED_BYTES_MIN) {
         /* If this allocation fails, each subscriber gets its own copy. */
@@ -253,5 +253,5 @@ uint64_t broker_publish(struct broker *b, struct loop *current_loop, enum topic_
     pthread_mutex_unlock(&b->lock);
     if (current_loop != NULL && p.n_receivers > 0) loop_before_sleep(current_loop);
     loom_blob_drop(p.shared);
-    return p.n_receivers + p.n_elsewhere;
+    return p.n_receivers + p.n_remote;
 }

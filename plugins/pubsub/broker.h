@@ -37,7 +37,7 @@ struct topic {
     struct topic_list patterns; /* For a prefix, the patterns that begin with it. */
     struct topic *prefix;       /* For a pattern, its literal prefix. */
     struct glob *glob;          /* For a pattern, its compiled form. */
-    uint64_t n_elsewhere; /* Number of subscriptions on other nodes; see subscriber_counts.h. */
+    uint64_t n_remote; /* Number of subscriptions on other nodes; see subscriber_counts.h. */
     uint32_t n_subscriptions, bytes;
     enum topic_kind kind;
     char name[];
@@ -52,7 +52,7 @@ struct subscription {
 
 /* Write access to a subscriber's socket. OWNED: only its own I/O thread may write. LENT: another
  * thread may borrow the socket. BORROWED: another thread is writing to it. See outbox.h. */
-enum socket_loan { SOCKET_OWNED, SOCKET_LENT, SOCKET_BORROWED };
+enum socket_access { SOCKET_OWNED, SOCKET_LENT, SOCKET_BORROWED };
 
 struct subscriber {
     struct conn *conn;
@@ -67,7 +67,7 @@ struct subscriber {
     /* Output that a borrowing thread could not write, or NULL. It is sent before any other
      * output. */
     struct reply *unsent;
-    uint8_t loan; /* An enum socket_access. */
+    uint8_t socket_access; /* An enum socket_access. */
     bool is_ready;
 };
 
@@ -95,7 +95,7 @@ struct broker {
     struct mailbox mailboxes[SERVER_LOOPS_MAX];
     /* The following members may be read with METRIC_READ() without the lock. */
     uint64_t buffer_max_bytes;
-    uint64_t n_topics[TOPIC_KINDS], n_clients, n_monitors, n_delivered, n_cut_off;
+    uint64_t n_topics[TOPIC_KINDS], n_clients, n_monitors, n_delivered, n_disconnected;
     /* Atomic. Number of messages dropped because a peer link was congested or memory was
      * exhausted. */
     uint64_t n_dropped;

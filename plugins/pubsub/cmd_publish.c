@@ -1,12 +1,12 @@
 /* This file implements PUBLISH and SPUBLISH, including the broadcast to other nodes, and PUBSUB. */
 #include "core/base/glob.h"
 #include "core/command/call.h"
-#include "core/server/cmd_rows.h"
+#include "core/server/cmd_defs.h"
 #include "plugins/pubsub/pubsub.h"
 
 #define HEAD_BYTES 3u
 
-int publish_heard(void *arg, struct slice payload)
+int publish_receive(void *arg, struct slice payload)
 {
     const uint8_t *head = (const uint8_t *)payload.at;
 
@@ -101,7 +101,7 @@ static void topics_count(struct call *call, enum topic_kind kind)
 
         reply_bulk(call->reply, call->argv[i].at, call->argv[i].bytes);
         reply_int(call->reply,
-                  topic != NULL ? (int64_t)(topic->n_subscriptions + topic->n_elsewhere) : 0);
+                  topic != NULL ? (int64_t)(topic->n_subscriptions + topic->n_remote) : 0);
     }
     pthread_mutex_unlock(&b->lock);
 }
@@ -121,7 +121,7 @@ static void run_numpat(struct call *call)
 /* ---- command table --------------------------------------------------------------------------- */
 
 #define PUBSUB_COMMAND(name, run, arity, flags, since, syntax, ...)                                \
-    CMD_ROW(name, run, arity, COMMAND_LOADING | (flags), "pubsub", since, syntax, __VA_ARGS__)
+    CMD_DEF(name, run, arity, COMMAND_LOADING | (flags), "pubsub", since, syntax, __VA_ARGS__)
 #define PUBLISHES (COMMAND_FAST | COMMAND_PUBLISHES | COMMAND_PROTOCOL_2)
 
 static const struct command pubsub_subcommands[] = {
@@ -141,7 +141,7 @@ static const struct command pubsub_subcommands[] = {
     CMD_END,
 };
 
-const struct command command_rows_publish[] = {
+const struct command command_defs_publish[] = {
     PUBSUB_COMMAND("publish", run_publish, 3, PUBLISHES, "2.0.0", "channel message",
                    "Sends a message to the channel's subscribers on every node.",
                    .shape = SHAPE_CHANNEL),

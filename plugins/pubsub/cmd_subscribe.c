@@ -1,8 +1,8 @@
 /* This file implements SUBSCRIBE, PSUBSCRIBE, SSUBSCRIBE and the matching UNSUBSCRIBE commands.
  * Instead of one reply, they send a confirmation for each name. */
 #include "core/base/mem.h"
-#include "core/server/cmd_rows.h"
-#include "plugins/acl/rights.h"
+#include "core/server/cmd_defs.h"
+#include "plugins/acl/permissions.h"
 #include "plugins/pubsub/outbox.h"
 #include "plugins/pubsub/pubsub.h"
 
@@ -20,7 +20,7 @@ void subscriber_end(struct conn *conn)
     struct broker *b = broker_of(conn->loop->server);
     struct subscriber *s = conn->session.subscriber;
 
-    outbox_end_loan(b, s, NULL);
+    outbox_reclaim_socket(b, s, NULL);
     for (enum topic_kind kind = 0; kind < TOPIC_PREFIX; kind++)
         while (!LIST_EMPTY(&s->subscriptions[kind])) {
             /* Lock for each subscription separately, because a client may have a million of
@@ -39,7 +39,7 @@ void subscriber_end(struct conn *conn)
 
 /* This function needs no lock. Only the subscriber's own thread modifies its lists, and a topic's
  * name never changes. */
-bool subscriber_keeps_rights(struct conn *conn)
+bool subscriber_has_permissions(struct conn *conn)
 {
     static const struct slice monitor = {"monitor", 7};
     const struct session *session = &conn->session;
@@ -47,11 +47,11 @@ bool subscriber_keeps_rights(struct conn *conn)
 
     for (enum topic_kind kind = 0; kind < TOPIC_PREFIX; kind++)
         LIST_FOREACH (each, &session->subscriber->subscriptions[kind], of_subscriber)
-            if (!rights_allow_channel(session->rights, topic_name(each->topic),
-                                      kind == TOPIC_PATTERN))
+            if (!permissions_allow_channel(session->permissions, topic_name(each->topic),
+                                           kind == TOPIC_PATTERN))
                 return false;
-    return !session->monitors || rights_allow(session->rights, command_find(monitor), 1, &monitor,
-                                              session->db, &(struct refusal){0});
+    return !session->monitors || permissions_allow(session->permissions, command_find(monitor), 1,
+                                                   &monitor, session->db, &(struct refusal){0});
 }
 
 struct subscriber *subscriber_get(struct call *call)
@@ -163,10 +163,10 @@ static void run_punsubscribe(struct call *call) { unsubscribe_all(call, TOPIC_PA
 static void run_sunsubscribe(struct call *call) { unsubscribe_all(call, TOPIC_SHARD); }
 
 #define SUBSCRIBE_COMMAND(name, run, arity, since, syntax, ...)                                    \
-    CMD_ROW(name, run, arity, COMMAND_LOADING | COMMAND_SUBSCRIBED, "pubsub", since, syntax,       \
+    CMD_DEF(name, run, arity, COMMAND_LOADING | COMMAND_SUBSCRIBED, "pubsub", since, syntax,       \
             __VA_ARGS__)
 
-const struct command command_rows_subscribe[] = {
+const struct command command_defs_subscribe[] = {
     SUBSCRIBE_COMMAND("subscribe", run_subscribe, -2, "2.0.0", "channel [channel ...]",
                       "Subscribes to the given channels.", .shape = SHAPE_CHANNELS),
     SUBSCRIBE_COMMAND("psubscribe", run_psubscribe, -2, "2.0.0", "pattern [pattern ...]",

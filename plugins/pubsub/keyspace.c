@@ -76,7 +76,7 @@ static void update_store_events(struct server *server)
     uint32_t flags = METRIC_READ(k->flags);
 
     if (METRIC_READ(k->is_live))
-        store_ask_events(server->store, flags & (ON_KEYSPACE | ON_KEYEVENT) ? flags : 0);
+        store_enable_events(server->store, flags & (ON_KEYSPACE | ON_KEYEVENT) ? flags : 0);
 }
 
 /* ---- one setting for a cluster: the newest wins ---------------------------------------------- */
@@ -92,21 +92,21 @@ static void broadcast_setting(struct server *server)
 
     pack_u8(&p, KEYSPACE_SETTING);
     /* Read the timestamp first, so that the flags are at least as new. */
-    pack_u64(&p, __atomic_load_n(&k->stamp_us, __ATOMIC_ACQUIRE));
+    pack_u64(&p, __atomic_load_n(&k->timestamp_us, __ATOMIC_ACQUIRE));
     pack_u32(&p, METRIC_READ(k->flags));
     server->broadcast->to_all(server->cluster, BROADCAST_EVENTS, (struct slice[]){packed(&p)}, 1);
-    METRIC_SET(k->told_ms, clock_boot_ms());
+    METRIC_SET(k->sent_ms, clock_boot_ms());
 }
 
 void keyspace_apply(struct server *server, const char *letters)
 {
     struct keyspace *k = keyspace_of(server);
-    uint64_t now_us = clock_unix_us(), timestamp_us = METRIC_READ(k->stamp_us);
+    uint64_t now_us = clock_unix_us(), timestamp_us = METRIC_READ(k->timestamp_us);
 
     METRIC_SET(k->flags, flags_parse(letters));
     update_store_events(server);
     if (adopting || server->cluster == NULL) return;
-    __atomic_store_n(&k->stamp_us, now_us > timestamp_us ? now_us : timestamp_us + 1,
+    __atomic_store_n(&k->timestamp_us, now_us > timestamp_us ? now_us : timestamp_us + 1,
                      __ATOMIC_RELEASE);
     broadcast_setting(server);
 }
@@ -115,8 +115,8 @@ void keyspace_tick(struct server *server)
 {
     const struct keyspace *k = keyspace_of(server);
 
-    if (METRIC_READ(k->stamp_us) != 0 &&
-        clock_boot_ms() >= METRIC_READ(k->told_ms) + BROADCAST_INTERVAL_MS)
+    if (METRIC_READ(k->timestamp_us) != 0 &&
+        clock_boot_ms() >= METRIC_READ(k->sent_ms) + BROADCAST_INTERVAL_MS)
         broadcast_setting(server);
 }
 
@@ -124,7 +124,7 @@ static void receive_setting(struct server *server, uint64_t timestamp_us, uint32
 {
     static const char name[] = "server.keyspace_events";
     struct keyspace *k = keyspace_of(server);
-    uint64_t local_us = METRIC_READ(k->stamp_us);
+    uint64_t local_us = METRIC_READ(k->timestamp_us);
     char letters[N_LETTERS + 1];
     struct error error = {0};
     size_t at;
@@ -138,7 +138,7 @@ static void receive_setting(struct server *server, uint64_t timestamp_us, uint32
     adopting = true;
     /* If this fails, the sender's next broadcast causes another attempt. */
     if (config_set(server->config, &pair, 1, &at, &error) == 0)
-        __atomic_store_n(&k->stamp_us, timestamp_us, __ATOMIC_RELEASE);
+        __atomic_store_n(&k->timestamp_us, timestamp_us, __ATOMIC_RELEASE);
     adopting = false;
 }
 

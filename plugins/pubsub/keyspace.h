@@ -20,8 +20,8 @@ struct keyspace {
     /* The enabled event classes, and whether they go to keyspace or keyevent channels. */
     uint32_t flags;
     /* Time of the newest known CONFIG SET of these flags in the cluster, or 0. */
-    uint64_t stamp_us;
-    uint64_t told_ms; /* Time when the setting was last broadcast to the other nodes. */
+    uint64_t timestamp_us;
+    uint64_t sent_ms; /* Time when the setting was last broadcast to the other nodes. */
     bool is_live;     /* True once recovery is complete. */
 };
 struct keyspace *keyspace_of(const struct server *server);

@@ -2,17 +2,17 @@
 #include "core/server/module.h"
 
 #include "core/base/clock.h"
-#include "plugins/pubsub/census.h"
 #include "plugins/pubsub/keyspace.h"
 #include "plugins/pubsub/outbox.h"
 #include "plugins/pubsub/pubsub.h"
+#include "plugins/pubsub/subscriber_counts.h"
 
 extern const struct module pubsub_module;
 
 struct pubsub {
     struct broker broker;
     struct keyspace keyspace;
-    struct subscriber_counts census;
+    struct subscriber_counts counts;
 };
 
 struct broker *broker_of(const struct server *server)
@@ -27,7 +27,7 @@ struct keyspace *keyspace_of(const struct server *server)
 
 static struct subscriber_counts *counts_of(const struct server *server)
 {
-    return &((struct pubsub *)module_state(server, &pubsub_module))->census;
+    return &((struct pubsub *)module_state(server, &pubsub_module))->counts;
 }
 
 struct pubsub_config {
@@ -56,13 +56,13 @@ static int pubsub_apply_limit(struct server *server, struct error *error)
 
 #define CONFIG_VALUES struct pubsub_config
 /* clang-format off */
-static const struct config_row pubsub_settings[] = {
-    CONFIG_ROW("server", "subscriber_buffer_max", SIZE, buffer_max_bytes, "32MiB",
+static const struct config_def pubsub_settings[] = {
+    CONFIG_DEF("server", "subscriber_buffer_max", SIZE, buffer_max_bytes, "32MiB",
         64 * KIB_BYTES, TIB_BYTES,
         "The maximum size of the messages that may wait for one subscriber. A subscriber that "
         "reads too slowly and exceeds it is disconnected.",
         .apply = pubsub_apply_limit),
-    CONFIG_ROW("server", "keyspace_events", STR, keyspace_events, "", 0, 0,
+    CONFIG_DEF("server", "keyspace_events", STR, keyspace_events, "", 0, 0,
         "The keyspace notifications to publish, as the letters of Redis' notify-keyspace-events. "
         "Empty disables notifications. CONFIG SET on one node changes this setting on all nodes.",
         .verify = keyspace_verify, .accepts = "any letters from " KEYSPACE_LETTERS,
@@ -78,8 +78,8 @@ static int pubsub_attach(struct server *server, struct error *error)
 
     random_entropy(&b->seed, sizeof b->seed);
     if (server->cluster != NULL)
-        server->broadcast->listen(server->cluster, BROADCAST_MESSAGE, publish_heard, b);
-    census_attach(counts_of(server), b, server->broadcast, server->cluster);
+        server->broadcast->listen(server->cluster, BROADCAST_MESSAGE, publish_receive, b);
+    subscriber_counts_attach(counts_of(server), b, server->broadcast, server->cluster);
     keyspace_attach(server, pubsub_config(server)->keyspace_events);
     return pubsub_apply_limit(server, error);
 }
@@ -88,11 +88,11 @@ static void pubsub_tick(struct server *server, uint64_t every_ms)
 {
     outbox_tick(server, every_ms);
     keyspace_tick(server);
-    census_tick(counts_of(server), clock_boot_ms());
+    subscriber_counts_tick(counts_of(server), clock_boot_ms());
 }
 
-static void pubsub_detach(struct server *server) { census_detach(counts_of(server)); }
-static void pubsub_close(struct server *server) { census_free(counts_of(server)); }
+static void pubsub_detach(struct server *server) { subscriber_counts_detach(counts_of(server)); }
+static void pubsub_close(struct server *server) { subscriber_counts_free(counts_of(server)); }
 
 static void pubsub_announce(struct server *server, const char *channel, const char *text)
 {
@@ -100,34 +100,36 @@ static void pubsub_announce(struct server *server, const char *channel, const ch
                    slice_of(text, strlen(text)));
 }
 
-static void pubsub_client_statistics(struct facts *f)
+static void pubsub_client_statistics(struct statistics_reader *f)
 {
-    FACT(f, "pubsub_clients", METRIC_READ(broker_of(f->server)->n_clients),
-         GAUGE("loomcache_pubsub_clients",
-               "Number of clients that have at least one subscription."));
+    STATISTIC(f, "pubsub_clients", METRIC_READ(broker_of(f->server)->n_clients),
+              GAUGE("loomcache_pubsub_clients",
+                    "Number of clients that have at least one subscription."));
 }
 
-static void pubsub_statistics(struct facts *f)
+static void pubsub_statistics(struct statistics_reader *f)
 {
     const struct broker *b = broker_of(f->server);
 
-    FACT(f, "pubsub_channels", METRIC_READ(b->n_topics[TOPIC_CHANNEL]),
-         GAUGE("loomcache_pubsub_channels", "Number of channels with a subscriber on any node."));
-    FACT(f, "pubsub_patterns", METRIC_READ(b->n_topics[TOPIC_PATTERN]),
-         GAUGE("loomcache_pubsub_patterns", "Number of patterns with a subscriber on any node."));
-    FACT(f, "pubsubshard_channels", METRIC_READ(b->n_topics[TOPIC_SHARD]),
-         GAUGE("loomcache_pubsub_shard_channels",
-               "Number of shard channels with a subscriber on any node."));
-    FACT(f, "pubsub_delivered_messages", METRIC_READ(b->n_delivered),
-         COUNTER("loomcache_pubsub_delivered_total",
-                 "Number of pub/sub messages queued for subscribers on this node."));
-    FACT(f, "pubsub_dropped_messages", METRIC_READ(b->n_dropped),
-         COUNTER("loomcache_pubsub_dropped_total",
-                 "Number of pub/sub messages dropped because the link to another node was "
-                 "congested or memory was exhausted."));
-    FACT(f, "pubsub_closed_clients", METRIC_READ(b->n_cut_off),
-         COUNTER("loomcache_pubsub_closed_total",
-                 "Number of subscribers disconnected for reading too slowly."));
+    STATISTIC(
+        f, "pubsub_channels", METRIC_READ(b->n_topics[TOPIC_CHANNEL]),
+        GAUGE("loomcache_pubsub_channels", "Number of channels with a subscriber on any node."));
+    STATISTIC(
+        f, "pubsub_patterns", METRIC_READ(b->n_topics[TOPIC_PATTERN]),
+        GAUGE("loomcache_pubsub_patterns", "Number of patterns with a subscriber on any node."));
+    STATISTIC(f, "pubsubshard_channels", METRIC_READ(b->n_topics[TOPIC_SHARD]),
+              GAUGE("loomcache_pubsub_shard_channels",
+                    "Number of shard channels with a subscriber on any node."));
+    STATISTIC(f, "pubsub_delivered_messages", METRIC_READ(b->n_delivered),
+              COUNTER("loomcache_pubsub_delivered_total",
+                      "Number of pub/sub messages queued for subscribers on this node."));
+    STATISTIC(f, "pubsub_dropped_messages", METRIC_READ(b->n_dropped),
+              COUNTER("loomcache_pubsub_dropped_total",
+                      "Number of pub/sub messages dropped because the link to another node was "
+                      "congested or memory was exhausted."));
+    STATISTIC(f, "pubsub_closed_clients", METRIC_READ(b->n_disconnected),
+              COUNTER("loomcache_pubsub_closed_total",
+                      "Number of subscribers disconnected for reading too slowly."));
 }
 
 const struct module pubsub_module = {
@@ -135,19 +137,20 @@ const struct module pubsub_module = {
     .state_bytes = sizeof(struct pubsub),
     .options =
         &(const struct config_table){pubsub_settings, .values_bytes = sizeof(struct pubsub_config)},
-    .commands = (const struct command *const[]){command_rows_subscribe, command_rows_publish,
-                                                command_rows_monitor, NULL},
-    .facts =
-        (const struct fact_source[]){{.section = FACTS_CLIENTS, .state = pubsub_client_statistics},
-                                     {.section = FACTS_STATS, .state = pubsub_statistics},
-                                     {0}},
+    .commands = (const struct command *const[]){command_defs_subscribe, command_defs_publish,
+                                                command_defs_monitor, NULL},
+    .statistics =
+        (const struct statistics_source[]){
+            {.section = STATISTICS_CLIENTS, .report = pubsub_client_statistics},
+            {.section = STATISTICS_STATS, .report = pubsub_statistics},
+            {0}},
     .start = {[MODULE_ATTACH] = pubsub_attach, [MODULE_SERVE] = keyspace_serve},
     .stop = {[MODULE_DETACH] = pubsub_detach, [MODULE_CLOSE] = pubsub_close},
     .tick = pubsub_tick,
     .subscriber_served = subscriber_flush,
     .subscriber_ended = subscriber_end,
-    .subscriber_addressed = outbox_reclaim,
-    .subscriber_is_allowed = subscriber_keeps_rights,
+    .subscriber_before_reply = outbox_reclaim,
+    .subscriber_is_allowed = subscriber_has_permissions,
     .before_sleep = outbox_dispatch,
     .command_arrived = monitor_arrived,
     .command_nested = monitor_nested,

@@ -4,7 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "core/server/cmd_rows.h"
+#include "core/server/cmd_defs.h"
 #include "plugins/pubsub/outbox.h"
 #include "plugins/pubsub/pubsub.h"
 
@@ -73,7 +73,7 @@ static void monitors_show(const struct call *call, const char *origin)
     LIST_FOREACH (s, &b->monitors, of_monitors) {
         struct reply *out = outbox_open(b, s);
 
-        if (line.failed == REPLY_WELL) reply_raw(out, line.at, line.bytes);
+        if (line.failed == REPLY_NO_FAILURE) reply_raw(out, line.at, line.bytes);
         else reply_simple(out, "(cannot show a command: out of memory)");
     }
     pthread_mutex_unlock(&b->lock);
@@ -82,7 +82,7 @@ static void monitors_show(const struct call *call, const char *origin)
 
 static bool is_watched(const struct call *call)
 {
-    return (METRIC_READ(call->executor->attention) & ATTEND_MONITOR) &&
+    return (METRIC_READ(call->executor->intercept_mask) & INTERCEPT_MONITOR) &&
            !(call->command->flags & COMMAND_ADMIN);
 }
 
@@ -98,14 +98,14 @@ bool monitor_arrived(struct call *call, bool is_retry)
 
 void monitor_nested(const struct call *call)
 {
-    if (call->ordinal > 0 && !call->unannounced && is_watched(call)) monitors_show(call, "lua");
+    if (call->ordinal > 0 && !call->suppress_events && is_watched(call)) monitors_show(call, "lua");
 }
 
 static void monitor_count(struct broker *b, struct conn *conn, bool on)
 {
     METRIC_SET(conn->session.monitors, on);
     METRIC_ADD(b->n_monitors, on ? 1 : UINT64_MAX);
-    server_attend(conn->loop->server, ATTEND_MONITOR, b->n_monitors > 0);
+    server_set_intercept(conn->loop->server, INTERCEPT_MONITOR, b->n_monitors > 0);
 }
 
 void monitor_end(struct broker *b, struct subscriber *s)
@@ -129,8 +129,8 @@ static void run_monitor(struct call *call)
     reply_ok(call->reply);
 }
 
-const struct command command_rows_monitor[] = {
-    CMD_ROW("monitor", run_monitor, 1, COMMAND_ADMIN | COMMAND_LOADING | COMMAND_NO_MULTI, "server",
+const struct command command_defs_monitor[] = {
+    CMD_DEF("monitor", run_monitor, 1, COMMAND_ADMIN | COMMAND_LOADING | COMMAND_NO_MULTI, "server",
             "1.0.0", "",
             "Streams the commands that this node's clients send, with passwords redacted."),
     CMD_END,

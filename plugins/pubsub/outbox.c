@@ -24,7 +24,7 @@ void outbox_discard(struct subscriber *s)
 
 void outbox_move(struct subscriber *s, struct reply *to)
 {
-    if (!s->is_ready || s->outbox.failed != REPLY_WELL) return;
+    if (!s->is_ready || s->outbox.failed != REPLY_NO_FAILURE) return;
     reply_move_rest(to, &s->outbox, 0);
     outbox_discard(s);
 }
@@ -44,22 +44,22 @@ static void outbox_disconnect(struct broker *b, struct conn *conn)
 static void await_borrower(struct broker *b, const struct subscriber *s)
 {
     /* The wait is short, because a borrower makes only one non-blocking write. */
-    while (METRIC_READ(s->loan) == SOCKET_BORROWED) {
+    while (METRIC_READ(s->socket_access) == SOCKET_BORROWED) {
         pthread_mutex_unlock(&b->lock);
         sched_yield();
         pthread_mutex_lock(&b->lock);
     }
 }
 
-void outbox_end_loan(struct broker *b, struct subscriber *s, struct reply *to)
+void outbox_reclaim_socket(struct broker *b, struct subscriber *s, struct reply *to)
 {
-    if (__atomic_load_n(&s->loan, __ATOMIC_ACQUIRE) == SOCKET_OWNED) return;
+    if (__atomic_load_n(&s->socket_access, __ATOMIC_ACQUIRE) == SOCKET_OWNED) return;
     pthread_mutex_lock(&b->lock);
     await_borrower(b, s);
     struct reply *unsent = s->unsent;
 
     s->unsent = NULL;
-    METRIC_SET(s->loan, SOCKET_OWNED);
+    METRIC_SET(s->socket_access, SOCKET_OWNED);
     pthread_mutex_unlock(&b->lock);
     if (unsent == NULL) return;
     if (to != NULL) reply_move_rest(to, unsent, 0);
@@ -69,14 +69,15 @@ void outbox_end_loan(struct broker *b, struct subscriber *s, struct reply *to)
 
 void outbox_reclaim(struct conn *conn)
 {
-    outbox_end_loan(broker_of(conn->loop->server), conn->session.subscriber, &conn->loop->reply);
+    outbox_reclaim_socket(broker_of(conn->loop->server), conn->session.subscriber,
+                          &conn->loop->reply);
 }
 
 /* outbox_lend() allows other threads to write to the socket if the connection is idle. */
 static void outbox_lend(struct conn *conn)
 {
     if (conn->closing == CONN_OPEN && conn->output == NULL && !conn_has_requests(conn))
-        __atomic_store_n(&conn->session.subscriber->loan, SOCKET_LENT, __ATOMIC_RELEASE);
+        __atomic_store_n(&conn->session.subscriber->socket_access, SOCKET_LENT, __ATOMIC_RELEASE);
 }
 
 /* outbox_send_next() sends the outbox of the next subscriber in `sending`, and returns false if
@@ -90,18 +91,18 @@ static bool outbox_send_next(struct broker *b, struct mailbox *mailbox)
     if (s != NULL) {
         /* Take the socket back, so that no borrower can send later messages before these. */
         await_borrower(b, s);
-        if (s->unsent == NULL) METRIC_SET(s->loan, SOCKET_OWNED);
+        if (s->unsent == NULL) METRIC_SET(s->socket_access, SOCKET_OWNED);
         pushes = s->outbox;
         s->outbox = (struct reply){0};
         outbox_discard(s);
-        METRIC_ADD(b->n_cut_off, pushes.failed != REPLY_WELL);
+        METRIC_ADD(b->n_disconnected, pushes.failed != REPLY_NO_FAILURE);
     }
     pthread_mutex_unlock(&b->lock);
     if (s == NULL) return false;
     /* Closing the connection frees s, so s must not be used below. */
     struct conn *conn = s->conn;
 
-    if (pushes.failed != REPLY_WELL) {
+    if (pushes.failed != REPLY_NO_FAILURE) {
         outbox_disconnect(b, conn);
     } else if (conn->closing == CONN_OPEN && conn_begin_reply(conn)) {
         reply_move_rest(&conn->loop->reply, &pushes, 0);
@@ -121,14 +122,14 @@ static void outbox_send_all(struct loop *loop, void *arg)
 
     /* Serve the queued commands first, because a subscribe confirmation may be waiting for the end
      * of this event-loop iteration. */
-    conn_serve_turn(loop);
+    conn_serve_reads(loop);
     pthread_mutex_lock(&b->lock);
     mailbox->posted = false;
     for (struct subscriber *s = LIST_FIRST(&mailbox->ready), *next; s != NULL; s = next) {
         next = LIST_NEXT(s, ready);
         /* Skip a client with pending replies. Replies held back by the store's fence (observer.h)
          * may contain confirmations and earlier messages. */
-        if (loop->queue == NULL && requests_are_under_way(s->conn)) continue;
+        if (loop->queue == NULL && requests_are_pending(s->conn)) continue;
         LIST_REMOVE(s, ready);
         LIST_INSERT_HEAD(&mailbox->sending, s, ready);
     }
@@ -169,8 +170,9 @@ static bool may_borrow(const struct mailbox *mailbox)
     uint32_t n = 0;
 
     LIST_FOREACH (s, &mailbox->ready, ready)
-        if (++n > BORROWED_MAX || __atomic_load_n(&s->loan, __ATOMIC_ACQUIRE) != SOCKET_LENT ||
-            s->unsent != NULL || s->outbox.failed != REPLY_WELL ||
+        if (++n > BORROWED_MAX ||
+            __atomic_load_n(&s->socket_access, __ATOMIC_ACQUIRE) != SOCKET_LENT ||
+            s->unsent != NULL || s->outbox.failed != REPLY_NO_FAILURE ||
             METRIC_READ(s->conn->tracker) != NULL || s->conn->filter != NULL)
             return false;
     return n > 0 && !mailbox->posted;
@@ -187,7 +189,7 @@ static void borrow_and_write(struct broker *b, struct subscriber *s, struct loop
     *pushes = s->outbox;
     s->outbox = (struct reply){0};
     outbox_discard(s);
-    METRIC_SET(s->loan, SOCKET_BORROWED);
+    METRIC_SET(s->socket_access, SOCKET_BORROWED);
     pthread_mutex_unlock(&b->lock);
     const struct msghdr message = {.msg_iov = iovecs,
                                    .msg_iovlen = reply_iovecs(pushes, 0, iovecs, BORROWED_IOVECS)};
@@ -198,7 +200,7 @@ static void borrow_and_write(struct broker *b, struct subscriber *s, struct loop
         reply_cut(pushes, (size_t)n);
     }
     pthread_mutex_lock(&b->lock);
-    METRIC_SET(s->loan, SOCKET_LENT);
+    METRIC_SET(s->socket_access, SOCKET_LENT);
     if (reply_waiting(pushes) > 0) {
         /* Leave the rest to the owning thread. If the write failed, that thread gets the same
          * error. */

@@ -27,7 +27,7 @@ void outbox_discard(struct subscriber *s);
  * borrowing thread if necessary. Output that the borrower could not write is appended to `to`, or
  * dropped if `to` is NULL. outbox_reclaim() does the same with the loop's reply buffer.
  * Thread: the subscriber's I/O thread. Both functions take the lock themselves. */
-void outbox_end_loan(struct broker *b, struct subscriber *s, struct reply *to);
+void outbox_reclaim_socket(struct broker *b, struct subscriber *s, struct reply *to);
 void outbox_reclaim(struct conn *conn);
 /* outbox_dispatch() delivers the messages that this thread's clients have published, either
  * directly or by waking the subscribers' threads. It takes the lock itself. */

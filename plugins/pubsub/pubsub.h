@@ -4,15 +4,15 @@
 
 #include "plugins/pubsub/broker.h"
 
-extern const struct command command_rows_subscribe[], command_rows_publish[],
-    command_rows_monitor[];
+extern const struct command command_defs_subscribe[], command_defs_publish[],
+    command_defs_monitor[];
 
 /* These three functions are hooks of core/server/module.h and run on the connection's I/O thread.
  * subscriber_flush() moves waiting messages into the loop's reply. subscriber_has_permissions()
  * returns true if the client's user may still use all its subscriptions and MONITOR.
  * subscriber_end() removes all subscriptions and frees the subscriber. */
 void subscriber_flush(struct conn *conn);
-bool subscriber_keeps_rights(struct conn *conn);
+bool subscriber_has_permissions(struct conn *conn);
 void subscriber_end(struct conn *conn);
 
 /* subscriber_get() returns the session's subscriber, and creates it if necessary. On failure it
@@ -30,6 +30,6 @@ void monitor_end(struct broker *b, struct subscriber *s);
  * broker. The payload is: u8 topic_kind | u16 channel length | channel | text.
  * Errors: LOOM_E_INVALID if the payload is malformed.
  * Thread: the cluster thread. */
-int publish_heard(void *arg, struct slice payload);
+int publish_receive(void *arg, struct slice payload);
 
 #endif

@@ -6,7 +6,7 @@
 
 #include "core/command/admit.h"
 #include "core/command/call.h"
-#include "core/command/door.h"
+#include "core/command/command_api.h"
 #include "core/store/digest.h"
 #include "core/store/types.h"
 
@@ -42,7 +42,7 @@ enum target {
     TARGET_LAST /* The last key, but only if the command has several keys. */
 };
 
-static const struct price {
+static const struct step_rate {
     const char *name;
     uint8_t walk, target;
     uint16_t n_steps; /* Steps for each element or, for strings, for each 32 bytes. */
@@ -91,7 +91,7 @@ static const struct price {
 
 static int rate_compare(const void *name, const void *rate)
 {
-    return strcmp(name, ((const struct price *)rate)->name);
+    return strcmp(name, ((const struct step_rate *)rate)->name);
 }
 
 /* ---- value sizes ----------------------------------------------------------------------------- */
@@ -111,7 +111,7 @@ static uint64_t value_length(struct script_run *run, const struct call *call,
     struct slice argv[2] = {{0}, slice_of(key->key.at, key->key.bytes)};
     struct reply *text = &script_reply_of(run)->text;
     struct call counting = *call;
-    struct door_call api_call;
+    struct command_api_call api_call;
     uint64_t n = 0;
 
     for (size_t i = 0; type != NULL && i < sizeof counters / sizeof *counters; i++)
@@ -128,11 +128,11 @@ static uint64_t value_length(struct script_run *run, const struct call *call,
     counting.n_keys = 1;
     counting.reply = text;
     reply_begin(text, 2, 0);
-    door_call_begin(&api_call, &counting, EPOCH_OWN_SET);
+    command_api_call_begin(&api_call, &counting, EPOCH_OWN_SET);
     api_call.only_peeks = true;
-    counting.command->door->run(&api_call.public);
-    door_call_end(&api_call);
-    if (text->failed != REPLY_WELL) call->executor->n_nomem++;
+    counting.command->api_def->run(&api_call.public);
+    command_api_call_end(&api_call);
+    if (text->failed != REPLY_NO_FAILURE) call->executor->n_nomem++;
     else bytes_to_u64(slice_of(text->at + 1, text->bytes - 3), &n);
     return n;
 }
@@ -141,7 +141,7 @@ static uint64_t value_length(struct script_run *run, const struct call *call,
  * script could afford. */
 static uint64_t value_weight(const struct store_key *key)
 {
-    return allowance_weigh(key, STEPS_UNAFFORDABLE * LOOM_SCRIPT_STEP_BYTES);
+    return build_quota_value_bytes(key, STEPS_UNAFFORDABLE * LOOM_SCRIPT_STEP_BYTES);
 }
 
 /* ---- steps ----------------------------------------------------------------------------------- */
@@ -152,7 +152,7 @@ static uint64_t budget_times(uint64_t a, uint64_t b)
 }
 
 static uint64_t estimate_whole_value(struct script_run *run, const struct call *call,
-                                     const struct store_key *key, const struct price *rate)
+                                     const struct store_key *key, const struct step_rate *rate)
 {
     uint64_t n_steps = budget_times(value_length(run, call, key), rate->n_steps);
 
@@ -191,7 +191,7 @@ static uint64_t estimate_keys(const struct call *call)
 }
 
 static uint64_t estimate_steps(struct script_run *run, const struct call *call,
-                               const struct price *rate, const struct store_key *sources,
+                               const struct step_rate *rate, const struct store_key *sources,
                                uint32_t n)
 {
     uint64_t n_steps = 0, least = UINT64_MAX, length;
@@ -253,7 +253,7 @@ static uint64_t estimate_min_length(const struct call *call)
 
 /* find_target() determines the destination key of COPY and SORT. The destination of COPY may be in
  * another database. If SORT has several STORE options, the last one applies. */
-static void find_target(const struct call *call, struct bill *cost)
+static void find_target(const struct call *call, struct command_cost *cost)
 {
     bool is_copy = strcmp(call->command->name, "copy") == 0;
     struct slice name = call->argv[2];
@@ -275,7 +275,7 @@ static void find_target(const struct call *call, struct bill *cost)
     if (index >= call_first(call) && index < call_end(call)) cost->target = &cost->named;
 }
 
-static void estimate_growth(const struct call *call, struct bill *cost)
+static void estimate_growth(const struct call *call, struct command_cost *cost)
 {
     const struct command *def = call->command;
     uint64_t bytes = (uint64_t)admit_argument_bytes(call);
@@ -293,12 +293,12 @@ static void estimate_growth(const struct call *call, struct bill *cost)
     cost->bytes = min_length > cost->target_bytes ? min_length - cost->target_bytes : 0;
 }
 
-bool budget_quote(struct script_run *run, const struct call *call, struct bill *ret)
+bool budget_estimate(struct script_run *run, const struct call *call, struct command_cost *ret)
 {
     const struct command *def = call->command;
-    const struct price *rate = NULL;
+    const struct step_rate *rate = NULL;
 
-    *ret = (struct bill){0};
+    *ret = (struct command_cost){0};
     if (!(def->flags & COMMAND_FAST))
         rate = bsearch(def->name, rates, sizeof rates / sizeof *rates, sizeof *rates, rate_compare);
     if (rate != NULL) {
@@ -315,7 +315,7 @@ bool budget_quote(struct script_run *run, const struct call *call, struct bill *
            (int64_t)ret->bytes <= run->bytes_left;
 }
 
-void budget_measure(const struct call *call, struct bill *cost)
+void budget_measure(const struct call *call, struct command_cost *cost)
 {
     if (cost->target == NULL) return;
     uint64_t after = value_weight(cost->target), before = cost->target_bytes;
@@ -330,7 +330,7 @@ void budget_measure(const struct call *call, struct bill *cost)
     cost->n_steps += (is_in_place ? cost->bytes : after + before) / LOOM_SCRIPT_STEP_BYTES;
 }
 
-void budget_pay(struct script_run *run, const struct bill *cost, bool has_run)
+void budget_charge(struct script_run *run, const struct command_cost *cost, bool has_run)
 {
     bool is_within_budget = (int64_t)cost->bytes <= run->bytes_left;
 
@@ -341,10 +341,10 @@ void budget_pay(struct script_run *run, const struct bill *cost, bool has_run)
 
 /* ---- a run's budget and the group's rate limit ----------------------------------------------- */
 
-bool budget_admits(struct call *call, const struct script_terms *options)
+bool budget_admits(struct call *call, const struct script_options *options)
 {
     if (!call->applying || options->read_only || options->is_old ||
-        catalog_of(call)->settled_us <=
+        metadata_of(call)->settled_us <=
             call->now_ms * 1000 + BUDGET_BYTES_MAX / BUDGET_BYTES_PER_US)
         return true;
     reply_error(call->reply, "TRYAGAIN script write rate exceeded: scripts are adding data faster "
@@ -354,19 +354,19 @@ bool budget_admits(struct call *call, const struct script_terms *options)
 
 void budget_open(struct script_run *run)
 {
-    run->bytes_left = BUDGET_BYTES_MAX + admit_argument_bytes(run->door.call);
+    run->bytes_left = BUDGET_BYTES_MAX + admit_argument_bytes(run->api_call.call);
 }
 
 void budget_close(const struct script_run *run)
 {
-    const struct call *call = run->door.call;
+    const struct call *call = run->api_call.call;
     /* The arguments are excluded, because the memory limit has already accounted for them. */
     int64_t bytes = BUDGET_BYTES_MAX - run->bytes_left;
 
     if (!run->is_replayed || bytes <= UNACCOUNTED_BYTES) return;
-    struct catalog *c = catalog_of(call);
+    struct metadata *c = metadata_of(call);
 
     if (c->settled_us < call->now_ms * 1000) c->settled_us = call->now_ms * 1000;
     c->settled_us += (uint64_t)bytes / BUDGET_BYTES_PER_US;
-    digest_add_catalog(store_partition(call->store, call_first(call)));
+    digest_add_metadata(store_partition(call->store, call_first(call)));
 }

@@ -24,7 +24,7 @@
 
 /* The cost of one command. It is charged after the partitions' flags have been restored; see
  * nested_prepare(). */
-struct bill {
+struct command_cost {
     uint64_t n_steps, bytes;
     /* If not NULL, `bytes` is measured as the growth of this key. */
     const struct store_key *target;
@@ -34,16 +34,16 @@ struct bill {
 
 /* budget_admits() checks the Raft group's rate limit. If it is exceeded, the function replies with
  * an error and returns false. */
-bool budget_admits(struct call *call, const struct script_terms *options);
+bool budget_admits(struct call *call, const struct script_options *options);
 /* budget_estimate() computes the cost of a command before it runs. call->keys must already be set.
  * It returns false if the cost exceeds the remaining budget. */
-bool budget_quote(struct script_run *run, const struct call *call, struct bill *ret);
+bool budget_estimate(struct script_run *run, const struct call *call, struct command_cost *ret);
 /* budget_measure() updates the cost with the actual growth of the target after the command has
  * run. */
-void budget_measure(const struct call *call, struct bill *cost);
+void budget_measure(const struct call *call, struct command_cost *cost);
 /* budget_charge() deducts the cost, and stops the script if its budget is exceeded. Bytes are
  * deducted only if has_run is true. */
-void budget_pay(struct script_run *run, const struct bill *cost, bool has_run);
+void budget_charge(struct script_run *run, const struct command_cost *cost, bool has_run);
 /* budget_open() initializes a run's byte budget. budget_close() adds the data written by the run to
  * the group's rate limit, and must be called however the run ends. */
 void budget_open(struct script_run *run);

@@ -12,7 +12,7 @@ static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static struct busy *running;  /* The registered scripts, oldest first. */
 static uint32_t threshold_ms; /* Accessed with relaxed atomics; 0 disables -BUSY replies. */
 
-bool busy_goes_on(struct busy *b, const struct call *call, bool is_function, bool has_effects)
+bool busy_check(struct busy *b, const struct call *call, bool is_function, bool has_effects)
 {
     pthread_mutex_lock(&lock);
     if (b->call == NULL) {
@@ -29,7 +29,7 @@ bool busy_goes_on(struct busy *b, const struct call *call, bool is_function, boo
     return is_alive;
 }
 
-bool busy_writes(struct busy *b)
+bool busy_begin_write(struct busy *b)
 {
     pthread_mutex_lock(&lock);
     bool is_alive = !b->is_killed;

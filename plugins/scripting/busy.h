@@ -27,10 +27,10 @@ struct busy { /* The busy state of one script run. A zeroed struct is not regist
 
 /* The next three functions run on the script's thread. busy_check() registers the script if
  * necessary. It returns false if the script has been killed. */
-bool busy_goes_on(struct busy *b, const struct call *call, bool is_function, bool has_effects);
+bool busy_check(struct busy *b, const struct call *call, bool is_function, bool has_effects);
 /* busy_begin_write() marks a registered script as unkillable before a write. It returns false if
  * the script has already been killed. */
-bool busy_writes(struct busy *b);
+bool busy_begin_write(struct busy *b);
 void busy_leave(struct busy *b);
 
 /* busy_set_threshold() sets server.script_busy_after. The value 0 disables -BUSY replies. */

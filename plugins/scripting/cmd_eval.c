@@ -4,7 +4,7 @@
  * group. The exception is a script that exists only in this node's local cache (local_scripts.h).
  * Its SHA-1 is replaced by the script's text when the command arrives. */
 #include "core/command/normalize.h"
-#include "core/server/cmd_rows.h"
+#include "core/server/cmd_defs.h"
 #include "core/store/digest.h"
 #include "core/store/logged.h"
 #include "plugins/scripting/functions.h"
@@ -30,8 +30,8 @@ static int eval_remember(struct call *call, struct normalized *n)
 
     (void)n;
     if (server_of(call) == NULL || !store_logged(call->store)) return 0;
-    if (!eval_is_write(call) || !catalogs_are_in_force(call))
-        known_add(known_of(server_of(call)), call->argv[1], CATALOG_EVAL, sha);
+    if (!eval_is_write(call) || !script_cache_is_replicated(call))
+        local_scripts_add(local_scripts_of(server_of(call)), call->argv[1], METADATA_EVAL, sha);
     return 0;
 }
 
@@ -41,8 +41,8 @@ static int eval_resolve(struct call *call, struct normalized *n)
     struct slice name = slice_of("eval_ro", eval_is_write(call) ? 4 : 7);
 
     if (server_of(call) == NULL || !store_logged(call->store)) return 0;
-    n->payload = known_find(known_of(server_of(call)), call->argv[1],
-                            eval_is_write(call) && catalogs_are_in_force(call));
+    n->payload = local_scripts_find(local_scripts_of(server_of(call)), call->argv[1],
+                                    eval_is_write(call) && script_cache_is_replicated(call));
     if (n->payload == NULL) return 0;
     int rc = normalize_replace(call, n, 0, name, NULL);
 
@@ -73,7 +73,7 @@ static bool eval_count_keys(struct call *call, uint32_t *ret)
  * cache. */
 static bool eval_is_old(const struct call *call)
 {
-    return call->applying && eval_is_write(call) && !catalogs_are_in_force(call);
+    return call->applying && eval_is_write(call) && !script_cache_is_replicated(call);
 }
 
 /* eval_may_cache() returns true if the call may modify the group's script cache. With a log, a
@@ -87,7 +87,7 @@ static bool eval_may_cache(const struct call *call)
 static bool eval_start(struct call *call, struct script *script, uint32_t n_keys)
 {
     struct loom_source *source = &script->source;
-    struct script_terms *options = &script->options;
+    struct script_options *options = &script->options;
     bool has_flags = source->code.at != source->text.at;
     bool declares_writes = has_flags && !options->read_only;
 
@@ -112,8 +112,9 @@ static void eval_cache_script(struct call *call, size_t reply_start)
     int rc = LOOM_E_NOMEM;
 
     if (sha_of(call->argv[1], sha))
-        rc = catalog_add(catalog_of(call), CATALOG_EVAL, slice_of(sha, SHA_BYTES), call->argv[1]);
-    digest_add_catalog(store_partition(call->store, call_first(call)));
+        rc =
+            metadata_add(metadata_of(call), METADATA_EVAL, slice_of(sha, SHA_BYTES), call->argv[1]);
+    digest_add_metadata(store_partition(call->store, call_first(call)));
     if (rc != LOOM_E_NOMEM || !call->applying) return;
     /* Report the failure, because the other members have cached the script. */
     reply_rewind(call->reply, reply_start);
@@ -126,14 +127,14 @@ static void run_evalsha(struct call *call)
     uint32_t n_keys = 0;
 
     if (!eval_count_keys(call, &n_keys)) return;
-    struct catalog_item *item =
-        eval_is_old(call) ? NULL : sha_find(catalog_of(call), call->argv[1]);
+    struct metadata_item *item =
+        eval_is_old(call) ? NULL : sha_find(metadata_of(call), call->argv[1]);
 
     if (item == NULL) {
         reply_error(call->reply, SCRIPT_UNKNOWN);
         return;
     }
-    if (eval_may_cache(call)) catalog_touch(catalog_of(call), item);
+    if (eval_may_cache(call)) metadata_touch(metadata_of(call), item);
     if (script_parse(call, item->body, item->hash, &script)) eval_start(call, &script, n_keys);
 }
 
@@ -161,7 +162,7 @@ static void run_sha_or_text(struct call *call)
 
 static void run_fcall(struct call *call)
 {
-    const struct catalog_item *function = functions_find(catalog_of(call), call->argv[1]);
+    const struct metadata_item *function = functions_find(metadata_of(call), call->argv[1]);
     struct script script;
     struct slice library;
     uint32_t n_keys = 0;
@@ -178,7 +179,7 @@ static void run_fcall(struct call *call)
         !script_parse_library(call, function->library->body, function->library->hash, &script,
                               &library))
         return;
-    const struct registered info = functions_read(function);
+    const struct function_info info = functions_read(function);
 
     script.source.function = (struct loom_span){function->name.at, function->name.bytes};
     script.options.read_only = info.flags & LOOM_FUNCTION_NO_WRITES;
@@ -187,7 +188,7 @@ static void run_fcall(struct call *call)
 }
 
 #define EVAL_COMMAND(name_, run_, access_, flags_, normalize_, since_, first_, ...)                \
-    CMD_ROW(                                                                                       \
+    CMD_DEF(                                                                                       \
         name_, run_, -3, (flags_) | COMMAND_SCRIPT | COMMAND_ALL_KEYS | COMMAND_NO_SCRIPT,         \
         "scripting", since_, first_ " numkeys [key [key ...]] [arg [arg ...]]", __VA_ARGS__,       \
         CMD_KEYS(1, -1, 1),                                                                        \
@@ -197,7 +198,7 @@ static void run_fcall(struct call *call)
 #define EVAL (COMMAND_NORMALIZED | COMMAND_PROTOCOL_2)
 #define FCALL COMMAND_PROTOCOL_3
 
-const struct command command_rows_eval[] = {
+const struct command command_defs_eval[] = {
     EVAL_COMMAND("eval", run_eval, LOOM_KEY_UPDATE, WRITES | EVAL, eval_remember, "2.6.0", "script",
                  "Runs a Lua script atomically.", .name_when_full = COMMAND_EVAL_FULL),
     EVAL_COMMAND("evalsha", run_sha_or_text, LOOM_KEY_UPDATE, WRITES | EVAL, eval_resolve, "2.6.0",

@@ -7,7 +7,7 @@
 #include "core/base/glob.h"
 #include "core/base/mem.h"
 #include "core/command/call.h"
-#include "core/server/cmd_rows.h"
+#include "core/server/cmd_defs.h"
 #include "plugins/common/rdb.h"
 #include "plugins/scripting/functions.h"
 #include "plugins/scripting/scripting.h"
@@ -19,12 +19,12 @@ enum function_policy { FUNCTION_APPEND, FUNCTION_REPLACE, FUNCTION_FLUSH };
 struct library_staging {
     struct call *call;
     enum function_policy policy;
-    struct catalog libraries, copy;
+    struct metadata libraries, copy;
 };
 
-static struct catalog_item *first_library(const struct catalog *c)
+static struct metadata_item *first_library(const struct metadata *c)
 {
-    return c->queues[CATALOG_LIBRARY].oldest;
+    return c->queues[METADATA_LIBRARY].oldest;
 }
 
 /* ---- adding libraries ------------------------------------------------------------------------ */
@@ -38,70 +38,71 @@ static int staging_failed(struct call *call, int rc)
 /* staging_add() compiles a library and adds it to the staging store. If `taken` is not NULL, the
  * library's name must not exist there either. */
 static bool staging_add(struct library_staging *staging, struct slice body,
-                        const struct catalog *taken)
+                        const struct metadata *taken)
 {
     struct script script;
     struct slice name;
 
     if (!script_parse_library(staging->call, body, 0, &script, &name)) return false;
-    if (catalog_find(&staging->libraries, CATALOG_LIBRARY, name) != NULL ||
-        (taken != NULL && catalog_find(taken, CATALOG_LIBRARY, name) != NULL))
+    if (metadata_find(&staging->libraries, METADATA_LIBRARY, name) != NULL ||
+        (taken != NULL && metadata_find(taken, METADATA_LIBRARY, name) != NULL))
         return call_error(staging->call, "Library '%.*s' already exists", CMD_SHOWN(name, 128));
     return staging_failed(staging->call,
-                          catalog_add(&staging->libraries, CATALOG_LIBRARY, name, body)) == 0 &&
+                          metadata_add(&staging->libraries, METADATA_LIBRARY, name, body)) == 0 &&
            functions_compile(staging->call, &script, &staging->libraries);
 }
 
-static int staging_check(const struct library_staging *staging, const struct catalog *c)
+static int staging_check(const struct library_staging *staging, const struct metadata *c)
 {
     uint64_t bytes = staging->libraries.library_bytes + c->library_bytes;
 
-    for (const struct catalog_item *at = first_library(&staging->libraries); at != NULL;
+    for (const struct metadata_item *at = first_library(&staging->libraries); at != NULL;
          at = at->newer) {
-        const struct catalog_item *old = catalog_find(c, at->kind, at->name);
+        const struct metadata_item *old = metadata_find(c, at->kind, at->name);
 
         if (old == NULL) continue;
-        if (old->kind == CATALOG_LIBRARY && staging->policy == FUNCTION_REPLACE) {
-            bytes -= catalog_library_bytes(old);
-        } else if (old->kind == CATALOG_LIBRARY) {
+        if (old->kind == METADATA_LIBRARY && staging->policy == FUNCTION_REPLACE) {
+            bytes -= metadata_library_bytes(old);
+        } else if (old->kind == METADATA_LIBRARY) {
             call_error(staging->call, "Library %.*s already exists", CMD_SHOWN(at->name, 128));
             return LOOM_E_INVALID;
-        } else if (catalog_find(&staging->libraries, CATALOG_LIBRARY, old->library->name) == NULL) {
+        } else if (metadata_find(&staging->libraries, METADATA_LIBRARY, old->library->name) ==
+                   NULL) {
             call_error(staging->call, "Function %.*s already exists",
                        CMD_SHOWN(functions_read(at).name, 128));
             return LOOM_E_INVALID;
         }
     }
-    return bytes <= CATALOG_BYTES_MAX ? 0 : staging_failed(staging->call, LOOM_E_LIMIT);
+    return bytes <= METADATA_BYTES_MAX ? 0 : staging_failed(staging->call, LOOM_E_LIMIT);
 }
 
-static int staging_commit(struct catalog *c, void *arg)
+static int staging_commit(struct metadata *c, void *arg)
 {
     struct library_staging *staging = arg;
-    const struct catalog_item *first = first_library(&staging->libraries);
+    const struct metadata_item *first = first_library(&staging->libraries);
     int rc = staging->policy == FUNCTION_FLUSH ? 0 : staging_check(staging, c);
 
-    for (const struct catalog_item *at = first; rc == 0 && at != NULL; at = at->newer)
+    for (const struct metadata_item *at = first; rc == 0 && at != NULL; at = at->newer)
         rc = staging_failed(staging->call,
-                            catalog_add(&staging->copy, at->kind, at->name, at->body));
+                            metadata_add(&staging->copy, at->kind, at->name, at->body));
     if (rc != 0) return rc;
-    if (staging->policy == FUNCTION_FLUSH) catalog_clear_libraries(c);
-    for (const struct catalog_item *at = first; at != NULL; at = at->newer)
-        if (at->kind == CATALOG_LIBRARY) catalog_remove(c, catalog_find(c, at->kind, at->name));
-    catalog_move_libraries(c, &staging->copy);
+    if (staging->policy == FUNCTION_FLUSH) metadata_clear_libraries(c);
+    for (const struct metadata_item *at = first; at != NULL; at = at->newer)
+        if (at->kind == METADATA_LIBRARY) metadata_remove(c, metadata_find(c, at->kind, at->name));
+    metadata_move_libraries(c, &staging->copy);
     return 0;
 }
 
 static bool staging_may_begin(struct call *call)
 {
-    if (call->applying || !store_is_full(call->store)) return catalogs_are_all_locked(call);
+    if (call->applying || !store_is_full(call->store)) return script_cache_is_all_locked(call);
     return call_failed(call, LOOM_E_NOSPACE);
 }
 
 static void staging_end(struct library_staging *staging)
 {
-    catalog_clear(&staging->libraries);
-    catalog_clear(&staging->copy);
+    metadata_clear(&staging->libraries);
+    metadata_clear(&staging->copy);
 }
 
 static void run_function_load(struct call *call)
@@ -117,8 +118,8 @@ static void run_function_load(struct call *call)
     }
     if (staging_may_begin(call) &&
         staging_add(&staging, call->argv[call->argc - 1],
-                    staging.policy == FUNCTION_APPEND ? catalog_of(call) : NULL) &&
-        catalogs_change(call, staging_commit, &staging) == 0)
+                    staging.policy == FUNCTION_APPEND ? metadata_of(call) : NULL) &&
+        script_cache_update(call, staging_commit, &staging) == 0)
         reply_bulk(call->reply, first_library(&staging.libraries)->name.at,
                    first_library(&staging.libraries)->name.bytes);
     staging_end(&staging);
@@ -137,7 +138,7 @@ static bool staging_take(struct library_staging *staging, struct slice *rest)
         return call_error(staging->call, type == RDB_TYPE_LIBRARY + 1
                                              ? "Pre-GA function format not supported"
                                              : "given type is not a function");
-    int rc = rdb_take(rest, CATALOG_BYTES_MAX, &code);
+    int rc = rdb_take(rest, METADATA_BYTES_MAX, &code);
 
     if (rc == 0 && !code.packed) return staging_add(staging, code.stored, NULL);
     char *text = rc == 0 ? mem_alloc(MEM_BUFFER, code.bytes) : NULL;
@@ -169,15 +170,15 @@ static void run_function_restore(struct call *call)
     else ok = staging_may_begin(call);
     if (ok) rest.bytes -= RDB_TAIL_BYTES;
     while (ok && rest.bytes > 0) ok = staging_take(&staging, &rest);
-    if (ok && catalogs_change(call, staging_commit, &staging) == 0) reply_ok(call->reply);
+    if (ok && script_cache_update(call, staging_commit, &staging) == 0) reply_ok(call->reply);
     staging_end(&staging);
 }
 
 /* ---- deleting libraries ---------------------------------------------------------------------- */
 
-static int function_delete(struct catalog *c, void *name)
+static int function_delete(struct metadata *c, void *name)
 {
-    catalog_remove(c, catalog_find(c, CATALOG_LIBRARY, *(struct slice *)name));
+    metadata_remove(c, metadata_find(c, METADATA_LIBRARY, *(struct slice *)name));
     return 0;
 }
 
@@ -185,16 +186,16 @@ static void run_function_delete(struct call *call)
 {
     struct slice name = call->argv[2];
 
-    if (!catalogs_are_all_locked(call)) return;
-    if (catalog_find(catalog_of(call), CATALOG_LIBRARY, name) == NULL)
+    if (!script_cache_is_all_locked(call)) return;
+    if (metadata_find(metadata_of(call), METADATA_LIBRARY, name) == NULL)
         call_error(call, "Library not found");
-    else if (catalogs_change(call, function_delete, &name) == 0) reply_ok(call->reply);
+    else if (script_cache_update(call, function_delete, &name) == 0) reply_ok(call->reply);
 }
 
-static int function_clear(struct catalog *c, void *arg)
+static int function_clear(struct metadata *c, void *arg)
 {
     (void)arg;
-    catalog_clear_libraries(c);
+    metadata_clear_libraries(c);
     return 0;
 }
 
@@ -204,7 +205,8 @@ static void run_function_flush(struct call *call)
     else if (call->argc == 3 && !slice_is(call->argv[2], "sync") &&
              !slice_is(call->argv[2], "async"))
         call_error(call, "FUNCTION FLUSH only supports SYNC|ASYNC option");
-    else if (catalogs_are_all_locked(call) && catalogs_change(call, function_clear, NULL) == 0)
+    else if (script_cache_is_all_locked(call) &&
+             script_cache_update(call, function_clear, NULL) == 0)
         reply_ok(call->reply);
 }
 
@@ -217,9 +219,9 @@ static void reply_field(struct reply *reply, const char *name, struct slice valu
     else reply_null(reply);
 }
 
-static void function_describe(struct reply *reply, const struct catalog_item *function)
+static void function_describe(struct reply *reply, const struct metadata_item *function)
 {
-    const struct registered info = functions_read(function);
+    const struct function_info info = functions_read(function);
 
     reply_map(reply, 3);
     reply_field(reply, "name", info.name);
@@ -230,7 +232,7 @@ static void function_describe(struct reply *reply, const struct catalog_item *fu
         if (info.flags >> i & 1) reply_simple(reply, functions_flags[i]);
 }
 
-static void library_describe(struct reply *reply, const struct catalog_item *library,
+static void library_describe(struct reply *reply, const struct metadata_item *library,
                              bool with_code)
 {
     const struct slice language = script_language_of(library->body);
@@ -244,9 +246,9 @@ static void library_describe(struct reply *reply, const struct catalog_item *lib
     reply_field(reply, "library_name", library->name);
     reply_field(reply, "engine", slice_of(engine, bytes));
     reply_text(reply, "functions");
-    for (const struct catalog_item *at = library; (at = catalog_next_function(at)) != NULL;) n++;
+    for (const struct metadata_item *at = library; (at = metadata_next_function(at)) != NULL;) n++;
     reply_array(reply, n);
-    for (const struct catalog_item *at = library; (at = catalog_next_function(at)) != NULL;)
+    for (const struct metadata_item *at = library; (at = metadata_next_function(at)) != NULL;)
         function_describe(reply, at);
     if (with_code) reply_field(reply, "library_code", library->body);
 }
@@ -279,9 +281,9 @@ static void run_function_list(struct call *call)
     }
     size_t header_offset = reply_later(call->reply);
 
-    for (const struct catalog_item *at = first_library(catalog_of(call)); at != NULL;
+    for (const struct metadata_item *at = first_library(metadata_of(call)); at != NULL;
          at = at->newer) {
-        if (at->kind != CATALOG_LIBRARY || !glob_match(glob, at->name)) continue;
+        if (at->kind != METADATA_LIBRARY || !glob_match(glob, at->name)) continue;
         library_describe(call->reply, at, with_code);
         n++;
     }
@@ -291,7 +293,7 @@ static void run_function_list(struct call *call)
 
 static void run_function_dump(struct call *call)
 {
-    const struct catalog *c = catalog_of(call);
+    const struct metadata *c = metadata_of(call);
     /* The buffer is large enough, because library_bytes counts more overhead per library than the
      * header and trailer that rdb_dump() adds. */
     char *payload = mem_alloc(MEM_BUFFER, c->library_bytes + RDB_TAIL_BYTES);
@@ -301,10 +303,10 @@ static void run_function_dump(struct call *call)
         call_failed(call, LOOM_E_NOMEM);
         return;
     }
-    for (const struct catalog_item *at = first_library(c); at != NULL; at = at->newer) {
+    for (const struct metadata_item *at = first_library(c); at != NULL; at = at->newer) {
         char *record = payload + bytes;
 
-        if (at->kind != CATALOG_LIBRARY) continue;
+        if (at->kind != METADATA_LIBRARY) continue;
         bytes += rdb_dump(record, at->body) - RDB_TAIL_BYTES;
         *record = (char)RDB_TYPE_LIBRARY;
     }
@@ -314,7 +316,7 @@ static void run_function_dump(struct call *call)
 
 static void run_function_stats(struct call *call)
 {
-    const struct catalogs_count count = catalogs_count(call->store);
+    const struct script_cache_totals count = script_cache_totals(call->store);
     struct reply *reply = call->reply;
 
     reply_map(reply, 2);
@@ -324,14 +326,14 @@ static void run_function_stats(struct call *call)
     reply_map(reply, 1);
     reply_text(reply, "LUA");
     reply_map(reply, 2);
-    reply_pair_int(reply, "libraries_count", (int64_t)count.n[CATALOG_LIBRARY]);
-    reply_pair_int(reply, "functions_count", (int64_t)count.n[CATALOG_FUNCTION]);
+    reply_pair_int(reply, "libraries_count", (int64_t)count.n[METADATA_LIBRARY]);
+    reply_pair_int(reply, "functions_count", (int64_t)count.n[METADATA_FUNCTION]);
 }
 
 #define SUBCOMMAND(name, run, arity, flags, syntax, ...)                                           \
-    CMD_ROW("function|" name, run, arity, flags, "scripting", "7.0.0", syntax, __VA_ARGS__)
-#define READS (COMMAND_READ | CATALOG_ROW)
-#define WRITES (COMMAND_WRITE | CATALOG_ROW)
+    CMD_DEF("function|" name, run, arity, flags, "scripting", "7.0.0", syntax, __VA_ARGS__)
+#define READS (COMMAND_READ | SCRIPT_CACHE_FLAGS)
+#define WRITES (COMMAND_WRITE | SCRIPT_CACHE_FLAGS)
 #define NODE_LOCAL (COMMAND_LOADING | COMMAND_NO_SCRIPT)
 
 static const struct command function_subcommands[] = {
@@ -359,7 +361,7 @@ static const struct command function_subcommands[] = {
     CMD_END,
 };
 
-const struct command command_rows_function[] = {
+const struct command command_defs_function[] = {
     CMD_CONTAINER("function", function_subcommands, "scripting", "7.0.0",
                   "Manages libraries of Lua functions."),
     CMD_END,

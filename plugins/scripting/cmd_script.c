@@ -2,7 +2,7 @@
  *
  * While a cluster member may run a release without that cache, each subcommand is redirected on
  * arrival to this node's local script cache (local_scripts.h). */
-#include "core/server/cmd_rows.h"
+#include "core/server/cmd_defs.h"
 #include "plugins/scripting/scripting.h"
 
 static void script_reply_unknown(struct call *call)
@@ -22,7 +22,7 @@ static bool script_compiles(struct call *call)
 
     return script_parse(call, call->argv[2], 0, &script) &&
            language_run(script.language, call, &script.source,
-                        (struct script_terms){.only_compiles = true});
+                        (struct script_options){.only_compiles = true});
 }
 
 static void script_reply_loaded(struct call *call, int rc, const char *sha)
@@ -31,14 +31,15 @@ static void script_reply_loaded(struct call *call, int rc, const char *sha)
     else if (rc != LOOM_E_LIMIT) call_failed(call, rc);
     else
         call_error(call, "script too large: the script cache holds at most %u MiB",
-                   CATALOG_BYTES_MAX >> 20);
+                   METADATA_BYTES_MAX >> 20);
 }
 
 /* ---- the local script cache ------------------------------------------------------------------ */
 
 /* broadcast_to_nodes() sends a load or flush to the local caches of the other nodes. A node that
  * misses a load replies NOSCRIPT, and clients then resend the script. */
-static void broadcast_to_nodes(const struct call *call, enum known_news type, struct slice body)
+static void broadcast_to_nodes(const struct call *call, enum local_scripts_message type,
+                               struct slice body)
 {
     const struct slice parts[] = {slice_of(&(char){(char)type}, 1), body};
     struct cluster *cluster = server_of(call)->cluster;
@@ -51,9 +52,10 @@ static void run_local_load(struct call *call)
     char sha[SHA_BYTES + 1];
 
     if (!script_compiles(call)) return;
-    int rc = known_add(known_of(server_of(call)), call->argv[2], CATALOG_LOAD, sha);
+    int rc =
+        local_scripts_add(local_scripts_of(server_of(call)), call->argv[2], METADATA_LOAD, sha);
 
-    if (rc == 0) broadcast_to_nodes(call, KNOWN_LOAD, call->argv[2]);
+    if (rc == 0) broadcast_to_nodes(call, LOCAL_SCRIPTS_LOAD, call->argv[2]);
     script_reply_loaded(call, rc, sha);
 }
 
@@ -61,7 +63,8 @@ static void run_local_exists(struct call *call)
 {
     reply_array(call->reply, call->argc - 2);
     for (uint32_t i = 2; i < call->argc; i++) {
-        struct loom_blob *body = known_find(known_of(server_of(call)), call->argv[i], false);
+        struct loom_blob *body =
+            local_scripts_find(local_scripts_of(server_of(call)), call->argv[i], false);
 
         reply_int(call->reply, body != NULL);
         loom_blob_drop(body);
@@ -70,7 +73,8 @@ static void run_local_exists(struct call *call)
 
 static void run_local_show(struct call *call)
 {
-    struct loom_blob *body = known_find(known_of(server_of(call)), call->argv[2], false);
+    struct loom_blob *body =
+        local_scripts_find(local_scripts_of(server_of(call)), call->argv[2], false);
 
     if (body == NULL) script_reply_unknown(call);
     else reply_bulk(call->reply, loom_blob_at(body), body->bytes);
@@ -84,7 +88,7 @@ static void run_local_flush(struct call *call)
 }
 
 #define LOCAL_SUBCOMMAND(name, run)                                                                \
-    CMD_ROW(name, run, -2, COMMAND_NO_SCRIPT, "scripting", "2.6.0", "", "")
+    CMD_DEF(name, run, -2, COMMAND_NO_SCRIPT, "scripting", "2.6.0", "", "")
 
 /* script_on_arrival() redirects a subcommand to the local cache if necessary. SCRIPT FLUSH always
  * clears the local caches here, because no log entry affects them. */
@@ -98,21 +102,21 @@ static int script_on_arrival(struct call *call, struct normalized *n)
     (void)n;
     if (server_of(call) == NULL) return 0;
     if (slice_is(call->argv[1], "flush") && script_flush_is_valid(call)) {
-        known_clear(known_of(server_of(call)));
-        broadcast_to_nodes(call, KNOWN_FLUSH, slice_of("", 0));
+        local_scripts_clear(local_scripts_of(server_of(call)));
+        broadcast_to_nodes(call, LOCAL_SCRIPTS_FLUSH, slice_of("", 0));
     }
-    for (size_t i = 0; !catalogs_are_in_force(call) && i < sizeof defs / sizeof *defs; i++)
+    for (size_t i = 0; !script_cache_is_replicated(call) && i < sizeof defs / sizeof *defs; i++)
         if (strcmp(defs[i].name, call->command->name) == 0) call->command = &defs[i];
     return 0;
 }
 
 /* ---- the replicated script cache ------------------------------------------------------------- */
 
-static int script_add(struct catalog *c, void *name_and_body)
+static int script_add(struct metadata *c, void *name_and_body)
 {
     const struct slice *parts = name_and_body;
 
-    return catalog_add(c, CATALOG_LOAD, parts[0], parts[1]);
+    return metadata_add(c, METADATA_LOAD, parts[0], parts[1]);
 }
 
 static void run_load(struct call *call)
@@ -122,40 +126,41 @@ static void run_load(struct call *call)
 
     if (!script_compiles(call)) return;
     script_reply_loaded(
-        call, sha_of(parts[1], sha) ? catalogs_change(call, script_add, parts) : LOOM_E_NOMEM, sha);
+        call, sha_of(parts[1], sha) ? script_cache_update(call, script_add, parts) : LOOM_E_NOMEM,
+        sha);
 }
 
 static void run_exists(struct call *call)
 {
     reply_array(call->reply, call->argc - 2);
     for (uint32_t i = 2; i < call->argc; i++)
-        reply_int(call->reply, sha_find(catalog_of(call), call->argv[i]) != NULL);
+        reply_int(call->reply, sha_find(metadata_of(call), call->argv[i]) != NULL);
 }
 
 static void run_show(struct call *call)
 {
-    const struct catalog_item *script = sha_find(catalog_of(call), call->argv[2]);
+    const struct metadata_item *script = sha_find(metadata_of(call), call->argv[2]);
 
     if (script == NULL) script_reply_unknown(call);
     else reply_bulk(call->reply, script->body.at, script->body.bytes);
 }
 
-static int script_clear(struct catalog *c, void *arg)
+static int script_clear(struct metadata *c, void *arg)
 {
     (void)arg;
-    catalog_clear_scripts(c);
+    metadata_clear_scripts(c);
     return 0;
 }
 
 static void run_flush(struct call *call)
 {
-    if (!catalogs_are_all_locked(call)) return;
-    if (script_flush_is_valid(call)) catalogs_change(call, script_clear, NULL);
+    if (!script_cache_is_all_locked(call)) return;
+    if (script_flush_is_valid(call)) script_cache_update(call, script_clear, NULL);
     run_local_flush(call);
 }
 
 #define SUBCOMMAND(name_, run_, arity_, access_, since_, syntax_, summary_)                        \
-    CMD_ROW(name_, run_, arity_, (access_) | CATALOG_ROW | COMMAND_NORMALIZED, "scripting",        \
+    CMD_DEF(name_, run_, arity_, (access_) | SCRIPT_CACHE_FLAGS | COMMAND_NORMALIZED, "scripting", \
             since_, syntax_, summary_, .normalize = script_on_arrival,                             \
             .excluded_categories = LOOM_CATEGORY_READ | LOOM_CATEGORY_WRITE)
 
@@ -164,19 +169,19 @@ static const struct command script_subcommands[] = {
                "Checks which of the given scripts are in the script cache."),
     SUBCOMMAND("script|flush", run_flush, -2, COMMAND_WRITE, "2.6.0", "[ASYNC | SYNC]",
                "Removes all scripts from the script cache on every node."),
-    CMD_ROW(
+    CMD_DEF(
         "script|kill", busy_kill, 2, COMMAND_LOADING | COMMAND_NO_SCRIPT, "scripting", "2.6.0", "",
         "Stops a script running on this node, unless it has written data or is a logged write."),
     SUBCOMMAND("script|load", run_load, 3, COMMAND_WRITE, "2.6.0", "script",
                "Adds a script to the script cache on every node and returns its SHA-1."),
     SUBCOMMAND("script|show", run_show, 3, COMMAND_READ, "8.0.0", "sha1",
                "Returns the source code of a cached script."),
-    CMD_ROW("script|help", cmd_help, 2, COMMAND_LOADING | COMMAND_NO_SCRIPT, "scripting", "5.0.0",
+    CMD_DEF("script|help", cmd_help, 2, COMMAND_LOADING | COMMAND_NO_SCRIPT, "scripting", "5.0.0",
             "", "Lists the subcommands."),
     CMD_END,
 };
 
-const struct command command_rows_script[] = {
+const struct command command_defs_script[] = {
     CMD_CONTAINER("script", script_subcommands, "scripting", "2.6.0",
                   "Manages the Lua script cache."),
     CMD_END,

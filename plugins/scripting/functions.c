@@ -27,22 +27,22 @@ static struct slice functions_lower(struct slice name, char to[LOOM_FUNCTION_NAM
     return slice_of(to, name.bytes);
 }
 
-const struct catalog_item *functions_find(const struct catalog *c, struct slice name)
+const struct metadata_item *functions_find(const struct metadata *c, struct slice name)
 {
     char lower[LOOM_FUNCTION_NAME_BYTES];
 
     if (name.bytes == 0 || name.bytes > sizeof lower) return NULL;
-    return catalog_find(c, CATALOG_FUNCTION, functions_lower(name, lower));
+    return metadata_find(c, METADATA_FUNCTION, functions_lower(name, lower));
 }
 
-struct registered functions_read(const struct catalog_item *function)
+struct function_info functions_read(const struct metadata_item *function)
 {
     const struct slice body = function->body;
     const size_t n = 1 + function->name.bytes;
 
     /* Only a damaged snapshot can produce such a short body. */
-    if (body.bytes < n) return (struct registered){.name = function->name};
-    return (struct registered){
+    if (body.bytes < n) return (struct function_info){.name = function->name};
+    return (struct function_info){
         .flags = (unsigned char)*body.at & ((1u << FUNCTIONS_FLAGS) - 1),
         .name = slice_of(body.at + 1, n - 1),
         .description = slice_of((unsigned char)*body.at & FUNCTIONS_DESCRIBED ? body.at + n : NULL,
@@ -51,13 +51,13 @@ struct registered functions_read(const struct catalog_item *function)
 
 struct compiling {
     struct loom_source source; /* Must be the first member. */
-    struct catalog *to;
+    struct metadata *to;
 };
 
 static int functions_add(struct loom_call *call, const struct loom_source *source,
                          struct loom_span given, struct loom_span description, uint32_t flags)
 {
-    struct catalog *to = ((const struct compiling *)(const void *)source)->to;
+    struct metadata *to = ((const struct compiling *)(const void *)source)->to;
     const struct slice name = slice_of(given.at, given.bytes);
     const size_t bytes = 1 + name.bytes + (description.at != NULL ? description.bytes : 0);
     char lower[LOOM_FUNCTION_NAME_BYTES];
@@ -72,26 +72,27 @@ static int functions_add(struct loom_call *call, const struct loom_source *sourc
     body[0] = (char)(flags | (description.at != NULL ? FUNCTIONS_DESCRIBED : 0));
     memcpy(body + 1, name.at, name.bytes);
     if (description.at != NULL) memcpy(body + 1 + name.bytes, description.at, description.bytes);
-    int rc = catalog_add(to, CATALOG_FUNCTION, functions_lower(name, lower), slice_of(body, bytes));
+    int rc =
+        metadata_add(to, METADATA_FUNCTION, functions_lower(name, lower), slice_of(body, bytes));
 
-    if (rc == LOOM_E_LIMIT) return loom_reply_error(call, TOO_LARGE, CATALOG_BYTES_MAX >> 20);
+    if (rc == LOOM_E_LIMIT) return loom_reply_error(call, TOO_LARGE, METADATA_BYTES_MAX >> 20);
     return rc != 0 ? loom_reply_nomem(call) : 0;
 }
 
-bool functions_compile(struct call *call, const struct script *library, struct catalog *to)
+bool functions_compile(struct call *call, const struct script *library, struct metadata *to)
 {
     struct compiling c = {library->source, to};
-    const uint64_t n_before = to->n[CATALOG_FUNCTION];
+    const uint64_t n_before = to->n[METADATA_FUNCTION];
 
     c.source.add_function = functions_add;
     if (!language_run(library->language, call, &c.source,
-                      (struct script_terms){.only_compiles = true}))
+                      (struct script_options){.only_compiles = true}))
         return false;
-    return to->n[CATALOG_FUNCTION] > n_before || call_error(call, "No functions registered");
+    return to->n[METADATA_FUNCTION] > n_before || call_error(call, "No functions registered");
 }
 
 void functions_failed(struct call *call, int rc)
 {
     if (rc != LOOM_E_LIMIT) call_failed(call, rc);
-    else reply_error(call->reply, TOO_LARGE, CATALOG_BYTES_MAX >> 20);
+    else reply_error(call->reply, TOO_LARGE, METADATA_BYTES_MAX >> 20);
 }

@@ -1,5 +1,5 @@
 /* This header stores the functions of libraries as items of the replicated metadata
- * (core/store/catalog.h). An item's name is the function's name in lower case. Its body is:
+ * (core/store/metadata.h). An item's name is the function's name in lower case. Its body is:
  *
  *   u8 flags (enum loom_function_flag, FUNCTIONS_DESCRIBED) | name in original case | description
  */
@@ -16,7 +16,7 @@ enum { FUNCTIONS_FLAGS = 5, FUNCTIONS_DESCRIBED = 128 };
 /* The names of the function flags, indexed by bit position. */
 extern const char *const functions_flags[FUNCTIONS_FLAGS];
 
-struct registered {
+struct function_info {
     unsigned flags;
     /* Both are borrowed from the item. description.at is NULL if the function has no
      * description. */
@@ -27,14 +27,14 @@ struct registered {
 bool functions_is_name(struct slice name);
 /* functions_find() looks up a function by name, ignoring case. It returns NULL if the function is
  * unknown. */
-const struct catalog_item *functions_find(const struct catalog *c, struct slice name);
+const struct metadata_item *functions_find(const struct metadata *c, struct slice name);
 /* functions_read() decodes the body of a function's item. */
-struct registered functions_read(const struct catalog_item *function);
+struct function_info functions_read(const struct metadata_item *function);
 
 /* functions_compile() compiles `library`, which must be the newest library in `to`, and adds the
  * functions that it registers. On failure it writes an error reply and returns false. */
-bool functions_compile(struct call *call, const struct script *library, struct catalog *to);
-/* functions_failed() writes the error reply for an error code from catalog_add(). */
+bool functions_compile(struct call *call, const struct script *library, struct metadata *to);
+/* functions_failed() writes the error reply for an error code from metadata_add(). */
 void functions_failed(struct call *call, int rc);
 
 #endif

@@ -9,8 +9,8 @@ static size_t n_languages;
 
 int language_register(const struct loom_language *ops, uint8_t set)
 {
-    if (ops->struct_size < DOOR_LANGUAGE_BYTES_1_1 || ops->name == NULL || ops->run == NULL ||
-        ops->compile == NULL)
+    if (ops->struct_size < COMMAND_API_LANGUAGE_BYTES_1_1 || ops->name == NULL ||
+        ops->run == NULL || ops->compile == NULL)
         return LOOM_E_INVALID;
     const struct slice name = slice_of(ops->name, strlen(ops->name));
 
@@ -44,26 +44,28 @@ static void language_enter(struct loom_call *call, void *arg)
 }
 
 bool language_run(const struct language *language, struct call *call,
-                  const struct loom_source *source, struct script_terms options)
+                  const struct loom_source *source, struct script_options options)
 {
     const struct loom_language *ops = language->ops;
     struct entering e = {options.only_compiles ? ops->compile : ops->run, source, false};
     struct script_run run;
 
     if (!script_begin(&run, call, language->set, options)) return false;
-    if (language->set == EPOCH_OWN_SET) language_enter(&run.door.public, &e);
-    else door_plugin_guard(&run.door, language->set, !options.only_compiles, language_enter, &e);
-    if (!e.compiled && !run.door.failed)
-        loom_reply_error(&run.door.public,
+    if (language->set == EPOCH_OWN_SET) language_enter(&run.api_call.public, &e);
+    else
+        command_api_plugin_guard(&run.api_call, language->set, !options.only_compiles,
+                                 language_enter, &e);
+    if (!e.compiled && !run.api_call.failed)
+        loom_reply_error(&run.api_call.public,
                          "ERR Error compiling script: language %s failed without an error message",
                          ops->name);
     script_end(&run);
-    return e.compiled && !(options.only_compiles && run.door.failed);
+    return e.compiled && !(options.only_compiles && run.api_call.failed);
 }
 
 static const void *language_self(const struct language *language)
 {
-    return language->set != EPOCH_OWN_SET ? door_plugin_self(language->set) : NULL;
+    return language->set != EPOCH_OWN_SET ? command_api_plugin_self(language->set) : NULL;
 }
 
 uint64_t languages_cached_bytes(void)

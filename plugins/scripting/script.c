@@ -5,7 +5,7 @@
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/command/script_host.h"
-#include "core/plugin/blame.h"
+#include "core/plugin/attribution.h"
 #include "core/protocol/reply_parse.h"
 #include "core/store/types.h"
 #include "plugins/scripting/budget.h"
@@ -22,7 +22,7 @@
 int script_stop(struct script_run *run, enum script_stop reason)
 {
     static const char rest[] = "its earlier writes were not rolled back";
-    struct loom_call *call = &run->door.public;
+    struct loom_call *call = &run->api_call.public;
 
     if (run->has_ended) return LOOM_E_CANCELLED;
     run->has_ended = true;
@@ -58,17 +58,17 @@ static void script_count_from(struct loom_script *script, int64_t n_steps)
 static int script_continue(struct loom_script *script)
 {
     struct script_run *run = script_run_of(script);
-    const struct call *call = run->door.call;
+    const struct call *call = run->api_call.call;
     bool is_logged = call->applying && (call->command->flags & COMMAND_WRITE);
 
     if (run->has_ended || script->steps_left < 0) return script_stop(run, SCRIPT_OUT_OF_STEPS);
     script_set_due(script);
     if (!run->options.only_compiles &&
-        !busy_goes_on(&run->busy, call, run->options.is_function, is_logged || run->has_written))
+        !busy_check(&run->busy, call, run->options.is_function, is_logged || run->has_written))
         return script_stop(run, SCRIPT_KILLED);
     /* Report progress to the watchdog. A plugin that counts its steps is bound to finish. */
-    blame_n_returns++;
-    stall_goes_on();
+    attribution_n_returns++;
+    stall_report_progress();
     return 0;
 }
 
@@ -78,7 +78,7 @@ static int script_continue(struct loom_script *script)
  * key changes. */
 static uint64_t script_key_state(struct script_run *run)
 {
-    const struct call *call = run->door.call;
+    const struct call *call = run->api_call.call;
     struct store_key key;
     uint32_t first;
     uint64_t hash = 0;
@@ -101,7 +101,7 @@ static uint64_t script_key_state(struct script_run *run)
 static uint64_t script_seed(struct loom_script *script)
 {
     struct script_run *run = script_run_of(script);
-    const struct call *call = run->door.call;
+    const struct call *call = run->api_call.call;
     uint64_t seed = run->is_replayed ? script_key_state(run) : run->buffers->n_runs;
 
     seed = hash_key(&call->now_ms, sizeof call->now_ms, 0, seed);
@@ -112,15 +112,15 @@ static uint64_t script_seed(struct loom_script *script)
 
 static void script_reseed(struct loom_script *script, uint64_t seed)
 {
-    random_seed(&script_run_of(script)->door.random, seed);
-    script_run_of(script)->door.seeded = true;
+    random_seed(&script_run_of(script)->api_call.random, seed);
+    script_run_of(script)->api_call.seeded = true;
 }
 
 /* ---- replies --------------------------------------------------------------------------------- */
 
 static void script_pass(struct loom_script *script, struct loom_span *reply)
 {
-    struct loom_call *call = &script_run_of(script)->door.public;
+    struct loom_call *call = &script_run_of(script)->api_call.public;
     struct loom_element e;
 
     for (int64_t n_left = 1; n_left > 0; n_left--) {
@@ -147,12 +147,12 @@ static void script_pass(struct loom_script *script, struct loom_span *reply)
 static bool script_has_command(struct loom_script *script, struct loom_span command)
 {
     return command_find_in(slice_of(command.at, command.bytes),
-                           script_run_of(script)->door.call->executor->epochs) != NULL;
+                           script_run_of(script)->api_call.call->executor->epochs) != NULL;
 }
 
 static void script_log(struct loom_script *script, enum loom_log_level level, const char *line)
 {
-    if (script_run_of(script)->door.call->executor->owner == NULL) return;
+    if (script_run_of(script)->api_call.call->executor->owner == NULL) return;
     if (level >= LOOM_LOG_WARN) LOG_WARN("script", "%s", line);
     else if (level == LOOM_LOG_INFO) LOG_INFO("script", "%s", line);
     else LOG_DEBUG("script", "%s", line);
@@ -173,7 +173,7 @@ static void script_free(struct loom_heap *heap, void *at, size_t bytes)
 /* ---- a run ----------------------------------------------------------------------------------- */
 
 bool script_begin(struct script_run *run, struct call *call, uint8_t set,
-                  struct script_terms options)
+                  struct script_options options)
 {
     static struct loom_heap heap = {sizeof heap, script_alloc, script_free, NULL};
     const struct session *client = call->session;
@@ -184,7 +184,7 @@ bool script_begin(struct script_run *run, struct call *call, uint8_t set,
         return call_failed(call, LOOM_E_NOMEM);
     memset(run, 0, offsetof(struct script_run, refusal));
     run->public = (struct loom_script){.struct_size = sizeof run->public,
-                                       .is_restricted = client->rights != NULL,
+                                       .is_restricted = client->permissions != NULL,
                                        .steps_left = LOOM_SCRIPT_STEPS,
                                        .heap = &heap,
                                        .run = script_call,
@@ -196,17 +196,17 @@ bool script_begin(struct script_run *run, struct call *call, uint8_t set,
                                        .count_from = script_count_from,
                                        .seed = script_reseed,
                                        .log = script_log};
-    door_call_begin(&run->door, call, set);
-    run->door.public.script = &run->public;
-    run->door.public.n_keys = 0;
+    command_api_call_begin(&run->api_call, call, set);
+    run->api_call.public.script = &run->public;
+    run->api_call.public.n_keys = 0;
     /* Always use RESP2, because the log does not record the client's protocol version. */
-    run->door.public.resp3 = false;
+    run->api_call.public.resp3 = false;
     run->options = options;
     run->buffers = x->script;
     run->buffers->n_runs++;
     run->is_replayed = call->applying && !options.read_only && !options.only_compiles;
     run->session = (struct session){.db = client->db,
-                                    .rights = client->rights,
+                                    .permissions = client->permissions,
                                     .authenticated = true,
                                     .no_touch = client->no_touch,
                                     .one_db = client->one_db};
@@ -218,15 +218,15 @@ bool script_begin(struct script_run *run, struct call *call, uint8_t set,
 
 void script_end(struct script_run *run)
 {
-    const struct reply *reply = run->door.call->reply;
+    const struct reply *reply = run->api_call.call->reply;
     struct script_buffers *b = run->buffers;
 
     budget_close(run);
     busy_leave(&run->busy);
-    door_call_end(&run->door);
-    run->door.call->executor->error_is_counted = run->has_counted_error &&
-                                                 reply->bytes > run->door.reply_start &&
-                                                 reply->at[run->door.reply_start] == '-';
+    command_api_call_end(&run->api_call);
+    run->api_call.call->executor->error_is_counted = run->has_counted_error &&
+                                                     reply->bytes > run->api_call.reply_start &&
+                                                     reply->at[run->api_call.reply_start] == '-';
     /* Resetting the replies releases their blobs and any large buffers. */
     for (size_t i = 0; i < 2; i++) {
         reply_begin(&b->replies[i].result, 2, 0);
@@ -237,7 +237,7 @@ void script_end(struct script_run *run)
      * scripts. */
     if (b->n_steps > CHECK_STEPS) {
         b->n_steps = 0;
-        stall_goes_on();
+        stall_report_progress();
     }
 }
 
@@ -252,12 +252,12 @@ static void script_buffers_free(struct script_buffers *buffers)
 
 static void script_run_command(struct call *call)
 {
-    const struct script_terms options = {.read_only = !(call->command->flags & COMMAND_WRITE),
-                                         .is_full = script_is_full(call)};
+    const struct script_options options = {.read_only = !(call->command->flags & COMMAND_WRITE),
+                                           .is_full = script_is_full(call)};
     struct script_run run;
 
     if (!script_begin(&run, call, call->command->set, options)) return;
-    door_enter(&run.door);
+    command_api_enter(&run.api_call);
     script_end(&run);
 }
 

@@ -14,13 +14,13 @@
 
 #include <loomcache/script.h>
 
-#include "core/command/door.h"
-#include "core/store/catalog.h"
-#include "plugins/acl/rights.h"
+#include "core/command/command_api.h"
+#include "core/store/metadata.h"
+#include "plugins/acl/permissions.h"
 #include "plugins/scripting/busy.h"
 
 /* The conditions under which a script runs. */
-struct script_terms {
+struct script_options {
     bool read_only, allows_oom;
     bool is_full; /* True if memory is full and nothing may be evicted. */
     /* True for a log entry from before command budgets (budget.h) existed. Only the step limit
@@ -36,14 +36,14 @@ struct script_buffers {
     struct script_reply {
         struct reply result, text; /* The command's reply, and a contiguous or sorted copy of it. */
     } replies[2];
-    /* Number of runs, and the steps of short runs since the last call of stall_goes_on(). */
+    /* Number of runs, and the steps of short runs since the last call of stall_report_progress(). */
     uint64_t n_runs, n_steps;
 };
 
 struct script_run {
     struct loom_script public; /* Must be the first member. */
-    struct door_call door;
-    struct script_terms options;
+    struct command_api_call api_call;
+    struct script_options options;
     struct script_buffers *buffers;
     /* True if other nodes, or a recovery, run this script too and must produce the same data. */
     bool is_replayed;
@@ -69,7 +69,7 @@ void script_host_install(void);
  * Returns: false, after writing an error reply, if the script may not run. Otherwise the caller
  * must call script_end(). */
 bool script_begin(struct script_run *run, struct call *call, uint8_t set,
-                  struct script_terms options);
+                  struct script_options options);
 void script_end(struct script_run *run);
 
 /* script_is_full() returns true if this node's memory is full and the call does not come from a log
@@ -81,9 +81,9 @@ static inline bool script_is_full(const struct call *call)
 
 /* metadata_of() returns the replicated metadata, which includes the script cache, of the first
  * partition that the call has locked. */
-static inline struct catalog *catalog_of(const struct call *call)
+static inline struct metadata *metadata_of(const struct call *call)
 {
-    return store_partition(call->store, call_first(call))->catalog;
+    return store_partition(call->store, call_first(call))->metadata;
 }
 
 /* ---- shared by the files of the script host -------------------------------------------------- */

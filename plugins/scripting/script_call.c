@@ -56,7 +56,7 @@ static bool nested_is_wait(const struct script_run *run, const struct command *d
  * otherwise. */
 static const char *nested_refusal(const struct script_run *run, const struct command *def)
 {
-    const struct call *call = run->door.call;
+    const struct call *call = run->api_call.call;
 
     if (!(def->flags & (COMMAND_READ | COMMAND_WRITE | COMMAND_PUBLISHES))) {
         bool is_pure = nested_is(def, "time") || nested_is(def, "select") ||
@@ -90,7 +90,8 @@ static const char *nested_find(struct call *call)
     if ((call->command->flags & COMMAND_SUBCOMMANDS) && call->argc > 1) {
         const struct command *child = command_child(call->command, call->argv[1]);
 
-        if (child != NULL && command_in_force(child, call->executor->epochs)) call->command = child;
+        if (child != NULL && command_is_active(child, call->executor->epochs))
+            call->command = child;
     }
     return command_takes(call->command, call->argc)
                ? NULL
@@ -99,11 +100,12 @@ static const char *nested_find(struct call *call)
 
 static bool nested_is_allowed(struct script_run *run, const struct call *call, struct refusal *ret)
 {
-    const struct rights *permissions = run->session.rights;
+    const struct permissions *permissions = run->session.permissions;
 
     if (permissions == NULL) return true;
     loom_spend(&run->public, call->argc * (permissions->text.bytes / PERMISSIONS_STEP_BYTES));
-    return rights_allow(permissions, call->command, call->argc, call->argv, run->session.db, ret);
+    return permissions_allow(permissions, call->command, call->argc, call->argv, run->session.db,
+                             ret);
 }
 
 /* nested_authorize() checks the command against the ACL permissions of the script's caller. It
@@ -114,8 +116,8 @@ static const char *nested_authorize(struct script_run *run, const struct call *c
     struct refusal refusal;
 
     if (nested_is_allowed(run, call, &refusal)) return NULL;
-    if (hooks->refused != NULL) hooks->refused(run->door.call, &refusal);
-    return refusal_text(&refusal, run->session.rights, false, run->refusal);
+    if (hooks->refused != NULL) hooks->refused(run->api_call.call, &refusal);
+    return refusal_text(&refusal, run->session.permissions, false, run->refusal);
 }
 
 /* nested_make_keys() sets call->keys. The keys need not be declared, but they must be in the locked
@@ -123,14 +125,14 @@ static const char *nested_authorize(struct script_run *run, const struct call *c
 static const char *nested_make_keys(struct script_run *run, struct call *call)
 {
     struct executor *x = call->executor;
-    struct key_places positions;
+    struct key_positions positions;
 
-    if (!command_key_places(call->command, call->argc, call->argv, &positions) ||
+    if (!command_key_positions(call->command, call->argc, call->argv, &positions) ||
         positions.n > LOOM_SCRIPT_ARGS)
         return "syntax error";
     if (!executor_keys(x, positions.n)) return script_stop(run, SCRIPT_NOMEM), "out of memory";
     for (uint32_t i = 0; i < positions.n; i++) {
-        struct slice name = call->argv[key_places_at(&positions, i)];
+        struct slice name = call->argv[key_positions_at(&positions, i)];
 
         if (name.bytes > STORE_KEY_MAX) return "key is too long";
         store_key_make(call->store, name, call->session->db, &x->keys[i]);
@@ -180,11 +182,11 @@ static void nested_execute(struct script_run *run, struct call *call)
     bool is_old = run->options.is_old;
     bool expands = is_old && call->n_keys > 0 && (call->command->flags & COMMAND_EXPANDS);
     uint64_t before = expands ? nested_string_bytes(call) : 0, n_nomem = x->n_nomem;
-    struct bill cost = {0};
+    struct command_cost cost = {0};
 
     x->hooks.clock_skew_s = NULL;
     nested_prepare(run, call, true);
-    bool runs = is_old || budget_quote(run, call, &cost);
+    bool runs = is_old || budget_estimate(run, call, &cost);
 
     if (runs && cost.n_steps > EXPENSIVE_STEPS) stall_announce();
     if (runs) execute_locked(x, call);
@@ -192,7 +194,7 @@ static void nested_execute(struct script_run *run, struct call *call)
     nested_prepare(run, call, false);
     x->hooks.clock_skew_s = skew;
     if (x->n_nomem != n_nomem) script_stop(run, SCRIPT_NOMEM);
-    else budget_pay(run, &cost, runs);
+    else budget_charge(run, &cost, runs);
     uint64_t after = expands ? nested_string_bytes(call) : 0;
 
     if (after > before) loom_spend(&run->public, (after - before) / LOOM_SCRIPT_STEP_BYTES);
@@ -233,14 +235,16 @@ static void nested_run(struct script_run *run, struct call *call)
         call->reply, call->session->proto,
         RESULT_BYTES_MAX(run->options.is_old ? 2 * LOOM_SCRIPT_STEPS : run->public.steps_left));
     if (nested_answer(run, call)) return;
-    if (run->busy.call != NULL && !run->has_written && has_effects && !busy_writes(&run->busy)) {
+    if (run->busy.call != NULL && !run->has_written && has_effects &&
+        !busy_begin_write(&run->busy)) {
         script_stop(run, SCRIPT_KILLED);
         return;
     }
     /* Record the write now, because the script may become busy during this very command. */
     if (run->busy.call == NULL && has_effects) run->busy.has_effects = true;
     nested_execute(run, call);
-    if (run->has_ended || call->reply->failed != REPLY_WELL || *call->reply->at == '-') return;
+    if (run->has_ended || call->reply->failed != REPLY_NO_FAILURE || *call->reply->at == '-')
+        return;
     if (flags & COMMAND_WRITE) run->has_written = true;
     if ((flags & COMMAND_PUBLISHES) && run->is_replayed) {
         /* Return 0, because the number of subscribers differs between nodes. */
@@ -258,7 +262,7 @@ static void result_flatten(const struct reply *result, struct reply *to)
     struct iovec iovecs[64];
 
     reply_begin(to, 2, 0);
-    while (to->failed == REPLY_WELL && to->bytes < reply_waiting(result)) {
+    while (to->failed == REPLY_NO_FAILURE && to->bytes < reply_waiting(result)) {
         size_t n = reply_iovecs(result, to->bytes, iovecs, 64);
 
         for (size_t i = 0; i < n; i++) reply_raw(to, iovecs[i].iov_base, iovecs[i].iov_len);
@@ -303,7 +307,7 @@ static int nested_result(struct script_run *run, const struct call *call, struct
     const struct reply *result = call->reply;
     struct reply *text = &script_reply_of(run)->text;
 
-    if (run->has_ended || result->failed != REPLY_WELL)
+    if (run->has_ended || result->failed != REPLY_NO_FAILURE)
         return script_stop(run, result->failed == REPLY_NOMEM ? SCRIPT_NOMEM : SCRIPT_OUT_OF_STEPS);
     if (loom_spend(&run->public, reply_waiting(result) / LOOM_SCRIPT_STEP_BYTES) != 0)
         return LOOM_E_CANCELLED;
@@ -312,14 +316,14 @@ static int nested_result(struct script_run *run, const struct call *call, struct
         result_sort(result, text);
     else text = call->reply;
     *ret = (struct loom_span){text->at, text->bytes};
-    return text->failed == REPLY_WELL ? 0 : script_stop(run, SCRIPT_NOMEM);
+    return text->failed == REPLY_NO_FAILURE ? 0 : script_stop(run, SCRIPT_NOMEM);
 }
 
 /* ---- for the script -------------------------------------------------------------------------- */
 
 static struct call nested_make(struct script_run *run, uint32_t argc, const struct loom_span *argv)
 {
-    const struct call *outer = run->door.call;
+    const struct call *outer = run->api_call.call;
 
     return (struct call){.executor = outer->executor,
                          .store = outer->store,
@@ -342,7 +346,7 @@ static void nested_count(struct script_run *run, const struct call *call, struct
 {
     struct slice error = {0};
 
-    if (run->door.call->detached) return;
+    if (run->api_call.call->detached) return;
     if (result.at == NULL) error = slice_of("ERR", 3);
     else if (*result.at == '-') error = slice_of(result.at + 1, result.bytes - 1);
     bool is_oom = error.bytes > 4 && memcmp(error.at, "OOM ", 4) == 0;

@@ -3,45 +3,46 @@
 #define PLUGINS_SCRIPTING_SCRIPTING_H
 
 #include "core/server/server.h"
-#include "plugins/scripting/known.h"
 #include "plugins/scripting/language.h"
+#include "plugins/scripting/local_scripts.h"
 
 #define SCRIPT_UNKNOWN "NOSCRIPT No matching script. Please use EVAL."
 
 /* Flags for a command that accesses the script cache. Such a command takes locks and is routed to
  * its Raft group like a script. */
-#define CATALOG_ROW (COMMAND_SCRIPT | COMMAND_ALL_KEYS | COMMAND_NO_SCRIPT | COMMAND_PROTOCOL_3)
+#define SCRIPT_CACHE_FLAGS                                                                         \
+    (COMMAND_SCRIPT | COMMAND_ALL_KEYS | COMMAND_NO_SCRIPT | COMMAND_PROTOCOL_3)
 
-extern const struct command command_rows_eval[], command_rows_script[], command_rows_function[];
+extern const struct command command_defs_eval[], command_defs_script[], command_defs_function[];
 
 /* local_scripts_of() returns the node's local script cache. Any thread may call it. */
-struct known *known_of(const struct server *server);
+struct local_scripts *local_scripts_of(const struct server *server);
 
 /* scripting_on_busy() is called while a script blocks an I/O thread. Once the script exceeds
  * server.script_busy_after, it answers the thread's idle clients. */
-void scripting_stalled(struct loop *loop);
+void scripting_on_busy(struct loop *loop);
 
 /* script_cache_is_replicated() returns true if all members support the replicated script cache. For
  * a call from a log entry, the result refers to the time when the entry was created. */
-bool catalogs_are_in_force(const struct call *call);
+bool script_cache_is_replicated(const struct call *call);
 /* script_cache_update() calls update() for the metadata of each Raft group that the call has
  * locked. It stops at the first error and returns it. A standalone node can have several groups,
  * because it may become a cluster later. */
-int catalogs_change(struct call *call, int (*update)(struct catalog *c, void *arg), void *arg);
+int script_cache_update(struct call *call, int (*update)(struct metadata *c, void *arg), void *arg);
 /* script_cache_is_all_locked() returns false, after writing an error reply, if the call is in a
  * transaction that does not cover all Raft groups. */
-bool catalogs_are_all_locked(struct call *call);
+bool script_cache_is_all_locked(struct call *call);
 /* script_cache_totals() returns statistics for this node's Raft groups. The item counts are the
  * maximum over the groups, and the bytes and evictions are sums. */
-struct catalogs_count {
-    uint64_t n[CATALOG_KINDS], bytes, n_evicted;
-} catalogs_count(const struct store *store);
+struct script_cache_totals {
+    uint64_t n[METADATA_KINDS], bytes, n_evicted;
+} script_cache_totals(const struct store *store);
 
 /* A script with its shebang line parsed. It borrows the text that the client sent. */
 struct script {
     const struct language *language;
     struct loom_source source;
-    struct script_terms options;
+    struct script_options options;
 };
 
 /* script_parse() parses the optional shebang line of a script. script_parse_library() parses the

@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "core/base/mem.h"
-#include "core/command/allowance.h"
+#include "core/command/build_quota.h"
 #include "core/store/dry_run.h"
 #include "core/store/object.h"
 #include "plugins/common/collection/rdb_value.h"
@@ -165,7 +165,7 @@ static bool sort_put(struct sort *s, struct slice value)
     else reply_bulk(reply, value.at, value.bytes);
     if (reply->bytes - s->source.reply_start > STORE_VALUE_MAX)
         return source_fail(&s->source, TOO_LARGE);
-    return reply->failed == REPLY_WELL;
+    return reply->failed == REPLY_NO_FAILURE;
 }
 
 static bool sort_put_item(struct sort *s, struct slice element)
@@ -190,7 +190,7 @@ static void sort_store(struct sort *s, uint64_t n_values)
     if (!sort_buffer_fits(s, &s->payload)) return;
     size_t bytes = n_values > 0 ? rdb_seal(s->payload.at, s->payload.bytes - sizeof tail, 0) : 0;
 
-    allowance_spend(call, bytes);
+    build_quota_spend(call, bytes);
     if (source_restore(&s->source, call->argv[s->store], slice_of(s->payload.at, bytes)))
         reply_int(call->reply, (int64_t)n_values);
 }
@@ -218,7 +218,7 @@ static void run_sort(struct call *call)
 {
     struct sort s = {.count = -1, .weights = OBJECT_BUFFER, .payload = OBJECT_BUFFER};
 
-    if (!sort_parse(call, &s) || (s.store != 0 && !allowance_admits(call))) return;
+    if (!sort_parse(call, &s) || (s.store != 0 && !build_quota_check(call))) return;
     if (source_open(&s.source, call) && sort_arrange(&s)) sort_reply(&s);
     source_close(&s.source);
     mem_free(MEM_BUFFER, s.items);
@@ -235,15 +235,15 @@ static const struct loom_keys sort_keys[LOOM_KEY_GROUPS] = {
     LOOM_KEY(LOOM_KEY_READ, 1),
     {.access = LOOM_KEY_OVERWRITE, .first = 1, .last = 1, .search_from = 2, .after = "store"}};
 
-const struct command command_rows_sort[] = {
-    CMD_ROW("sort", run_sort, -2, COMMAND_WRITE | COMMAND_GROWS | COMMAND_EXPANDS | LIKE_A_SCRIPT,
+const struct command sort_commands[] = {
+    CMD_DEF("sort", run_sort, -2, COMMAND_WRITE | COMMAND_GROWS | COMMAND_EXPANDS | LIKE_A_SCRIPT,
             "generic", "1.0.0", SYNTAX " [STORE destination]",
             "Sorts the elements of a list, set or sorted set, and returns or stores them.",
             CMD_KEYS(1, -1, 1), .key_groups = sort_keys,
             .acl.categories = LOOM_CATEGORY_DANGEROUS | LOOM_CATEGORY_LIST | LOOM_CATEGORY_SET |
                               LOOM_CATEGORY_SORTEDSET,
             .excluded_categories = LOOM_CATEGORY_KEYSPACE, .shape = SHAPE_KEY_PATTERNS),
-    CMD_ROW("sort_ro", run_sort, -2, COMMAND_READ | LIKE_A_SCRIPT, "generic", "7.0.0", SYNTAX,
+    CMD_DEF("sort_ro", run_sort, -2, COMMAND_READ | LIKE_A_SCRIPT, "generic", "7.0.0", SYNTAX,
             "Returns the sorted elements of a list, set or sorted set.", CMD_KEYS(1, 1, 1),
             .acl.categories = LOOM_CATEGORY_DANGEROUS | LOOM_CATEGORY_LIST | LOOM_CATEGORY_SET |
                               LOOM_CATEGORY_SORTEDSET,

@@ -5,5 +5,5 @@
 
 const struct module sort_module = {
     .name = "sort",
-    .commands = (const struct command *const[]){command_rows_sort, NULL},
+    .commands = (const struct command *const[]){sort_commands, NULL},
 };

@@ -8,7 +8,7 @@
 
 #include "core/command/call.h"
 
-extern const struct command command_rows_sort[];
+extern const struct command sort_commands[];
 
 enum source_kind { SOURCE_NONE, SOURCE_LIST, SOURCE_SET, SOURCE_SORTED_SET };
 
@@ -19,7 +19,7 @@ struct source {
     size_t reply_start; /* Offset at which the call's reply begins. */
 
     /* The remaining members are private. */
-    struct reply elements, said;
+    struct reply elements, nested_reply;
     struct loom_span next; /* The unread part of elements. */
     struct value_view view;
     char *name; /* A buffer of STORE_KEY_MAX bytes, allocated when a pattern first needs it. */

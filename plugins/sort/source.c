@@ -37,7 +37,7 @@ static bool source_key(struct source *s, struct slice name, struct store_key *re
  * transaction runs on only one member. A key that is found has not expired, so a nested command
  * that reads it removes nothing either. */
 static loom_entry *source_find(const struct source *s, const struct store_key *key,
-                               enum store_look look)
+                               enum store_lookup_mode look)
 {
     bool was_frozen = key->partition->frozen;
 
@@ -70,10 +70,11 @@ static bool source_run(struct source *s, const struct store_key *key, uint32_t a
     call.keys = key;
     call.n_keys = 1;
     call.reply = to;
-    call.locked = call.detached = call.unannounced = true;
+    call.locked = call.detached = call.suppress_events = true;
     reply_begin(to, 2, 0);
     execute_locked(call.executor, &call);
-    if (to->failed != REPLY_WELL || call.executor->n_nomem != n_nomem) return source_fail(s, NULL);
+    if (to->failed != REPLY_NO_FAILURE || call.executor->n_nomem != n_nomem)
+        return source_fail(s, NULL);
     if (to->at[0] != '-') return true;
     to->at[to->bytes - 2] = '\0';
     return source_fail(s, to->at + 1);
@@ -121,7 +122,7 @@ void source_close(struct source *s)
 {
     value_release(&s->view);
     reply_free(&s->elements);
-    reply_free(&s->said);
+    reply_free(&s->nested_reply);
     mem_free(MEM_BUFFER, s->name);
 }
 
@@ -143,9 +144,9 @@ static bool source_read(struct source *s, struct slice name, struct slice field,
         *ret = slice_of(s->view.bytes > 0 ? s->view.at : "", s->view.bytes);
         return true;
     }
-    if (!source_run(s, &key, 3, (struct slice[]){WORD("hget"), name, field}, &s->said))
+    if (!source_run(s, &key, 3, (struct slice[]){WORD("hget"), name, field}, &s->nested_reply))
         return false;
-    *ret = take_bulk(&(struct loom_span){s->said.at, s->said.bytes});
+    *ret = take_bulk(&(struct loom_span){s->nested_reply.at, s->nested_reply.bytes});
     return true;
 }
 
@@ -182,8 +183,8 @@ bool source_restore(struct source *s, struct slice key, struct slice payload)
     struct store_key made;
 
     if (!source_key(s, key, &made)) return false;
-    if (payload.bytes == 0) return source_run(s, &made, 2, del, &s->said);
-    if (!source_run(s, &made, 5, restore, &s->said)) return false;
+    if (payload.bytes == 0) return source_run(s, &made, 2, del, &s->nested_reply);
+    if (!source_run(s, &made, 5, restore, &s->nested_reply)) return false;
     observer_event(&made, LOOM_EVENT_LIST, "sortstore");
     return true;
 }

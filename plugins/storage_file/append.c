@@ -6,7 +6,7 @@
 #include <sys/param.h>
 #include <unistd.h>
 
-#include "log.h"
+#include "value_log.h"
 
 /* Extra space per run, for the last block of both files and for their names. */
 #define RUN_SLACK_BYTES (3 * BLOCK_BYTES)

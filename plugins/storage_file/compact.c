@@ -4,7 +4,7 @@
 #include <fcntl.h>
 #include <unistd.h>
 
-#include "log.h"
+#include "value_log.h"
 
 /* Only a segment with a smaller fraction of live data is compacted. */
 #define WORTH_BELOW (15.0 / 16)

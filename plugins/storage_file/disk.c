@@ -9,8 +9,8 @@
 #define XXH_INLINE_ALL
 #include <xxhash.h>
 
-#include "../common/folder.h"
-#include "log.h"
+#include "../common/storage_dir.h"
+#include "value_log.h"
 
 static void report_error(const struct value_log *log, const char *verb, const char *name,
                          const char *why)
@@ -25,7 +25,7 @@ int disk_failed(const struct value_log *log, const char *verb, const char *name)
 
     if (number == ENODATA) return disk_damaged(log, name, "the file is truncated");
     report_error(log, verb, name, strerror(number));
-    return folder_code(number);
+    return storage_errno_to_code(number);
 }
 
 int disk_damaged(const struct value_log *log, const char *name, const char *how)
@@ -36,8 +36,8 @@ int disk_damaged(const struct value_log *log, const char *name, const char *how)
 
 int disk_open(const struct value_log *log, const char *name, int flags)
 {
-    int fd = folder_open_file(log->dir_fd, name,
-                              flags | O_CLOEXEC | O_NOFOLLOW | (flags & O_CREAT ? O_EXCL : 0));
+    int fd = storage_dir_open_file(log->dir_fd, name,
+                                   flags | O_CLOEXEC | O_NOFOLLOW | (flags & O_CREAT ? O_EXCL : 0));
 
     if (fd < 0) return disk_failed(log, "open", name);
     return fd;

@@ -7,8 +7,8 @@
 #include <sys/param.h>
 #include <unistd.h>
 
-#include "../common/folder.h"
-#include "log.h"
+#include "../common/storage_dir.h"
+#include "value_log.h"
 
 #define SEGMENTS 128u /* Number of segments in a full log. Each needs a file descriptor. */
 #define SEGMENT_MIN_BYTES (128u << 10)
@@ -164,11 +164,11 @@ static int init(void *self, const struct loom_host *host, const struct loom_stor
 
 static int check(const void *self, const struct loom_host *host)
 {
-    return folder_check(host, ((const struct value_log *)self)->dir);
+    return storage_dir_check(host, ((const struct value_log *)self)->dir);
 }
 
 static const struct loom_option options[] = {
-    FOLDER_OPTION(struct value_log, dir),
+    STORAGE_DIR_OPTION(struct value_log, dir),
     LOOM_OPTION(BOOL, "direct", struct value_log, is_direct, "true", 0, 0,
                 "Whether values bypass the page cache (O_DIRECT), if the file system supports it."),
     LOOM_OPTION_END};

@@ -13,7 +13,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "log.h"
+#include "value_log.h"
 
 #define MAGIC "loomfile"
 #define VERSION 1u /* This version also covers the format of the segment files. */
@@ -23,16 +23,17 @@ struct manifest_head {
     uint32_t version, n_segments;
 };
 
-struct manifest_row {
+struct manifest_entry {
     uint64_t id, labels_bytes, values_bytes;
     uint32_t slot, n_records, live_check;
     /* Checksum of the fields above, seeded with the entry's index and the entry count. */
     uint32_t check;
 };
 
-static uint32_t entry_check(const struct manifest_row *entry, uint32_t i, uint32_t n_segments)
+static uint32_t entry_check(const struct manifest_entry *entry, uint32_t i, uint32_t n_segments)
 {
-    return disk_check(entry, offsetof(struct manifest_row, check), (uint64_t)n_segments << 32 | i);
+    return disk_check(entry, offsetof(struct manifest_entry, check),
+                      (uint64_t)n_segments << 32 | i);
 }
 
 static size_t bitmap_bytes(uint32_t n_records) { return round_up(n_records, 8) / 8; }
@@ -86,12 +87,12 @@ static int write_entries(const struct value_log *log, int fd, uint32_t n_segment
 
     for (const struct segment *s = next_in_use(log, 0); s != NULL; s = next_in_use(log, s->id)) {
         size_t bytes = bitmap_bytes(s->end.record);
-        struct manifest_row entry = {.id = s->id,
-                                     .labels_bytes = s->end.labels_at,
-                                     .values_bytes = s->end.values_at,
-                                     .slot = s->slot,
-                                     .n_records = s->end.record,
-                                     .live_check = disk_check(s->live, bytes, s->id)};
+        struct manifest_entry entry = {.id = s->id,
+                                       .labels_bytes = s->end.labels_at,
+                                       .values_bytes = s->end.values_at,
+                                       .slot = s->slot,
+                                       .n_records = s->end.record,
+                                       .live_check = disk_check(s->live, bytes, s->id)};
 
         entry.check = entry_check(&entry, i++, n_segments);
         if (disk_write(fd, &entry, sizeof entry, at) != 0 ||
@@ -126,7 +127,7 @@ int manifest_write(struct value_log *log)
 
 /* ---- recover() ------------------------------------------------------------------------------- */
 
-static bool is_plausible(const struct value_log *log, const struct manifest_row *entry)
+static bool is_plausible(const struct value_log *log, const struct manifest_entry *entry)
 {
     return entry->slot > 0 && entry->slot < SLOTS && log->slots[entry->slot] == NULL &&
            entry->id > log->last_id && entry->n_records > 0 && entry->n_records <= RECORDS_MAX;
@@ -137,7 +138,7 @@ static bool is_plausible(const struct value_log *log, const struct manifest_row 
 static int read_segment(struct value_log *log, int fd, uint64_t *at, uint32_t i,
                         uint32_t n_segments, struct segment **ret)
 {
-    struct manifest_row entry;
+    struct manifest_entry entry;
     struct stat status;
     char name[NAME_BYTES];
     int rc;

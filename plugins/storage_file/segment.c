@@ -7,7 +7,7 @@
 #include <sys/param.h>
 #include <unistd.h>
 
-#include "log.h"
+#include "value_log.h"
 
 #define NAMES_BYTES 256u /* Space for a segment's entries in the directory and in the manifest. */
 #define BOUNCE_STACK_BYTES (72u << 10) /* Enough for 64 KiB at any alignment. */
@@ -54,17 +54,17 @@ int segment_grow(struct value_log *log, struct segment *segment, uint32_t n_reco
 {
     size_t capacity = round_up(n_records, 8) / 8;
 
-    if (capacity <= segment->live_room) return 0;
-    capacity = round_up(MAX(capacity, 2 * segment->live_room), 16);
+    if (capacity <= segment->live_capacity) return 0;
+    capacity = round_up(MAX(capacity, 2 * segment->live_capacity), 16);
     uint8_t *live = log->host->alloc(log->host, capacity);
 
     if (live == NULL) return LOOM_E_NOMEM;
     if (segment->live != NULL) {
-        memcpy(live, segment->live, segment->live_room);
-        log->host->free(log->host, segment->live, segment->live_room);
+        memcpy(live, segment->live, segment->live_capacity);
+        log->host->free(log->host, segment->live, segment->live_capacity);
     }
     segment->live = live;
-    segment->live_room = capacity;
+    segment->live_capacity = capacity;
     return 0;
 }
 
@@ -85,7 +85,7 @@ void segment_forget(struct value_log *log, struct segment *segment)
     loom_set(log->disk_gauge, log->disk_bytes);
     loom_set(log->segments_gauge, --log->n_segments);
     if (segment->values_fd >= 0) close(segment->values_fd);
-    if (segment->live != NULL) log->host->free(log->host, segment->live, segment->live_room);
+    if (segment->live != NULL) log->host->free(log->host, segment->live, segment->live_capacity);
     log->host->free(log->host, segment, sizeof *segment);
 }
 

@@ -17,7 +17,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "../common/folder.h"
+#include "../common/storage_dir.h"
 #include "guard.h"
 #include "records.h"
 
@@ -50,7 +50,7 @@ struct lmdb {
     uint64_t map_bytes, reserve_bytes, disk_bytes, used_bytes, last_place;
 
     struct keys *drops; /* Key ranges that were dropped but are not deleted yet. */
-    size_t n_drops, drops_room;
+    size_t n_drops, drops_capacity;
     bool is_clean; /* True if the file CLEAN may exist. */
     /* True if a drop was lost or a sync failed. No later sync can then be trusted. */
     bool is_unsafe;
@@ -67,7 +67,7 @@ struct work {
     MDB_cursor *cursor;
     struct loom_io *const *all;
     size_t n;
-    uint64_t piece;
+    uint64_t chunk;
     struct keys rest; /* Undeleted part of the last of the n remaining drops. */
     char *label;
 };
@@ -80,7 +80,8 @@ static int failed(const struct lmdb *lmdb, const char *verb, int rc)
     if (lmdb->n_errors != NULL) __atomic_fetch_add(lmdb->n_errors, 1, __ATOMIC_RELAXED);
     lmdb->host->log(lmdb->host, LOOM_LOG_WARN, "cannot %s %s/" DATA ": %s", verb, lmdb->dir,
                     rc == GUARD_FAULT ? "a page is unreadable or corrupt" : mdb_strerror(rc));
-    return rc == MDB_CORRUPTED || rc == MDB_PAGE_NOTFOUND ? LOOM_E_CORRUPT : folder_code(rc);
+    return rc == MDB_CORRUPTED || rc == MDB_PAGE_NOTFOUND ? LOOM_E_CORRUPT
+                                                          : storage_errno_to_code(rc);
 }
 
 static int open_database(void *self)
@@ -232,16 +233,16 @@ static int flush_drops(struct lmdb *lmdb)
 
 static bool grow_drops(struct lmdb *lmdb)
 {
-    size_t capacity = MAX(2 * lmdb->drops_room, DROPS_MIN);
+    size_t capacity = MAX(2 * lmdb->drops_capacity, DROPS_MIN);
     struct keys *drops = lmdb->host->alloc(lmdb->host, capacity * sizeof *drops);
 
     if (drops == NULL) return false;
     if (lmdb->drops != NULL) {
         memcpy(drops, lmdb->drops, lmdb->n_drops * sizeof *drops);
-        lmdb->host->free(lmdb->host, lmdb->drops, lmdb->drops_room * sizeof *drops);
+        lmdb->host->free(lmdb->host, lmdb->drops, lmdb->drops_capacity * sizeof *drops);
     }
     lmdb->drops = drops;
-    lmdb->drops_room = capacity;
+    lmdb->drops_capacity = capacity;
     return true;
 }
 
@@ -250,13 +251,13 @@ static void drop(void *self, struct loom_io *const *all, size_t n)
     struct lmdb *lmdb = self;
 
     for (size_t i = 0; i < n; i++) {
-        uint64_t first = all[i]->place << PIECE_BITS;
+        uint64_t first = all[i]->place << LMDB_CHUNK_BITS;
 
-        if (lmdb->n_drops == lmdb->drops_room && flush_drops(lmdb) != 0 && !grow_drops(lmdb)) {
+        if (lmdb->n_drops == lmdb->drops_capacity && flush_drops(lmdb) != 0 && !grow_drops(lmdb)) {
             lmdb->is_unsafe = true;
             return;
         }
-        lmdb->drops[lmdb->n_drops++] = (struct keys){first, first + record_pieces(all[i])};
+        lmdb->drops[lmdb->n_drops++] = (struct keys){first, first + record_chunk_count(all[i])};
     }
     flush_drops(lmdb);
 }
@@ -292,12 +293,12 @@ static int claim_disk(struct lmdb *lmdb, uint64_t bytes)
  * point, and are advanced past the written chunks. */
 static int put_some(struct work *work)
 {
-    for (unsigned n_chunks = 0; work->n > 0; work->all++, work->n--, work->piece = 0) {
+    for (unsigned n_chunks = 0; work->n > 0; work->all++, work->n--, work->chunk = 0) {
         const struct loom_io *io = *work->all;
 
-        while (io->result == 0 && work->piece < record_pieces(io)) {
+        while (io->result == 0 && work->chunk < record_chunk_count(io)) {
             if (n_chunks++ == CHUNKS_MAX) return 0;
-            int rc = record_put(work->cursor, io, work->piece++);
+            int rc = record_put(work->cursor, io, work->chunk++);
 
             if (rc != 0) return rc;
         }
@@ -335,9 +336,9 @@ static void put(void *self, struct loom_io *const *all, size_t n)
 
     if (rc == 0) rc = claim_disk(lmdb, needed);
     while (rc == 0 && needed > 0 && n > 0) {
-        struct work work = {.lmdb = lmdb, .run = put_some, .all = all, .n = n, .piece = chunk};
+        struct work work = {.lmdb = lmdb, .run = put_some, .all = all, .n = n, .chunk = chunk};
 
-        if ((rc = write_work(&work)) == 0) all = work.all, n = work.n, chunk = work.piece;
+        if ((rc = write_work(&work)) == 0) all = work.all, n = work.n, chunk = work.chunk;
     }
     if (rc == 0) return;
     rc = failed(lmdb, "write to", rc);
@@ -377,7 +378,7 @@ static int sync_all(void *self)
         return failed(lmdb, "sync", rc);
     }
     lmdb->is_clean = true;
-    fd = folder_open_file(lmdb->dir_fd, CLEAN, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW);
+    fd = storage_dir_open_file(lmdb->dir_fd, CLEAN, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW);
     if (fd < 0 || close(fd) != 0 || fsync(lmdb->dir_fd) != 0) return failed(lmdb, "sync", errno);
     return 0;
 }
@@ -452,7 +453,7 @@ static void fini(void *self)
     close_database(lmdb);
     if (!lmdb->is_clean) remove_database(lmdb);
     if (lmdb->drops != NULL)
-        lmdb->host->free(lmdb->host, lmdb->drops, lmdb->drops_room * sizeof *lmdb->drops);
+        lmdb->host->free(lmdb->host, lmdb->drops, lmdb->drops_capacity * sizeof *lmdb->drops);
     close(lmdb->dir_fd);
 }
 
@@ -483,16 +484,16 @@ static int init(void *self, const struct loom_host *host, const struct loom_stor
     lmdb->is_broken = rc == GUARD_FAULT;
     lmdb->is_clean = true; /* This keeps fini() from deleting the existing files. */
     fini(lmdb);
-    return host->fail(host, folder_code(rc), "dir", "cannot make " DATA " in it: %s",
+    return host->fail(host, storage_errno_to_code(rc), "dir", "cannot make " DATA " in it: %s",
                       mdb_strerror(rc == GUARD_FAULT ? EIO : rc));
 }
 
 static int check(const void *self, const struct loom_host *host)
 {
-    return folder_check(host, ((const struct lmdb *)self)->dir);
+    return storage_dir_check(host, ((const struct lmdb *)self)->dir);
 }
 
-static const struct loom_option options[] = {FOLDER_OPTION(struct lmdb, dir), LOOM_OPTION_END};
+static const struct loom_option options[] = {STORAGE_DIR_OPTION(struct lmdb, dir), LOOM_OPTION_END};
 
 static const struct loom_storage_ops ops = {.struct_size = sizeof ops,
                                             .instance_size = sizeof(struct lmdb),

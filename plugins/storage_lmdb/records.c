@@ -29,7 +29,7 @@ static uint64_t whole_bytes(uint32_t label_bytes, uint32_t value_bytes)
     return sizeof(struct head) + label_bytes + value_bytes;
 }
 
-uint64_t record_pieces(const struct loom_io *io)
+uint64_t record_chunk_count(const struct loom_io *io)
 {
     return howmany(whole_bytes(io->label_bytes, io->value_bytes), chunk_bytes());
 }
@@ -54,7 +54,7 @@ int record_put(MDB_cursor *cursor, const struct loom_io *io, uint64_t chunk)
     const struct head head = {check_of(io), io->label_bytes, io->value_bytes};
     const char *const parts[] = {(const char *)&head, io->label, io->value};
     const size_t lengths[] = {sizeof head, io->label_bytes, io->value_bytes};
-    uint64_t key = io->place << PIECE_BITS | chunk, from = chunk * chunk_bytes();
+    uint64_t key = io->place << LMDB_CHUNK_BITS | chunk, from = chunk * chunk_bytes();
     MDB_val data = {MIN(whole_bytes(io->label_bytes, io->value_bytes) - from, chunk_bytes()), NULL};
     int rc = mdb_cursor_put(cursor, &(MDB_val){sizeof key, &key}, &data, MDB_APPEND | MDB_RESERVE);
 
@@ -71,7 +71,7 @@ int record_put(MDB_cursor *cursor, const struct loom_io *io, uint64_t chunk)
 static int copy_out(MDB_cursor *cursor, uint64_t place, uint64_t from, void *to, size_t bytes)
 {
     for (size_t done = 0, n; done < bytes; done += n, from += n) {
-        uint64_t key = place << PIECE_BITS | from / chunk_bytes(), skip = from % chunk_bytes();
+        uint64_t key = place << LMDB_CHUNK_BITS | from / chunk_bytes(), skip = from % chunk_bytes();
         MDB_val chunk = {0};
         int rc = mdb_cursor_get(cursor, &(MDB_val){sizeof key, &key}, &chunk, MDB_SET);
 
@@ -90,7 +90,7 @@ int record_get(MDB_cursor *cursor, const struct loom_io *io)
 
 int record_next(MDB_cursor *cursor, struct loom_io *io, char label[LOOM_LABEL_MAX])
 {
-    uint64_t key = (io->place + 1) << PIECE_BITS;
+    uint64_t key = (io->place + 1) << LMDB_CHUNK_BITS;
     MDB_val found = {sizeof key, &key}, chunk;
     struct head head;
     int rc = mdb_cursor_get(cursor, &found, &chunk, MDB_SET_RANGE);
@@ -99,11 +99,11 @@ int record_next(MDB_cursor *cursor, struct loom_io *io, char label[LOOM_LABEL_MA
     if (found.mv_size != sizeof key || chunk.mv_size < sizeof head) return MDB_CORRUPTED;
     memmove(&key, found.mv_data, sizeof key);
     memcpy(&head, chunk.mv_data, sizeof head);
-    if (key >> PIECE_BITS <= io->place || key % (1u << PIECE_BITS) != 0 ||
+    if (key >> LMDB_CHUNK_BITS <= io->place || key % (1u << LMDB_CHUNK_BITS) != 0 ||
         head.label_bytes > LOOM_LABEL_MAX)
         return MDB_CORRUPTED;
     *io = (struct loom_io){.struct_size = sizeof *io,
-                           .place = key >> PIECE_BITS,
+                           .place = key >> LMDB_CHUNK_BITS,
                            .label = label,
                            .label_bytes = head.label_bytes,
                            .value_bytes = head.value_bytes};

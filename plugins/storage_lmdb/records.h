@@ -12,11 +12,11 @@
 #include <lmdb.h>
 #include <loomcache/storage.h>
 
-#define PIECE_BITS 18
+#define LMDB_CHUNK_BITS 18
 
 size_t page_bytes(void);
 /* record_chunk_count() returns the number of chunks in the record for io. */
-uint64_t record_pieces(const struct loom_io *io);
+uint64_t record_chunk_count(const struct loom_io *io);
 /* record_weight() estimates the file space of a record, assuming that leaf pages use leaf_factor
  * times the size of their contents. */
 uint64_t record_weight(uint32_t label_bytes, uint32_t value_bytes, uint32_t leaf_factor);

@@ -83,7 +83,7 @@ static int tiering_attach(struct server *server, struct error *error)
         return error_set(error, LOOM_E_IO,
                          "cannot start the storage backend: uv_async_init() failed");
     own->loaded.data = server;
-    server_attend(server, ATTEND_TIER, true);
+    server_set_intercept(server, INTERCEPT_TIER, true);
     return tier_start(server->store, error);
 }
 
@@ -115,7 +115,9 @@ static void tiering_close(struct server *server)
 const struct module tiering_module = {
     .name = "tiering",
     .state_bytes = sizeof(struct tiering),
-    .facts = (const struct fact_source[]){{FACTS_LOOMCACHE, tiering_facts, .health = true}, {0}},
+    .statistics =
+        (const struct statistics_source[]){
+            {STATISTICS_LOOMCACHE, tiering_statistics, .health = true}, {0}},
     .start = {[MODULE_OPEN] = tiering_open, [MODULE_ATTACH] = tiering_attach},
     .stop = {[MODULE_HALT] = tiering_halt, [MODULE_CLOSE] = tiering_close},
     .command_arrived = waiting_arrived,

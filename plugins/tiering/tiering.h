@@ -16,6 +16,6 @@ void waiting_held(const struct call *call);
 int tiering_check_types(void *server, struct error *error);
 
 /* This function reports the backend's INFO fields, metrics and health problems. */
-void tiering_facts(struct facts *f);
+void tiering_statistics(struct statistics_reader *f);
 
 #endif

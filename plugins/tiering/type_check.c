@@ -4,7 +4,7 @@
  * types. So a value of any type other than string needs all types of that list. */
 #include <stdio.h>
 
-#include "core/command/door.h"
+#include "core/command/command_api.h"
 #include "core/plugin/bundled.h"
 #include "core/store/types.h"
 #include "plugins/common/rdb.h"
@@ -20,7 +20,7 @@ static bool lacks_bundled_type(void)
         if (name == NULL) continue;
         const struct loom_type *type = types_find(slice_of_text(name));
 
-        if (type == NULL || door_set_of_type(type) != EPOCH_OWN_SET) return true;
+        if (type == NULL || command_api_set_of_type(type) != EPOCH_OWN_SET) return true;
     }
     return false;
 }

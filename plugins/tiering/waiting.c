@@ -32,7 +32,7 @@ static enum fetch_decision refuse(struct call *call, const char *why)
 {
     /* Wait for the earlier commands, so that the replies stay in order. */
     if (call->session->waiting != SESSION_CLEAR) return WAITS;
-    transaction_spoil(call->session);
+    transaction_mark_aborted(call->session);
     if (is_exec(call)) return RUNS;
     reply_error(call->reply, "IOERR storage backend %s %s; the command was not run",
                 server_of(call)->config->storage.backend, why);
@@ -48,8 +48,9 @@ static enum fetch_decision decide(struct call *call)
 
     if (now.worst == TIER_READY) return adds_too_much(call) ? WAITS : RUNS;
     if (now.worst == TIER_FAILED) return refuse(call, "failed to read a value");
-    if (now.n_missing != n_before || now.worst == TIER_ASKED) session->fetching.since_ms = now_ms;
-    if (n_before != 0 && now.n_missing >= n_before && now.worst == TIER_ASKED)
+    if (now.n_missing != n_before || now.worst == TIER_FETCH_STARTED)
+        session->fetching.since_ms = now_ms;
+    if (n_before != 0 && now.n_missing >= n_before && now.worst == TIER_FETCH_STARTED)
         session->fetching.n_setbacks++;
     session->fetching.n_missing = now.n_missing;
     if (now_ms - session->fetching.since_ms <= server_of(call)->config->storage.timeout_ms)

@@ -26,14 +26,14 @@ struct tls_api {
                                    enum tls_role role);
     struct tls_context *(*for_migrate)(struct certificates *certs);
     void (*peer_names)(struct certificates *certs, char ret[CERTIFICATES_NAMES_BYTES]);
-    bool (*revoke)(struct certificates *certs, enum tls_use use, const struct tls_session *session,
-                   uint32_t *generation);
+    bool (*is_revoked)(struct certificates *certs, enum tls_use use,
+                       const struct tls_session *session, uint32_t *generation);
     void (*accepted)(struct certificates *certs, enum tls_use use);
     void (*refused)(struct certificates *certs, enum tls_use use, const char *from,
                     const char *reason);
 
     /* Each member NAME points to tls_NAME() of session.h. */
-    bool (*is_opening)(struct slice bytes);
+    bool (*is_client_hello)(struct slice bytes);
     void (*session_close)(struct tls_session *session);
     void (*feed)(struct tls_session *session, struct slice bytes);
     enum tls_result (*handshake)(struct tls_session *session);
@@ -46,7 +46,7 @@ struct tls_api {
     int (*send)(struct tls_session *session, int fd);
     const char *(*failure)(const struct tls_session *session);
     bool (*has_name)(const struct tls_session *session, const char *name);
-    bool (*has_own_name)(const struct tls_session *session, const char *name);
+    bool (*has_exact_name)(const struct tls_session *session, const char *name);
     bool (*may_serve)(const struct tls_session *session);
 
     /* Each member NAME points to tls_NAME() of context.h or relay.h. These functions do not need a
@@ -65,7 +65,7 @@ static inline enum tls_mode tls_configured_mode(const struct config *config, con
 {
     const struct config_key *key = config_find(config, name);
 
-    return key != NULL ? (enum tls_mode)key->value.as.whole : TLS_OFF;
+    return key != NULL ? (enum tls_mode)key->value.as.integer : TLS_OFF;
 }
 
 #endif

@@ -16,7 +16,7 @@
 #define RETRY_POLLS 10
 #define DAY_S 86400
 
-enum context_of { NODE_CONTEXT, PEER_CONTEXT, CONTEXTS };
+enum tls_context_kind { NODE_CONTEXT, PEER_CONTEXT, CONTEXTS };
 enum urgency { URGENCY_NONE, URGENCY_MONTH, URGENCY_WEEK, URGENCY_EXPIRED };
 
 static const char *const use_names[TLS_USES] = {"clients", "peers", "http"};
@@ -33,7 +33,7 @@ struct certificates {
     struct error failure; /* The error of the last reload if it failed; code 0 otherwise. */
 
     /* The following members are atomic. */
-    uint32_t modes[TLS_USES], auth_clients, logs_in, migrates;
+    uint32_t modes[TLS_USES], auth_clients, login_enabled, migrates;
     uint32_t generation; /* Incremented whenever the contexts are replaced. */
     /* Unix time at which each file expires; 0 if the file is not configured or the peer context
      * shares it with the node context. */
@@ -42,8 +42,8 @@ struct certificates {
 
     /* The configuration lock protects the following members. */
     uint64_t fingerprint; /* Result of fingerprint_files() when the files were last read. */
-    uint32_t n_looks;
-    enum urgency said[CONTEXTS][TLS_FILES];
+    uint32_t n_polls;
+    enum urgency warned[CONTEXTS][TLS_FILES];
 };
 
 /* ---- loading --------------------------------------------------------------------------------- */
@@ -111,7 +111,7 @@ static void publish_expiry(struct certificates *certs)
                 certs->contexts[i] != NULL ? tls_context_expiry_s(certs->contexts[i], file) : 0;
 
             if (i == PEER_CONTEXT && s == certs->expiry_s[NODE_CONTEXT][file]) s = 0;
-            if (s != certs->expiry_s[i][file]) certs->said[i][file] = URGENCY_NONE;
+            if (s != certs->expiry_s[i][file]) certs->warned[i][file] = URGENCY_NONE;
             METRIC_SET(certs->expiry_s[i][file], s);
         }
 }
@@ -155,7 +155,7 @@ static void publish_modes(struct certificates *certs)
     METRIC_SET(certs->auth_clients, *tls->ca_file != '\0' ? tls->auth_clients : TLS_IGNORE);
     pthread_mutex_unlock(&certs->lock);
     METRIC_SET(certs->migrates, tls->migrate);
-    METRIC_SET(certs->logs_in, tls->auth_clients_user);
+    METRIC_SET(certs->login_enabled, tls->auth_clients_user);
     for (int use = 0; use < TLS_USES; use++) METRIC_SET(certs->modes[use], tls->modes[use]);
 }
 
@@ -255,10 +255,10 @@ static void warn_of_expiry(struct certificates *certs)
             enum urgency now =
                 check_expiry(certs->expiry_s[i][file], i, file, message, sizeof message);
 
-            if (now > certs->said[i][file])
+            if (now > certs->warned[i][file])
                 LOG_AT(now == URGENCY_EXPIRED ? LOOM_LOG_ERROR : LOOM_LOG_WARN, "tls", "%s",
                        message);
-            certs->said[i][file] = now;
+            certs->warned[i][file] = now;
         }
 }
 
@@ -286,7 +286,7 @@ static void on_poll_files(uv_timer_t *timer)
 
     config_lock(config);
     if (certs->fingerprint != fingerprint_files(tls_config(config)) ||
-        (certs->failure.code != 0 && ++certs->n_looks % RETRY_POLLS == 0))
+        (certs->failure.code != 0 && ++certs->n_polls % RETRY_POLLS == 0))
         reload_files(certs);
     warn_of_expiry(certs);
     config_unlock(config);
@@ -363,9 +363,9 @@ struct tls_context *certificates_for_migrate(struct certificates *certs)
                                                          : NULL;
 }
 
-bool certificates_log_in(const struct certificates *certs)
+bool certificates_login_enabled(const struct certificates *certs)
 {
-    return METRIC_READ(certs->logs_in) != 0;
+    return METRIC_READ(certs->login_enabled) != 0;
 }
 
 void certificates_peer_names(struct certificates *certs, char ret[CERTIFICATES_NAMES_BYTES])
@@ -375,8 +375,8 @@ void certificates_peer_names(struct certificates *certs, char ret[CERTIFICATES_N
     pthread_mutex_unlock(&certs->lock);
 }
 
-bool certificates_revoke(struct certificates *certs, enum tls_use use,
-                         const struct tls_session *session, uint32_t *generation)
+bool certificates_is_revoked(struct certificates *certs, enum tls_use use,
+                             const struct tls_session *session, uint32_t *generation)
 {
     if (*generation == METRIC_READ(certs->generation)) return false;
     *generation = METRIC_READ(certs->generation);
@@ -403,7 +403,7 @@ void certificates_refused(struct certificates *certs, enum tls_use use, const ch
 
 /* ---- statistics ------------------------------------------------------------------------------ */
 
-static void expiry_statistics(struct facts *f, const struct certificates *certs)
+static void expiry_statistics(struct statistics_reader *f, const struct certificates *certs)
 {
     char field[64], message[128];
 
@@ -411,18 +411,19 @@ static void expiry_statistics(struct facts *f, const struct certificates *certs)
         for (int file = 0; file < TLS_FILES; file++) {
             int64_t expiry_s = METRIC_READ(certs->expiry_s[i][file]);
 
-            if (!facts_if(f, expiry_s != 0)) continue;
+            if (!statistics_if(f, expiry_s != 0)) continue;
             snprintf(field, sizeof field, "tls_%s_expires_at", file_names[i][file]);
-            FACT(f, field, expiry_s, LABELS("file", file_names[i][file]),
-                 GAUGE("loomcache_tls_expiry_timestamp_seconds",
-                       "Unix time at which the certificates or revocation lists loaded from this "
-                       "[tls] file expire."));
+            STATISTIC(
+                f, field, expiry_s, LABELS("file", file_names[i][file]),
+                GAUGE("loomcache_tls_expiry_timestamp_seconds",
+                      "Unix time at which the certificates or revocation lists loaded from this "
+                      "[tls] file expire."));
             if (check_expiry(expiry_s, i, file, message, sizeof message) != URGENCY_NONE)
-                facts_problem(f, PROBLEM_WARNING, "%s", message);
+                statistics_problem(f, PROBLEM_WARNING, "%s", message);
         }
 }
 
-void certificates_facts(struct facts *f)
+void certificates_statistics(struct statistics_reader *f)
 {
     static struct certificates blank = {.lock = PTHREAD_MUTEX_INITIALIZER};
     struct certificates *certs = f->server->certificates != NULL ? f->server->certificates : &blank;
@@ -431,27 +432,31 @@ void certificates_facts(struct facts *f)
     bool has_any = certs->contexts[PEER_CONTEXT] != NULL, is_stale = certs->failure.code != 0;
 
     pthread_mutex_unlock(&certs->lock);
-    if (!facts_if(f, has_any)) return;
+    if (!statistics_if(f, has_any)) return;
     expiry_statistics(f, certs);
     if (is_stale)
-        facts_problem(f, PROBLEM_WARNING,
-                      "TLS reload failed: the [tls] files have changed but cannot be loaded. See "
-                      "the server log");
-    FACT(f, "tls_files_refused", is_stale,
-         GAUGE("loomcache_tls_files_refused", "1 while the [tls] files cannot be loaded and the "
-                                              "previous certificates are in use, otherwise 0."));
-    FACT(f, "tls_reloads", METRIC_READ(certs->n_reloads), LABELS("result", "done"),
-         COUNTER("loomcache_tls_reloads_total",
-                 "Number of attempts to reload the [tls] files, by result."));
-    FACT(f, "tls_failed_reloads", METRIC_READ(certs->n_failed_reloads), LABELS("result", "failed"),
-         COUNTER("loomcache_tls_reloads_total",
-                 "Number of attempts to reload the [tls] files, by result."));
+        statistics_problem(
+            f, PROBLEM_WARNING,
+            "TLS reload failed: the [tls] files have changed but cannot be loaded. See "
+            "the server log");
+    STATISTIC(f, "tls_files_refused", is_stale,
+              GAUGE("loomcache_tls_files_refused",
+                    "1 while the [tls] files cannot be loaded and the "
+                    "previous certificates are in use, otherwise 0."));
+    STATISTIC(f, "tls_reloads", METRIC_READ(certs->n_reloads), LABELS("result", "done"),
+              COUNTER("loomcache_tls_reloads_total",
+                      "Number of attempts to reload the [tls] files, by result."));
+    STATISTIC(f, "tls_failed_reloads", METRIC_READ(certs->n_failed_reloads),
+              LABELS("result", "failed"),
+              COUNTER("loomcache_tls_reloads_total",
+                      "Number of attempts to reload the [tls] files, by result."));
     for (int use = 0; use < TLS_USES; use++) {
-        FACT(f, NULL, METRIC_READ(certs->n_accepted[use]), LABELS("port", use_names[use]),
-             COUNTER("loomcache_tls_handshakes_total", "Number of completed TLS handshakes."));
-        FACT(f, NULL, METRIC_READ(certs->n_refused[use]), LABELS("port", use_names[use]),
-             COUNTER("loomcache_tls_refused_total",
-                     "Number of connections closed because of a failed TLS handshake, a rejected "
-                     "certificate, or plaintext on a TLS port."));
+        STATISTIC(f, NULL, METRIC_READ(certs->n_accepted[use]), LABELS("port", use_names[use]),
+                  COUNTER("loomcache_tls_handshakes_total", "Number of completed TLS handshakes."));
+        STATISTIC(
+            f, NULL, METRIC_READ(certs->n_refused[use]), LABELS("port", use_names[use]),
+            COUNTER("loomcache_tls_refused_total",
+                    "Number of connections closed because of a failed TLS handshake, a rejected "
+                    "certificate, or plaintext on a TLS port."));
     }
 }

@@ -11,7 +11,7 @@
 #ifndef PLUGINS_TLS_CERTIFICATES_H
 #define PLUGINS_TLS_CERTIFICATES_H
 
-#include "core/server/facts.h"
+#include "core/server/statistics.h"
 #include "plugins/tls/config_tls.h"
 #include "plugins/tls/session.h"
 
@@ -40,13 +40,13 @@ struct tls_session *certificates_session(struct certificates *certs, enum tls_us
 struct tls_context *certificates_for_migrate(struct certificates *certs);
 /* certificates_login_enabled() returns true if tls.auth_clients_user is set.
  * certificates_peer_names() copies the value of tls.peer_names to `ret`. */
-bool certificates_log_in(const struct certificates *certs);
+bool certificates_login_enabled(const struct certificates *certs);
 void certificates_peer_names(struct certificates *certs, char ret[CERTIFICATES_NAMES_BYTES]);
 /* certificates_is_revoked() returns true if a reload has revoked the peer certificate of an
  * established session. The caller keeps *generation for each session, starting at 0. If no reload
  * has happened since the last call, the function returns false after a single memory load. */
-bool certificates_revoke(struct certificates *certs, enum tls_use use,
-                         const struct tls_session *session, uint32_t *generation);
+bool certificates_is_revoked(struct certificates *certs, enum tls_use use,
+                             const struct tls_session *session, uint32_t *generation);
 /* certificates_accepted() and certificates_refused() count a successful and a failed handshake. The
  * latter also reports an audit event with the peer address `from`. */
 void certificates_accepted(struct certificates *certs, enum tls_use use);
@@ -55,6 +55,6 @@ void certificates_refused(struct certificates *certs, enum tls_use use, const ch
 
 /* certificates_statistics() reports expiry times, reload and handshake counters, and related health
  * warnings. */
-void certificates_facts(struct facts *facts);
+void certificates_statistics(struct statistics_reader *facts);
 
 #endif

@@ -97,7 +97,7 @@ static void warn_tls(struct config *config)
                     "client certificates cannot be enforced: [tls] auth_clients = yes, but port %u "
                     "also accepts clients without TLS. Set clients = on",
                     config->server.port);
-    if (for_clients && cluster != NULL && cluster->value.as.truth &&
+    if (for_clients && cluster != NULL && cluster->value.as.boolean &&
         settings->modes[TLS_FOR_PEERS] != TLS_ON)
         config_warn(config, "cluster traffic may be unencrypted: clients use TLS, but their data "
                             "can be sent to other nodes without it. Set [tls] peers = on");
@@ -162,7 +162,7 @@ static int set_tls_port(const char *value, struct config_translation *ret, struc
 /* In Redis, `port` is the port without TLS, so setting it to 0 and back changes tls.clients. */
 static int prepare_ports(struct config *config, char *const *environment, struct error *error)
 {
-    struct config_row *plain = &config_find(config, "server.port")->row;
+    struct config_def *plain = &config_find(config, "server.port")->def;
 
     (void)environment, (void)error;
     plain->get = get_plain_port;
@@ -177,90 +177,90 @@ static int prepare_ports(struct config *config, char *const *environment, struct
 #define APPLY_MODES .apply = certificates_apply_modes, .with_section = true
 #define CONFIG_VALUES struct tls_config
 /* clang-format off */
-static const struct config_row tls_setting_defs[] = {
-    CONFIG_ROW("tls", "port", U32, port, "0", 0, 65535,
+static const struct config_def tls_setting_defs[] = {
+    CONFIG_DEF("tls", "port", U32, port, "0", 0, 65535,
         "An additional client port that accepts only TLS. 0 disables it.",
         .redis = "tls-port", .get = get_tls_port, .set = set_tls_port),
-    CONFIG_ROW("tls", "clients", CHOICE, modes[TLS_FOR_CLIENTS], "off", 0, 0,
+    CONFIG_DEF("tls", "clients", CHOICE, modes[TLS_FOR_CLIENTS], "off", 0, 0,
         "Whether clients use TLS on [server] port: off, on, or optional (detected from the first "
         "byte of each connection). The value closed refuses all new connections on that port.",
         .option.choices = client_modes, APPLY_MODES),
-    CONFIG_ROW("tls", "peers", CHOICE, modes[TLS_FOR_PEERS], "off", 0, 0,
+    CONFIG_DEF("tls", "peers", CHOICE, modes[TLS_FOR_PEERS], "off", 0, 0,
         "Whether cluster nodes use mutual TLS with each other: off, on, or optional. With "
         "optional, TLS is used with the nodes that support it, which allows a running cluster to "
         "switch over.",
         .option.choices = modes, APPLY_MODES),
-    CONFIG_ROW("tls", "http", CHOICE, modes[TLS_FOR_HTTP], "off", 0, 0,
+    CONFIG_DEF("tls", "http", CHOICE, modes[TLS_FOR_HTTP], "off", 0, 0,
         "Whether the health and metrics endpoints use HTTPS: off, on, or optional (detected from "
         "the first byte of each connection).",
         .option.choices = modes, APPLY_MODES),
-    CONFIG_ROW("tls", "migrate", BOOL, migrate, "false", 0, 0,
+    CONFIG_DEF("tls", "migrate", BOOL, migrate, "false", 0, 0,
         "If true, MIGRATE connects to its target with TLS, using the certificate and the CA that "
         "are configured for peers.",
         APPLY_MODES),
-    CONFIG_ROW("tls", "cert_file", STR, cert_file, "", 0, 1024,
+    CONFIG_DEF("tls", "cert_file", STR, cert_file, "", 0, 1024,
         "The PEM file with this node's certificate, followed by its intermediate certificates. "
         "Like all TLS files, it is reloaded when it changes.",
         .redis = "tls-cert-file", .always_applied = true, APPLY_FILES),
-    CONFIG_ROW("tls", "key_file", STR, key_file, "", 0, 1024,
+    CONFIG_DEF("tls", "key_file", STR, key_file, "", 0, 1024,
         "The PEM file with the private key for cert_file.",
         .redis = "tls-key-file", .always_applied = true, APPLY_FILES),
-    CONFIG_ROW("tls", "key_password", STR, key_password, "", 0, 512,
+    CONFIG_DEF("tls", "key_password", STR, key_password, "", 0, 512,
         "The password of the private key files. Leave it empty if they are not encrypted.",
         .secret = true, .redis = "tls-key-file-pass", APPLY_FILES),
-    CONFIG_ROW("tls", "ca_file", STR, ca_file, "", 0, 1024,
+    CONFIG_DEF("tls", "ca_file", STR, ca_file, "", 0, 1024,
         "The PEM file with the certificate authorities (CAs) that are trusted to sign client and "
         "node certificates. If it is empty, client certificates are not checked.",
         .redis = "tls-ca-cert-file", .always_applied = true, APPLY_FILES),
-    CONFIG_ROW("tls", "crl_file", STR, crl_file, "", 0, 1024,
+    CONFIG_DEF("tls", "crl_file", STR, crl_file, "", 0, 1024,
         "The PEM file with certificate revocation lists. It must contain a current list from each "
         "CA that signs client or node certificates. If it is empty, revocation is not checked.",
         .always_applied = true, APPLY_FILES),
-    CONFIG_ROW("tls", "auth_clients", CHOICE, auth_clients, "optional", 0, 0,
+    CONFIG_DEF("tls", "auth_clients", CHOICE, auth_clients, "optional", 0, 0,
         "Whether a client must present a certificate signed by a CA in ca_file: yes, no, or "
         "optional. With optional, a certificate that is presented must be valid.",
         .option.choices = auth_choices, .redis = "tls-auth-clients", APPLY_MODES),
-    CONFIG_ROW("tls", "auth_clients_user", CHOICE, auth_clients_user, "off", 0, 0,
+    CONFIG_DEF("tls", "auth_clients_user", CHOICE, auth_clients_user, "off", 0, 0,
         "If set to CN, a client is logged in as the ACL user named by the common name of its "
         "certificate. The value off disables this.",
         .option.choices = user_choices, .redis = "tls-auth-clients-user", APPLY_MODES),
-    CONFIG_ROW("tls", "peer_cert_file", STR, peer_cert_file, "", 0, 1024,
+    CONFIG_DEF("tls", "peer_cert_file", STR, peer_cert_file, "", 0, 1024,
         "A separate certificate to present to other nodes. If it is empty, cert_file is used.",
         .redis = "tls-client-cert-file", .always_applied = true, APPLY_FILES),
-    CONFIG_ROW("tls", "peer_key_file", STR, peer_key_file, "", 0, 1024,
+    CONFIG_DEF("tls", "peer_key_file", STR, peer_key_file, "", 0, 1024,
         "The PEM file with the private key for peer_cert_file.",
         .redis = "tls-client-key-file", .always_applied = true, APPLY_FILES),
-    CONFIG_ROW("tls", "peer_ca_file", STR, peer_ca_file, "", 0, 1024,
+    CONFIG_DEF("tls", "peer_ca_file", STR, peer_ca_file, "", 0, 1024,
         "A separate CA file for verifying the certificates of other nodes. If it is empty, "
         "ca_file is used.",
         .always_applied = true, APPLY_FILES),
-    CONFIG_ROW("tls", "peer_names", STR, peer_names, "", 0, 1024,
+    CONFIG_DEF("tls", "peer_names", STR, peer_names, "", 0, 1024,
         "A comma-separated list of patterns for nodes that may join even though discovery does "
         "not list them. Examples are cache-*, or cache-*.example.org if their certificates "
         "include that domain. Empty allows no additional nodes.",
         APPLY_MODES),
-    CONFIG_ROW("tls", "protocols", STR, protocols, "", 0, 64,
+    CONFIG_DEF("tls", "protocols", STR, protocols, "", 0, 64,
         "The allowed TLS versions: TLSv1.2 or TLSv1.3. Empty allows both.",
         .verify = verify_protocols, .accepts = "TLSv1.2, TLSv1.3, both, or empty",
         .redis = "tls-protocols", APPLY_FILES),
-    CONFIG_ROW("tls", "ciphers", STR, ciphers, "", 0, 1024,
+    CONFIG_DEF("tls", "ciphers", STR, ciphers, "", 0, 1024,
         "The allowed TLS 1.2 ciphers, as an OpenSSL cipher list. Empty means " TLS_CIPHERS ".",
         .redis = "tls-ciphers", APPLY_FILES),
-    CONFIG_ROW("tls", "ciphersuites", STR, ciphersuites, "", 0, 1024,
+    CONFIG_DEF("tls", "ciphersuites", STR, ciphersuites, "", 0, 1024,
         "The allowed TLS 1.3 cipher suites, separated by colons. Empty means the OpenSSL defaults.",
         .redis = "tls-ciphersuites", APPLY_FILES),
-    CONFIG_ROW("tls", "groups", STR, groups, "", 0, 256,
+    CONFIG_DEF("tls", "groups", STR, groups, "", 0, 256,
         "The allowed key exchange groups, separated by colons. Empty means " TLS_GROUPS
         ", plus X25519MLKEM768 if OpenSSL supports it.",
         APPLY_FILES),
-    CONFIG_ROW("tls", "prefer_server_ciphers", BOOL, prefer_server_ciphers, "false", 0, 0,
+    CONFIG_DEF("tls", "prefer_server_ciphers", BOOL, prefer_server_ciphers, "false", 0, 0,
         "If true, the cipher is chosen by this node's order of preference instead of the client's.",
         .redis = "tls-prefer-server-ciphers", APPLY_FILES),
     {0},
 };
 /* clang-format on */
 
-const struct config_table config_tls_table = {.rows = tls_setting_defs,
+const struct config_table config_tls_table = {.defs = tls_setting_defs,
                                               .values_bytes = sizeof(struct tls_config),
                                               .prepare = prepare_ports,
                                               .check = check_tls,

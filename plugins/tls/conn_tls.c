@@ -8,7 +8,7 @@
 
 #include "core/base/mem.h"
 #include "core/server/conn_output.h"
-#include "core/server/conn_stranger.h"
+#include "core/server/conn_unauth.h"
 #include "core/server/login.h"
 #include "plugins/tls/certificates.h"
 
@@ -37,19 +37,19 @@ struct conn_filter {
     struct conn *conn;
     /* NULL until the first bytes from the client have been processed. */
     struct tls_session *session;
-    TAILQ_ENTRY(conn_filter) in_queue, in_strangers;
+    TAILQ_ENTRY(conn_filter) in_queue, in_unauthenticated;
     /* Time when the connection was queued, and time when its ClientHello was answered (0 until
      * then). */
     uint64_t queued_ms, answered_ms;
     /* If not NULL, the connection is refused. It receives this error reply and is then closed. */
-    const char *last_words;
+    const char *refusal_reply;
     /* Unprocessed plaintext that was decrypted from the first peeked_bytes in the socket. */
     struct reply *peeked;
     /* Number of bytes that were fed to the session with MSG_PEEK. They stay in the socket, so that
      * the event loop reports it as readable. */
     uint32_t peeked_bytes;
-    uint32_t seen; /* State for certificates_is_revoked(). */
-    bool is_queued, is_stranger, may_be_plain, is_established;
+    uint32_t revocation_generation; /* State for certificates_is_revoked(). */
+    bool is_queued, is_unauthenticated, may_be_plain, is_established;
 };
 
 TAILQ_HEAD(conn_tls_list, conn_filter);
@@ -59,10 +59,10 @@ struct loop_filter {
     uv_timer_t timer;
     /* Handshakes waiting to start (index 0) and handshakes in progress (index 1). */
     struct conn_tls_list queues[2];
-    struct conn_tls_list strangers;
+    struct conn_tls_list unauthenticated;
     bool begun_next; /* Index of the queue served last. The two queues alternate. */
-    uint32_t n_strangers, n_refused;
-    uint64_t spent_ns, rest_until_ms;
+    uint32_t n_unauthenticated, n_refused;
+    uint64_t spent_ns, pause_until_ms;
     char input[READ_BYTES];
 };
 
@@ -94,7 +94,7 @@ static struct loop_filter *loop_tls_of(struct loop *loop)
     state->timer.data = loop;
     TAILQ_INIT(&state->queues[false]);
     TAILQ_INIT(&state->queues[true]);
-    TAILQ_INIT(&state->strangers);
+    TAILQ_INIT(&state->unauthenticated);
     return loop->filter = state;
 }
 
@@ -134,8 +134,8 @@ static bool conn_tls_refuse(struct loop *loop, int fd, const char *refusal_reply
         return true;
     }
     /* This connection holds no client slot, so closing it would not free one for another client. */
-    stranger_remove(conn);
-    conn->filter->last_words = refusal_reply;
+    unauth_remove(conn);
+    conn->filter->refusal_reply = refusal_reply;
     loop->filter->n_refused++;
     return true;
 }
@@ -150,10 +150,10 @@ static void unlist_unauthenticated(struct conn_filter *t)
 {
     struct loop_filter *state = t->conn->loop->filter;
 
-    if (!t->is_stranger) return;
-    TAILQ_REMOVE(&state->strangers, t, in_strangers);
-    state->n_strangers--;
-    t->is_stranger = false;
+    if (!t->is_unauthenticated) return;
+    TAILQ_REMOVE(&state->unauthenticated, t, in_unauthenticated);
+    state->n_unauthenticated--;
+    t->is_unauthenticated = false;
 }
 
 static void conn_tls_end(struct conn *conn)
@@ -171,7 +171,7 @@ static void conn_tls_close(struct conn *conn)
     conn_tls_end(conn);
     leave_queue(conn->filter);
     unlist_unauthenticated(conn->filter);
-    conn->loop->filter->n_refused -= conn->filter->last_words != NULL;
+    conn->loop->filter->n_refused -= conn->filter->refusal_reply != NULL;
 }
 
 static void free_peeked(struct conn_filter *t)
@@ -209,11 +209,11 @@ static void refuse_session(struct conn *conn, const char *reason)
 static void conn_tls_sweep(struct conn *conn, uint64_t quiet_ms)
 {
     struct conn_filter *t = conn->filter;
-    bool may_be_silent = t->may_be_plain && t->last_words == NULL;
+    bool may_be_silent = t->may_be_plain && t->refusal_reply == NULL;
 
     if (t->is_established) {
-        if (certificates_revoke(conn->loop->server->certificates, TLS_FOR_CLIENTS, t->session,
-                                &t->seen))
+        if (certificates_is_revoked(conn->loop->server->certificates, TLS_FOR_CLIENTS, t->session,
+                                    &t->revocation_generation))
             refuse_session(conn, "certificate revoked");
     } else if (!may_be_silent && quiet_ms > CONN_TLS_HANDSHAKE_MS) {
         refuse_session(conn, "the TLS handshake timed out");
@@ -230,8 +230,8 @@ static size_t encrypt_chunk(struct conn_filter *t, const struct reply *reply, si
     size_t n = reply_iovecs(reply, offset, iovecs, ENCRYPT_IOVECS), bytes = 0;
 
     if (!t->is_established) return 0;
-    for (size_t i = 0; i < n && bytes < CONN_TLS_SEAL_BYTES; i++) {
-        size_t capacity = CONN_TLS_SEAL_BYTES - bytes;
+    for (size_t i = 0; i < n && bytes < CONN_TLS_ENCRYPT_BYTES; i++) {
+        size_t capacity = CONN_TLS_ENCRYPT_BYTES - bytes;
         size_t part = iovecs[i].iov_len < capacity ? iovecs[i].iov_len : capacity;
 
         if (!tls_write(t->session, iovecs[i].iov_base, part)) return 0;
@@ -331,7 +331,7 @@ static void deliver_plaintext(struct conn *conn)
 
     if (conn->session.authenticated) unlist_unauthenticated(t);
     while (conn->closing == CONN_OPEN && !conn->http) {
-        conn_room(conn, &buffer);
+        conn_read_buffer(conn, &buffer);
         n = read_plaintext(t, buffer.base, buffer.len);
         if (n <= 0) break;
         conn_received(conn, n, &buffer);
@@ -370,7 +370,7 @@ static void on_cipher_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffe
     tls_feed(t->session, slice_of(buffer->base + already_fed, (size_t)n - already_fed));
     deliver_plaintext(conn);
     /* After a full buffer, libuv reads again immediately, so serve the queued commands first. */
-    if (n == READ_BYTES && conn->queued) conn_serve_turn(conn->loop);
+    if (n == READ_BYTES && conn->queued) conn_serve_reads(conn->loop);
 }
 
 static struct slice conn_tls_peek(struct conn *conn)
@@ -424,7 +424,7 @@ static void conn_tls_log_in(struct conn *conn)
 {
     char name[TLS_NAME_BYTES];
 
-    if (certificates_log_in(conn->loop->server->certificates) &&
+    if (certificates_login_enabled(conn->loop->server->certificates) &&
         tls_common_name(conn->filter->session, name))
         conn->loop->server->logins->as(conn, slice_of_text(name));
 }
@@ -435,8 +435,8 @@ static void begin_serving_session(struct conn *conn)
 
     t->is_established = true;
     certificates_accepted(conn->loop->server->certificates, TLS_FOR_CLIENTS);
-    if (t->last_words != NULL) {
-        conn_tls_try_send(conn, slice_of_text(t->last_words));
+    if (t->refusal_reply != NULL) {
+        conn_tls_try_send(conn, slice_of_text(t->refusal_reply));
         conn_close(conn, "the client limit was reached");
         return;
     }
@@ -445,18 +445,18 @@ static void begin_serving_session(struct conn *conn)
     conn_resume_reading(conn);
     deliver_plaintext(conn);
     /* Serve queued commands now, because the event loop would otherwise sleep first. */
-    if (conn->queued) conn_serve_turn(conn->loop);
+    if (conn->queued) conn_serve_reads(conn->loop);
 }
 
 static bool open_session(struct conn_filter *t)
 {
     struct loop *loop = t->conn->loop;
 
-    t->session = certificates_session(loop->server->certificates, TLS_FOR_CLIENTS, TLS_ACCEPTS);
+    t->session = certificates_session(loop->server->certificates, TLS_FOR_CLIENTS, TLS_ROLE_SERVER);
     if (t->session == NULL) return false;
-    t->is_stranger = true;
-    TAILQ_INSERT_HEAD(&loop->filter->strangers, t, in_strangers);
-    loop->filter->n_strangers++;
+    t->is_unauthenticated = true;
+    TAILQ_INSERT_HEAD(&loop->filter->unauthenticated, t, in_unauthenticated);
+    loop->filter->n_unauthenticated++;
     return true;
 }
 
@@ -468,8 +468,8 @@ static void start_grace_period(struct conn_filter *t)
 
     if (t->answered_ms != 0 || !conn_tls_has_output(t->conn)) return;
     t->answered_ms = uv_now(&loop->uv);
-    TAILQ_REMOVE(&loop->filter->strangers, t, in_strangers);
-    TAILQ_INSERT_TAIL(&loop->filter->strangers, t, in_strangers);
+    TAILQ_REMOVE(&loop->filter->unauthenticated, t, in_unauthenticated);
+    TAILQ_INSERT_TAIL(&loop->filter->unauthenticated, t, in_unauthenticated);
 }
 
 static void step_handshake(struct conn_filter *t)
@@ -485,7 +485,7 @@ static void step_handshake(struct conn_filter *t)
         conn_resume_reading(conn);
     } else if (n <= 0) {
         refuse_session(conn, "the client disconnected during the TLS handshake");
-    } else if (t->session == NULL && !tls_is_opening(slice_of(input, (size_t)n))) {
+    } else if (t->session == NULL && !tls_is_client_hello(slice_of(input, (size_t)n))) {
         refuse_session(conn, "the client sent plaintext to a port that requires TLS");
     } else if (t->session == NULL && !open_session(t)) {
         conn_close(conn, "cannot create a TLS session: out of memory");
@@ -507,10 +507,11 @@ static bool reserve_session_slot(struct loop *loop)
 {
     struct loop_filter *state = loop->filter;
     uint32_t n_loops = METRIC_READ(loop->server->n_loops);
-    uint32_t share = CONN_TLS_STRANGERS_MAX / (n_loops > 0 ? n_loops : 1);
-    struct conn_filter *oldest = TAILQ_FIRST(&state->strangers);
+    uint32_t share = CONN_TLS_UNAUTHENTICATED_MAX / (n_loops > 0 ? n_loops : 1);
+    struct conn_filter *oldest = TAILQ_FIRST(&state->unauthenticated);
 
-    if (state->n_strangers < share || state->n_strangers < UNAUTHENTICATED_MIN) return true;
+    if (state->n_unauthenticated < share || state->n_unauthenticated < UNAUTHENTICATED_MIN)
+        return true;
     if (oldest->is_established && oldest->conn->session.authenticated)
         unlist_unauthenticated(oldest);
     else if (uv_now(&loop->uv) - oldest->answered_ms < GRACE_MS) return false;
@@ -534,7 +535,7 @@ static void on_handshakes_due(uv_timer_t *timer);
 
 static void wait_for_handshakes(struct loop *loop, uint64_t least_ms)
 {
-    uint64_t now_ms = uv_now(&loop->uv), until_ms = loop->filter->rest_until_ms;
+    uint64_t now_ms = uv_now(&loop->uv), until_ms = loop->filter->pause_until_ms;
 
     uv_timer_start(&loop->filter->timer, on_handshakes_due,
                    until_ms > now_ms + least_ms ? until_ms - now_ms : least_ms, 0);
@@ -560,7 +561,7 @@ static void on_handshakes_due(uv_timer_t *timer)
         uint64_t pause_ms = state->spent_ns / SLICE_NS;
 
         uv_update_time(&loop->uv);
-        state->rest_until_ms =
+        state->pause_until_ms =
             uv_now(&loop->uv) + (pause_ms < PAUSE_MAX_MS ? pause_ms : PAUSE_MAX_MS);
         state->spent_ns = 0;
     }
@@ -573,13 +574,13 @@ static void on_handshakes_due(uv_timer_t *timer)
  * closed. */
 static bool try_plaintext(struct conn *conn)
 {
-    const char *refusal_reply = conn->filter->last_words;
+    const char *refusal_reply = conn->filter->refusal_reply;
     char first[3];
     ssize_t n = recv(conn->fd, first, sizeof first, MSG_DONTWAIT | MSG_PEEK);
 
     conn->filter->may_be_plain = false;
     METRIC_SET(conn->active_ms, conn->loop->now_ms);
-    if (n <= 0 || tls_is_opening(slice_of(first, (size_t)n)) ||
+    if (n <= 0 || tls_is_client_hello(slice_of(first, (size_t)n)) ||
         conn_tls_is_required(conn->loop->server, conn->fd))
         return false;
     if (refusal_reply != NULL) {

@@ -22,8 +22,8 @@
 
 #include "core/server/conn_filter.h"
 
-#define CONN_TLS_SEAL_BYTES 65536u
-#define CONN_TLS_STRANGERS_MAX 1024u
+#define CONN_TLS_ENCRYPT_BYTES 65536u
+#define CONN_TLS_UNAUTHENTICATED_MAX 1024u
 #define CONN_TLS_HANDSHAKE_MS 10000u
 
 /* On a port where TLS is optional, the filter removes itself from a connection that starts with

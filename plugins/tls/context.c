@@ -213,7 +213,7 @@ int tls_context_open(const struct tls_settings *settings, struct tls_context **r
     if (context == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot create a TLS context: out of memory");
     ERR_clear_error();
-    context->n_holders = 1;
+    context->refs = 1;
     context->ssl = SSL_CTX_new(TLS_method());
     if (context->ssl == NULL)
         rc = error_set(error, LOOM_E_NOMEM, "cannot create a TLS context: %s", tls_take_reason());
@@ -227,13 +227,13 @@ int tls_context_open(const struct tls_settings *settings, struct tls_context **r
 
 struct tls_context *tls_context_hold(struct tls_context *context)
 {
-    if (context != NULL) __atomic_fetch_add(&context->n_holders, 1, __ATOMIC_RELAXED);
+    if (context != NULL) __atomic_fetch_add(&context->refs, 1, __ATOMIC_RELAXED);
     return context;
 }
 
 void tls_context_release(struct tls_context *context)
 {
-    if (context == NULL || __atomic_sub_fetch(&context->n_holders, 1, __ATOMIC_ACQ_REL) > 0) return;
+    if (context == NULL || __atomic_sub_fetch(&context->refs, 1, __ATOMIC_ACQ_REL) > 0) return;
     sk_X509_CRL_pop_free(context->crls, X509_CRL_free);
     SSL_CTX_free(context->ssl);
     mem_free(MEM_CONFIG, context);

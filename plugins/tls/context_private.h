@@ -7,7 +7,7 @@
 #include "plugins/tls/context.h"
 
 struct tls_context {
-    uint32_t n_holders; /* Atomic reference count. */
+    uint32_t refs; /* Atomic reference count. */
     SSL_CTX *ssl;
     STACK_OF(X509_CRL) * crls;
     int64_t expiry_s[TLS_FILES];

@@ -8,10 +8,10 @@ static const struct tls_api api = {
     .session = certificates_session,
     .for_migrate = certificates_for_migrate,
     .peer_names = certificates_peer_names,
-    .revoke = certificates_revoke,
+    .is_revoked = certificates_is_revoked,
     .accepted = certificates_accepted,
     .refused = certificates_refused,
-    .is_opening = tls_is_opening,
+    .is_client_hello = tls_is_client_hello,
     .session_close = tls_session_close,
     .feed = tls_feed,
     .handshake = tls_handshake,
@@ -24,7 +24,7 @@ static const struct tls_api api = {
     .send = tls_send,
     .failure = tls_failure,
     .has_name = tls_has_name,
-    .has_own_name = tls_has_own_name,
+    .has_exact_name = tls_has_exact_name,
     .may_serve = tls_may_serve,
     .context_open = tls_context_open,
     .context_release = tls_context_release,
@@ -42,8 +42,9 @@ static int tls_start(struct server *server, struct error *error)
 const struct module tls_module = {
     .name = "tls",
     .options = &config_tls_table,
-    .facts =
-        (const struct fact_source[]){{FACTS_LOOMCACHE, certificates_facts, .health = true}, {0}},
+    .statistics =
+        (const struct statistics_source[]){
+            {STATISTICS_LOOMCACHE, certificates_statistics, .health = true}, {0}},
     .api = &api,
     .start = {[MODULE_OPEN] = tls_start},
     .stop = {[MODULE_CLOSE] = certificates_close},

@@ -18,7 +18,7 @@
 
 struct tls_relay {
     struct tls_session *session;
-    int far_fd, near_fd;
+    int remote_fd, local_fd;
     pthread_t thread;
     bool runs;
     const char *failure; /* Atomic. The TLS error, or NULL. */
@@ -45,12 +45,12 @@ static bool forward_inbound(struct tls_relay *r)
     ssize_t n;
 
     if (r->bytes > 0) {
-        n = send(r->near_fd, r->plain + r->start, r->bytes - r->start, IO_FLAGS);
+        n = send(r->local_fd, r->plain + r->start, r->bytes - r->start, IO_FLAGS);
         if (n <= 0) return is_transient_error(n);
         r->start += (size_t)n;
         return r->start < r->bytes || decrypt_fed(r);
     }
-    n = recv(r->far_fd, r->input, sizeof r->input, IO_FLAGS);
+    n = recv(r->remote_fd, r->input, sizeof r->input, IO_FLAGS);
     if (n <= 0) return is_transient_error(n);
     tls_feed(r->session, slice_of(r->input, (size_t)n));
     return decrypt_fed(r);
@@ -61,14 +61,14 @@ static bool forward_outbound(struct tls_relay *r)
     char text[TLS_RECORD_BYTES];
 
     if (tls_output(r->session).bytes == 0) {
-        ssize_t n = recv(r->near_fd, text, sizeof text, IO_FLAGS);
+        ssize_t n = recv(r->local_fd, text, sizeof text, IO_FLAGS);
 
         if (n <= 0) return is_transient_error(n);
         if (!tls_write(r->session, text, (size_t)n)) return r->bytes > 0 || decrypt_fed(r);
     }
     /* Discard the output and keep reading if the send fails, because the server may have sent an
      * alert that explains why. */
-    if (tls_send(r->session, r->far_fd) != 0) tls_sent(r->session, tls_output(r->session).bytes);
+    if (tls_send(r->session, r->remote_fd) != 0) tls_sent(r->session, tls_output(r->session).bytes);
     return true;
 }
 
@@ -79,8 +79,8 @@ static void *relay_main(void *arg)
     for (bool open = decrypt_fed(r); open;) {
         bool sends = tls_output(r->session).bytes > 0, delivers = r->bytes > 0;
         struct pollfd ends[] = {
-            {r->far_fd, (short)((delivers ? 0 : POLLIN) | (sends ? POLLOUT : 0)), 0},
-            {r->near_fd, (short)((sends ? 0 : POLLIN) | (delivers ? POLLOUT : 0)), 0}};
+            {r->remote_fd, (short)((delivers ? 0 : POLLIN) | (sends ? POLLOUT : 0)), 0},
+            {r->local_fd, (short)((sends ? 0 : POLLIN) | (delivers ? POLLOUT : 0)), 0}};
 
         /* Exclude the socket, or poll() would report its hangup in a busy loop. */
         if (ends[0].events == 0) ends[0].fd = -1;
@@ -88,8 +88,8 @@ static void *relay_main(void *arg)
         open = !(ends[1].revents & POLLHUP) && forward_inbound(r) && forward_outbound(r);
     }
     tls_end(r->session);
-    tls_send(r->session, r->far_fd);
-    shutdown(r->near_fd, SHUT_RDWR);
+    tls_send(r->session, r->remote_fd);
+    shutdown(r->local_fd, SHUT_RDWR);
     return NULL;
 }
 
@@ -100,15 +100,15 @@ static const char *run_handshake(struct tls_relay *r, int limit_ms)
 
     for (;;) {
         enum tls_result result = tls_handshake(r->session);
-        int code = tls_send(r->session, r->far_fd);
+        int code = tls_send(r->session, r->remote_fd);
         uint64_t now_ms = clock_monotonic_ns() / 1000000;
-        struct pollfd far = {r->far_fd, tls_output(r->session).bytes > 0 ? POLLOUT : POLLIN, 0};
+        struct pollfd far = {r->remote_fd, tls_output(r->session).bytes > 0 ? POLLOUT : POLLIN, 0};
 
         if (result != TLS_MORE) return result == TLS_DONE ? NULL : tls_failure(r->session);
         if (code != 0) return strerror(code);
         if (now_ms >= end_ms || poll(&far, 1, (int)(end_ms - now_ms)) == 0)
             return "the handshake timed out. Check that this port uses TLS";
-        ssize_t n = recv(r->far_fd, r->input, sizeof r->input, IO_FLAGS);
+        ssize_t n = recv(r->remote_fd, r->input, sizeof r->input, IO_FLAGS);
 
         if (n > 0) tls_feed(r->session, slice_of(r->input, (size_t)n));
         else if (!is_transient_error(n))
@@ -141,14 +141,15 @@ int tls_relay_open(struct tls_context *context, int fd, const char *host, int li
         close(fd);
         return error_set(error, LOOM_E_NOMEM, "cannot create a TLS connection: out of memory");
     }
-    r->far_fd = fd;
-    r->session = tls_session_open(context, TLS_DIALS, host != NULL ? TLS_REQUIRE : TLS_IGNORE);
+    r->remote_fd = fd;
+    r->session =
+        tls_session_open(context, TLS_ROLE_CLIENT, host != NULL ? TLS_REQUIRE : TLS_IGNORE);
     if (r->session == NULL) reason = "out of memory";
     else if (host != NULL && !tls_expect_host(r->session, host)) reason = "invalid host name";
     else reason = run_handshake(r, limit_ms);
     if (reason == NULL && socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) != 0)
         reason = strerror(errno);
-    r->near_fd = pair[0];
+    r->local_fd = pair[0];
     if (reason == NULL && start_thread(r)) {
         *ret = r;
         *ret_fd = pair[1];
@@ -169,11 +170,11 @@ void tls_relay_close(struct tls_relay *r)
 {
     if (r == NULL) return;
     if (r->runs) {
-        shutdown(r->near_fd, SHUT_RDWR);
+        shutdown(r->local_fd, SHUT_RDWR);
         pthread_join(r->thread, NULL);
     }
-    if (r->near_fd >= 0) close(r->near_fd);
-    close(r->far_fd);
+    if (r->local_fd >= 0) close(r->local_fd);
+    close(r->remote_fd);
     tls_session_close(r->session);
     mem_free(MEM_CONN, r);
 }

@@ -24,16 +24,16 @@ struct tls_session {
     struct slice input;
     const char *failure; /* Description of the failure, or NULL if the session has not failed. */
     char *output;        /* Points to `small` or to heap memory. */
-    size_t start, bytes, room;
+    size_t start, bytes, capacity;
     size_t handshake_bytes, provoked_bytes;
     /* The first bytes of the current handshake record. */
     uint8_t head[SSL3_RT_HEADER_LENGTH + SSL3_HM_HEADER_LENGTH];
-    uint32_t n_of_record; /* Number of bytes of that record received so far. */
+    uint32_t record_bytes; /* Number of bytes of that record received so far. */
     bool established, verifies;
-    bool starved; /* True if OpenSSL tried to read more input than was available. */
+    bool needs_input; /* True if OpenSSL tried to read more input than was available. */
     /* True if OpenSSL may hold plaintext that did not fit in the last read. */
     bool has_plaintext;
-    bool ended, said_end;
+    bool ended, sent_close_notify;
     char small[SMALL_BYTES];
 };
 
@@ -52,16 +52,16 @@ static bool is_within_limits(struct tls_session *s, const char *at, size_t n)
     const uint8_t *head = s->head;
 
     for (size_t i = 0; i < n; i++) {
-        if (s->n_of_record < sizeof s->head) s->head[s->n_of_record] = (uint8_t)at[i];
-        if (++s->n_of_record < SSL3_RT_HEADER_LENGTH) continue;
+        if (s->record_bytes < sizeof s->head) s->head[s->record_bytes] = (uint8_t)at[i];
+        if (++s->record_bytes < SSL3_RT_HEADER_LENGTH) continue;
         uint32_t end = SSL3_RT_HEADER_LENGTH + ((uint32_t)head[3] << 8 | head[4]);
 
         if (awaits_hello && head[0] == SSL3_RT_HANDSHAKE &&
             (end < sizeof s->head ||
-             (s->n_of_record == sizeof s->head &&
+             (s->record_bytes == sizeof s->head &&
               ((uint32_t)head[6] << 16 | (uint32_t)head[7] << 8 | head[8]) > HELLO_BYTES_MAX)))
             return false;
-        if (s->n_of_record == end) s->n_of_record = 0;
+        if (s->record_bytes == end) s->record_bytes = 0;
     }
     return (s->handshake_bytes += n) <= TLS_HANDSHAKE_BYTES_MAX;
 }
@@ -74,7 +74,7 @@ static int bio_read(BIO *bio, char *at, size_t capacity, size_t *ret_n)
     BIO_clear_retry_flags(bio);
     *ret_n = 0;
     if (n == 0) {
-        s->starved = true;
+        s->needs_input = true;
         BIO_set_retry_read(bio);
         return 0;
     }
@@ -90,7 +90,7 @@ static int bio_read(BIO *bio, char *at, size_t capacity, size_t *ret_n)
 
 static bool output_reserve(struct tls_session *s, size_t more)
 {
-    if (s->room - s->bytes >= more) return true;
+    if (s->capacity - s->bytes >= more) return true;
     size_t kept = s->bytes - s->start, capacity = 2 * kept + more;
     char *at = mem_alloc(MEM_BUFFER, capacity);
 
@@ -103,7 +103,7 @@ static bool output_reserve(struct tls_session *s, size_t more)
     s->output = at;
     s->start = 0;
     s->bytes = kept;
-    s->room = capacity;
+    s->capacity = capacity;
     return true;
 }
 
@@ -138,7 +138,7 @@ static void bio_method_make(void)
 
 /* ---- opening and closing --------------------------------------------------------------------- */
 
-bool tls_is_opening(struct slice bytes)
+bool tls_is_client_hello(struct slice bytes)
 {
     return bytes.at[0] == SSL3_RT_HANDSHAKE && (bytes.bytes < 2 || bytes.at[1] == 3) &&
            (bytes.bytes < 3 || bytes.at[2] != 0);
@@ -157,7 +157,7 @@ struct tls_session *tls_session_open(struct tls_context *context, enum tls_role 
     pthread_once(&once, bio_method_make);
     s->context = tls_context_hold(context);
     s->output = s->small;
-    s->room = sizeof s->small;
+    s->capacity = sizeof s->small;
     s->verifies = verify != TLS_IGNORE;
     s->ssl = SSL_new(context->ssl);
     BIO *bio = s->ssl != NULL && bio_method != NULL ? BIO_new(bio_method) : NULL;
@@ -171,7 +171,7 @@ struct tls_session *tls_session_open(struct tls_context *context, enum tls_role 
     BIO_set_init(bio, 1);
     SSL_set_bio(s->ssl, bio, bio);
     SSL_set_verify(s->ssl, modes[verify], NULL);
-    if (role == TLS_DIALS) SSL_set_connect_state(s->ssl);
+    if (role == TLS_ROLE_CLIENT) SSL_set_connect_state(s->ssl);
     else SSL_set_accept_state(s->ssl);
     return s;
 }
@@ -241,10 +241,10 @@ ssize_t tls_read(struct tls_session *s, char *at, size_t capacity)
            (s->input.bytes > 0 || (s->has_plaintext && SSL_pending(s->ssl) > 0))) {
         size_t got = 0;
 
-        s->starved = false;
+        s->needs_input = false;
         if (SSL_read_ex(s->ssl, at + n, capacity - n, &got) == 1) n += got;
         else if (SSL_get_error(s->ssl, 0) == SSL_ERROR_ZERO_RETURN) s->ended = true;
-        else if (!s->starved) fail(s);
+        else if (!s->needs_input) fail(s);
         s->has_plaintext = n == capacity;
     }
     s->provoked_bytes += s->bytes - s->start - output_bytes;
@@ -270,8 +270,8 @@ bool tls_write(struct tls_session *s, const void *at, size_t bytes)
 
 void tls_end(struct tls_session *s)
 {
-    if (!s->established || s->failure != NULL || s->said_end) return;
-    s->said_end = true;
+    if (!s->established || s->failure != NULL || s->sent_close_notify) return;
+    s->sent_close_notify = true;
     if (SSL_shutdown(s->ssl) < 0) ERR_clear_error();
 }
 
@@ -286,7 +286,7 @@ void tls_sent(struct tls_session *s, size_t n)
     if (s->start < s->bytes) return;
     if (s->output != s->small) mem_free(MEM_BUFFER, s->output);
     s->output = s->small;
-    s->room = sizeof s->small;
+    s->capacity = sizeof s->small;
     s->start = s->bytes = s->provoked_bytes = 0;
 }
 
@@ -343,7 +343,7 @@ bool tls_has_name(const struct tls_session *s, const char *name)
     return certificate_has_name(s, name, X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS);
 }
 
-bool tls_has_own_name(const struct tls_session *s, const char *name)
+bool tls_has_exact_name(const struct tls_session *s, const char *name)
 {
     return certificate_has_name(s, name, X509_CHECK_FLAG_NO_WILDCARDS);
 }

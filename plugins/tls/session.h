@@ -27,7 +27,7 @@
 #define TLS_HANDSHAKE_BYTES_MAX 65536u
 #define TLS_NAME_BYTES 256
 
-enum tls_role { TLS_ACCEPTS, TLS_DIALS };
+enum tls_role { TLS_ROLE_SERVER, TLS_ROLE_CLIENT };
 /* The policy for the peer's certificate. With TLS_OPTIONAL, a certificate that is presented must be
  * valid. */
 enum tls_verify { TLS_IGNORE, TLS_OPTIONAL, TLS_REQUIRE };
@@ -42,7 +42,7 @@ struct tls_session;
 
 /* tls_is_client_hello() returns true if the first bytes of a connection could begin a ClientHello.
  * `bytes` must not be empty. */
-bool tls_is_opening(struct slice bytes);
+bool tls_is_client_hello(struct slice bytes);
 
 /* tls_session_open() creates a session, or returns NULL if memory is exhausted. tls_session_close()
  * frees a session without sending close_notify, and accepts NULL. */
@@ -89,7 +89,7 @@ bool tls_common_name(const struct tls_session *session, char ret[TLS_NAME_BYTES]
 /* tls_has_name() returns true if `name` matches a DNS name or the common name of the certificate. A
  * wildcard matches one whole label. tls_has_exact_name() does the same without wildcards. */
 bool tls_has_name(const struct tls_session *session, const char *name);
-bool tls_has_own_name(const struct tls_session *session, const char *name);
+bool tls_has_exact_name(const struct tls_session *session, const char *name);
 /* tls_may_serve() returns true if the certificate is also valid for use as a server certificate. */
 bool tls_may_serve(const struct tls_session *session);
 /* tls_is_revoked() returns true if the certificate, or a CA in its chain, is in a revocation list

@@ -1,7 +1,7 @@
 /* This file implements CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO. tracking.h defines the
  * terms. */
 #include "core/base/mem.h"
-#include "core/server/cmd_rows.h"
+#include "core/server/cmd_defs.h"
 #include "core/server/conn_requests.h"
 #include "plugins/tracking/tracking.h"
 
@@ -30,7 +30,7 @@ static void reader_stop(struct tracking *t, struct tracker *reader)
         tracking_observe(t);
     }
     reader->mode = 0;
-    reader->is_broken = reader->chosen = reader->chosen_next = false;
+    reader->is_broken = reader->caching = reader->caching_next = false;
     pthread_mutex_unlock(&t->lock);
     METRIC_SET(reader->conn->session.tracks, false);
 }
@@ -46,7 +46,7 @@ void tracker_end(struct conn *conn)
     if (conn->closing != CONN_CLOSED) return;
     pthread_mutex_lock(&t->lock);
     index_remove(&t->trackers, &tracker->node);
-    notices_discard(t, tracker);
+    invalidations_discard(t, tracker);
     pthread_mutex_unlock(&t->lock);
     conn->tracker = NULL;
     mem_free(MEM_CONN, tracker);
@@ -226,7 +226,7 @@ static bool may_begin(struct tracking *t, struct call *call)
         return false;
     }
     pthread_mutex_lock(&t->lock);
-    bool may = nodes_greet(t);
+    bool may = nodes_request_lease(t);
 
     pthread_mutex_unlock(&t->lock);
     return may || !requests_postpone(call);
@@ -275,7 +275,7 @@ static void run_caching(struct call *call)
         call_error(call, "CLIENT CACHING %s is only valid when tracking is enabled in %s mode.",
                    yes ? "YES" : "NO", yes ? "OPTIN" : "OPTOUT");
     } else {
-        *(reader->in_exec ? &reader->chosen : &reader->chosen_next) = true;
+        *(reader->in_exec ? &reader->caching : &reader->caching_next) = true;
         reply_ok(call->reply);
     }
 }
@@ -298,7 +298,7 @@ static void reply_flags(struct reply *reply, const struct tracker *reader)
 
     if (mode & MODE_BCAST) flags[n++] = "bcast";
     if (mode & (MODE_OPTIN | MODE_OPTOUT)) flags[n++] = mode & MODE_OPTIN ? "optin" : "optout";
-    if (mode != 0 && reader->chosen_next)
+    if (mode != 0 && reader->caching_next)
         flags[n++] = mode & MODE_OPTIN ? "caching-yes" : "caching-no";
     if (mode & MODE_NOLOOP) flags[n++] = "noloop";
     if (mode != 0 && reader->is_broken) flags[n++] = "broken_redirect";
@@ -330,10 +330,10 @@ static void run_trackinginfo(struct call *call)
 }
 
 #define SUBCOMMAND(name, run, arity, flags, since, syntax, summary)                                \
-    CMD_ROW("client|" name, run, arity, COMMAND_LOADING | (flags), "connection", since, syntax,    \
+    CMD_DEF("client|" name, run, arity, COMMAND_LOADING | (flags), "connection", since, syntax,    \
             summary)
 
-const struct command command_rows_tracking[] = {
+const struct command command_defs_tracking[] = {
     SUBCOMMAND(
         "caching", run_caching, 3, 0, "6.0.0", "<YES | NO>",
         "Controls whether the keys of the next command are tracked in OPTIN or OPTOUT mode."),

@@ -16,10 +16,10 @@ struct tracking *tracking_of(const struct server *server)
 
 void tracking_observe(struct tracking *t)
 {
-    bool on = t->n_readers > 0 || t->n_audiences > 0;
+    bool on = t->n_readers > 0 || t->n_outbound > 0;
 
-    server_attend(t->server, ATTEND_TRACKING, t->n_readers > 0);
-    if (on != t->is_observing) store_ask_changes(t->server->store, on);
+    server_set_intercept(t->server, INTERCEPT_TRACKING, t->n_readers > 0);
+    if (on != t->is_observing) store_enable_changes(t->server->store, on);
     t->is_observing = on;
 }
 
@@ -34,10 +34,10 @@ static void on_changed(void *arg, const struct partition *p, const struct slice 
         return;
     pthread_mutex_lock(&t->lock);
     table_invalidate(t, key, store_writer.node == 0 ? store_writer.client : 0);
-    nodes_tell(t, key);
+    nodes_send_invalidation(t, key);
     /* Otherwise the wakeup follows when the writing client has been served, so that the keys of one
      * MSET are sent together. */
-    if (store_writer.client == 0 || store_writer.answers) notices_wake(t);
+    if (store_writer.client == 0 || store_writer.answers) invalidations_wake(t);
     pthread_mutex_unlock(&t->lock);
 }
 
@@ -62,7 +62,7 @@ static int tracking_apply(struct server *server, struct error *error)
         t->max_keys = settings->max_keys;
         t->max_bytes = settings->max_memory_bytes;
         more = table_trim(t, TRIM_BATCH);
-        notices_wake(t);
+        invalidations_wake(t);
         pthread_mutex_unlock(&t->lock);
     }
     return 0;
@@ -70,17 +70,17 @@ static int tracking_apply(struct server *server, struct error *error)
 
 #define CONFIG_VALUES struct tracking_config
 /* clang-format off */
-static const struct config_row tracking_settings[] = {
-    CONFIG_ROW("tracking", "max_keys", U32, max_keys, "1000000", 0, UINT32_MAX,
+static const struct config_def tracking_settings[] = {
+    CONFIG_DEF("tracking", "max_keys", U32, max_keys, "1000000", 0, UINT32_MAX,
         "The maximum number of keys tracked for client-side caching. Beyond it, the oldest keys "
         "are invalidated. 0 means no limit.",
         .apply = tracking_apply, .redis = "tracking-table-max-keys"),
-    CONFIG_ROW("tracking", "max_memory", SIZE, max_memory_bytes, "256MiB",
+    CONFIG_DEF("tracking", "max_memory", SIZE, max_memory_bytes, "256MiB",
         64 * KIB_BYTES, TIB_BYTES,
         "The maximum memory for the table of keys tracked for client-side caching. Beyond it, the "
         "oldest keys are invalidated. This memory does not count towards storage.max_memory.",
         .apply = tracking_apply),
-    CONFIG_ROW("tracking", "lease", MS, lease_ms, "1000ms", 400, MINUTE_MS,
+    CONFIG_DEF("tracking", "lease", MS, lease_ms, "1000ms", 400, MINUTE_MS,
         "If a node has no contact with a leader for this long, it invalidates the caches of all "
         "its tracking clients. Writes wait up to 1.25 times this long for an unresponsive node "
         "that has tracking clients."),
@@ -97,7 +97,7 @@ static void on_timer(uv_timer_t *timer)
     if (t->server->cluster != NULL && METRIC_READ(t->server->serving)) nodes_tick(t);
     pthread_mutex_lock(&t->lock);
     tracking_observe(t);
-    notices_wake(t); /* Retry wakeups that failed because memory was exhausted. */
+    invalidations_wake(t); /* Retry wakeups that failed because memory was exhausted. */
     fence_tick(t, clock_boot_ms());
     pthread_mutex_unlock(&t->lock);
 }
@@ -114,7 +114,7 @@ static int tracking_attach(struct server *server, struct error *error)
     observers->changed = on_changed;
     observers->changed_arg = t;
     if (server->cluster != NULL)
-        server->broadcast->listen(server->cluster, BROADCAST_TRACKING, nodes_heard, t);
+        server->broadcast->listen(server->cluster, BROADCAST_TRACKING, nodes_receive, t);
     uv_timer_init(&server->uv, &t->timer);
     t->timer.data = t;
     uv_timer_start(&t->timer, on_timer, TICK_MS, TICK_MS);
@@ -128,35 +128,36 @@ static void tracking_detach(struct server *server)
     if (t->timer.data != NULL) uv_close((uv_handle_t *)&t->timer, NULL);
 }
 
-static void tracking_client_statistics(struct facts *f)
+static void tracking_client_statistics(struct statistics_reader *f)
 {
-    FACT(f, "tracking_clients", METRIC_READ(tracking_of(f->server)->n_readers),
-         GAUGE("loomcache_tracking_clients",
-               "Number of clients that have CLIENT TRACKING enabled."));
+    STATISTIC(f, "tracking_clients", METRIC_READ(tracking_of(f->server)->n_readers),
+              GAUGE("loomcache_tracking_clients",
+                    "Number of clients that have CLIENT TRACKING enabled."));
 }
 
-static void tracking_statistics(struct facts *f)
+static void tracking_statistics(struct statistics_reader *f)
 {
     const struct tracking *t = tracking_of(f->server);
 
-    FACT(f, "tracking_total_keys", METRIC_READ(t->n_keys),
-         GAUGE("loomcache_tracking_keys", "Number of keys tracked for client-side caching."));
-    FACT(f, "tracking_total_items", METRIC_READ(t->n_items));
-    FACT(f, "tracking_total_prefixes", METRIC_READ(t->n_prefixes));
-    FACT(f, "tracking_used_memory", METRIC_READ(t->used_bytes),
-         GAUGE("loomcache_tracking_bytes",
-               "Memory used by the table of tracked keys and prefixes, in bytes."));
-    FACT(f, "tracking_invalidations", METRIC_READ(t->n_notices),
-         COUNTER("loomcache_tracking_invalidations_total",
-                 "Number of invalidations queued for clients."));
-    FACT(f, "tracking_cache_drops", METRIC_READ(t->n_drops),
-         COUNTER("loomcache_tracking_drops_total",
-                 "Number of times that all client-side caches were invalidated because of a "
-                 "network partition or a leader change."));
-    FACT(f, "tracking_wait_timeouts", METRIC_READ(t->n_given_up),
-         COUNTER("loomcache_tracking_timeouts_total",
-                 "Number of times that writes timed out waiting for a node or I/O thread to send "
-                 "invalidations."));
+    STATISTIC(f, "tracking_total_keys", METRIC_READ(t->n_keys),
+              GAUGE("loomcache_tracking_keys", "Number of keys tracked for client-side caching."));
+    STATISTIC(f, "tracking_total_items", METRIC_READ(t->n_items));
+    STATISTIC(f, "tracking_total_prefixes", METRIC_READ(t->n_prefixes));
+    STATISTIC(f, "tracking_used_memory", METRIC_READ(t->used_bytes),
+              GAUGE("loomcache_tracking_bytes",
+                    "Memory used by the table of tracked keys and prefixes, in bytes."));
+    STATISTIC(f, "tracking_invalidations", METRIC_READ(t->n_invalidations),
+              COUNTER("loomcache_tracking_invalidations_total",
+                      "Number of invalidations queued for clients."));
+    STATISTIC(f, "tracking_cache_drops", METRIC_READ(t->n_drops),
+              COUNTER("loomcache_tracking_drops_total",
+                      "Number of times that all client-side caches were invalidated because of a "
+                      "network partition or a leader change."));
+    STATISTIC(
+        f, "tracking_wait_timeouts", METRIC_READ(t->n_timeouts),
+        COUNTER("loomcache_tracking_timeouts_total",
+                "Number of times that writes timed out waiting for a node or I/O thread to send "
+                "invalidations."));
 }
 
 const struct module tracking_module = {
@@ -164,14 +165,15 @@ const struct module tracking_module = {
     .state_bytes = sizeof(struct tracking),
     .options = &(const struct config_table){tracking_settings,
                                             .values_bytes = sizeof(struct tracking_config)},
-    .commands = (const struct command *const[]){command_rows_tracking, NULL},
-    .facts = (const struct fact_source[]){{.section = FACTS_CLIENTS,
-                                           .state = tracking_client_statistics},
-                                          {.section = FACTS_STATS, .state = tracking_statistics},
-                                          {0}},
+    .commands = (const struct command *const[]){command_defs_tracking, NULL},
+    .statistics =
+        (const struct statistics_source[]){
+            {.section = STATISTICS_CLIENTS, .report = tracking_client_statistics},
+            {.section = STATISTICS_STATS, .report = tracking_statistics},
+            {0}},
     .start = {[MODULE_ATTACH] = tracking_attach},
     .stop = {[MODULE_DETACH] = tracking_detach},
-    .tracker_addressed = notices_send,
+    .tracker_before_reply = invalidations_send,
     .tracker_ended = tracker_end,
     .command_arrived = reads_arrived,
     .command_nested = reads_nested,

@@ -78,9 +78,9 @@ static void pack_series(struct pack *p, const struct tracking_outbound *outbound
     pack_u64(p, outbound->sent_seq);
 }
 
-void nodes_tell(struct tracking *t, const struct slice *key)
+void nodes_send_invalidation(struct tracking *t, const struct slice *key)
 {
-    if (t->n_audiences == 0) return;
+    if (t->n_outbound == 0) return;
     uint64_t seq = fence_raise(t);
 
     for (struct tracking_node *node = t->nodes; node < t->nodes + t->n_nodes; node++) {
@@ -113,7 +113,7 @@ static void receive_ask(struct tracking *t, struct tracking_node *node, struct u
         *outbound = (struct tracking_outbound){0};
         random_entropy(&outbound->session, sizeof outbound->session);
         outbound->session |= 1;
-        t->n_audiences++;
+        t->n_outbound++;
         tracking_observe(t);
     }
     outbound->wait_ms = with_margin(lease_ms);
@@ -172,17 +172,17 @@ static void caches_drop(struct tracking *t)
 {
     METRIC_ADD(t->n_drops, t->n_readers > 0);
     table_invalidate(t, NULL, 0);
-    notices_wake(t);
+    invalidations_wake(t);
 }
 
-bool nodes_are_heard(struct tracking *t)
+bool nodes_check_lease(struct tracking *t)
 {
     if (t->server->cluster == NULL) return true;
-    if (t->is_sure && clock_boot_ms() >= t->sure_until_ms) {
-        t->is_sure = false;
+    if (t->has_lease && clock_boot_ms() >= t->lease_expiry_ms) {
+        t->has_lease = false;
         caches_drop(t);
     }
-    return t->is_sure;
+    return t->has_lease;
 }
 
 static uint64_t node_until_ms(struct tracking *t, uint64_t id)
@@ -232,13 +232,14 @@ static void update_lease(struct tracking *t)
             hash_key((uint64_t[]){group.term, group.leader}, 2 * sizeof(uint64_t), 0, fingerprint);
     }
     pthread_mutex_lock(&t->lock);
-    bool had_lease = nodes_are_heard(t), has_lease = clock_boot_ms() < until_ms;
+    bool had_lease = nodes_check_lease(t), has_lease = clock_boot_ms() < until_ms;
 
     for (uint32_t i = 0; i < t->n_nodes; i++) t->nodes[i].inbound.leads = leaders >> i & 1;
-    if (had_lease != has_lease || (has_lease && fingerprint != t->leaders_print)) caches_drop(t);
-    t->is_sure = has_lease;
-    t->sure_until_ms = until_ms;
-    t->leaders_print = fingerprint;
+    if (had_lease != has_lease || (has_lease && fingerprint != t->leaders_fingerprint))
+        caches_drop(t);
+    t->has_lease = has_lease;
+    t->lease_expiry_ms = until_ms;
+    t->leaders_fingerprint = fingerprint;
     pthread_mutex_unlock(&t->lock);
     if (has_lease && !had_lease) requests_wake(t->server);
 }
@@ -257,16 +258,16 @@ static void broadcast_ask(struct tracking *t, uint64_t now_ms)
                                  (struct slice[]){packed(&p)}, 1);
 }
 
-bool nodes_greet(struct tracking *t)
+bool nodes_request_lease(struct tracking *t)
 {
     uint64_t now_ms = clock_boot_ms();
 
-    if (nodes_are_heard(t) ||
+    if (nodes_check_lease(t) ||
         !t->server->broadcast->carries(t->server->cluster, BROADCAST_TRACKING))
         return true;
-    if (now_ms >= t->wanted_ms + 2 * t->lease_ms) t->wanted_ms = now_ms;
+    if (now_ms >= t->waiting_since_ms + 2 * t->lease_ms) t->waiting_since_ms = now_ms;
     broadcast_ask(t, now_ms);
-    return now_ms >= t->wanted_ms + t->lease_ms;
+    return now_ms >= t->waiting_since_ms + t->lease_ms;
 }
 
 void nodes_tick(struct tracking *t)
@@ -274,18 +275,18 @@ void nodes_tick(struct tracking *t)
     uint64_t now_ms = clock_boot_ms();
 
     pthread_mutex_lock(&t->lock);
-    bool asks = t->n_readers > 0 || now_ms < t->wanted_ms + t->lease_ms;
+    bool asks = t->n_readers > 0 || now_ms < t->waiting_since_ms + t->lease_ms;
 
     for (uint32_t i = 0; i < t->n_nodes; i++) {
         struct tracking_outbound *outbound = &t->nodes[i].outbound;
 
         if (outbound->session == 0 || now_ms < outbound->until_ms) continue;
-        METRIC_ADD(t->n_given_up, outbound->acked_seq < outbound->sent_seq);
+        METRIC_ADD(t->n_timeouts, outbound->acked_seq < outbound->sent_seq);
         outbound->session = 0;
-        t->n_audiences--;
+        t->n_outbound--;
     }
     if (asks) broadcast_ask(t, now_ms);
-    else t->is_sure = false; /* Without readers, this node stops renewing its lease. */
+    else t->has_lease = false; /* Without readers, this node stops renewing its lease. */
     pthread_mutex_unlock(&t->lock);
     if (asks) update_lease(t);
 }
@@ -306,19 +307,19 @@ static void receive_inbound(struct tracking *t, struct tracking_inbound *inbound
     if (key.bytes > STORE_KEY_MAX || (!is_change && number > clock_boot_ms())) u->bad = true;
     if (u->bad) return;
     if (session != inbound->session) inbound->ack = inbound->next_ack = (struct pending_ack){0};
-    if ((session != inbound->session || n_sent != inbound->n_received + is_change) && t->is_sure &&
-        (inbound->leads || n_sent > 0))
+    if ((session != inbound->session || n_sent != inbound->n_received + is_change) &&
+        t->has_lease && (inbound->leads || n_sent > 0))
         caches_drop(t);
     inbound->session = session;
     inbound->n_received = n_sent;
     if (is_change) table_invalidate(t, is_all ? NULL : &key, number);
     else inbound->until_ms = number + t->lease_ms;
-    notices_wake(t);
+    invalidations_wake(t);
     *(inbound->ack.peer_seq == 0 ? &inbound->ack : &inbound->next_ack) =
         (struct pending_ack){seq, METRIC_READ(t->fence->raised)};
 }
 
-int nodes_heard(void *arg, struct slice payload)
+int nodes_receive(void *arg, struct slice payload)
 {
     struct tracking *t = arg;
     struct unpack u = unpack_of(payload);
@@ -336,7 +337,7 @@ int nodes_heard(void *arg, struct slice payload)
     if (type == NODES_ANSWER || type == NODES_CHANGE)
         receive_inbound(t, &node->inbound, type == NODES_CHANGE, &u);
     fence_advance(t);
-    bool may_gain_lease = type == NODES_ANSWER && !t->is_sure;
+    bool may_gain_lease = type == NODES_ANSWER && !t->has_lease;
 
     pthread_mutex_unlock(&t->lock);
     if (may_gain_lease) update_lease(t);

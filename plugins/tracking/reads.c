@@ -15,38 +15,38 @@ static _Thread_local struct tracker *running;
 
 static bool should_track(const struct tracker *reader)
 {
-    if (reader->mode & MODE_OPTIN) return reader->chosen;
-    return !(reader->mode & MODE_BCAST) && !((reader->mode & MODE_OPTOUT) && reader->chosen);
+    if (reader->mode & MODE_OPTIN) return reader->caching;
+    return !(reader->mode & MODE_BCAST) && !((reader->mode & MODE_OPTOUT) && reader->caching);
 }
 
 static void keys_track(struct tracker *reader, const struct command *def, uint32_t argc,
                        const struct slice *argv)
 {
     struct tracking *t = tracking_of(reader->conn->loop->server);
-    struct key_places positions;
+    struct key_positions positions;
 
-    if (!command_key_places(def, argc, argv, &positions) || positions.n == 0) return;
+    if (!command_key_positions(def, argc, argv, &positions) || positions.n == 0) return;
     reader->has_reads = true;
     pthread_mutex_lock(&t->lock);
-    bool has_lease = nodes_are_heard(t);
+    bool has_lease = nodes_check_lease(t);
 
     for (uint32_t i = 0; i < positions.n; i++) {
-        struct slice key = argv[key_places_at(&positions, i)];
+        struct slice key = argv[key_positions_at(&positions, i)];
 
         if (key.bytes > STORE_KEY_MAX) continue;
         if (!has_lease || (should_track(reader) && table_add(t, reader, key, false) != 0))
             /* The key cannot be tracked, so invalidate it right after the reply. */
-            notice_add(t, reader, &key, 0, true);
+            invalidation_add(t, reader, &key, 0, true);
         table_trim(t, TRIM_PER_KEY);
     }
-    notices_wake(t);
+    invalidations_wake(t);
     pthread_mutex_unlock(&t->lock);
 }
 
 static void transaction_track(struct tracker *reader, const struct transaction *transaction)
 {
     for (const struct queued *q = transaction->first; q != NULL; q = q->next) {
-        if (strcmp(q->command->name, "client|caching") == 0) reader->chosen = true;
+        if (strcmp(q->command->name, "client|caching") == 0) reader->caching = true;
         if (q->command->flags & (COMMAND_READ | COMMAND_SCRIPT))
             keys_track(reader, q->command, q->argc, q->argv);
     }
@@ -65,8 +65,8 @@ bool reads_arrived(struct call *call, bool is_retry)
     if (reader->in_exec && is_logged) transaction_track(reader, session->transaction);
     if (in_multi) return true;
     if (!is_retry && strncmp(def->name, "client|", 7) != 0) {
-        reader->chosen = reader->chosen_next;
-        reader->chosen_next = false;
+        reader->caching = reader->caching_next;
+        reader->caching_next = false;
     }
     if (def->flags & COMMAND_SCRIPT ? is_logged : (def->flags & COMMAND_READ) != 0)
         keys_track(reader, def, call->argc, call->argv);
@@ -83,5 +83,5 @@ void reads_nested(const struct call *call)
 void reads_served(struct conn *conn)
 {
     running = NULL;
-    notices_append(conn);
+    invalidations_append(conn);
 }

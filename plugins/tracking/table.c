@@ -160,7 +160,7 @@ static void subject_invalidate(struct tracking *t, struct subject *subject, cons
 
         next = LIST_NEXT(each, of_subject);
         if (key != NULL && !(is_own && (reader->mode & MODE_NOLOOP)))
-            notice_add(t, reader, key, series, is_own);
+            invalidation_add(t, reader, key, series, is_own);
         if (!is_prefix) table_remove(t, each);
     }
 }
@@ -184,7 +184,7 @@ void table_invalidate(struct tracking *t, const struct slice *key, uint64_t writ
 
     if (key == NULL) {
         LIST_FOREACH (reader, &t->readers, of_readers)
-            notice_add(t, reader, NULL, 0, reader->id == writer);
+            invalidation_add(t, reader, NULL, 0, reader->id == writer);
         while (!TAILQ_EMPTY(&t->keys)) subject_invalidate(t, TAILQ_FIRST(&t->keys), NULL, 0);
         return;
     }

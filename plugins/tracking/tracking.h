@@ -69,14 +69,14 @@ struct tracker {
     struct interest_list interests;
     bool is_broken; /* True if the target of REDIRECT has disconnected. */
     /* Receiver state; see invalidations.c. */
-    struct reply ahead;  /* Invalidations that are sent before any further reply. */
-    struct reply behind; /* Invalidations that must follow the replies in progress. */
-    size_t last_at[2];   /* Offset of the newest record in each of the two buffers. */
+    struct reply before_replies; /* Invalidations that are sent before any further reply. */
+    struct reply after_replies;  /* Invalidations that must follow the replies in progress. */
+    size_t last_at[2];           /* Offset of the newest record in each of the two buffers. */
     LIST_ENTRY(tracker) of_mailbox;
     bool is_ready;
     /* Only the connection's own thread uses the following members, without the lock. */
     /* True if CLIENT CACHING applies to the current command, and to the next command. */
-    bool chosen, chosen_next;
+    bool caching, caching_next;
     bool in_exec;
     bool has_reads; /* True if the replies to tracked reads may not have been written yet. */
 };
@@ -85,7 +85,7 @@ struct tracker {
 struct tracker_mailbox {
     struct tracker_list ready, sending;
     /* The lowest fence sequence number in each list, or 0 if it has none. */
-    uint64_t ready_ticket, sending_ticket;
+    uint64_t ready_seq, sending_seq;
     bool posted;
 };
 
@@ -141,19 +141,19 @@ struct tracking {
     struct tracker_mailbox mailboxes[SERVER_LOOPS_MAX];
     /* The fence is cleared up to timed_out_seq regardless of acknowledgments. marked_seq was the
      * newest sequence number at marked_ms, and is the next one to time out. */
-    uint64_t given_up_ticket, marked_ticket, marked_ms;
+    uint64_t timed_out_seq, marked_seq, marked_ms;
     /* The following members belong to nodes.c. */
     struct tracking_node nodes[CLUSTER_NODES_MAX];
-    uint32_t n_nodes, n_audiences;
+    uint32_t n_nodes, n_outbound;
     /* True while this node is guaranteed to receive every invalidation in time. */
-    bool is_sure;
-    uint64_t sure_until_ms, leaders_print;
+    bool has_lease;
+    uint64_t lease_expiry_ms, leaders_fingerprint;
     /* Time of the last ASK, and time since which a first reader has been waiting for answers. */
-    uint64_t asked_ms, wanted_ms;
+    uint64_t asked_ms, waiting_since_ms;
     uv_timer_t timer; /* Only the control thread uses the timer. */
     /* The following members may be read with METRIC_READ() without the lock. */
     uint64_t n_readers, n_keys, n_items, n_prefixes, used_bytes;
-    uint64_t n_notices, n_drops, n_given_up;
+    uint64_t n_invalidations, n_drops, n_timeouts;
 };
 
 /* tracking_of() returns the plugin's state. It does not need the lock. */
@@ -190,19 +190,19 @@ void table_invalidate(struct tracking *t, const struct slice *key, uint64_t writ
  * reader's receiver. Consecutive keys with the same non-zero `series` are sent as one message.
  * after_replies is true if the reader's own command caused the invalidation, which must then follow
  * that command's reply. */
-void notice_add(struct tracking *t, struct tracker *reader, const struct slice *key,
-                uint32_t series, bool after_replies);
+void invalidation_add(struct tracking *t, struct tracker *reader, const struct slice *key,
+                      uint32_t series, bool after_replies);
 /* invalidations_wake() wakes the I/O threads that have pending invalidations. */
-void notices_wake(struct tracking *t);
+void invalidations_wake(struct tracking *t);
 /* invalidations_discard() drops the pending invalidations of a receiver that is closing. If it had
  * any, the readers that redirect to it are marked as broken. */
-void notices_discard(struct tracking *t, struct tracker *receiver);
+void invalidations_discard(struct tracking *t, struct tracker *receiver);
 /* invalidations_send() sends all pending invalidations of a connection, and is called before its
  * replies are written. invalidations_append() appends to the loop's reply the invalidations that
  * must follow the replies in it.
  * Thread: the connection's I/O thread. Both functions take the lock themselves. */
-void notices_send(struct conn *conn);
-void notices_append(struct conn *conn);
+void invalidations_send(struct conn *conn);
+void invalidations_append(struct conn *conn);
 /* fence_raise() returns a new fence sequence number. fence_advance() clears the fence up to the
  * point where all invalidations have been sent and acknowledged. fence_tick() also clears sequence
  * numbers that have timed out. */
@@ -214,7 +214,7 @@ void fence_tick(struct tracking *t, uint64_t now_ms);
 
 /* nodes_send_invalidation() sends an invalidation of `key`, or of all keys if it is NULL, to every
  * node that has readers. */
-void nodes_tell(struct tracking *t, const struct slice *key);
+void nodes_send_invalidation(struct tracking *t, const struct slice *key);
 /* nodes_acknowledge() sends the ACK messages that are due now that the local invalidations up to
  * sent_seq have been written. It returns the sequence number up to which all other nodes have
  * acknowledged. */
@@ -224,20 +224,20 @@ uint64_t nodes_acknowledge(struct tracking *t, uint64_t sent_seq);
 uint64_t nodes_wait_ms(const struct tracking *t);
 /* nodes_check_lease() returns true if this node is guaranteed to receive every invalidation in
  * time. When it finds that the lease has expired, it invalidates the caches of all readers. */
-bool nodes_are_heard(struct tracking *t);
+bool nodes_check_lease(struct tracking *t);
 /* nodes_request_lease() requests a lease from the other nodes before a reader enables tracking. It
  * returns false if the caller should postpone the command. requests_wake() is called when the lease
  * is granted. */
-bool nodes_greet(struct tracking *t);
+bool nodes_request_lease(struct tracking *t);
 /* nodes_tick() renews the lease and expires unresponsive nodes. nodes_receive() handles
  * BROADCAST_TRACKING messages. Both take the lock themselves. */
 void nodes_tick(struct tracking *t);
-int nodes_heard(void *arg, struct slice payload);
+int nodes_receive(void *arg, struct slice payload);
 
 /* The remaining declarations are the module's commands and hooks, from cmd_tracking.c and reads.c.
  * They run on the connection's I/O thread and take the lock themselves. */
 
-extern const struct command command_rows_tracking[];
+extern const struct command command_defs_tracking[];
 /* tracker_end() disables tracking after RESET, and also frees the tracker if the connection has
  * closed. */
 void tracker_end(struct conn *conn);

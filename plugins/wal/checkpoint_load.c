@@ -20,7 +20,7 @@ struct loaded {
     struct store_key key;
     struct loom_value value;
     /* If chunk.at is not NULL, the record continues the key's existing object of this type. */
-    struct slice piece;
+    struct slice chunk;
     const struct loom_type *type;
     size_t offset; /* Offset of the record in the input. */
 };
@@ -95,8 +95,8 @@ static int load_prepare(struct load *l, const struct checkpoint_record *record, 
     store_key_make(l->store, record->key, record->db, &one->key);
     store_prefetch(&one->key, 0);
     one->type = record->type;
-    one->piece = record->kind == CHECKPOINT_PIECE ? record->value : slice_of(NULL, 0);
-    if (record->kind == CHECKPOINT_PIECE) return 0;
+    one->chunk = record->kind == CHECKPOINT_OBJECT_CHUNK ? record->value : slice_of(NULL, 0);
+    if (record->kind == CHECKPOINT_OBJECT_CHUNK) return 0;
     if (record->kind == CHECKPOINT_OBJECT) return load_object(record, &one->value);
     if (record->kind == CHECKPOINT_PACKED) one->value.type = types_kind(record->type);
     if (record->value.bytes <= l->store->inline_max) return 0;
@@ -149,7 +149,7 @@ static int insert_chunk(struct load *l, const struct loaded *one, uint64_t i, lo
     if (e == NULL || loom_entry_type(e) != LOOM_TYPE_OBJECT || value_type(e) != one->type)
         return load_corrupt(l, i, one->offset, "the record continues a value that does not exist");
     if (object_own(&one->key, &e, &object) != 0) return load_failed(l, one, i, LOOM_E_NOMEM);
-    int rc = load_chunk(object, one->piece);
+    int rc = load_chunk(object, one->chunk);
 
     object_recharge(p, object);
     return rc == 0 ? 0 : load_failed(l, one, i, rc);
@@ -160,9 +160,9 @@ static int insert_one(struct load *l, const struct loaded *one, uint64_t i)
     struct partition *p = one->key.partition;
     loom_entry *e = key_index_find(&p->keys, &one->key.key);
 
-    if (one->piece.at != NULL) return insert_chunk(l, one, i, e);
+    if (one->chunk.at != NULL) return insert_chunk(l, one, i, e);
     if (e != NULL) return load_corrupt(l, i, one->offset, "duplicate key");
-    if (partition_install(&one->key, NULL, &one->value, ROOM_BORROW, &e) != 0)
+    if (partition_install(&one->key, NULL, &one->value, QUOTA_BORROW, &e) != 0)
         return load_failed(l, one, i, LOOM_E_NOMEM);
     value_account(p, e, 1);
     /* A client may be waiting for this key. */

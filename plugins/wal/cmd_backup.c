@@ -13,9 +13,9 @@
 #include "core/base/disk.h"
 #include "core/base/mem.h"
 #include "core/server/audit.h"
-#include "core/server/cmd_rows.h"
-#include "plugins/wal/durable.h"
+#include "core/server/cmd_defs.h"
 #include "plugins/wal/replica/cluster.h"
+#include "plugins/wal/wal_plugin.h"
 
 #define NAME_MAX_BYTES 128
 #define BARRIER_MS 30000u /* Time that the node may take to catch up with the cluster. */
@@ -27,7 +27,7 @@ static uint64_t now_ms(void) { return clock_monotonic_ns() / 1000000; }
 static void drop(struct backup *backup)
 {
     if (backup->sequence != 0) replica_snapshot_unpin(backup->server->replica, backup->owner);
-    __atomic_fetch_sub(&durable_of(backup->server)->backups.n, 1, __ATOMIC_RELAXED);
+    __atomic_fetch_sub(&wal_plugin_of(backup->server)->backups.n, 1, __ATOMIC_RELAXED);
     *backup = (struct backup){0};
 }
 
@@ -55,7 +55,7 @@ static struct backup *find_free(struct backups *backups)
  * BACKUPS_MAX other backups are in progress. */
 static struct backup *find_or_take(struct server *server, uint64_t owner)
 {
-    struct backups *backups = &durable_of(server)->backups;
+    struct backups *backups = &wal_plugin_of(server)->backups;
     struct backup *backup = find(backups, owner);
 
     if (backup == NULL) {
@@ -71,7 +71,7 @@ static struct backup *find_or_take(struct server *server, uint64_t owner)
 
 void backup_client_gone(struct server *server, uint64_t client_id)
 {
-    struct backups *backups = &durable_of(server)->backups;
+    struct backups *backups = &wal_plugin_of(server)->backups;
     struct backup *backup;
 
     if (__atomic_load_n(&backups->n, __ATOMIC_RELAXED) == 0) return;
@@ -144,7 +144,7 @@ static void reply_pending(struct call *call)
 
 static void reply_ready(struct call *call, uint64_t sequence)
 {
-    struct files files = {durable_dir(server_of(call)), .sequence = sequence};
+    struct files files = {wal_data_dir(server_of(call)), .sequence = sequence};
     int rc = disk_real()->ops->list(disk_real(), files.dir, add_file, &files);
     struct file *all = (void *)files.all.at;
     size_t n = files.all.used / sizeof *all;
@@ -234,7 +234,7 @@ static bool is_recorded(struct call *call, struct backups *backups, bool partial
 
 static void run_begin(struct call *call)
 {
-    struct backups *backups = &durable_of(server_of(call))->backups;
+    struct backups *backups = &wal_plugin_of(server_of(call))->backups;
     struct error error = {0};
     struct backup *backup;
     uint64_t sequence = 0;
@@ -267,7 +267,7 @@ static void run_begin(struct call *call)
  * Otherwise it replies with an error. */
 static bool may_read(struct call *call, const char *name)
 {
-    struct backups *backups = &durable_of(server_of(call))->backups;
+    struct backups *backups = &wal_plugin_of(server_of(call))->backups;
     const char *why = "no backup is ready on this connection: run LOOM.BACKUP BEGIN first";
     struct backup *backup;
 
@@ -328,7 +328,7 @@ static void run_read(struct call *call)
      * may_read(). */
     snprintf(name, sizeof name, "%.*s", (int)(given.bytes < INT_MAX ? given.bytes : 0), given.at);
     if (!may_read(call, name)) return;
-    snprintf(path, sizeof path, "%s/%s", durable_dir(server_of(call)), name);
+    snprintf(path, sizeof path, "%s/%s", wal_data_dir(server_of(call)), name);
     fd = disk_real()->ops->open(disk_real(), path, DISK_READ);
     rc = fd < 0 ? fd : read_into(call->reply, fd, at, n < BACKUP_READ_MAX ? n : BACKUP_READ_MAX);
     if (fd >= 0) disk_real()->ops->close(disk_real(), fd);
@@ -345,10 +345,10 @@ static void run_end(struct call *call)
 /* ---- the table ------------------------------------------------------------------------------- */
 
 #define DEF(name, run, arity, syntax, summary)                                                     \
-    CMD_ROW("loom.backup|" name, run, arity, COMMAND_ADMIN | COMMAND_NO_MULTI, "server", "1.0.0",  \
+    CMD_DEF("loom.backup|" name, run, arity, COMMAND_ADMIN | COMMAND_NO_MULTI, "server", "1.0.0",  \
             syntax, summary)
 
-const struct command cmd_rows_backup[] = {
+const struct command cmd_defs_backup[] = {
     DEF("begin", run_begin, -2, "[PARTIAL]",
         "Takes and pins a snapshot for a backup. Returns its files once it is complete."),
     DEF("end", run_end, 2, "", "Ends the backup and unpins its snapshot."),

@@ -4,9 +4,9 @@
  * it to be deleted. So BGSAVE and BGREWRITEAOF both start a snapshot. Durability does not depend on
  * snapshots, because the WAL has every write. */
 #include "core/base/mem.h"
-#include "core/server/cmd_rows.h"
+#include "core/server/cmd_defs.h"
 #include "core/server/conn_requests.h"
-#include "plugins/wal/durable.h"
+#include "plugins/wal/wal_plugin.h"
 
 /* As in Redis, LASTSAVE returns the node's start time if no snapshot has been taken. */
 static void run_lastsave(struct call *call)
@@ -61,7 +61,7 @@ static void run_bgrewriteaof(struct call *call)
 struct saving {
     uv_timer_t timer;
     struct loop *loop;
-    struct promise *request;
+    struct pending_reply *request;
     uint64_t n_taken, n_failed; /* Numbers of successful and failed snapshots before this one. */
 };
 
@@ -125,9 +125,9 @@ static void run_save(struct call *call)
 /* ---- the table ------------------------------------------------------------------------------- */
 
 #define DEF(name, run, arity, flags, since, syntax, ...)                                           \
-    CMD_ROW(name, run, arity, flags, "server", since, syntax, __VA_ARGS__)
+    CMD_DEF(name, run, arity, flags, "server", since, syntax, __VA_ARGS__)
 
-const struct command command_rows_persistence[] = {
+const struct command command_defs_persistence[] = {
     DEF("lastsave", run_lastsave, 1, COMMAND_FAST | COMMAND_LOADING, "1.0.0", "",
         "Returns the Unix time of the last snapshot, or of the node's start if none was taken.",
         .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
@@ -137,7 +137,7 @@ const struct command command_rows_persistence[] = {
         "Starts a snapshot in the background. Fails if one is in progress or persistence is off."),
     DEF("bgrewriteaof", run_bgrewriteaof, 1, COMMAND_ADMIN, "1.0.0", "",
         "Starts a snapshot, which allows the older WAL segments to be deleted."),
-    CMD_CONTAINER("loom.backup", cmd_rows_backup, "server", "1.0.0",
+    CMD_CONTAINER("loom.backup", cmd_defs_backup, "server", "1.0.0",
                   "Transfers a snapshot to a client. Used by loomctl backup."),
     CMD_END,
 };

@@ -7,9 +7,9 @@
 #include "core/server/audit.h"
 #include "core/server/run.h"
 #include "plugins/wal/cmd_backup.h"
-#include "plugins/wal/durable.h"
 #include "plugins/wal/plugin_check.h"
 #include "plugins/wal/replica/state/dedup.h"
+#include "plugins/wal/wal_plugin.h"
 
 #define FLUSH_MS 10000
 /* Time limit for the snapshot of SHUTDOWN SAVE, which precedes the flush. */
@@ -41,7 +41,7 @@ static void report_restore(struct server *server)
     if (status.restored_ms == 0) return;
     audit_report(server, &(struct audit_event){AUDIT_BACKUP, .outcome = AUDIT_DONE},
                  "restore: %s holds a backup that was taken at %" PRIu64 " (unix ms)",
-                 durable_dir(server), status.restored_ms);
+                 wal_data_dir(server), status.restored_ms);
 }
 
 /* wal_module_prepare() checks that no required plugin is disabled. It runs before any plugin opens
@@ -56,11 +56,11 @@ static int wal_module_prepare(struct server *server, struct error *error)
 static int wal_module_open(struct server *server, struct error *error)
 {
     const struct config *config = server->config;
-    const struct durable_config *own = durable_config(config);
+    const struct wal_config *own = wal_config(config);
     const struct replica_settings settings = {.dir = own->persistence.dir,
                                               .node_id = config->node.id,
                                               .n_groups = own->groups,
-                                              .sync = (enum log_sync)own->persistence.sync,
+                                              .sync = (enum wal_sync)own->persistence.sync,
                                               .interval_ms = own->persistence.interval_ms,
                                               .segment_bytes = own->persistence.segment_bytes,
                                               .reserve_bytes = own->persistence.reserve_bytes,
@@ -72,31 +72,31 @@ static int wal_module_open(struct server *server, struct error *error)
                                               .fatal = on_fatal,
                                               .arg = server};
 
-    pthread_mutex_init(&durable_of(server)->backups.lock, NULL);
-    durable_of(server)->sync = own->persistence.sync;
+    pthread_mutex_init(&wal_plugin_of(server)->backups.lock, NULL);
+    wal_plugin_of(server)->sync = own->persistence.sync;
     if (!config->server.persistence_enabled) return 0;
     server->n_loading++;
-    server->log = &durable_log;
+    server->wal = &wal_request_log;
     int rc = replica_open(&settings, server->store, &server->replica, error);
 
     if (rc == 0) report_restore(server);
     return rc;
 }
 
-void durable_reconfigure(struct server *server)
+void wal_reconfigure(struct server *server)
 {
-    const struct durable_config *own = durable_config(server->config);
+    const struct wal_config *own = wal_config(server->config);
 
-    METRIC_SET(durable_of(server)->sync, own->persistence.sync);
+    METRIC_SET(wal_plugin_of(server)->sync, own->persistence.sync);
     if (server->replica == NULL || !replica_ready(server->replica)) return;
-    replica_set_sync(server->replica, (enum log_sync)own->persistence.sync,
+    replica_set_sync(server->replica, (enum wal_sync)own->persistence.sync,
                      own->persistence.interval_ms);
     replica_set_snapshot_entries(server->replica, own->snapshot.entries);
 }
 
-enum log_sync durable_sync(const struct server *server)
+enum wal_sync wal_sync_policy(const struct server *server)
 {
-    return (enum log_sync)METRIC_READ(durable_of(server)->sync);
+    return (enum wal_sync)METRIC_READ(wal_plugin_of(server)->sync);
 }
 
 static int wal_module_serve(struct server *server, struct error *error)
@@ -106,7 +106,7 @@ static int wal_module_serve(struct server *server, struct error *error)
         LOG_INFO("persistence", "persistence is off (server.persistence_enabled = false): the data "
                                 "is in memory only and is lost when the process exits");
     config_lock(server->config);
-    durable_reconfigure(server); /* Apply the changes that CONFIG SET made during recovery. */
+    wal_reconfigure(server); /* Apply the changes that CONFIG SET made during recovery. */
     config_unlock(server->config);
     return 0;
 }
@@ -115,7 +115,7 @@ static int wal_module_serve(struct server *server, struct error *error)
 
 static bool wal_is_in_use(const struct server *server)
 {
-    return server->replica != NULL && !durable_of(server)->recovery.running &&
+    return server->replica != NULL && !wal_plugin_of(server)->recovery.running &&
            replica_ready(server->replica);
 }
 
@@ -133,16 +133,16 @@ static void flush_wal(struct shutdown *s)
         s->phase_failed = rc != 0;
     }
     rc = replica_flush(replica, FLUSH_MS, &error);
-    if (rc == 0) shutdown_say(s, "all writes are on disk");
-    else shutdown_say(s, "failed: %s", error.text);
+    if (rc == 0) shutdown_set_outcome(s, "all writes are on disk");
+    else shutdown_set_outcome(s, "failed: %s", error.text);
     s->phase_failed |= rc != 0;
 }
 
 static uint32_t begin_flush(struct shutdown *s)
 {
     if (wal_is_in_use(s->server)) shutdown_work(s, flush_wal);
-    else if (s->server->replica == NULL) shutdown_say(s, "skipped, persistence is off");
-    else shutdown_say(s, "skipped, recovery was not complete");
+    else if (s->server->replica == NULL) shutdown_set_outcome(s, "skipped, persistence is off");
+    else shutdown_set_outcome(s, "skipped, recovery was not complete");
     return FLUSH_MS + 1000 + (METRIC_READ(s->server->stop_save) ? SNAPSHOT_MS : 0);
 }
 
@@ -152,21 +152,23 @@ static void stop_groups(struct shutdown *s)
 
     replica_status(s->server->replica, &status);
     replica_stop(s->server->replica);
-    shutdown_say(s, "stopped %u Raft group%s", status.n_groups, status.n_groups == 1 ? "" : "s");
+    shutdown_set_outcome(s, "stopped %u Raft group%s", status.n_groups,
+                         status.n_groups == 1 ? "" : "s");
 }
 
 static uint32_t stop_replication(struct shutdown *s)
 {
     if (wal_is_in_use(s->server)) shutdown_work(s, stop_groups);
-    else if (s->server->replica != NULL) shutdown_say(s, "skipped, the WAL was never in use");
-    else shutdown_say(s, "this node is the only voter");
+    else if (s->server->replica != NULL)
+        shutdown_set_outcome(s, "skipped, the WAL was never in use");
+    else shutdown_set_outcome(s, "this node is the only voter");
     return REPLICATION_MS;
 }
 
 static bool recovery_has_ended(struct shutdown *s, bool late)
 {
-    if (!durable_of(s->server)->recovery.running) return true;
-    if (late) shutdown_say(s, "timed out waiting for recovery to stop");
+    if (!wal_plugin_of(s->server)->recovery.running) return true;
+    if (late) shutdown_set_outcome(s, "timed out waiting for recovery to stop");
     s->phase_failed = late;
     return false;
 }
@@ -191,10 +193,10 @@ static void wal_module_close(struct server *server)
 
 const struct module wal_module = {
     .name = "wal",
-    .options = &durable_options,
-    .state_bytes = sizeof(struct durable),
-    .commands = (const struct command *const[]){command_rows_persistence, dedup_rows, NULL},
-    .facts = durable_facts,
+    .options = &wal_options,
+    .state_bytes = sizeof(struct wal_plugin),
+    .commands = (const struct command *const[]){command_defs_persistence, dedup_command_defs, NULL},
+    .statistics = wal_statistics,
     .phases = wal_shutdown_phases,
     .install = plugin_check_install,
     .check_config = plugin_check_config,

@@ -4,13 +4,13 @@
 #include <string.h>
 #include <strings.h>
 
-#include "plugins/wal/durable.h"
+#include "plugins/wal/wal_plugin.h"
 
 #define SNAPSHOT_CHANGES_MIN 10000 /* The default value of snapshot.entries. */
 
-static const char *const sync_choices[] = {[LOG_SYNC_ALWAYS] = "always",
-                                           [LOG_SYNC_INTERVAL] = "interval",
-                                           [LOG_SYNC_NEVER] = "never",
+static const char *const sync_choices[] = {[WAL_SYNC_ALWAYS] = "always",
+                                           [WAL_SYNC_INTERVAL] = "interval",
+                                           [WAL_SYNC_NEVER] = "never",
                                            NULL};
 static const char *const sync_in_redis[] = {"always", "everysec", "no"};
 
@@ -21,9 +21,9 @@ static int verify_dir(const struct option_value *value, struct error *error)
                      "expected a directory. Use ./ for the working directory");
 }
 
-int durable_verify_rate(const struct option_value *value, struct error *error)
+int wal_verify_rate(const struct option_value *value, struct error *error)
 {
-    if (value->as.whole == 0 || value->as.whole >= 1u << 20) return 0;
+    if (value->as.integer == 0 || value->as.integer >= 1u << 20) return 0;
     return error_set(error, LOOM_E_CONFIG,
                      "expected 0 (no limit), or at least 1MiB per second. At a lower rate a "
                      "snapshot would not finish before the next is due");
@@ -33,7 +33,7 @@ int durable_verify_rate(const struct option_value *value, struct error *error)
  * because the settings have no effect there. */
 static int check_persistence(const struct config *config, struct error *error)
 {
-    const struct durable_config *own = durable_config(config);
+    const struct wal_config *own = wal_config(config);
 
     if (!config->server.persistence_enabled) return 0;
     if (own->persistence.retain_ms > 0 &&
@@ -56,7 +56,7 @@ static int check_persistence(const struct config *config, struct error *error)
 static int apply_to_wal(struct server *server, struct error *error)
 {
     (void)error;
-    durable_reconfigure(server);
+    wal_reconfigure(server);
     return 0;
 }
 
@@ -76,21 +76,21 @@ static void get_dir(const struct config *config, const struct config_key *key, c
     if (strncmp(dir, "./", 2) == 0) dir += 2;
     if (*dir == '/') snprintf(ret, OPTION_TEXT_MAX, "%s", dir);
     else
-        snprintf(ret, OPTION_TEXT_MAX, "%.3000s%s%.1024s", config_folder(config), *dir ? "/" : "",
-                 dir);
+        snprintf(ret, OPTION_TEXT_MAX, "%.3000s%s%.1024s", config_working_dir(config),
+                 *dir ? "/" : "", dir);
 }
 
 static void get_appendfsync(const struct config *config, const struct config_key *key, char *ret)
 {
-    strcpy(ret, is_persistent(config) ? sync_in_redis[key->value.as.whole] : "no");
+    strcpy(ret, is_persistent(config) ? sync_in_redis[key->value.as.integer] : "no");
 }
 
 static int set_appendfsync(const char *value, struct config_translation *ret, struct error *error)
 {
-    for (int i = LOG_SYNC_ALWAYS; i <= LOG_SYNC_NEVER; i++) {
+    for (int i = WAL_SYNC_ALWAYS; i <= WAL_SYNC_NEVER; i++) {
         if (strcasecmp(sync_in_redis[i], value) != 0) continue;
         strcpy(ret->text, sync_choices[i]);
-        if (i == LOG_SYNC_INTERVAL)
+        if (i == WAL_SYNC_INTERVAL)
             ret->also = (struct config_pair){{"persistence.interval", 20}, {"1s", 2}};
         return 0;
     }
@@ -101,7 +101,7 @@ static int set_appendfsync(const char *value, struct config_translation *ret, st
  * "<seconds> <changes>" syntax expresses as "1 <entries>". */
 static void get_save(const struct config *config, const struct config_key *key, char *ret)
 {
-    if (!is_persistent(config) || key->value.as.whole == 0) *ret = '\0';
+    if (!is_persistent(config) || key->value.as.integer == 0) *ret = '\0';
     else snprintf(ret, OPTION_TEXT_MAX, "1 %s", key->text);
 }
 
@@ -132,50 +132,50 @@ static int set_save(const char *value, struct config_translation *ret, struct er
 
 /* --- setting definitions ---------------------------------------------------------------------- */
 
-#define CONFIG_VALUES struct durable_config
+#define CONFIG_VALUES struct wal_config
 /* clang-format off */
-static const struct config_row defs[] = {
-    CONFIG_ROW("persistence", "dir", STR, persistence.dir, "./data", 0, 1024,
+static const struct config_def defs[] = {
+    CONFIG_DEF("persistence", "dir", STR, persistence.dir, "./data", 0, 1024,
         "Data directory for the write-ahead log (WAL) and the snapshots. It is created if it is "
         "missing. Each node needs its own.",
         .verify = verify_dir, .accepts = "a directory", .redis = "dir", .get = get_dir),
-    CONFIG_ROW("persistence", "sync", CHOICE, persistence.sync, "always", 0, 0,
+    CONFIG_DEF("persistence", "sync", CHOICE, persistence.sync, "always", 0, 0,
         "When the WAL is synced to disk (fsync): always, before each write is acknowledged; "
         "interval, every persistence.interval; never, when the kernel decides.",
         .option.choices = sync_choices, .apply = apply_to_wal, .redis = "appendfsync",
         .get = get_appendfsync, .set = set_appendfsync, .settable = is_persistent),
-    CONFIG_ROW("persistence", "interval", MS, persistence.interval_ms, "1000ms", 1, MINUTE_MS,
+    CONFIG_DEF("persistence", "interval", MS, persistence.interval_ms, "1000ms", 1, MINUTE_MS,
         "Time between syncs of the WAL with sync = interval. A power failure can lose the "
         "writes of this period.",
         .apply = apply_to_wal),
-    CONFIG_ROW("persistence", "segment_size", SIZE, persistence.segment_bytes, "64MiB", MIB_BYTES,
+    CONFIG_DEF("persistence", "segment_size", SIZE, persistence.segment_bytes, "64MiB", MIB_BYTES,
         GIB_BYTES,
         "Size of one WAL segment file. The disk space for each segment is allocated in advance."),
-    CONFIG_ROW("persistence", "reserve", SIZE, persistence.reserve_bytes, "64MiB", 0, TIB_BYTES,
+    CONFIG_DEF("persistence", "reserve", SIZE, persistence.reserve_bytes, "64MiB", 0, TIB_BYTES,
         "Free space to leave on the disk. Below it, writes are refused and reads are still "
         "served. 0 reserves nothing."),
-    CONFIG_ROW("persistence", "retain", MS, persistence.retain_ms, "60s", 0, DAY_MS,
+    CONFIG_DEF("persistence", "retain", MS, persistence.retain_ms, "60s", 0, DAY_MS,
         "Time for which obsolete WAL segments are kept, so that a copy of the data directory in "
         "progress can finish. 0 deletes them immediately."),
-    CONFIG_ROW("persistence", "retain_size", SIZE, persistence.retain_bytes, "1GiB", 0,
+    CONFIG_DEF("persistence", "retain_size", SIZE, persistence.retain_bytes, "1GiB", 0,
         1024 * TIB_BYTES,
         "Maximum total size of the obsolete WAL segments that are kept. Above it, the oldest "
         "are deleted early."),
 
-    CONFIG_ROW("snapshot", "entries", U32, snapshot.entries, "10000", 0, UINT32_MAX,
+    CONFIG_DEF("snapshot", "entries", U32, snapshot.entries, "10000", 0, UINT32_MAX,
         "A snapshot is due after this many new log entries in one Raft group. 0 disables "
         "automatic snapshots.",
         .apply = apply_to_wal, .redis = "save", .get = get_save, .set = set_save,
         .settable = is_persistent),
-    CONFIG_ROW("snapshot", "memory", SIZE, snapshot.memory_bytes, "64MiB", MIB_BYTES,
+    CONFIG_DEF("snapshot", "memory", SIZE, snapshot.memory_bytes, "64MiB", MIB_BYTES,
         1024 * TIB_BYTES,
         "Memory for preserving the old values of keys that are modified while a snapshot is "
         "being taken."),
-    CONFIG_ROW("snapshot", "rate", SIZE, snapshot.rate_bytes, "0", 0, 1024 * TIB_BYTES,
+    CONFIG_DEF("snapshot", "rate", SIZE, snapshot.rate_bytes, "0", 0, 1024 * TIB_BYTES,
         "Maximum number of bytes per second that a snapshot writes. 0 means no limit.",
-        .verify = durable_verify_rate, .accepts = DURABLE_ACCEPTS_RATE),
+        .verify = wal_verify_rate, .accepts = WAL_ACCEPTS_RATE),
 
-    CONFIG_ROW("cluster", "groups", U32, groups, "1", 1, 256,
+    CONFIG_DEF("cluster", "groups", U32, groups, "1", 1, 256,
         "Number of Raft groups among which the partitions are divided. It must be a power of "
         "two and cannot change after the first start.",
         .verify = config_verify_power_of_two, .accepts = CONFIG_ACCEPTS_POWER_OF_TWO),
@@ -183,5 +183,5 @@ static const struct config_row defs[] = {
 };
 /* clang-format on */
 
-const struct config_table durable_options = {
-    .rows = defs, .values_bytes = sizeof(struct durable_config), .check = check_persistence};
+const struct config_table wal_options = {
+    .defs = defs, .values_bytes = sizeof(struct wal_config), .check = check_persistence};

@@ -4,9 +4,9 @@
 #define PLUGINS_WAL_OPTIONS_H
 
 #include "core/config/config_table.h"
-#include "plugins/wal/journal/log.h"
+#include "plugins/wal/files/wal.h"
 
-struct durable_config {
+struct wal_config {
     struct { /* These settings apply only if server.persistence_enabled is true. */
         const char *dir;
         uint32_t sync;        /* Sync policy, an enum wal_sync value (live). */
@@ -25,16 +25,16 @@ struct durable_config {
     uint32_t groups;
 };
 
-extern const struct config_table durable_options;
+extern const struct config_table wal_options;
 
-static inline const struct durable_config *durable_config(const struct config *config)
+static inline const struct wal_config *wal_config(const struct config *config)
 {
-    return config_values(config, &durable_options);
+    return config_values(config, &wal_options);
 }
 
 /* wal_verify_rate() validates a rate setting in bytes per second. It returns LOOM_E_CONFIG unless
  * the value is 0 or at least 1 MiB. */
-int durable_verify_rate(const struct option_value *value, struct error *error);
-#define DURABLE_ACCEPTS_RATE "0, or a size of at least 1MiB"
+int wal_verify_rate(const struct option_value *value, struct error *error);
+#define WAL_ACCEPTS_RATE "0, or a size of at least 1MiB"
 
 #endif

@@ -6,7 +6,7 @@
 #include <strings.h>
 #include <unistd.h>
 
-#include "core/command/door.h"
+#include "core/command/command_api.h"
 #include "core/plugin/bundled.h"
 #include "core/server/module.h"
 #include "plugins/wal/options.h"
@@ -61,7 +61,7 @@ static bool command_plugin_provides(const struct loom_command_ops *ops,
         return ops->type != NULL && strcmp(ops->type->name, need->name) == 0;
     for (size_t i = 0; ops->commands != NULL && ops->commands[i] != NULL; i++)
         for (const struct loom_command *command = ops->commands[i]; command->name != NULL;
-             command = door_next_row(ops, command))
+             command = command_api_next_def(ops, command))
             if (strcasecmp(command->name, need->name) == 0) return true;
     return false;
 }
@@ -106,7 +106,7 @@ static int refuse_directory(const struct config *config, const struct bundled_en
     return error_set(error, LOOM_E_CONFIG,
                      "cannot start: data directory %.160s needs plugin %s (%s), which is %s: %s. "
                      "Remove %s from [plugins] %s, or use another directory. Nothing was changed",
-                     durable_config(config)->persistence.dir, needed->name, needed->file,
+                     wal_config(config)->persistence.dir, needed->name, needed->file,
                      replaced ? "replaced by a third-party plugin" : "disabled", evidence,
                      needed->name, replaced ? "commands" : "disable");
 }
@@ -118,7 +118,7 @@ static int refuse_without_provider(const struct config *config, const char *evid
         error, LOOM_E_CONFIG,
         "cannot start: data directory %.120s needs a plugin that is not loaded: %s. Install the "
         "plugin, and check [plugins] commands and [plugins] disable = %.120s. Nothing was changed",
-        durable_config(config)->persistence.dir, evidence, config->plugins.disable);
+        wal_config(config)->persistence.dir, evidence, config->plugins.disable);
 }
 
 static int check_membership(const struct config *config, const char *dir, struct error *error)
@@ -140,7 +140,7 @@ static bool lacks_logged_plugin(void)
 
 int plugin_check_directory(const struct config *config, struct error *error)
 {
-    const char *dir = durable_config(config)->persistence.dir;
+    const char *dir = wal_config(config)->persistence.dir;
     struct plugin_need need;
 
     if (!config->server.persistence_enabled) return 0;

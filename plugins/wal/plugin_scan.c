@@ -7,16 +7,16 @@
 #include <string.h>
 
 #include "core/base/mem.h"
-#include "core/command/door.h"
+#include "core/command/command_api.h"
 #include "core/plugin/bundled.h"
-#include "core/store/catalog.h"
 #include "core/store/checkpoint_record.h"
+#include "core/store/metadata.h"
 #include "plugins/common/rdb.h"
-#include "plugins/wal/journal/recover.h"
-#include "plugins/wal/journal/snapshot.h"
+#include "plugins/wal/files/recover.h"
+#include "plugins/wal/files/snapshot.h"
 #include "plugins/wal/record.h"
 #include "plugins/wal/replica/placement/members.h"
-#include "plugins/wal/replica/raft/adapter.h"
+#include "plugins/wal/replica/raft/raft.h"
 #include "plugins/wal/replica/state/dedup.h"
 
 #define ONCE_WORDS 2u      /* LOOM.ONCE and its token precede the wrapped command. */
@@ -26,7 +26,7 @@ struct scan {
     const char *dir;
     struct plugin_need *need;
     uint64_t position;                       /* The WAL is read from this position. */
-    uint64_t snapshot_index[LOG_GROUPS_MAX]; /* The snapshot holds the entries up to this one. */
+    uint64_t snapshot_index[WAL_GROUPS_MAX]; /* The snapshot holds the entries up to this one. */
     struct record_reader reader;
     struct epochs epochs; /* Command-set versions (epoch.h) of the entry that is being read. */
 };
@@ -53,7 +53,7 @@ static struct slice type_name_in_record(struct unpack record)
     uint64_t key_bytes, value_bytes;
 
     unpack_u8(&record); /* Skip the database number. */
-    if (kind < CHECKPOINT_PACKED || kind > CHECKPOINT_PIECE ||
+    if (kind < CHECKPOINT_PACKED || kind > CHECKPOINT_OBJECT_CHUNK ||
         !varint_take(&record.at, record.end, &key_bytes) ||
         !varint_take(&record.at, record.end, &value_bytes))
         return slice_of("", 0);
@@ -75,7 +75,7 @@ static int scan_value(struct scan *scan, struct unpack *rest)
     const struct loom_type *type = types_find(name);
 
     /* A replacement plugin may have a type of this name and still be unable to read the value. */
-    if (type != NULL && door_set_of_type(type) == EPOCH_OWN_SET) return LOOM_E_CORRUPT;
+    if (type != NULL && command_api_set_of_type(type) == EPOCH_OWN_SET) return LOOM_E_CORRUPT;
     return found_need(scan, NEED_TYPE, "its snapshot holds a value of type", name);
 }
 
@@ -85,8 +85,8 @@ static int scan_section(struct scan *scan, struct unpack *rest)
     struct slice section;
 
     if (checkpoint_other_parse(rest, &section) != NULL) return LOOM_E_CORRUPT;
-    bool is_code = section.bytes >= 2 && section.at[0] == CATALOG_TAG &&
-                   (uint8_t)section.at[1] < CATALOG_KINDS;
+    bool is_code = section.bytes >= 2 && section.at[0] == METADATA_TAG &&
+                   (uint8_t)section.at[1] < METADATA_KINDS;
 
     if (!is_code || !bundled_is_left_out(scripting)) return 0;
     return found_need(scan, NEED_PLUGIN, "its snapshot holds scripts or functions for plugin",
@@ -129,7 +129,7 @@ static int scan_snapshot(struct scan *scan, const struct snapshot_found *found, 
     uint32_t n = cut->n_groups;
 
     /* The groups are in ascending order. */
-    if (n == 0 || n > LOG_GROUPS_MAX || cut->groups[n - 1].group != n - 1) return LOOM_E_CORRUPT;
+    if (n == 0 || n > WAL_GROUPS_MAX || cut->groups[n - 1].group != n - 1) return LOOM_E_CORRUPT;
     /* The number of data groups is a power of two. A cluster's backup has one more group for the
      * membership table. */
     if ((n & (n - 1)) != 0) n--;
@@ -159,7 +159,7 @@ static int scan_newest_snapshot(struct scan *scan, struct error *error)
         if (rc != LOOM_E_CORRUPT && rc != LOOM_E_IO) break;
         rc = 0;
     }
-    for (size_t i = 0; i < n; i++) snapshot_forget(&found[i]);
+    for (size_t i = 0; i < n; i++) snapshot_found_free(&found[i]);
     return rc;
 }
 
@@ -179,7 +179,8 @@ static int scan_restore(struct scan *scan, struct slice payload)
     if (name == NULL) return 0;
     const struct loom_type *type = types_find(slice_of_text(name));
 
-    if ((type != NULL && entry_has_set(scan, door_set_of_type(type))) || !rdb_verify(payload))
+    if ((type != NULL && entry_has_set(scan, command_api_set_of_type(type))) ||
+        !rdb_verify(payload))
         return 0;
     return found_need(scan, NEED_TYPE, "its WAL holds a RESTORE of type", slice_of_text(name));
 }
@@ -233,15 +234,15 @@ static int scan_transaction(struct scan *scan, uint32_t n_watched, struct error 
     return rc;
 }
 
-static int scan_frame(void *arg, const struct log_frame *frame, uint64_t position, bool last,
+static int scan_frame(void *arg, const struct wal_frame *frame, uint64_t position, bool last,
                       struct error *error)
 {
     struct scan *scan = arg;
     struct record record;
 
     (void)position, (void)last;
-    if (frame->kind != LOG_ENTRY || frame->type != ADAPTER_COMMAND ||
-        frame->group >= LOG_GROUPS_MAX || frame->index <= scan->snapshot_index[frame->group])
+    if (frame->kind != WAL_ENTRY || frame->type != RAFT_COMMAND || frame->group >= WAL_GROUPS_MAX ||
+        frame->index <= scan->snapshot_index[frame->group])
         return 0;
     int rc = record_read_begin(&scan->reader, frame->payload, error);
 
@@ -256,7 +257,7 @@ static int scan_frame(void *arg, const struct log_frame *frame, uint64_t positio
 
 /* read_node_uuid() takes the node's UUID from the first segment. The scan need not check that the
  * WAL belongs to this node, because recovery does. */
-static int read_node_uuid(struct log_settings *settings, struct error *error)
+static int read_node_uuid(struct wal_settings *settings, struct error *error)
 {
     struct segment first = {0};
     uint64_t *numbers = NULL;
@@ -264,17 +265,17 @@ static int read_node_uuid(struct log_settings *settings, struct error *error)
     int rc = segment_list(settings->disk, settings->dir, &numbers, &n, error);
 
     if (rc == 0 && n > 0)
-        rc = segment_look(settings->disk, settings->dir, numbers[0], &first, error);
+        rc = segment_read_header(settings->disk, settings->dir, numbers[0], &first, error);
     memcpy(settings->node_uuid, first.node_uuid, sizeof settings->node_uuid);
     mem_free(MEM_BUFFER, numbers);
     return rc;
 }
 
-static int scan_wal(struct scan *scan, struct error *error)
+static int scan_wal_entries(struct scan *scan, struct error *error)
 {
-    struct log_settings settings = {.disk = disk_real(), .dir = scan->dir};
-    const struct log_recovery reading = {.from = scan->position, .each = scan_frame, .arg = scan};
-    struct log_report report = {0};
+    struct wal_settings settings = {.disk = disk_real(), .dir = scan->dir};
+    const struct wal_recovery reading = {.from = scan->position, .each = scan_frame, .arg = scan};
+    struct wal_report report = {0};
     struct recovered recovered;
     int rc = read_node_uuid(&settings, error);
 
@@ -290,7 +291,7 @@ int plugin_scan(const char *dir, struct plugin_need *ret, struct error *error)
     *ret = (struct plugin_need){.kind = NEED_NOTHING};
     int rc = scan_newest_snapshot(&scan, error);
 
-    if (rc == 0) rc = scan_wal(&scan, error);
+    if (rc == 0) rc = scan_wal_entries(&scan, error);
     record_reader_free(&scan.reader);
     return rc;
 }

@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include "core/base/loan.h"
+#include "core/base/buffer_poison.h"
 #include "core/base/mem.h"
 #include "core/base/pack.h"
 
@@ -14,8 +14,8 @@
 
 static char *reserve(struct record_buffer *b, size_t bytes)
 {
-    if (__builtin_expect(b->room - b->bytes < bytes, 0)) {
-        size_t to = b->room ? b->room * 2 : FIRST_BYTES;
+    if (__builtin_expect(b->capacity - b->bytes < bytes, 0)) {
+        size_t to = b->capacity ? b->capacity * 2 : FIRST_BYTES;
         char *at;
 
         while (to < b->bytes + bytes) to *= 2;
@@ -25,7 +25,7 @@ static char *reserve(struct record_buffer *b, size_t bytes)
             return NULL;
         }
         b->at = at;
-        b->room = to;
+        b->capacity = to;
     }
     return b->at + b->bytes;
 }
@@ -68,9 +68,9 @@ static void add_slice(struct record_buffer *b, uint8_t mark, struct slice s)
 
 void record_begin(struct record_buffer *b, uint64_t timestamp_ms)
 {
-    if (b->room > KEEP_BYTES) record_free(b);
-    loan_end(b->at, b->bytes);
-    b->bytes = b->stream = 0;
+    if (b->capacity > KEEP_BYTES) record_free(b);
+    buffer_poison(b->at, b->bytes);
+    b->bytes = b->session_id = 0;
     b->failed = false;
     add_fixed(b, RECORD_VERSION, 1);
     add_fixed(b, timestamp_ms, 8);
@@ -158,9 +158,9 @@ void record_chunk(struct record_buffer *b, struct slice chunk)
     add_slice(b, RECORD_CHUNK, chunk);
 }
 
-void record_rights(struct record_buffer *b, struct slice text)
+void record_permissions(struct record_buffer *b, struct slice text)
 {
-    add_slice(b, RECORD_RIGHTS, text);
+    add_slice(b, RECORD_PERMISSIONS, text);
 }
 
 void record_upload(struct record_buffer *b, uint64_t upload)
@@ -168,27 +168,27 @@ void record_upload(struct record_buffer *b, uint64_t upload)
     add_marked(b, RECORD_UPLOAD, upload);
 }
 
-void record_ticket(struct record_buffer *b, uint64_t wait_id)
+void record_wait_id(struct record_buffer *b, uint64_t wait_id)
 {
-    add_marked(b, RECORD_TICKET, wait_id);
+    add_marked(b, RECORD_WAIT_ID, wait_id);
 }
 
 void record_number(struct record_buffer *b, const struct record_number *n)
 {
-    if (n->stream != b->stream || n->number <= b->number) {
-        add_fixed(b, RECORD_STREAM, 1);
-        add_fixed(b, n->stream, 8);
+    if (n->session_id != b->session_id || n->number <= b->number) {
+        add_fixed(b, RECORD_SESSION, 1);
+        add_fixed(b, n->session_id, 8);
         add_varint(b, n->acknowledged);
-        b->stream = n->stream;
+        b->session_id = n->session_id;
         b->number = 0;
     }
     add_marked(b, RECORD_NUMBER, 2 * (n->number - b->number) + n->proto3);
     b->number = n->number;
 }
 
-void record_allowance(struct record_buffer *b, uint64_t bytes)
+void record_quota(struct record_buffer *b, uint64_t bytes)
 {
-    if (bytes != 0) add_marked(b, RECORD_ALLOWANCE, bytes);
+    if (bytes != 0) add_marked(b, RECORD_QUOTA, bytes);
 }
 
 /* ---- reading --------------------------------------------------------------------------------- */
@@ -220,8 +220,8 @@ int record_read_begin(struct record_reader *r, struct slice payload, struct erro
                          "unsupported log entry version %u: this build supports up to %u. The data "
                          "directory may have been written by a newer LoomCache",
                          r->version, EPOCH_OWN + 1);
-    r->stamp_ms = le_get(payload.at + 1, 8);
-    r->allowance_bytes = r->numbered.stream = 0;
+    r->timestamp_ms = le_get(payload.at + 1, 8);
+    r->quota_bytes = r->numbered.session_id = 0;
     r->at += RECORD_HEAD_BYTES;
     r->epochs = slice_of(r->at, 0);
     if (r->version < RECORD_VERSION_EPOCHS) return 0;
@@ -247,7 +247,7 @@ int record_read_epochs(const struct record_reader *r, struct epochs *ret, struct
         int i = epoch_set_find(name);
         const struct epoch_set *set = i >= 0 ? epoch_set_at((uint32_t)i) : NULL;
 
-        if (set == NULL || epoch < set->least || epoch > set->newest)
+        if (set == NULL || epoch < set->oldest || epoch > set->newest)
             return error_set(
                 error, LOOM_E_CORRUPT,
                 "cannot apply a log entry: it needs epoch %u of the command plugin %.*s, which %s. "
@@ -268,7 +268,7 @@ int record_read_inner(struct record_reader *r, struct record *ret, struct error 
     if (!varint_take(&r->at, r->end, &argc) || argc == 0 || argc > RECORD_ARGS_MAX ||
         argc > (uint64_t)(r->end - r->at))
         return corrupt(r, "a command has an invalid number of arguments", error);
-    if (argc > r->argv_room) {
+    if (argc > r->argv_capacity) {
         void *to = mem_realloc(MEM_BUFFER, r->argv, argc * sizeof *r->argv);
 
         if (to == NULL)
@@ -276,7 +276,7 @@ int record_read_inner(struct record_reader *r, struct record *ret, struct error 
                              "cannot decode a command of %llu arguments: out of memory",
                              (unsigned long long)argc);
         r->argv = to;
-        r->argv_room = (uint32_t)argc;
+        r->argv_capacity = (uint32_t)argc;
     }
     for (uint64_t i = 0; i < argc; i++)
         if (!take_slice(r, &r->argv[i])) return corrupt(r, "an argument is truncated", error);
@@ -314,13 +314,13 @@ static bool take_number(struct record_reader *r)
     struct record_number *n = &r->numbered;
     uint64_t step;
 
-    if (*r->at == RECORD_STREAM) {
+    if (*r->at == RECORD_SESSION) {
         if (r->end - r->at < 1 + 8) return false;
-        *n = (struct record_number){.stream = le_get(r->at + 1, 8)};
+        *n = (struct record_number){.session_id = le_get(r->at + 1, 8)};
         r->at += 1 + 8;
         if (!varint_take(&r->at, r->end, &n->acknowledged) || r->at == r->end) return false;
     }
-    if (*r->at++ != RECORD_NUMBER || n->stream == 0 || !varint_take(&r->at, r->end, &step) ||
+    if (*r->at++ != RECORD_NUMBER || n->session_id == 0 || !varint_take(&r->at, r->end, &step) ||
         r->at == r->end || step < 2 || step / 2 >= NUMBER_MAX - n->number)
         return false;
     n->number += step / 2;
@@ -332,23 +332,23 @@ static bool take_number(struct record_reader *r)
  * PERMISSIONS or WAIT_ID. */
 static int take_prefixes(struct record_reader *r, struct record *ret, struct error *error)
 {
-    if (*r->at == RECORD_ALLOWANCE) {
+    if (*r->at == RECORD_QUOTA) {
         r->at++;
-        if (!varint_take(&r->at, r->end, &r->allowance_bytes) || r->at == r->end)
+        if (!varint_take(&r->at, r->end, &r->quota_bytes) || r->at == r->end)
             return corrupt(r, "a memory quota is not followed by a command", error);
     }
-    if (*r->at == RECORD_STREAM || *r->at == RECORD_NUMBER) {
+    if (*r->at == RECORD_SESSION || *r->at == RECORD_NUMBER) {
         if (!take_number(r)) return corrupt(r, "invalid sequence number prefix", error);
         ret->numbered = r->numbered;
     }
-    if (*r->at == RECORD_RIGHTS) {
+    if (*r->at == RECORD_PERMISSIONS) {
         r->at++;
-        if (!take_slice(r, &ret->rights) || ret->rights.bytes == 0 || r->at == r->end ||
+        if (!take_slice(r, &ret->permissions) || ret->permissions.bytes == 0 || r->at == r->end ||
             (*r->at != RECORD_COMMAND && *r->at != RECORD_EXEC))
             return corrupt(r, "ACL permissions are not followed by a command", error);
-    } else if (*r->at == RECORD_TICKET) {
+    } else if (*r->at == RECORD_WAIT_ID) {
         r->at++;
-        if (!varint_take(&r->at, r->end, &ret->ticket) || r->at == r->end ||
+        if (!varint_take(&r->at, r->end, &ret->wait_id) || r->at == r->end ||
             *r->at != RECORD_COMMAND)
             return corrupt(r, "a wait id is not followed by a command", error);
     }
@@ -404,5 +404,5 @@ void record_reader_free(struct record_reader *r)
 {
     mem_free(MEM_BUFFER, r->argv);
     r->argv = NULL;
-    r->argv_room = 0;
+    r->argv_capacity = 0;
 }

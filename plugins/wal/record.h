@@ -32,7 +32,7 @@
  * - CHUNK carries part of a large value ahead of its command (plugins/wal/replica/state/stage.h).
  *   UPLOAD attaches these values to the next record.
  * - WAIT_ID identifies the next record, which is a command that may block (blocking.h).
- * - QUOTA is the memory quota of the commands that follow (allowance.h).
+ * - QUOTA is the memory quota of the commands that follow (build_quota.h).
  * - PERMISSIONS holds the ACL rules for the scripts that the next record runs.
  * - SESSION names the forwarding session of the NUMBER records that follow.
  * - NUMBER is the sequence number of the next record. That record's reply is kept until the
@@ -71,16 +71,16 @@ enum record_kind {
 };
 /* The following kinds are prefixes. record_read() never returns them as records: it stores their
  * values in the record that follows or, for the quota, in the reader. */
-#define RECORD_TICKET 24
-#define RECORD_RIGHTS 26
-#define RECORD_STREAM 27
+#define RECORD_WAIT_ID 24
+#define RECORD_PERMISSIONS 26
+#define RECORD_SESSION 27
 #define RECORD_NUMBER 28
-#define RECORD_ALLOWANCE 25
+#define RECORD_QUOTA 25
 
 /* This struct identifies a command by its sequence number in a forwarding session, which carries
  * the commands that one node sends to one Raft group. */
 struct record_number {
-    uint64_t stream;       /* Id of the forwarding session, or 0 if the command has no number. */
+    uint64_t session_id;   /* Id of the forwarding session, or 0 if the command has no number. */
     uint64_t acknowledged; /* The forwarding node has received the replies up to this number. */
     uint64_t number;
     bool proto3;
@@ -92,8 +92,8 @@ struct record_number {
  * which the caller must check before it uses the contents. */
 struct record_buffer {
     char *at;
-    size_t bytes, room;
-    uint64_t stream, number; /* Session and number of the last record_number() call. */
+    size_t bytes, capacity;
+    uint64_t session_id, number; /* Session and number of the last record_number() call. */
     bool failed;
 };
 /* record_begin() empties b and writes the entry's header. It keeps the allocation unless it is
@@ -117,12 +117,12 @@ void record_inner(struct record_buffer *b, uint8_t db, uint32_t argc, const stru
 void record_part(struct record_buffer *b, uint16_t group);
 void record_chunk(struct record_buffer *b, struct slice chunk);
 void record_upload(struct record_buffer *b, uint64_t upload);
-void record_ticket(struct record_buffer *b, uint64_t wait_id);
-void record_rights(struct record_buffer *b, struct slice text);
+void record_wait_id(struct record_buffer *b, uint64_t wait_id);
+void record_permissions(struct record_buffer *b, struct slice text);
 /* record_number() must precede record_wait_id() and record_permissions(). */
 void record_number(struct record_buffer *b, const struct record_number *n);
 /* record_quota() writes nothing if bytes is 0. */
-void record_allowance(struct record_buffer *b, uint64_t bytes);
+void record_quota(struct record_buffer *b, uint64_t bytes);
 
 /* ---- reading ------------------------------------------------------------------------------ */
 
@@ -134,8 +134,8 @@ struct record {
     struct slice key;              /* For EVICT and EXPIRE: the key. */
     struct slice chunk;            /* For CHUNK: the bytes. */
     uint64_t upload;               /* For UPLOAD: the id. */
-    uint64_t ticket;               /* For COMMAND: the value of the WAIT_ID prefix, or 0. */
-    struct slice rights;           /* For COMMAND and EXEC: the PERMISSIONS prefix, or empty. */
+    uint64_t wait_id;              /* For COMMAND: the value of the WAIT_ID prefix, or 0. */
+    struct slice permissions;      /* For COMMAND and EXEC: the PERMISSIONS prefix, or empty. */
     struct record_number numbered; /* For COMMAND, EXEC and CHUNK: the NUMBER prefix, or zeros. */
     uint32_t argc;                 /* For COMMAND: the number of arguments. */
     const struct slice *argv; /* The reader owns this array. It is valid until the next read. */
@@ -145,11 +145,11 @@ struct record {
 };
 struct record_reader {
     const char *at, *end, *begin;
-    uint64_t stamp_ms;
-    uint64_t allowance_bytes;      /* Memory quota of the last record read, or 0 if it has none. */
+    uint64_t timestamp_ms;
+    uint64_t quota_bytes;          /* Memory quota of the last record read, or 0 if it has none. */
     struct record_number numbered; /* The last NUMBER prefix that was read. */
     struct slice *argv;
-    uint32_t argv_room;
+    uint32_t argv_capacity;
     uint8_t version;
     struct slice epochs;
 };

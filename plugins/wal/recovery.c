@@ -4,7 +4,7 @@
 
 #include "core/base/log.h"
 #include "core/server/timekeeping.h"
-#include "plugins/wal/durable.h"
+#include "plugins/wal/wal_plugin.h"
 
 #define PROGRESS_MS 1000
 
@@ -52,7 +52,7 @@ static void report_recovered(const struct recovery *r)
     LOG_INFO("persistence",
              "recovery complete: %" PRIu64 " keys in %u Raft group%s, persistence.dir = %s",
              stats.n_items, status.n_groups, status.n_groups == 1 ? "" : "s",
-             durable_config(server->config)->persistence.dir);
+             wal_config(server->config)->persistence.dir);
 }
 
 /* ---- the recovery thread --------------------------------------------------------------------- */
@@ -76,7 +76,8 @@ static void on_ended(uv_async_t *ended)
     r->running = false;
     uv_timer_stop(&r->progress);
     if (r->rc == 0) {
-        timekeeping_resume(server, durable_dir(server), replica_newest_stamp_ms(server->replica));
+        timekeeping_resume(server, wal_data_dir(server),
+                           replica_newest_timestamp_ms(server->replica));
         report_recovered(r);
     }
     server_loaded(server, r->rc == 0 ? NULL : &r->error);
@@ -84,7 +85,7 @@ static void on_ended(uv_async_t *ended)
 
 int recovery_begin(struct server *server, struct error *error)
 {
-    struct recovery *r = &durable_of(server)->recovery;
+    struct recovery *r = &wal_plugin_of(server)->recovery;
     int rc;
 
     if (server->replica == NULL) return 0;
@@ -107,12 +108,12 @@ int recovery_begin(struct server *server, struct error *error)
 
 void recovery_cancel(struct server *server)
 {
-    if (durable_of(server)->recovery.running) replica_cancel(server->replica);
+    if (wal_plugin_of(server)->recovery.running) replica_cancel(server->replica);
 }
 
 void recovery_close(struct server *server)
 {
-    struct recovery *r = &durable_of(server)->recovery;
+    struct recovery *r = &wal_plugin_of(server)->recovery;
 
     if (r->server == NULL) return;
     recovery_cancel(server);

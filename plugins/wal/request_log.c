@@ -1,8 +1,8 @@
-/* This file implements struct request_log, the interface through which the server proposes
+/* This file implements struct wal_ops, the interface through which the server proposes
  * commands, with the submit queues of plugins/wal/replica. */
 #include "core/server/conn_requests.h"
-#include "plugins/wal/durable.h"
-#include "plugins/wal/replica/stream/submit_queue.h"
+#include "plugins/wal/replica/forwarding/submit_queue.h"
+#include "plugins/wal/wal_plugin.h"
 
 static void wake_loop(void *loop) { waker_wake(&((struct loop *)loop)->queue_waker); }
 
@@ -21,35 +21,35 @@ static struct submit_queue *queue_open(struct loop *loop, struct error *error)
     return submit_queue_open(loop->server->replica, &loop->executor, &hooks, error);
 }
 
-static enum execute_way queue_propose(struct submit_queue *queue, struct call *call,
-                                      const struct store_key *key, struct promise **ret)
+static enum execute_action queue_propose(struct submit_queue *queue, struct call *call,
+                                         const struct store_key *key, struct pending_reply **ret)
 {
     struct request *request = NULL;
-    enum execute_way way = submit_queue_propose(queue, call, key, &request);
+    enum execute_action way = submit_queue_propose(queue, call, key, &request);
 
-    *ret = (struct promise *)request;
+    *ret = (struct pending_reply *)request;
     return way;
 }
 
 static void queue_run(struct submit_queue *queue, uint64_t now_ms)
 {
-    submit_queue_time(queue, now_ms);
+    submit_queue_set_time(queue, now_ms);
     submit_queue_run(queue);
 }
 
-static void head_conclude(struct promise *head, struct session *session)
+static void head_conclude(struct pending_reply *head, struct session *session)
 {
     request_conclude((struct request *)head, session);
 }
 
-static void head_free(struct promise *head) { request_free((struct request *)head); }
+static void head_free(struct pending_reply *head) { request_free((struct request *)head); }
 
-const struct request_log durable_log = {
+const struct wal_ops wal_request_log = {
     .open = queue_open,
-    .mute = submit_queue_mute,
+    .stop_waking = submit_queue_mute,
     .close = submit_queue_close,
     .propose = queue_propose,
-    .turn = submit_queue_turn,
+    .flush = submit_queue_flush_all,
     .run = queue_run,
     .tick = submit_queue_tick,
     .applies = submit_queue_applies,

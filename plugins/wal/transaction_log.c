@@ -26,7 +26,7 @@ static uint64_t fingerprint_of(const struct call *exec, const struct store_key *
 
     if (e == NULL) return FINGERPRINT_ABSENT;
     if (loom_entry_type(e) == LOOM_TYPE_OBJECT) {
-        fingerprint = object_print(object_of(e)) + loom_entry_expires_ms(e);
+        fingerprint = object_fingerprint(object_of(e)) + loom_entry_expires_ms(e);
     } else if (value_hash(key->partition, e, loom_entry_expires_ms(e), &fingerprint) != 0) {
         exec->executor->n_nomem++;
         return FINGERPRINT_ABSENT;
@@ -36,30 +36,31 @@ static uint64_t fingerprint_of(const struct call *exec, const struct store_key *
 
 /* ---- from the session ------------------------------------------------------------------------ */
 
-static struct watched_print fingerprint_of_watch(const struct call *exec, const struct watched *w)
+static struct watched_fingerprint fingerprint_of_watch(const struct call *exec,
+                                                       const struct watched *w)
 {
     uint8_t physical;
-    struct watched_print fingerprint = {watch_key(w->watch, &physical), w->version, w->db,
-                                        w->kind != WATCHED_LOCAL};
+    struct watched_fingerprint fingerprint = {watch_key(w->watch, &physical), w->version, w->db,
+                                              w->kind != WATCHED_LOCAL};
     struct store_key key;
 
     if (fingerprint.by_version) return fingerprint;
     fingerprint.db = store_db_logical(exec->store, physical);
     store_key_make(exec->store, fingerprint.key, fingerprint.db, &key);
-    fingerprint.print = fingerprint_of(exec, &key);
+    fingerprint.fingerprint = fingerprint_of(exec, &key);
     return fingerprint;
 }
 
 /* add_fingerprint() appends a watched key to the transaction's array, which must have a free
  * element. It copies the key's name, because the transaction outlives the watch or the message that
  * owns the name. */
-static int add_fingerprint(struct transaction *t, struct watched_print fingerprint)
+static int add_fingerprint(struct transaction *t, struct watched_fingerprint fingerprint)
 {
     char *name = scratch_take(&t->scratch, fingerprint.key.bytes + 1);
 
     if (name == NULL) return LOOM_E_NOMEM;
     fingerprint.key.at = memcpy(name, fingerprint.key.at, fingerprint.key.bytes);
-    t->prints[t->n_prints++] = fingerprint;
+    t->fingerprints[t->n_fingerprints++] = fingerprint;
     return 0;
 }
 
@@ -70,11 +71,11 @@ static int keep_fingerprints(const struct call *exec, struct transaction *t)
     const struct watched_set *set = &t->watched;
 
     if (set->n == 0) return 0;
-    t->prints = scratch_take(&t->scratch, set->n * sizeof *t->prints);
-    if (t->prints == NULL) return LOOM_E_NOMEM;
-    for (uint32_t i = 0; i < set->room; i++) {
-        if (set->places[i].watch == NULL) continue;
-        if (add_fingerprint(t, fingerprint_of_watch(exec, &set->places[i])) != 0)
+    t->fingerprints = scratch_take(&t->scratch, set->n * sizeof *t->fingerprints);
+    if (t->fingerprints == NULL) return LOOM_E_NOMEM;
+    for (uint32_t i = 0; i < set->capacity; i++) {
+        if (set->slots[i].watch == NULL) continue;
+        if (add_fingerprint(t, fingerprint_of_watch(exec, &set->slots[i])) != 0)
             return LOOM_E_NOMEM;
     }
     return 0;
@@ -85,7 +86,7 @@ void transaction_partitions(const struct call *exec, struct partition_set *ret)
     const struct transaction *t = exec->session->transaction;
 
     *ret = t->partitions;
-    if (t->wide_data) partition_set_all(ret, exec->store);
+    if (t->accesses_all) partition_set_all(ret, exec->store);
     watched_partitions(&t->watched, ret);
     if (!(t->flags & COMMAND_SCRIPT)) return;
     /* A script may touch any key of a standalone node. In a cluster it may touch any key of the
@@ -103,7 +104,8 @@ static int run_sides(struct call *exec, struct transaction *t)
 
     for (struct queued *q = t->first; rc == 0 && q != NULL; q = q->next) {
         q->db = exec->session->db;
-        if (!q->said && !(q->command->flags & RUN_AT_APPLY)) rc = transaction_run_side(exec, t, q);
+        if (!q->has_reply && !(q->command->flags & RUN_AT_APPLY))
+            rc = transaction_run_early(exec, t, q);
     }
     return rc;
 }
@@ -128,7 +130,7 @@ struct transaction *transaction_take(struct call *exec, struct partition_set *re
     if (changed) reply_null_array(exec->reply);
     else if (rc != 0) call_failed(exec, rc);
     if (changed || rc != 0) {
-        transaction_forget(t);
+        transaction_destroy(t);
         return NULL;
     }
     t->in_multi = false;
@@ -145,7 +147,7 @@ uint32_t transaction_flags_of(const struct transaction *t) { return t->flags; }
 
 bool transaction_swaps(const struct transaction *t)
 {
-    for (const struct queued *q = t->wide ? t->first : NULL; q != NULL; q = q->next)
+    for (const struct queued *q = t->locks_all ? t->first : NULL; q != NULL; q = q->next)
         if (q->command->swaps_dbs) return true;
     return false;
 }
@@ -156,17 +158,17 @@ bool transaction_swaps(const struct transaction *t)
  * they are not logged. */
 static bool logged(const struct queued *q)
 {
-    return !q->said && (q->command->flags & COMMAND_WRITE);
+    return !q->has_reply && (q->command->flags & COMMAND_WRITE);
 }
 
 static void encode_watched(const struct transaction *t, struct record_buffer *b)
 {
-    record_exec(b, t->n_prints);
-    for (uint32_t i = 0; i < t->n_prints; i++) {
-        const struct watched_print *w = &t->prints[i];
+    record_exec(b, t->n_fingerprints);
+    for (uint32_t i = 0; i < t->n_fingerprints; i++) {
+        const struct watched_fingerprint *w = &t->fingerprints[i];
 
         record_watched(b, (uint8_t)(w->db | (w->by_version ? RECORD_BY_VERSION : 0)), w->key,
-                       w->print);
+                       w->fingerprint);
     }
 }
 
@@ -187,7 +189,7 @@ void transaction_encode_whole(const struct transaction *t, struct record_buffer 
     encode_watched(t, b);
     record_commands(b, t->n_commands);
     for (const struct queued *q = t->first; q != NULL; q = q->next)
-        if (q->said) record_inner(b, q->db, 2, (struct slice[]){slice_of("", 0), q->argv[0]});
+        if (q->has_reply) record_inner(b, q->db, 2, (struct slice[]){slice_of("", 0), q->argv[0]});
         else record_inner(b, q->db, q->argc, q->argv);
 }
 
@@ -195,13 +197,13 @@ static int decode_watched(struct record_reader *r, uint32_t n, struct call *exec
                           struct transaction *t, struct error *error)
 {
     if (n == 0) return 0;
-    t->prints = scratch_take(&t->scratch, n * sizeof *t->prints);
-    if (t->prints == NULL)
+    t->fingerprints = scratch_take(&t->scratch, n * sizeof *t->fingerprints);
+    if (t->fingerprints == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot decode a transaction: out of memory");
-    while (t->n_prints < n) {
-        struct watched_print fingerprint;
-        int rc =
-            record_read_watched(r, &fingerprint.db, &fingerprint.key, &fingerprint.print, error);
+    while (t->n_fingerprints < n) {
+        struct watched_fingerprint fingerprint;
+        int rc = record_read_watched(r, &fingerprint.db, &fingerprint.key, &fingerprint.fingerprint,
+                                     error);
         struct store_key key;
 
         if (rc != 0) return rc;
@@ -229,7 +231,7 @@ static int add_executed(struct transaction *t, struct call *call, const struct r
     call->argv = &inner->argv[1];
     if (inner->argc != 2 || transaction_add(t, call) != 0)
         return error_set(error, LOOM_E_NOMEM, "cannot decode a transaction: out of memory");
-    t->last->said = true;
+    t->last->has_reply = true;
     return 0;
 }
 
@@ -247,7 +249,7 @@ static int decode_command(struct record_reader *r, struct call *exec, struct tra
     call.command = command_resolve(inner.argc, inner.argv);
     if (call.command == NULL || inner.db >= STORE_DBS ||
         !(call.command->flags & (whole ? RUN_AT_APPLY : COMMAND_WRITE))) {
-        t->spoiled = true;
+        t->aborted = true;
         rc = error_set(
             error, LOOM_E_CORRUPT, "%sa transaction contains the unknown or invalid command '%.*s'",
             whole ? "" : "corrupt log entry: ",
@@ -274,12 +276,12 @@ static int decode(struct record_reader *r, const struct record *head, struct cal
     rc = decode_watched(r, head->n_watched, exec, t, error);
     if (rc == 0) rc = record_read_count(r, &n, error);
     for (uint32_t i = 0; rc == 0 && i < n; i++) rc = decode_command(r, exec, t, whole, error);
-    if (rc == 0 && t->spoiled) rc = LOOM_E_UNSUPPORTED;
+    if (rc == 0 && t->aborted) rc = LOOM_E_UNSUPPORTED;
     if (rc != 0) {
-        transaction_forget(t);
+        transaction_destroy(t);
         return rc;
     }
-    if (t->wide_data) partition_set_all(&t->partitions, exec->store);
+    if (t->accesses_all) partition_set_all(&t->partitions, exec->store);
     *ret = t;
     return 0;
 }
@@ -298,27 +300,28 @@ int transaction_decode_whole(struct record_reader *r, const struct record *head,
 
 /* ---- applying -------------------------------------------------------------------------------- */
 
-static bool version_is_lost(const struct store *store, const struct watched_print *w)
+static bool version_is_lost(const struct store *store, const struct watched_fingerprint *w)
 {
     const struct versions *versions =
         store_partition_of_slot(store, hash_slot(w->key.at, w->key.bytes))->versions;
 
-    return versions == NULL || !versions_unchanged(versions, w->key, w->db, w->print);
+    return versions == NULL || !versions_unchanged(versions, w->key, w->db, w->fingerprint);
 }
 
 bool transaction_is_doomed(const struct store *store, const struct transaction *t)
 {
-    for (uint32_t i = 0; i < t->n_prints; i++)
-        if (t->prints[i].by_version && version_is_lost(store, &t->prints[i])) return true;
+    for (uint32_t i = 0; i < t->n_fingerprints; i++)
+        if (t->fingerprints[i].by_version && version_is_lost(store, &t->fingerprints[i]))
+            return true;
     return false;
 }
 
-static bool key_changed(const struct call *exec, const struct watched_print *watched)
+static bool key_changed(const struct call *exec, const struct watched_fingerprint *watched)
 {
     struct store_key key;
 
     store_key_make(exec->store, watched->key, watched->db, &key);
-    if (!watched->by_version) return fingerprint_of(exec, &key) != watched->print;
+    if (!watched->by_version) return fingerprint_of(exec, &key) != watched->fingerprint;
     /* The lookup removes the key if it has expired, which changes its version. */
     partition_find(&key, STORE_PEEK);
     return version_is_lost(exec->store, watched);
@@ -326,8 +329,8 @@ static bool key_changed(const struct call *exec, const struct watched_print *wat
 
 static bool changed(const struct call *exec, const struct transaction *t)
 {
-    for (uint32_t i = 0; i < t->n_prints; i++)
-        if (key_changed(exec, &t->prints[i])) return true;
+    for (uint32_t i = 0; i < t->n_fingerprints; i++)
+        if (key_changed(exec, &t->fingerprints[i])) return true;
     return false;
 }
 

@@ -35,7 +35,7 @@ bool transaction_swaps(const struct transaction *t);
 /* transaction_encode() appends an EXEC record with the watched keys and the write commands to b. */
 void transaction_encode(const struct transaction *t, struct record_buffer *b);
 /* transaction_decode() reads the rest of a transaction after record_read() has returned head, of
- * kind RECORD_EXEC. Free *ret with transaction_forget().
+ * kind RECORD_EXEC. Free *ret with transaction_destroy().
  * Errors: LOOM_E_CORRUPT, LOOM_E_NOMEM. */
 int transaction_decode(struct record_reader *r, const struct record *head, struct call *exec,
                        struct transaction **ret, struct error *error);
@@ -54,7 +54,7 @@ bool transaction_is_doomed(const struct store *store, const struct transaction *
 /* transaction_apply() locks the partitions, checks the watched keys, runs the queued commands and
  * writes one reply. exec->now_ms must be the timestamp of the log entry. */
 void transaction_apply(struct call *exec, struct transaction *t);
-void transaction_forget(struct transaction *t);
+void transaction_destroy(struct transaction *t);
 
 /* transaction_flags_of() returns the union of the flags of all commands in t. */
 uint32_t transaction_flags_of(const struct transaction *t);

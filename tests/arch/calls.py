@@ -16,7 +16,7 @@ import sys
 REPLICA = pathlib.Path(__file__).resolve().parents[2] / "plugins/wal/replica"
 
 FLOORS = [  # from the bottom up: (room, its files from the bottom up)
-    ("raft", "adapter_config valid engine_log engine_state engine_replication engine_election engine_membership "
+    ("raft", "raft_config valid engine_log engine_state engine_replication engine_election engine_membership "
              "engine"),
     ("codec", "message"),
     ("placement", "ring plan members_code members"),

@@ -16,12 +16,12 @@ import sys
 SOURCE = pathlib.Path(__file__).resolve().parents[2]
 
 HOMONYMS = {  # file: its words that do not name a command there
-    "core/base/loan.c": "memory",  # a clobber of inline assembly
+    "core/base/buffer_poison.c": "memory",  # a clobber of inline assembly
     "core/base/log.c": "debug info",  # log levels
     "core/base/mem.c": "config",  # a purpose of allocations
     "core/command/blocking.c": "cluster",  # a group in the documentation
-    "core/command/door.c": "module",  # a group in the documentation
-    "core/command/door_call.c": "del",  # a keyspace event
+    "core/command/command_api.c": "module",  # a group in the documentation
+    "core/command/command_api_call.c": "del",  # a keyspace event
     "core/command/fetch.c": "get",  # an option
     "core/config/config_plugins.c": "memory",  # a storage backend
     "core/plugin/offer.c": "command plugin",  # a kind of plugin
@@ -35,7 +35,7 @@ STRING = r'"(?:\\.|[^"\\])*"'
 # These hold no name that the code uses: comments, characters, includes and the component of a log line.
 SKIPPED = rf"/\*.*?\*/|//[^\n]*|'(?:\\.|[^'\\])+'|#include[^\n]*|\bLOG_[A-Z]+\((?:\w+, )?{STRING},"
 TOKEN = re.compile(rf"{SKIPPED}|({STRING}(?:(?:[\s\\]|PRI\w+)*{STRING})*)", re.DOTALL)
-REGISTERED = re.compile(r'CMD_ROW\(\s*(?:"([^"]+)"|(\w+))')
+REGISTERED = re.compile(r'CMD_DEF\(\s*(?:"([^"]+)"|(\w+))')
 
 
 def all_commands(build):

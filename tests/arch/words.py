@@ -1,83 +1,151 @@
 #!/usr/bin/env python3
-"""words.py [PATH ...] - holds the language of the C sources (or of those under the paths).
+"""Usage: words.py [PATH ...]
 
-* A function's name is used once in its room, which is its folder: stack traces, profiles, grep and
-  editors live on names.
-* A comment names the object ("the I/O thread"), never "somebody".
-* Things that have a name in the field are called by it.
+Checks the vocabulary of the sources and the documentation, or only of the files under the paths.
+docs/development/writing.md has the rules. This script enforces the mechanical part of them:
 
-Says each finding as path:line, then "N passed, N failed" in files.
+* Identifiers, file names, strings, comments and Markdown do not use the words in RETIRED.
+* No function has the name of a non-static function elsewhere, and no two functions in one
+  directory have the same name. Stack traces, profiles and searches depend on unique names.
+* Every C file begins with a comment, and no comment has the form "name - fragment".
+* Comments and documents use nouns: the PRONOUNS occur less than PRONOUNS_PER_1000 times per
+  1,000 words.
+
+It prints each finding as path:line, and then "N passed, N failed".
 """
 import collections
 import pathlib
 import re
+import subprocess
 import sys
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-TOPS = ("core", "plugins", "tools", "include", "examples")
+PRODUCT = ("core", "plugins", "tools", "include", "examples")
+FROZEN = ("tests/abi/v1.", "tests/fuzz/corpus/")
+WORD_LIST = "docs/development/writing.md"  # This page has to name the words that it forbids.
 
-VAGUE = re.compile(r"\b((no|some|any|every)body|(some|any|every)one|whoever)\b", re.IGNORECASE)
-# In names and in comments.
+# Each pattern maps to the standard term. These words are rejected everywhere.
 RETIRED = {
-    "lanes?": "submit queue", "tasks?": "request", "gate": "raft adapter", "obey": "handle ready",
-    "steer": "reconciler", "bury": "remove drained", "stir": "propose noop", "founding": "bootstrap",
-    "regress": "log loss check", "takeover": "force new cluster", "poor": "under share",
-    "richest": "largest", "debt": "reservation", "guests?": "plugin instance", "pictures?": "copy",
-    "go_home": "transfer to preferred",
+    "doors?": "plugin API", "rooms?": "capacity, free space, directory", "loans?|lent": "borrowed buffer",
+    "strangers?": "unauthenticated connection", "founders?|founding": "bootstrap node, bootstrap",
+    "folders?": "directory", "facts": "statistics", "adapters?": "Raft", "mesh": "cluster bus",
+    "journal": "WAL", "ledger": "replicated ACL state", "keeper": "update queue", "errands?": "request",
+    "census": "subscriber counts", "audiences?": "receiver", "allowances?": "quota", "heirs?": "transfer target",
+    "vetted": "validated", "ballots?": "vote", "verdicts?": "result", "wish(?:es)?": "desired state",
+    "blamed?": "attribution", "confined?": "sandbox", "forests?": "collection root", "dialogues?": "RESP client",
+    "patience": "timeout", "chores": "maintenance", "anew": "again", "kin": "related", "upstairs": "higher layer",
+    "in force": "active", "under way": "in progress", "for good": "permanently", "volatile nodes?": "in-memory node",
+    "lanes?": "submit queue", "obey": "handle", "steer": "reconcile", "bury": "remove", "stir": "propose",
+    "regress": "log loss check", "takeover": "force new cluster", "richest": "largest", "debt": "reservation",
+    "guests?": "plugin instance", "pictures?": "copy", "go_home": "transfer to preferred",
+    "(?:no|some|any|every)body|whoever": "a noun that names the thread, client or node",
 }
-# In names only: in a sentence they are plain English.
-RETIRED_NAMES = {"taking": "capture", "cross": "multi_group", "a?lone": "standalone, sole_voter"}
+# These words are ordinary English in a sentence, but a private meaning in an identifier.
+RETIRED_NAMES = {
+    "say|says|said": "reply, message", "tell|told": "send, notify", "hear|heard": "receive", "fact": "statistic",
+    "sentences?": "message", "rights": "permissions", "judged?": "authorize", "promises?": "pending reply",
+    "taking": "capture", "a?lone": "standalone, sole_voter", "sound": "valid", "what": "a noun", "tasks?": "request",
+}
+# Names that cannot change: aliases of renamed settings and metrics, and names in other software.
+EXEMPT = re.compile(r"(?i:server[._]confine)|\bstrangers-|\"(?:confine|strangers)\"|`strangers`|"
+                    r"Redis adapter|redis-adapter|systemd journal|in fact")
+PRONOUNS = re.compile(r"\b(what|who|whose|those|ones)\b", re.IGNORECASE)
+PRONOUNS_PER_1000 = 3
 
 COMMENT_OR_LITERAL = re.compile(r"""/\*.*?\*/|//[^\n]*|"(?:\\.|[^"\\\n])*"|'(?:\\.|[^'\\\n])*'""", re.DOTALL)
-DEFINITION = re.compile(r"^(?=[a-zA-Z_])[^;={}#]*?\b(?!__attribute__)([a-z_][a-z0-9_]*)\([^;{}]*\)\s*\{", re.MULTILINE)
+DEFINITION = re.compile(r"^(?=[a-zA-Z_])([^;={}#]*?)\b(?!__attribute__)([a-z_][a-z0-9_]*)\([^;{}]*\)\s*\{", re.M)
+FRAGMENT = re.compile(r"/\* [\w./]+(?:, \w+)* - ")
+IDENTIFIER = re.compile(r"\b[A-Za-z_]\w*")
 
 
 def blank(text):
     return re.sub(r"[^\n]", " ", text)
 
 
-def code_and_comments(text):
-    """Two texts with the offsets of the given one: only its code, and only its comments."""
-    code, comments, end = [], [], 0
+def split(text):
+    """Returns the code, the comments and the literals of a C file, each with the original offsets."""
+    code, comments, literals, end = [], [], [], 0
     for match in COMMENT_OR_LITERAL.finditer(text):
-        before, end = text[end:match.start()], match.end()
+        before, end, is_comment = text[end:match.start()], match.end(), match[0][0] == "/"
         code += [before, blank(match[0])]
-        comments += [blank(before), match[0] if match[0][0] == "/" else blank(match[0])]
-    return "".join(code) + text[end:], "".join(comments)
+        comments += [blank(before), match[0] if is_comment else blank(match[0])]
+        literals += [blank(before), blank(match[0]) if is_comment else match[0]]
+    return "".join(code) + text[end:], "".join(comments), "".join(literals)
 
 
 def retired(text, words):
-    for match in re.finditer(rf"(?<![a-z])(?:{'|'.join(f'({w})' for w in words)})(?![a-z])", text.lower()):
-        yield match.start(), f'"{match[0]}" is called: {list(words.values())[match.lastindex - 1]}'
+    """Yields (offset, message) for each use of one of the words."""
+    text = EXEMPT.sub(lambda match: blank(match[0]), text).lower()
+    for match in re.finditer(rf"(?<![a-z])(?:{'|'.join(f'({word})' for word in words)})(?![a-z])", text):
+        yield match.start(), f'instead of "{match[0]}", write: {list(words.values())[match.lastindex - 1]}'
 
 
-def findings(file, text, defined):
-    """Every (offset, sentence) about one file. defined: the room's functions so far, name -> file."""
-    code, comments = code_and_comments(text)
-    for match in DEFINITION.finditer(code):
-        if defined.setdefault(match[1], file) != file:
-            yield match.start(1), f"{match[1]}() is also in {defined[match[1]].name}"
-    for match in VAGUE.finditer(comments):
-        yield match.start(), f'"{match[0]}": name the object'
-    yield from retired(comments, RETIRED)
-    yield from retired(code, RETIRED | RETIRED_NAMES)
+def without(names, text):
+    return IDENTIFIER.sub(lambda match: blank(match[0]) if match[0] in names else match[0], text)
+
+
+def source_findings(name, text, public_names):
+    code, comments, literals = split(text)
+    if not text.startswith("/*"):
+        yield 0, "begin the file with a comment that describes it"
+    if not name.startswith(PRODUCT):
+        yield from retired(comments[:text.find("*/")], RETIRED)
+        yield from ((0, "write the comment as a sentence") for _ in FRAGMENT.finditer(text, 0, 100))
+        return
+    yield from ((match.start(), "write the comment as a sentence") for match in FRAGMENT.finditer(comments))
+    yield from retired(without({word for word in public_names if "_" in word}, comments), RETIRED)
+    yield from retired(without(public_names, code), RETIRED | RETIRED_NAMES)
+    if not name.startswith("include/"):  # The public headers are frozen, including their strings.
+        yield from retired(literals, RETIRED)
+
+
+def duplicate_functions(sources):
+    """Yields (file, offset, message) for each function that reuses another function's name."""
+    by_name = collections.defaultdict(list)
+    for name, text in sources.items():
+        for match in DEFINITION.finditer(split(text)[0]):
+            if match[2] != "main" and not match[2].startswith(("__", "loom_plugin_entry")):
+                by_name[match[2]].append((name, match.start(2), "static" in match[1].split()))
+    for function, definitions in by_name.items():
+        for name, offset, _ in definitions:
+            for other, _, is_static in definitions:
+                is_neighbor = name.startswith(PRODUCT) and name.rpartition("/")[0] == other.rpartition("/")[0]
+                if other != name and (is_neighbor or (not is_static and other.startswith(PRODUCT))):
+                    yield name, offset, f"{function}() is also defined in {other}"
+
+
+def pronoun_rate_is_low(label, texts):
+    text = "\n".join(texts)
+    rate = 1000 * len(PRONOUNS.findall(text)) / len(re.findall(r"[A-Za-z][\w']*", text))
+    print(f"{label}: {rate:.2f} of 1,000 words are what, who, whose, those or ones (limit {PRONOUNS_PER_1000})")
+    return rate < PRONOUNS_PER_1000
+
+
+def read_files(*patterns):
+    names = subprocess.check_output(["git", "-C", ROOT, "ls-files", "-co", "--exclude-standard", *patterns], text=True)
+    return {name: (ROOT / name).read_text("utf-8") for name in sorted(names.splitlines())
+            if not name.startswith(FROZEN) and (ROOT / name).exists()}
 
 
 def main(paths):
-    rooms = collections.defaultdict(dict)
-    passed = failed = 0
-    for file in sorted(file for top in TOPS for file in (ROOT / top).rglob("*.[ch]")):
-        if not any(file.is_relative_to(path) or file.parent == path.parent for path in paths):
-            continue
-        text = file.read_text("utf-8")
-        found = sorted(findings(file, text, rooms[file.parent]))
-        if any(file.is_relative_to(path) for path in paths):
-            for offset, sentence in found:
-                line = text.count("\n", 0, offset) + 1
-                print(f"{file.relative_to(ROOT)}:{line}: {sentence}")
-            passed, failed = passed + (not found), failed + bool(found)
-    print(f"{passed} passed, {failed} failed")
-    return 1 if failed or not passed else 0
+    sources, documents = read_files("*.c", "*.h"), read_files("*.md")
+    public_names = {word for name, text in sources.items() if name.startswith("include/")
+                    for word in IDENTIFIER.findall(split(text)[0])}
+    found = {name: list(source_findings(name, text, public_names)) for name, text in sources.items()}
+    found |= {name: [] if name == WORD_LIST else list(retired(text, RETIRED)) for name, text in documents.items()}
+    for name, offset, message in duplicate_functions(sources):
+        found[name].append((offset, message))
+    results = []
+    for name, text in (sources | documents).items():
+        if any((ROOT / name).is_relative_to(path) for path in paths):
+            findings = found[name] + [(0, f"file name: {message}") for _, message in retired(name, RETIRED)]
+            for offset, message in sorted(findings):
+                print(f"{name}:{text.count(chr(10), 0, offset) + 1}: {message}")
+            results.append(not findings)
+    comments = [split(text)[1] for name, text in sources.items() if name.startswith(PRODUCT)]
+    results += [pronoun_rate_is_low("comments", comments), pronoun_rate_is_low("documents", documents.values())]
+    print(f"{sum(results)} passed, {len(results) - sum(results)} failed")
+    return 0 if all(results) else 1
 
 
 if __name__ == "__main__":

@@ -14,15 +14,15 @@
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 /* as_given - NULL: a word is about the user, not its rights. */
-static struct rights *as_given(struct slice rules)
+static struct permissions *as_given(struct slice rules)
 {
-    struct rights *rights = rights_new(0);
+    struct permissions *rights = permissions_new(0);
     struct slice word;
     const char *why;
 
-    while (rights_next_word(&rules, &word))
-        if (rights_change(rights, word, 0, &why) != 0) {
-            rights_drop(rights);
+    while (permissions_next_word(&rules, &word))
+        if (permissions_apply_rule(rights, word, 0, &why) != 0) {
+            permissions_drop(rights);
             return NULL;
         }
     return rights;
@@ -35,7 +35,7 @@ static void check_command(const struct user *user, struct slice rules, struct sl
     struct refusal refusal;
     uint32_t argc = 0;
 
-    while (argc < ARGS_MAX && rights_next_word(&line, &argv[argc])) argc++;
+    while (argc < ARGS_MAX && permissions_next_word(&line, &argv[argc])) argc++;
     if (argc > 1) {
         struct glob *glob = glob_compile(argv[argc - 2], INPUT_MAX, false);
 
@@ -43,15 +43,16 @@ static void check_command(const struct user *user, struct slice rules, struct sl
         glob_free(glob);
     }
     const struct command *row = argc > 0 ? command_resolve(argc, argv) : NULL;
-    struct rights *given = as_given(rules);
+    struct permissions *given = as_given(rules);
 
     for (uint8_t db = 0; row != NULL && db < 2; db++) {
-        bool allowed = rights_allow(user->rights, row, argc, argv, db, &refusal);
+        bool allowed = permissions_allow(user->permissions, row, argc, argv, db, &refusal);
 
-        if (!allowed) LOOM_ASSERT(user->limits != NULL && *refusal_text(&refusal, user->rights, true, text) != '\0');
-        if (given != NULL) LOOM_ASSERT(rights_allow(given, row, argc, argv, db, &refusal) == allowed);
+        if (!allowed)
+            LOOM_ASSERT(user->limits != NULL && *refusal_text(&refusal, user->permissions, true, text) != '\0');
+        if (given != NULL) LOOM_ASSERT(permissions_allow(given, row, argc, argv, db, &refusal) == allowed);
     }
-    rights_drop(given);
+    permissions_drop(given);
 }
 
 static void check_again(struct user *user)
@@ -77,14 +78,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     const struct slice all = slice_of(size > 0 ? data : (const uint8_t *)"", size < INPUT_MAX ? size : INPUT_MAX);
     struct slice rest = all, rules = ini_take_line(&rest);
-    struct rights *rights = NULL;
+    struct permissions *rights = NULL;
     struct error error = {0};
     struct user *user = NULL;
     struct users users = {0};
 
     LOOM_ASSERT(server_register_commands(&error) == 0);
-    rights_parse(all, &rights); /* as a damaged log might have them */
-    rights_drop(rights);
+    permissions_parse(all, &rights); /* as a damaged log might have them */
+    permissions_drop(rights);
     users_read(all, &(struct users){0}, &users);
     users_free(&users);
     if (user_declare(&(struct user_rules){.name = {"u", 1}}, rules, &user, &error) != 0) {

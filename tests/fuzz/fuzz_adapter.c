@@ -12,7 +12,7 @@
 #include <string.h>
 
 #include "core/base/mem.h"
-#include "plugins/wal/replica/raft/adapter.h"
+#include "plugins/wal/replica/raft/raft.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -20,12 +20,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 struct run {
     const uint8_t *at, *end;
-    struct raft_adapter *adapter;
-    struct adapter_update update;
+    struct raft *adapter;
+    struct raft_update update;
     struct error error;
     uint64_t now, commit;
     bool installing;
-    struct adapter_entry entries[ENTRIES];
+    struct raft_entry entries[ENTRIES];
     char *payloads[ENTRIES + 1]; /* blocks of exactly their size */
 };
 
@@ -55,7 +55,7 @@ static uint64_t near(struct run *run, uint64_t base)
 /* A configuration; sometimes only almost. */
 static struct slice config_of(struct run *run, size_t slot)
 {
-    struct adapter_config config = {0};
+    struct raft_config config = {0};
     uint8_t shape = byte(run), spoil = byte(run);
     char bytes[1024];
     size_t size;
@@ -63,10 +63,10 @@ static struct slice config_of(struct run *run, size_t slot)
     config.n = 1 + shape % 5;
     for (uint32_t i = 0; i < config.n; i++) {
         config.members[i].id = i + 1;
-        config.members[i].role = shape >> 3 & 1 && i + 1 == config.n ? ADAPTER_STANDBY : ADAPTER_VOTER;
-        snprintf(config.members[i].address, ADAPTER_ADDRESS_BYTES, "node-%u", i + 1);
+        config.members[i].role = shape >> 3 & 1 && i + 1 == config.n ? RAFT_STANDBY : RAFT_VOTER;
+        snprintf(config.members[i].address, RAFT_ADDRESS_BYTES, "node-%u", i + 1);
     }
-    size = adapter_config_encode(&config, bytes, sizeof bytes);
+    size = raft_config_encode(&config, bytes, sizeof bytes);
     if (spoil >= 240) bytes[byte(run) % size] = (char)byte(run);
     if (spoil == 239) size = byte(run) % (size + 1);
     free(run->payloads[slot]);
@@ -75,9 +75,9 @@ static struct slice config_of(struct run *run, size_t slot)
     return slice_of(run->payloads[slot], size);
 }
 
-static void append_of(struct run *run, struct adapter_message *message)
+static void append_of(struct run *run, struct raft_message *message)
 {
-    uint64_t prev = near(run, adapter_last_index(run->adapter)), term;
+    uint64_t prev = near(run, raft_last_index(run->adapter)), term;
     uint32_t n = byte(run) % ENTRIES;
 
     message->append.prev_index = prev;
@@ -90,150 +90,148 @@ static void append_of(struct run *run, struct adapter_message *message)
         uint8_t odd = byte(run);
 
         if (odd >= 200 && odd < 230) term = message->term;
-        run->entries[i] = (struct adapter_entry){prev + 1 + i, term, ADAPTER_COMMAND, {NULL, 0}};
+        run->entries[i] = (struct raft_entry){prev + 1 + i, term, RAFT_COMMAND, {NULL, 0}};
         if (odd % 8 == 1) {
-            run->entries[i].type = ADAPTER_CONFIG;
+            run->entries[i].type = RAFT_CONFIG;
             run->entries[i].payload = config_of(run, i);
         }
-        if (odd % 8 == 2) run->entries[i].type = ADAPTER_BARRIER;
+        if (odd % 8 == 2) run->entries[i].type = RAFT_BARRIER;
         if (odd == 250) run->entries[i].index++;
         if (odd == 251) run->entries[i].term = near(run, term);
-        if (odd == 252) run->entries[i].type = (enum adapter_type)byte(run);
+        if (odd == 252) run->entries[i].type = (enum raft_entry_type)byte(run);
     }
 }
 
 static int receive(struct run *run)
 {
-    struct adapter_message message = {.kind = (enum adapter_kind)(byte(run) % 8), .peer = byte(run) % 6};
+    struct raft_message message = {.kind = (enum raft_message_kind)(byte(run) % 8), .peer = byte(run) % 6};
 
-    message.term = near(run, adapter_term(run->adapter));
+    message.term = near(run, raft_term(run->adapter));
     switch (message.kind) {
-    case ADAPTER_APPEND: append_of(run, &message); break;
-    case ADAPTER_APPEND_RESULT:
-        message.append_result.rejected = byte(run) % 2 ? near(run, adapter_last_index(run->adapter)) : 0;
-        message.append_result.last_index = near(run, adapter_last_index(run->adapter));
+    case RAFT_APPEND: append_of(run, &message); break;
+    case RAFT_APPEND_RESULT:
+        message.append_result.rejected = byte(run) % 2 ? near(run, raft_last_index(run->adapter)) : 0;
+        message.append_result.last_index = near(run, raft_last_index(run->adapter));
         break;
-    case ADAPTER_VOTE:
-        message.vote.last_index = near(run, adapter_last_index(run->adapter));
-        message.vote.last_term = near(run, adapter_term(run->adapter));
+    case RAFT_VOTE:
+        message.vote.last_index = near(run, raft_last_index(run->adapter));
+        message.vote.last_term = near(run, raft_term(run->adapter));
         message.vote.disrupt = byte(run) % 3;
         message.vote.pre_vote = byte(run) % 3;
         break;
-    case ADAPTER_VOTE_RESULT:
+    case RAFT_VOTE_RESULT:
         message.vote_result.granted = byte(run) % 3;
         message.vote_result.pre_vote = byte(run) % 3;
         break;
-    case ADAPTER_INSTALL:
-        message.install.last_index = near(run, adapter_last_index(run->adapter) + 5);
+    case RAFT_INSTALL:
+        message.install.last_index = near(run, raft_last_index(run->adapter) + 5);
         message.install.last_term = near(run, message.term);
         message.install.config_index = byte(run) % 4 ? 1 : near(run, message.install.last_index);
         message.install.config = config_of(run, ENTRIES);
-        return adapter_install(run->adapter, &message, run->now, &run->update, &run->error);
-    case ADAPTER_TIMEOUT_NOW:
-        message.timeout_now.last_index = near(run, adapter_last_index(run->adapter));
-        message.timeout_now.last_term = near(run, adapter_term(run->adapter));
+        return raft_install(run->adapter, &message, run->now, &run->update, &run->error);
+    case RAFT_TIMEOUT_NOW:
+        message.timeout_now.last_index = near(run, raft_last_index(run->adapter));
+        message.timeout_now.last_term = near(run, raft_term(run->adapter));
         break;
     }
-    return adapter_receive(run->adapter, &message, run->now, &run->update, &run->error);
+    return raft_receive(run->adapter, &message, run->now, &run->update, &run->error);
 }
 
 static int snapshot(struct run *run)
 {
-    uint64_t index = near(run, adapter_commit(run->adapter)), term = near(run, adapter_term(run->adapter));
+    uint64_t index = near(run, raft_commit_index(run->adapter)), term = near(run, raft_term(run->adapter));
     struct slice config = {NULL, 0};
-    uint64_t config_index = adapter_config_committed(run->adapter, index, &config);
+    uint64_t config_index = raft_config_committed(run->adapter, index, &config);
     int rc;
 
     if (byte(run) % 8 == 0) config = config_of(run, ENTRIES);
-    rc = adapter_snapshot_taken(run->adapter, index, term, byte(run) % 32, config, config_index, run->now, &run->update,
-                                &run->error);
-    if (rc == 0)
-        must(run->update.discarded || adapter_first_index(run->adapter) <= index + 1, "the log is cut too far");
+    rc = raft_snapshot_taken(run->adapter, index, term, byte(run) % 32, config, config_index, run->now, &run->update,
+                             &run->error);
+    if (rc == 0) must(run->update.discarded || raft_first_index(run->adapter) <= index + 1, "the log is cut too far");
     return rc;
 }
 
 static int change(struct run *run)
 {
-    struct adapter_member member = {.id = byte(run) % 8};
-    enum adapter_change what = (enum adapter_change)(byte(run) % 4);
+    struct raft_member member = {.id = byte(run) % 8};
+    enum raft_change what = (enum raft_change)(byte(run) % 4);
 
     snprintf(member.address, sizeof member.address, "node-%u", byte(run) % 8);
-    return adapter_change(run->adapter, what, &member, run->now, &run->update, &run->error);
+    return raft_change(run->adapter, what, &member, run->now, &run->update, &run->error);
 }
 
 static int call(struct run *run)
 {
-    struct adapter_entry some[4] = {
-        {.type = ADAPTER_COMMAND}, {.type = ADAPTER_BARRIER}, {.type = ADAPTER_COMMAND}, {.type = ADAPTER_COMMAND}};
+    struct raft_entry some[4] = {
+        {.type = RAFT_COMMAND}, {.type = RAFT_BARRIER}, {.type = RAFT_COMMAND}, {.type = RAFT_COMMAND}};
 
     switch (byte(run) % 12) {
-    case 0: run->now += 10u * byte(run); return adapter_tick(run->adapter, run->now, &run->update, &run->error);
-    case 1: run->now -= byte(run); return adapter_tick(run->adapter, run->now, &run->update, &run->error);
-    case 2: return adapter_submit(run->adapter, some, 1 + byte(run) % 4, run->now, &run->update, &run->error);
+    case 0: run->now += 10u * byte(run); return raft_tick(run->adapter, run->now, &run->update, &run->error);
+    case 1: run->now -= byte(run); return raft_tick(run->adapter, run->now, &run->update, &run->error);
+    case 2: return raft_submit(run->adapter, some, 1 + byte(run) % 4, run->now, &run->update, &run->error);
     case 3:
-        return adapter_persisted(run->adapter, near(run, adapter_last_index(run->adapter)), run->now, &run->update,
-                                 &run->error);
+        return raft_persisted(run->adapter, near(run, raft_last_index(run->adapter)), run->now, &run->update,
+                              &run->error);
     case 4: return snapshot(run);
     case 5: return change(run);
-    case 6: return adapter_transfer(run->adapter, byte(run) % 6, run->now, &run->update, &run->error);
+    case 6: return raft_transfer(run->adapter, byte(run) % 6, run->now, &run->update, &run->error);
     case 7:
         if (!run->installing) return LOOM_E_STATE;
         run->installing = false;
-        return adapter_installed(run->adapter, run->now, &run->update, &run->error);
+        return raft_installed(run->adapter, run->now, &run->update, &run->error);
     default: return receive(run);
     }
 }
 
-/* What adapter.h says of every update. */
+/* What raft.h says of every update. */
 static void check(struct run *run, bool was_installing)
 {
-    const struct adapter_update *u = &run->update;
+    const struct raft_update *u = &run->update;
 
     must(u->commit >= run->commit, "the commit index went back");
     must(!was_installing || u->commit == run->commit, "the commit index moved during an installation");
-    must(u->commit == adapter_commit(run->adapter) && u->term == adapter_term(run->adapter),
+    must(u->commit == raft_commit_index(run->adapter) && u->term == raft_term(run->adapter),
          "update and gate disagree");
     for (size_t i = 0; i < u->n_entries; i++) {
         must(u->entries[i].index == u->entries[0].index + i, "a gap");
         must(u->entries[i].index > run->commit, "a committed entry is voided");
     }
-    if (u->n_entries > 0)
-        must(u->entries[u->n_entries - 1].index == adapter_last_index(run->adapter), "entries are lost");
+    if (u->n_entries > 0) must(u->entries[u->n_entries - 1].index == raft_last_index(run->adapter), "entries are lost");
     for (size_t i = 0; i < u->n_messages; i++) {
-        const struct adapter_message *m = &u->messages[i];
+        const struct raft_message *m = &u->messages[i];
 
-        must(m->kind >= ADAPTER_APPEND && m->kind <= ADAPTER_TIMEOUT_NOW && m->term > 0, "a message of no kind");
-        if (m->kind == ADAPTER_APPEND && m->append.n > 0)
-            must(m->append.prev_index + 1 >= adapter_first_index(run->adapter) &&
-                     m->append.prev_index + m->append.n <= adapter_last_index(run->adapter),
+        must(m->kind >= RAFT_APPEND && m->kind <= RAFT_TIMEOUT_NOW && m->term > 0, "a message of no kind");
+        if (m->kind == RAFT_APPEND && m->append.n > 0)
+            must(m->append.prev_index + 1 >= raft_first_index(run->adapter) &&
+                     m->append.prev_index + m->append.n <= raft_last_index(run->adapter),
                  "entries are asked for that are not there");
     }
-    must(!adapter_ready(run->adapter) || adapter_state(run->adapter) == ADAPTER_LEADER, "ready without leading");
+    must(!raft_ready(run->adapter) || raft_state(run->adapter) == RAFT_LEADER, "ready without leading");
     run->commit = u->commit;
     if (u->install) run->installing = true;
 }
 
-static struct raft_adapter *begin(struct run *run, uint8_t how)
+static struct raft *begin(struct run *run, uint8_t how)
 {
-    struct adapter_settings settings = {.self = 1, .address = "node-1", .election_ms = 300, .heartbeat_ms = 100};
+    struct raft_settings settings = {.self = 1, .address = "node-1", .election_ms = 300, .heartbeat_ms = 100};
     uint8_t shapes[8] = {0, 2, 2, 1 + 8, 4, 2, 2, 0}; /* of config_of() */
     struct run source = {.at = &shapes[how & 7], .end = &shapes[how & 7] + 1};
     struct slice config = config_of(&source, 0);
-    struct adapter_entry log[6] = {{1, 1, ADAPTER_CONFIG, config}};
-    struct adapter_boot boot = {.current_term = 3, .n_entries = 1, .entries = log};
-    struct raft_adapter *adapter = NULL;
+    struct raft_entry log[6] = {{1, 1, RAFT_CONFIG, config}};
+    struct raft_boot boot = {.current_term = 3, .n_entries = 1, .entries = log};
+    struct raft *adapter = NULL;
 
-    for (uint64_t i = 1; i < 6; i++) log[i] = (struct adapter_entry){1 + i, 1 + i / 3, ADAPTER_COMMAND, {NULL, 0}};
+    for (uint64_t i = 1; i < 6; i++) log[i] = (struct raft_entry){1 + i, 1 + i / 3, RAFT_COMMAND, {NULL, 0}};
     settings.seed = how >> 3 & 1;
     settings.voters_min = how >> 4 & 1;
     if ((how & 7) == 3) settings.self = 2;
-    if ((how & 7) == 4) boot = (struct adapter_boot){0};
+    if ((how & 7) == 4) boot = (struct raft_boot){0};
     if ((how & 7) == 5) boot.n_entries = 6;
     if ((how & 7) == 6)
-        boot = (struct adapter_boot){
+        boot = (struct raft_boot){
             .current_term = 3, .snapshot_index = 50, .snapshot_term = 2, .config = config, .config_index = 7};
-    if (adapter_open(&settings, &adapter, &run->error) != 0) abort();
-    if (adapter_start(adapter, &boot, run->now, &run->update, &run->error) != 0) abort();
+    if (raft_open(&settings, &adapter, &run->error) != 0) abort();
+    if (raft_start(adapter, &boot, run->now, &run->update, &run->error) != 0) abort();
     run->adapter = adapter;
     run->commit = run->update.commit;
     free(source.payloads[0]);
@@ -253,7 +251,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         if (rc == 0) check(&run, was_installing && run.installing);
         else if (rc == LOOM_E_CORRUPT || rc == LOOM_E_NOMEM) break; /* the group is stopped */
     }
-    adapter_close(run.adapter);
+    raft_close(run.adapter);
     for (size_t i = 0; i <= ENTRIES; i++) free(run.payloads[i]);
     must(mem_used(MEM_OTHER) == 0, "everything is given back");
     return 0;

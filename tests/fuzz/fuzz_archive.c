@@ -36,7 +36,7 @@ static int member(void *arg, const char *name, uint64_t bytes, struct error *err
     struct stream *s = arg;
 
     (void)error;
-    must(archive_name_good(slice_of(name, strlen(name))) && strchr(name, '/') == NULL);
+    must(archive_name_is_valid(slice_of(name, strlen(name))) && strchr(name, '/') == NULL);
     s->member_bytes = bytes;
     s->n_members++;
     return 0;
@@ -73,14 +73,14 @@ static bool seal(const struct stream *s, uint32_t *crc, size_t pos, size_t bytes
 static void make_right(struct stream *s)
 {
     uint32_t crc = 0;
-    size_t pos = ARCHIVE_HEAD_BYTES;
+    size_t pos = ARCHIVE_HEADER_BYTES;
 
     if (!seal(s, &crc, 0, 24, 24)) return;
-    while (s->bytes - pos >= ARCHIVE_MEMBER_HEAD_BYTES) {
-        size_t head = ARCHIVE_MEMBER_HEAD_BYTES + le_get(s->at + pos + 4, 4);
+    while (s->bytes - pos >= ARCHIVE_MEMBER_HEADER_BYTES) {
+        size_t head = ARCHIVE_MEMBER_HEADER_BYTES + le_get(s->at + pos + 4, 4);
         uint64_t left = le_get(s->at + pos + 8, 8);
 
-        if (le_get(s->at + pos, 4) == ARCHIVE_END_MARK) {
+        if (le_get(s->at + pos, 4) == ARCHIVE_TRAILER_MAGIC) {
             seal(s, &crc, pos, 16, pos + 16);
             return;
         }

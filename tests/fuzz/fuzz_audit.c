@@ -32,7 +32,7 @@ static int verify(struct chain_reader *reader, char *at, size_t bytes, size_t cu
 
 static void check_own_chain(const uint8_t *data, size_t size, const char *key)
 {
-    char text[LINES * CHAIN_LINE_BYTES], body[CHAIN_BODY_BYTES], what[2 * AUDIT_WHAT_BYTES] = "";
+    char text[LINES * CHAIN_LINE_BYTES], body[CHAIN_BODY_BYTES], what[2 * AUDIT_MESSAGE_BYTES] = "";
     const struct audit_event event = {AUDIT_LOGIN, AUDIT_DENIED, NULL, slice_of(data, size), what, what, false};
     struct chain_head head = {0};
     struct entry entry;
@@ -57,7 +57,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     LOOM_ASSERT(copy != NULL);
     memcpy(copy, data, size);
     verify(&(struct chain_reader){.key = ""}, copy, size, size);
-    verify(&(struct chain_reader){.key = "key", .is_part = true}, copy, size, size / 2);
+    verify(&(struct chain_reader){.key = "key", .is_partial = true}, copy, size, size / 2);
     free(copy);
     check_own_chain(data, size, data[3] & 1 ? "key" : "");
     return 0;

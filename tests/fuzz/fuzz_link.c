@@ -21,7 +21,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 /* What was heard, as one number a stream: order within each counts, not between them. */
 struct heard {
-    uint32_t streams[LINK_STREAMS_MAX];
+    uint32_t streams[LINK_CHANNELS_MAX];
     uint64_t n, bytes;
 };
 
@@ -97,7 +97,7 @@ static void there_and_back(const uint8_t *data, size_t size)
 
     link_out_open(out);
     for (size_t i = 0; i + 2 < size && put.bytes < (1u << 20); i += 3) {
-        uint16_t stream = (uint16_t)(data[i] % 4 == 3 ? LINK_STREAM_BULK : data[i] % 4);
+        uint16_t stream = (uint16_t)(data[i] % 4 == 3 ? LINK_CHANNEL_BULK : data[i] % 4);
         size_t bytes = data[i + 1] * (data[i] & 64 ? 600u : 16u);
 
         if (data[i] & 128) {

@@ -10,7 +10,7 @@
 #include <string.h>
 
 #include "core/base/crc32c.h"
-#include "plugins/wal/journal/segment.h"
+#include "plugins/wal/files/segment.h"
 #include "tests/kit/disk_sim.h"
 
 #define INPUT_MAX (32u << 10)
@@ -25,14 +25,14 @@ struct sum {
     uint32_t crc;
 };
 
-static int each(void *arg, const struct log_frame *frame, uint64_t position, bool last, struct error *error)
+static int each(void *arg, const struct wal_frame *frame, uint64_t position, bool last, struct error *error)
 {
     struct sum *sum = arg;
 
     (void)last;
     (void)error;
-    LOOM_ASSERT(frame->kind >= LOG_ENTRY && frame->kind <= LOG_COMMIT);
-    LOOM_ASSERT(frame->group < LOG_GROUPS_MAX);
+    LOOM_ASSERT(frame->kind >= WAL_ENTRY && frame->kind <= WAL_COMMIT);
+    LOOM_ASSERT(frame->group < WAL_GROUPS_MAX);
     LOOM_ASSERT(position > sum->position);
     sum->n++;
     sum->position = position;
@@ -93,14 +93,14 @@ static void put_segment(struct disk_sim *sim, uint64_t number, uint64_t first, c
     free(whole);
 }
 
-static int open_once(struct disk_sim *sim, struct log **ret, struct sum *ret_sum)
+static int open_once(struct disk_sim *sim, struct wal **ret, struct sum *ret_sum)
 {
-    struct log_settings settings = {
+    struct wal_settings settings = {
         .disk = disk_sim_disk(sim), .dir = "/wal", .segment_bytes = SEGMENT_BYTES, .fatal = fatal};
-    struct log_recovery recovery = {.each = each, .arg = ret_sum};
-    struct log_report report;
+    struct wal_recovery recovery = {.each = each, .arg = ret_sum};
+    struct wal_report report;
     struct error error = {0};
-    int rc = log_open(&settings, &recovery, ret, &report, &error);
+    int rc = wal_open(&settings, &recovery, ret, &report, &error);
 
     LOOM_ASSERT(rc == 0 || rc == LOOM_E_CORRUPT);
     if (rc != 0) LOOM_ASSERT(strstr(error.text, "/wal/000000000000000") != NULL);
@@ -110,10 +110,10 @@ static int open_once(struct disk_sim *sim, struct log **ret, struct sum *ret_sum
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    struct log_frame frame = {.kind = LOG_ENTRY, .index = 1, .payload = slice_of("more", 4)};
+    struct wal_frame frame = {.kind = WAL_ENTRY, .index = 1, .payload = slice_of("more", 4)};
     struct disk_sim *sim;
     struct sum before = {0}, after = {0};
-    struct log *log;
+    struct wal *log;
     unsigned flags;
     int judged;
 
@@ -123,19 +123,19 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     data++, size--;
     put_segment(sim, 1, 0, data, flags & 4 ? size / 2 : size, flags);
     if (flags & 4) put_segment(sim, 2, size > 0 ? data[0] * 8u : 0, data + size / 2, size - size / 2, flags);
-    judged = log_verify(disk_sim_disk(sim), "/wal", 0, NULL, NULL, NULL, NULL, NULL);
+    judged = wal_verify(disk_sim_disk(sim), "/wal", 0, NULL, NULL, NULL, NULL, NULL);
     int rc = open_once(sim, &log, &before);
     LOOM_ASSERT((rc == 0) == (judged == 0));
     if (rc == 0) {
-        LOOM_ASSERT(log_position(log) == before.position);
-        LOOM_ASSERT(log_append(log, &frame, 1) == before.position + frame_bytes(4));
-        log_close(log);
+        LOOM_ASSERT(wal_position(log) == before.position);
+        LOOM_ASSERT(wal_append(log, &frame, 1) == before.position + frame_bytes(4));
+        wal_close(log);
         LOOM_ASSERT(open_once(sim, &log, &after) == 0);
         each(&before, &frame, before.position + frame_bytes(4), true, NULL);
         LOOM_ASSERT(after.n == before.n && after.crc == before.crc);
         LOOM_ASSERT(after.position == before.position);
-        log_close(log);
-        LOOM_ASSERT(log_verify(disk_sim_disk(sim), "/wal", 0, NULL, NULL, NULL, NULL, NULL) == 0);
+        wal_close(log);
+        LOOM_ASSERT(wal_verify(disk_sim_disk(sim), "/wal", 0, NULL, NULL, NULL, NULL, NULL) == 0);
     }
     disk_sim_free(sim);
     return 0;

@@ -27,8 +27,8 @@
 #include "core/protocol/inline.h"
 #include "plugins/keyspace/keyspace.h"
 #include "plugins/wal/replica/codec/message.h"
+#include "plugins/wal/replica/forwarding/submit_queue.h"
 #include "plugins/wal/replica/state/dedup.h"
-#include "plugins/wal/replica/stream/submit_queue.h"
 #include "tests/kit/commands_kit.h"
 #include "tests/kit/scratch.h"
 #include "tests/sim/sim_private.h"
@@ -39,8 +39,8 @@ int LLVMFuzzerInitialize(int *argc, char ***argv);
 #define SORTS 1024 /* kind of a message, and its first byte where that says what it is */
 #define KEPT 16    /* of each sort, the newest */
 #define KEPT_BYTES 20000
-#define APPENDS (LINK_RAFT << 6 | ADAPTER_APPEND) /* such a sort */
-#define BEAT_BYTES 45u                            /* of a ADAPTER_APPEND without entries */
+#define APPENDS (LINK_RAFT << 6 | RAFT_APPEND) /* such a sort */
+#define BEAT_BYTES 45u                         /* of a RAFT_APPEND without entries */
 #define TURNS_MAX 64
 #define PEERS 4
 
@@ -123,7 +123,7 @@ static void heard(struct sim *sim, uint32_t node, uint32_t from, uint8_t kind, u
 
 static void prepare(void)
 {
-    static const struct command *const tables[] = {command_rows_keys, dedup_rows};
+    static const struct command *const tables[] = {keyspace_key_commands, dedup_command_defs};
     static struct sim_result result;
     struct sim_setup setup = {.seed = 1,
                               .n_nodes = 1 + PEERS,
@@ -165,10 +165,10 @@ static uint8_t byte(struct run *run) { return run->at < run->end ? *run->at++ : 
 static void connect_to(struct run *run, uint32_t i)
 {
     struct error error = {0};
-    enum cluster_meeting met = cluster_meet(run->node->cluster, slice_of(hellos[i].at, hellos[i].bytes), true,
-                                            clock_boot_ms(), &run->peers[i], &error);
+    enum cluster_hello_result met = cluster_accept_hello(run->node->cluster, slice_of(hellos[i].at, hellos[i].bytes),
+                                                         true, clock_boot_ms(), &run->peers[i], &error);
 
-    must(met == CLUSTER_MEET_KEEP, "a member is welcome", error.text);
+    must(met == CLUSTER_HELLO_ACCEPTED, "a member is welcome", error.text);
     cluster_link_up(run->node->cluster, run->peers[i], clock_boot_ms());
 }
 
@@ -219,17 +219,17 @@ static int answer(void *arg, uint8_t kind, uint16_t stream, struct slice payload
 {
     struct listening *l = arg;
     struct message_in in = {0};
-    struct adapter_message reply = {0};
+    struct raft_message reply = {0};
     char at[MESSAGE_HEAD_MAX];
 
     if (!l->run->helpful || kind != LINK_RAFT || l->run->node->broken) return 0;
     must(message_parse(payload, &in, error) == 0, "a node says what a node understands", error->text);
     reply.term = in.message.term;
-    if (in.message.kind == ADAPTER_VOTE) {
-        reply.kind = ADAPTER_VOTE_RESULT;
-        reply.vote_result = (struct adapter_vote_result){1, in.message.vote.pre_vote};
-    } else if (in.message.kind == ADAPTER_APPEND) {
-        reply.kind = ADAPTER_APPEND_RESULT;
+    if (in.message.kind == RAFT_VOTE) {
+        reply.kind = RAFT_VOTE_RESULT;
+        reply.vote_result = (struct raft_vote_result){1, in.message.vote.pre_vote};
+    } else if (in.message.kind == RAFT_APPEND) {
+        reply.kind = RAFT_APPEND_RESULT;
         reply.append_result.last_index = in.message.append.prev_index + in.message.append.n;
     }
     if (reply.kind != 0)
@@ -334,11 +334,11 @@ static bool repeat(struct run *run)
 
 /* ---- clients of its own ------------------------------------------------------------------------ */
 
-static enum execute_way on_propose(void *arg, struct call *call, const struct store_key *key)
+static enum execute_action on_propose(void *arg, struct call *call, const struct store_key *key)
 {
     struct sim_node *node = arg;
     struct request *request;
-    enum execute_way way = submit_queue_propose(node->queue, call, key, &request);
+    enum execute_action way = submit_queue_propose(node->queue, call, key, &request);
 
     if (way == EXECUTE_TAKEN && request != NULL && request->done) client_done(node, request);
     return way;
@@ -388,8 +388,8 @@ static void start(struct run *run)
     sim->result = &run->result;
     sim->setup = (struct sim_setup){.n_nodes = 1 + PEERS, .n_groups = 4, .replicas = 3};
     sim->now_us = began_us + 1000000;
-    clock_pretend(on_clock, sim, SIM_UNIX_MS * 1000);
-    random_pretend(&sim->entropy);
+    clock_simulate(on_clock, sim, SIM_UNIX_MS * 1000);
+    random_simulate(&sim->entropy);
     run->node = &sim->nodes[0];
     run->node->sim = sim;
     run->node->disk = disk_sim_clone(picture);
@@ -406,8 +406,8 @@ static void stop(struct run *run)
     node_forget(run->node);
     for (size_t i = 0; i < 3; i++) session_close(&run->sessions[i]);
     free(run->sim.heap);
-    random_pretend(NULL);
-    clock_pretend(NULL, NULL, 0);
+    random_simulate(NULL);
+    clock_simulate(NULL, NULL, 0);
     must(run->result.wrong[0] == 0 || known_end(run->result.wrong), "nonsense does not end a node", run->result.wrong);
 }
 

@@ -26,8 +26,8 @@ static struct store_policy choice;
 static void prepare(void)
 {
     static const struct command *const tables[] = {
-        command_rows_keys,   command_rows_expire,   command_rows_scan,        command_rows_dump,
-        command_rows_object, command_rows_blocking, command_rows_transaction, command_rows_introspect,
+        keyspace_key_commands,    keyspace_expire_commands, keyspace_scan_commands,   keyspace_dump_commands,
+        keyspace_object_commands, command_defs_blocking,    command_defs_transaction, introspect_commands,
     };
     struct registry *registry;
     struct error error;

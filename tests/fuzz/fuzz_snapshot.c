@@ -8,7 +8,7 @@
 
 #include "core/base/crc32c.h"
 #include "core/base/mem.h"
-#include "plugins/wal/journal/snapshot_private.h"
+#include "plugins/wal/files/snapshot_private.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -24,7 +24,7 @@ static struct {
     size_t bytes;
 } file;
 
-static int do_open(struct disk *disk, const char *path, enum disk_how how)
+static int do_open(struct disk *disk, const char *path, enum disk_open_mode how)
 {
     (void)disk, (void)path;
     return how == DISK_READ ? 0 : -EACCES;
@@ -79,13 +79,13 @@ static void make_right(uint8_t *at, size_t bytes, struct snapshot_file *expected
 {
     uint32_t crc = snapshot_head_encode(expected, at);
     size_t pos = SNAPSHOT_HEAD_BYTES;
-    struct snapshot_foot foot = {.file_bytes = bytes};
+    struct snapshot_footer foot = {.file_bytes = bytes};
 
-    while (bytes - pos > SNAPSHOT_FOOT_BYTES + SNAPSHOT_BLOCK_HEAD_BYTES) {
+    while (bytes - pos > SNAPSHOT_FOOTER_BYTES + SNAPSHOT_BLOCK_HEAD_BYTES) {
         size_t stored = get32(at + pos + 8);
 
         memcpy(at + pos, "LBLK", 4);
-        if (stored > bytes - pos - SNAPSHOT_FOOT_BYTES - SNAPSHOT_BLOCK_HEAD_BYTES) break;
+        if (stored > bytes - pos - SNAPSHOT_FOOTER_BYTES - SNAPSHOT_BLOCK_HEAD_BYTES) break;
         crc = crc32c(crc32c(crc, at + pos, 28), at + pos + 32, stored);
         put32(at + pos + 28, crc);
         foot.n_blocks++;
@@ -93,7 +93,7 @@ static void make_right(uint8_t *at, size_t bytes, struct snapshot_file *expected
         foot.raw_bytes += get32(at + pos + 12);
         pos += SNAPSHOT_BLOCK_HEAD_BYTES + stored;
     }
-    snapshot_foot_encode(&foot, crc, at + bytes - SNAPSHOT_FOOT_BYTES);
+    snapshot_footer_encode(&foot, crc, at + bytes - SNAPSHOT_FOOTER_BYTES);
     expected->n_records = foot.n_records;
     expected->raw_bytes = foot.raw_bytes;
     expected->crc = foot.crc;
@@ -107,7 +107,7 @@ static void try_file(uint8_t *at, size_t bytes, bool right)
     struct error error = {0};
     int rc;
 
-    if (right && bytes >= SNAPSHOT_HEAD_BYTES + SNAPSHOT_FOOT_BYTES) make_right(at, bytes, &expected);
+    if (right && bytes >= SNAPSHOT_HEAD_BYTES + SNAPSHOT_FOOTER_BYTES) make_right(at, bytes, &expected);
     file.at = at;
     file.bytes = bytes;
     rc = snapshot_file_read(&disk, "f.snap", &expected, &visitor, &error);
@@ -131,7 +131,7 @@ static void try_manifest(const uint8_t *data, size_t bytes, bool right)
     rc = snapshot_manifest_decode(slice_of(text, bytes), "m", 7, &found, &error);
     must(rc == 0 || (rc == LOOM_E_CORRUPT && strncmp(error.text, "m: offset ", 10) == 0));
     if (rc == 0) { /* there is one way only to write it */
-        struct snapshot_file files[LOG_GROUPS_MAX];
+        struct snapshot_file files[WAL_GROUPS_MAX];
         struct slice again;
 
         for (uint32_t i = 0; i < found.cut.n_groups; i++)
@@ -139,7 +139,7 @@ static void try_manifest(const uint8_t *data, size_t bytes, bool right)
         must(snapshot_manifest_encode(&found.cut, files, found.taken_ms, &again) == 0);
         must(again.bytes == bytes && memcmp(again.at, text, bytes) == 0);
         mem_free(MEM_OTHER, (void *)again.at);
-        snapshot_forget(&found);
+        snapshot_found_free(&found);
     }
     free(text);
 }

@@ -88,7 +88,7 @@ static void meet_a_stranger(enum tls_role role, struct slice bytes, struct rando
     char name[TLS_NAME_BYTES];
 
     must(tls_handshake(side.session) == TLS_MORE);
-    if (bytes.bytes > 0) tls_is_opening(bytes);
+    if (bytes.bytes > 0) tls_is_client_hello(bytes);
     receive(&side, bytes, random);
     must(side.n_read == 0 && !tls_is_established(side.session) && tls_failure(side.session) != NULL);
     must(!tls_common_name(side.session, name) && !tls_has_name(side.session, "node"));
@@ -114,8 +114,8 @@ static bool tamper(char *at, size_t n, size_t first, const uint8_t *triples, siz
 static void meet_over_a_bad_wire(struct tls_context *context, const uint8_t *triples, size_t size,
                                  struct random *random)
 {
-    struct side sides[] = {{.session = tls_session_open(context, TLS_DIALS, TLS_REQUIRE)},
-                           {.session = tls_session_open(context, TLS_ACCEPTS, TLS_REQUIRE)}};
+    struct side sides[] = {{.session = tls_session_open(context, TLS_ROLE_CLIENT, TLS_REQUIRE)},
+                           {.session = tls_session_open(context, TLS_ROLE_SERVER, TLS_REQUIRE)}};
     static char wire[2 * TEXT_BYTES];
     size_t n_passed = 0;
     bool changed = false;
@@ -149,6 +149,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (size < 2) return 0;
     random_seed(&random, data[1]);
     if (data[0] & 1) meet_over_a_bad_wire(contexts[data[0] >> 1 & 1], data + 2, size - 2, &random);
-    else meet_a_stranger(data[0] & 2 ? TLS_DIALS : TLS_ACCEPTS, slice_of(data + 2, size - 2), &random);
+    else meet_a_stranger(data[0] & 2 ? TLS_ROLE_CLIENT : TLS_ROLE_SERVER, slice_of(data + 2, size - 2), &random);
     return 0;
 }

@@ -8,7 +8,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "core/command/door.h"
+#include "core/command/command_api.h"
 #include "core/command/execute.h"
 #include "core/plugin/registry.h"
 #include "core/store/checkpoint.h"
@@ -47,7 +47,8 @@ static struct store_policy choice;
 /* The plugins lie beside the programs of the tests. */
 static void prepare(void)
 {
-    static const struct command *const tables[] = {command_rows_keys, command_rows_dump, command_rows_object};
+    static const struct command *const tables[] = {keyspace_key_commands, keyspace_dump_commands,
+                                                   keyspace_object_commands};
     struct registry *registry;
     struct error error;
     char path[4096 + 16];

@@ -105,7 +105,7 @@ static void post(struct sim *sim, struct letter *letter)
         return;
     }
     if (below(sim, 100) < 2) delay += below(sim, 400);
-    if (letter->message.kind == ADAPTER_INSTALL) delay += 20 + below(sim, 100);
+    if (letter->message.kind == RAFT_INSTALL) delay += 20 + below(sim, 100);
     engine_sim_later(sim, delay, (struct event){.kind = EV_LETTER, .node = index_of(letter->to), .letter = letter});
     if (below(sim, 100) < 2) { /* and once more, some time */
         struct letter *twin = malloc(sizeof *twin);
@@ -137,7 +137,7 @@ static void flush_held(struct sim *sim, struct node *node)
 /* The entries of an append, from the log in memory. */
 static void fill(struct sim *sim, struct node *node, struct letter *letter)
 {
-    struct adapter_append *append = &letter->message.append;
+    struct raft_append *append = &letter->message.append;
 
     if (append->n == 0) return;
     letter->entries = calloc(append->n, sizeof *letter->entries);
@@ -152,16 +152,16 @@ static void fill(struct sim *sim, struct node *node, struct letter *letter)
             append->n = i;
             return;
         }
-        letter->entries[i] = (struct adapter_entry){index, entry->term, entry->type, entry->payload};
+        letter->entries[i] = (struct raft_entry){index, entry->term, entry->type, entry->payload};
     }
 }
 
-static void send_whole(struct sim *sim, struct node *node, const struct adapter_message *message)
+static void send_whole(struct sim *sim, struct node *node, const struct raft_message *message)
 {
     uint64_t *sent = &node->sent_snapshot[index_of(message->peer)];
     struct letter *letter;
 
-    if (message->kind == ADAPTER_INSTALL) { /* one transfer at a time */
+    if (message->kind == RAFT_INSTALL) { /* one transfer at a time */
         if (*sent != 0 && sim->now < *sent + 300) return;
         *sent = sim->now;
     }
@@ -170,8 +170,8 @@ static void send_whole(struct sim *sim, struct node *node, const struct adapter_
     letter->message.peer = node->id;
     letter->to = message->peer;
     letter->need = node->op_meta;
-    if (message->kind == ADAPTER_APPEND) fill(sim, node, letter);
-    if (message->kind == ADAPTER_INSTALL) {
+    if (message->kind == RAFT_APPEND) fill(sim, node, letter);
+    if (message->kind == RAFT_INSTALL) {
         letter->snapshot = node->disk_snapshot;
         letter->message.install.config =
             engine_sim_keep(sim, message->install.config.at, message->install.config.bytes);
@@ -187,11 +187,11 @@ static void send_whole(struct sim *sim, struct node *node, const struct adapter_
 }
 
 /* An append may go in pieces, of which any may be lost. */
-static void send(struct sim *sim, struct node *node, const struct adapter_message *message)
+static void send(struct sim *sim, struct node *node, const struct raft_message *message)
 {
-    struct adapter_message piece = *message, rest = *message;
+    struct raft_message piece = *message, rest = *message;
 
-    if (message->kind == ADAPTER_APPEND && message->append.n > 1 && below(sim, 4) == 0) {
+    if (message->kind == RAFT_APPEND && message->append.n > 1 && below(sim, 4) == 0) {
         piece.append.n = 1 + (uint32_t)below(sim, message->append.n - 1);
         rest.append.n -= piece.append.n;
         rest.append.prev_index += piece.append.n;
@@ -234,7 +234,7 @@ static void clip(struct node *node, uint64_t from)
     }
 }
 
-static void append(struct sim *sim, struct node *node, const struct adapter_update *update)
+static void append(struct sim *sim, struct node *node, const struct raft_update *update)
 {
     uint64_t first = update->entries[0].index;
     struct op *op;
@@ -242,8 +242,7 @@ static void append(struct sim *sim, struct node *node, const struct adapter_upda
     if (first <= last_of(&node->log)) {
         sim->result->truncated++;
         if (first <= node->commit) engine_sim_wrong(sim, "node %d voids committed entries", (int)node->id);
-        if (adapter_state(node->adapter) == ADAPTER_LEADER)
-            engine_sim_wrong(sim, "leader %d voids entries", (int)node->id);
+        if (raft_state(node->adapter) == RAFT_LEADER) engine_sim_wrong(sim, "leader %d voids entries", (int)node->id);
         cut_tail(&node->log, first);
         clip(node, first);
     }
@@ -251,10 +250,10 @@ static void append(struct sim *sim, struct node *node, const struct adapter_upda
     op = engine_sim_to_disk(sim, node, OP_APPEND);
     op->entries.first = first;
     for (size_t i = 0; i < update->n_entries; i++) {
-        const struct adapter_entry *from = &update->entries[i];
+        const struct raft_entry *from = &update->entries[i];
         struct entry entry = {from->term, from->type, from->payload};
 
-        if (from->type == ADAPTER_CONFIG) entry.payload = engine_sim_keep(sim, from->payload.at, from->payload.bytes);
+        if (from->type == RAFT_CONFIG) entry.payload = engine_sim_keep(sim, from->payload.at, from->payload.bytes);
         rules_appended(sim, node, from);
         if (from->index != first + i) engine_sim_wrong(sim, "node %d numbers entries wrongly", (int)node->id);
         engine_sim_push(&node->log, entry);
@@ -273,18 +272,18 @@ static void write_entries(struct sim *sim, struct node *node, const struct op *o
 
 static void appended(struct sim *sim, struct node *node, struct op *op)
 {
-    struct adapter_update update;
+    struct raft_update update;
     struct error error;
 
     write_entries(sim, node, op);
     if (op->report < op->entries.first || node->installing) return;
-    engine_sim_settle(sim, node, adapter_persisted(node->adapter, op->report, clock_of(sim, node), &update, &error),
+    engine_sim_settle(sim, node, raft_persisted(node->adapter, op->report, clock_of(sim, node), &update, &error),
                       &update, &error);
 }
 
 static void installed(struct sim *sim, struct node *node, struct op *op)
 {
-    struct adapter_update update;
+    struct raft_update update;
     struct error error;
 
     sim->result->installs++;
@@ -296,24 +295,23 @@ static void installed(struct sim *sim, struct node *node, struct op *op)
     if (op->snapshot.index <= sim->n_commits && sim->commits[op->snapshot.index].hash != op->snapshot.hash)
         engine_sim_wrong(sim, "node %d installs a snapshot of something else", (int)node->id);
     node->installing = false;
-    engine_sim_settle(sim, node, adapter_installed(node->adapter, clock_of(sim, node), &update, &error), &update,
-                      &error);
+    engine_sim_settle(sim, node, raft_installed(node->adapter, clock_of(sim, node), &update, &error), &update, &error);
 }
 
 static void taken(struct sim *sim, struct node *node, struct op *op)
 {
-    struct adapter_update update;
+    struct raft_update update;
     struct error error;
     int rc;
 
     node->taking = false;
-    rc = adapter_snapshot_taken(node->adapter, op->snapshot.index, op->snapshot.term, below(sim, 3) ? 20 : 200,
-                                op->snapshot.config, op->snapshot.config_index, clock_of(sim, node), &update, &error);
+    rc = raft_snapshot_taken(node->adapter, op->snapshot.index, op->snapshot.term, below(sim, 3) ? 20 : 200,
+                             op->snapshot.config, op->snapshot.config_index, clock_of(sim, node), &update, &error);
     if (rc == 0 && !update.discarded) {
         sim->result->snapshots++;
         node->disk_snapshot = op->snapshot;
-        cut_head(&node->log, adapter_first_index(node->adapter));
-        cut_head(&node->disk, adapter_first_index(node->adapter));
+        cut_head(&node->log, raft_first_index(node->adapter));
+        cut_head(&node->disk, raft_first_index(node->adapter));
     }
     engine_sim_settle(sim, node, rc, &update, &error);
 }
@@ -347,7 +345,7 @@ static void arm(struct sim *sim, struct node *node, uint64_t at)
 }
 
 /* In the order that the update asks for. */
-void engine_sim_settle(struct sim *sim, struct node *node, int rc, const struct adapter_update *update,
+void engine_sim_settle(struct sim *sim, struct node *node, int rc, const struct raft_update *update,
                        const struct error *error)
 {
     if (rc == LOOM_E_BUSY || rc == LOOM_E_STATE) return;
@@ -362,7 +360,7 @@ void engine_sim_settle(struct sim *sim, struct node *node, int rc, const struct 
         op->vote = update->vote;
         node->op_meta = op->id;
     }
-    if (adapter_state(node->adapter) == ADAPTER_LEADER && node->led_term != update->term) {
+    if (raft_state(node->adapter) == RAFT_LEADER && node->led_term != update->term) {
         node->led_term = update->term;
         memset(node->sent_snapshot, 0, sizeof node->sent_snapshot);
         rules_elected(sim, node);
@@ -386,7 +384,7 @@ void engine_sim_settle(struct sim *sim, struct node *node, int rc, const struct 
 static void on_timer(struct sim *sim, struct node *node)
 {
     uint64_t now_ms = clock_of(sim, node);
-    struct adapter_update update;
+    struct raft_update update;
     struct error error;
     int rc;
 
@@ -395,30 +393,30 @@ static void on_timer(struct sim *sim, struct node *node)
         if (node->timer != UINT64_MAX) arm(sim, node, sim->now < node->timer ? node->timer : node->paused_until);
         return;
     }
-    if (!sim->quiet && below(sim, 50) == 0) adapter_postpone(node->adapter, now_ms);
-    rc = adapter_tick(node->adapter, now_ms, &update, &error);
+    if (!sim->quiet && below(sim, 50) == 0) raft_postpone(node->adapter, now_ms);
+    rc = raft_tick(node->adapter, now_ms, &update, &error);
     if (rc == 0 && update.deadline_ms <= now_ms) engine_sim_wrong(sim, "node %d wants tick after tick", (int)node->id);
     engine_sim_settle(sim, node, rc, &update, &error);
 }
 
 static void receive(struct sim *sim, struct node *node, struct letter *letter)
 {
-    struct adapter_message *message = &letter->message;
-    struct adapter_update update;
+    struct raft_message *message = &letter->message;
+    struct raft_update update;
     struct error error;
     struct op *op;
     int rc;
 
-    if (message->kind == ADAPTER_APPEND) message->append.entries = letter->entries;
-    if (message->kind != ADAPTER_INSTALL) {
+    if (message->kind == RAFT_APPEND) message->append.entries = letter->entries;
+    if (message->kind != RAFT_INSTALL) {
         bool has_leader = rules_has_leader(sim, node);
 
-        rc = adapter_receive(node->adapter, message, clock_of(sim, node), &update, &error);
+        rc = raft_receive(node->adapter, message, clock_of(sim, node), &update, &error);
         if (rc == 0) rules_received(sim, node, message, has_leader, &update);
         engine_sim_settle(sim, node, rc, &update, &error);
         return;
     }
-    rc = adapter_install(node->adapter, message, clock_of(sim, node), &update, &error);
+    rc = raft_install(node->adapter, message, clock_of(sim, node), &update, &error);
     if (rc == 0 && update.install) {
         node->installing = true;
         node->log.n = 0;
@@ -451,20 +449,20 @@ void engine_sim_happen(struct sim *sim, const struct event *event)
 
 void engine_sim_start(struct sim *sim, struct node *node)
 {
-    struct adapter_settings settings = {.self = node->id, .election_ms = ELECTION_MS, .heartbeat_ms = HEARTBEAT};
+    struct raft_settings settings = {.self = node->id, .election_ms = ELECTION_MS, .heartbeat_ms = HEARTBEAT};
     uint64_t snapshot = node->disk_snapshot.index;
-    struct adapter_boot boot = {node->term,
-                                node->vote,
-                                snapshot,
-                                node->disk_snapshot.term,
-                                node->disk_snapshot.config,
-                                node->disk_snapshot.config_index,
-                                0,
-                                NULL,
-                                0};
-    struct adapter_entry *entries = calloc(node->disk.n + 1, sizeof *entries);
-    struct adapter_config config;
-    struct adapter_update update;
+    struct raft_boot boot = {node->term,
+                             node->vote,
+                             snapshot,
+                             node->disk_snapshot.term,
+                             node->disk_snapshot.config,
+                             node->disk_snapshot.config_index,
+                             0,
+                             NULL,
+                             0};
+    struct raft_entry *entries = calloc(node->disk.n + 1, sizeof *entries);
+    struct raft_config config;
+    struct raft_update update;
     struct error error;
 
     snprintf(settings.address, sizeof settings.address, "node-%d", (int)node->id);
@@ -484,19 +482,19 @@ void engine_sim_start(struct sim *sim, struct node *node)
         struct entry *e = &node->disk.at[i];
 
         engine_sim_push(&node->log, *e);
-        entries[i] = (struct adapter_entry){node->disk.first + i, e->term, e->type, e->payload};
+        entries[i] = (struct raft_entry){node->disk.first + i, e->term, e->type, e->payload};
     }
     boot.n_entries = node->disk.n;
     boot.entries = entries;
-    if (adapter_boot_config(&boot, &config, &error) == 0 && adapter_is_sole_voter(&config, node->id)) {
+    if (raft_boot_config(&boot, &config, &error) == 0 && raft_is_sole_voter(&config, node->id)) {
         boot.current_term = ++node->term;
         boot.vote = node->vote = node->id;
     }
-    if (adapter_open(&settings, &node->adapter, &error) != 0) {
+    if (raft_open(&settings, &node->adapter, &error) != 0) {
         fprintf(stderr, "%s\n", error.text);
         exit(2);
     }
-    engine_sim_settle(sim, node, adapter_start(node->adapter, &boot, clock_of(sim, node), &update, &error), &update,
+    engine_sim_settle(sim, node, raft_start(node->adapter, &boot, clock_of(sim, node), &update, &error), &update,
                       &error);
     free(entries);
 }
@@ -524,7 +522,7 @@ void engine_sim_crash(struct sim *sim, struct node *node)
     if (below(sim, 2)) write_some(sim, node);
     /* The only voter leads before its term is durable, unheard. */
     if (node->led_term > node->term && node->led_term < TERMS_MAX) sim->reigns[node->led_term].leader = 0;
-    adapter_close(node->adapter);
+    raft_close(node->adapter);
     while (node->ops_from != node->ops_to) op_free(node->ops[node->ops_from++ % 4096]);
     while (node->n_held > 0) engine_sim_letter_free(node->held[--node->n_held]);
 }

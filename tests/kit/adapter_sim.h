@@ -6,13 +6,13 @@
  * snapshots are taken and installed, members come and go, leadership is handed over.
  *
  * Checked all the time: Raft's five safety properties and the rules they rest on (adapter_sim_rules.c), and what
- * adapter.h promises of an update.  After the faults every member must catch up.  The first thing that is wrong ends
+ * raft.h promises of an update.  After the faults every member must catch up.  The first thing that is wrong ends
  * the run.
  */
 #ifndef TESTS_KIT_ADAPTER_SIM_H
 #define TESTS_KIT_ADAPTER_SIM_H
 
-#include "plugins/wal/replica/raft/adapter.h"
+#include "plugins/wal/replica/raft/raft.h"
 
 struct adapter_sim_result {
     char wrong[300]; /* "": nothing */

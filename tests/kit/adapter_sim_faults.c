@@ -7,16 +7,16 @@ static bool runs(const struct sim *sim, const struct node *node) { return node->
 
 static bool leads(const struct sim *sim, const struct node *node)
 {
-    return runs(sim, node) && adapter_state(node->adapter) == ADAPTER_LEADER;
+    return runs(sim, node) && raft_state(node->adapter) == RAFT_LEADER;
 }
 
 /* ---- who wants what ------------------------------------------------------------------------- */
 
 static void write_commands(struct sim *sim, struct node *node)
 {
-    struct adapter_entry entries[8];
+    struct raft_entry entries[8];
     uint64_t commands[8];
-    struct adapter_update update;
+    struct raft_update update;
     struct error error;
     size_t n = 1 + below(sim, 8);
 
@@ -25,9 +25,9 @@ static void write_commands(struct sim *sim, struct node *node)
     const char *kept = engine_sim_keep(sim, commands, 8 * n).at;
 
     for (size_t i = 0; i < n; i++)
-        entries[i] = (struct adapter_entry){.type = ADAPTER_COMMAND, .payload = slice_of(kept + 8 * i, 8)};
-    engine_sim_settle(sim, node, adapter_submit(node->adapter, entries, n, clock_of(sim, node), &update, &error),
-                      &update, &error);
+        entries[i] = (struct raft_entry){.type = RAFT_COMMAND, .payload = slice_of(kept + 8 * i, 8)};
+    engine_sim_settle(sim, node, raft_submit(node->adapter, entries, n, clock_of(sim, node), &update, &error), &update,
+                      &error);
 }
 
 static void take_snapshot(struct sim *sim, struct node *node)
@@ -37,10 +37,10 @@ static void take_snapshot(struct sim *sim, struct node *node)
     struct snapshot snapshot = {.index = index, .hash = node->hash};
     struct slice config;
 
-    if (node->installing || node->taking || entry == NULL || index > adapter_persisted_index(node->adapter)) return;
+    if (node->installing || node->taking || entry == NULL || index > raft_persisted_index(node->adapter)) return;
     if (index < node->disk_snapshot.index + 15) return;
     snapshot.term = entry->term;
-    snapshot.config_index = adapter_config_committed(node->adapter, index, &config);
+    snapshot.config_index = raft_config_committed(node->adapter, index, &config);
     snapshot.config = engine_sim_keep(sim, config.at, config.bytes);
     node->taking = true;
     engine_sim_to_disk(sim, node, OP_TAKE)->snapshot = snapshot;
@@ -58,20 +58,20 @@ static uint64_t lost_member(const struct sim *sim)
 /* One random step towards another set of members. */
 static void change_members(struct sim *sim, struct node *node)
 {
-    struct adapter_member member = {.id = sim->nodes[below(sim, NODES)].id};
-    enum adapter_change change = (enum adapter_change)below(sim, 4);
-    struct adapter_update update;
+    struct raft_member member = {.id = sim->nodes[below(sim, NODES)].id};
+    enum raft_change change = (enum raft_change)below(sim, 4);
+    struct raft_update update;
     struct error error;
     int rc;
 
-    if (adapter_catch_up(node->adapter, member.id) == ADAPTER_CATCH_FINISHED) change = ADAPTER_PROMOTE;
-    if (lost_member(sim) != 0 && below(sim, 4) == 0) member.id = lost_member(sim), change = ADAPTER_REMOVE;
+    if (raft_catch_up(node->adapter, member.id) == RAFT_CATCH_UP_FINISHED) change = RAFT_PROMOTE;
+    if (lost_member(sim) != 0 && below(sim, 4) == 0) member.id = lost_member(sim), change = RAFT_REMOVE;
     snprintf(member.address, sizeof member.address, "node-%d", (int)member.id);
-    rc = adapter_change(node->adapter, change, &member, clock_of(sim, node), &update, &error);
+    rc = raft_change(node->adapter, change, &member, clock_of(sim, node), &update, &error);
     if (rc == LOOM_E_INVALID) return;
-    if (rc == 0 && change != ADAPTER_CATCH_UP) {
+    if (rc == 0 && change != RAFT_CATCH_UP) {
         sim->result->changes++;
-        sim->result->promotions += change == ADAPTER_PROMOTE;
+        sim->result->promotions += change == RAFT_PROMOTE;
         if (below(sim, 16) == 0)
             engine_sim_later(sim, below(sim, 10), (struct event){.kind = EV_STRIKE, .node = node->index});
     }
@@ -80,7 +80,7 @@ static void change_members(struct sim *sim, struct node *node)
 
 static void control(struct sim *sim, struct node *node)
 {
-    struct adapter_update update;
+    struct raft_update update;
     struct error error;
 
     if (runs(sim, node) && below(sim, 4) == 0) take_snapshot(sim, node);
@@ -88,7 +88,7 @@ static void control(struct sim *sim, struct node *node)
     if (below(sim, 2)) change_members(sim, node);
     if (below(sim, 25) == 0) {
         uint64_t to = below(sim, 2) ? sim->nodes[below(sim, NODES)].id : 0;
-        int rc = adapter_transfer(node->adapter, to, clock_of(sim, node), &update, &error);
+        int rc = raft_transfer(node->adapter, to, clock_of(sim, node), &update, &error);
 
         sim->result->transfers += rc == 0;
         engine_sim_settle(sim, node, rc, &update, &error);
@@ -116,7 +116,7 @@ static void lose_disk(struct sim *sim, struct node *node)
     if (sim->voters_min < 3 || sim->members.n == 0 || lost_member(sim) != 0) return;
     for (int n = 0; n < NODES; n++) /* nor may a change be under way that brings in a lost one */
         for (uint64_t i = sim->n_commits + 1; i <= last_of(&sim->nodes[n].log); i++)
-            if (entry_at(&sim->nodes[n].log, i)->type == ADAPTER_CONFIG) return;
+            if (entry_at(&sim->nodes[n].log, i)->type == RAFT_CONFIG) return;
     if (node->up) engine_sim_crash(sim, node);
     sim->result->lost_disks++;
     node->id += NODES;
@@ -218,14 +218,14 @@ static bool has_recovered(const struct sim *sim)
 
 static void found(struct sim *sim)
 {
-    struct adapter_config config = {.n = 3};
+    struct raft_config config = {.n = 3};
     char bytes[512];
 
     for (uint32_t i = 0; i < 3; i++) {
-        config.members[i] = (struct adapter_member){.id = i + 1, .role = ADAPTER_VOTER};
-        snprintf(config.members[i].address, ADAPTER_ADDRESS_BYTES, "node-%u", i + 1);
+        config.members[i] = (struct raft_member){.id = i + 1, .role = RAFT_VOTER};
+        snprintf(config.members[i].address, RAFT_ADDRESS_BYTES, "node-%u", i + 1);
     }
-    struct slice payload = engine_sim_keep(sim, bytes, adapter_config_encode(&config, bytes, sizeof bytes));
+    struct slice payload = engine_sim_keep(sim, bytes, raft_config_encode(&config, bytes, sizeof bytes));
 
     for (int n = 0; n < NODES; n++) {
         struct node *node = &sim->nodes[n];
@@ -236,7 +236,7 @@ static void found(struct sim *sim)
         node->disk.first = 1;
         if (n < 3) { /* the same on all that begin together */
             node->term = 1;
-            engine_sim_push(&node->disk, (struct entry){1, ADAPTER_CONFIG, payload});
+            engine_sim_push(&node->disk, (struct entry){1, RAFT_CONFIG, payload});
         }
         engine_sim_start(sim, node);
     }

@@ -24,7 +24,7 @@
 /* A payload lives as long as the run: nothing here frees one. */
 struct entry {
     uint64_t term;
-    enum adapter_type type;
+    enum raft_entry_type type;
     struct slice payload;
 };
 struct entries { /* of indexes first to first + n - 1 */
@@ -45,10 +45,10 @@ struct op { /* on its way to the disk; done in order */
     struct snapshot snapshot;
 };
 struct letter {
-    struct adapter_message message; /* peer: the sender */
+    struct raft_message message; /* peer: the sender */
     uint64_t to;
     uint64_t need; /* held until this op is done */
-    struct adapter_entry *entries;
+    struct raft_entry *entries;
     struct snapshot snapshot;
 };
 struct node {
@@ -57,7 +57,7 @@ struct node {
     bool up;
     uint64_t life; /* counts starts */
     double drift;
-    struct raft_adapter *adapter;
+    struct raft *adapter;
     uint64_t granted_term, granted_to; /* the last vote that left it */
     /* on disk */
     uint64_t term, vote;
@@ -99,7 +99,7 @@ struct sim {
     struct {
         uint64_t term, hash, in_term;
     } *commits;
-    struct adapter_config members; /* the newest that is committed */
+    struct raft_config members; /* the newest that is committed */
     uint64_t n_commits, commits_when_quiet;
     struct reign {
         uint64_t leader, first, term_before; /* of its first entry, and of the one before that */
@@ -143,18 +143,18 @@ void engine_sim_later(struct sim *sim, uint64_t delay, struct event event);
 struct event engine_sim_next(struct sim *sim);
 void engine_sim_letter_free(struct letter *letter);
 struct op *engine_sim_to_disk(struct sim *sim, struct node *node, enum op_kind kind);
-void engine_sim_settle(struct sim *sim, struct node *node, int rc, const struct adapter_update *update,
+void engine_sim_settle(struct sim *sim, struct node *node, int rc, const struct raft_update *update,
                        const struct error *error);
 void engine_sim_start(struct sim *sim, struct node *node);
 void engine_sim_crash(struct sim *sim, struct node *node);
 void engine_sim_happen(struct sim *sim, const struct event *event); /* a letter, a disk or a timer */
 
 void rules_elected(struct sim *sim, struct node *node);
-void rules_appended(struct sim *sim, struct node *node, const struct adapter_entry *entry); /* before it is */
-void rules_committed(struct sim *sim, struct node *node);                                   /* and applies it */
+void rules_appended(struct sim *sim, struct node *node, const struct raft_entry *entry); /* before it is */
+void rules_committed(struct sim *sim, struct node *node);                                /* and applies it */
 void rules_sent(struct sim *sim, struct node *node, const struct letter *letter);
 bool rules_has_leader(struct sim *sim, struct node *node);
-void rules_received(struct sim *sim, struct node *node, const struct adapter_message *message, bool had_leader,
-                    const struct adapter_update *update);
+void rules_received(struct sim *sim, struct node *node, const struct raft_message *message, bool had_leader,
+                    const struct raft_update *update);
 
 #endif

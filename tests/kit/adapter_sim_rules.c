@@ -19,7 +19,7 @@ void rules_elected(struct sim *sim, struct node *node)
 }
 
 /* Log Matching, by induction: an entry follows the one that it followed at the leader that made it. */
-void rules_appended(struct sim *sim, struct node *node, const struct adapter_entry *entry)
+void rules_appended(struct sim *sim, struct node *node, const struct raft_entry *entry)
 {
     const struct reign *reign = &sim->reigns[entry->term % TERMS_MAX];
     uint64_t before = entry->index == reign->first ? reign->term_before : entry->term;
@@ -42,17 +42,17 @@ static bool is_on_disk(const struct sim *sim, uint64_t id, uint64_t index, uint6
 static void check_first_commit(struct sim *sim, struct node *node)
 {
     uint64_t term = term_at(node, node->commit);
-    struct adapter_config config;
+    struct raft_config config;
     int margin = 0;
 
-    adapter_config_now(node->adapter, &config);
+    raft_config_latest(node->adapter, &config);
     for (uint32_t i = 0; i < config.n; i++)
-        if (config.members[i].role == ADAPTER_VOTER)
+        if (config.members[i].role == RAFT_VOTER)
             margin += is_on_disk(sim, config.members[i].id, node->commit, term) ? 1 : -1;
-    if (adapter_state(node->adapter) != ADAPTER_LEADER)
+    if (raft_state(node->adapter) != RAFT_LEADER)
         engine_sim_wrong(sim, "node %d commits without leading", (int)node->id);
     if (margin <= 0) engine_sim_wrong(sim, "node %d commits what no majority has on disk", (int)node->id);
-    if (term != adapter_term(node->adapter) && !adapter_is_sole_voter(&config, node->id))
+    if (term != raft_term(node->adapter) && !raft_is_sole_voter(&config, node->id))
         engine_sim_wrong(sim, "node %d commits an entry of an earlier term by counting", (int)node->id);
 }
 
@@ -76,8 +76,8 @@ void rules_committed(struct sim *sim, struct node *node)
             sim->n_commits = index;
             sim->commits[index].term = entry->term;
             sim->commits[index].hash = node->hash;
-            sim->commits[index].in_term = adapter_term(node->adapter);
-            if (entry->type == ADAPTER_CONFIG) adapter_config_decode(entry->payload, &sim->members, NULL);
+            sim->commits[index].in_term = raft_term(node->adapter);
+            if (entry->type == RAFT_CONFIG) raft_config_decode(entry->payload, &sim->members, NULL);
         } else if (sim->commits[index].term != entry->term || sim->commits[index].hash != node->hash)
             engine_sim_wrong(sim, "node %d commits something else at %llu", (int)node->id, (unsigned long long)index);
     }
@@ -86,8 +86,8 @@ void rules_committed(struct sim *sim, struct node *node)
 /* One vote in a term, over restarts too; nothing is said in a term that is not durable. */
 void rules_sent(struct sim *sim, struct node *node, const struct letter *letter)
 {
-    const struct adapter_message *message = &letter->message;
-    bool asks = message->kind == ADAPTER_VOTE, answers = message->kind == ADAPTER_VOTE_RESULT;
+    const struct raft_message *message = &letter->message;
+    bool asks = message->kind == RAFT_VOTE, answers = message->kind == RAFT_VOTE_RESULT;
     uint64_t to = asks ? node->id : letter->to;
 
     if ((asks && message->vote.pre_vote) || (answers && message->vote_result.pre_vote)) return;
@@ -104,21 +104,21 @@ void rules_sent(struct sim *sim, struct node *node, const struct letter *letter)
 
 bool rules_has_leader(struct sim *sim, struct node *node)
 {
-    enum adapter_state state = adapter_state(node->adapter);
+    enum raft_state state = raft_state(node->adapter);
 
-    return state == ADAPTER_LEADER || (state == ADAPTER_FOLLOWER && node->heard_term == adapter_term(node->adapter) &&
-                                       clock_of(sim, node) < node->heard_ms + ELECTION_MS);
+    return state == RAFT_LEADER || (state == RAFT_FOLLOWER && node->heard_term == raft_term(node->adapter) &&
+                                    clock_of(sim, node) < node->heard_ms + ELECTION_MS);
 }
 
 /* What leases rest on: a member that has just heard its leader elects no other, unless that leader asked for it. */
-void rules_received(struct sim *sim, struct node *node, const struct adapter_message *message, bool had_leader,
-                    const struct adapter_update *update)
+void rules_received(struct sim *sim, struct node *node, const struct raft_message *message, bool had_leader,
+                    const struct raft_update *update)
 {
-    if (message->kind == ADAPTER_APPEND && message->term == update->term) {
+    if (message->kind == RAFT_APPEND && message->term == update->term) {
         node->heard_term = message->term;
         node->heard_ms = clock_of(sim, node);
     }
-    if (message->kind == ADAPTER_VOTE && !message->vote.disrupt && had_leader &&
+    if (message->kind == RAFT_VOTE && !message->vote.disrupt && had_leader &&
         (update->meta || update->messages[0].vote_result.granted))
         engine_sim_wrong(sim, "node %d deserts a leader that it has just heard", (int)node->id);
 }

@@ -86,17 +86,17 @@ static uint32_t audit_node(const struct node *node, uint64_t *ret_order, int64_t
         uint32_t offset = 0;
 
         block_open(&b, leaf_head(node));
-        LOOM_ASSERT(b.count > 0 && block_bytes(&b) <= leaf_room(node));
+        LOOM_ASSERT(b.count > 0 && block_bytes(&b) <= leaf_capacity(node));
         for (uint32_t i = 0; i < b.count; offset += block_size(&b, i++)) {
-            if (!(block_lengths(&b, i).name & BLOCK_FAR)) continue;
-            const struct far *far = block_far(&b, offset);
-            *bytes += (int64_t)far_bytes_for((size_t)far->name_bytes + far->value_bytes);
+            if (!(block_lengths(&b, i).name & BLOCK_EXTERNAL)) continue;
+            const struct external_element *far = block_external(&b, offset);
+            *bytes += (int64_t)external_bytes_for((size_t)far->name_bytes + far->value_bytes);
         }
         LOOM_ASSERT(offset == b.body_bytes);
         *ret_order = block_order(&b, 0);
         return b.count;
     }
-    LOOM_ASSERT(node->count > 0 && node->count <= inner_room(inner));
+    LOOM_ASSERT(node->count > 0 && node->count <= inner_capacity(inner));
     int64_t before = *bytes;
 
     for (uint32_t i = 0; i < node->count; i++) {

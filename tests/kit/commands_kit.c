@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "core/command/door.h"
+#include "core/command/command_api.h"
 #include "core/plugin/bundled.h"
 
 static void register_once(const struct bundled_entry *entry)
@@ -18,7 +18,7 @@ static void register_once(const struct bundled_entry *entry)
         fprintf(stderr, "%s\n", error.text);
         abort();
     }
-    LOOM_ASSERT(door_register(bundled_plugin(entry)->ops, EPOCH_OWN_SET) == 0);
+    LOOM_ASSERT(command_api_register(bundled_plugin(entry)->ops, EPOCH_OWN_SET) == 0);
 }
 
 void commands_kit_register_strings(void)

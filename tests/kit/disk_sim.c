@@ -162,7 +162,7 @@ static int fd_new(struct disk_sim *sim, int file)
     return fd + 1000;
 }
 
-static int sim_open(struct disk *disk, const char *path, enum disk_how how)
+static int sim_open(struct disk *disk, const char *path, enum disk_open_mode how)
 {
     struct disk_sim *sim = locked(disk);
     struct name *name = names_find(&sim->now, path);
@@ -170,7 +170,7 @@ static int sim_open(struct disk *disk, const char *path, enum disk_how how)
 
     if (rc != 0) return unlocked(sim, rc);
     if (how == DISK_CREATE && name != NULL) return unlocked(sim, -EEXIST);
-    if (how == DISK_FOLDER) return unlocked(sim, fd_new(sim, FOLDER));
+    if (how == DISK_DIRECTORY) return unlocked(sim, fd_new(sim, FOLDER));
     if (how != DISK_CREATE && (name == NULL || name->file < 0)) return unlocked(sim, -ENOENT);
     if (how == DISK_CREATE) {
         file = file_new(sim);
@@ -407,7 +407,7 @@ static const struct disk_ops ops = {
     .write = sim_write,
     .sync = sim_sync,
     .sync_dir = sim_sync_dir,
-    .sync_names = sim_sync_names,
+    .sync_dir_fd = sim_sync_names,
     .size = sim_size,
     .resize = sim_resize,
     .rename = sim_rename,

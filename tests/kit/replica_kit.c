@@ -22,7 +22,8 @@
 static void register_commands(void)
 {
     static const struct command *const tables[] = {
-        command_rows_keys, command_rows_expire, command_rows_scan, command_rows_dump, command_rows_transaction,
+        keyspace_key_commands,  keyspace_expire_commands, keyspace_scan_commands,
+        keyspace_dump_commands, command_defs_transaction,
     };
 
     if (command_count() != 0) return;
@@ -108,11 +109,11 @@ static struct replica_kit_sent *slot_new(struct replica_kit_queue *queue)
     return &queue->sent[queue->n_sent++];
 }
 
-static enum execute_way on_propose(void *arg, struct call *call, const struct store_key *key)
+static enum execute_action on_propose(void *arg, struct call *call, const struct store_key *key)
 {
     struct replica_kit_queue *queue = arg;
     struct request *request;
-    enum execute_way way = submit_queue_propose(queue->queue, call, key, &request);
+    enum execute_action way = submit_queue_propose(queue->queue, call, key, &request);
 
     if (way != EXECUTE_TAKEN || request == NULL) return way;
     slot_new(queue)->request = request;
@@ -186,7 +187,8 @@ int replica_kit_start(struct replica_kit *kit)
     if (rc == 0) rc = replica_recover(kit->replica, &kit->error);
     if (rc == 0) rc = queues_open(kit);
     if (rc != 0) replica_kit_stop(kit);
-    else if (kit->now_ms < replica_newest_stamp_ms(kit->replica)) kit->now_ms = replica_newest_stamp_ms(kit->replica);
+    else if (kit->now_ms < replica_newest_timestamp_ms(kit->replica))
+        kit->now_ms = replica_newest_timestamp_ms(kit->replica);
     return rc;
 }
 
@@ -308,12 +310,12 @@ static void say(struct replica_kit_queue *queue, const char *text)
 {
     size_t n = strlen(text);
 
-    if (queue->said_bytes + n + 1 > queue->said_room) {
-        queue->said_room = (queue->said_bytes + n + 1) * 2;
+    if (queue->inline_reply_bytes + n + 1 > queue->said_room) {
+        queue->said_room = (queue->inline_reply_bytes + n + 1) * 2;
         queue->said = realloc(queue->said, queue->said_room);
     }
-    memcpy(queue->said + queue->said_bytes, text, n + 1);
-    queue->said_bytes += n;
+    memcpy(queue->said + queue->inline_reply_bytes, text, n + 1);
+    queue->inline_reply_bytes += n;
 }
 
 /* collect - every request is done: their answers in order. */
@@ -360,7 +362,7 @@ static void wait_for_wake(struct replica_kit_queue *queue)
 
 void replica_kit_turn(struct replica_kit *kit, uint32_t queue)
 {
-    submit_queue_turn(kit->queues[queue].queue, kit->now_ms);
+    submit_queue_flush_all(kit->queues[queue].queue, kit->now_ms);
 }
 
 void replica_kit_run(struct replica_kit *kit, uint32_t queue_index)
@@ -384,7 +386,7 @@ const char *replica_kit_wait(struct replica_kit *kit, uint32_t queue_index)
 {
     struct replica_kit_queue *queue = &kit->queues[queue_index];
 
-    queue->said_bytes = 0;
+    queue->inline_reply_bytes = 0;
     say(queue, "");
     for (;;) {
         replica_kit_turn(kit, queue_index);
@@ -497,13 +499,13 @@ uint64_t replica_kit_items(struct replica_kit *kit)
 bool replica_kit_verify(struct replica_kit *kit)
 {
     const struct store *store = kit->store;
-    bool settled = store->flight_bytes.reserved == 0 && store->flight_bytes.claimed == 0 &&
-                   store->flight_items.reserved == 0 && store->flight_items.claimed == 0;
+    bool settled = store->in_flight_bytes.reserved == 0 && store->in_flight_bytes.claimed == 0 &&
+                   store->in_flight_items.reserved == 0 && store->in_flight_items.claimed == 0;
 
     if (!settled)
         fprintf(stderr, "replica_kit: %ld bytes of %ld items are reserved, %ld of %ld claimed\n",
-                (long)store->flight_bytes.reserved, (long)store->flight_items.reserved,
-                (long)store->flight_bytes.claimed, (long)store->flight_items.claimed);
+                (long)store->in_flight_bytes.reserved, (long)store->in_flight_items.reserved,
+                (long)store->in_flight_bytes.claimed, (long)store->in_flight_items.claimed);
     for (uint32_t i = 0; i < store->n_partitions; i++)
         if (store->partitions[i].claimed_items != 0) {
             fprintf(stderr, "replica_kit: partition %u has claims of nobody\n", i);

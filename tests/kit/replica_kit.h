@@ -1,7 +1,7 @@
 /* replica_kit.h - a node without sockets whose changes go through a log on a disk in memory.
  *
  *     struct replica_kit kit;
- *     replica_kit_init(&kit, &(struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS});
+ *     replica_kit_init(&kit, &(struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS});
  *     replica_kit_start(&kit);                       start, stop, start again: the disk stays
  *     cr_assert_str_eq(replica_kit_say(&kit, 0, "SET k v"), "+OK\r\n");
  *     replica_kit_stop(&kit);
@@ -18,8 +18,8 @@
 
 #include <pthread.h>
 
+#include "plugins/wal/replica/forwarding/submit_queue.h"
 #include "plugins/wal/replica/replica.h"
-#include "plugins/wal/replica/stream/submit_queue.h"
 #include "tests/kit/disk_sim.h"
 
 #define REPLICA_KIT_NOW_MS UINT64_C(1700000000000)
@@ -30,7 +30,7 @@
 struct replica_kit;
 struct replica_kit_setup {
     uint32_t n_groups, n_partitions, n_queues; /* 0: 16, 16, 1 */
-    enum log_sync sync;
+    enum wal_sync sync;
     const char *policy; /* NULL: fifo */
     uint64_t max_memory, segment_bytes, reserve_bytes, snapshot_entries, snapshot_memory_bytes;
     uint64_t retain_ms;
@@ -62,7 +62,7 @@ struct replica_kit_queue {
     const char *line; /* being executed */
     bool taken, went_on_hold;
     char *said; /* of the last wait */
-    size_t said_bytes, said_room;
+    size_t inline_reply_bytes, said_room;
     pthread_mutex_t lock;
     pthread_cond_t changed;
     bool woken;

@@ -107,7 +107,7 @@ static inline void said_stream(struct said *said, const struct resp_limits *limi
     while (open && stream.bytes > 0) {
         size_t n = cut.next(cut.arg), room;
         char *at, *buffer = NULL;
-        if (resp_room(pending, &at, &room)) {
+        if (resp_read_buffer(pending, &at, &room)) {
             n = n < room ? n : room;
             said->n_direct++;
         } else {

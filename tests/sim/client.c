@@ -12,7 +12,7 @@
 #include <string.h>
 
 #include "core/protocol/inline.h"
-#include "plugins/wal/replica/stream/submit_queue.h"
+#include "plugins/wal/replica/forwarding/submit_queue.h"
 #include "tests/sim/sim_private.h"
 
 #define THINK_US 20000
@@ -309,12 +309,12 @@ static struct asked *think_of(struct sim_client *client)
 /* ---- asking
  * -------------------------------------------------------------------------------------- */
 
-static enum execute_way on_propose(void *arg, struct call *call, const struct store_key *key)
+static enum execute_action on_propose(void *arg, struct call *call, const struct store_key *key)
 {
     struct asked *a = arg;
     struct sim_client *client = a->client;
     struct request *request;
-    enum execute_way way = submit_queue_propose(client->sim->nodes[client->node].queue, call, key, &request);
+    enum execute_action way = submit_queue_propose(client->sim->nodes[client->node].queue, call, key, &request);
 
     if (way != EXECUTE_TAKEN || request == NULL) return way;
     a->request = request;

@@ -8,7 +8,7 @@
 #include <time.h>
 
 #include "core/command/command.h"
-#include "core/command/door.h"
+#include "core/command/command_api.h"
 #include "plugins/acl/acl.h"
 #include "plugins/keyspace/keyspace.h"
 #include "plugins/scripting/script.h"
@@ -33,18 +33,18 @@ static const struct command memory[] = {
 static void register_commands(void)
 {
     static const struct command *const tables[] = {
-        command_rows_keys,        command_rows_expire, command_rows_scan,     command_rows_dump,
-        command_rows_transaction, command_rows_object, command_rows_blocking, dedup_rows,
+        keyspace_key_commands,    keyspace_expire_commands, keyspace_scan_commands, keyspace_dump_commands,
+        command_defs_transaction, keyspace_object_commands, command_defs_blocking,  dedup_command_defs,
     };
 
     script_host_install();
     for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) command_register(tables[i]);
     command_register(memory);
-    command_register(command_rows_eval);
-    command_register(command_rows_script);
-    command_register(command_rows_function);
-    command_register(command_rows_sort);
-    command_register(command_rows_ledger);
+    command_register(command_defs_eval);
+    command_register(command_defs_script);
+    command_register(command_defs_function);
+    command_register(sort_commands);
+    command_register(command_defs_loom_users);
     commands_kit_register_all();
 }
 

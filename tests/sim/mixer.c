@@ -9,7 +9,7 @@
 
 #include "core/protocol/inline.h"
 #include "plugins/acl/acl.h"
-#include "plugins/wal/replica/stream/submit_queue.h"
+#include "plugins/wal/replica/forwarding/submit_queue.h"
 #include "tests/sim/sim_private.h"
 
 #define THINK_US 60000
@@ -241,10 +241,10 @@ void mixer_done(struct sim_node *node)
     mixer_hears(node);
 }
 
-static enum execute_way mixer_propose(void *arg, struct call *call, const struct store_key *key)
+static enum execute_action mixer_propose(void *arg, struct call *call, const struct store_key *key)
 {
     struct sim_node *node = arg;
-    enum execute_way way = submit_queue_propose(node->queue, call, key, &node->mixer.request);
+    enum execute_action way = submit_queue_propose(node->queue, call, key, &node->mixer.request);
 
     if (node->mixer.request != NULL) node->mixer.request->owner = &node->mixer;
     return way;
@@ -259,18 +259,18 @@ static bool mixer_block(void *arg, struct call *call, size_t offset)
 
 static uint64_t users_print(const struct sim_node *node)
 {
-    const struct catalog_item *users = node->replica->groups[0].catalog.users;
+    const struct metadata_item *users = node->replica->groups[0].metadata.users;
     uint64_t version = 0;
 
-    return users != NULL && bytes_to_u64(users->name, &version) ? ledger_print(version, users->body) : 0;
+    return users != NULL && bytes_to_u64(users->name, &version) ? acl_state_fingerprint(version, users->body) : 0;
 }
 
-static struct rights *few_rights(void)
+static struct permissions *few_rights(void)
 {
     static const char text[] = "few ~*[01]* %R~* +@all -append";
-    static struct rights *rights;
+    static struct permissions *rights;
 
-    if (rights == NULL) LOOM_ASSERT(rights_parse(slice_of(text, sizeof text - 1), &rights) == 0);
+    if (rights == NULL) LOOM_ASSERT(permissions_parse(slice_of(text, sizeof text - 1), &rights) == 0);
     return rights;
 }
 
@@ -296,7 +296,7 @@ void mixer_event(struct sim_node *node)
         if (slice_is(argv[i], "&")) argv[i] = slice_of(m->dump, m->dump_bytes);
         else if (slice_is(argv[i], "=")) argv[i] = slice_of(print, bytes_from_u64(print, users_print(node)));
     /* Every other node's scripts are refused some keys and commands: its replicas must refuse the same. */
-    m->session.rights = node->index % 2 == 1 ? few_rights() : NULL;
+    m->session.permissions = node->index % 2 == 1 ? few_rights() : NULL;
     reply_begin(&node->reply, 2, 0);
     node->executor.hooks = (struct execute_hooks){.propose = mixer_propose, .block = mixer_block, .arg = node};
     execute_batch(&node->executor, &m->session, &node->reply, &item, 1, SIM_UNIX_MS + node->sim->now_us / 1000);

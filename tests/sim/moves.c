@@ -25,13 +25,13 @@ static bool is_current(const struct sim *sim, uint64_t id)
     return false;
 }
 
-static bool is_whole(const struct sim *sim, const struct adapter_config *config)
+static bool is_whole(const struct sim *sim, const struct raft_config *config)
 {
     uint32_t n_voters = 0;
 
     for (uint32_t i = 0; i < config->n; i++) {
         if (!is_current(sim, config->members[i].id)) return false;
-        n_voters += config->members[i].role == ADAPTER_VOTER;
+        n_voters += config->members[i].role == RAFT_VOTER;
     }
     return n_voters >= 3;
 }
@@ -46,7 +46,7 @@ static struct group *leader_of_group(struct sim *sim, uint32_t index)
         struct group *group = node->up && !node->broken ? &node->replica->groups[index] : NULL;
 
         if (group == NULL || group->member == NULL || !member_leads(group)) continue;
-        if (found == NULL || adapter_term(group->adapter) > adapter_term(found->adapter)) found = group;
+        if (found == NULL || raft_term(group->raft) > raft_term(found->raft)) found = group;
     }
     return found;
 }
@@ -55,13 +55,13 @@ static bool may_lose_one(struct sim *sim)
 {
     for (uint32_t i = 0; i <= sim->setup.n_groups; i++) {
         struct group *leader = leader_of_group(sim, i);
-        struct adapter_config now, committed;
+        struct raft_config now, committed;
         struct slice payload;
 
         if (leader == NULL) return false;
-        adapter_config_now(leader->adapter, &now);
-        if (adapter_config_committed(leader->adapter, leader->commit, &payload) == 0 ||
-            adapter_config_decode(payload, &committed, NULL) != 0 || !is_whole(sim, &now) || !is_whole(sim, &committed))
+        raft_config_latest(leader->raft, &now);
+        if (raft_config_committed(leader->raft, leader->commit, &payload) == 0 ||
+            raft_config_decode(payload, &committed, NULL) != 0 || !is_whole(sim, &now) || !is_whole(sim, &committed))
             return false;
     }
     return true;

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "core/base/clock.h"
-#include "plugins/wal/replica/stream/submit_queue.h"
+#include "plugins/wal/replica/forwarding/submit_queue.h"
 #include "tests/sim/sim_private.h"
 
 #define TAKE_BYTES (1u << 20)
@@ -53,11 +53,12 @@ static bool meet(struct sim *sim, struct sim_node *me, struct sim_node *other, b
                  uint32_t *ret_peer)
 {
     struct error error = {0};
-    enum cluster_meeting met = cluster_meet(me->cluster, hello, dialled, clock_boot_ms(), ret_peer, &error);
+    enum cluster_hello_result met =
+        cluster_accept_hello(me->cluster, hello, dialled, clock_boot_ms(), ret_peer, &error);
 
-    if (met == CLUSTER_MEET_REFUSED && sim->setup.verbose)
+    if (met == CLUSTER_HELLO_REFUSED && sim->setup.verbose)
         fprintf(stderr, "%s refuses %s: %s\n", me->name, other->name, error.text);
-    return met == CLUSTER_MEET_KEEP;
+    return met == CLUSTER_HELLO_ACCEPTED;
 }
 
 static void dial(struct sim *sim, uint32_t a, uint32_t b)
@@ -138,14 +139,14 @@ void net_send(struct sim_node *node)
         if (i != node->index) send_to(node, i);
 }
 
-struct in_flight {
+struct incoming_message {
     struct sim *sim;
     struct sim_node *node;
     uint32_t from, peer;
 };
 
 /* strange - a message that comes late as well as, or instead of, now. */
-static bool strange(struct in_flight *a, uint8_t kind, uint16_t stream, struct slice payload)
+static bool strange(struct incoming_message *a, uint8_t kind, uint16_t stream, struct slice payload)
 {
     struct sim *sim = a->sim;
     uint64_t dice;
@@ -169,7 +170,7 @@ static bool strange(struct in_flight *a, uint8_t kind, uint16_t stream, struct s
     return dice < 2 * sim->setup.faults.repeat; /* late; else twice */
 }
 
-static int deliver(struct in_flight *a, uint8_t kind, uint16_t stream, struct slice payload, struct error *error)
+static int deliver(struct incoming_message *a, uint8_t kind, uint16_t stream, struct slice payload, struct error *error)
 {
     const struct sim_setup *setup = &a->sim->setup;
 
@@ -180,7 +181,7 @@ static int deliver(struct in_flight *a, uint8_t kind, uint16_t stream, struct sl
 
 static int on_message(void *arg, uint8_t kind, uint16_t stream, struct slice payload, struct error *error)
 {
-    struct in_flight *a = arg;
+    struct incoming_message *a = arg;
 
     if (a->node->broken) return 0;
     return strange(a, kind, stream, payload) ? 0 : deliver(a, kind, stream, payload, error);
@@ -211,7 +212,7 @@ void net_arrive(struct sim *sim, const struct sim_event *event)
     struct sim_conn *conn = conn_of(sim, event->node, event->other);
     struct sim_node *node = &sim->nodes[event->node];
     int side = side_of(event->node, event->other), rc;
-    struct in_flight a = {sim, node, event->other, conn->peer[side]};
+    struct incoming_message a = {sim, node, event->other, conn->peer[side]};
     struct error error = {0};
 
     if (!conn->open || conn->life != event->life || node->broken) {
@@ -219,7 +220,7 @@ void net_arrive(struct sim *sim, const struct sim_event *event)
         return;
     }
     if (postponed(sim, event)) return;
-    submit_queue_time(node->mesh_queue, SIM_UNIX_MS + sim->now_us / 1000);
+    submit_queue_set_time(node->mesh_queue, SIM_UNIX_MS + sim->now_us / 1000);
     rc = link_feed(conn->in[side], slice_of(event->data, event->bytes), MESSAGE_LIMIT, on_message, &a, &error);
     free(event->data);
     ((struct sim_event *)(uintptr_t)event)->data = NULL;
@@ -236,7 +237,7 @@ void net_frame(struct sim *sim, const struct sim_event *event)
 {
     struct sim_conn *conn = conn_of(sim, event->node, event->other);
     struct sim_node *node = &sim->nodes[event->node];
-    struct in_flight a = {sim, node, event->other, conn->peer[side_of(event->node, event->other)]};
+    struct incoming_message a = {sim, node, event->other, conn->peer[side_of(event->node, event->other)]};
     struct error error = {0};
 
     if (!conn->open || conn->life != event->life || node->broken || node->paused) return;

@@ -5,8 +5,8 @@
 
 #include "core/base/clock.h"
 #include "plugins/wal/replica/check/check.h"
+#include "plugins/wal/replica/forwarding/submit_queue.h"
 #include "plugins/wal/replica/state/delivery.h"
-#include "plugins/wal/replica/stream/submit_queue.h"
 #include "tests/kit/scratch.h"
 #include "tests/kit/store_kit.h"
 #include "tests/sim/sim_private.h"
@@ -75,14 +75,14 @@ static int open_replica(struct sim_node *node, struct error *error)
                                               .disk = disk_sim_disk(node->disk),
                                               .node_id = node->name,
                                               .n_groups = setup->n_groups,
-                                              .sync = LOG_SYNC_ALWAYS,
+                                              .sync = WAL_SYNC_ALWAYS,
                                               .interval_ms = 100,
                                               .segment_bytes = 256u << 10,
                                               .snapshot_entries = 200,
                                               .trailing_entries = 30,
                                               .trailing_bytes = 64u << 10,
                                               .snapshot_memory_bytes = 16u << 20,
-                                              .inline_log = true,
+                                              .inline_wal = true,
                                               .inline_snapshots = true,
                                               .fatal = on_fatal,
                                               .arg = node};
@@ -182,7 +182,7 @@ void node_start(struct sim_node *node)
     sim->result->starts++;
     know_everybody(node);
     mixer_start(node);
-    submit_queue_time(node->mesh_queue, SIM_UNIX_MS + sim->now_us / 1000);
+    submit_queue_set_time(node->mesh_queue, SIM_UNIX_MS + sim->now_us / 1000);
     cluster_start(node->cluster, node->mesh_queue, clock_boot_ms());
     node_turn_soon(node, 1);
 }
@@ -204,7 +204,7 @@ static void sync_soon(struct sim_node *node)
     struct sim *sim = node->sim;
     uint64_t delay_us = 100 + sim_below(sim, 2000);
 
-    if (node->sync_due || log_position(node->replica->log) == log_durable_position(node->replica->log)) return;
+    if (node->sync_due || wal_position(node->replica->log) == wal_durable_position(node->replica->log)) return;
     if (node->stalled_until_us > sim->now_us) delay_us += node->stalled_until_us - sim->now_us;
     node->sync_due = true;
     sim_at(sim, delay_us, (struct sim_event){.kind = EVENT_SYNC, .node = node->index, .life = node->life});
@@ -214,7 +214,7 @@ void node_sync(struct sim_node *node)
 {
     node->sync_due = false;
     if (node->broken) return;
-    log_sync_here(node->replica->log);
+    wal_sync_here(node->replica->log);
     if (!node->broken) sync_soon(node);
     node_turn_soon(node, 1);
 }
@@ -228,13 +228,13 @@ void node_turn(struct sim_node *node)
     if (node->broken || node->paused) return;
     /* A scrub's barrier is an entry, and at the end all members are to stand at the same one. */
     if (sim->calm && sim->now_us + 2000000 > sim->end_us) node->cluster->settings.scrub_interval_ms = 600000;
-    submit_queue_time(node->queue, unix_ms);
-    submit_queue_time(node->mesh_queue, unix_ms);
+    submit_queue_set_time(node->queue, unix_ms);
+    submit_queue_set_time(node->mesh_queue, unix_ms);
     if (node->queue_woken) {
         node->queue_woken = false;
         submit_queue_run(node->queue);
     }
-    submit_queue_turn(node->queue, unix_ms);
+    submit_queue_flush_all(node->queue, unix_ms);
     if (node->mesh_woken) {
         node->mesh_woken = false;
         submit_queue_run(node->mesh_queue);
@@ -245,10 +245,10 @@ void node_turn(struct sim_node *node)
         submit_queue_tick(node->mesh_queue, unix_ms, 1000);
     }
     if (node->broken) return;
-    next_ms = cluster_turn(node->cluster, clock_boot_ms());
+    next_ms = cluster_run_once(node->cluster, clock_boot_ms());
     if (!node->broken && replica_snapshot_step(node->replica)) sim->result->snapshots++;
     if (node->broken) return;
-    submit_queue_turn(node->queue, unix_ms);
+    submit_queue_flush_all(node->queue, unix_ms);
     net_send(node);
     sync_soon(node);
     uint64_t next_us = next_ms * 1000, wait_us = next_us > sim->now_us ? next_us - sim->now_us : 1000;

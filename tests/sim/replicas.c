@@ -48,8 +48,8 @@ static uint64_t digest_of_state(const struct group *g)
 {
     struct summing s = {.sum = versions_digest(&g->versions) + (g->dedup.n << 32) + g->dedup.bytes};
 
-    s.sum += catalog_digest(&g->catalog);
-    for (const struct catalog_item *at = g->catalog.queues[CATALOG_EVAL].oldest; at != NULL; at = at->newer)
+    s.sum += metadata_digest(&g->metadata);
+    for (const struct metadata_item *at = g->metadata.queues[METADATA_EVAL].oldest; at != NULL; at = at->newer)
         s.sum = s.sum * 31 + at->hash;
     for (uint32_t i = 0; i < g->n_partitions; i++) {
         uint64_t cursor = 0;

@@ -391,8 +391,8 @@ void sim_run(const struct sim_setup *setup, struct sim_result *ret)
     sim->calm_us = sim->now_us + setup->run_ms * 1000;
     sim->end_us = sim->calm_us + setup->calm_ms * 1000;
     log_level_set(setup->verbose ? LOOM_LOG_DEBUG : (enum loom_log_level)(LOOM_LOG_ERROR + 1));
-    clock_pretend(on_clock, sim, SIM_UNIX_MS * 1000);
-    random_pretend(&sim->entropy);
+    clock_simulate(on_clock, sim, SIM_UNIX_MS * 1000);
+    random_simulate(&sim->entropy);
     scratch_open();
     for (uint32_t i = 0; i < setup->n_nodes; i++) node_init(sim, i);
     for (uint32_t i = 0; i < setup->n_nodes; i++) node_start(&sim->nodes[i]);
@@ -413,8 +413,8 @@ void sim_run(const struct sim_setup *setup, struct sim_result *ret)
     free(sim->states);
     free(sim->heap);
     scratch_close();
-    random_pretend(NULL);
-    clock_pretend(NULL, NULL, 0);
+    random_simulate(NULL);
+    clock_simulate(NULL, NULL, 0);
 }
 
 struct sim_setup sim_setup_of(uint64_t seed)

@@ -17,16 +17,16 @@
 
 static bool is_ok(const struct backend *b)
 {
-    return __atomic_load_n(&b->said->code, __ATOMIC_RELAXED) == 0;
+    return __atomic_load_n(&b->error->code, __ATOMIC_RELAXED) == 0;
 }
 
-bool backend_wrong(struct backend *b, const char *format, ...)
+bool backend_fail(struct backend *b, const char *format, ...)
 {
     va_list args;
 
-    if (__atomic_exchange_n(&b->said->code, LOOM_E_STATE, __ATOMIC_RELAXED) != 0) return false;
+    if (__atomic_exchange_n(&b->error->code, LOOM_E_STATE, __ATOMIC_RELAXED) != 0) return false;
     va_start(args, format);
-    vsnprintf(b->said->text, sizeof b->said->text, format, args);
+    vsnprintf(b->error->text, sizeof b->error->text, format, args);
     va_end(args);
     return false;
 }
@@ -66,7 +66,7 @@ static bool matches_generated_text(uint64_t seed, const char *text, size_t bytes
 
 static int compare_locations(const void *a, const void *b)
 {
-    uint64_t x = ((const struct stored *)a)->place, y = ((const struct stored *)b)->place;
+    uint64_t x = ((const struct stored *)a)->location, y = ((const struct stored *)b)->location;
 
     return (x > y) - (x < y);
 }
@@ -74,7 +74,7 @@ static int compare_locations(const void *a, const void *b)
 static struct stored *stored_at(const struct backend *b, uint64_t location)
 {
     struct stored **node =
-        tfind(&(struct stored){.place = location}, &b->by_place, compare_locations);
+        tfind(&(struct stored){.location = location}, &b->by_location, compare_locations);
 
     return node != NULL ? *node : NULL;
 }
@@ -87,10 +87,10 @@ static uint64_t charge_of(const struct backend *b, uint32_t label_bytes, uint32_
 
 static bool is_new_location(struct backend *b, const char *function, uint64_t location)
 {
-    if (location == 0) return backend_wrong(b, "%s returned the invalid location 0", function);
+    if (location == 0) return backend_fail(b, "%s returned the invalid location 0", function);
     if (stored_at(b, location) == NULL) return true;
-    return backend_wrong(b, "%s returned the location %#" PRIx64 ", which is already in use",
-                         function, location);
+    return backend_fail(b, "%s returned the location %#" PRIx64 ", which is already in use",
+                        function, location);
 }
 
 static void add_live(struct backend *b, const struct loom_io *io, uint64_t location,
@@ -98,11 +98,10 @@ static void add_live(struct backend *b, const struct loom_io *io, uint64_t locat
 {
     struct stored *stored = model_alloc(sizeof *stored);
 
-    *stored =
-        (struct stored){location, serial, io->label_bytes, io->value_bytes, .is_wanted = true};
+    *stored = (struct stored){location, serial, io->label_bytes, io->value_bytes, .is_live = true};
     pthread_mutex_lock(&b->lock);
-    LOOM_ASSERT(tsearch(stored, &b->by_place, compare_locations) != NULL);
-    b->wanted[serial % BACKEND_VALUES_MAX] = stored;
+    LOOM_ASSERT(tsearch(stored, &b->by_location, compare_locations) != NULL);
+    b->live[serial % BACKEND_VALUES_MAX] = stored;
     if (serial < b->oldest) b->oldest = serial;
     if (serial >= b->next_serial) b->next_serial = serial + 1;
     b->n_in_use++;
@@ -113,12 +112,12 @@ static void add_live(struct backend *b, const struct loom_io *io, uint64_t locat
 static void mark_obsolete(struct backend *b, struct stored *stored)
 {
     pthread_mutex_lock(&b->lock);
-    b->wanted[stored->serial % BACKEND_VALUES_MAX] = NULL;
-    while (b->oldest < b->next_serial && b->wanted[b->oldest % BACKEND_VALUES_MAX] == NULL)
+    b->live[stored->serial % BACKEND_VALUES_MAX] = NULL;
+    while (b->oldest < b->next_serial && b->live[b->oldest % BACKEND_VALUES_MAX] == NULL)
         b->oldest++;
-    stored->is_wanted = false;
-    stored->next_unwanted = b->unwanted;
-    b->unwanted = stored;
+    stored->is_live = false;
+    stored->next_obsolete = b->obsolete;
+    b->obsolete = stored;
     b->charged_bytes -= charge_of(b, stored->label_bytes, stored->value_bytes);
     pthread_mutex_unlock(&b->lock);
 }
@@ -130,17 +129,17 @@ static struct stored *pick(const struct backend *b, struct random *random)
     uint64_t n = b->next_serial - b->oldest;
 
     for (int i = 0; random != NULL && n > 0 && i < 64; i++) {
-        struct stored *any = b->wanted[(b->oldest + random_below(random, n)) % BACKEND_VALUES_MAX];
+        struct stored *any = b->live[(b->oldest + random_below(random, n)) % BACKEND_VALUES_MAX];
 
         if (any != NULL) return any;
     }
     for (uint64_t serial = b->oldest; serial < b->next_serial; serial++)
-        if (b->wanted[serial % BACKEND_VALUES_MAX] != NULL)
-            return b->wanted[serial % BACKEND_VALUES_MAX];
+        if (b->live[serial % BACKEND_VALUES_MAX] != NULL)
+            return b->live[serial % BACKEND_VALUES_MAX];
     return NULL;
 }
 
-void backend_give_up(struct backend *b, bool is_oldest)
+void backend_discard(struct backend *b, bool is_oldest)
 {
     struct stored *stored = pick(b, is_oldest ? NULL : &b->random);
 
@@ -149,9 +148,9 @@ void backend_give_up(struct backend *b, bool is_oldest)
 
 void backend_forget(struct backend *b)
 {
-    tdestroy(b->by_place, free);
-    memset(b->wanted, 0, sizeof b->wanted);
-    b->by_place = b->unwanted = NULL;
+    tdestroy(b->by_location, free);
+    memset(b->live, 0, sizeof b->live);
+    b->by_location = b->obsolete = NULL;
     b->oldest = b->next_serial;
     b->n_in_use = b->charged_bytes = 0;
 }
@@ -164,14 +163,14 @@ static struct stored *find_reported(struct backend *b, const char *function,
     struct stored *stored = stored_at(b, io->place);
 
     if (io->struct_size < offsetof(struct loom_io, value_bytes) + sizeof io->value_bytes)
-        backend_wrong(b, "%s: struct_size is not set", function);
+        backend_fail(b, "%s: struct_size is not set", function);
     else if (stored == NULL)
-        backend_wrong(b, "%s reported the location %#" PRIx64 ", which is not in use", function,
-                      io->place);
+        backend_fail(b, "%s reported the location %#" PRIx64 ", which is not in use", function,
+                     io->place);
     else if (io->label_bytes != stored->label_bytes || io->value_bytes != stored->value_bytes ||
              !matches_generated_text(LABEL_SEED | stored->serial, io->label, io->label_bytes))
-        backend_wrong(b, "%s reported a label or length that differs from the one given to put()",
-                      function);
+        backend_fail(b, "%s reported a label or length that differs from the one given to put()",
+                     function);
     else return stored;
     return NULL;
 }
@@ -181,7 +180,7 @@ static struct stored *find_reported(struct backend *b, const char *function,
 static struct loom_io io_of(const struct stored *stored)
 {
     return (struct loom_io){.struct_size = sizeof(struct loom_io),
-                            .place = stored->place,
+                            .place = stored->location,
                             .label_bytes = stored->label_bytes,
                             .value_bytes = stored->value_bytes};
 }
@@ -202,9 +201,9 @@ static bool read_back(struct backend *b, struct stored *const *which, size_t n, 
     for (size_t i = 0; i < n; i++) {
         if (ios[i].result != 0 ||
             !matches_generated_text(which[i]->serial, ios[i].value, ios[i].value_bytes))
-            backend_wrong(b, "get() of %" PRIu32 " bytes%s failed: %s", ios[i].value_bytes, when,
-                          ios[i].result != 0 ? error_name(ios[i].result)
-                                             : "the value differs from the one given to put()");
+            backend_fail(b, "get() of %" PRIu32 " bytes%s failed: %s", ios[i].value_bytes, when,
+                         ios[i].result != 0 ? error_name(ios[i].result)
+                                            : "the value differs from the one given to put()");
         free(ios[i].value);
     }
     return is_ok(b);
@@ -229,8 +228,8 @@ bool backend_get(struct backend *b, struct random *random, size_t n)
 bool backend_get_all(struct backend *b)
 {
     for (uint64_t serial = b->oldest; serial < b->next_serial && is_ok(b); serial++)
-        if (b->wanted[serial % BACKEND_VALUES_MAX] != NULL)
-            read_back(b, &b->wanted[serial % BACKEND_VALUES_MAX], 1, "");
+        if (b->live[serial % BACKEND_VALUES_MAX] != NULL)
+            read_back(b, &b->live[serial % BACKEND_VALUES_MAX], 1, "");
     return is_ok(b);
 }
 
@@ -254,7 +253,7 @@ static void read_concurrently(struct backend *b, struct stored *from, struct sto
     both[0] = from, both[1] = to;
     LOOM_ASSERT(pthread_create(&thread, NULL, probe_move, both) == 0);
     if (pthread_timedjoin_np(thread, NULL, &until) != 0)
-        backend_wrong(b, "moved() was called while holding a lock that get() needs");
+        backend_fail(b, "moved() was called while holding a lock that get() needs");
 }
 
 static int on_moved(const struct loom_host *host, const struct loom_io *io, uint64_t to)
@@ -263,8 +262,8 @@ static int on_moved(const struct loom_host *host, const struct loom_io *io, uint
     struct stored *from = is_ok(b) ? find_reported(b, "moved()", io) : NULL;
 
     if (host != &b->instance->host)
-        backend_wrong(b, "moved() was called with the wrong host pointer");
-    if (from == NULL || !is_new_location(b, "moved()", to) || !from->is_wanted) return LOOM_E_STATE;
+        backend_fail(b, "moved() was called with the wrong host pointer");
+    if (from == NULL || !is_new_location(b, "moved()", to) || !from->is_live) return LOOM_E_STATE;
     mark_obsolete(b, from);
     if (b->refuse_one_in != 0 && random_below(&b->random, b->refuse_one_in) == 0) {
         b->n_refused++;
@@ -284,13 +283,13 @@ static size_t take_unread(struct backend *b, struct stored *ret[BACKEND_BATCH_MA
     size_t n = 0;
 
     pthread_mutex_lock(&b->lock);
-    for (struct stored **link = &b->unwanted; *link != NULL && n < BACKEND_BATCH_MAX;) {
+    for (struct stored **link = &b->obsolete; *link != NULL && n < BACKEND_BATCH_MAX;) {
         if ((*link)->n_readers > 0) {
-            link = &(*link)->next_unwanted;
+            link = &(*link)->next_obsolete;
             continue;
         }
-        tdelete(ret[n++] = *link, &b->by_place, compare_locations);
-        *link = (*link)->next_unwanted;
+        tdelete(ret[n++] = *link, &b->by_location, compare_locations);
+        *link = (*link)->next_obsolete;
         b->n_in_use--;
     }
     pthread_mutex_unlock(&b->lock);
@@ -321,16 +320,16 @@ static bool free_capacity_for(struct backend *b, const struct loom_io *batch, si
     for (size_t i = 0; i < n; i++)
         bytes += charge_of(b, batch[i].label_bytes, batch[i].value_bytes);
     if (bytes > b->env.capacity_bytes)
-        return backend_wrong(b,
-                             "charge() exceeds the capacity: it returned %" PRIu64
-                             " bytes for a batch of %zu values",
-                             bytes, n);
+        return backend_fail(b,
+                            "charge() exceeds the capacity: it returned %" PRIu64
+                            " bytes for a batch of %zu values",
+                            bytes, n);
     while (b->next_serial + n - b->oldest > BACKEND_VALUES_MAX && pick(b, NULL) != NULL)
-        backend_give_up(b, true);
+        backend_discard(b, true);
     while (b->charged_bytes + bytes > b->env.capacity_bytes && pick(b, NULL) != NULL)
-        backend_give_up(b, is_fifo);
+        backend_discard(b, is_fifo);
     if (pick(b, NULL) == NULL && b->charged_bytes != 0)
-        return backend_wrong(b, "charge() returned different results for the same lengths");
+        return backend_fail(b, "charge() returned different results for the same lengths");
     return backend_drop(b);
 }
 
@@ -358,13 +357,13 @@ bool backend_put(struct backend *b, struct loom_io *batch, size_t n, bool is_fif
         if (io->result == 0 && is_new_location(b, "put()", io->place))
             add_live(b, io, io->place, first + i);
         else if (io->result != 0 && io->result != b->tolerated)
-            backend_wrong(b,
-                          "put() of %" PRIu32 " bytes failed with %" PRIu64 " of %" PRIu64
-                          " bytes charged: %s",
-                          io->value_bytes, b->charged_bytes, b->env.capacity_bytes,
-                          io->result == LOOM_E_NOSPACE
-                              ? "no space left; charge() must include the backend's overhead"
-                              : error_name(io->result));
+            backend_fail(b,
+                         "put() of %" PRIu32 " bytes failed with %" PRIu64 " of %" PRIu64
+                         " bytes charged: %s",
+                         io->value_bytes, b->charged_bytes, b->env.capacity_bytes,
+                         io->result == LOOM_E_NOSPACE
+                             ? "no space left; charge() must include the backend's overhead"
+                             : error_name(io->result));
         /* The backend only borrowed the buffers. Erasing them exposes a backend that keeps them. */
         explicit_bzero((char *)io->label, io->label_bytes);
         explicit_bzero(io->value, io->value_bytes);
@@ -389,7 +388,7 @@ struct backend *backend_create(const struct subject *subject, uint64_t capacity_
 
     b->subject = subject;
     b->ops = subject->plugin->ops;
-    b->said = error;
+    b->error = error;
     b->env = (struct loom_storage_env){
         .struct_size = sizeof b->env, .capacity_bytes = capacity_bytes, .moved = on_moved};
     random_seed(&b->random, capacity_bytes);
@@ -404,17 +403,17 @@ static bool end_instance(struct backend *b, const char *when)
     plugin_instance_destroy(b->instance);
     b->instance = NULL;
     if (kept != 0)
-        backend_wrong(b, "memory leak: %" PRId64 " bytes are still allocated after %s", kept, when);
+        backend_fail(b, "memory leak: %" PRId64 " bytes are still allocated after %s", kept, when);
     return is_ok(b);
 }
 
 bool backend_open(struct backend *b)
 {
-    static const uint64_t now_ms = TRIAL_NOW_MS;
+    static const uint64_t now_ms = CONFORMANCE_NOW_MS;
     const struct plugin_env env = {.partition = LOOM_NODE_WIDE, .now_ms = &now_ms, .quiet = true};
     const struct subject *s = b->subject;
 
-    if (plugin_instance_create(s->plugin, s->settings, s->n_settings, &env, &b->instance, b->said))
+    if (plugin_instance_create(s->plugin, s->settings, s->n_settings, &env, &b->instance, b->error))
         return false;
     b->idle_bytes = b->instance->used_bytes;
     return true;
@@ -428,7 +427,7 @@ bool backend_start(struct backend *b, bool is_warm)
 
     if (rc == 0) return true;
     if (rc == b->tolerated) end_instance(b, "a failed init()");
-    else plugin_instance_failed(b->instance, rc, b->said);
+    else plugin_instance_failed(b->instance, rc, b->error);
     b->instance = NULL;
     return false;
 }
@@ -443,7 +442,7 @@ bool backend_sync(struct backend *b)
 {
     int rc = b->ops->sync(b->instance->self);
 
-    return rc == 0 ? is_ok(b) : backend_wrong(b, "sync() failed: %s", error_name(rc));
+    return rc == 0 ? is_ok(b) : backend_fail(b, "sync() failed: %s", error_name(rc));
 }
 
 static int on_found(void *to, const struct loom_io *io)
@@ -452,7 +451,7 @@ static int on_found(void *to, const struct loom_io *io)
     struct stored *stored = find_reported(b, "recover()", io);
 
     if (stored != NULL && stored->found_in == b->n_recoveries)
-        backend_wrong(b, "recover() reported the same location twice");
+        backend_fail(b, "recover() reported the same location twice");
     if (!is_ok(b)) return LOOM_E_STATE;
     stored->found_in = b->n_recoveries;
     b->n_found++;
@@ -466,8 +465,8 @@ bool backend_recover(struct backend *b)
     int rc = b->ops->recover(b->instance->self, on_found, b);
 
     if (rc != 0)
-        return rc != b->tolerated && backend_wrong(b, "recover() failed: %s", error_name(rc));
+        return rc != b->tolerated && backend_fail(b, "recover() failed: %s", error_name(rc));
     if (b->n_found == b->n_in_use) return is_ok(b);
-    return backend_wrong(b, "recover() reported only %" PRIu64 " of the %" PRIu64 " stored values",
-                         b->n_found, b->n_in_use);
+    return backend_fail(b, "recover() reported only %" PRIu64 " of the %" PRIu64 " stored values",
+                        b->n_found, b->n_in_use);
 }

@@ -12,7 +12,7 @@
 #include <loomcache/storage.h>
 
 #include "core/base/random.h"
-#include "tools/check/trials.h"
+#include "tools/check/conformance.h"
 
 #define BACKEND_BATCH_MAX 64u
 #define BACKEND_VALUES_MAX (1u << 16)
@@ -20,12 +20,12 @@
 /* The model's record of one stored value. The label and the value are generated from the serial
  * number. */
 struct stored {
-    uint64_t place, serial;
+    uint64_t location, serial;
     uint32_t label_bytes, value_bytes;
     /* found_in is the number of the last recovery that reported this value. */
     uint32_t n_readers, found_in;
-    bool is_wanted;
-    struct stored *next_unwanted;
+    bool is_live;
+    struct stored *next_obsolete;
 };
 
 struct backend {
@@ -35,7 +35,7 @@ struct backend {
     struct loom_storage_env env;
     int64_t idle_bytes; /* Memory that the instance used before init(). */
     struct random random;
-    struct error *said;
+    struct error *error;
 
     uint32_t refuse_one_in; /* moved() refuses one in this many calls, or none if this is 0. */
     int tolerated;          /* An error code that does not count as a violation. */
@@ -45,15 +45,15 @@ struct backend {
 
     /* This lock protects the members below. The writer thread reads them without it. */
     pthread_mutex_t lock;
-    void *by_place; /* A tsearch() tree of struct stored, ordered by location. */
+    void *by_location; /* A tsearch() tree of struct stored, ordered by location. */
     /* live is indexed by serial number. obsolete lists the values that await drop(). */
-    struct stored *wanted[BACKEND_VALUES_MAX], *unwanted;
+    struct stored *live[BACKEND_VALUES_MAX], *obsolete;
     uint64_t oldest, next_serial, n_in_use, charged_bytes;
 };
 
 struct backend *backend_create(const struct subject *subject, uint64_t capacity_bytes,
                                struct error *error);
-bool backend_wrong(struct backend *backend, const char *format, ...) LOOM_PRINTF(2, 3);
+bool backend_fail(struct backend *backend, const char *format, ...) LOOM_PRINTF(2, 3);
 
 /* backend_open() creates a plugin instance without starting it. */
 bool backend_open(struct backend *backend);
@@ -75,7 +75,7 @@ bool backend_get(struct backend *backend, struct random *random, size_t n);
 bool backend_get_all(struct backend *backend);
 /* backend_discard() marks one live value as obsolete. backend_drop() passes the obsolete values to
  * the backend's drop(). */
-void backend_give_up(struct backend *backend, bool is_oldest);
+void backend_discard(struct backend *backend, bool is_oldest);
 bool backend_drop(struct backend *backend);
 bool backend_tick(struct backend *backend);
 

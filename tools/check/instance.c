@@ -3,8 +3,8 @@
 #include <inttypes.h>
 
 #include "core/base/mem.h"
-#include "core/plugin/idle.h"
-#include "tools/check/trials.h"
+#include "core/plugin/stub_host.h"
+#include "tools/check/conformance.h"
 
 #define ALLOCATIONS_MAX 1000u
 
@@ -15,11 +15,12 @@ static int start_and_stop(const struct subject *s, uint64_t k, bool *ret_reached
 {
     struct plugin_instance *instance;
 
-    if (idle_open(s->plugin, s->settings, s->n_settings, &instance, error) != 0) return error->code;
+    if (stub_host_open(s->plugin, s->settings, s->n_settings, &instance, error) != 0)
+        return error->code;
     int64_t before = instance->used_bytes;
 
     mem_fail_at(k);
-    int rc = idle_start(instance);
+    int rc = stub_host_start(instance);
 
     *ret_reached = k != 0 && mem_count() >= k;
     mem_fail_at(0);
@@ -53,7 +54,7 @@ static int try_allocation_failures(const struct subject *subject, struct error *
     return 0;
 }
 
-const struct trial trials_of_instance[] = {
+const struct conformance_check instance_checks[] = {
     {"starts, and frees its memory when it stops", try_lifecycle, false},
     {"frees its memory when any allocation fails", try_allocation_failures, false},
     {0},
@@ -65,19 +66,20 @@ static int try_survival(const struct subject *s, struct error *error)
 {
     struct plugin_instance *instance;
 
-    if (idle_open(s->plugin, s->settings, s->n_settings, &instance, error) != 0) return error->code;
-    if (idle_start(instance) == 0) plugin_instance_stop(instance);
+    if (stub_host_open(s->plugin, s->settings, s->n_settings, &instance, error) != 0)
+        return error->code;
+    if (stub_host_start(instance) == 0) plugin_instance_stop(instance);
     plugin_instance_destroy(instance);
     return 0;
 }
 
-const struct trial trials_of_node_wide[] = {
+const struct conformance_check node_wide_checks[] = {
     {"returns from init() and fini()", try_survival, true},
     {0},
 };
 
-struct store *trial_store(const struct subject *s, const char *policy, uint64_t max_items,
-                          uint64_t seed, struct error *error)
+struct store *conformance_store_open(const struct subject *s, const char *policy,
+                                     uint64_t max_items, uint64_t seed, struct error *error)
 {
     const struct store_settings settings = {
         .n_partitions = 1, .max_items = max_items, .inline_max = 1024, .hash_seed = seed};

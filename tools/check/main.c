@@ -10,8 +10,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "core/plugin/blame.h"
-#include "tools/check/trials.h"
+#include "core/plugin/attribution.h"
+#include "tools/check/conformance.h"
 
 #define STEPS 2000000u
 #define QUICK_STEPS 20000u
@@ -89,24 +89,25 @@ static int result_fd;
 
 static void on_check_signal(int number)
 {
-    char where[BLAME_TEXT_BYTES];
+    char where[ATTRIBUTION_TEXT_BYTES];
     bool is_timeout = number == SIGXCPU || number == SIGALRM;
 
     if (is_timeout) dprintf(result_fd, "timed out");
     else dprintf(result_fd, "killed by SIG%s", sigabbrev_np(number));
-    if (blame_stack(where) != NULL) dprintf(result_fd, "; stack: %s", where);
+    if (attribution_find(where) != NULL) dprintf(result_fd, "; stack: %s", where);
     _exit(EXIT_FAILURE);
 }
 
-static _Noreturn void run_child(const struct trial *check, const struct subject *subject,
-                                uint32_t cpu_s, const char *directory)
+static _Noreturn void run_child(const struct conformance_check *check,
+                                const struct subject *subject, uint32_t cpu_s,
+                                const char *directory)
 {
     static const int signals[] = {SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGABRT, SIGXCPU, SIGALRM};
     struct error result = {0};
-    char where[BLAME_TEXT_BYTES];
+    char where[ATTRIBUTION_TEXT_BYTES];
 
     /* The first call loads a library, which is not safe in a signal handler. */
-    blame_stack(where);
+    attribution_find(where);
     for (size_t i = 0; i < sizeof signals / sizeof *signals; i++)
         signal(signals[i], on_check_signal);
     LOOM_ASSERT(*directory == '\0' || chdir(directory) == 0);
@@ -137,8 +138,8 @@ static int remove_one(const char *path, const struct stat *status, int type, str
     return 0;
 }
 
-static bool run_check(const struct trial *check, const struct subject *subject, uint32_t cpu_s,
-                      char *result, size_t capacity)
+static bool run_check(const struct conformance_check *check, const struct subject *subject,
+                      uint32_t cpu_s, char *result, size_t capacity)
 {
     int ends[2], status = -1;
     char directory[PATH_MAX];
@@ -173,13 +174,13 @@ struct tally {
 static void run_checks(const struct plugin *plugin, const struct arguments *args,
                        struct tally *tally)
 {
-    static const struct trial *const of_kind[PLUGIN_KINDS] = {
-        [PLUGIN_EVICTION] = trials_of_policy,
-        [PLUGIN_STORAGE] = trials_of_values,
-        [PLUGIN_DISCOVERY] = trials_of_node_wide,
-        [PLUGIN_EXPORTER] = trials_of_node_wide,
-        [PLUGIN_COMMAND] = trials_of_commands};
-    const struct trial *const lists[] = {trials_of_instance, of_kind[plugin->kind], NULL};
+    static const struct conformance_check *const of_kind[PLUGIN_KINDS] = {
+        [PLUGIN_EVICTION] = eviction_checks,
+        [PLUGIN_STORAGE] = storage_checks,
+        [PLUGIN_DISCOVERY] = node_wide_checks,
+        [PLUGIN_EXPORTER] = node_wide_checks,
+        [PLUGIN_COMMAND] = command_checks};
+    const struct conformance_check *const lists[] = {instance_checks, of_kind[plugin->kind], NULL};
     struct option_setting settings[OPTIONS_MAX];
     char result[1024];
 
@@ -188,7 +189,7 @@ static void run_checks(const struct plugin *plugin, const struct arguments *args
         plugin, settings, gather_settings(plugin, args->settings, settings), args->n_steps};
 
     for (size_t i = 0; lists[i] != NULL; i++)
-        for (const struct trial *check = lists[i]; check->title != NULL; check++) {
+        for (const struct conformance_check *check = lists[i]; check->title != NULL; check++) {
             if (args->is_quick && !check->is_quick) continue;
             bool good = run_check(check, &subject, args->is_quick ? QUICK_CPU_S : CPU_S, result,
                                   sizeof result);

@@ -4,7 +4,7 @@
 #include "core/base/crc32c.h"
 #include "tools/loomctl/archive_private.h"
 
-bool archive_name_good(struct slice name)
+bool archive_name_is_valid(struct slice name)
 {
     static const char letters[] = "abcdefghijklmnopqrstuvwxyz0123456789";
     static const char *const ends[] = {".dat", ".snap", ".manifest", ".id", ".ini"};
@@ -36,11 +36,11 @@ static int put(struct archive_writer *w, const void *at, size_t bytes, struct er
 int archive_begin(struct archive_writer *w, const struct archive_sink *sink, uint32_t n_members,
                   uint64_t bytes, struct error *error)
 {
-    uint8_t header[ARCHIVE_HEAD_BYTES];
+    uint8_t header[ARCHIVE_HEADER_BYTES];
 
     LOOM_ASSERT(n_members <= ARCHIVE_MEMBERS_MAX);
-    *w = (struct archive_writer){.sink = *sink, .n_announced = n_members, .bytes_announced = bytes};
-    memcpy(header, ARCHIVE_MARK, 8);
+    *w = (struct archive_writer){.sink = *sink, .n_declared = n_members, .declared_bytes = bytes};
+    memcpy(header, ARCHIVE_MAGIC, 8);
     le_put(header + 8, ARCHIVE_VERSION, 4);
     le_put(header + 12, n_members, 4);
     le_put(header + 16, bytes, 8);
@@ -51,18 +51,18 @@ int archive_begin(struct archive_writer *w, const struct archive_sink *sink, uin
 
 int archive_member(struct archive_writer *w, const char *name, uint64_t bytes, struct error *error)
 {
-    uint8_t header[ARCHIVE_MEMBER_HEAD_BYTES + ARCHIVE_NAME_BYTES + 4];
-    size_t name_bytes = strlen(name), header_bytes = ARCHIVE_MEMBER_HEAD_BYTES + name_bytes;
+    uint8_t header[ARCHIVE_MEMBER_HEADER_BYTES + ARCHIVE_NAME_BYTES + 4];
+    size_t name_bytes = strlen(name), header_bytes = ARCHIVE_MEMBER_HEADER_BYTES + name_bytes;
 
-    LOOM_ASSERT(w->member_left == 0 && w->n_members < w->n_announced);
-    LOOM_ASSERT(bytes <= w->bytes_announced - w->bytes);
-    if (!archive_name_good(slice_of(name, name_bytes)))
+    LOOM_ASSERT(w->member_left == 0 && w->n_members < w->n_declared);
+    LOOM_ASSERT(bytes <= w->declared_bytes - w->bytes);
+    if (!archive_name_is_valid(slice_of(name, name_bytes)))
         return error_set(error, LOOM_E_INVALID, "invalid name for a file in a backup: \"%.100s\"",
                          name);
-    le_put(header, ARCHIVE_MEMBER_MARK, 4);
+    le_put(header, ARCHIVE_MEMBER_MAGIC, 4);
     le_put(header + 4, (uint32_t)name_bytes, 4);
     le_put(header + 8, bytes, 8);
-    memcpy(header + ARCHIVE_MEMBER_HEAD_BYTES, name, name_bytes);
+    memcpy(header + ARCHIVE_MEMBER_HEADER_BYTES, name, name_bytes);
     w->crc = crc32c(w->crc, header, header_bytes);
     le_put(header + header_bytes, w->crc, 4);
     w->n_members++;
@@ -72,7 +72,7 @@ int archive_member(struct archive_writer *w, const char *name, uint64_t bytes, s
 
 static int put_chunk(struct archive_writer *w, const void *at, uint32_t bytes, struct error *error)
 {
-    uint8_t header[ARCHIVE_PIECE_HEAD_BYTES];
+    uint8_t header[ARCHIVE_CHUNK_HEADER_BYTES];
     int rc;
 
     le_put(header, bytes, 4);
@@ -90,7 +90,7 @@ int archive_data(struct archive_writer *w, const void *at, size_t bytes, struct 
 
     LOOM_ASSERT(bytes <= w->member_left);
     while (bytes > 0 && rc == 0) {
-        uint32_t n = bytes < ARCHIVE_PIECE_BYTES ? (uint32_t)bytes : ARCHIVE_PIECE_BYTES;
+        uint32_t n = bytes < ARCHIVE_CHUNK_BYTES ? (uint32_t)bytes : ARCHIVE_CHUNK_BYTES;
 
         rc = put_chunk(w, from, n, error);
         from += n;
@@ -103,12 +103,12 @@ int archive_data(struct archive_writer *w, const void *at, size_t bytes, struct 
 
 int archive_end(struct archive_writer *w, struct archive_totals *ret, struct error *error)
 {
-    uint8_t end[ARCHIVE_END_BYTES];
+    uint8_t end[ARCHIVE_TRAILER_BYTES];
     int rc;
 
     LOOM_ASSERT(w->member_left == 0);
-    LOOM_ASSERT(w->n_members == w->n_announced && w->bytes == w->bytes_announced);
-    le_put(end, ARCHIVE_END_MARK, 4);
+    LOOM_ASSERT(w->n_members == w->n_declared && w->bytes == w->declared_bytes);
+    le_put(end, ARCHIVE_TRAILER_MAGIC, 4);
     le_put(end + 4, w->n_members, 4);
     le_put(end + 8, w->bytes, 8);
     w->crc = crc32c(w->crc, end, 16);

@@ -24,10 +24,10 @@
 #include "core/base/error.h"
 
 #define ARCHIVE_NAME_BYTES 80u
-#define ARCHIVE_PIECE_BYTES (256u << 10) /* Maximum size of one chunk. */
+#define ARCHIVE_CHUNK_BYTES (256u << 10) /* Maximum size of one chunk. */
 #define ARCHIVE_MEMBERS_MAX (1u << 16)
 
-bool archive_name_good(struct slice name);
+bool archive_name_is_valid(struct slice name);
 
 struct archive_totals {
     uint32_t n_members;
@@ -63,8 +63,8 @@ ssize_t archive_fd_get(void *arg, void *to, size_t bytes, struct error *error);
  * time. An abandoned archive has no trailer, and every reader rejects it. */
 struct archive_writer {
     struct archive_sink sink;
-    uint32_t n_members, n_announced, crc;
-    uint64_t bytes, bytes_announced, stream_bytes, member_left;
+    uint32_t n_members, n_declared, crc;
+    uint64_t bytes, declared_bytes, stream_bytes, member_left;
 };
 /* archive_begin() writes the header. The header holds the totals, so that a reader can show
  * progress. */

@@ -8,7 +8,7 @@
 #include "core/base/mem.h"
 #include "tools/loomctl/archive_private.h"
 
-struct piece {
+struct archive_chunk {
     uint64_t from; /* Offset within the member. */
     uint64_t at;   /* Offset within the archive. */
     uint32_t bytes;
@@ -24,8 +24,8 @@ struct archive_disk {
     const char *name;
     struct member *members;
     size_t n_members;
-    struct piece *pieces;
-    size_t n_pieces, room;
+    struct archive_chunk *chunks;
+    size_t n_chunks, chunks_capacity;
 };
 
 /* ---- the index ------------------------------------------------------------------------------- */
@@ -48,63 +48,63 @@ static int get(const struct archive_disk *a, uint64_t at, void *to, size_t bytes
     return (size_t)n == bytes ? 0 : bad(a, at, "the file is truncated", error);
 }
 
-static int add_chunk(struct archive_disk *a, const struct piece *chunk, struct error *error)
+static int add_chunk(struct archive_disk *a, const struct archive_chunk *chunk, struct error *error)
 {
-    if (a->n_pieces == a->room) {
-        size_t capacity = a->room * 2 + 64;
-        void *grown = mem_realloc(MEM_OTHER, a->pieces, capacity * sizeof *a->pieces);
+    if (a->n_chunks == a->chunks_capacity) {
+        size_t capacity = a->chunks_capacity * 2 + 64;
+        void *grown = mem_realloc(MEM_OTHER, a->chunks, capacity * sizeof *a->chunks);
         if (grown == NULL)
             return error_set(error, LOOM_E_NOMEM, "cannot read backup %s: out of memory", a->name);
-        a->pieces = grown;
-        a->room = capacity;
+        a->chunks = grown;
+        a->chunks_capacity = capacity;
     }
-    a->pieces[a->n_pieces++] = *chunk;
+    a->chunks[a->n_chunks++] = *chunk;
     return 0;
 }
 
 static int index_member(struct archive_disk *a, struct member *member, uint64_t *at,
                         struct error *error)
 {
-    uint8_t header[ARCHIVE_MEMBER_HEAD_BYTES], chunk_header[ARCHIVE_PIECE_HEAD_BYTES];
+    uint8_t header[ARCHIVE_MEMBER_HEADER_BYTES], chunk_header[ARCHIVE_CHUNK_HEADER_BYTES];
     uint32_t name_bytes;
     int rc = get(a, *at, header, sizeof header, error);
 
     if (rc != 0) return rc;
     name_bytes = le_get(header + 4, 4);
-    if (le_get(header, 4) != ARCHIVE_MEMBER_MARK || name_bytes > ARCHIVE_NAME_BYTES)
+    if (le_get(header, 4) != ARCHIVE_MEMBER_MAGIC || name_bytes > ARCHIVE_NAME_BYTES)
         return bad(a, *at, "expected a member header", error);
     rc = get(a, *at + sizeof header, member->name, name_bytes, error);
-    if (rc == 0 && !archive_name_good(slice_of(member->name, name_bytes)))
+    if (rc == 0 && !archive_name_is_valid(slice_of(member->name, name_bytes)))
         rc = bad(a, *at, "invalid member name", error);
     member->bytes = le_get(header + 8, 8);
-    member->first = a->n_pieces;
+    member->first = a->n_chunks;
     *at += sizeof header + name_bytes + 4;
     for (uint64_t done = 0; done < member->bytes && rc == 0;) {
-        struct piece chunk = {done, *at + sizeof chunk_header, 0};
+        struct archive_chunk chunk = {done, *at + sizeof chunk_header, 0};
         rc = get(a, *at, chunk_header, sizeof chunk_header, error);
         if (rc != 0) return rc;
         chunk.bytes = le_get(chunk_header, 4);
-        if (chunk.bytes == 0 || chunk.bytes > ARCHIVE_PIECE_BYTES ||
+        if (chunk.bytes == 0 || chunk.bytes > ARCHIVE_CHUNK_BYTES ||
             chunk.bytes > member->bytes - done)
             return bad(a, *at, "invalid chunk length", error);
         rc = add_chunk(a, &chunk, error);
         done += chunk.bytes;
         *at = chunk.at + chunk.bytes;
     }
-    member->n = a->n_pieces - member->first;
+    member->n = a->n_chunks - member->first;
     return rc;
 }
 
 static int make_index(struct archive_disk *a, struct error *error)
 {
-    uint8_t header[ARCHIVE_HEAD_BYTES];
+    uint8_t header[ARCHIVE_HEADER_BYTES];
     uint64_t at = sizeof header;
     size_t n;
     int rc = get(a, 0, header, sizeof header, error);
 
     if (rc != 0) return rc;
     n = le_get(header + 12, 4);
-    if (memcmp(header, ARCHIVE_MARK, 8) != 0)
+    if (memcmp(header, ARCHIVE_MAGIC, 8) != 0)
         return bad(a, 0, "the file is not a LoomCache backup", error);
     if (le_get(header + 8, 4) != ARCHIVE_VERSION || n > ARCHIVE_MEMBERS_MAX)
         return bad(a, 8, "unsupported format version", error);
@@ -120,7 +120,7 @@ static int make_index(struct archive_disk *a, struct error *error)
 
 static struct archive_disk *of(struct disk *disk) { return (struct archive_disk *)(void *)disk; }
 
-static int do_open(struct disk *disk, const char *path, enum disk_how how)
+static int do_open(struct disk *disk, const char *path, enum disk_open_mode how)
 {
     const struct archive_disk *a = of(disk);
     const char *slash = strrchr(path, '/'), *name = slash != NULL ? slash + 1 : path;
@@ -134,10 +134,10 @@ static int do_open(struct disk *disk, const char *path, enum disk_how how)
 static void do_close(struct disk *disk, int fd) { (void)disk, (void)fd; }
 
 /* chunk_at() returns the chunk that contains offset `at` of the member. */
-static const struct piece *chunk_at(const struct archive_disk *a, const struct member *member,
-                                    uint64_t at)
+static const struct archive_chunk *chunk_at(const struct archive_disk *a,
+                                            const struct member *member, uint64_t at)
 {
-    const struct piece *first = &a->pieces[member->first];
+    const struct archive_chunk *first = &a->chunks[member->first];
     size_t low = 0, high = member->n;
 
     while (high - low > 1) {
@@ -154,7 +154,7 @@ static ssize_t do_read(struct disk *disk, int fd, uint64_t at, void *to, size_t 
 {
     const struct archive_disk *a = of(disk);
     const struct member *member = &a->members[fd];
-    const struct piece *chunk;
+    const struct archive_chunk *chunk;
     ssize_t n;
 
     if (at >= member->bytes || bytes == 0) return 0;
@@ -243,7 +243,7 @@ struct disk *archive_disk_of(struct archive_disk *archive) { return &archive->di
 void archive_disk_close(struct archive_disk *archive)
 {
     if (archive == NULL) return;
-    mem_free(MEM_OTHER, archive->pieces);
+    mem_free(MEM_OTHER, archive->chunks);
     mem_free(MEM_OTHER, archive->members);
     mem_free(MEM_OTHER, archive);
 }

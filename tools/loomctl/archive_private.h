@@ -8,20 +8,20 @@
 #include "core/base/pack.h"
 #include "tools/loomctl/archive.h"
 
-#define ARCHIVE_MARK "LOOMBACK"
+#define ARCHIVE_MAGIC "LOOMBACK"
 #define ARCHIVE_VERSION 1u
 /* The header has the magic string, the version, the number of members, their total size and a
  * CRC. */
-#define ARCHIVE_HEAD_BYTES 28u
+#define ARCHIVE_HEADER_BYTES 28u
 /* A member header has a magic number, the name's length and the member's size. The name and a CRC
  * follow it. */
-#define ARCHIVE_MEMBER_HEAD_BYTES 16u
+#define ARCHIVE_MEMBER_HEADER_BYTES 16u
 /* A chunk header has the data's length, and a CRC of the length and the data. The data follows
  * it. */
-#define ARCHIVE_PIECE_HEAD_BYTES 8u
+#define ARCHIVE_CHUNK_HEADER_BYTES 8u
 /* The trailer has a magic number, the number of members, their total size and a CRC. */
-#define ARCHIVE_END_BYTES 20u
-#define ARCHIVE_MEMBER_MARK 0x424d454du /* "MEMB" */
-#define ARCHIVE_END_MARK 0x4c494154u    /* "TAIL" */
+#define ARCHIVE_TRAILER_BYTES 20u
+#define ARCHIVE_MEMBER_MAGIC 0x424d454du  /* "MEMB" */
+#define ARCHIVE_TRAILER_MAGIC 0x4c494154u /* "TAIL" */
 
 #endif

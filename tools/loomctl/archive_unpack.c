@@ -18,7 +18,7 @@ struct unpacking {
     uint64_t at, unsynced_bytes;
     /* Names of the files created so far, without their .part suffix. */
     char (*names)[ARCHIVE_NAME_BYTES + 1];
-    uint32_t n, room, n_renamed;
+    uint32_t n, capacity, n_renamed;
 };
 
 static void unpacked_path(const struct unpacking *u, const char *name, const char *end,
@@ -46,14 +46,14 @@ static int member(void *arg, const char *name, uint64_t bytes, struct error *err
 
     (void)bytes;
     u->at = u->unsynced_bytes = 0;
-    if (u->n == u->room) {
-        uint32_t capacity = u->room ? 2 * u->room : 64;
+    if (u->n == u->capacity) {
+        uint32_t capacity = u->capacity ? 2 * u->capacity : 64;
         void *names = mem_realloc(MEM_OTHER, u->names, capacity * sizeof *u->names);
 
         if (names == NULL)
             return error_set(error, LOOM_E_NOMEM, "cannot unpack %s: out of memory", name);
         u->names = names;
-        u->room = capacity;
+        u->capacity = capacity;
     }
     unpacked_path(u, name, ".part", path);
     u->fd = u->disk->ops->open(u->disk, path, DISK_CREATE);

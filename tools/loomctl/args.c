@@ -21,7 +21,7 @@ static const struct flag {
     size_t offset, bytes; /* Location of the flag's member in struct ctl_args. */
     const char *brief;
     uint64_t min, max; /* Range of a numeric value. If max is 0, the value is a string. */
-    bool implies_tls;    /* True if the flag implies --tls. */
+    bool implies_tls;  /* True if the flag implies --tls. */
     /* The commands that accept the flag. An empty list means all commands. */
     const char *commands[4];
 } flags[] = {

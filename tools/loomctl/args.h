@@ -27,7 +27,7 @@ struct ctl_command {
     int (*run)(struct link *link, const struct ctl_args *args, struct error *error);
     /* For a command that only forwards its operands: the server command and subcommand to send, and
      * the text to print on success. */
-    const char *tell[2], *done;
+    const char *server_command[2], *done;
 };
 extern const struct ctl_command ctl_commands[]; /* The array ends with a NULL name. */
 

@@ -14,7 +14,7 @@
 static int take_anchors(const char *list, struct chain_reader *readers, struct error *error)
 {
     do {
-        char name[16], digits[20], seal[CHAIN_SEAL_BYTES + 1];
+        char name[16], digits[20], seal[CHAIN_DIGEST_BYTES + 1];
         int used = 0, chain = 0;
         uint64_t seq = 0;
 
@@ -22,15 +22,15 @@ static int take_anchors(const char *list, struct chain_reader *readers, struct e
             chain = CHAINS;
         while (chain < CHAINS && strcmp(name, chain_name(chain)) != 0) chain++;
         list += used;
-        if (chain == CHAINS || strlen(seal) != CHAIN_SEAL_BYTES || readers[chain].anchor.seq != 0 ||
-            !bytes_to_u64(slice_of_text(digits), &seq) || seq == 0 ||
-            (*list != ',' && *list != '\0'))
+        if (chain == CHAINS || strlen(seal) != CHAIN_DIGEST_BYTES ||
+            readers[chain].anchor.seq != 0 || !bytes_to_u64(slice_of_text(digits), &seq) ||
+            seq == 0 || (*list != ',' && *list != '\0'))
             return error_set(
                 error, LOOM_E_CONFIG,
                 "invalid value for --anchor: expected the format of audit_anchor in INFO, a "
                 "comma-separated list of LOG:SEQUENCE:HASH with each log at most once");
         readers[chain].anchor.seq = seq;
-        memcpy(readers[chain].anchor.seal, seal, sizeof seal);
+        memcpy(readers[chain].anchor.digest, seal, sizeof seal);
     } while (*list++ == ',');
     return 0;
 }
@@ -67,7 +67,7 @@ int audit_run_verify(struct link *link, const struct ctl_args *args, struct erro
 
     (void)link;
     for (int i = 0; i < CHAINS; i++)
-        readers[i] = (struct chain_reader){.chain = i, .key = key, .is_part = args->partial};
+        readers[i] = (struct chain_reader){.chain = i, .key = key, .is_partial = args->partial};
     if (args->key_file != NULL) rc = secret_read(args->key_file, key, sizeof key, error);
     if (rc == 0 && args->anchor != NULL) rc = take_anchors(args->anchor, readers, error);
     for (int i = 0; rc == 0 && i < CHAINS; i++) {

@@ -15,9 +15,9 @@
 #include "tools/loomctl/backup_check.h"
 #include "tools/loomctl/interrupt.h"
 #include "tools/loomctl/link.h"
-#include "tools/loomctl/meter.h"
 #include "tools/loomctl/part_file.h"
 #include "tools/loomctl/print.h"
+#include "tools/loomctl/progress_bar.h"
 
 /* Size of each read request. The node serves one in a fraction of a millisecond. */
 #define READ_BYTES "524288"
@@ -27,7 +27,7 @@
 struct backup {
     struct link *link;
     bool partial;
-    struct meter progress;
+    struct progress_bar progress;
     redisReply *begun;       /* The final reply to LOOM.BACKUP BEGIN. */
     const redisReply *files; /* The pairs of file name and size within that reply. */
     uint64_t all_bytes, done_bytes;
@@ -57,7 +57,7 @@ static int take_files(struct backup *backup, const redisReply *list, struct erro
         name = pair->element[0];
         bytes = pair->element[1];
         if (name->type != REDIS_REPLY_STRING || bytes->type != REDIS_REPLY_INTEGER ||
-            bytes->integer < 0 || !archive_name_good(bulk_of(name)))
+            bytes->integer < 0 || !archive_name_is_valid(bulk_of(name)))
             return unexpected(backup, error);
         backup->all_bytes += (uint64_t)bytes->integer;
     }
@@ -97,11 +97,11 @@ static int wait_ready(struct backup *backup, struct error *error)
     int64_t percent = 0, last = 0;
     int rc = 0;
 
-    meter_begin(&backup->progress, "waiting for the snapshot");
+    progress_bar_begin(&backup->progress, "waiting for the snapshot");
     while (rc == 0 && percent >= 0) {
         rc = poll_once(backup, &percent, error);
         if (rc != 0 || percent < 0) break;
-        meter_percent(&backup->progress, (unsigned)percent);
+        progress_bar_percent(&backup->progress, (unsigned)percent);
         if (percent != last) moved_ns = clock_monotonic_ns();
         last = percent;
         rc = interrupt_check(error);
@@ -111,7 +111,7 @@ static int wait_ready(struct backup *backup, struct error *error)
                            backup->link->where, STUCK_MS / 1000);
         if (rc == 0) usleep(POLL_MS * 1000);
     }
-    meter_clear(&backup->progress);
+    progress_bar_clear(&backup->progress);
     return rc;
 }
 
@@ -136,7 +136,7 @@ static int fetch_file(struct backup *backup, const char *name, uint64_t bytes, s
         at += chunk->len;
         backup->done_bytes += chunk->len;
         freeReplyObject(chunk);
-        if (rc == 0) meter_show(&backup->progress, backup->done_bytes, backup->all_bytes);
+        if (rc == 0) progress_bar_show(&backup->progress, backup->done_bytes, backup->all_bytes);
     }
     return rc;
 }
@@ -147,14 +147,14 @@ static int fetch(struct backup *backup, struct error *error)
     int rc = archive_begin(&backup->writer, &(struct archive_sink){archive_fd_put, &to},
                            (uint32_t)backup->files->elements, backup->all_bytes, error);
 
-    meter_begin(&backup->progress, "fetching");
+    progress_bar_begin(&backup->progress, "fetching");
     for (size_t i = 0; i < backup->files->elements && rc == 0; i++) {
         redisReply *const *pair = backup->files->element[i]->element;
 
         rc = fetch_file(backup, pair[0]->str, (uint64_t)pair[1]->integer, error);
     }
     if (rc == 0) rc = archive_end(&backup->writer, &backup->totals, error);
-    meter_clear(&backup->progress);
+    progress_bar_clear(&backup->progress);
     return rc;
 }
 
@@ -187,12 +187,12 @@ int backup_run(struct link *link, const struct ctl_args *args, struct error *err
     if (rc == 0) rc = wait_ready(&backup, error);
     if (rc == 0) rc = fetch(&backup, error);
     /* END unpins the snapshot. A failure is harmless, because a closed connection unpins it too. */
-    if (rc == 0) link_tell(link, WORDS("LOOM.BACKUP", "END"), &(struct error){0});
+    if (rc == 0) link_run(link, WORDS("LOOM.BACKUP", "END"), &(struct error){0});
     if (rc == 0) rc = backup_check(backup.file.fd, backup.file.part, &found, error);
     if (rc == 0) rc = part_file_commit(&backup.file, error);
     part_file_close(&backup.file);
     freeReplyObject(backup.begun);
     if (rc == 0) report(&backup, &found, args->json);
-    snapshot_forget(&found);
+    snapshot_found_free(&found);
     return rc;
 }

@@ -8,7 +8,7 @@
 #include "tools/loomctl/archive.h"
 #include "tools/loomctl/archive_disk.h"
 #include "tools/loomctl/interrupt.h"
-#include "tools/loomctl/meter.h"
+#include "tools/loomctl/progress_bar.h"
 
 ssize_t backup_get(void *from, void *to, size_t bytes, struct error *error)
 {
@@ -20,17 +20,17 @@ ssize_t backup_get(void *from, void *to, size_t bytes, struct error *error)
 static int check_archive(int fd, const char *name, struct error *error)
 {
     struct archive_fd from = {.fd = fd, .name = name};
-    struct meter progress;
-    const struct archive_visitor visitor = {.progress = meter_progress, .arg = &progress};
+    struct progress_bar progress;
+    const struct archive_visitor visitor = {.progress = progress_bar_callback, .arg = &progress};
     struct archive_totals totals;
     int rc;
 
     if (lseek(fd, 0, SEEK_SET) != 0)
         return error_set(error, LOOM_E_IO, "cannot seek to the start of %s: %s", name,
                          strerror(errno));
-    meter_begin(&progress, "verifying checksums");
+    progress_bar_begin(&progress, "verifying checksums");
     rc = archive_read(&(struct archive_source){backup_get, &from}, &visitor, &totals, error);
-    meter_clear(&progress);
+    progress_bar_clear(&progress);
     return rc == 0 ? 0 : error_wrap(error, "%s", name);
 }
 
@@ -44,7 +44,7 @@ static int check_snapshot(struct disk *disk, const char *name, struct snapshot_f
 {
     struct snapshot_found found[SNAPSHOT_FOUND_MAX];
     struct error bad = {0}; /* The reason why a manifest is invalid. */
-    struct meter progress;
+    struct progress_bar progress;
     size_t n = 0;
     int rc = snapshot_list(disk, name, found, &n, on_bad, &bad, error);
 
@@ -52,11 +52,12 @@ static int check_snapshot(struct disk *disk, const char *name, struct snapshot_f
         rc = error_set(error, LOOM_E_CORRUPT,
                        "invalid backup %.160s: it contains %zu snapshots, expected 1%s%.200s", name,
                        n, *bad.text ? ": " : "", bad.text);
-    meter_begin(&progress, "checking");
-    if (rc == 0) rc = snapshot_verify(disk, name, &found[0], meter_progress, &progress, error);
-    meter_clear(&progress);
+    progress_bar_begin(&progress, "checking");
+    if (rc == 0)
+        rc = snapshot_verify(disk, name, &found[0], progress_bar_callback, &progress, error);
+    progress_bar_clear(&progress);
     if (rc == 0) rc = interrupt_check(error);
-    for (size_t i = rc == 0 ? 1 : 0; i < n; i++) snapshot_forget(&found[i]);
+    for (size_t i = rc == 0 ? 1 : 0; i < n; i++) snapshot_found_free(&found[i]);
     if (rc == 0) *ret = found[0];
     return rc;
 }

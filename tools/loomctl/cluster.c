@@ -4,9 +4,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "tools/loomctl/grid.h"
 #include "tools/loomctl/link.h"
 #include "tools/loomctl/print.h"
+#include "tools/loomctl/text_table.h"
 
 #define NAME_CELL 24
 #define GROUPS_IN_LINE 64
@@ -45,16 +45,18 @@ static bool names(const redisReply *list, struct slice name)
 
 static int print_members(const redisReply *list, bool json, struct error *error)
 {
-    static const struct grid_column columns[] = {
-        {"name", GRID_TEXT, NULL},      {"host", GRID_TEXT, NULL},    {"port", GRID_NUMBER, NULL},
-        {"state", GRID_TEXT, NULL},     {"leads", GRID_NUMBER, NULL}, {"groups", GRID_NUMBER, NULL},
-        {"behind", GRID_NUMBER, "lag"}, {"phi", GRID_TEXT, NULL},     {"breaker", GRID_TEXT, NULL}};
-    struct grid table = GRID_OF(columns);
+    static const struct text_table_column columns[] = {
+        {"name", COLUMN_TEXT, NULL},      {"host", COLUMN_TEXT, NULL},
+        {"port", COLUMN_NUMBER, NULL},    {"state", COLUMN_TEXT, NULL},
+        {"leads", COLUMN_NUMBER, NULL},   {"groups", COLUMN_NUMBER, NULL},
+        {"behind", COLUMN_NUMBER, "lag"}, {"phi", COLUMN_TEXT, NULL},
+        {"breaker", COLUMN_TEXT, NULL}};
+    struct text_table table = TEXT_TABLE_OF(columns);
     int rc = 0;
 
     for (size_t i = 0; rc == 0 && list != NULL && i < list->elements; i++)
-        rc = grid_add_map(&table, list->element[i], error);
-    return grid_end(&table, rc, json);
+        rc = text_table_add_map(&table, list->element[i], error);
+    return text_table_end(&table, rc, json);
 }
 
 int cluster_show_members(struct link *link, const struct ctl_args *args, struct error *error)
@@ -349,7 +351,7 @@ int cluster_run_drain(struct link *link, const struct ctl_args *args, struct err
     if (off && strcmp(args->words[1], "off") != 0)
         return error_set(error, LOOM_E_CONFIG, "expected loomctl cluster drain NAME [off]");
     int rc =
-        link_tell(link, WORDS("LOOM.CLUSTER", "DRAIN", args->words[0], off ? "OFF" : "ON"), error);
+        link_run(link, WORDS("LOOM.CLUSTER", "DRAIN", args->words[0], off ? "OFF" : "ON"), error);
 
     if (rc != 0) return rc;
     return print_done(args->json,
@@ -388,7 +390,7 @@ int cluster_run_recover(struct link *link, const struct ctl_args *args, struct e
             "cluster recover requires --unsafe: it permanently discards writes that only the lost "
             "nodes have, and those nodes must never be started with their old data");
     rc = confirm(link, args, error);
-    if (rc == 0) rc = link_tell(link, WORDS("LOOM.CLUSTER", "RECOVER", "UNSAFE", partial), error);
+    if (rc == 0) rc = link_run(link, WORDS("LOOM.CLUSTER", "RECOVER", "UNSAFE", partial), error);
     if (rc != 0) return rc;
     return print_done(args->json,
                       "OK. The node is exiting, and will run as a single-node cluster after a "

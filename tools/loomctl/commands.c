@@ -10,11 +10,12 @@
 static int run_simple(struct link *link, const struct ctl_args *args, struct error *error)
 {
     const struct ctl_command *command = args->command;
-    const char *words[2 + CTL_WORDS_MAX + 1] = {command->tell[0], command->tell[1]};
+    const char *words[2 + CTL_WORDS_MAX + 1] = {command->server_command[0],
+                                                command->server_command[1]};
     int n = words[1] != NULL ? 2 : 1;
 
     for (int i = 0; i < args->n_words; i++) words[n++] = args->words[i];
-    int rc = link_tell(link, words, error);
+    int rc = link_run(link, words, error);
 
     return rc == 0 ? print_done(args->json, command->done) : rc;
 }

@@ -24,7 +24,7 @@ struct copy {
 static int copy_key(void *arg, const struct walk_key *key)
 {
     struct copy *c = arg;
-    char origin[FEED_PLACE_BYTES];
+    char origin[FEED_ORIGIN_BYTES];
 
     snprintf(origin, sizeof origin, "database %u, key \"%s\"", key->db, PLAIN(80, key->name));
     c->bytes += key->name.bytes + key->payload.bytes;

@@ -182,17 +182,17 @@ static int read_back(struct export *e, uint64_t *ret_crc)
     struct input input = {.fd = e->file.fd};
     struct rdb_file file;
     struct rdb_record record;
-    struct meter progress;
+    struct progress_bar progress;
     uint64_t n_keys = 0;
     int rc = rdb_file_open(&file, &input, e->error);
 
-    meter_begin(&progress, "verifying");
+    progress_bar_begin(&progress, "verifying");
     while (rc == 0 && (rc = rdb_file_next(&file, &record)) == 0 && record.kind != RDB_RECORD_END) {
-        meter_show(&progress, record.offset, e->offset);
+        progress_bar_show(&progress, record.offset, e->offset);
         rc = interrupt_check(e->error);
         n_keys += record.kind == RDB_RECORD_KEY;
     }
-    meter_clear(&progress);
+    progress_bar_clear(&progress);
     *ret_crc = file.crc;
     rdb_file_close(&file);
     if (rc == 0 && (n_keys != e->n_keys || input.offset != e->offset))
@@ -212,7 +212,7 @@ static int finish_file(struct export *e)
     snprintf(header, sizeof header, e->version >= RDB_FILE_VALKEY ? "VALKEY%03u" : "REDIS%04u",
              e->version);
     rc = write_pending(e);
-    if (rc == 0) rc = write_at(e, slice_of(header, RDB_FILE_HEAD_BYTES), 0);
+    if (rc == 0) rc = write_at(e, slice_of(header, RDB_FILE_HEADER_BYTES), 0);
     if (rc == 0) rc = read_back(e, &crc);
     if (rc != 0) return rc;
     e->offset -= CHECKSUM_BYTES;
@@ -224,7 +224,7 @@ int export_run(struct link *link, const struct ctl_args *args, struct error *err
 {
     struct export e = {.file = {.name = args->words[0], .fd = -1},
                        .error = error,
-                       .offset = RDB_FILE_HEAD_BYTES,
+                       .offset = RDB_FILE_HEADER_BYTES,
                        .version = RDB_VERSION_WRITTEN,
                        .db = WALK_DATABASES};
     struct walk walk = {

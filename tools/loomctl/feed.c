@@ -9,26 +9,26 @@
 #define PAUSE_NS 100000000L
 #define DB_UNKNOWN UINT64_MAX
 
-struct change {
+struct feed_write {
     uint64_t db, n_replies;
     size_t at, bytes; /* Location of the write's RESP bytes in feed->wire. */
     bool restores, selects, expects_key;
     bool after_select; /* True if a SELECT was sent first, whose reply must be skipped. */
     bool done;
-    char place[FEED_PLACE_BYTES];
+    char origin[FEED_ORIGIN_BYTES];
 };
 
-static struct change *writes_of(const struct feed *feed) { return (void *)feed->changes.at; }
+static struct feed_write *writes_of(const struct feed *feed) { return (void *)feed->writes.at; }
 static size_t count_writes(const struct feed *feed)
 {
-    return feed->changes.used / sizeof(struct change);
+    return feed->writes.used / sizeof(struct feed_write);
 }
 
-void feed_leave_out(struct feed *feed, const char *origin, const char *why)
+void feed_skip(struct feed *feed, const char *origin, const char *why)
 {
-    if (feed->meter != NULL) meter_clear(feed->meter);
+    if (feed->progress != NULL) progress_bar_clear(feed->progress);
     fprintf(stderr, "skipped: %s: %s\n", origin, why);
-    feed->n_left_out++;
+    feed->n_skipped++;
 }
 
 /* ---- replies --------------------------------------------------------------------------------- */
@@ -42,7 +42,7 @@ static const redisReply *find_refusal(const redisReply *reply)
     return reply->type == REDIS_REPLY_ERROR ? reply : NULL;
 }
 
-static bool may_repeat(const struct change *write, const redisReply *reply)
+static bool may_repeat(const struct feed_write *write, const redisReply *reply)
 {
     if (reply->type != REDIS_REPLY_ERROR) return false;
     return slice_begins(bulk_of(reply), "TRYAGAIN") ||
@@ -52,7 +52,7 @@ static bool may_repeat(const struct change *write, const redisReply *reply)
 
 /* receive_outcome() reads all replies to a write, and keeps the first error, or else the last
  * reply. */
-static int receive_outcome(struct feed *feed, const struct change *write, redisReply **ret)
+static int receive_outcome(struct feed *feed, const struct feed_write *write, redisReply **ret)
 {
     redisReply *reply = NULL;
     int rc = write->after_select ? link_receive(feed->link, &reply, feed->error) : 0;
@@ -71,18 +71,18 @@ static int receive_outcome(struct feed *feed, const struct change *write, redisR
 
 /* handle_outcome() evaluates a write's reply. If it returns 0 without setting write->done, the
  * write must be retried, and the feed's error holds the reason. */
-static int handle_outcome(struct feed *feed, struct change *write, const redisReply *reply)
+static int handle_outcome(struct feed *feed, struct feed_write *write, const redisReply *reply)
 {
     const redisReply *refusal = find_refusal(reply);
 
     if (refusal == NULL) {
         if (write->expects_key && reply->type == REDIS_REPLY_INTEGER && reply->integer == 0)
-            feed_leave_out(feed, write->place,
-                           "the key has already expired or been evicted on the target");
+            feed_skip(feed, write->origin,
+                      "the key has already expired or been evicted on the target");
         feed->n_done++;
     } else if (feed->partial && write->restores &&
                slice_begins(bulk_of(refusal), "ERR Bad data format")) {
-        feed_leave_out(feed, write->place, "the node cannot read this value");
+        feed_skip(feed, write->origin, "the node cannot read this value");
     } else {
         int rc = link_refused(feed->link, refusal, feed->error);
 
@@ -94,7 +94,7 @@ static int handle_outcome(struct feed *feed, struct change *write, const redisRe
 
 /* ---- batches --------------------------------------------------------------------------------- */
 
-static int send_write(struct feed *feed, struct change *write)
+static int send_write(struct feed *feed, struct feed_write *write)
 {
     char digits[24];
     const struct slice words[] = {slice_of_text("SELECT"),
@@ -111,27 +111,27 @@ static int send_write(struct feed *feed, struct change *write)
 
 /* try_batch() sends each unfinished write once. It sets *ret_undone to the first write that must be
  * retried, or to NULL. */
-static int try_batch(struct feed *feed, const struct change **ret_undone)
+static int try_batch(struct feed *feed, const struct feed_write **ret_undone)
 {
-    struct change *first = writes_of(feed), *end = first + count_writes(feed);
+    struct feed_write *first = writes_of(feed), *end = first + count_writes(feed);
     int rc = 0;
 
     *ret_undone = NULL;
-    for (struct change *c = first; rc == 0 && c < end; c++)
+    for (struct feed_write *c = first; rc == 0 && c < end; c++)
         if (!c->done) rc = send_write(feed, c);
-    for (struct change *c = first; rc == 0 && c < end; c++) {
+    for (struct feed_write *c = first; rc == 0 && c < end; c++) {
         redisReply *reply = NULL;
 
         if (c->done) continue;
         rc = receive_outcome(feed, c, &reply);
         if (rc == 0 && reply != NULL) rc = handle_outcome(feed, c, reply);
         freeReplyObject(reply);
-        if (rc != 0) return error_wrap(feed->error, "%s", c->place);
+        if (rc != 0) return error_wrap(feed->error, "%s", c->origin);
         if (!c->done && *ret_undone == NULL) *ret_undone = c;
         if (c->done && !c->restores && *ret_undone != NULL)
             return error_wrap(feed->error,
                               "cannot retry %s, because later commands have already run",
-                              (*ret_undone)->place);
+                              (*ret_undone)->origin);
     }
     return rc;
 }
@@ -139,31 +139,32 @@ static int try_batch(struct feed *feed, const struct change **ret_undone)
 int feed_flush(struct feed *feed)
 {
     uint64_t began_ns = clock_monotonic_ns();
-    const struct change *undone;
+    const struct feed_write *undone;
     int rc;
 
-    if (feed->changes.used == 0) return feed->rc;
+    if (feed->writes.used == 0) return feed->rc;
     while ((rc = try_batch(feed, &undone)) == 0 && undone != NULL) {
         if (clock_monotonic_ns() - began_ns > RETRY_TIMEOUT_NS) {
-            rc = error_wrap(feed->error, "timed out after retrying %s for a minute", undone->place);
+            rc =
+                error_wrap(feed->error, "timed out after retrying %s for a minute", undone->origin);
             break;
         }
         nanosleep(&(struct timespec){0, PAUSE_NS}, NULL);
     }
-    feed->changes.used = feed->wire.used = 0;
+    feed->writes.used = feed->wire.used = 0;
     return feed->rc = rc;
 }
 
 /* add_write() adds a write to the batch. Its RESP bytes are the end of feed->wire, starting at
  * write->at. */
-static int add_write(struct feed *feed, struct change *write, const char *origin)
+static int add_write(struct feed *feed, struct feed_write *write, const char *origin)
 {
     write->bytes = feed->wire.used - write->at;
-    snprintf(write->place, sizeof write->place, "%s", origin);
-    if (!feed->wire.failed) text_add_bytes(&feed->changes, write, sizeof *write);
-    if (feed->wire.failed || feed->changes.failed)
+    snprintf(write->origin, sizeof write->origin, "%s", origin);
+    if (!feed->wire.failed) text_add_bytes(&feed->writes, write, sizeof *write);
+    if (feed->wire.failed || feed->writes.failed)
         return error_set(feed->error, LOOM_E_NOMEM, "%s: out of memory", origin);
-    if (count_writes(feed) < FEED_BATCH_CHANGES && feed->wire.used < FEED_BATCH_BYTES) return 0;
+    if (count_writes(feed) < FEED_BATCH_WRITES && feed->wire.used < FEED_BATCH_BYTES) return 0;
     return feed_flush(feed);
 }
 
@@ -179,7 +180,8 @@ static void add_command(struct text *wire, size_t n_words, const struct slice *w
 
 int feed_restore(struct feed *feed, const struct feed_key *key)
 {
-    struct change write = {.db = key->db, .n_replies = 1, .at = feed->wire.used, .restores = true};
+    struct feed_write write = {
+        .db = key->db, .n_replies = 1, .at = feed->wire.used, .restores = true};
     char digits[24];
     const struct slice expiry = slice_of(digits, bytes_from_i64(digits, key->expiry_ms));
     const struct slice words[] = {
@@ -187,19 +189,19 @@ int feed_restore(struct feed *feed, const struct feed_key *key)
         slice_of_text("ABSTTL")};
 
     add_command(&feed->wire, key->absolute && key->expiry_ms != 0 ? 6 : 5, words);
-    return add_write(feed, &write, key->place);
+    return add_write(feed, &write, key->origin);
 }
 
 int feed_send(struct feed *feed, const struct feed_commands *commands)
 {
-    struct change write = {.db = commands->db,
-                           .n_replies = commands->count,
-                           .at = feed->wire.used,
-                           .selects = commands->selects,
-                           .expects_key = commands->expects_key};
+    struct feed_write write = {.db = commands->db,
+                               .n_replies = commands->count,
+                               .at = feed->wire.used,
+                               .selects = commands->selects,
+                               .expects_key = commands->expects_key};
 
     text_add_bytes(&feed->wire, commands->wire.at, commands->wire.bytes);
-    return add_write(feed, &write, commands->place);
+    return add_write(feed, &write, commands->origin);
 }
 
 int feed_libraries(struct feed *feed, struct slice payload, const char *origin)
@@ -208,7 +210,7 @@ int feed_libraries(struct feed *feed, struct slice payload, const char *origin)
                                   slice_of_text("REPLACE")};
     int rc = feed_flush(feed);
     const uint64_t n_keys = feed->n_done;
-    struct change write = {.db = feed->db, .n_replies = 1, .at = feed->wire.used};
+    struct feed_write write = {.db = feed->db, .n_replies = 1, .at = feed->wire.used};
 
     if (rc != 0) return rc;
     add_command(&feed->wire, 4, words);
@@ -220,6 +222,6 @@ int feed_libraries(struct feed *feed, struct slice payload, const char *origin)
 
 void feed_close(struct feed *feed)
 {
-    text_free(&feed->changes);
+    text_free(&feed->writes);
     text_free(&feed->wire);
 }

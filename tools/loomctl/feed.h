@@ -13,20 +13,21 @@
 
 #include "core/base/text.h"
 #include "tools/loomctl/link.h"
-#include "tools/loomctl/meter.h"
+#include "tools/loomctl/progress_bar.h"
 
-#define FEED_BATCH_CHANGES 512u
+#define FEED_BATCH_WRITES 512u
 #define FEED_BATCH_BYTES (1u << 20)
-#define FEED_PLACE_BYTES 192
+#define FEED_ORIGIN_BYTES 192
 
 struct feed {
     struct link *link; /* The link must start in database 0, and only the feed may use it. */
     struct error *error;
-    struct meter *meter; /* The progress bar to clear before a line is printed, or NULL. */
-    bool partial;        /* True to report and skip values that the node cannot read. */
-    uint64_t n_done, n_left_out;
+    struct progress_bar
+        *progress; /* The progress bar to clear before a line is printed, or NULL. */
+    bool partial;  /* True to report and skip values that the node cannot read. */
+    uint64_t n_done, n_skipped;
     /* The remaining members are private, and must be zero initially. */
-    struct text changes, wire;
+    struct text writes, wire;
     int rc;
     uint64_t db; /* The link's database after all sent commands have run. */
 };
@@ -36,7 +37,7 @@ struct feed_key {
     struct slice name, payload;
     int64_t expiry_ms; /* 0 means no expiry. */
     bool absolute;     /* True if expiry_ms is a Unix time, false if it is a time to live. */
-    const char *place;
+    const char *origin;
 };
 
 /* One command, or a whole transaction. */
@@ -48,7 +49,7 @@ struct feed_commands {
     /* True if a reply of 0 means that the key is missing. The feed reports such a key as
      * skipped. */
     bool expects_key;
-    const char *place;
+    const char *origin;
 };
 
 /* feed_restore() and feed_send() copy their arguments into the batch, and send the batch when it is
@@ -62,7 +63,7 @@ int feed_libraries(struct feed *feed, struct slice payload, const char *origin);
  * it keeps returning the error. */
 int feed_flush(struct feed *feed);
 /* feed_skip() reports a skipped record on standard error, and increments n_skipped. */
-void feed_leave_out(struct feed *feed, const char *origin, const char *why);
+void feed_skip(struct feed *feed, const char *origin, const char *why);
 void feed_close(struct feed *feed);
 
 #endif

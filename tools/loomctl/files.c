@@ -13,12 +13,12 @@
 
 #include "core/base/bytes.h"
 #include "core/base/mem.h"
-#include "plugins/wal/journal/recover.h"
-#include "plugins/wal/journal/segment.h"
-#include "plugins/wal/journal/snapshot.h"
+#include "plugins/wal/files/recover.h"
+#include "plugins/wal/files/segment.h"
+#include "plugins/wal/files/snapshot.h"
 #include "tools/loomctl/backup_check.h"
-#include "tools/loomctl/meter.h"
 #include "tools/loomctl/print.h"
+#include "tools/loomctl/progress_bar.h"
 #include "tools/loomctl/scan.h"
 
 /* ---- shared helpers -------------------------------------------------------------------------- */
@@ -39,7 +39,8 @@ static bool take_segment(const char *text, size_t bytes, uint64_t *ret)
     return true;
 }
 
-int files_place(const char *text, uint64_t *ret_segment, uint64_t *ret_offset, struct error *error)
+int files_parse_position(const char *text, uint64_t *ret_segment, uint64_t *ret_offset,
+                         struct error *error)
 {
     const char *colon = strchr(text, ':');
     uint64_t segment, offset;
@@ -73,7 +74,7 @@ int files_lock(const char *dir, struct error *error)
 /* ---- verify ---------------------------------------------------------------------------------- */
 
 /* The final error message reports the first fault of the highest severity. */
-enum gravity {
+enum damage_severity {
     SEVERITY_NONE,
     SEVERITY_SKIPPED /* Recovery skips this damage. */,
     SEVERITY_SNAPSHOT,
@@ -81,15 +82,15 @@ enum gravity {
 };
 
 struct verify {
-    struct meter meter; /* meter_progress() needs this to be the first member. */
+    struct progress_bar progress; /* progress_bar_callback() needs this to be the first member. */
     struct disk *disk;
     const char *dir;
     bool json;
-    enum gravity gravity;
-    struct error gravest;
+    enum damage_severity severity;
+    struct error worst;
     uint32_t n_lines;
     uint64_t snapshot_position; /* WAL position of the newest valid snapshot. */
-    uint64_t log_end;           /* WAL position of the end, or 0 if unknown. */
+    uint64_t wal_end_position;  /* WAL position of the end, or 0 if unknown. */
     uint64_t *segments;         /* Segment numbers in ascending order. */
     size_t n_segments;
     bool has_snapshot;
@@ -100,7 +101,7 @@ static void print_finding(struct verify *verify, const char *line)
 {
     const char *colon = strstr(line, ": ");
 
-    meter_clear(&verify->meter);
+    progress_bar_clear(&verify->progress);
     verify->n_lines++;
     if (!verify->json) {
         puts(line);
@@ -111,11 +112,11 @@ static void print_finding(struct verify *verify, const char *line)
     puts("}");
 }
 
-static void damaged(struct verify *verify, enum gravity severity, const struct error *error)
+static void damaged(struct verify *verify, enum damage_severity severity, const struct error *error)
 {
-    if (severity <= verify->gravity) return;
-    verify->gravest = *error;
-    verify->gravity = severity;
+    if (severity <= verify->severity) return;
+    verify->worst = *error;
+    verify->severity = severity;
 }
 
 /* report_fault() prints a fault in a snapshot or in the directory, and records it for the final
@@ -142,7 +143,7 @@ static int verify_snapshot(struct verify *verify, const struct snapshot_found *f
 {
     char line[640];
     struct error why = {0};
-    int rc = snapshot_verify(verify->disk, verify->dir, found, meter_progress, verify, &why);
+    int rc = snapshot_verify(verify->disk, verify->dir, found, progress_bar_callback, verify, &why);
 
     if (rc != 0 && rc != LOOM_E_CORRUPT && rc != LOOM_E_IO)
         return error_set(error, rc, "%s", why.text);
@@ -170,7 +171,7 @@ static int verify_snapshots(struct verify *verify, struct error *error)
 
     for (size_t i = 0; i < n; i++) {
         if (rc == 0) rc = verify_snapshot(verify, &found[i], error);
-        snapshot_forget(&found[i]);
+        snapshot_found_free(&found[i]);
     }
     return rc;
 }
@@ -178,11 +179,11 @@ static int verify_snapshots(struct verify *verify, struct error *error)
 static int verify_wal(struct verify *verify, struct error *error)
 {
     struct error why = {0};
-    int rc = log_verify(verify->disk, verify->dir, verify->snapshot_position, on_line,
-                        meter_progress, verify, &verify->log_end, &why);
+    int rc = wal_verify(verify->disk, verify->dir, verify->snapshot_position, on_line,
+                        progress_bar_callback, verify, &verify->wal_end_position, &why);
 
     if (rc == LOOM_E_CORRUPT) {
-        damaged(verify, verify->log_end != 0 ? SEVERITY_SKIPPED : SEVERITY_WAL, &why);
+        damaged(verify, verify->wal_end_position != 0 ? SEVERITY_SKIPPED : SEVERITY_WAL, &why);
         return 0;
     }
     return rc == 0 ? 0 : error_set(error, rc, "%s", why.text);
@@ -212,10 +213,10 @@ static void verify_end(struct verify *verify)
 {
     struct error why = {0};
 
-    if (verify->n_segments == 0 || verify->log_end == 0 ||
-        verify->log_end >= verify->snapshot_position)
+    if (verify->n_segments == 0 || verify->wal_end_position == 0 ||
+        verify->wal_end_position >= verify->snapshot_position)
         return;
-    recover_short(verify->dir, verify->segments[verify->n_segments - 1], verify->log_end,
+    recover_short(verify->dir, verify->segments[verify->n_segments - 1], verify->wal_end_position,
                   verify->snapshot_position, &why);
     report_fault(verify, &why);
 }
@@ -226,7 +227,7 @@ static void verify_owner(struct verify *verify)
     char path[SEGMENT_PATH_BYTES];
     struct error why = {0};
 
-    if (verify->log_end == 0 ||
+    if (verify->wal_end_position == 0 ||
         snprintf(path, sizeof path, "%s/node", verify->dir) >= (int)sizeof path ||
         access(path, F_OK) == 0)
         return;
@@ -257,8 +258,8 @@ static bool warn_if_used(const char *dir)
 
 static int report_result(struct verify *verify, struct error *error)
 {
-    if (verify->gravity != SEVERITY_NONE)
-        return error_set(error, LOOM_E_CORRUPT, "verification failed: %s", verify->gravest.text);
+    if (verify->severity != SEVERITY_NONE)
+        return error_set(error, LOOM_E_CORRUPT, "verification failed: %s", verify->worst.text);
     if (verify->n_lines == 0)
         return error_set(error, LOOM_E_INVALID,
                          "no WAL segments or snapshots found in %.300s. Check that it is a node's "
@@ -284,7 +285,7 @@ static int verify_backup(struct verify *verify, struct error *error)
              "%.300s: a backup of %" PRIu64 " keys in %" PRIu32 " groups, %s, taken at %s",
              verify->dir, found.totals.n_records, found.cut.n_groups,
              print_bytes(found.totals.disk_bytes).text, print_time(found.taken_ms).text);
-    snapshot_forget(&found);
+    snapshot_found_free(&found);
     print_finding(verify, line);
     return report_result(verify, error);
 }
@@ -303,16 +304,17 @@ int files_verify(struct link *link, const struct ctl_args *args, struct error *e
     if (S_ISREG(about.st_mode)) return verify_backup(&verify, error);
     used = warn_if_used(verify.dir);
     /* Snapshots come first, because damage in the WAL before a valid snapshot is harmless. */
-    meter_begin(&verify.meter, "verifying snapshots");
+    progress_bar_begin(&verify.progress, "verifying snapshots");
     rc = verify_snapshots(&verify, error);
-    meter_clear(&verify.meter);
+    progress_bar_clear(&verify.progress);
     if (rc == 0)
         rc = segment_list(verify.disk, verify.dir, &verify.segments, &verify.n_segments, error);
     if (rc == 0) verify_begin(&verify);
-    meter_begin(&verify.meter, "verifying the WAL");
+    progress_bar_begin(&verify.progress, "verifying the WAL");
     if (rc == 0) rc = verify_wal(&verify, error);
-    meter_clear(&verify.meter);
-    if (used) verify.log_end = 0; /* The end moves while the node runs, so it is not checked. */
+    progress_bar_clear(&verify.progress);
+    if (used)
+        verify.wal_end_position = 0; /* The end moves while the node runs, so it is not checked. */
     if (rc == 0) verify_end(&verify);
     if (rc == 0) verify_owner(&verify);
     mem_free(MEM_BUFFER, verify.segments);

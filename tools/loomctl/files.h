@@ -25,6 +25,7 @@ const char *files_dir(const struct ctl_args *args);
 int files_lock(const char *dir, struct error *error);
 /* files_parse_position() parses "0000000000000004.dat:8192" or "4:8192". The segment number is
  * hexadecimal, as in the file name. Invalid text gives LOOM_E_CONFIG. */
-int files_place(const char *text, uint64_t *ret_segment, uint64_t *ret_offset, struct error *error);
+int files_parse_position(const char *text, uint64_t *ret_segment, uint64_t *ret_offset,
+                         struct error *error);
 
 #endif

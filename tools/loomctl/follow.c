@@ -33,7 +33,7 @@ struct follow {
     struct link source, aside;
     struct input input;
     struct feed feed;
-    struct meter meter;
+    struct progress_bar progress;
     struct error *error;
     bool streaming, ending, ended;
     uint64_t reported_ns, n_keys, n_commands;
@@ -46,7 +46,7 @@ struct follow {
     /* The current transaction. Its count is 0 until it contains a write. */
     struct feed_commands queued;
     bool in_transaction;
-    char place[FEED_PLACE_BYTES];
+    char origin[FEED_ORIGIN_BYTES];
 };
 
 static int not_replication(const struct follow *f, const char *expected)
@@ -100,7 +100,7 @@ static int report_lag(struct follow *f)
     if (rc != 0) return rc;
     snprintf(line, sizeof line, "following: %" PRIu64 " commands, %s behind", f->n_commands,
              print_bytes(f->newest > f->applied ? f->newest - f->applied : 0).text);
-    meter_say(&f->meter, line);
+    progress_bar_show_line(&f->progress, line);
     return 0;
 }
 
@@ -191,7 +191,7 @@ static int request_full_sync(struct follow *f)
     int rc = 0;
 
     for (size_t i = 0; rc == 0 && i < sizeof offers / sizeof *offers; i++) {
-        rc = link_tell(&f->source, offers[i], f->error);
+        rc = link_run(&f->source, offers[i], f->error);
         if (rc == LOOM_E_INVALID) rc = 0; /* An older source does not support this option. */
     }
     if (rc == 0) rc = send_to_source(f, "*3\r\n$5\r\nPSYNC\r\n$1\r\n?\r\n$2\r\n-1\r\n");
@@ -266,7 +266,7 @@ static int read_command(struct follow *f, struct slice ret[2])
 
 static void note_origin(struct follow *f, const struct slice words[2])
 {
-    snprintf(f->place, sizeof f->place, "%s%s \"%s\" in database %" PRIu64,
+    snprintf(f->origin, sizeof f->origin, "%s%s \"%s\" in database %" PRIu64,
              f->in_transaction ? "the transaction that begins with " : "", PLAIN(24, words[0]),
              PLAIN(80, words[1]), f->db);
 }
@@ -288,7 +288,7 @@ static int take_write(struct follow *f, const struct slice words[2])
         bool expects_key = slice_is(words[0], "pexpireat") || slice_is(words[0], "persist");
 
         return feed_send(&f->feed,
-                         &(struct feed_commands){f->db, wire, 1, false, expects_key, f->place});
+                         &(struct feed_commands){f->db, wire, 1, false, expects_key, f->origin});
     }
     /* MULTI is queued late, so that a SELECT directly after it can be sent before it. */
     if (f->queued.count == 0) {
@@ -307,7 +307,7 @@ static int take_exec(struct follow *f)
         queue_command(f, text_bytes(&f->command));
         if (f->transaction.failed) return error_set(f->error, LOOM_E_NOMEM, "out of memory");
         f->queued.wire = text_bytes(&f->transaction);
-        f->queued.place = f->place;
+        f->queued.origin = f->origin;
         rc = feed_send(&f->feed, &f->queued);
     }
     f->queued = (struct feed_commands){0};
@@ -365,9 +365,9 @@ static int follow_source(struct follow *f)
     f->streaming = true;
     /* The source sends no commands until it gets the first acknowledgement. */
     f->reported_ns = 0;
-    meter_begin(&f->meter, "following");
+    progress_bar_begin(&f->progress, "following");
     while (rc == 0) rc = follow_command(f);
-    meter_clear(&f->meter);
+    progress_bar_clear(&f->progress);
     if (f->ended) return 0;
     if (f->input.ended && catch_up(f) == 0)
         error_set(f->error, LOOM_E_IO, "the source closed the connection");
@@ -390,7 +390,7 @@ static int check_no_keys(struct link *link, struct error *error)
             "cannot import into %s: it already has %" PRIu64
             " keys, and any that the source lacks would remain. Run FLUSHALL on it, or use --yes",
             link->where, walk.n_expected);
-    return rc == 0 ? link_tell(link, WORDS("SELECT", "0"), error) : rc;
+    return rc == 0 ? link_run(link, WORDS("SELECT", "0"), error) : rc;
 }
 
 static int open_source(struct follow *f, const char *address)
@@ -424,7 +424,7 @@ int follow_run(struct link *link, const struct ctl_args *args, struct error *err
 {
     struct follow f = {
         .input = {.wait = await_source, .arg = &f},
-        .feed = {.link = link, .error = error, .meter = &f.meter, .partial = args->partial},
+        .feed = {.link = link, .error = error, .progress = &f.progress, .partial = args->partial},
         .error = error};
     int rc = open_source(&f, args->source);
 
@@ -446,6 +446,6 @@ int follow_run(struct link *link, const struct ctl_args *args, struct error *err
                         ",\"offset\":%" PRIu64 "}\n"
                       : "%" PRIu64 " keys and %" PRIu64 " commands imported, %" PRIu64
                         " skipped; caught up with the source at offset %" PRIu64 "\n",
-           f.n_keys, f.n_commands, f.feed.n_left_out, f.applied);
+           f.n_keys, f.n_commands, f.feed.n_skipped, f.applied);
     return 0;
 }

@@ -12,17 +12,18 @@
 
 static int take_record(struct feed *feed, const struct rdb_record *record)
 {
-    char origin[RDB_PLACE_BYTES];
+    char origin[RDB_DESCRIPTION_BYTES];
 
-    rdb_record_place(record, origin);
+    rdb_record_describe(record, origin);
     if (record->kind == RDB_RECORD_KEY)
         return feed_restore(feed, &(struct feed_key){record->db, record->key, record->payload,
                                                      record->expires_ms, true, origin});
     if (record->kind == RDB_RECORD_LIBRARY) return feed_libraries(feed, record->payload, origin);
     if (!feed->partial)
         return error_set(feed->error, LOOM_E_UNSUPPORTED,
-                         "%s: cannot import %s. Use --partial to skip it", origin, record->what);
-    feed_leave_out(feed, origin, record->what);
+                         "%s: cannot import %s. Use --partial to skip it", origin,
+                         record->unsupported);
+    feed_skip(feed, origin, record->unsupported);
     return 0;
 }
 
@@ -32,15 +33,15 @@ int import_keys(struct input *input, uint64_t all_bytes, struct feed *feed, uint
     struct rdb_record record;
     int rc = rdb_file_open(&file, input, feed->error);
 
-    meter_begin(feed->meter, "importing");
+    progress_bar_begin(feed->progress, "importing");
     while (rc == 0 && (rc = rdb_file_next(&file, &record)) == 0 && record.kind != RDB_RECORD_END) {
         rc = take_record(feed, &record);
         if (rc == 0 && interrupt_is_noted())
             rc = error_set(feed->error, LOOM_E_CANCELLED, "interrupted");
-        meter_show(feed->meter, record.offset, all_bytes);
+        progress_bar_show(feed->progress, record.offset, all_bytes);
     }
     if (rc == 0) rc = feed_flush(feed);
-    meter_clear(feed->meter);
+    progress_bar_clear(feed->progress);
     *ret_stream_db = file.stream_db;
     rdb_file_close(&file);
     return rc;
@@ -52,22 +53,22 @@ int import_keys(struct input *input, uint64_t all_bytes, struct feed *feed, uint
  * reports them instead. */
 static int check_rdb(struct input *input, uint64_t all_bytes, struct feed *feed)
 {
-    char origin[RDB_PLACE_BYTES];
+    char origin[RDB_DESCRIPTION_BYTES];
     struct rdb_file file;
     struct rdb_record record;
     uint64_t n_unsupported = 0;
     int rc = rdb_file_open(&file, input, feed->error);
 
-    meter_begin(feed->meter, "checking");
+    progress_bar_begin(feed->progress, "checking");
     while (rc == 0 && (rc = rdb_file_next(&file, &record)) == 0 && record.kind != RDB_RECORD_END) {
-        meter_show(feed->meter, record.offset, all_bytes);
-        if (record.kind != RDB_RECORD_FOREIGN || feed->partial) continue;
-        meter_clear(feed->meter);
-        fprintf(stderr, "unsupported record: %s: %s\n", rdb_record_place(&record, origin),
-                record.what);
+        progress_bar_show(feed->progress, record.offset, all_bytes);
+        if (record.kind != RDB_RECORD_UNSUPPORTED || feed->partial) continue;
+        progress_bar_clear(feed->progress);
+        fprintf(stderr, "unsupported record: %s: %s\n", rdb_record_describe(&record, origin),
+                record.unsupported);
         n_unsupported++;
     }
-    meter_clear(feed->meter);
+    progress_bar_clear(feed->progress);
     rdb_file_close(&file);
     if (rc == 0 && input->offset < all_bytes)
         return error_set(feed->error, LOOM_E_CORRUPT,
@@ -103,8 +104,9 @@ static int import_file(int fd, const char *name, struct feed *feed)
 int import_run(struct link *link, const struct ctl_args *args, struct error *error)
 {
     const char *name = args->words[0];
-    struct meter progress;
-    struct feed feed = {.link = link, .error = error, .meter = &progress, .partial = args->partial};
+    struct progress_bar progress;
+    struct feed feed = {
+        .link = link, .error = error, .progress = &progress, .partial = args->partial};
     int fd, rc = link_prepare_bulk(link, error);
 
     if (rc != 0) return rc;
@@ -115,9 +117,9 @@ int import_run(struct link *link, const struct ctl_args *args, struct error *err
     feed_close(&feed);
     if (rc != 0) return rc;
     if (args->json)
-        printf("{\"keys\":%" PRIu64 ",\"left_out\":%" PRIu64 "}\n", feed.n_done, feed.n_left_out);
+        printf("{\"keys\":%" PRIu64 ",\"left_out\":%" PRIu64 "}\n", feed.n_done, feed.n_skipped);
     else
         printf("%" PRIu64 " keys imported into %s, %" PRIu64 " skipped\n", feed.n_done, link->where,
-               feed.n_left_out);
+               feed.n_skipped);
     return 0;
 }

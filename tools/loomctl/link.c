@@ -270,7 +270,7 @@ int link_prepare_bulk(struct link *link, struct error *error)
     return rc;
 }
 
-int link_tell(struct link *link, const char *const *words, struct error *error)
+int link_run(struct link *link, const char *const *words, struct error *error)
 {
     redisReply *reply = NULL;
     int rc = link_ask(link, words, &reply, error);

@@ -82,7 +82,7 @@ int link_refused(const struct link *link, const redisReply *reply, struct error 
  * serves only the keys that it leads. */
 int link_prepare_bulk(struct link *link, struct error *error);
 /* link_run() sends one command, and discards its reply unless it is an error. */
-int link_tell(struct link *link, const char *const *words, struct error *error);
+int link_run(struct link *link, const char *const *words, struct error *error);
 /* link_shutdown() sends SHUTDOWN. It succeeds if the node closes the connection. */
 int link_shutdown(struct link *link, struct error *error);
 

@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include "tools/loomctl/grid.h"
+#include "tools/loomctl/text_table.h"
 
 /* --- plugins ---------------------------------------------------------------------------------- */
 
@@ -11,16 +11,16 @@
 
 int list_plugins(struct link *link, const struct ctl_args *args, struct error *error)
 {
-    static const struct grid_column columns[] = {{"kind", GRID_TEXT, NULL},
-                                                 {"name", GRID_TEXT, NULL},
-                                                 {"version", GRID_TEXT, NULL},
-                                                 {"instances", GRID_NUMBER, NULL},
-                                                 {"memory", GRID_BYTES, "memory-bytes"},
-                                                 {"file", GRID_TEXT, NULL},
-                                                 {"options", GRID_PAIRS, NULL},
-                                                 {"counters", GRID_PAIRS, NULL}};
+    static const struct text_table_column columns[] = {{"kind", COLUMN_TEXT, NULL},
+                                                       {"name", COLUMN_TEXT, NULL},
+                                                       {"version", COLUMN_TEXT, NULL},
+                                                       {"instances", COLUMN_NUMBER, NULL},
+                                                       {"memory", COLUMN_BYTES, "memory-bytes"},
+                                                       {"file", COLUMN_TEXT, NULL},
+                                                       {"options", COLUMN_PAIRS, NULL},
+                                                       {"counters", COLUMN_PAIRS, NULL}};
     redisReply *list = NULL, *infos[PLUGINS_MAX] = {0};
-    struct grid table = GRID_OF(columns);
+    struct text_table table = TEXT_TABLE_OF(columns);
     int rc = link_ask_for(link, REDIS_REPLY_ARRAY, WORDS("PLUGIN", "LIST"), &list, error);
 
     if (rc == 0 && list->elements > PLUGINS_MAX) rc = link_unexpected(link, "PLUGIN LIST", error);
@@ -31,9 +31,9 @@ int list_plugins(struct link *link, const struct ctl_args *args, struct error *e
         snprintf(full, sizeof full, "%.*s.%.*s", (int)kind.bytes, kind.at, (int)name.bytes,
                  name.at);
         rc = link_ask(link, WORDS("PLUGIN", "INFO", full), &infos[i], error);
-        if (rc == 0) rc = grid_add_map(&table, infos[i], error);
+        if (rc == 0) rc = text_table_add_map(&table, infos[i], error);
     }
-    rc = grid_end(&table, rc, args->json);
+    rc = text_table_end(&table, rc, args->json);
     for (size_t i = 0; i < PLUGINS_MAX; i++) freeReplyObject(infos[i]);
     freeReplyObject(list);
     return rc;
@@ -55,82 +55,85 @@ static bool is_secret(struct slice name)
 
 int list_config(struct link *link, const struct ctl_args *args, struct error *error)
 {
-    static const struct grid_column columns[] = {{"key", GRID_TEXT, NULL},
-                                                 {"value", GRID_TEXT, NULL}};
+    static const struct text_table_column columns[] = {{"key", COLUMN_TEXT, NULL},
+                                                       {"value", COLUMN_TEXT, NULL}};
     const char *const *words = WORDS("CONFIG", "GET", args->words[0]);
-    struct grid table = GRID_OF(columns);
+    struct text_table table = TEXT_TABLE_OF(columns);
     redisReply *list = NULL;
     int rc = link_ask_for(link, REDIS_REPLY_ARRAY, words, &list, error);
 
     for (size_t i = 0; rc == 0 && i + 1 < list->elements; i += 2) {
-        struct grid_cell row[] = {grid_cell_of(list->element[i]),
-                                  grid_cell_of(list->element[i + 1])};
+        struct text_table_cell row[] = {text_table_cell_of(list->element[i]),
+                                        text_table_cell_of(list->element[i + 1])};
 
         if (is_secret(row[0].text) && row[1].text.bytes > 0) row[1].text = slice_of_text("***");
-        rc = grid_add(&table, row, error);
+        rc = text_table_add(&table, row, error);
     }
     if (rc == 0 && table.n_rows == 0)
         rc = error_set(
             error, LOOM_E_INVALID,
             "%s: no setting matches %.100s. List all settings with: loomctl config get '*'",
             link->where, args->words[0]);
-    rc = grid_end(&table, rc, args->json);
+    rc = text_table_end(&table, rc, args->json);
     freeReplyObject(list);
     return rc;
 }
 
 /* --- slowlog ---------------------------------------------------------------------------------- */
 
-static int add_slow(struct grid *table, const struct link *link, const redisReply *entry,
+static int add_slow(struct text_table *table, const struct link *link, const redisReply *entry,
                     struct error *error)
 {
     if (entry->type != REDIS_REPLY_ARRAY || entry->elements < 6)
         return link_unexpected(link, "SLOWLOG GET", error);
     redisReply *const *e = entry->element;
-    const struct grid_cell row[] = {grid_cell_of(e[0]), grid_cell_of(e[1]), grid_cell_of(e[2]),
-                                    grid_cell_of(e[4]), grid_cell_of(e[5]), grid_cell_of(e[3])};
+    const struct text_table_cell row[] = {text_table_cell_of(e[0]), text_table_cell_of(e[1]),
+                                          text_table_cell_of(e[2]), text_table_cell_of(e[4]),
+                                          text_table_cell_of(e[5]), text_table_cell_of(e[3])};
 
-    return grid_add(table, row, error);
+    return text_table_add(table, row, error);
 }
 
 int list_slowlog(struct link *link, const struct ctl_args *args, struct error *error)
 {
-    static const struct grid_column columns[] = {
-        {"id", GRID_NUMBER, NULL},   {"time", GRID_TIME, NULL}, {"microseconds", GRID_NUMBER, NULL},
-        {"client", GRID_TEXT, NULL}, {"name", GRID_TEXT, NULL}, {"command", GRID_WORDS, NULL}};
+    static const struct text_table_column columns[] = {
+        {"id", COLUMN_NUMBER, NULL},           {"time", COLUMN_TIME, NULL},
+        {"microseconds", COLUMN_NUMBER, NULL}, {"client", COLUMN_TEXT, NULL},
+        {"name", COLUMN_TEXT, NULL},           {"command", COLUMN_WORDS, NULL}};
     const char *const *words = WORDS("SLOWLOG", "GET", args->n_words > 0 ? args->words[0] : "10");
-    struct grid table = GRID_OF(columns);
+    struct text_table table = TEXT_TABLE_OF(columns);
     redisReply *list = NULL;
     int rc = link_ask_for(link, REDIS_REPLY_ARRAY, words, &list, error);
 
     for (size_t i = 0; rc == 0 && i < list->elements; i++)
         rc = add_slow(&table, link, list->element[i], error);
-    rc = grid_end(&table, rc, args->json);
+    rc = text_table_end(&table, rc, args->json);
     freeReplyObject(list);
     return rc;
 }
 
 /* --- clients ---------------------------------------------------------------------------------- */
 
-static int add_client(struct grid *table, struct slice line, struct error *error)
+static int add_client(struct text_table *table, struct slice line, struct error *error)
 {
-    struct grid_cell row[GRID_COLUMNS_MAX];
+    struct text_table_cell row[TEXT_TABLE_COLUMNS_MAX];
 
     for (size_t i = 0; i < table->n_columns; i++) {
-        row[i] = (struct grid_cell){.text = link_value_in(line, table->columns[i].name, '=', ' ')};
+        row[i] =
+            (struct text_table_cell){.text = link_value_in(line, table->columns[i].name, '=', ' ')};
         bytes_to_i64(row[i].text, &row[i].number);
     }
-    return grid_add(table, row, error);
+    return text_table_add(table, row, error);
 }
 
 int list_clients(struct link *link, const struct ctl_args *args, struct error *error)
 {
     /* The column names are the field names of CLIENT LIST. */
-    static const struct grid_column columns[] = {
-        {"id", GRID_NUMBER, NULL},  {"addr", GRID_TEXT, NULL},   {"name", GRID_TEXT, NULL},
-        {"age", GRID_NUMBER, NULL}, {"idle", GRID_NUMBER, NULL}, {"db", GRID_NUMBER, NULL},
-        {"cmd", GRID_TEXT, NULL}};
-    struct grid table = GRID_OF(columns);
+    static const struct text_table_column columns[] = {
+        {"id", COLUMN_NUMBER, NULL},  {"addr", COLUMN_TEXT, NULL},   {"name", COLUMN_TEXT, NULL},
+        {"age", COLUMN_NUMBER, NULL}, {"idle", COLUMN_NUMBER, NULL}, {"db", COLUMN_NUMBER, NULL},
+        {"cmd", COLUMN_TEXT, NULL}};
+    struct text_table table = TEXT_TABLE_OF(columns);
     redisReply *list = NULL;
     int rc = link_ask_for(link, REDIS_REPLY_STRING, WORDS("CLIENT", "LIST"), &list, error);
 
@@ -139,7 +142,7 @@ int list_clients(struct link *link, const struct ctl_args *args, struct error *e
         if (n > 0) rc = add_client(&table, slice_of(at, n), error);
         at += n + (at[n] == '\n');
     }
-    rc = grid_end(&table, rc, args->json);
+    rc = text_table_end(&table, rc, args->json);
     freeReplyObject(list);
     return rc;
 }

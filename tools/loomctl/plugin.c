@@ -148,7 +148,7 @@ static int swap_at_node(struct link *link, const struct ctl_args *args, struct e
 {
     bool is_policy = strcasecmp(args->words[0], "eviction") == 0;
     uint64_t left = 1;
-    int rc = link_tell(link, WORDS("PLUGIN", "SWAP", args->words[0], args->words[1]), error);
+    int rc = link_run(link, WORDS("PLUGIN", "SWAP", args->words[0], args->words[1]), error);
 
     for (uint32_t n = 0; rc == 0 && left > 0; n++) {
         if (n == POLLS_MAX)

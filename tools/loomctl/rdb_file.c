@@ -270,11 +270,11 @@ static void read_key(struct rdb_file *f, unsigned type, struct rdb_record *ret)
     size_t value_at = f->raw.used;
 
     ret->key = text_bytes(&f->text);
-    ret->what = pass_value(f, type);
-    if (f->oversized) ret->what = "a value that is too large";
-    if (f->text_cut) ret->what = "a key of more than 65535 bytes";
-    if (f->db >= RDB_FILE_DATABASES) ret->what = "a database above 15";
-    if (f->rc == 0 && ret->what == NULL) seal_payload(f, type, value_at, ret);
+    ret->unsupported = pass_value(f, type);
+    if (f->oversized) ret->unsupported = "a value that is too large";
+    if (f->text_cut) ret->unsupported = "a key of more than 65535 bytes";
+    if (f->db >= RDB_FILE_DATABASES) ret->unsupported = "a database above 15";
+    if (f->rc == 0 && ret->unsupported == NULL) seal_payload(f, type, value_at, ret);
 }
 
 static void read_aux(struct rdb_file *f)
@@ -304,18 +304,18 @@ static void read_opcode(struct rdb_file *f, unsigned opcode, struct rdb_record *
     switch (opcode) {
     case RDB_OPCODE_KEY_META:
         pass_shape(f, f->version >= RDB_FILE_VALKEY ? "s(ll)" : "(4m)");
-        ret->what = f->version >= RDB_FILE_VALKEY ? "a slot migration in progress"
-                                                  : "module metadata for the next key";
+        ret->unsupported = f->version >= RDB_FILE_VALKEY ? "a slot migration in progress"
+                                                         : "module metadata for the next key";
         break;
     case RDB_OPCODE_SLOT_INFO: pass_shape(f, "lll"); break;
     case RDB_OPCODE_FUNCTION:
         pass_shape(f, "s");
-        if (f->oversized) ret->what = "a library that is too large";
+        if (f->oversized) ret->unsupported = "a library that is too large";
         else if (f->rc == 0) seal_payload(f, opcode, 1, ret);
         break;
     case RDB_OPCODE_MODULE_AUX:
         pass_shape(f, "lm");
-        ret->what = "auxiliary data of a module";
+        ret->unsupported = "auxiliary data of a module";
         break;
     case RDB_OPCODE_IDLE: pass_shape(f, "l"); break;
     case RDB_OPCODE_FREQUENCY: pass_shape(f, "1"); break;
@@ -337,7 +337,7 @@ static void read_opcode(struct rdb_file *f, unsigned opcode, struct rdb_record *
 
 int rdb_file_next(struct rdb_file *f, struct rdb_record *ret)
 {
-    char description[RDB_PLACE_BYTES];
+    char description[RDB_DESCRIPTION_BYTES];
     unsigned first;
 
     *ret = (struct rdb_record){.expires_ms = f->expires_ms};
@@ -351,13 +351,13 @@ int rdb_file_next(struct rdb_file *f, struct rdb_record *ret)
         else read_key(f, first, ret);
         if (f->rc == 0 && (f->raw.failed || f->text.failed))
             f->rc = error_set(f->error, LOOM_E_NOMEM, "out of memory");
-    } while (f->rc == 0 && ret->key.at == NULL && ret->what == NULL && first != RDB_OPCODE_END &&
-             first != RDB_OPCODE_FUNCTION);
-    if (f->rc != 0) return error_wrap(f->error, "%s", rdb_record_place(ret, description));
+    } while (f->rc == 0 && ret->key.at == NULL && ret->unsupported == NULL &&
+             first != RDB_OPCODE_END && first != RDB_OPCODE_FUNCTION);
+    if (f->rc != 0) return error_wrap(f->error, "%s", rdb_record_describe(ret, description));
     /* An expiry applies to the next key. */
     f->expires_ms = ret->key.at == NULL ? ret->expires_ms : 0;
     if (first == RDB_OPCODE_END) ret->kind = RDB_RECORD_END;
-    else if (ret->what != NULL) ret->kind = RDB_RECORD_FOREIGN;
+    else if (ret->unsupported != NULL) ret->kind = RDB_RECORD_UNSUPPORTED;
     else ret->kind = first == RDB_OPCODE_FUNCTION ? RDB_RECORD_LIBRARY : RDB_RECORD_KEY;
     return 0;
 }
@@ -365,12 +365,12 @@ int rdb_file_next(struct rdb_file *f, struct rdb_record *ret)
 int rdb_file_open(struct rdb_file *f, struct input *input, struct error *error)
 {
     *f = (struct rdb_file){.input = input, .error = error, .origin = input->offset};
-    pass_bytes(f, RDB_FILE_HEAD_BYTES);
+    pass_bytes(f, RDB_FILE_HEADER_BYTES);
     if (f->rc != 0) return error_wrap(error, "offset 0");
     bool valkey = memcmp(f->raw.at, "VALKEY", 6) == 0;
     bool known = valkey || memcmp(f->raw.at, "REDIS", 5) == 0;
 
-    for (size_t i = valkey ? 6 : 5; known && i < RDB_FILE_HEAD_BYTES; i++) {
+    for (size_t i = valkey ? 6 : 5; known && i < RDB_FILE_HEADER_BYTES; i++) {
         known = f->raw.at[i] >= '0' && f->raw.at[i] <= '9';
         f->version = f->version * 10 + (unsigned)(f->raw.at[i] - '0');
     }
@@ -391,11 +391,12 @@ void rdb_file_close(struct rdb_file *f)
     text_free(&f->text);
 }
 
-char *rdb_record_place(const struct rdb_record *record, char at[RDB_PLACE_BYTES])
+char *rdb_record_describe(const struct rdb_record *record, char at[RDB_DESCRIPTION_BYTES])
 {
-    if (record->key.at == NULL) snprintf(at, RDB_PLACE_BYTES, "offset %" PRIu64, record->offset);
+    if (record->key.at == NULL)
+        snprintf(at, RDB_DESCRIPTION_BYTES, "offset %" PRIu64, record->offset);
     else
-        snprintf(at, RDB_PLACE_BYTES, "offset %" PRIu64 ", database %" PRIu64 ", key \"%s\"",
+        snprintf(at, RDB_DESCRIPTION_BYTES, "offset %" PRIu64 ", database %" PRIu64 ", key \"%s\"",
                  record->offset, record->db, PLAIN(80, record->key));
     return at;
 }

@@ -15,7 +15,7 @@
 
 #include "tools/loomctl/input.h"
 
-#define RDB_FILE_HEAD_BYTES 9
+#define RDB_FILE_HEADER_BYTES 9
 /* Versions from this one on are Valkey's, and their header begins with "VALKEY". */
 #define RDB_FILE_VALKEY 80
 #define RDB_FILE_DATABASES 16u
@@ -38,7 +38,7 @@ enum rdb_opcode {
 
 /* A record is valid until the next call of rdb_file_next(). */
 struct rdb_record {
-    enum { RDB_RECORD_KEY, RDB_RECORD_LIBRARY, RDB_RECORD_FOREIGN, RDB_RECORD_END } kind;
+    enum { RDB_RECORD_KEY, RDB_RECORD_LIBRARY, RDB_RECORD_UNSUPPORTED, RDB_RECORD_END } kind;
     uint64_t offset; /* Offset of the record in the file. */
     uint64_t db;
     /* key.at is NULL for a record that has no key. An overlong key is truncated. */
@@ -47,7 +47,7 @@ struct rdb_record {
     struct slice payload;
     int64_t expires_ms; /* The key's expiry as a Unix time, or 0 for none. */
     /* The description of an unsupported record. Reading can continue after such a record. */
-    const char *what;
+    const char *unsupported;
 };
 
 struct rdb_file {
@@ -75,7 +75,7 @@ void rdb_file_close(struct rdb_file *file);
 
 /* rdb_record_describe() writes a text such as 'offset 93, database 0, key "k"' into at, as a C
  * string, and returns at. */
-#define RDB_PLACE_BYTES 160
-char *rdb_record_place(const struct rdb_record *record, char at[RDB_PLACE_BYTES]);
+#define RDB_DESCRIPTION_BYTES 160
+char *rdb_record_describe(const struct rdb_record *record, char at[RDB_DESCRIPTION_BYTES]);
 
 #endif

@@ -9,15 +9,15 @@
 #include <string.h>
 
 #include "core/base/mem.h"
-#include "plugins/wal/journal/segment.h"
-#include "plugins/wal/journal/snapshot.h"
+#include "plugins/wal/files/segment.h"
+#include "plugins/wal/files/snapshot.h"
 #include "tools/loomctl/files.h"
-#include "tools/loomctl/meter.h"
 #include "tools/loomctl/print.h"
+#include "tools/loomctl/progress_bar.h"
 #include "tools/loomctl/scan.h"
 
 struct repair {
-    struct meter meter; /* meter_progress() needs this to be the first member. */
+    struct progress_bar progress; /* progress_bar_callback() needs this to be the first member. */
     struct disk *disk;
     const char *dir;
     bool json, yes;
@@ -54,7 +54,7 @@ static int find_snapshot(struct repair *repair, struct error *error)
             repair->snapshot_position = found[i].cut.position;
             repair->snapshot_sequence = found[i].cut.sequence;
         }
-        snapshot_forget(&found[i]);
+        snapshot_found_free(&found[i]);
     }
     return rc;
 }
@@ -85,10 +85,10 @@ static int count(void *arg, const struct scan_frame *frame, struct error *error)
     if (repair->has_snapshot && frame->position < repair->snapshot_position) return 0;
     repair->n_frames++;
     repair->bytes += frame->bytes;
-    if (frame->stamp_ms == 0) return 0;
-    if (repair->first_ms == 0 || frame->stamp_ms < repair->first_ms)
-        repair->first_ms = frame->stamp_ms;
-    if (frame->stamp_ms > repair->last_ms) repair->last_ms = frame->stamp_ms;
+    if (frame->timestamp_ms == 0) return 0;
+    if (repair->first_ms == 0 || frame->timestamp_ms < repair->first_ms)
+        repair->first_ms = frame->timestamp_ms;
+    if (frame->timestamp_ms > repair->last_ms) repair->last_ms = frame->timestamp_ms;
     return 0;
 }
 
@@ -103,12 +103,12 @@ static void count_fault(void *arg, uint64_t segment, uint64_t offset, const char
 static int count_loss(struct repair *repair, struct error *error)
 {
     const struct scan_visitor visitor = {
-        .each = count, .end = count_fault, .progress = meter_progress, .arg = repair};
+        .each = count, .end = count_fault, .progress = progress_bar_callback, .arg = repair};
     int rc;
 
-    meter_begin(&repair->meter, "scanning the data to discard");
-    rc = scan_log(repair->disk, repair->dir, repair->segment, repair->offset, &visitor, error);
-    meter_clear(&repair->meter);
+    progress_bar_begin(&repair->progress, "scanning the data to discard");
+    rc = scan_wal(repair->disk, repair->dir, repair->segment, repair->offset, &visitor, error);
+    progress_bar_clear(&repair->progress);
     return rc;
 }
 
@@ -179,8 +179,9 @@ static int do_repair(struct repair *repair, struct error *error)
     print_loss(repair);
     if (!repair->yes) rc = print_question("Continue? [yes/no] ", "yes\n", error);
     if (rc != 0) return rc;
-    rc = repair->whole ? quarantine_all(repair, error)
-                       : log_cut(repair->disk, repair->dir, repair->segment, repair->offset, error);
+    rc = repair->whole
+             ? quarantine_all(repair, error)
+             : wal_truncate(repair->disk, repair->dir, repair->segment, repair->offset, error);
     if (rc == 0) report_repair(repair);
     return rc;
 }
@@ -196,7 +197,7 @@ int files_repair(struct link *link, const struct ctl_args *args, struct error *e
         return error_set(error, LOOM_E_CONFIG,
                          "missing option: wal repair needs --truncate-at SEGMENT:OFFSET. Run "
                          "loomctl wal verify to find the damage");
-    rc = files_place(args->truncate_at, &repair.segment, &repair.offset, error);
+    rc = files_parse_position(args->truncate_at, &repair.segment, &repair.offset, error);
     if (rc != 0) return rc;
     lock = files_lock(repair.dir, error);
     if (lock < 0) return lock;

@@ -15,8 +15,8 @@
 #include "tools/loomctl/backup_check.h"
 #include "tools/loomctl/commands.h"
 #include "tools/loomctl/interrupt.h"
-#include "tools/loomctl/meter.h"
 #include "tools/loomctl/print.h"
+#include "tools/loomctl/progress_bar.h"
 
 static int restore_failed(const char *name, const char *failure, int errno_, struct error *error)
 {
@@ -51,15 +51,15 @@ static int unpack(int fd, const char *file, const char *dir, struct error *error
 {
     struct archive_fd from = {.fd = fd, .name = file};
     struct archive_totals totals;
-    struct meter progress;
+    struct progress_bar progress;
     int rc;
 
     if (lseek(fd, 0, SEEK_SET) != 0)
         return restore_failed(file, "cannot seek to the start", errno, error);
-    meter_begin(&progress, "restoring");
+    progress_bar_begin(&progress, "restoring");
     rc = archive_unpack(&(struct archive_source){backup_get, &from}, disk_real(), dir,
-                        meter_progress, &progress, &totals, error);
-    meter_clear(&progress);
+                        progress_bar_callback, &progress, &totals, error);
+    progress_bar_clear(&progress);
     return rc;
 }
 
@@ -110,7 +110,7 @@ int backup_restore(struct link *link, const struct ctl_args *args, struct error 
     if (rc != 0 && !existed) rmdir(dir); /* check_empty() created the directory. */
     if (rc == 0) rc = unpack_locked(fd, file, dir, error);
     if (rc == 0) report_restore(dir, &found, args->json);
-    snapshot_forget(&found);
+    snapshot_found_free(&found);
     close(fd);
     return rc;
 }

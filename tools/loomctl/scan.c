@@ -2,7 +2,7 @@
 #include "tools/loomctl/scan.h"
 
 #include "core/base/mem.h"
-#include "plugins/wal/journal/reader.h"
+#include "plugins/wal/files/reader.h"
 #include "plugins/wal/record.h"
 
 #define ENTRY_COMMAND 1 /* The value of type in the frame of a command entry. */
@@ -15,13 +15,13 @@ struct scan {
     uint64_t done, all;
 };
 
-static uint64_t timestamp_of(const struct log_frame *frame)
+static uint64_t timestamp_of(const struct wal_frame *frame)
 {
     struct record_reader records = {0};
     uint64_t timestamp_ms = 0;
 
-    if (frame->kind != LOG_ENTRY || frame->type != ENTRY_COMMAND) return 0;
-    if (record_read_begin(&records, frame->payload, NULL) == 0) timestamp_ms = records.stamp_ms;
+    if (frame->kind != WAL_ENTRY || frame->type != ENTRY_COMMAND) return 0;
+    if (record_read_begin(&records, frame->payload, NULL) == 0) timestamp_ms = records.timestamp_ms;
     record_reader_free(&records);
     return timestamp_ms;
 }
@@ -38,31 +38,32 @@ static int scan_frame(struct scan *scan, uint64_t *offset, uint64_t end, struct 
     found.position = found.frame.position;
     found.bytes = *offset - found.offset;
     found.last = *offset == end;
-    found.stamp_ms = timestamp_of(&found.frame);
+    found.timestamp_ms = timestamp_of(&found.frame);
     return scan->visitor->each(scan->visitor->arg, &found, error);
 }
 
 /* step_over() skips damage that begins at *offset, and finds the next valid atomic batch before
  * end. */
-static int step_over(struct scan *scan, uint64_t end, uint64_t *offset, struct bundle *batch,
+static int step_over(struct scan *scan, uint64_t end, uint64_t *offset, struct atomic_batch *batch,
                      struct error *error)
 {
     int rc = 0;
 
     while (rc == 0 && batch->bytes == 0 && !batch->mark && *offset + 8 < end)
-        rc = reader_bundle(&scan->reader, *offset += 8, batch, error);
+        rc = reader_batch(&scan->reader, *offset += 8, batch, error);
     return rc;
 }
 
 /* end_of() examines the bytes after the last valid frame, which are an end marker, zeros or damage.
  * If valid frames follow the damage, it stores their batch in *batch and its offset in *offset. */
-static int end_of(struct scan *scan, uint64_t *offset, struct bundle *batch, struct error *error)
+static int end_of(struct scan *scan, uint64_t *offset, struct atomic_batch *batch,
+                  struct error *error)
 {
     const struct scan_visitor *visitor = scan->visitor;
-    struct rest rest = {.used_end = *offset};
+    struct segment_tail rest = {.used_end = *offset};
     int rc = 0;
 
-    if (!batch->mark) rc = reader_rest(&scan->reader, *offset, &rest, error);
+    if (!batch->mark) rc = reader_scan_tail(&scan->reader, *offset, &rest, error);
     if (rc != 0) return rc;
     if (visitor->end != NULL)
         visitor->end(visitor->arg, scan->reader.segment.number, *offset,
@@ -76,8 +77,8 @@ static int scan_segment(struct scan *scan, uint64_t offset, struct error *error)
     int rc = 0;
 
     for (;;) {
-        struct bundle batch;
-        rc = reader_bundle(&scan->reader, offset, &batch, error);
+        struct atomic_batch batch;
+        rc = reader_batch(&scan->reader, offset, &batch, error);
         if (rc == 0 && batch.bytes == 0) rc = end_of(scan, &offset, &batch, error);
         if (rc != 0 || batch.bytes == 0) return rc;
         for (uint64_t end = offset + batch.bytes; offset < end && rc == 0;)
@@ -126,7 +127,7 @@ static int scan_numbers(struct scan *scan, const uint64_t *numbers, size_t n, ui
     return rc;
 }
 
-int scan_log(struct disk *disk, const char *dir, uint64_t segment, uint64_t offset,
+int scan_wal(struct disk *disk, const char *dir, uint64_t segment, uint64_t offset,
              const struct scan_visitor *visitor, struct error *error)
 {
     struct scan scan = {.disk = disk, .dir = dir, .visitor = visitor};

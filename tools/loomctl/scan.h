@@ -3,14 +3,14 @@
 #ifndef TOOLS_LOOMCTL_SCAN_H
 #define TOOLS_LOOMCTL_SCAN_H
 
-#include "plugins/wal/journal/log.h"
+#include "plugins/wal/files/wal.h"
 
 struct scan_frame {
-    struct log_frame frame; /* The payload is valid until each() returns. */
+    struct wal_frame frame; /* The payload is valid until each() returns. */
     uint64_t segment, offset, position;
-    uint64_t bytes;    /* Size of the frame in the file. */
-    bool last;         /* True for the last frame of an atomic batch. */
-    uint64_t stamp_ms; /* Unix time of a command entry, or 0 if the frame has none. */
+    uint64_t bytes;        /* Size of the frame in the file. */
+    bool last;             /* True for the last frame of an atomic batch. */
+    uint64_t timestamp_ms; /* Unix time of a command entry, or 0 if the frame has none. */
 };
 struct scan_visitor {
     /* each() is called for every frame. A non-zero result ends the scan with that code. */
@@ -26,7 +26,7 @@ struct scan_visitor {
 /* scan_wal() scans from the given segment and offset. Segment 0 means the oldest one. An offset
  * that is not the start of an atomic batch is reported as damage.
  * Errors: LOOM_E_IO, LOOM_E_NOMEM, or the result of each(). */
-int scan_log(struct disk *disk, const char *dir, uint64_t segment, uint64_t offset,
+int scan_wal(struct disk *disk, const char *dir, uint64_t segment, uint64_t offset,
              const struct scan_visitor *visitor, struct error *error);
 /* scan_position() returns the WAL position at which a segment begins.
  * Errors: LOOM_E_IO, LOOM_E_CORRUPT. */

@@ -52,18 +52,18 @@ static void summarize_entry(struct slice payload, char at[SUMMARY_BYTES])
     record_reader_free(&reader);
 }
 
-static const char *kind_of(const struct log_frame *frame, char at[SUMMARY_BYTES])
+static const char *kind_of(const struct wal_frame *frame, char at[SUMMARY_BYTES])
 {
     static const char *const types[] = {"entry", "entry", "barrier", "config"};
 
     *at = '\0';
-    if (frame->kind == LOG_META) {
+    if (frame->kind == WAL_META) {
         snprintf(at, SUMMARY_BYTES, "term %" PRIu64 ", vote %" PRIu64, frame->term, frame->index);
         return "meta";
     }
-    if (frame->kind == LOG_RESET) return "reset";
-    if (frame->kind == LOG_COMMIT) return "commit";
-    if (frame->kind != LOG_ENTRY || frame->type >= sizeof types / sizeof *types) return "unknown";
+    if (frame->kind == WAL_RESET) return "reset";
+    if (frame->kind == WAL_COMMIT) return "commit";
+    if (frame->kind != WAL_ENTRY || frame->type >= sizeof types / sizeof *types) return "unknown";
     if (frame->type == 1) summarize_entry(frame->payload, at);
     return types[frame->type];
 }
@@ -77,7 +77,7 @@ static void print_frame_json(const struct scan_frame *f, const char *kind, const
            ",\"kind\":\"%s\",\"bytes\":%" PRIu64 ",\"payload_bytes\":%zu,\"last\":%s,\"stamp_ms\":",
            f->position, f->segment, f->offset, f->frame.group, f->frame.index, f->frame.term, kind,
            f->bytes, f->frame.payload.bytes, f->last ? "true" : "false");
-    if (f->stamp_ms != 0) printf("%" PRIu64, f->stamp_ms);
+    if (f->timestamp_ms != 0) printf("%" PRIu64, f->timestamp_ms);
     else fputs("null", stdout);
     print_json_text(",\"what\":", slice_of_text(summary));
     puts("}");
@@ -94,8 +94,8 @@ static void print_frame_text(const struct scan_frame *f, const char *kind, const
     snprintf(location, sizeof location, "%" PRIx64 ":%" PRIu64, f->segment, f->offset);
     printf("%12" PRIu64 "  %-17s  %5u  %10" PRIu64 "  %4" PRIu64 "  %-7s  %8zu  %-20s  %s%s\n",
            f->position, location, f->frame.group, f->frame.index, f->frame.term, kind,
-           f->frame.payload.bytes, f->stamp_ms != 0 ? print_time(f->stamp_ms).text : "-", summary,
-           f->last ? "" : " +");
+           f->frame.payload.bytes, f->timestamp_ms != 0 ? print_time(f->timestamp_ms).text : "-",
+           summary, f->last ? "" : " +");
 }
 
 static int on_frame(void *arg, const struct scan_frame *f, struct error *error)
@@ -135,6 +135,6 @@ int files_show(struct link *link, const struct ctl_args *args, struct error *err
 
     (void)link;
     if (!args->json) puts(HEADING);
-    rc = scan_log(disk_real(), files_dir(args), 0, 0, &visitor, error);
+    rc = scan_wal(disk_real(), files_dir(args), 0, 0, &visitor, error);
     return rc == ENOUGH ? 0 : rc;
 }

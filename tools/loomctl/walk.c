@@ -70,7 +70,7 @@ static int walk_batch(struct walk *w, redisReply *const *keys, size_t n)
     }
     for (size_t i = 0; rc == 0 && i < n; i++) rc = visit_key(w, keys[i]);
     if (w->n_visited < w->n_expected)
-        meter_percent(&w->meter, (unsigned)(w->n_visited * 100 / w->n_expected));
+        progress_bar_percent(&w->progress, (unsigned)(w->n_visited * 100 / w->n_expected));
     return rc;
 }
 
@@ -123,7 +123,7 @@ static int select_database(struct link *link, unsigned db, struct error *error)
     char digits[12];
 
     snprintf(digits, sizeof digits, "%u", db);
-    return link_tell(link, WORDS("SELECT", digits), error);
+    return link_run(link, WORDS("SELECT", digits), error);
 }
 
 static int walk_database(struct walk *w, unsigned db)
@@ -166,10 +166,10 @@ int walk_run(struct walk *w, const char *label)
 {
     int rc = 0;
 
-    meter_begin(&w->meter, label);
+    progress_bar_begin(&w->progress, label);
     for (unsigned db = 0; rc == 0 && db < WALK_DATABASES; db++)
         if (w->n_keys[db] > 0) rc = walk_database(w, db);
-    meter_clear(&w->meter);
+    progress_bar_clear(&w->progress);
     return rc;
 }
 

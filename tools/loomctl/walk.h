@@ -7,7 +7,7 @@
 #define TOOLS_LOOMCTL_WALK_H
 
 #include "tools/loomctl/link.h"
-#include "tools/loomctl/meter.h"
+#include "tools/loomctl/progress_bar.h"
 
 #define WALK_DATABASES 16u
 
@@ -29,7 +29,7 @@ struct walk {
     int64_t n_keys[WALK_DATABASES];
     uint64_t n_visited;
     unsigned db;
-    struct meter meter;
+    struct progress_bar progress;
 };
 
 int walk_count(struct walk *walk);

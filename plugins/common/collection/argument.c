@@ -187,7 +187,7 @@ int argument_mpop(struct loom_call *call, uint32_t arg, const char *first, const
     return arg == call->argc ? 0 : argument_syntax_error(call);
 }
 
-int argument_draws(struct loom_call *call, const char *word, int64_t *ret_count)
+int argument_random_count(struct loom_call *call, const char *word, int64_t *ret_count)
 {
     if (argument_range(call, 2, -INT64_MAX, INT64_MAX, NULL, ret_count) != 0) return LOOM_E_INVALID;
     if (call->argc == 3) return 0;

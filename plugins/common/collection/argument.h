@@ -54,7 +54,7 @@ int argument_mpop(struct loom_call *call, uint32_t arg, const char *first, const
                   bool *ret_is_last, int64_t *ret_count);
 /* argument_random_count() parses "count [word]" after the key of HRANDFIELD or ZRANDMEMBER. `word`
  * is the keyword that requests values or scores. */
-int argument_draws(struct loom_call *call, const char *word, int64_t *ret_count);
+int argument_random_count(struct loom_call *call, const char *word, int64_t *ret_count);
 /* argument_ranks() clamps the inclusive range from start to end to a sequence of n elements.
  * Negative indexes count from the end. It returns the number of elements in the range, and stores
  * the first rank in *ret_first. */

@@ -13,12 +13,13 @@ static void need(struct block_needs *needs, uint64_t order, struct block_lengths
     needs->differences |= order - needs->first;
     needs->name_bits |= lengths.name;
     needs->value_bits |= lengths.value;
-    needs->body_bytes += (lengths.name & ~BLOCK_FAR) + lengths.value;
+    needs->body_bytes += (lengths.name & ~BLOCK_EXTERNAL) + lengths.value;
 }
 
 static struct block_lengths item_lengths(const struct item *item)
 {
-    return (struct block_lengths){(uint32_t)item->element.name.bytes | (item->far ? BLOCK_FAR : 0),
+    return (struct block_lengths){(uint32_t)item->element.name.bytes |
+                                      (item->external ? BLOCK_EXTERNAL : 0),
                                   (uint32_t)item->element.value.bytes};
 }
 
@@ -218,7 +219,7 @@ uint32_t block_check(struct loom_span bytes)
     block_open(&b, bytes.at);
     if (b.format.shift > 63 || block_bytes(&b) > bytes.bytes) return 0;
     for (uint32_t i = 0; i < b.count; i++) {
-        if (block_lengths(&b, i).name & BLOCK_FAR) return 0;
+        if (block_lengths(&b, i).name & BLOCK_EXTERNAL) return 0;
         sum += block_size(&b, i);
     }
     return sum == b.body_bytes ? block_bytes(&b) : 0;

@@ -28,7 +28,7 @@
 #define BLOCK_HEAD_BYTES 4u
 #define BLOCK_BASE_BYTES 9u
 /* This flag in a name length means that the body holds a pointer to a struct external_element. */
-#define BLOCK_FAR 0x8000u
+#define BLOCK_EXTERNAL 0x8000u
 #define BLOCK_INLINE static inline __attribute__((always_inline))
 
 /* An element of a collection. A member that is 0 or empty takes little or no space in a block. */
@@ -40,7 +40,7 @@ struct element {
 
 /* The name and value of a large element, allocated outside its leaf. It is never modified while it
  * is shared. */
-struct far {
+struct external_element {
     atomic_uint references;
     uint32_t name_bytes, value_bytes;
     char bytes[];
@@ -64,7 +64,7 @@ struct block {
  * struct external_element. */
 struct item {
     struct element element;
-    bool far;
+    bool external;
 };
 
 /* A summary of the elements that a block format must be able to encode. Initialize it with
@@ -154,7 +154,7 @@ BLOCK_INLINE uint32_t block_size(const struct block *b, uint32_t index)
 {
     struct block_lengths lengths = block_lengths(b, index);
 
-    return (lengths.name & ~BLOCK_FAR) + lengths.value;
+    return (lengths.name & ~BLOCK_EXTERNAL) + lengths.value;
 }
 
 BLOCK_INLINE uint32_t block_sizes(const struct block *b, uint32_t from, uint32_t to)
@@ -174,9 +174,9 @@ BLOCK_INLINE uint32_t block_offset(const struct block *b, uint32_t index)
     return b->body_bytes - block_sizes(b, index, b->count);
 }
 
-BLOCK_INLINE struct far *block_far(const struct block *b, uint32_t offset)
+BLOCK_INLINE struct external_element *block_external(const struct block *b, uint32_t offset)
 {
-    struct far *external;
+    struct external_element *external;
 
     memcpy(&external, b->body + offset, sizeof external);
     return external;
@@ -192,12 +192,12 @@ BLOCK_INLINE uint32_t block_read(const struct block *b, uint32_t index, uint32_t
     const char *at = b->body + offset;
 
     ret->order = block_order(b, index);
-    if (__builtin_expect(lengths.name & BLOCK_FAR, 0)) {
-        const struct far *external = block_far(b, offset);
+    if (__builtin_expect(lengths.name & BLOCK_EXTERNAL, 0)) {
+        const struct external_element *external = block_external(b, offset);
 
         at = external->bytes;
         lengths = (struct block_lengths){external->name_bytes, external->value_bytes};
-        size = sizeof(struct far *);
+        size = sizeof(struct external_element *);
     }
     ret->name = (struct loom_span){at, lengths.name};
     ret->value = (struct loom_span){at + lengths.name, lengths.value};
@@ -216,7 +216,7 @@ BLOCK_INLINE bool block_admits(const struct block *b, const struct item *item)
     const struct element *e = &item->element;
     uint64_t distance = e->order - f->base, field = distance >> f->shift;
 
-    if ((item->far ? BLOCK_FAR : e->name.bytes) > b->name_mask) return false;
+    if ((item->external ? BLOCK_EXTERNAL : e->name.bytes) > b->name_mask) return false;
     if (e->value.bytes >> 8 * f->value_width) return false;
     if (e->order < f->base || field << f->shift != distance) return false;
     return f->order_width == 8 || field >> 8 * f->order_width == 0;

@@ -35,7 +35,7 @@ int collection_open(struct collection *c, struct loom_call *call, uint32_t key,
     collection_new(c, call, type);
     if (rc != 0) return rc;
     c->key = key;
-    c->owner.forest = (struct forest *)held.object;
+    c->owner.root = (struct collection_root *)held.object;
     if (held.packed.at != NULL) c->packed = held.packed;
     return 0;
 }
@@ -43,15 +43,15 @@ int collection_open(struct collection *c, struct loom_call *call, uint32_t key,
 void collection_view(struct collection *c, struct loom_call *call, const struct loom_held *held)
 {
     collection_new(c, call, NULL);
-    c->owner.forest = (struct forest *)held->object;
+    c->owner.root = (struct collection_root *)held->object;
     if (held->packed.at != NULL) c->packed = held->packed;
 }
 
 static bool is_empty(const struct collection *c)
 {
-    if (c->owner.forest == NULL) return c->packed.bytes == 0;
+    if (c->owner.root == NULL) return c->packed.bytes == 0;
     for (unsigned i = 0; i < COLLECTION_SEQUENCES; i++)
-        if (c->owner.forest->trees[i].count > 0) return false;
+        if (c->owner.root->trees[i].count > 0) return false;
     return true;
 }
 
@@ -62,10 +62,10 @@ int collection_store(struct collection *c, uint32_t key, uint64_t expires_ms)
     if (is_empty(c)) {
         loom_remove(c->call, key);
         collection_new(c, c->call, c->type);
-    } else if (c->owner.forest == NULL) {
+    } else if (c->owner.root == NULL) {
         rc = loom_write(c->call, key, c->type, c->packed, expires_ms);
     } else if (c->created) {
-        struct loom_object object = {c->owner.forest, c->owner.heap};
+        struct loom_object object = {c->owner.root, c->owner.heap};
 
         rc = loom_adopt(c->call, key, object, expires_ms);
     }
@@ -107,13 +107,13 @@ BLOCK_INLINE uint32_t open_sequence(const struct collection *c, unsigned sequenc
     }
 }
 
-bool collection_is_packed(const struct collection *c) { return c->owner.forest == NULL; }
+bool collection_is_packed(const struct collection *c) { return c->owner.root == NULL; }
 
 uint64_t collection_count(const struct collection *c, unsigned sequence)
 {
     struct block block;
 
-    if (c->owner.forest != NULL) return c->owner.forest->trees[sequence].count;
+    if (c->owner.root != NULL) return c->owner.root->trees[sequence].count;
     open_sequence(c, sequence, &block);
     return block.count;
 }
@@ -124,7 +124,7 @@ BLOCK_INLINE struct tree *begin(struct collection *c, unsigned sequence, struct 
 {
     ret->collection = c;
     ret->sequence = sequence;
-    if (c->owner.forest != NULL) return &c->owner.forest->trees[sequence];
+    if (c->owner.root != NULL) return &c->owner.root->trees[sequence];
     ret->tree = NULL;
     open_sequence(c, sequence, &ret->block);
     return NULL;
@@ -216,12 +216,12 @@ int collection_unpack_hashed(struct collection *c, unsigned sequence)
     struct loom_object object;
     struct cursor from, to;
 
-    if (c->owner.forest != NULL) return 0;
+    if (c->owner.root != NULL) return 0;
     int rc = loom_create(c->call, c->type, &object);
     if (rc != 0) return rc;
     struct owner owner = {object.at, object.heap};
     for (unsigned i = 0; i < COLLECTION_SEQUENCES; i++) {
-        struct tree *tree = &owner.forest->trees[i];
+        struct tree *tree = &owner.root->trees[i];
 
         for (collection_seek(c, i, 0, &from); from.valid; cursor_next(&from)) {
             struct element element = from.element;
@@ -348,7 +348,7 @@ bool collection_fits(const struct collection *c, unsigned sequence, const struct
     struct block block;
     struct plan plan;
 
-    if (c->owner.forest != NULL) return false;
+    if (c->owner.root != NULL) return false;
     open_sequence(c, sequence, &block);
     return plan_packed(c, sequence, &block, &(struct item){*element, false}, -1, &plan);
 }
@@ -379,7 +379,7 @@ BLOCK_INLINE int edit_tree(struct cursor *cursor)
     int rc;
 
     if (c->owner.heap == NULL) {
-        if (c->owner.forest == NULL) {
+        if (c->owner.root == NULL) {
             if ((rc = collection_unpack(c)) != 0) return rc;
         } else {
             if ((rc = loom_change(c->call, c->key, &object)) != 0) return rc;
@@ -387,7 +387,7 @@ BLOCK_INLINE int edit_tree(struct cursor *cursor)
         }
     }
     c->changed = true;
-    if (cursor->tree != &c->owner.forest->trees[cursor->sequence])
+    if (cursor->tree != &c->owner.root->trees[cursor->sequence])
         collection_seek(c, cursor->sequence, cursor->rank, cursor);
     return 0;
 }

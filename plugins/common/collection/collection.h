@@ -24,7 +24,7 @@
 
 #include "plugins/common/collection/tree.h"
 
-#define COLLECTION_SEQUENCES FOREST_TREES
+#define COLLECTION_SEQUENCES COLLECTION_TREES
 #define COLLECTION_PACKED_BYTES 4096
 #define COLLECTION_PACKED_ELEMENTS 128 /* This limit applies to each sequence. */
 
@@ -52,7 +52,7 @@ struct collection {
  * data type's own rules for its elements. */
 #define COLLECTION_TYPE_FIELDS                                                                     \
     .struct_size = sizeof(struct loom_type), .check = collection_check,                            \
-    .object_size = sizeof(struct forest), .encode = collection_encode,                             \
+    .object_size = sizeof(struct collection_root), .encode = collection_encode,                    \
     .decode = collection_decode, .release = collection_release, .share = collection_share,         \
     .fingerprint = collection_fingerprint
 bool collection_check(struct loom_span packed);
@@ -144,9 +144,9 @@ int collection_append(struct collection *c, unsigned sequence, const struct elem
  * code. For a positive count, *ret_ranks receives their ranks. For a negative count it is NULL, and
  * the caller picks the elements one by one, with repetition. The size of the collection does not
  * limit a negative count, so more than COLLECTION_RANDOM_MAX elements are refused. */
-#define COLLECTION_DRAWS (1 << 24)
-int64_t collection_draws(struct loom_call *call, int64_t count, uint64_t n,
-                         const uint64_t **ret_ranks);
+#define COLLECTION_RANDOM_MAX (1 << 24)
+int64_t collection_random_ranks(struct loom_call *call, int64_t count, uint64_t n,
+                                const uint64_t **ret_ranks);
 /* collection_sample() picks k distinct ranks below n with loom_random(), where 0 < k <= n. It
  * returns them in ascending order in the call's scratch memory, or NULL after sending an error
  * reply. */

@@ -7,19 +7,19 @@ static void *alloc_charged(const struct owner *owner, size_t bytes)
 {
     void *at = owner->heap->alloc(owner->heap, bytes);
 
-    if (at != NULL) owner->forest->bytes += bytes;
+    if (at != NULL) owner->root->bytes += bytes;
     return at;
 }
 
 static void free_charged(const struct owner *owner, void *at, size_t bytes)
 {
-    owner->forest->bytes -= bytes;
+    owner->root->bytes -= bytes;
     owner->heap->free(owner->heap, at, bytes);
 }
 
 static void disown(const struct owner *owner, size_t bytes)
 {
-    owner->forest->bytes -= bytes;
+    owner->root->bytes -= bytes;
     owner->heap->disown(owner->heap, bytes);
 }
 
@@ -43,22 +43,23 @@ static bool drop_reference(atomic_uint *references)
 
 /* A small external element is rounded up to the allocator's size class, so that its value can grow
  * in place. */
-size_t far_bytes_for(size_t bytes)
+size_t external_bytes_for(size_t bytes)
 {
-    bytes += sizeof(struct far);
+    bytes += sizeof(struct external_element);
     if (bytes > EXTERNAL_ROUNDED_BYTES) return bytes;
-    return sizeof(struct node) + leaf_room_for((uint32_t)(bytes - sizeof(struct node)));
+    return sizeof(struct node) + leaf_capacity_for((uint32_t)(bytes - sizeof(struct node)));
 }
 
-static size_t external_bytes(const struct far *external)
+static size_t external_bytes(const struct external_element *external)
 {
-    return far_bytes_for((size_t)external->name_bytes + external->value_bytes);
+    return external_bytes_for((size_t)external->name_bytes + external->value_bytes);
 }
 
-struct far *far_new(const struct owner *owner, const struct element *element)
+struct external_element *external_new(const struct owner *owner, const struct element *element)
 {
     struct loom_span name = element->name, value = element->value;
-    struct far *external = alloc_charged(owner, far_bytes_for(name.bytes + value.bytes));
+    struct external_element *external =
+        alloc_charged(owner, external_bytes_for(name.bytes + value.bytes));
 
     if (external == NULL) return NULL;
     atomic_init(&external->references, 1);
@@ -69,7 +70,7 @@ struct far *far_new(const struct owner *owner, const struct element *element)
     return external;
 }
 
-void far_release(const struct owner *owner, struct far *external)
+void external_release(const struct owner *owner, struct external_element *external)
 {
     size_t bytes = external_bytes(external);
 
@@ -80,23 +81,23 @@ void far_release(const struct owner *owner, struct far *external)
 /* collect_externals() stores the external elements among n elements of a block in ret, and returns
  * their number. */
 static uint32_t collect_externals(const struct block *b, uint32_t index, uint32_t offset,
-                                  uint32_t n, struct far *ret[BLOCK_ELEMENTS])
+                                  uint32_t n, struct external_element *ret[BLOCK_ELEMENTS])
 {
     uint32_t found = 0;
 
     if (b->format.name_width < 2) return 0;
     for (uint32_t i = index; i < index + n; offset += block_size(b, i++))
-        if (block_lengths(b, i).name & BLOCK_FAR) ret[found++] = block_far(b, offset);
+        if (block_lengths(b, i).name & BLOCK_EXTERNAL) ret[found++] = block_external(b, offset);
     return found;
 }
 
-uint32_t far_release_range(const struct owner *owner, const struct block *b, uint32_t index,
-                           uint32_t offset, uint32_t n)
+uint32_t external_release_range(const struct owner *owner, const struct block *b, uint32_t index,
+                                uint32_t offset, uint32_t n)
 {
-    struct far *externals[BLOCK_ELEMENTS];
+    struct external_element *externals[BLOCK_ELEMENTS];
     uint32_t found = collect_externals(b, index, offset, n, externals);
 
-    for (uint32_t i = 0; i < found; i++) far_release(owner, externals[i]);
+    for (uint32_t i = 0; i < found; i++) external_release(owner, externals[i]);
     return found;
 }
 
@@ -116,7 +117,7 @@ static struct node *node_new(const struct owner *owner, uint8_t height, size_t b
 
 /* The result follows jemalloc's size classes: multiples of 16 bytes, and four classes per
  * doubling. */
-uint32_t leaf_room_for(uint32_t bytes)
+uint32_t leaf_capacity_for(uint32_t bytes)
 {
     uint32_t last = bytes + sizeof(struct node) - 1;
     uint32_t step = last < 128 ? 16 : 1u << (29 - __builtin_clz(last));
@@ -126,7 +127,7 @@ uint32_t leaf_room_for(uint32_t bytes)
 
 struct node *leaf_new(const struct owner *owner, uint32_t capacity)
 {
-    return node_new(owner, 0, sizeof(struct node) + leaf_room_for(capacity));
+    return node_new(owner, 0, sizeof(struct node) + leaf_capacity_for(capacity));
 }
 
 struct inner *inner_new(const struct owner *owner, uint8_t height, uint32_t branches)
@@ -150,7 +151,7 @@ void node_free(const struct owner *owner, struct node *node)
  * node. No count may drop to 0. */
 static void count_references(const struct node *node, int more)
 {
-    struct far *externals[BLOCK_ELEMENTS];
+    struct external_element *externals[BLOCK_ELEMENTS];
     struct block b;
 
     if (node->height > 0) {
@@ -185,7 +186,7 @@ struct node *node_unshare(const struct owner *owner, struct node *node)
 
 uint32_t leaf_release(const struct owner *owner, struct node *leaf)
 {
-    struct far *externals[BLOCK_ELEMENTS];
+    struct external_element *externals[BLOCK_ELEMENTS];
     struct block b;
     size_t bytes = leaf->bytes;
 
@@ -196,7 +197,7 @@ uint32_t leaf_release(const struct owner *owner, struct node *leaf)
         disown(owner, bytes);
         return 1;
     }
-    for (uint32_t i = 0; i < found; i++) far_release(owner, externals[i]);
+    for (uint32_t i = 0; i < found; i++) external_release(owner, externals[i]);
     node_free(owner, leaf);
     return 1 + found;
 }
@@ -206,24 +207,24 @@ uint32_t leaf_release(const struct owner *owner, struct node *leaf)
  * each node is the first branch of the next. */
 static struct inner *chain_with_free_branch(const struct owner *to)
 {
-    struct inner *newest = (struct inner *)to->forest->trees[0].root, *inner;
+    struct inner *newest = (struct inner *)to->root->trees[0].root, *inner;
 
     if (newest != NULL && newest->node.count < INNER_BRANCHES) return newest;
     if ((inner = inner_new(to, UINT8_MAX, INNER_BRANCHES)) == NULL) return NULL;
     if (newest != NULL) inner->branches[inner->node.count++].child = &newest->node;
-    to->forest->trees[0].root = &inner->node;
+    to->root->trees[0].root = &inner->node;
     return inner;
 }
 
 static void move_charge(const struct owner *from, const struct owner *to, size_t bytes)
 {
     disown(from, bytes);
-    to->forest->bytes += bytes;
+    to->root->bytes += bytes;
 }
 
-uint64_t inner_weigh_leaves(struct inner *inner)
+uint64_t inner_sum_leaf_bytes(struct inner *inner)
 {
-    struct far *externals[BLOCK_ELEMENTS];
+    struct external_element *externals[BLOCK_ELEMENTS];
     struct block b;
     uint64_t bytes = 0;
 
@@ -241,12 +242,12 @@ uint64_t inner_weigh_leaves(struct inner *inner)
     return bytes;
 }
 
-bool inner_hand_over(const struct owner *from, const struct owner *to, struct inner *inner)
+bool inner_transfer(const struct owner *from, const struct owner *to, struct inner *inner)
 {
     struct inner *chain = chain_with_free_branch(to);
 
     if (chain == NULL) return false;
-    move_charge(from, to, inner_weigh_leaves(inner) + inner->node.bytes);
+    move_charge(from, to, inner_sum_leaf_bytes(inner) + inner->node.bytes);
     chain->branches[chain->node.count++].child = &inner->node;
     return true;
 }
@@ -279,22 +280,22 @@ bool collection_release(void *object, struct loom_heap *heap, uint32_t budget)
     struct owner owner = {object, heap};
     int64_t left = budget ? budget : 1;
 
-    for (unsigned i = 0; i < FOREST_TREES; i++) {
-        struct tree *tree = &owner.forest->trees[i];
+    for (unsigned i = 0; i < COLLECTION_TREES; i++) {
+        struct tree *tree = &owner.root->trees[i];
 
         if (tree->root != NULL && !release_below(&owner, tree->root, &left)) return false;
         *tree = (struct tree){0};
     }
     /* The remaining charge belongs to shared subtrees. */
-    if (owner.forest->bytes > 0) disown(&owner, owner.forest->bytes);
+    if (owner.root->bytes > 0) disown(&owner, owner.root->bytes);
     return true;
 }
 
 void collection_share(const void *object, void *copy)
 {
-    struct forest *root = copy;
+    struct collection_root *root = copy;
 
-    *root = *(const struct forest *)object;
-    for (unsigned i = 0; i < FOREST_TREES; i++)
+    *root = *(const struct collection_root *)object;
+    for (unsigned i = 0; i < COLLECTION_TREES; i++)
         if (root->trees[i].root != NULL) retain(&root->trees[i].root->references);
 }

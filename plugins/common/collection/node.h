@@ -12,7 +12,7 @@
 
 #include "plugins/common/collection/block.h"
 
-#define FOREST_TREES 3
+#define COLLECTION_TREES 3
 /* Inner nodes with 7, 15, 31 and 63 branches each fill one of the allocator's size classes. */
 #define INNER_BRANCHES 63u
 
@@ -48,20 +48,20 @@ struct tree {
 };
 
 /* The object that the core stores for a collection in tree form. */
-struct forest {
-    struct tree trees[FOREST_TREES];
+struct collection_root {
+    struct tree trees[COLLECTION_TREES];
     uint64_t bytes; /* Bytes of memory that are charged to the collection. */
 };
 
 /* A collection's trees, with the heap that is needed to modify them. */
 struct owner {
-    struct forest *forest;
+    struct collection_root *root;
     struct loom_heap *heap;
 };
 
 BLOCK_INLINE char *leaf_head(const struct node *leaf) { return (char *)(leaf + 1); }
-BLOCK_INLINE uint32_t leaf_room(const struct node *leaf) { return leaf->bytes - sizeof *leaf; }
-BLOCK_INLINE uint32_t inner_room(const struct inner *inner)
+BLOCK_INLINE uint32_t leaf_capacity(const struct node *leaf) { return leaf->bytes - sizeof *leaf; }
+BLOCK_INLINE uint32_t inner_capacity(const struct inner *inner)
 {
     return (inner->node.bytes - sizeof *inner) / sizeof(struct branch);
 }
@@ -72,7 +72,7 @@ BLOCK_INLINE bool node_is_shared(struct node *node)
 
 /* leaf_capacity_for() returns the capacity in bytes of the smallest leaf that holds a block of
  * `bytes` bytes. */
-uint32_t leaf_room_for(uint32_t bytes);
+uint32_t leaf_capacity_for(uint32_t bytes);
 struct node *leaf_new(const struct owner *owner, uint32_t capacity);
 struct inner *inner_new(const struct owner *owner, uint8_t height, uint32_t branches);
 /* node_free() frees an unshared node after its content has been moved to another node. */
@@ -87,21 +87,21 @@ uint32_t leaf_release(const struct owner *owner, struct node *leaf);
 
 /* inner_sum_leaf_bytes() returns the total bytes of the leaves under a parent of leaves, and caches
  * the result in leaves_bytes. */
-uint64_t inner_weigh_leaves(struct inner *inner);
+uint64_t inner_sum_leaf_bytes(struct inner *inner);
 /* inner_transfer() moves an unshared parent of leaves, and its memory charge, to the collection
  * `to`, which exists only to be released. The caller then unlinks the node from its tree. The
  * function returns false and changes nothing if memory is exhausted. */
-bool inner_hand_over(const struct owner *from, const struct owner *to, struct inner *inner);
+bool inner_transfer(const struct owner *from, const struct owner *to, struct inner *inner);
 
 /* external_bytes_for() returns the allocation size of an external element with `bytes` bytes of
  * name and value. */
-size_t far_bytes_for(size_t bytes);
-struct far *far_new(const struct owner *owner, const struct element *element);
-void far_release(const struct owner *owner, struct far *external);
+size_t external_bytes_for(size_t bytes);
+struct external_element *external_new(const struct owner *owner, const struct element *element);
+void external_release(const struct owner *owner, struct external_element *external);
 /* external_release_range() releases the external elements among n elements of a block, starting at
  * index. It returns their number. */
-uint32_t far_release_range(const struct owner *owner, const struct block *b, uint32_t index,
-                           uint32_t offset, uint32_t n);
+uint32_t external_release_range(const struct owner *owner, const struct block *b, uint32_t index,
+                                uint32_t offset, uint32_t n);
 
 /* These functions implement the release() and share() callbacks of struct loom_type. */
 bool collection_release(void *object, struct loom_heap *heap, uint32_t budget);

@@ -127,9 +127,9 @@ int rdb_read_end(struct rdb_reader *r)
 void rdb_items_begin(struct rdb_items *items, struct rdb_reader *r, enum rdb_container kind)
 {
     if (kind >= RDB_STRINGS) {
-        *items = (struct rdb_items){.reader = r, .kind = kind, .promised = rdb_read_length(r)};
-        if (items->promised > r->rest.bytes) corrupt(r);
-        if (kind == RDB_PAIRS) items->promised *= 2;
+        *items = (struct rdb_items){.reader = r, .kind = kind, .declared = rdb_read_length(r)};
+        if (items->declared > r->rest.bytes) corrupt(r);
+        if (kind == RDB_PAIRS) items->declared *= 2;
         return;
     }
     struct loom_span all = rdb_read_string(r);
@@ -138,18 +138,18 @@ void rdb_items_begin(struct rdb_items *items, struct rdb_reader *r, enum rdb_con
     *items = (struct rdb_items){.reader = r, .kind = kind, .inside = {r->call, all, r->rc}};
     if (kind == RDB_INTSET) {
         items->width = (uint32_t)rdb_read_little(in, 4);
-        items->promised = rdb_read_little(in, 4);
+        items->declared = rdb_read_little(in, 4);
         if (items->width != 2 && items->width != 4 && items->width != 8) corrupt(in);
     } else if (kind == RDB_ZIPMAP) {
         uint64_t pairs = rdb_read_byte(in);
 
-        items->promised = pairs < 254 ? 2 * pairs : UNKNOWN;
+        items->declared = pairs < 254 ? 2 * pairs : UNKNOWN;
     } else {
         if (rdb_read_little(in, 4) != all.bytes) corrupt(in);
         if (kind == RDB_ZIPLIST && rdb_read_little(in, 4) >= all.bytes)
             corrupt(in); /* The offset of the last item must lie inside the ziplist. */
-        items->promised = rdb_read_little(in, 2);
-        if (items->promised == UINT16_MAX) items->promised = UNKNOWN;
+        items->declared = rdb_read_little(in, 2);
+        if (items->declared == UINT16_MAX) items->declared = UNKNOWN;
     }
     if (in->rc != 0) corrupt(r);
 }
@@ -230,14 +230,14 @@ bool rdb_items_next(struct rdb_items *items, char digits[SPAN_DIGITS_BYTES], str
 
     if (items->reader->rc != 0) return false;
     if (items->kind >= RDB_STRINGS) {
-        if (items->count == items->promised) return false;
+        if (items->count == items->declared) return false;
         items->count++;
         *ret = read_string(items->reader, digits);
         return items->reader->rc == 0;
     }
     if (in->rest.bytes == 0 || (has_end && (uint8_t)in->rest.at[0] == END)) {
         if (in->rest.bytes != (has_end ? 1u : 0u) ||
-            (items->promised != UNKNOWN && items->promised != items->count))
+            (items->declared != UNKNOWN && items->declared != items->count))
             corrupt(items->reader);
         return false;
     }

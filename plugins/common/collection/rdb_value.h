@@ -47,7 +47,7 @@ struct rdb_items {
     enum rdb_container kind;
     struct rdb_reader inside; /* Reader for the remaining items of the container. */
     /* Number of items that the header declares (UINT64_MAX if unknown), and number read so far. */
-    uint64_t promised, count;
+    uint64_t declared, count;
     /* Size in bytes of each number of an intset, or of the previous item of a ziplist. */
     uint32_t width;
     int64_t last; /* Previous number of an intset. */

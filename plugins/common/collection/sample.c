@@ -33,12 +33,12 @@ const uint64_t *collection_sample(struct loom_call *call, uint64_t k, uint64_t n
     return ranks;
 }
 
-int64_t collection_draws(struct loom_call *call, int64_t count, uint64_t n,
-                         const uint64_t **ret_ranks)
+int64_t collection_random_ranks(struct loom_call *call, int64_t count, uint64_t n,
+                                const uint64_t **ret_ranks)
 {
     *ret_ranks = NULL;
     if (n == 0 || count == 0) return 0;
-    if (count < -COLLECTION_DRAWS) return loom_reply_error(call, "ERR value is out of range");
+    if (count < -COLLECTION_RANDOM_MAX) return loom_reply_error(call, "ERR value is out of range");
     if (count < 0) return -count;
     if ((uint64_t)count > n) count = (int64_t)n;
     *ret_ranks = collection_sample(call, (uint64_t)count, n);

@@ -88,7 +88,7 @@ static struct loom_span name_of(struct scan *scan, const struct element *element
 }
 
 /* The range of one sequence that one scan call visits: n elements, starting at `from`. */
-struct stretch {
+struct scan_range {
     struct cursor from;
     uint64_t n;
     bool numbers;
@@ -96,7 +96,7 @@ struct stretch {
 
 /* measure() extends the range until the remaining COUNT is used up, or to the end if `all` is true.
  * It returns the next scan cursor, or 0 at the end of the sequence. */
-static uint64_t measure(struct scan *scan, struct stretch *range, bool all)
+static uint64_t measure(struct scan *scan, struct scan_range *range, bool all)
 {
     struct cursor at = range->from;
     uint64_t last = 0;
@@ -115,7 +115,7 @@ static uint64_t measure(struct scan *scan, struct stretch *range, bool all)
 
 /* plan_ranges() selects the names and the integers that this call visits. It returns the next scan
  * cursor. */
-static uint64_t plan_ranges(struct scan *scan, struct stretch *names, struct stretch *numbers)
+static uint64_t plan_ranges(struct scan *scan, struct scan_range *names, struct scan_range *numbers)
 {
     struct collection *c = &scan->collection;
     const struct scan_shape *shape = scan->shape;
@@ -133,7 +133,7 @@ static uint64_t plan_ranges(struct scan *scan, struct stretch *names, struct str
 
 /* reply_range() replies with the matching elements of a range, and returns the number of reply
  * values written. */
-static uint64_t reply_range(struct scan *scan, struct stretch *range, struct glob *glob)
+static uint64_t reply_range(struct scan *scan, struct scan_range *range, struct glob *glob)
 {
     struct loom_call *call = scan->call;
     char digits[SPAN_DIGITS_BYTES];
@@ -144,7 +144,8 @@ static uint64_t reply_range(struct scan *scan, struct stretch *range, struct glo
         struct loom_span name =
             range->numbers ? span_from_int(digits, scan_number_of(e->order)) : name_of(scan, e);
 
-        if (scan->shape->hides != NULL && scan->shape->hides(&scan->collection, e)) continue;
+        if (scan->shape->should_skip != NULL && scan->shape->should_skip(&scan->collection, e))
+            continue;
         if (glob != NULL && !glob_match(glob, slice_of(name.at, name.bytes))) continue;
         loom_reply_bulk(call, name.at, name.bytes);
         if (scan->values)
@@ -169,7 +170,7 @@ static struct glob *compile_pattern(struct loom_call *call, const struct scan *s
 void scan_run(struct loom_call *call, const struct scan_shape *shape)
 {
     struct scan scan;
-    struct stretch names = {.numbers = false}, numbers = {.numbers = true};
+    struct scan_range names = {.numbers = false}, numbers = {.numbers = true};
     char digits[SPAN_DIGITS_BYTES];
     struct glob *glob = NULL;
 

@@ -25,7 +25,7 @@ struct scan_shape {
      * store the name elsewhere. */
     struct loom_span (*tree_name)(struct collection *c, const struct element *element);
     /* This optional callback returns true if the scan must skip the element. */
-    bool (*hides)(struct collection *c, const struct element *element);
+    bool (*should_skip)(struct collection *c, const struct element *element);
 };
 
 /* scan_order_of() maps a signed integer to an unsigned order that sorts the same way.

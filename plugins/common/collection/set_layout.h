@@ -20,7 +20,7 @@ static inline const struct loom_type *set_layout_type(struct loom_call *call)
         LOOM_HAS(call->host, find_type) ? loom_find_type(call, SET_TYPE_NAME) : NULL;
 
     if (type == NULL || type->version != SET_LAYOUT_VERSION) return NULL;
-    return type->object_size == sizeof(struct forest) ? type : NULL;
+    return type->object_size == sizeof(struct collection_root) ? type : NULL;
 }
 
 static inline uint64_t set_size(const struct collection *set)

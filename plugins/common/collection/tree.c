@@ -44,7 +44,7 @@ bool tree_seek(struct tree *tree, uint64_t rank, struct cursor *ret)
         uint32_t branch_index = branch_by_rank(inner, rest);
 
         ret->path[depth] = inner;
-        ret->turns[depth] = (uint8_t)branch_index;
+        ret->branch_indexes[depth] = (uint8_t)branch_index;
         rest -= inner->branches[branch_index].rank - inner->branches[0].rank;
         node = inner->branches[branch_index].child;
     }
@@ -113,7 +113,7 @@ void tree_find(struct tree *tree, uint64_t order, struct loom_span name, struct 
         uint32_t branch_index = branch_by_order(inner, order, name);
 
         ret->path[level] = inner;
-        ret->turns[level] = (uint8_t)branch_index;
+        ret->branch_indexes[level] = (uint8_t)branch_index;
         rank += inner->branches[branch_index].rank - inner->branches[0].rank;
         node = inner->branches[branch_index].child;
         if (tree->count >= COLD_ELEMENTS && depth - level <= 2) prefetch_node(node);

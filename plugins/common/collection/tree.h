@@ -31,7 +31,8 @@ struct cursor {
     struct tree *tree; /* NULL if the block is a sequence of a packed collection. */
     struct node *leaf; /* NULL if the tree is empty. */
     unsigned depth;
-    uint8_t turns[TREE_DEPTH]; /* Index of the branch taken at each level, from the root down. */
+    uint8_t branch_indexes
+        [TREE_DEPTH]; /* Index of the branch taken at each level, from the root down. */
     struct inner *path[TREE_DEPTH];
 };
 

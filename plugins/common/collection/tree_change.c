@@ -29,7 +29,7 @@ static bool leaf_may_hold(const struct block_format *format, uint32_t count, uin
 static void link_node(struct cursor *cursor, unsigned level, struct node *node)
 {
     if (level == 0) cursor->tree->root = node;
-    else cursor->path[level - 1]->branches[cursor->turns[level - 1]].child = node;
+    else cursor->path[level - 1]->branches[cursor->branch_indexes[level - 1]].child = node;
 }
 
 static void link_leaf(struct cursor *cursor, struct node *leaf)
@@ -68,7 +68,7 @@ BLOCK_INLINE void count_more(struct cursor *cursor, int32_t more)
 {
     for (unsigned level = 0; level < cursor->depth; level++) {
         struct inner *inner = cursor->path[level];
-        uint32_t branch_index = cursor->turns[level], count = inner->node.count;
+        uint32_t branch_index = cursor->branch_indexes[level], count = inner->node.count;
 
         inner->leaves_bytes = 0;
         if (2 * branch_index < count) {
@@ -87,8 +87,8 @@ BLOCK_INLINE void count_more(struct cursor *cursor, int32_t more)
 static void set_first_order(struct cursor *cursor, unsigned level, uint64_t order)
 {
     while (level-- > 0) {
-        cursor->path[level]->branches[cursor->turns[level]].order = order;
-        if (cursor->turns[level] != 0) return;
+        cursor->path[level]->branches[cursor->branch_indexes[level]].order = order;
+        if (cursor->branch_indexes[level] != 0) return;
     }
 }
 
@@ -151,7 +151,7 @@ static int grow_inner(const struct owner *owner, struct cursor *cursor, unsigned
 static int split_inner(const struct owner *owner, struct cursor *cursor, unsigned level)
 {
     struct inner *left = cursor->path[level], *parent = cursor->path[level - 1];
-    uint32_t branch_index = cursor->turns[level - 1], keep = INNER_BRANCHES / 2;
+    uint32_t branch_index = cursor->branch_indexes[level - 1], keep = INNER_BRANCHES / 2;
 
     if (cursor->rank == 0) keep = 1;
     if (cursor->rank == cursor->tree->count) keep = INNER_BRANCHES - 1;
@@ -164,7 +164,7 @@ static int split_inner(const struct owner *owner, struct cursor *cursor, unsigne
     add_branch(parent, branch_index + 1,
                (struct branch){right->branches[0].order, &right->node, rank});
     if (left->node.height == 1 && keep != INNER_BRANCHES / 2)
-        inner_weigh_leaves(keep == 1 ? right : left);
+        inner_sum_leaf_bytes(keep == 1 ? right : left);
     return 0;
 }
 
@@ -178,7 +178,7 @@ static int reserve_parent_branch(const struct owner *owner, struct cursor *curso
 
         while (full > 0 && cursor->path[full - 1]->node.count == INNER_BRANCHES) full--;
         if (full == 0) rc = add_root(owner, cursor);
-        else if (cursor->path[full - 1]->node.count == inner_room(cursor->path[full - 1]))
+        else if (cursor->path[full - 1]->node.count == inner_capacity(cursor->path[full - 1]))
             rc = grow_inner(owner, cursor, full - 1);
         else if (full < cursor->depth) rc = split_inner(owner, cursor, full);
         else return 0;
@@ -215,7 +215,7 @@ static void tidy_inners(const struct owner *owner, struct cursor *cursor, unsign
 
     while (level-- > 0) {
         struct inner *parent = cursor->path[level];
-        uint32_t branch_index = cursor->turns[level];
+        uint32_t branch_index = cursor->branch_indexes[level];
 
         if (parent->branches[branch_index].child->count >= INNER_BRANCHES / 4) break;
         if (branch_index > 0 && join_inners(owner, parent, branch_index - 1)) continue;
@@ -273,7 +273,7 @@ static int split_leaf(const struct owner *owner, struct cursor *cursor)
 {
     const struct block *block = &cursor->block;
     struct inner *parent = cursor->path[cursor->depth - 1];
-    uint32_t branch_index = cursor->turns[cursor->depth - 1], keep = block->count / 2;
+    uint32_t branch_index = cursor->branch_indexes[cursor->depth - 1], keep = block->count / 2;
     struct node *left = leaf_of_range(owner, block, 0, keep);
     struct node *right = left ? leaf_of_range(owner, block, keep, block->count) : NULL;
 
@@ -304,12 +304,13 @@ static int add_end_leaf(const struct owner *owner, struct cursor *cursor, const 
     if (cursor->tree->count >= LARGE_TREE && used > capacity) capacity = used;
     struct node *leaf = leaf_new(owner, capacity);
     if (leaf == NULL) return LOOM_E_NOMEM;
-    if (leaf_room_for(used) < leaf_room(cursor->leaf)) (void)move_leaf(owner, cursor, used, NULL);
+    if (leaf_capacity_for(used) < leaf_capacity(cursor->leaf))
+        (void)move_leaf(owner, cursor, used, NULL);
 
     uint32_t at = cursor->rank == 0 ? 0 : parent->node.count;
     uint32_t rank = at == 0 ? parent->branches[0].rank : parent->end;
     add_branch(parent, at, (struct branch){item->element.order, leaf, rank});
-    cursor->turns[cursor->depth - 1] = (uint8_t)at;
+    cursor->branch_indexes[cursor->depth - 1] = (uint8_t)at;
     cursor->leaf = leaf;
     cursor->index = cursor->offset = 0;
     block_create(&cursor->block, leaf_head(leaf), &format);
@@ -321,7 +322,7 @@ BLOCK_INLINE bool leaf_takes(const struct cursor *cursor, const struct item *ite
     const struct block *block = &cursor->block;
 
     return cursor->leaf != NULL && block->count < BLOCK_ELEMENTS && block_admits(block, item) &&
-           block_bytes(block) + block->stride + item_size(item) <= leaf_room(cursor->leaf);
+           block_bytes(block) + block->stride + item_size(item) <= leaf_capacity(cursor->leaf);
 }
 
 /* make_leaf_space() performs one step towards making leaf_takes() true: it reallocates, splits or
@@ -343,8 +344,8 @@ static int make_leaf_space(const struct owner *owner, struct cursor *cursor,
     }
     bool at_end = cursor->rank == 0 || cursor->rank == cursor->tree->count;
     if (leaf_may_hold(&format, block->count + 1, bytes)) {
-        if (at_end && cursor->leaf && bytes < leaf_room(cursor->leaf))
-            bytes = leaf_room(cursor->leaf);
+        if (at_end && cursor->leaf && bytes < leaf_capacity(cursor->leaf))
+            bytes = leaf_capacity(cursor->leaf);
         return move_leaf(owner, cursor, bytes, admitted ? NULL : &format);
     }
     if (reserve_parent_branch(owner, cursor) != 0) return LOOM_E_NOMEM;
@@ -385,7 +386,7 @@ static bool join_leaves(const struct owner *owner, struct inner *parent, uint32_
  * of several leaves keep their capacity, because a queue is about to fill or empty them. */
 BLOCK_INLINE bool leaf_is_sparse(const struct cursor *cursor)
 {
-    uint32_t used = block_bytes(&cursor->block) + 16, capacity = leaf_room(cursor->leaf);
+    uint32_t used = block_bytes(&cursor->block) + 16, capacity = leaf_capacity(cursor->leaf);
     uint64_t first = cursor->rank - cursor->index;
 
     if (3 * used >= 2 * capacity) return false;
@@ -399,7 +400,7 @@ static void tidy_leaf(const struct owner *owner, struct cursor *cursor)
 {
     if (cursor->depth > 0) {
         struct inner *parent = cursor->path[cursor->depth - 1];
-        uint32_t branch_index = cursor->turns[cursor->depth - 1];
+        uint32_t branch_index = cursor->branch_indexes[cursor->depth - 1];
 
         if ((branch_index > 0 && join_leaves(owner, parent, branch_index - 1)) ||
             (branch_index + 1 < parent->node.count && join_leaves(owner, parent, branch_index))) {
@@ -425,8 +426,8 @@ static void unlink_node(const struct owner *owner, struct cursor *cursor, uint32
         return;
     }
     level--;
-    drop_branch(cursor->path[level], cursor->turns[level]);
-    if (cursor->turns[level] == 0)
+    drop_branch(cursor->path[level], cursor->branch_indexes[level]);
+    if (cursor->branch_indexes[level] == 0)
         set_first_order(cursor, level, cursor->path[level]->branches[0].order);
     tidy_inners(owner, cursor, level);
 }
@@ -436,17 +437,17 @@ static void unlink_node(const struct owner *owner, struct cursor *cursor, uint32
 int tree_insert(const struct owner *owner, struct cursor *cursor, const struct element *element)
 {
     struct item item = {*element, false};
-    struct far *external = NULL;
+    struct external_element *external = NULL;
 
     if (own_leaf(owner, cursor) != 0) return LOOM_E_NOMEM;
     if (item_size(&item) > INLINE_MAX_BYTES) {
-        if ((external = far_new(owner, element)) == NULL) return LOOM_E_NOMEM;
+        if ((external = external_new(owner, element)) == NULL) return LOOM_E_NOMEM;
         item =
             (struct item){{element->order, {(const char *)&external, sizeof external}, {0}}, true};
     }
     while (!leaf_takes(cursor, &item)) {
         if (make_leaf_space(owner, cursor, &item) == 0) continue;
-        if (external != NULL) far_release(owner, external);
+        if (external != NULL) external_release(owner, external);
         cursor_load(cursor);
         return LOOM_E_NOMEM;
     }
@@ -468,7 +469,8 @@ int tree_own_range(const struct owner *owner, struct cursor *cursor, uint64_t n)
     if (last < first - cursor->index + cursor->block.count) return rc;
     while (rc == 0 && cursor->rank <= last) {
         const struct inner *parent = cursor->path[cursor->depth - 1];
-        uint32_t ahead = parent->end - parent->branches[cursor->turns[cursor->depth - 1]].rank;
+        uint32_t ahead =
+            parent->end - parent->branches[cursor->branch_indexes[cursor->depth - 1]].rank;
 
         tree_seek(cursor->tree, cursor->rank - cursor->index + ahead, cursor);
         if (cursor->rank <= last) rc = own_path(owner, cursor);
@@ -493,7 +495,7 @@ BLOCK_INLINE void remove_owned(const struct owner *owner, struct cursor *cursor,
             unlink_node(owner, cursor, here);
         } else {
             if (block->format.name_width == 2)
-                far_release_range(owner, block, cursor->index, cursor->offset, here);
+                external_release_range(owner, block, cursor->index, cursor->offset, here);
             block_remove(block, cursor->index, cursor->offset, here, 0);
             count_more(cursor, -(int32_t)here);
             if (cursor->index == 0) set_first_order(cursor, cursor->depth, block_order(block, 0));
@@ -520,14 +522,14 @@ int tree_remove_many(const struct owner *owner, struct cursor *cursor, uint64_t 
     if (tree_own_range(owner, cursor, n) != 0) return LOOM_E_NOMEM;
     while (n > 0 && cursor->valid) {
         struct inner *parent = cursor->depth > 0 ? cursor->path[cursor->depth - 1] : NULL;
-        uint32_t branch_index = parent != NULL ? cursor->turns[cursor->depth - 1] : 0;
+        uint32_t branch_index = parent != NULL ? cursor->branch_indexes[cursor->depth - 1] : 0;
         uint64_t rest =
             parent ? parent->end - parent->branches[branch_index].rank - cursor->index : n;
         uint64_t here = rest < n ? rest : n;
 
         n -= here;
         if (parent != NULL && here == rest && branch_index == 0 && cursor->index == 0 &&
-            inner_hand_over(owner, waste, parent)) {
+            inner_transfer(owner, waste, parent)) {
             cursor->depth--;
             unlink_node(owner, cursor, (uint32_t)here);
             tree_seek(cursor->tree, cursor->rank, cursor);
@@ -564,7 +566,7 @@ int tree_set_value(const struct owner *owner, struct cursor *cursor, struct loom
     if (old.name + value.bytes > INLINE_MAX_BYTES || value.bytes >> 8 * block->format.value_width)
         return replace_element(owner, cursor, value);
     uint32_t bytes = block_bytes(block) - old.value + (uint32_t)value.bytes;
-    if (bytes > leaf_room(cursor->leaf)) {
+    if (bytes > leaf_capacity(cursor->leaf)) {
         if (!leaf_may_hold(&block->format, block->count, bytes))
             return replace_element(owner, cursor, value);
         if (move_leaf(owner, cursor, bytes, NULL) != 0) return LOOM_E_NOMEM;
@@ -580,18 +582,18 @@ char *tree_extend_value(const struct owner *owner, struct cursor *cursor, size_t
 
     if (own_leaf(owner, cursor) != 0) return NULL;
     struct block_lengths old = block_lengths(block, cursor->index);
-    if (old.name & BLOCK_FAR) {
-        struct far *external = block_far(block, cursor->offset);
+    if (old.name & BLOCK_EXTERNAL) {
+        struct external_element *external = block_external(block, cursor->offset);
         size_t bytes = (size_t)external->name_bytes + external->value_bytes;
 
         if (atomic_load_explicit(&external->references, memory_order_acquire) != 1 ||
-            far_bytes_for(bytes + more) != far_bytes_for(bytes))
+            external_bytes_for(bytes + more) != external_bytes_for(bytes))
             return NULL;
         external->value_bytes += (uint32_t)more;
     } else {
         if (old.name + old.value + more > INLINE_MAX_BYTES ||
             (old.value + more) >> 8 * block->format.value_width ||
-            block_bytes(block) + more > leaf_room(cursor->leaf))
+            block_bytes(block) + more > leaf_capacity(cursor->leaf))
             return NULL;
         block_resize_value(block, cursor->index, cursor->offset, old.value + (uint32_t)more, 0);
     }

@@ -8,9 +8,9 @@
 #include "core/base/mem.h"
 #include "core/base/random.h"
 #include "plugins/wal/replica/check/check.h"
+#include "plugins/wal/replica/forwarding/forward.h"
+#include "plugins/wal/replica/forwarding/route.h"
 #include "plugins/wal/replica/snapshot/install.h"
-#include "plugins/wal/replica/stream/forward.h"
-#include "plugins/wal/replica/stream/route.h"
 
 /* Limit on WAL bytes that are buffered in memory but not yet durable. */
 #define WAL_BUFFERED_MAX_BYTES (16u << 20)
@@ -29,7 +29,8 @@ int cluster_open(struct replica *replica, const struct cluster_settings *setting
     pthread_mutex_init(&c->lock, NULL);
     replica->cluster = c;
     replica->sequencer = &sequencer_replicated;
-    while (c->stream == 0) random_entropy(&c->stream, sizeof c->stream);
+    while (c->forward_session_id == 0)
+        random_entropy(&c->forward_session_id, sizeof c->forward_session_id);
     /* The active epochs are read from the data directory later. */
     replica->epochs = (struct epochs){{0}};
     peers_open_all(c);
@@ -60,7 +61,7 @@ void cluster_close(struct cluster *c)
         forward_drop(cluster_group_at(c, i));
         member_close(cluster_group_at(c, i));
     }
-    folder_close(c);
+    cluster_file_close(c);
     installs_close(c);
     checks_close(c);
     reconciler_close(c);
@@ -79,7 +80,7 @@ void cluster_close(struct cluster *c)
 void cluster_start(struct cluster *c, struct submit_queue *queue, uint64_t now_ms)
 {
     c->queue = queue;
-    METRIC_SET(queue->always, true);
+    METRIC_SET(queue->wake_always, true);
     METRIC_SET(c->now_ms, now_ms);
     __atomic_store_n(&c->started, true, __ATOMIC_RELEASE);
     cluster_wake(c);
@@ -102,8 +103,8 @@ static uint64_t poll_groups(struct cluster *c, uint64_t now_ms)
 
         if (now_ms >= METRIC_READ(m->election.deadline_ms) || busy)
             member_tick(c->queue, group, now_ms);
-        if (METRIC_READ(m->follower.n) > 0) follower_turn(c, group, now_ms);
-        next_ms = earlier_ms(next_ms, route_turn(c, group, now_ms));
+        if (METRIC_READ(m->follower.n) > 0) follower_poll(c, group, now_ms);
+        next_ms = earlier_ms(next_ms, route_poll(c, group, now_ms));
         next_ms = earlier_ms(next_ms, METRIC_READ(m->election.deadline_ms));
     }
     return next_ms;
@@ -115,53 +116,53 @@ static uint64_t run_timers(struct cluster *c, uint64_t now_ms)
 {
     uint64_t next_ms;
 
-    peers_suspect(c, now_ms);
-    bootstrap_turn(c, now_ms);
-    protocol_turn(c, now_ms);
-    force_turn(c, now_ms);
-    reconciler_turn(c, now_ms);
-    barrier_turn(c, now_ms);
-    next_ms = installs_turn(c, now_ms);
-    next_ms = earlier_ms(next_ms, checks_turn(c, now_ms));
+    peers_update_suspicion(c, now_ms);
+    bootstrap_tick(c, now_ms);
+    protocol_tick(c, now_ms);
+    force_tick(c, now_ms);
+    reconciler_tick(c, now_ms);
+    barrier_tick(c, now_ms);
+    next_ms = installs_tick(c, now_ms);
+    next_ms = earlier_ms(next_ms, checks_poll(c, now_ms));
     if (bootstrap_state(c) == BOOTSTRAP_ACCEPTED)
-        next_ms = earlier_ms(next_ms, now_ms + RECONCILE_HURRY_MS);
-    forward_answer(c);
-    peer_gossip(c, now_ms);
+        next_ms = earlier_ms(next_ms, now_ms + RECONCILE_BOOTSTRAP_TICK_MS);
+    forward_send_replies(c);
+    gossip_send(c, now_ms);
     return next_ms;
 }
 
-uint64_t cluster_turn(struct cluster *c, uint64_t now_ms)
+uint64_t cluster_run_once(struct cluster *c, uint64_t now_ms)
 {
     uint64_t next_ms;
 
     if (!__atomic_load_n(&c->started, __ATOMIC_ACQUIRE)) return now_ms + 100;
     METRIC_SET(c->now_ms, now_ms);
-    next_ms = earlier_ms(poll_groups(c, now_ms), reads_turn(c, now_ms));
+    next_ms = earlier_ms(poll_groups(c, now_ms), reads_poll(c, now_ms));
     /* Under load the loop iterates many times per millisecond. The timers run at most once per
      * millisecond. */
-    next_ms = earlier_ms(next_ms, now_ms == c->looked_ms ? now_ms + 1 : run_timers(c, now_ms));
-    c->looked_ms = now_ms;
-    if (__atomic_exchange_n(&c->fenced, false, __ATOMIC_SEQ_CST)) forward_answer(c);
-    submit_queue_turn(c->queue, c->queue->now_ms);
+    next_ms = earlier_ms(next_ms, now_ms == c->timers_ran_ms ? now_ms + 1 : run_timers(c, now_ms));
+    c->timers_ran_ms = now_ms;
+    if (__atomic_exchange_n(&c->fenced, false, __ATOMIC_SEQ_CST)) forward_send_replies(c);
+    submit_queue_flush_all(c->queue, c->queue->now_ms);
     /* Pending replies, such as the next chunks of a large reply, are sent in the next iteration. */
-    if (c->answers != NULL) next_ms = now_ms + 1;
+    if (c->pending_replies != NULL) next_ms = now_ms + 1;
     /* Entries received from leaders must become durable even if this node has no requests of its
      * own. */
-    if (log_position(c->replica->log) != log_durable_position(c->replica->log))
-        log_write(c->replica->log);
+    if (wal_position(c->replica->log) != wal_durable_position(c->replica->log))
+        wal_write(c->replica->log);
     return next_ms > now_ms ? next_ms : now_ms + 1;
 }
 
-void cluster_stalled(struct cluster *c, uint64_t now_ms)
+void cluster_announce_busy(struct cluster *c, uint64_t now_ms)
 {
-    c->excused_until_ms = now_ms + CLUSTER_EXCUSED_MS;
-    for (uint32_t i = 0; protocol_in_force(c, PROTOCOL_3) && i < cluster_n_peers(c); i++)
-        peer_send(&c->peers[i], LINK_STALLED, LINK_STREAM_CONTROL, &(struct slice){"", 0}, 1);
+    c->busy_until_ms = now_ms + CLUSTER_BUSY_GRACE_MS;
+    for (uint32_t i = 0; protocol_is_active(c, PROTOCOL_3) && i < cluster_n_peers(c); i++)
+        peer_send(&c->peers[i], LINK_BUSY_SCRIPT, LINK_CHANNEL_CONTROL, &(struct slice){"", 0}, 1);
 }
 
 static void on_peer_busy(struct cluster *c, struct peer *peer, uint64_t now_ms)
 {
-    peer->excused_until_ms = now_ms + CLUSTER_EXCUSED_MS;
+    peer->excused_until_ms = now_ms + CLUSTER_BUSY_GRACE_MS;
     pthread_mutex_lock(&c->lock);
     detector_heartbeat(&peer->detector, now_ms);
     pthread_mutex_unlock(&c->lock);
@@ -186,10 +187,10 @@ void cluster_listen(struct cluster *c, enum broadcast_topic topic,
 uint32_t cluster_broadcast(struct cluster *c, enum broadcast_topic topic, const struct slice *parts,
                            size_t n_parts)
 {
-    uint16_t channel = (uint16_t)(LINK_STREAM_BROADCAST + topic);
+    uint16_t channel = (uint16_t)(LINK_CHANNEL_BROADCAST + topic);
     uint32_t n_dropped = 0;
 
-    if (!cluster_carries(c, topic)) return 0;
+    if (!cluster_supports_topic(c, topic)) return 0;
     for (uint32_t i = 0; i < cluster_n_peers(c); i++) {
         struct peer *peer = &c->peers[i];
 
@@ -206,8 +207,8 @@ bool cluster_send(struct cluster *c, uint64_t id, enum broadcast_topic topic,
 {
     struct peer *peer = peer_of_id(c, id);
     bool sent =
-        cluster_carries(c, topic) && peer_is_linked(peer) && !link_out_full(peer->out) &&
-        peer_send(peer, LINK_BROADCAST, (uint16_t)(LINK_STREAM_BROADCAST + topic), parts, n_parts);
+        cluster_supports_topic(c, topic) && peer_is_linked(peer) && !link_out_full(peer->out) &&
+        peer_send(peer, LINK_BROADCAST, (uint16_t)(LINK_CHANNEL_BROADCAST + topic), parts, n_parts);
 
     if (sent) cluster_wake(c);
     return sent;
@@ -216,11 +217,11 @@ bool cluster_send(struct cluster *c, uint64_t id, enum broadcast_topic topic,
 static bool is_member(const struct group *group, uint64_t id)
 {
     const struct voters *voters = &group->member->voters;
-    struct adapter_config config;
+    struct raft_config config;
 
     for (uint32_t i = 0; i < voters->n_others; i++)
         if (voters->others[i] == id) return true;
-    adapter_config_now(group->adapter, &config);
+    raft_config_latest(group->raft, &config);
     for (uint32_t i = 0; i < config.n; i++)
         if (config.members[i].id == id) return true;
     return false;
@@ -239,10 +240,10 @@ void cluster_relay(struct cluster *c, const struct partition *p, enum broadcast_
     }
 }
 
-bool cluster_carries(const struct cluster *c, enum broadcast_topic topic)
+bool cluster_supports_topic(const struct cluster *c, enum broadcast_topic topic)
 {
-    if (topic == BROADCAST_USERS) return protocol_in_force(c, PROTOCOL_4);
-    return protocol_in_force(c, topic < BROADCAST_EVENTS ? PROTOCOL_2 : PROTOCOL_3);
+    if (topic == BROADCAST_USERS) return protocol_is_active(c, PROTOCOL_4);
+    return protocol_is_active(c, topic < BROADCAST_EVENTS ? PROTOCOL_2 : PROTOCOL_3);
 }
 
 uint64_t cluster_self(const struct cluster *c) { return c->replica->self; }
@@ -263,7 +264,7 @@ const char *cluster_broadcast_refusal(struct cluster *c)
 {
     if (bootstrap_state(c) != BOOTSTRAP_FORMED) return "CLUSTERDOWN the cluster has not formed yet";
     if (cluster_is_removed(c)) return "CLUSTERDOWN " CLUSTER_REMOVED;
-    if (!protocol_in_force(c, PROTOCOL_2)) return COMMAND_TOO_NEW;
+    if (!protocol_is_active(c, PROTOCOL_2)) return COMMAND_TOO_NEW;
     for (uint32_t i = 0; i < cluster_n_peers(c); i++)
         if (peer_reachable(&c->peers[i]) && link_out_full(c->peers[i].out))
             return "TRYAGAIN cannot broadcast: the output queue to another node is full";
@@ -273,7 +274,7 @@ const char *cluster_broadcast_refusal(struct cluster *c)
 static int broadcast_frame(struct cluster *c, uint16_t channel, struct slice payload,
                            struct error *error)
 {
-    uint32_t topic = (uint32_t)channel - LINK_STREAM_BROADCAST;
+    uint32_t topic = (uint32_t)channel - LINK_CHANNEL_BROADCAST;
 
     if (topic >= BROADCAST_TOPICS || c->listeners[topic].receive == NULL) return 0;
     int rc = c->listeners[topic].receive(c->listeners[topic].arg, payload);
@@ -291,7 +292,7 @@ void cluster_link_up(struct cluster *c, uint32_t i, uint64_t now_ms)
     link_out_open(peer->out);
     peer->connected_ms = now_ms;
     __atomic_fetch_add(&peer->epoch, 1, __ATOMIC_RELAXED);
-    peer_set_link(peer, PEER_PROVING);
+    peer_set_link(peer, PEER_AUTHENTICATING);
     if (c->settings.secret != NULL) {
         hello_prove(c, peer);
         cluster_wake(c);
@@ -309,8 +310,8 @@ void cluster_link_down(struct cluster *c, uint32_t i, uint64_t now_ms)
     peer_set_link(peer, PEER_DOWN);
     peer->down_ms = now_ms;
     peer->excused_until_ms = 0;
-    link_out_shut(peer->out);
-    if (!was_linked && peer->dialled && bootstrap_state(c) != BOOTSTRAP_FORMED)
+    link_out_close(peer->out);
+    if (!was_linked && peer->outbound && bootstrap_state(c) != BOOTSTRAP_FORMED)
         LOG_INFO("cluster",
                  "peer authentication failed: '%s' did not respond to this node's proof. If this "
                  "repeats, check that both nodes have the same cluster.secret",
@@ -327,24 +328,24 @@ void cluster_link_down(struct cluster *c, uint32_t i, uint64_t now_ms)
  * them. Messages without entries are shorter and are always processed. */
 static bool wal_is_backed_up(struct cluster *c)
 {
-    const struct log *log = c->replica->log;
-    uint64_t position = log_position(log);
+    const struct wal *log = c->replica->log;
+    uint64_t position = wal_position(log);
 
-    if (log_accepts(log)) {
+    if (wal_accepts(log)) {
         c->full_at = 0;
         return false;
     }
     if (c->full_at == 0) c->full_at = position;
     return position - c->full_at > c->replica->settings.segment_bytes / 4 ||
-           position - log_durable_position(log) > WAL_BUFFERED_MAX_BYTES;
+           position - wal_durable_position(log) > WAL_BUFFERED_MAX_BYTES;
 }
 
 static int on_raft_frame(struct cluster *c, struct peer *peer, uint16_t channel,
                          struct slice payload, uint64_t now_ms, struct error *error)
 {
-    uint32_t group = (uint32_t)channel - LINK_STREAM_GROUP;
+    uint32_t group = (uint32_t)channel - LINK_CHANNEL_GROUP;
 
-    if (channel < LINK_STREAM_GROUP || group >= c->n_all)
+    if (channel < LINK_CHANNEL_GROUP || group >= c->n_all)
         return error_set(
             error, LOOM_E_INVALID,
             "invalid Raft message: group %u does not exist (the number of groups is %u)", group,
@@ -372,11 +373,11 @@ static int bootstrap_frame(struct cluster *c, struct peer *peer, struct unpack u
                            struct error *error)
 {
     switch (unpack_u8(&u)) {
-    case BOOTSTRAP_SAYS_ROSTER: bootstrap_roster_heard(c, peer, now_ms); return 0;
-    case BOOTSTRAP_SAYS_RELEASED: bootstrap_released(c, peer, unpack_rest(&u)); return 0;
-    case BOOTSTRAP_SAYS_HAVE: return log_loss_heard(c, peer, &u, error);
-    case BOOTSTRAP_SAYS_LOG_LOST: return log_loss_accused(c, peer, &u, error);
-    case BOOTSTRAP_SAYS_SENTENCE: join_refused(c, peer, unpack_rest(&u)); return 0;
+    case BOOTSTRAP_MSG_ROSTER: bootstrap_receive_roster(c, peer, now_ms); return 0;
+    case BOOTSTRAP_MSG_RELEASE_VOTE: bootstrap_receive_release(c, peer, unpack_rest(&u)); return 0;
+    case BOOTSTRAP_MSG_LOG_STATE: return log_loss_receive_state(c, peer, &u, error);
+    case BOOTSTRAP_MSG_LOG_LOST: return log_loss_receive_report(c, peer, &u, error);
+    case BOOTSTRAP_MSG_JOIN_REFUSED: join_refused(c, peer, unpack_rest(&u)); return 0;
     default: return 0; /* Subtypes from later protocol versions are ignored. */
     }
 }
@@ -386,7 +387,7 @@ int cluster_frame(struct cluster *c, uint32_t index, uint8_t kind, uint16_t chan
 {
     struct peer *peer = &c->peers[index];
     struct unpack u = unpack_of(payload);
-    bool proof = kind == LINK_BOOTSTRAP && payload.bytes > 0 && *payload.at == BOOTSTRAP_SAYS_PROOF;
+    bool proof = kind == LINK_BOOTSTRAP && payload.bytes > 0 && *payload.at == BOOTSTRAP_MSG_PROOF;
 
     LOOM_ASSERT(index < c->n_peers);
     if (!(proof ? peer_admits(peer, kind) : peer_is_linked(peer)))
@@ -394,27 +395,27 @@ int cluster_frame(struct cluster *c, uint32_t index, uint8_t kind, uint16_t chan
             error, LOOM_E_INVALID,
             "peer not authenticated: '%s' sent a frame before proving that it has cluster.secret",
             peer->name);
-    if (proof) return hello_proof_heard(c, peer, payload, now_ms, error);
+    if (proof) return hello_receive_proof(c, peer, payload, now_ms, error);
     if (!__atomic_load_n(&c->started, __ATOMIC_ACQUIRE)) return 0;
     switch (kind) {
-    case LINK_GOSSIP: return peer_gossip_heard(c, peer, payload, now_ms, error);
+    case LINK_GOSSIP: return gossip_receive(c, peer, payload, now_ms, error);
     case LINK_BOOTSTRAP: return bootstrap_frame(c, peer, u, now_ms, error);
-    case LINK_JOIN: join_heard(c, peer, now_ms); return 0;
-    case LINK_MEMBERS: return reconciler_members_heard(c, peer, payload, error);
+    case LINK_JOIN: join_receive(c, peer, now_ms); return 0;
+    case LINK_MEMBERS: return reconciler_receive_members(c, peer, payload, error);
     default: break;
     }
     if (!accepts_group_frame(c, peer, kind)) return 0;
     switch (kind) {
     case LINK_RAFT: return on_raft_frame(c, peer, channel, payload, now_ms, error);
-    case LINK_ECHO: return reads_heard(c, peer, payload, now_ms, error);
-    case LINK_READ: return follower_heard(c, peer, payload, error);
-    case LINK_FORWARD: return forward_take(c, peer, channel, payload, error);
+    case LINK_ECHO: return reads_receive(c, peer, payload, now_ms, error);
+    case LINK_READ: return follower_receive(c, peer, payload, error);
+    case LINK_FORWARD: return forward_receive(c, peer, channel, payload, error);
     case LINK_REPLY: return forward_replied(c, peer, payload, now_ms, error);
-    case LINK_TIME: return cluster_time_heard(c, payload, now_ms, error);
+    case LINK_TIME: return cluster_time_receive(c, payload, now_ms, error);
     case LINK_BROADCAST: return broadcast_frame(c, channel, payload, error);
-    case LINK_STALLED: on_peer_busy(c, peer, now_ms); return 0;
-    case LINK_RECONCILE: reconciler_heard(c, peer, &u, now_ms); return 0;
-    case LINK_SNAPSHOT: return install_heard(c, peer, payload, now_ms, error);
+    case LINK_BUSY_SCRIPT: on_peer_busy(c, peer, now_ms); return 0;
+    case LINK_RECONCILE: reconciler_receive(c, peer, &u, now_ms); return 0;
+    case LINK_SNAPSHOT: return install_receive_message(c, peer, payload, now_ms, error);
     default: return error_set(error, LOOM_E_INVALID, "invalid peer frame: unknown kind %u", kind);
     }
 }

@@ -10,7 +10,7 @@
  *
  * Times are values of clock_boot_ms() that the caller reads for each call.
  *
- * Ownership: Payloads are borrowed buffers (base/loan.h). A frame's payload is valid until
+ * Ownership: Payloads are borrowed buffers (base/buffer_poison.h). A frame's payload is valid until
  * cluster_frame() returns, and an entry's payload until the entry has been applied. Requests,
  * cached entries and held messages own their bytes. */
 #ifndef PLUGINS_WAL_REPLICA_CLUSTER_H
@@ -80,14 +80,14 @@ void cluster_start(struct cluster *cluster, struct submit_queue *queue, uint64_t
  * other frame is accepted before it. cluster_accept_hello() validates the other side's hello and
  * identifies the peer. Each pair of nodes has one link. If two connections exist, the connection
  * that the node with the smaller id opened is kept. */
-enum cluster_meeting {
+enum cluster_hello_result {
     /* This connection becomes the link. Close any older connection to the peer. */
-    CLUSTER_MEET_KEEP,
+    CLUSTER_HELLO_ACCEPTED,
     /* A preferred connection exists. Close this connection without logging. */
-    CLUSTER_MEET_SECOND,
+    CLUSTER_HELLO_DUPLICATE,
     /* The peer is refused: wrong cluster, wrong secret, retired disk, or this node itself. The
      * error has the reason. */
-    CLUSTER_MEET_REFUSED
+    CLUSTER_HELLO_REFUSED
 };
 /* cluster_hello() writes this node's LINK_HELLO payload to at and returns its length in bytes.
  * nonce is the challenge with which the peer must prove that it has the cluster secret. */
@@ -99,8 +99,9 @@ int cluster_hello_name(const struct cluster *cluster, struct slice hello,
                        char ret[CLUSTER_NAME_BYTES], bool *ret_is_own, struct error *error);
 /* cluster_accept_hello() validates a peer's hello and stores the peer's index in *ret_peer. dialled
  * is true if this node opened the connection. */
-enum cluster_meeting cluster_meet(struct cluster *cluster, struct slice hello, bool dialled,
-                                  uint64_t now_ms, uint32_t *ret_peer, struct error *error);
+enum cluster_hello_result cluster_accept_hello(struct cluster *cluster, struct slice hello,
+                                               bool dialled, uint64_t now_ms, uint32_t *ret_peer,
+                                               struct error *error);
 /* The node that opens a connection must first prove that it has the cluster secret. Only then does
  * the cluster bus call cluster_accept_hello(). An unauthenticated connection therefore cannot take
  * over a member's link or peer slot, and it obtains no proof that it could replay elsewhere.
@@ -108,9 +109,9 @@ enum cluster_meeting cluster_meet(struct cluster *cluster, struct slice hello, b
  * cluster_validate_hello() checks a hello as cluster_accept_hello() would, but changes nothing.
  * cluster_validate_proof() checks that the frame after the hello is the correct response to our
  * nonce. Both return LOOM_E_INVALID if the check fails. */
-int cluster_vet(struct cluster *cluster, struct slice hello, struct error *error);
-int cluster_vet_proof(struct cluster *cluster, struct slice hello, const uint8_t nonce[16],
-                      uint8_t kind, struct slice payload, struct error *error);
+int cluster_validate_hello(struct cluster *cluster, struct slice hello, struct error *error);
+int cluster_validate_proof(struct cluster *cluster, struct slice hello, const uint8_t nonce[16],
+                           uint8_t kind, struct slice payload, struct error *error);
 /* cluster_link_up() reports that data queued in the peer's link_out is sent over the new connection
  * from now on. cluster_link_down() reports that the connection has closed and that its unsent data
  * is lost. */
@@ -146,12 +147,12 @@ size_t cluster_targets(struct cluster *cluster, struct cluster_target *ret, size
 /* cluster_run_once() does all work that is due: Raft timers, waiting commands, gossip and snapshot
  * transfers. It then flushes the cluster's submit queue. Call it after submit_queue_set_time(). It
  * returns the time at which it must be called again. */
-uint64_t cluster_turn(struct cluster *cluster, uint64_t now_ms);
+uint64_t cluster_run_once(struct cluster *cluster, uint64_t now_ms);
 /* cluster_announce_busy() notifies the other nodes that a busy script (base/stall.h) blocks the
  * cluster thread. For the next CLUSTER_BUSY_GRACE_MS, this node's silence neither starts an
  * election nor makes a leader step down. The function only queues one message on each link. */
-#define CLUSTER_EXCUSED_MS 1000u
-void cluster_stalled(struct cluster *cluster, uint64_t now_ms);
+#define CLUSTER_BUSY_GRACE_MS 1000u
+void cluster_announce_busy(struct cluster *cluster, uint64_t now_ms);
 /* cluster_done() is the done() hook of the cluster's submit queue. */
 void cluster_done(void *cluster, struct request *request);
 
@@ -168,7 +169,7 @@ bool cluster_send(struct cluster *cluster, uint64_t id, enum broadcast_topic top
                   const struct slice *parts, size_t n_parts);
 void cluster_relay(struct cluster *cluster, const struct partition *p, enum broadcast_topic topic,
                    const struct slice *parts, size_t n_parts);
-bool cluster_carries(const struct cluster *cluster, enum broadcast_topic topic);
+bool cluster_supports_topic(const struct cluster *cluster, enum broadcast_topic topic);
 uint64_t cluster_self(const struct cluster *cluster);
 bool cluster_leads(struct cluster *cluster, const struct partition *p);
 void cluster_fence_cleared(struct cluster *cluster);
@@ -257,7 +258,8 @@ struct cluster_progress {
     /* Number of groups with members that still differ from the hash ring's placement. */
     uint32_t n_moving;
     uint32_t n_unknown; /* Number of groups without a recent report. */
-    uint32_t n_away;    /* Number of groups that are not led by their preferred leader. */
+    uint32_t
+        n_off_preferred_leader; /* Number of groups that are not led by their preferred leader. */
     uint32_t n_joining, n_leaving; /* Numbers of nodes that are joining and leaving. */
 };
 void cluster_progress(struct cluster *cluster, struct cluster_progress *ret);
@@ -268,7 +270,7 @@ struct cluster_install {
     uint32_t group;
     uint64_t peer; /* Node id of the other side. */
     bool sending;
-    const char *doing; /* Name of the current phase, in a word or two. */
+    const char *phase; /* Name of the current phase, in a word or two. */
     uint64_t done_bytes, all_bytes;
 };
 size_t cluster_installs(struct cluster *cluster, struct cluster_install *ret, size_t capacity);

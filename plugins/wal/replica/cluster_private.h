@@ -43,10 +43,10 @@ struct cluster {
     size_t n_discovered;
     /* The cluster identity file (`cluster`, see folder.c), followed by copies of its contents that
      * other threads may read. */
-    struct folder *folder;
+    struct cluster_file *identity_file;
     enum bootstrap_state formed; /* Atomic. Read it with bootstrap_state(). */
     bool belongs;                /* Atomic. Read it with cluster_belongs(). */
-    bool log_known;              /* True once the contents of the WAL have been examined. */
+    bool wal_examined;           /* True once the contents of the WAL have been examined. */
     /* True if the node has no cluster and an empty data directory, so it may bootstrap or join a
      * cluster (relaxed atomic). */
     bool pristine;
@@ -66,7 +66,7 @@ struct cluster {
     uint64_t now_ms; /* Time of the current event-loop iteration (relaxed atomic). */
     /* End of the grace period after a busy script blocked this node. See
      * cluster_announce_busy(). */
-    uint64_t excused_until_ms;
+    uint64_t busy_until_ms;
     uint32_t protocol; /* Cluster-wide protocol version (atomic). See protocol_is_active(). */
     uint64_t next_protocol_ms, next_gossip_ms;
     uint8_t nonces[128][16]; /* Nonces of our hellos that have no response yet (hello.c). */
@@ -78,12 +78,13 @@ struct cluster {
     /* State of a forced recovery after the loss of a majority (force_new_cluster.c). */
     struct force {
         enum force_state { FORCE_IDLE, FORCE_CHECKING, FORCE_GRANTED, FORCE_SAVED } state;
-        uint64_t granted_ms, next_tell_ms;
+        uint64_t granted_ms, next_notify_ms;
         struct group_set groups; /* Groups to recover. An empty set means the whole cluster. */
         /* Time since which some group has had no leader, or 0 if all groups have a leader (relaxed
          * atomic). */
         uint64_t leaderless_ms;
-        uint64_t headless_ms; /* Like leaderless_ms, but for the metadata group only. */
+        uint64_t
+            membership_leaderless_ms; /* Like leaderless_ms, but for the metadata group only. */
     } force;
     /* Non-zero if this node is shutting down and must not lead any group (atomic). */
     uint32_t stopping;
@@ -92,11 +93,11 @@ struct cluster {
     /* Counter from which the ids of forwarded batches are derived (atomic). */
     uint64_t next_batch;
     /* Id of this node's forwarding sessions. It is random for each start and never 0. */
-    uint64_t stream;
+    uint64_t forward_session_id;
     /* Batches from other nodes with replies that are not sent yet (forward_in.c). */
-    struct forwarded_batch *answers;
-    bool fenced;        /* True if some of these replies wait for the store's fence (atomic). */
-    uint64_t looked_ms; /* Time at which cluster_run_once() last ran the timers. */
+    struct forwarded_batch *pending_replies;
+    bool fenced;            /* True if some of these replies wait for the store's fence (atomic). */
+    uint64_t timers_ran_ms; /* Time at which cluster_run_once() last ran the timers. */
     /* Statistics counters (atomic). */
     uint64_t n_elections, n_forwards, n_transfers, n_reads_index, n_uncertain;
     /* Number of kept replies returned for resent commands (atomic). */
@@ -132,7 +133,7 @@ static inline bool peer_is_ours(const struct cluster *c, const struct peer *peer
  * and in the future. Nodes learn this at different times. Therefore check it before sending or
  * proposing, and never when receiving or applying. Any thread may call it, and it costs one atomic
  * load. */
-static inline bool protocol_in_force(const struct cluster *c, enum protocol version)
+static inline bool protocol_is_active(const struct cluster *c, enum protocol version)
 {
     return __atomic_load_n(&c->protocol, __ATOMIC_ACQUIRE) >= version;
 }

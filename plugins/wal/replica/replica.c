@@ -35,7 +35,7 @@ static int open_groups(struct replica *r, struct error *error)
     for (uint32_t i = 0; i < n_partitions; i++)
         store_partition(r->store, i)->versions = &group_of_partition(r, i)->versions;
     for (uint32_t i = 0; i < r->n_groups; i++)
-        store_partition(r->store, i * each)->catalog = &r->groups[i].catalog;
+        store_partition(r->store, i * each)->metadata = &r->groups[i].metadata;
     return 0;
 }
 
@@ -117,8 +117,8 @@ void replica_status(const struct replica *r, struct replica_status *ret)
     ret->entries_since_snapshot = METRIC_READ(r->entries_since_snapshot);
     ret->accepts_writes = true;
     if (ret->phase != REPLICA_READY) return;
-    ret->in_flight_bytes = log_position(r->log) - log_durable_position(r->log);
-    ret->accepts_writes = log_accepts(r->log);
+    ret->in_flight_bytes = wal_position(r->log) - wal_durable_position(r->log);
+    ret->accepts_writes = wal_accepts(r->log);
 }
 
 void replica_group_status(const struct replica *r, uint32_t group, struct replica_group_status *ret)
@@ -128,32 +128,32 @@ void replica_group_status(const struct replica *r, uint32_t group, struct replic
     memset(ret, 0, sizeof *ret);
     if (!replica_ready(r)) return;
     pthread_mutex_lock(&g->lock);
-    ret->term = g->adapter != NULL ? adapter_term(g->adapter) : g->applied_term;
+    ret->term = g->raft != NULL ? raft_term(g->raft) : g->applied_term;
     ret->commit = g->commit;
     ret->applied = g->applied;
     ret->last = g->last_index;
     pthread_mutex_unlock(&g->lock);
 }
 
-const struct log_stats *replica_log_stats(const struct replica *r)
+const struct wal_stats *replica_log_stats(const struct replica *r)
 {
-    return replica_ready(r) ? log_stats(r->log) : NULL;
+    return replica_ready(r) ? wal_stats(r->log) : NULL;
 }
 
-uint64_t replica_newest_stamp_ms(const struct replica *r)
+uint64_t replica_newest_timestamp_ms(const struct replica *r)
 {
-    return METRIC_READ(r->newest_stamp_ms);
+    return METRIC_READ(r->newest_timestamp_ms);
 }
 
 void replica_cancel(struct replica *r) { __atomic_store_n(&r->cancelled, 1, __ATOMIC_RELEASE); }
 
-void replica_set_sync(struct replica *r, enum log_sync sync, uint32_t interval_ms)
+void replica_set_sync(struct replica *r, enum wal_sync sync, uint32_t interval_ms)
 {
     pthread_mutex_lock(&r->status_lock);
     METRIC_SET(r->sync, sync);
     r->settings.sync = sync;
     r->settings.interval_ms = interval_ms;
-    if (replica_ready(r)) log_set_sync(r->log, sync, interval_ms);
+    if (replica_ready(r)) wal_set_sync(r->log, sync, interval_ms);
     pthread_mutex_unlock(&r->status_lock);
 }
 
@@ -169,7 +169,7 @@ int replica_flush(struct replica *r, uint64_t timeout_ms, struct error *error)
     int rc;
 
     if (!replica_ready(r)) return 0;
-    rc = log_flush(r->log, timeout_ms);
+    rc = wal_flush(r->log, timeout_ms);
     if (rc == 0) return 0;
     return error_set(error, rc, "cannot flush the WAL in %s: %s", r->dir, error_name(rc));
 }
@@ -202,7 +202,7 @@ void replica_halt(struct replica *r)
         return;
     snapshotter_close(r);
     replica_set_phase(r, REPLICA_CLOSED);
-    log_close(r->log);
+    wal_close(r->log);
     r->log = NULL;
 }
 
@@ -213,7 +213,7 @@ void replica_close(struct replica *r)
     snapshotter_free(r);
     for (uint32_t i = 0; r->groups != NULL && i <= r->n_groups; i++) {
         free_queue(&r->groups[i]);
-        adapter_close(r->groups[i].adapter);
+        raft_close(r->groups[i].raft);
         record_free(&r->groups[i].buffer);
         group_clear_sections(&r->groups[i]);
         pthread_mutex_destroy(&r->groups[i].lock);
@@ -221,7 +221,7 @@ void replica_close(struct replica *r)
     for (uint32_t i = 0; i < r->n_queues; i++) submit_queue_free(r->queues[i]);
     for (uint32_t i = 0; r->groups != NULL && i < store_n_partitions(r->store); i++) {
         store_partition(r->store, i)->versions = NULL;
-        store_partition(r->store, i)->catalog = NULL;
+        store_partition(r->store, i)->metadata = NULL;
     }
     mem_free(MEM_OTHER, r->groups);
     if (r->lock_fd >= 0) disk_unlock(r->lock_fd);
@@ -233,13 +233,13 @@ void replica_close(struct replica *r)
 
 uint64_t replica_sync_soon(struct replica *r)
 {
-    uint64_t position = log_position(r->log);
+    uint64_t position = wal_position(r->log);
 
-    log_sync_soon(r->log);
+    wal_sync_soon(r->log);
     return position + 1;
 }
 
 bool replica_is_synced(const struct replica *r, uint64_t position)
 {
-    return log_durable_position(r->log) + 1 >= position;
+    return wal_durable_position(r->log) + 1 >= position;
 }

@@ -15,8 +15,8 @@
 
 #include "core/command/execute.h"
 #include "core/store/store.h"
-#include "plugins/wal/journal/log.h"
-#include "plugins/wal/journal/snapshot.h"
+#include "plugins/wal/files/snapshot.h"
+#include "plugins/wal/files/wal.h"
 
 #define REPLICA_GROUPS_MAX 256u
 #define REPLICA_QUEUES_MAX 65u /* One queue for each I/O thread, plus the cluster's queue. */
@@ -29,7 +29,7 @@ struct replica_settings {
      * fixes it. If the data directory has a different value, that value is used and a warning is
      * logged. */
     uint32_t n_groups;
-    enum log_sync sync;
+    enum wal_sync sync;
     uint32_t interval_ms;
     uint64_t segment_bytes, reserve_bytes, retain_ms, retain_bytes;
     /* Number of entries after which a snapshot starts automatically. 0 disables automatic
@@ -43,7 +43,7 @@ struct replica_settings {
      * The limits are a number of entries and a distance in WAL bytes. 0 selects the defaults in
      * capture.c. */
     uint64_t trailing_entries, trailing_bytes;
-    bool inline_log,
+    bool inline_wal,
         /* If set, the WAL or the snapshots get no background thread. Tests use this, with
          * replica_snapshot_step(). */
         inline_snapshots;
@@ -118,13 +118,13 @@ bool replica_is_synced(const struct replica *replica, uint64_t position);
 void replica_group_status(const struct replica *replica, uint32_t group,
                           struct replica_group_status *ret);
 /* replica_log_stats() returns the WAL's statistics, or NULL before REPLICA_READY. */
-const struct log_stats *replica_log_stats(const struct replica *replica);
+const struct wal_stats *replica_log_stats(const struct replica *replica);
 bool replica_ready(const struct replica *replica);
 /* replica_newest_timestamp_ms() returns the newest timestamp among the recovered entries. The
  * node's clock must not start before that time. */
-uint64_t replica_newest_stamp_ms(const struct replica *replica);
+uint64_t replica_newest_timestamp_ms(const struct replica *replica);
 /* replica_set_sync() and replica_set_snapshot_entries() change settings at run time. */
-void replica_set_sync(struct replica *replica, enum log_sync sync, uint32_t interval_ms);
+void replica_set_sync(struct replica *replica, enum wal_sync sync, uint32_t interval_ms);
 void replica_set_snapshot_entries(struct replica *replica, uint64_t entries);
 
 /* replica_snapshot_start() starts a snapshot in the background. It returns LOOM_E_BUSY if a

@@ -85,7 +85,7 @@ def test_on_a_host_whose_structs_have_grown(scene):
     shutil.copytree(where.SOURCE, source, ignore=shutil.ignore_patterns("build", ".git", "tests"))
     for header in (source / "include" / "loomcache").glob("*.h"):
         header.write_text(re.sub(r"/\* --- 1\.\d --- \*/(?=\n})", "uint64_t later[3];", header.read_text()))
-    door = source / "core" / "command" / "door.h"  # it asks whoever adds a field to set it
+    door = source / "core" / "command" / "command_api.h"  # it asks whoever adds a field to set it
     door.write_text(door.read_text().replace("sizeof *c == ", "sizeof *c >= "))
     for words in (["-S", source, "-B", build, "-G", "Ninja", "-DBUILD_TESTING=OFF", "-DLOOM_WERROR=OFF"],
                   ["--build", build]):

@@ -28,12 +28,12 @@ void check_applying(struct group *group)
 
 void check_applied(struct group *group, uint64_t index)
 {
-    const struct cached *entry = cache_at(&group->member->cache, index);
+    const struct cached_entry *entry = cache_at(&group->member->cache, index);
     struct check *check = check_of(group);
 
     if (check == NULL || check->state == CHECK_QUARANTINED) return;
     check_sum_add(check->all, &check->sums, index, (uint32_t)*check->checksum);
-    if (entry->type == ADAPTER_BARRIER && entry->bytes > 0) scrub_begin(check, index);
+    if (entry->type == RAFT_BARRIER && entry->bytes > 0) scrub_begin(check, index);
 }
 
 /* ---- opening and closing --------------------------------------------------------------------- */
@@ -93,9 +93,9 @@ static void check_group(struct check *check, uint64_t now_ms)
     uint64_t transfer_target = 0;
 
     stall_lock(&group->lock);
-    if (group->member != NULL && group->adapter != NULL) {
-        ballots_count(check, now_ms);
-        transfer_target = quarantine_turn(check, now_ms);
+    if (group->member != NULL && group->raft != NULL) {
+        check_votes_count(check, now_ms);
+        transfer_target = quarantine_poll(check, now_ms);
         scrub_propose_if_due(check, now_ms);
     }
     pthread_mutex_unlock(&group->lock);
@@ -105,12 +105,12 @@ static void check_group(struct check *check, uint64_t now_ms)
     if (rc != 0 && rc != LOOM_E_BUSY && rc != LOOM_E_STATE) replica_broken(group->replica, &error);
 }
 
-uint64_t checks_turn(struct cluster *c, uint64_t now_ms)
+uint64_t checks_poll(struct cluster *c, uint64_t now_ms)
 {
     struct checks *all = c->checks;
 
-    if (now_ms >= all->look_ms) {
-        all->look_ms = now_ms + c->settings.heartbeat_ms;
+    if (now_ms >= all->next_check_ms) {
+        all->next_check_ms = now_ms + c->settings.heartbeat_ms;
         for (uint32_t i = 0; i < c->replica->n_groups; i++) check_group(&all->groups[i], now_ms);
     }
     evidence_save(all, now_ms);
@@ -118,7 +118,7 @@ uint64_t checks_turn(struct cluster *c, uint64_t now_ms)
 
     /* The cluster thread runs at least once per heartbeat interval, so the next regular check needs
      * no timer. */
-    return all->look_ms <= now_ms ? now_ms + 1 : step_ms;
+    return all->next_check_ms <= now_ms ? now_ms + 1 : step_ms;
 }
 
 /* ---- queries and notifications --------------------------------------------------------------- */
@@ -141,7 +141,7 @@ bool check_may_send_snapshot(const struct group *group, const struct peer *to)
 {
     const struct check *check = check_of(group);
 
-    if (check == NULL || check->state == CHECK_SOUND) return true;
+    if (check == NULL || check->state == CHECK_CONSISTENT) return true;
     return check->state == CHECK_DISPUTED && check->voters[to->index] != NULL &&
            check->voters[to->index]->forced;
 }
@@ -160,9 +160,9 @@ void check_replaced(struct group *group)
 
     if (check == NULL) return;
     quarantine_forget_sums(check);
-    if (check->state == CHECK_SOUND) return;
+    if (check->state == CHECK_CONSISTENT) return;
     if (group->applied > 0) __atomic_fetch_add(&check->all->n_reinstalls, 1, __ATOMIC_RELAXED);
-    quarantine_set_state(check, CHECK_SOUND, 0,
+    quarantine_set_state(check, CHECK_CONSISTENT, 0,
                          group->applied > 0
                              ? "the data was reinstalled from another member's snapshot"
                              : "the group has moved to other nodes");

@@ -20,7 +20,7 @@
 #define CHECK_EVIDENCE_MAX 32u
 #define CHECK_EVIDENCE_BYTES 480u
 
-enum check_state { CHECK_SOUND, CHECK_DISPUTED, CHECK_QUARANTINED };
+enum check_state { CHECK_CONSISTENT, CHECK_DISPUTED, CHECK_QUARANTINED };
 
 /* ---- for core/server (any thread) ------------------------------------------------------------ */
 
@@ -40,11 +40,12 @@ void check_view(struct cluster *c, struct check_view *ret);
  * false if that line does not exist. */
 bool check_evidence(struct cluster *c, uint32_t i, char ret[CHECK_EVIDENCE_BYTES]);
 /* check_request_scrub() requests an immediate scrub, at full speed, of every group on this node. */
-void check_ask_scrub(struct cluster *c);
+void check_request_scrub(struct cluster *c);
 /* check_request_reinstall() applies an operator's decision that node `source` has the correct copy
  * of a group. This node installs that copy. If source is this node, the group becomes consistent
  * again. The function fails with LOOM_E_INVALID or LOOM_E_STATE. */
-int check_ask_reinstall(struct cluster *c, uint32_t group, uint64_t source, struct error *error);
+int check_request_reinstall(struct cluster *c, uint32_t group, uint64_t source,
+                            struct error *error);
 
 /* ---- for the rest of replica/ ---------------------------------------------------------------- */
 
@@ -56,13 +57,13 @@ int checks_open(struct cluster *c, struct error *error);
 void checks_close(struct cluster *c);
 /* checks_poll() does the checks that are due and returns the time at which it must be called again.
  * This function and the next two run on the cluster thread. */
-uint64_t checks_turn(struct cluster *c, uint64_t now_ms);
+uint64_t checks_poll(struct cluster *c, uint64_t now_ms);
 /* check_report() builds the checksum report that is appended to the gossip for a peer. The result
  * is valid until the next call. check_report_receive() processes a peer's report and keeps no
  * reference to u. If it returns LOOM_E_INVALID, the caller must close the link. */
 struct slice check_report(struct cluster *c, const struct peer *peer, uint64_t now_ms);
-int check_report_heard(struct cluster *c, const struct peer *peer, struct unpack *u,
-                       struct error *error);
+int check_report_receive(struct cluster *c, const struct peer *peer, struct unpack *u,
+                         struct error *error);
 
 /* check_is_quarantined() returns true if this node's copy of the group must not be read. Any thread
  * may call it. */

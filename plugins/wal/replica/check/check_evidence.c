@@ -47,7 +47,7 @@ void evidence_add(struct check *check, const char *format, ...)
     va_end(args);
     for (char *at = line; *at != '\0'; at++)
         if (*at < ' ' || *at > '~') *at = '?';
-    if (check->state == CHECK_SOUND) LOG_INFO("check", "%s", line + time_bytes);
+    if (check->state == CHECK_CONSISTENT) LOG_INFO("check", "%s", line + time_bytes);
     else LOG_ERROR("check", "%s", line + time_bytes);
     evidence_keep(check->all, line);
     __atomic_store_n(&check->all->unsaved, true, __ATOMIC_RELEASE);
@@ -76,7 +76,7 @@ static size_t evidence_print(struct checks *all, char *text)
         const struct check *check = &all->groups[i];
 
         stall_lock(&check->group->lock);
-        if (check->state != CHECK_SOUND)
+        if (check->state != CHECK_CONSISTENT)
             n += (size_t)snprintf(text + n, FILE_BYTES - n, "%s %u %" PRIu64 "\n",
                                   check->state == CHECK_DISPUTED ? "disputed" : "quarantined", i,
                                   check->differs_index);

@@ -43,13 +43,13 @@ struct check_voter {
 };
 
 /* A checksum_vote collects the checksums or digests that the voters have at one index. */
-struct ballot {
+struct checksum_vote {
     uint64_t index;    /* Log index of the vote, or 0 if no vote is open. */
     uint64_t since_ms; /* Time at which a difference was first seen, or 0. */
     uint32_t n;
-    struct ballot_vote {
+    struct voter_checksum {
         uint64_t id, value;
-    } votes[ADAPTER_MEMBERS_MAX]; /* The first vote is this node's vote. */
+    } votes[RAFT_MEMBERS_MAX]; /* The first vote is this node's vote. */
 };
 
 struct check {
@@ -62,7 +62,7 @@ struct check {
     struct check_sums sums;
     /* The other voters, indexed like cluster->peers. */
     struct check_voter *voters[CLUSTER_NODES_MAX];
-    struct ballot entry_ballot, scrub_ballot;
+    struct checksum_vote entry_vote, scrub_vote;
     uint64_t confirmed_index; /* Index of the newest scrub in which a majority had our digest. */
     struct scrub {
         uint64_t index; /* Log index of the scrub in progress, or 0. */
@@ -87,8 +87,8 @@ struct checks {
     struct cluster *c;
     /* Number of checksums and of digest ranges for each group. */
     uint32_t ring_entries, n_ranges;
-    uint64_t look_ms;    /* Time at which the groups are checked next. */
-    uint32_t next_group; /* Group that gets the next scrub step. */
+    uint64_t next_check_ms; /* Time at which the groups are checked next. */
+    uint32_t next_group;    /* Group that gets the next scrub step. */
     char *report;
     /* Atomic counters. See struct check_view. */
     uint64_t n_compared, n_scrubs, n_divergences, n_reinstalls;
@@ -121,7 +121,7 @@ struct check_voter *check_voter_of(struct check *check, uint64_t id);
 /* check_voters() lists the other voters that are not quarantined and returns their number. If
  * reachable is true, it lists only reachable voters. */
 uint32_t check_voters(struct check *check, bool reachable,
-                      struct check_voter *ret[ADAPTER_MEMBERS_MAX]);
+                      struct check_voter *ret[RAFT_MEMBERS_MAX]);
 static inline uint32_t check_majority(const struct check *check)
 {
     return (check->group->member->voters.n_others + 1) / 2 + 1;
@@ -144,10 +144,10 @@ uint64_t scrubs_step(struct checks *all, uint64_t now_ms);
 /* ---- check_vote.c ---------------------------------------------------------------------------- */
 
 /* check_vote_open_scrub() opens a vote on the new digest in check->sums. */
-void ballot_open_scrub(struct check *check);
+void check_vote_open_scrub(struct check *check);
 /* check_votes_count() compares the checksums and digests received so far. It changes the group's
  * state if a vote is decided. */
-void ballots_count(struct check *check, uint64_t now_ms);
+void check_votes_count(struct check *check, uint64_t now_ms);
 
 /* ---- check_quarantine.c ---------------------------------------------------------------------- */
 
@@ -159,7 +159,7 @@ void quarantine_set_state(struct check *check, enum check_state state, uint64_t 
                           const char *why);
 /* quarantine_poll() advances the repair of a quarantined group. It returns the id of the member to
  * which leadership must be transferred, or 0. */
-uint64_t quarantine_turn(struct check *check, uint64_t now_ms);
+uint64_t quarantine_poll(struct check *check, uint64_t now_ms);
 
 /* ---- check_evidence.c ------------------------------------------------------------------------ */
 

@@ -10,7 +10,7 @@
 void quarantine_forget_sums(struct check *check)
 {
     check->sums.first = check->sums.end = check->sums.scrub_index = 0;
-    check->entry_ballot.index = check->scrub_ballot.index = 0;
+    check->entry_vote.index = check->scrub_vote.index = 0;
     check->confirmed_index = 0;
     check->scrub.obsolete = true;
     check->scrub.end_ms = 0;
@@ -19,7 +19,7 @@ void quarantine_forget_sums(struct check *check)
 void quarantine_set_state(struct check *check, enum check_state state, uint64_t index,
                           const char *why)
 {
-    static const char *const words[] = {[CHECK_SOUND] = "consistent again",
+    static const char *const words[] = {[CHECK_CONSISTENT] = "consistent again",
                                         [CHECK_DISPUTED] =
                                             "disputed (no majority of members has the same data)",
                                         [CHECK_QUARANTINED] = "quarantined"};
@@ -39,7 +39,7 @@ void quarantine_set_state(struct check *check, enum check_state state, uint64_t 
 static void search_key(struct check *check, uint64_t now_ms)
 {
     if (!digest_search(check->searched, &check->search)) {
-        check->all->look_ms = now_ms;
+        check->all->next_check_ms = now_ms;
         return;
     }
     if (check->search.found)
@@ -58,7 +58,8 @@ static void choose_source(struct check *check, struct check_voter *const *voters
 
     for (uint32_t i = 0; i < n; i++) {
         disputed |= voters[i]->state == CHECK_DISPUTED;
-        if (voters[i]->state == CHECK_SOUND && voters[i]->confirmed_index >= check->differs_index &&
+        if (voters[i]->state == CHECK_CONSISTENT &&
+            voters[i]->confirmed_index >= check->differs_index &&
             (source == 0 || voters[i]->id == check->source))
             source = voters[i]->id;
     }
@@ -66,26 +67,26 @@ static void choose_source(struct check *check, struct check_voter *const *voters
     check->source = check->searched == NULL ? source : 0;
 }
 
-uint64_t quarantine_turn(struct check *check, uint64_t now_ms)
+uint64_t quarantine_poll(struct check *check, uint64_t now_ms)
 {
-    struct check_voter *voters[ADAPTER_MEMBERS_MAX];
+    struct check_voter *voters[RAFT_MEMBERS_MAX];
     const struct group *group = check->group;
     uint64_t target = 0;
 
     if (check->searched != NULL) search_key(check, now_ms);
-    if (check->state == CHECK_SOUND) return 0;
+    if (check->state == CHECK_CONSISTENT) return 0;
     if (group->member->voters.sole && !member_installing(group->member))
-        quarantine_set_state(check, CHECK_SOUND, 0, "no other copy of the group remains");
+        quarantine_set_state(check, CHECK_CONSISTENT, 0, "no other copy of the group remains");
     if (check->state != CHECK_QUARANTINED) return 0;
     uint32_t n = check_voters(check, true, voters);
 
-    if (adapter_state(group->adapter) != ADAPTER_LEADER) {
+    if (raft_state(group->raft) != RAFT_LEADER) {
         if (!check->forced) choose_source(check, voters, n);
         return 0;
     }
     for (uint32_t i = 0; i < n; i++)
         if (target == 0 ||
-            adapter_match(group->adapter, voters[i]->id) > adapter_match(group->adapter, target))
+            raft_match_index(group->raft, voters[i]->id) > raft_match_index(group->raft, target))
             target = voters[i]->id;
     return target;
 }
@@ -97,7 +98,7 @@ static int reinstall_from(struct check *check, uint64_t source, struct error *er
     const struct group *group = check->group;
     const struct check_voter *voter = check_voter_of(check, source);
 
-    if (group->adapter == NULL || check->state == CHECK_SOUND)
+    if (group->raft == NULL || check->state == CHECK_CONSISTENT)
         return error_set(
             error, LOOM_E_STATE,
             "cannot reinstall group %u: it is neither quarantined nor disputed on this node",
@@ -109,7 +110,7 @@ static int reinstall_from(struct check *check, uint64_t source, struct error *er
             group->index);
     if (source == group->replica->self) {
         quarantine_forget_sums(check);
-        quarantine_set_state(check, CHECK_SOUND, 0, "an operator chose this node's copy");
+        quarantine_set_state(check, CHECK_CONSISTENT, 0, "an operator chose this node's copy");
         return 0;
     }
     if (voter == NULL || voter->state == CHECK_QUARANTINED)
@@ -124,7 +125,7 @@ static int reinstall_from(struct check *check, uint64_t source, struct error *er
     return 0;
 }
 
-int check_ask_reinstall(struct cluster *c, uint32_t group, uint64_t source, struct error *error)
+int check_request_reinstall(struct cluster *c, uint32_t group, uint64_t source, struct error *error)
 {
     int rc;
 

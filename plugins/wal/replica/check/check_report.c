@@ -123,12 +123,11 @@ static bool unpack_group_report(const struct checks *all, struct unpack *u,
  * entry that the member has applied. */
 static void offer_snapshot(struct check *check, uint64_t id, uint64_t index)
 {
-    struct adapter_message wanted = {
-        .kind = ADAPTER_INSTALL, .peer = id, .term = INSTALL_TERM_REPAIR};
+    struct raft_message wanted = {.kind = RAFT_INSTALL, .peer = id, .term = INSTALL_TERM_REPAIR};
 
     if (index > check->group->applied || member_installing(check->group->member)) return;
     wanted.install.last_index = index;
-    install_wanted(check->all->c, check->group, &wanted);
+    install_request_send(check->all->c, check->group, &wanted);
 }
 
 static void take_group_report(struct check *check, struct check_voter *from,
@@ -153,8 +152,8 @@ static void take_group_report(struct check *check, struct check_voter *from,
         offer_snapshot(check, from->id, report->wanted_index);
 }
 
-int check_report_heard(struct cluster *c, const struct peer *peer, struct unpack *u,
-                       struct error *error)
+int check_report_receive(struct cluster *c, const struct peer *peer, struct unpack *u,
+                         struct error *error)
 {
     if (unpack_u8(u) != CHECK_REPORT_VERSION) return 0;
     while (unpack_left(u) > 0) {

@@ -26,7 +26,7 @@ static struct partition *scrub_partition(const struct check *check, uint32_t i)
 
 /* ---- the leader ------------------------------------------------------------------------------ */
 
-void check_ask_scrub(struct cluster *c)
+void check_request_scrub(struct cluster *c)
 {
     for (uint32_t i = 0; i < c->replica->n_groups; i++) {
         struct check *check = &c->checks->groups[i];
@@ -55,13 +55,13 @@ static bool scrub_is_asked(struct check *check)
  * previous scrub, and the WAL accepts writes. */
 static bool scrub_may_begin(struct check *check)
 {
-    struct check_voter *voters[ADAPTER_MEMBERS_MAX];
+    struct check_voter *voters[RAFT_MEMBERS_MAX];
     uint32_t n = check_voters(check, true, voters);
 
     for (uint32_t i = 0; i < n; i++)
         if (voters[i]->scrubbing) return false;
     return n > 0 && n + 1 >= check_majority(check) && check->scrub.index == 0 &&
-           log_accepts(check->group->replica->log);
+           wal_accepts(check->group->replica->log);
 }
 
 void scrub_propose_if_due(struct check *check, uint64_t now_ms)
@@ -80,7 +80,7 @@ void scrub_propose_if_due(struct check *check, uint64_t now_ms)
         !scrub_may_begin(check))
         return;
     pack_u8(&p, SCRUB_VERSION);
-    pack_u64(&p, group_stamp(group, c->queue->now_ms));
+    pack_u64(&p, group_timestamp(group, c->queue->now_ms));
     pack_u32(&p, asked ? 0 : every_ms / 2);
     if (member_submit_barrier(group, packed(&p)) == 0) return;
     check->scrub.began_ms = now_ms;
@@ -127,13 +127,13 @@ static void scrub_end(struct check *check, uint64_t now_ms)
     bool whole = true;
 
     /* The votes on the previous scrub are counted before its digest is overwritten. */
-    ballots_count(check, now_ms);
+    check_votes_count(check, now_ms);
     for (uint32_t i = 0; i < check->group->n_partitions; i++)
         whole &= digest_end(scrub_partition(check, i), ranges);
     if (whole && !check->scrub.obsolete) {
         memcpy(check->sums.ranges, &ranges[check->group->index * n], n * sizeof ranges[0]);
         check->sums.scrub_index = check->scrub.index;
-        ballot_open_scrub(check);
+        check_vote_open_scrub(check);
     }
     check->scrub.index = 0;
     METRIC_SET(check->scrub.step_ms, 0);

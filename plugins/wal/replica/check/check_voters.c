@@ -54,7 +54,7 @@ struct check_voter *check_voter_of(struct check *check, uint64_t id)
 }
 
 uint32_t check_voters(struct check *check, bool reachable,
-                      struct check_voter *ret[ADAPTER_MEMBERS_MAX])
+                      struct check_voter *ret[RAFT_MEMBERS_MAX])
 {
     const struct member *m = check->group->member;
     uint32_t n = 0;

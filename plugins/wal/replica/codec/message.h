@@ -15,25 +15,25 @@
 #ifndef PLUGINS_WAL_REPLICA_CODEC_MESSAGE_H
 #define PLUGINS_WAL_REPLICA_CODEC_MESSAGE_H
 
-#include "plugins/wal/replica/raft/adapter.h"
+#include "plugins/wal/replica/raft/raft.h"
 
 #define MESSAGE_HEAD_MAX 64u
 #define MESSAGE_ENTRY_HEAD 13u
 
 /* message_head() encodes a message without its entries and its configuration. at must have space
  * for MESSAGE_HEAD_MAX bytes. The function returns the encoded length. */
-size_t message_head(const struct adapter_message *message, uint64_t sent_ms, uint64_t echo_term,
+size_t message_head(const struct raft_message *message, uint64_t sent_ms, uint64_t echo_term,
                     uint64_t echo_ms, char *at);
 /* message_entry_head() encodes the MESSAGE_ENTRY_HEAD bytes that precede an entry's payload. */
 void message_entry_head(uint64_t term, uint8_t type, size_t bytes, char *at);
 
 /* A message_in is a received message. Its payloads point into the frame. */
 struct message_in {
-    struct adapter_message message;
+    struct raft_message message;
     uint64_t sent_ms, echo_term, echo_ms;
     /* Array that grows as needed and is reused for each message. */
-    struct adapter_entry *entries;
-    uint32_t room;
+    struct raft_entry *entries;
+    uint32_t capacity;
 };
 void message_in_free(struct message_in *in);
 /* message_parse() decodes a message. It fails with LOOM_E_INVALID if the message is malformed, or

@@ -21,13 +21,13 @@ struct measuring {
 static bool admission_in_flight(const struct measuring *m, const struct call *call, bool mark)
 {
     struct replica *r = m->replica;
-    struct key_places keys;
-    uint32_t n_slots = REPLICA_CHANGED_PLACES / r->n_groups;
+    struct key_positions keys;
+    uint32_t n_slots = REPLICA_CHANGED_SLOTS / r->n_groups;
     bool any = false;
 
-    command_key_places(call->command, call->argc, call->argv, &keys);
+    command_key_positions(call->command, call->argc, call->argv, &keys);
     for (uint32_t i = 0; i < keys.n; i++) {
-        struct slice name = call->argv[key_places_at(&keys, i)];
+        struct slice name = call->argv[key_positions_at(&keys, i)];
         uint16_t slot = m->request->hashed ? m->request->key.slot : hash_slot(name.at, name.bytes);
         const struct group *group = group_of_slot(r, slot);
         uint64_t *index = &r->changed_at[group->index * n_slots +
@@ -52,7 +52,7 @@ static void admission_add(struct measuring *m, const struct call *call)
             dry->bytes + logged_growth(call->store, 0, (uint64_t)admit_argument_bytes(call));
         bool plain = m->request->hashed && !(call->command->flags & COMMAND_EXPANDS) &&
                      bytes <= dry_run_large_bytes(call->store) &&
-                     logged_has_room(call->store, bytes, items);
+                     logged_has_space(call->store, bytes, items);
 
         /* A script cannot be executed as a dry run. SORT can, because it only locks like a
          * script. */
@@ -74,7 +74,7 @@ static void admission_write(void *arg, const struct call *write)
 {
     struct measuring *m = arg;
     struct call call = *write, inner;
-    bool borrowed = m->values.staged != NULL && stage_lend(m->stage, &m->values, &call) == 0;
+    bool borrowed = m->values.staged != NULL && stage_borrow(m->stage, &m->values, &call) == 0;
     char why[200];
 
     if (!dedup_is_command(call.command)) admission_add(m, &call);
@@ -95,11 +95,11 @@ static bool admission_restrict_script(const struct replica *r, const struct requ
     if (!(def->flags & COMMAND_SCRIPT) || store_evicts(call->store)) return false;
     /* SORT and FUNCTION LOAD only lock like scripts, and a plugin's command has no
      * name_when_full. */
-    if (strcmp(def->group, "scripting") != 0 || def->first_key == 0 || def->door != NULL)
+    if (strcmp(def->group, "scripting") != 0 || def->first_key == 0 || def->api_def != NULL)
         return false;
     int64_t bytes = logged_growth(call->store, 0, (uint64_t)admit_argument_bytes(call));
 
-    if (logged_has_room(call->store, bytes, 1)) return false;
+    if (logged_has_space(call->store, bytes, 1)) return false;
     /* Normalization may have renamed the command in argv[0] without changing call->command. */
     const struct command *named = command_find_in(request->argv[0], epochs_newest());
     const char *name = named != NULL ? named->name_when_full : NULL;
@@ -136,7 +136,7 @@ int admission_measure(struct submit_queue *queue, const struct request *request,
     m.request = request;
     m.stage = &group_of_partition(m.replica, request->first_partition)->stage;
     m.values =
-        request->upload != 0 ? stage_look(m.stage, request->upload) : (struct stage_filling){0};
+        request->upload != 0 ? stage_peek(m.stage, request->upload) : (struct stage_filling){0};
     dry_run_init(&m.dry);
     queue->session.db = request->db;
     if (request->transaction != NULL)
@@ -146,30 +146,30 @@ int admission_measure(struct submit_queue *queue, const struct request *request,
     ret->items = m.dry.items;
     if (m.dry.whole_bytes > dry_run_large_bytes(store))
         return dry_run_admit(store, &m.dry, timestamp_ms);
-    if (request->hashed) ret->payer = request->key.partition;
+    if (request->hashed) ret->evict_from = request->key.partition;
     return 0;
 }
 
 int admission_reserve(const struct admission *admission, struct group *group, struct entry *entry,
                       struct logged_reservation *reservation)
 {
-    struct leaving removal = {group, entry, RECORD_EVICT};
+    struct key_removal removal = {group, entry, RECORD_EVICT};
 
     if (admission->bytes <= 0 && admission->items <= 0) return 0;
     /* No keys are evicted while a SWAPDB is in flight. It could swap a victim's database before the
      * eviction is applied. */
-    if (METRIC_READ(group->replica->swaps_under_way) > 0) return 0;
-    if (admission->payer != NULL)
-        return logged_reserve(admission->payer, admission->bytes, admission->items, reservation,
-                              group_name_key, &removal, entry->stamp_ms);
+    if (METRIC_READ(group->replica->swaps_in_flight) > 0) return 0;
+    if (admission->evict_from != NULL)
+        return logged_reserve(admission->evict_from, admission->bytes, admission->items,
+                              reservation, group_record_removal, &removal, entry->timestamp_ms);
     return logged_reserve_spread(group->replica->store, group->first_partition, group->n_partitions,
-                                 admission->bytes, admission->items, reservation, group_name_key,
-                                 &removal, entry->stamp_ms);
+                                 admission->bytes, admission->items, reservation,
+                                 group_record_removal, &removal, entry->timestamp_ms);
 }
 
 #define QUOTA_EPOCH 3u
 
-uint64_t allowance_to_propose(const struct store *store, const struct epochs *epochs)
+uint64_t quota_to_propose(const struct store *store, const struct epochs *epochs)
 {
     return epochs->of[EPOCH_OWN_SET] >= QUOTA_EPOCH ? store_max_memory(store) / 2 : 0;
 }

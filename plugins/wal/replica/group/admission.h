@@ -19,7 +19,7 @@
 struct admission {
     int64_t bytes, items;
     /* Partition from which keys are evicted, or NULL for all partitions. */
-    struct partition *payer;
+    struct partition *evict_from;
 };
 
 /* admission_measure() estimates the memory that a request needs if it goes into the next entries of
@@ -33,6 +33,6 @@ int admission_reserve(const struct admission *admission, struct group *group, st
 
 /* quota_to_propose() returns the memory quota for a new entry with these epochs: half of the memory
  * limit, or 0 if the epochs predate quotas. */
-uint64_t allowance_to_propose(const struct store *store, const struct epochs *epochs);
+uint64_t quota_to_propose(const struct store *store, const struct epochs *epochs);
 
 #endif

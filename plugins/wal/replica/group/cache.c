@@ -12,7 +12,7 @@ void cache_init(struct cache *cache, uint64_t bytes_max)
     *cache = (struct cache){.first = 1, .last = 0, .kept_from = 1, .bytes_max = bytes_max};
 }
 
-static void forget_payload(struct cache *cache, struct cached *at)
+static void forget_payload(struct cache *cache, struct cached_entry *at)
 {
     if (at->payload == NULL) return;
     cache->bytes -= at->bytes;
@@ -22,7 +22,7 @@ static void forget_payload(struct cache *cache, struct cached *at)
 
 static void forget_range(struct cache *cache, uint64_t from, uint64_t to)
 {
-    for (uint64_t i = from; i <= to && cache->room > 0; i++)
+    for (uint64_t i = from; i <= to && cache->capacity > 0; i++)
         forget_payload(cache, cache_at(cache, i));
 }
 
@@ -30,7 +30,7 @@ void cache_free(struct cache *cache)
 {
     forget_range(cache, cache->first, cache->last);
     mem_free(MEM_BUFFER, cache->ring);
-    log_reading_free(&cache->reading);
+    wal_cursor_free(&cache->reading);
     cache_init(cache, cache->bytes_max);
 }
 
@@ -45,17 +45,17 @@ void cache_reset(struct cache *cache, uint64_t last)
 static int cache_grow(struct cache *cache)
 {
     uint64_t n = cache->last + 1 - cache->first,
-             capacity = cache->room ? cache->room * 2 : CAPACITY_MIN;
-    struct cached *ring;
+             capacity = cache->capacity ? cache->capacity * 2 : CAPACITY_MIN;
+    struct cached_entry *ring;
 
-    if (n < cache->room) return 0;
+    if (n < cache->capacity) return 0;
     ring = mem_alloc(MEM_BUFFER, capacity * sizeof *ring);
     if (ring == NULL) return LOOM_E_NOMEM;
     for (uint64_t i = cache->first; i <= cache->last; i++)
         ring[i & (capacity - 1)] = *cache_at(cache, i);
     mem_free(MEM_BUFFER, cache->ring);
     cache->ring = ring;
-    cache->room = capacity;
+    cache->capacity = capacity;
     return 0;
 }
 
@@ -71,12 +71,13 @@ int cache_append(struct cache *cache, uint64_t term, uint8_t type, struct slice 
         memcpy(copy, payload.at, payload.bytes);
     }
     cache->last++;
-    *cache_at(cache, cache->last) = (struct cached){.term = term,
-                                                    .position = position,
-                                                    .payload = copy,
-                                                    .bytes = (uint32_t)payload.bytes,
-                                                    .back = (uint32_t)(position - batch_position),
-                                                    .type = type};
+    *cache_at(cache, cache->last) =
+        (struct cached_entry){.term = term,
+                              .position = position,
+                              .payload = copy,
+                              .bytes = (uint32_t)payload.bytes,
+                              .batch_offset = (uint32_t)(position - batch_position),
+                              .type = type};
     if (copy != NULL) cache->bytes += payload.bytes;
     return 0;
 }
@@ -106,11 +107,11 @@ void cache_trim(struct cache *cache, uint64_t keep)
         forget_payload(cache, cache_at(cache, cache->kept_from++));
 }
 
-int cache_payload(struct cache *cache, struct log *log, uint16_t group, uint64_t index,
+int cache_payload(struct cache *cache, struct wal *log, uint16_t group, uint64_t index,
                   struct slice *ret, struct error *error)
 {
-    const struct cached *at = cache_at(cache, index);
-    const struct log_frame *frame = &cache->reading.frame;
+    const struct cached_entry *at = cache_at(cache, index);
+    const struct wal_frame *frame = &cache->reading.frame;
     int rc;
 
     LOOM_ASSERT(cache_has(cache, index));
@@ -118,11 +119,11 @@ int cache_payload(struct cache *cache, struct log *log, uint16_t group, uint64_t
         *ret = slice_of(at->payload, at->bytes);
         return 0;
     }
-    rc = log_read(log, at->position, &cache->reading, error);
+    rc = wal_read(log, at->position, &cache->reading, error);
     if (rc != 0)
         return error_wrap(error, "cannot read entry from the WAL: group %u, entry %llu", group,
                           (unsigned long long)index);
-    if (frame->kind != LOG_ENTRY || frame->group != group || frame->index != index ||
+    if (frame->kind != WAL_ENTRY || frame->group != group || frame->index != index ||
         frame->term != at->term || frame->payload.bytes != at->bytes)
         return error_set(
             error, LOOM_E_CORRUPT,

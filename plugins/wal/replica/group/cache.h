@@ -11,25 +11,25 @@
 #ifndef PLUGINS_WAL_REPLICA_GROUP_CACHE_H
 #define PLUGINS_WAL_REPLICA_GROUP_CACHE_H
 
-#include "plugins/wal/journal/log.h"
+#include "plugins/wal/files/wal.h"
 
-struct cached {
+struct cached_entry {
     uint64_t term;
     uint64_t position; /* WAL position of the entry's frame. */
     char *payload;     /* NULL if the payload is empty or only on disk. */
     uint32_t bytes;
     /* Distance in bytes from the start of the frame's atomic batch to the frame. */
-    uint32_t back;
+    uint32_t batch_offset;
     uint8_t type;
 };
 
 struct cache {
-    struct cached *ring; /* Ring buffer. Its capacity is a power of two. */
-    uint64_t room;
+    struct cached_entry *ring; /* Ring buffer. Its capacity is a power of two. */
+    uint64_t capacity;
     uint64_t first, last; /* Range of cached indexes. The cache is empty if last == first - 1. */
     uint64_t kept_from;   /* Payloads from this index on are in memory. */
     uint64_t bytes, bytes_max;
-    struct log_reading reading; /* Buffer with the frame that was last read back from the WAL. */
+    struct wal_cursor reading; /* Buffer with the frame that was last read back from the WAL. */
 };
 
 void cache_init(struct cache *cache, uint64_t bytes_max);
@@ -53,14 +53,14 @@ static inline bool cache_has(const struct cache *cache, uint64_t index)
 {
     return index >= cache->first && index <= cache->last;
 }
-static inline struct cached *cache_at(const struct cache *cache, uint64_t index)
+static inline struct cached_entry *cache_at(const struct cache *cache, uint64_t index)
 {
-    return &cache->ring[index & (cache->room - 1)];
+    return &cache->ring[index & (cache->capacity - 1)];
 }
 /* cache_payload() returns an entry's payload from memory or from the WAL. The payload is valid
  * until the next call on this cache. On failure the function returns a LOOM_E_* code and sets
  * error. */
-int cache_payload(struct cache *cache, struct log *log, uint16_t group, uint64_t index,
+int cache_payload(struct cache *cache, struct wal *log, uint16_t group, uint64_t index,
                   struct slice *ret, struct error *error);
 
 #endif

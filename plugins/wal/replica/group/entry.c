@@ -22,9 +22,9 @@ void group_push(struct group *group, struct entry *entry)
     __atomic_store_n(&group->waiting, 1, __ATOMIC_RELEASE);
 }
 
-void group_name_key(void *arg, const struct loom_key *key)
+void group_record_removal(void *arg, const struct loom_key *key)
 {
-    struct leaving *removal = arg;
+    struct key_removal *removal = arg;
     struct group *group = removal->group;
     const struct partition *p = store_partition(group->replica->store, group->first_partition);
     const struct slice name = slice_of(key->at, key->bytes);
@@ -45,7 +45,7 @@ bool group_keep_keys(struct group *group, struct entry *entry)
     entry->keys.at = mem_alloc(MEM_BUFFER, all->bytes);
     if (entry->keys.at == NULL) return false;
     memcpy(entry->keys.at, all->at, all->bytes);
-    entry->keys.bytes = entry->keys.room = all->bytes;
+    entry->keys.bytes = entry->keys.capacity = all->bytes;
     return true;
 }
 
@@ -63,7 +63,7 @@ void group_restore_keys(struct group *group, const struct entry *entry)
 
         if (record.kind != RECORD_EVICT) continue;
         store_key_make(r->store, record.key, record.db, &key);
-        logged_restore(&key, entry->stamp_ms);
+        logged_restore(&key, entry->timestamp_ms);
     }
     record_reader_free(&reader);
 }
@@ -72,7 +72,7 @@ void group_release(struct group *group, struct entry *entry)
 {
     logged_settled(group->replica->store, &entry->reservation);
     if (entry->n_swaps > 0)
-        __atomic_fetch_sub(&group->replica->swaps_under_way, entry->n_swaps, __ATOMIC_RELAXED);
+        __atomic_fetch_sub(&group->replica->swaps_in_flight, entry->n_swaps, __ATOMIC_RELAXED);
     entry->n_swaps = 0;
 }
 
@@ -90,7 +90,8 @@ struct request *group_put_back(struct group *group, struct entry *entry)
  * local client gets its reply immediately, so that reply is not kept. */
 static void keep_for_resend(struct group *group, struct request *request)
 {
-    const struct record_number numbered = {.stream = request->stream, .number = request->number};
+    const struct record_number numbered = {.session_id = request->session_id,
+                                           .number = request->number};
     const struct reply reply = request_peek_reply(request);
 
     replies_add(&group->replies, &numbered, request->origin == REQUEST_OF_PEER ? &reply : NULL);
@@ -111,20 +112,20 @@ void group_apply(struct submit_queue *queue, struct group *group, struct entry *
     struct replica *r = group->replica;
     uint32_t n = 0;
 
-    stage_expire(&group->stage, entry->stamp_ms);
+    stage_expire(&group->stage, entry->timestamp_ms);
     queue->session.one_db = entry->requests != NULL && entry->epochs.of[EPOCH_OWN_SET] == 0;
     queue->executor->epochs = &entry->epochs;
-    queue->executor->allowance = (struct allowance){entry->allowance_bytes, 0};
-    if (entry->n_keys > 0) apply_keys(r, &entry->keys, entry->stamp_ms);
+    queue->executor->quota = (struct build_quota){entry->quota_bytes, 0};
+    if (entry->n_keys > 0) apply_keys(r, &entry->keys, entry->timestamp_ms);
     for (struct request *request = entry->requests, *next; request != NULL; request = next, n++) {
         if (n % PREFETCH_REQUESTS == 0 && request->next != NULL) prefetch_keys(request);
-        apply_request(queue, request, &group->dedup, entry->stamp_ms);
+        apply_request(queue, request, &group->dedup, entry->timestamp_ms);
         if (request_is_numbered(request)) keep_for_resend(group, request);
         next = request->next;
         request_deliver(queue, request);
     }
     queue->executor->epochs = &r->epochs;
-    queue->executor->allowance.max_bytes = 0;
+    queue->executor->quota.max_bytes = 0;
     group_release(group, entry);
     if (n == 0) return;
     __atomic_fetch_add(&r->applied, n, __ATOMIC_RELAXED);

@@ -52,9 +52,9 @@ static bool follows_in(const struct group *group, uint64_t term)
     const struct member *m = group->member;
 
     if (check_is_quarantined(group)) return false;
-    return m->voters.belongs && !member_installing(m) && group->adapter != NULL &&
-           adapter_term(group->adapter) == term &&
-           adapter_state(group->adapter) == ADAPTER_FOLLOWER && adapter_leader(group->adapter) != 0;
+    return m->voters.belongs && !member_installing(m) && group->raft != NULL &&
+           raft_term(group->raft) == term && raft_state(group->raft) == RAFT_FOLLOWER &&
+           raft_leader(group->raft) != 0;
 }
 
 /* ---- the queue ------------------------------------------------------------------------------- */
@@ -121,12 +121,12 @@ static bool all_may_stay(const struct follower *f, const struct request *first)
     return true;
 }
 
-struct request *follower_sort(struct group *group, uint64_t term, struct request *requests)
+struct request *follower_keep_reads(struct group *group, uint64_t term, struct request *requests)
 {
     struct cluster *c = group->replica->cluster;
     struct follower *f = &group->member->follower;
     struct request_list forwarded = {NULL, &forwarded.first};
-    bool open = protocol_in_force(c, PROTOCOL_2) && follows_in(group, term) &&
+    bool open = protocol_is_active(c, PROTOCOL_2) && follows_in(group, term) &&
                 (f->n == 0 || f->term == term) && METRIC_READ(c->now_ms) >= f->pause_until_ms;
 
     if (open) f->term = term;
@@ -134,7 +134,7 @@ struct request *follower_sort(struct group *group, uint64_t term, struct request
         uint64_t client = requests->client;
         /* The client's earlier requests may be in flight at the leader, and they must run first. */
         bool must_follow =
-            requests->follows && (group->member->streams.n_batches > 0 || forwarded.first != NULL);
+            requests->follows && (group->member->sessions.n_batches > 0 || forwarded.first != NULL);
         bool stay = open && !must_follow && all_may_stay(f, requests);
 
         if (!stay && requests->follows) recall_reads(f, client, &forwarded);
@@ -179,7 +179,7 @@ static bool ask_index(struct group *group, struct peer *leader, uint64_t now_ms)
     pack_u64(&p, f->term);
     for (const struct request *request = f->first; request != NULL; request = request->next)
         pack_hits(&p, request);
-    return peer_tell(leader, LINK_READ, packed(&p));
+    return peer_send_control(leader, LINK_READ, packed(&p));
 }
 
 /* keep_waiting() sends a read-index request if none is in flight. It returns false if the waiting
@@ -188,7 +188,7 @@ static bool keep_waiting(struct cluster *c, struct group *group, uint64_t now_ms
 {
     struct follower *f = &group->member->follower;
     struct peer *leader =
-        follows_in(group, f->term) ? peer_of_id(c, adapter_leader(group->adapter)) : NULL;
+        follows_in(group, f->term) ? peer_of_id(c, raft_leader(group->raft)) : NULL;
 
     if (!peer_reachable(leader)) return false;
     if (f->n_asked == 0) return ask_index(group, leader, now_ms);
@@ -197,13 +197,13 @@ static bool keep_waiting(struct cluster *c, struct group *group, uint64_t now_ms
     return false;
 }
 
-void follower_turn(struct cluster *c, struct group *group, uint64_t now_ms)
+void follower_poll(struct cluster *c, struct group *group, uint64_t now_ms)
 {
     struct follower *f = &group->member->follower;
 
     stall_lock(&group->lock);
     if (f->n > 0 && !keep_waiting(c, group, now_ms))
-        streams_put_back(group, follower_take(f), true);
+        forward_sessions_put_back(group, follower_take(f), true);
     pthread_mutex_unlock(&group->lock);
 }
 
@@ -222,19 +222,19 @@ static bool has_index(const struct group *group)
 static void commit_entry(struct group *group, uint64_t index, uint64_t index_term)
 {
     const struct member *m = group->member;
-    const struct adapter_message heartbeat = {
-        .kind = ADAPTER_APPEND,
-        .peer = adapter_leader(group->adapter),
-        .term = adapter_term(group->adapter),
+    const struct raft_message heartbeat = {
+        .kind = RAFT_APPEND,
+        .peer = raft_leader(group->raft),
+        .term = raft_term(group->raft),
         .append = {.prev_index = index, .prev_term = index_term, .commit = index}};
-    struct adapter_update update;
+    struct raft_update update;
     struct error error;
     int rc;
 
-    if (adapter_persisted_index(group->adapter) < index || !cache_has(&m->cache, index) ||
+    if (raft_persisted_index(group->raft) < index || !cache_has(&m->cache, index) ||
         cache_at(&m->cache, index)->term != index_term)
         return;
-    rc = adapter_receive(group->adapter, &heartbeat, clock_boot_ms(), &update, &error);
+    rc = raft_receive(group->raft, &heartbeat, clock_boot_ms(), &update, &error);
     if (rc == 0) member_handle_ready(group, &update);
     else if (rc != LOOM_E_INVALID) replica_broken(group->replica, &error);
 }
@@ -244,8 +244,8 @@ void follower_commit(struct group *group)
     const struct follower *f = &group->member->follower;
 
     if (has_index(group) && group->commit < f->index) commit_entry(group, f->index, f->index_term);
-    if (group->commit < f->told_index && follows_in(group, f->told_term))
-        commit_entry(group, f->told_index, f->told_term);
+    if (group->commit < f->announced_index && follows_in(group, f->announced_term))
+        commit_entry(group, f->announced_index, f->announced_term);
 }
 
 void follower_run(struct submit_queue *queue, struct group *group)
@@ -282,9 +282,9 @@ static void on_commit_index(struct submit_queue *queue, struct group *group, uin
     struct follower *f = &group->member->follower;
     uint64_t term = unpack_u64(u);
 
-    if (u->bad || index <= f->told_index) return;
-    f->told_index = index;
-    f->told_term = term;
+    if (u->bad || index <= f->announced_index) return;
+    f->announced_index = index;
+    f->announced_term = term;
     member_advance(queue, group);
 }
 
@@ -302,11 +302,11 @@ void follower_answer(const struct group *group, struct peer *peer, uint64_t numb
     pack_u64(&p, group->applied);
     pack_u64(&p, group->applied_term);
     pack_u64(&p, unix_ms);
-    peer_tell(peer, LINK_READ, packed(&p));
+    peer_send_control(peer, LINK_READ, packed(&p));
     cluster_wake(group->replica->cluster);
 }
 
-void follower_tell_commit(struct group *group)
+void follower_announce_commit(struct group *group)
 {
     struct cluster *c = group->replica->cluster;
     struct follower *f = &group->member->follower;
@@ -314,16 +314,16 @@ void follower_tell_commit(struct group *group)
     struct pack p = pack_into(at, sizeof at);
 
     if (!waiters_expected(group->replica->store) || group->applied != group->last_index ||
-        group->applied == f->told_index || group->member->metadata || !member_leads(group) ||
-        !protocol_in_force(c, PROTOCOL_2))
+        group->applied == f->announced_index || group->member->is_membership_group ||
+        !member_leads(group) || !protocol_is_active(c, PROTOCOL_2))
         return;
-    f->told_index = group->applied;
+    f->announced_index = group->applied;
     pack_u8(&p, READ_COMMIT);
     pack_u16(&p, group->index);
     pack_u64(&p, group->applied);
     pack_u64(&p, group->applied_term);
     for (uint32_t i = 0; i < group->member->voters.n_others; i++)
-        peer_tell(peer_of_id(c, group->member->voters.others[i]), LINK_READ, packed(&p));
+        peer_send_control(peer_of_id(c, group->member->voters.others[i]), LINK_READ, packed(&p));
     cluster_wake(c);
 }
 
@@ -332,7 +332,7 @@ static void on_read_index_request(struct submit_queue *queue, struct group *grou
 {
     uint64_t term = unpack_u64(u);
 
-    if (u->bad || !member_leads(group) || adapter_term(group->adapter) != term) return;
+    if (u->bad || !member_leads(group) || raft_term(group->raft) != term) return;
     reads_confirm(queue, group, peer, number);
     reads_run(queue, group);
 }
@@ -354,7 +354,8 @@ static void record_hits(const struct submit_queue *queue, struct unpack *u)
     }
 }
 
-int follower_heard(struct cluster *c, struct peer *peer, struct slice payload, struct error *error)
+int follower_receive(struct cluster *c, struct peer *peer, struct slice payload,
+                     struct error *error)
 {
     struct unpack u = unpack_of(payload);
     uint8_t kind = unpack_u8(&u);

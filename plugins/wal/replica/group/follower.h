@@ -41,13 +41,13 @@ struct follower {
     /* After a request has timed out, all reads are forwarded until this time. */
     uint64_t pause_until_ms;
     /* The newest commit index, and its term, that the leader has announced without a request. */
-    uint64_t told_index, told_term;
+    uint64_t announced_index, announced_term;
 };
 
 /* follower_keep_reads() filters requests that are about to be forwarded to the leader of term. It
  * queues the reads that this follower can serve. It returns the remaining requests, in order, for
  * forwarding. */
-struct request *follower_sort(struct group *group, uint64_t term, struct request *requests);
+struct request *follower_keep_reads(struct group *group, uint64_t term, struct request *requests);
 /* follower_commit() advances the commit index to the index that the leader has reported.
  * follower_run() executes the waiting reads once their read index is applied. */
 void follower_commit(struct group *group);
@@ -57,9 +57,10 @@ struct request *follower_take(struct follower *f);
 
 /* The next two functions run on the cluster thread with no lock held. follower_poll() sends a
  * read-index request for the waiting reads, or hands them back for forwarding. */
-void follower_turn(struct cluster *c, struct group *group, uint64_t now_ms);
+void follower_poll(struct cluster *c, struct group *group, uint64_t now_ms);
 /* follower_receive() processes a LINK_READ frame. */
-int follower_heard(struct cluster *c, struct peer *peer, struct slice payload, struct error *error);
+int follower_receive(struct cluster *c, struct peer *peer, struct slice payload,
+                     struct error *error);
 
 /* follower_answer() sends the read index to a follower. The leader calls it once its leadership is
  * confirmed. */
@@ -69,6 +70,6 @@ void follower_answer(const struct group *group, struct peer *peer, uint64_t numb
 /* follower_announce_commit() sends the commit index to the other voters once the leader has applied
  * its whole log. They would otherwise get it only with the next heartbeat, which would delay their
  * blocked clients. */
-void follower_tell_commit(struct group *group);
+void follower_announce_commit(struct group *group);
 
 #endif

@@ -64,7 +64,7 @@ static void reserve_all(struct submit_queue *queue, struct group *group, struct 
 
 /* ---- proposing ------------------------------------------------------------------------------- */
 
-/* may_build() returns true if a write among the requests needs a memory quota (allowance.h). A
+/* may_build() returns true if a write among the requests needs a memory quota (build_quota.h). A
  * command with a single key does not, because it has no source keys from which to build a large
  * value. */
 static bool may_build(const struct request *requests)
@@ -79,19 +79,18 @@ static bool encode_requests(struct group *group, struct entry *entry)
     struct record_buffer *b = &group->buffer;
     bool any = false;
 
-    if (may_build(entry->requests))
-        entry->allowance_bytes = allowance_to_propose(r->store, &entry->epochs);
-    record_allowance(b, entry->allowance_bytes);
+    if (may_build(entry->requests)) entry->quota_bytes = quota_to_propose(r->store, &entry->epochs);
+    record_quota(b, entry->quota_bytes);
     for (const struct request *t = entry->requests; t != NULL; t = t->next) {
         if (!t->logged && !request_is_numbered(t)) continue;
-        const struct kept_stream *kept = replies_of(&group->replies, t->stream);
+        const struct kept_session *kept = replies_of(&group->replies, t->session_id);
 
         any = true;
         request_encode(t, true, kept != NULL ? kept->forgotten : 0, b);
         entry->n_swaps += t->swaps;
     }
     if (entry->n_swaps > 0)
-        __atomic_fetch_add(&r->swaps_under_way, entry->n_swaps, __ATOMIC_RELAXED);
+        __atomic_fetch_add(&r->swaps_in_flight, entry->n_swaps, __ATOMIC_RELAXED);
     return any;
 }
 
@@ -110,11 +109,11 @@ struct request *group_propose(struct submit_queue *queue, struct group *group,
         refuse_all(queue, requests);
         return NULL;
     }
-    entry->stamp_ms = group_stamp(group, now_ms);
+    entry->timestamp_ms = group_timestamp(group, now_ms);
     entry->epochs = epochs_load(&group->replica->epochs);
-    record_begin(&group->buffer, entry->stamp_ms);
+    record_begin(&group->buffer, entry->timestamp_ms);
     record_epochs(&group->buffer, &entry->epochs);
-    reserve_all(queue, group, entry, requests, entry->stamp_ms);
+    reserve_all(queue, group, entry, requests, entry->timestamp_ms);
     bool kept = group_keep_keys(group, entry), any = encode_requests(group, entry);
 
     if (!kept || group->buffer.failed) {
@@ -134,13 +133,13 @@ struct request *group_propose(struct submit_queue *queue, struct group *group,
 
 void group_propose_keys(struct group *group, struct entry *entry)
 {
-    uint64_t timestamp_ms = entry->stamp_ms;
+    uint64_t timestamp_ms = entry->timestamp_ms;
 
     if (!group_keep_keys(group, entry) || group->buffer.failed ||
         group->replica->sequencer->append(group, entry) != 0)
         group_put_back(group, entry);
     /* The group's clock advances only for a timestamp that is in the log. */
-    else group_stamp(group, timestamp_ms);
+    else group_timestamp(group, timestamp_ms);
 }
 
 /* ---- applying -------------------------------------------------------------------------------- */

@@ -14,7 +14,7 @@ struct multi_group {
      * (atomic). */
     uint32_t n_arrived, n_left;
     uint32_t done; /* Non-zero once the command has run (atomic). */
-    uint64_t stamp_ms, allowance_bytes;
+    uint64_t timestamp_ms, quota_bytes;
     struct logged_reservation reservation;
 };
 
@@ -27,7 +27,7 @@ struct entry {
     uint64_t before; /* A WAL position at or before the start of the entry. */
     /* Raft term. In a cluster, another leader's entry may replace this entry at its index. */
     uint64_t term;
-    uint64_t stamp_ms, allowance_bytes;
+    uint64_t timestamp_ms, quota_bytes;
     struct request *requests;
     struct multi_group *multi_group;
     /* Number of SWAPDB requests that this entry contributes to replica.swaps_in_flight. */
@@ -71,12 +71,12 @@ static inline void group_applied(struct group *group, uint64_t index)
 }
 /* A key_removal is the argument of the callback group_record_removal(), which appends the record of
  * an evicted or expired key to the group's buffer. */
-struct leaving {
+struct key_removal {
     struct group *group;
     struct entry *entry;
     enum record_kind kind;
 };
-void group_name_key(void *arg, const struct loom_key *key);
+void group_record_removal(void *arg, const struct loom_key *key);
 
 /* ---- group.c: with the group's lock held ----------------------------------------------------- */
 

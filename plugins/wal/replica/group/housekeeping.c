@@ -11,11 +11,11 @@
 
 /* housekeeping_expire() adds the expired keys of one partition to the entry. It returns true if
  * more expired keys remain. */
-static bool housekeeping_expire(struct leaving *removal, uint32_t partition, uint32_t budget_us)
+static bool housekeeping_expire(struct key_removal *removal, uint32_t partition, uint32_t budget_us)
 {
     struct group *group = removal->group;
     struct store *store = group->replica->store;
-    uint64_t *paused_until = &group->replica->expiry_rests_for[partition];
+    uint64_t *paused_until = &group->replica->expiry_paused_until[partition];
     uint64_t until_ns = clock_monotonic_ns() + budget_us * UINT64_C(1000);
     uint32_t n = 0;
     bool has_more;
@@ -24,8 +24,8 @@ static bool housekeeping_expire(struct leaving *removal, uint32_t partition, uin
     if (group->head != NULL && group->applied < *paused_until) return false;
     do {
         if (group->buffer.bytes >= ENTRY_BYTES_MAX) return true;
-        n += logged_expired(store, partition, removal->entry->stamp_ms, budget_us, group_name_key,
-                            removal);
+        n += logged_expired(store, partition, removal->entry->timestamp_ms, budget_us,
+                            group_record_removal, removal);
         has_more = METRIC_READ(store_partition(store, partition)->expire_behind);
     } while (has_more && n < budget_us * KEYS_PER_US && clock_monotonic_ns() < until_ns);
     *paused_until = !has_more && n > 0 ? group->last_index + 1 : 0;
@@ -34,14 +34,15 @@ static bool housekeeping_expire(struct leaving *removal, uint32_t partition, uin
 
 /* housekeeping_evict() adds eviction victims to the entry while the node is over its memory limit.
  * It returns true if more victims may be needed. */
-static bool housekeeping_evict(struct leaving *removal, uint32_t budget_us)
+static bool housekeeping_evict(struct key_removal *removal, uint32_t budget_us)
 {
     struct group *group = removal->group;
     struct entry *entry = removal->entry;
 
     do {
         if (logged_rebalance(group->replica->store, group->first_partition, group->n_partitions,
-                             &entry->reservation, group_name_key, removal, entry->stamp_ms) == NULL)
+                             &entry->reservation, group_record_removal, removal,
+                             entry->timestamp_ms) == NULL)
             return false;
     } while (entry->n_keys < budget_us * KEYS_PER_US && group->buffer.bytes < ENTRY_BYTES_MAX);
     return true;
@@ -51,7 +52,8 @@ static bool housekeeping_evict(struct leaving *removal, uint32_t budget_us)
  * remain. */
 static bool housekeeping_fill(struct group *group, struct entry *entry, uint32_t budget_us)
 {
-    struct leaving expired = {group, entry, RECORD_EXPIRE}, victims = {group, entry, RECORD_EVICT};
+    struct key_removal expired = {group, entry, RECORD_EXPIRE},
+                       victims = {group, entry, RECORD_EVICT};
     uint32_t each_us = (budget_us + group->n_partitions - 1) / group->n_partitions;
     uint64_t n_in_flight = 0;
     bool has_more = false;
@@ -71,10 +73,10 @@ bool housekeeping_step(struct submit_queue *queue, struct group *group, uint64_t
 
     if (entry == NULL) return false;
     stall_lock(&group->lock);
-    entry->stamp_ms = group_stamp_peek(group, now_ms);
-    record_begin(&group->buffer, entry->stamp_ms);
+    entry->timestamp_ms = group_timestamp_peek(group, now_ms);
+    record_begin(&group->buffer, entry->timestamp_ms);
     if (group->replica->sequencer->leads(group) &&
-        METRIC_READ(group->replica->swaps_under_way) == 0)
+        METRIC_READ(group->replica->swaps_in_flight) == 0)
         has_more = housekeeping_fill(group, entry, budget_us);
     if (entry->n_keys > 0) group_propose_keys(group, entry);
     else entry_free(entry);

@@ -22,22 +22,22 @@
 
 /* ---- opening --------------------------------------------------------------------------------- */
 
-static int open_raft(struct group *group, const struct adapter_boot *boot,
-                     struct adapter_update *update, struct error *error)
+static int open_raft(struct group *group, const struct raft_boot *boot, struct raft_update *update,
+                     struct error *error)
 {
     struct replica *r = group->replica;
     const struct cluster_settings *s = &r->cluster->settings;
-    struct adapter_settings settings = {.group = group->index,
-                                        .self = r->self,
-                                        .election_ms = s->election_ms,
-                                        .heartbeat_ms = s->heartbeat_ms,
-                                        .voters_min = VOTERS_MIN};
+    struct raft_settings settings = {.group = group->index,
+                                     .self = r->self,
+                                     .election_ms = s->election_ms,
+                                     .heartbeat_ms = s->heartbeat_ms,
+                                     .voters_min = VOTERS_MIN};
     int rc;
 
     random_entropy(&settings.seed, sizeof settings.seed);
     snprintf(settings.address, sizeof settings.address, "%s", r->node_id);
-    rc = adapter_open(&settings, &group->adapter, error);
-    if (rc == 0) rc = adapter_start(group->adapter, boot, clock_boot_ms(), update, error);
+    rc = raft_open(&settings, &group->raft, error);
+    if (rc == 0) rc = raft_start(group->raft, boot, clock_boot_ms(), update, error);
     return rc;
 }
 
@@ -54,15 +54,15 @@ static struct member *member_new(struct group *group, struct error *error)
     cache_init(&m->cache, CACHE_BYTES * (group->replica->n_groups == 1 ? 4 : 1));
     m->outbox.held_last = &m->outbox.held;
     m->reads.last = &m->reads.first;
-    m->metadata = group->index == group->replica->n_groups;
+    m->is_membership_group = group->index == group->replica->n_groups;
     return m;
 }
 
 int member_open(struct group *group, const struct member_boot *boot, struct error *error)
 {
     struct member *m = group->member != NULL ? group->member : member_new(group, error);
-    struct adapter_boot known = boot->boot;
-    struct adapter_update update;
+    struct raft_boot known = boot->boot;
+    struct raft_update update;
     int rc;
 
     if (m == NULL) return LOOM_E_NOMEM;
@@ -70,10 +70,10 @@ int member_open(struct group *group, const struct member_boot *boot, struct erro
     if (!group->member) __atomic_store_n(&group->member, m, __ATOMIC_RELEASE);
     cache_reset(&m->cache, boot->boot.snapshot_index);
     for (uint64_t i = 0; i < boot->boot.n_entries; i++) {
-        const struct adapter_entry *e = &boot->boot.entries[i];
+        const struct raft_entry *e = &boot->boot.entries[i];
 
         rc = cache_append(&m->cache, e->term, (uint8_t)e->type, e->payload, boot->positions[i],
-                          boot->bundles[i]);
+                          boot->batch_positions[i]);
         if (rc != 0)
             return error_set(error, rc, "cannot load the Raft log of a group: out of memory");
     }
@@ -96,19 +96,19 @@ int member_open(struct group *group, const struct member_boot *boot, struct erro
     return 0;
 }
 
-int member_bootstrap(struct group *group, const struct adapter_config *config, struct error *error)
+int member_bootstrap(struct group *group, const struct raft_config *config, struct error *error)
 {
     struct replica *r = group->replica;
     char payload[8192];
-    size_t bytes = adapter_config_encode(config, payload, sizeof payload);
-    struct log_frame frames[2] = {{.kind = LOG_META, .group = group->index, .index = 0, .term = 1},
-                                  {.kind = LOG_ENTRY,
-                                   .type = ADAPTER_CONFIG,
+    size_t bytes = raft_config_encode(config, payload, sizeof payload);
+    struct wal_frame frames[2] = {{.kind = WAL_META, .group = group->index, .index = 0, .term = 1},
+                                  {.kind = WAL_ENTRY,
+                                   .type = RAFT_CONFIG,
                                    .group = group->index,
                                    .index = 1,
                                    .term = 1,
                                    .payload = slice_of(payload, bytes)}};
-    const struct adapter_entry first = {1, 1, ADAPTER_CONFIG, slice_of(payload, bytes)};
+    const struct raft_entry first = {1, 1, RAFT_CONFIG, slice_of(payload, bytes)};
     struct member_boot boot = {.boot = {.current_term = 1, .n_entries = 1, .entries = &first}};
     int rc;
 
@@ -118,10 +118,10 @@ int member_bootstrap(struct group *group, const struct adapter_config *config, s
                          group->index);
     if (replica_write_durably(r, frames, 2, error) != 0) return LOOM_E_IO;
     boot.positions = &frames[1].position;
-    boot.bundles = &frames[0].position;
+    boot.batch_positions = &frames[0].position;
     stall_lock(&group->lock);
-    adapter_close(group->adapter);
-    group->adapter = NULL;
+    raft_close(group->raft);
+    group->raft = NULL;
     rc = member_open(group, &boot, error);
     pthread_mutex_unlock(&group->lock);
     return rc;
@@ -134,8 +134,8 @@ void member_close(struct group *group)
     if (m == NULL) return;
     request_free_all(reads_take(group));
     request_free_all(follower_take(&m->follower));
-    for (uint32_t i = 0; i <= CLUSTER_NODES_MAX; i++) request_free_all(m->streams.of[i].first);
-    member_unhold(m);
+    for (uint32_t i = 0; i <= CLUSTER_NODES_MAX; i++) request_free_all(m->sessions.of[i].first);
+    member_drop_held(m);
     cache_free(&m->cache);
     applier_close(m->applier);
     mem_free(MEM_OTHER, m);
@@ -151,10 +151,10 @@ static void renew_lease(struct group *group)
 {
     struct cluster *c = cluster_of(group);
     struct member *m = group->member;
-    uint64_t times[ADAPTER_MEMBERS_MAX], term = adapter_term(group->adapter);
+    uint64_t times[RAFT_MEMBERS_MAX], term = raft_term(group->raft);
     uint32_t n = 0, need = member_majority(m) - m->voters.self;
 
-    if (!c->settings.lease || !adapter_ready(group->adapter) || m->lease.forfeited_term == term ||
+    if (!c->settings.lease || !raft_ready(group->raft) || m->lease.forfeited_term == term ||
         group->applied < m->ready_applied || m->ready_applied == 0)
         return;
     for (uint32_t i = 0; i < m->voters.n_others; i++) {
@@ -184,21 +184,21 @@ static bool owes_a_lease(const struct group *group, const struct message_in *in,
 {
     const struct cluster_settings *s = &cluster_of(group)->settings;
 
-    return s->lease && in->message.kind == ADAPTER_VOTE && !in->message.vote.disrupt &&
+    return s->lease && in->message.kind == RAFT_VOTE && !in->message.vote.disrupt &&
            now_ms < group->member->lease.started_ms + s->election_ms + s->election_ms / 20;
 }
 
 /* local_send_time_ms() returns the time at which the leader sent a message, by the local clock. The
  * offset between the two clocks is estimated from the fastest message, allowing for a drift of 1 ms
  * per second. Using the arrival time instead would make a delayed message look recent. */
-static uint64_t local_send_time_ms(struct apart *offset, const struct message_in *in,
+static uint64_t local_send_time_ms(struct clock_offset *offset, const struct message_in *in,
                                    uint64_t now_ms)
 {
     uint64_t ms = now_ms - in->sent_ms, most_ms = offset->ms + (now_ms - offset->since_ms) / 1000;
 
     if (offset->term == in->message.term && (int64_t)(ms - most_ms) > 0)
         return in->sent_ms + most_ms;
-    *offset = (struct apart){.term = in->message.term, .ms = ms, .since_ms = now_ms};
+    *offset = (struct clock_offset){.term = in->message.term, .ms = ms, .since_ms = now_ms};
     return now_ms;
 }
 
@@ -206,19 +206,20 @@ static uint64_t local_send_time_ms(struct apart *offset, const struct message_in
  * malformed entry that was committed could never be applied, and it would stop this node now and at
  * every restart. */
 static int member_check(struct group *group, const struct peer *peer,
-                        const struct adapter_message *message, struct error *error)
+                        const struct raft_message *message, struct error *error)
 {
     struct members_command command;
     struct error why = {0};
     int rc = 0;
 
-    if (message->kind != ADAPTER_APPEND) return 0;
+    if (message->kind != RAFT_APPEND) return 0;
     for (uint32_t i = 0; i < message->append.n; i++) {
-        const struct adapter_entry *entry = &message->append.entries[i];
+        const struct raft_entry *entry = &message->append.entries[i];
 
-        if (entry->type != ADAPTER_COMMAND) continue;
-        rc = group->member->metadata ? members_command_decode(entry->payload, &command, &why)
-                                     : applier_check(group->member->applier, entry->payload, &why);
+        if (entry->type != RAFT_COMMAND) continue;
+        rc = group->member->is_membership_group
+                 ? members_command_decode(entry->payload, &command, &why)
+                 : applier_check(group->member->applier, entry->payload, &why);
         if (rc == LOOM_E_NOMEM) return error_set(error, rc, "%s", why.text);
         if (rc != 0)
             return error_set(error, LOOM_E_INVALID,
@@ -233,28 +234,28 @@ static int member_step(struct group *group, struct peer *peer, const struct mess
                        uint64_t now_ms, struct error *error)
 {
     struct member *m = group->member;
-    struct adapter_update update;
+    struct raft_update update;
     int rc;
 
     if (owes_a_lease(group, in, now_ms)) return 0;
     rc = member_check(group, peer, &in->message, error);
     if (rc != 0) return rc;
-    if (in->message.kind == ADAPTER_APPEND && in->message.term >= adapter_term(group->adapter))
+    if (in->message.kind == RAFT_APPEND && in->message.term >= raft_term(group->raft))
         note_echo(&m->lease.echo, in->message.term, in->sent_ms);
-    if (in->message.kind == ADAPTER_APPEND_RESULT)
+    if (in->message.kind == RAFT_APPEND_RESULT)
         note_echo(&m->lease.echoes[peer->index], in->echo_term, in->echo_ms);
-    rc = adapter_receive(group->adapter, &in->message, now_ms, &update, error);
+    rc = raft_receive(group->raft, &in->message, now_ms, &update, error);
     if (rc == LOOM_E_INVALID) return rc;
     if (rc != 0) {
         replica_broken(group->replica, error);
         return rc;
     }
-    if (in->message.kind == ADAPTER_APPEND && in->message.term == adapter_term(group->adapter)) {
+    if (in->message.kind == RAFT_APPEND && in->message.term == raft_term(group->raft)) {
         m->staleness.commit = in->message.append.commit;
-        m->staleness.heard_ms = local_send_time_ms(&m->staleness.apart, in, now_ms);
+        m->staleness.sent_ms = local_send_time_ms(&m->staleness.offset, in, now_ms);
     }
     member_handle_ready(group, &update);
-    if (in->message.kind == ADAPTER_APPEND_RESULT) renew_lease(group);
+    if (in->message.kind == RAFT_APPEND_RESULT) renew_lease(group);
     return 0;
 }
 
@@ -267,9 +268,9 @@ int member_receive(struct submit_queue *queue, struct group *group, struct peer 
     if (rc != 0) return rc;
     in->message.peer = peer->id;
     /* install.c handles InstallSnapshot together with the snapshot file. */
-    if (in->message.kind == ADAPTER_INSTALL) return 0;
+    if (in->message.kind == RAFT_INSTALL) return 0;
     stall_lock(&group->lock);
-    if (group->adapter != NULL) {
+    if (group->raft != NULL) {
         rc = member_step(group, peer, in, now_ms, error);
         member_advance(queue, group);
     }
@@ -282,41 +283,41 @@ int member_receive(struct submit_queue *queue, struct group *group, struct peer 
 static bool is_silence_expected(const struct group *group, uint64_t now_ms)
 {
     const struct cluster *c = cluster_of(group);
-    bool leads = adapter_state(group->adapter) == ADAPTER_LEADER;
+    bool leads = raft_state(group->raft) == RAFT_LEADER;
 
     for (uint32_t i = 0; i < cluster_n_peers(c); i++)
         if (now_ms < c->peers[i].excused_until_ms &&
-            (leads || c->peers[i].id == adapter_leader(group->adapter)))
+            (leads || c->peers[i].id == raft_leader(group->raft)))
             return true;
-    return now_ms < c->excused_until_ms;
+    return now_ms < c->busy_until_ms;
 }
 
 void member_tick(struct submit_queue *queue, struct group *group, uint64_t now_ms)
 {
-    struct adapter_update update;
+    struct raft_update update;
     struct error error;
 
     stall_lock(&group->lock);
-    if (group->adapter != NULL && now_ms >= group->member->election.deadline_ms) {
-        if (is_silence_expected(group, now_ms)) adapter_postpone(group->adapter, now_ms);
-        if (adapter_tick(group->adapter, now_ms, &update, &error) != 0)
+    if (group->raft != NULL && now_ms >= group->member->election.deadline_ms) {
+        if (is_silence_expected(group, now_ms)) raft_postpone(group->raft, now_ms);
+        if (raft_tick(group->raft, now_ms, &update, &error) != 0)
             replica_broken(group->replica, &error);
         else member_handle_ready(group, &update);
     }
-    if (group->adapter != NULL) member_advance(queue, group);
+    if (group->raft != NULL) member_advance(queue, group);
     pthread_mutex_unlock(&group->lock);
 }
 
 /* ---- members --------------------------------------------------------------------------------- */
 
-int member_change(struct submit_queue *queue, struct group *group, enum adapter_change change,
-                  const struct adapter_member *member, uint64_t now_ms, struct error *error)
+int member_change(struct submit_queue *queue, struct group *group, enum raft_change change,
+                  const struct raft_member *member, uint64_t now_ms, struct error *error)
 {
-    struct adapter_update update;
+    struct raft_update update;
     int rc;
 
     stall_lock(&group->lock);
-    rc = adapter_change(group->adapter, change, member, now_ms, &update, error);
+    rc = raft_change(group->raft, change, member, now_ms, &update, error);
     if (rc == 0) {
         member_handle_ready(group, &update);
         member_advance(queue, group);
@@ -328,15 +329,15 @@ int member_change(struct submit_queue *queue, struct group *group, enum adapter_
 int member_transfer(struct submit_queue *queue, struct group *group, uint64_t id, uint64_t now_ms,
                     struct error *error)
 {
-    struct adapter_update update;
+    struct raft_update update;
     int rc;
 
     stall_lock(&group->lock);
-    rc = adapter_transfer(group->adapter, id, now_ms, &update, error);
+    rc = raft_transfer(group->raft, id, now_ms, &update, error);
     if (rc == 0) {
         /* From now on a delayed TimeoutNow can end our leadership at any time, so the lease is
          * void. */
-        group->member->lease.forfeited_term = adapter_term(group->adapter);
+        group->member->lease.forfeited_term = raft_term(group->raft);
         METRIC_SET(group->member->lease.until_ms, 0);
         member_handle_ready(group, &update);
         member_advance(queue, group);
@@ -348,14 +349,14 @@ int member_transfer(struct submit_queue *queue, struct group *group, uint64_t id
 int member_forget(struct submit_queue *queue, struct group *group, struct error *error)
 {
     struct replica *r = group->replica;
-    struct log_frame reset = {.kind = LOG_RESET, .group = group->index};
+    struct wal_frame reset = {.kind = WAL_RESET, .group = group->index};
     struct member_boot nothing = {0};
     int rc;
 
     stall_lock(&group->lock);
     /* The term and vote are kept, as they are in the WAL (history.c). A member that forgot its vote
      * could vote twice in one term. */
-    nothing.boot.current_term = adapter_term(group->adapter);
+    nothing.boot.current_term = raft_term(group->raft);
     nothing.boot.vote = group->member->election.vote;
     /* The engine is installing a snapshot, which will finish soon. */
     if (member_installing(group->member)) {
@@ -364,7 +365,7 @@ int member_forget(struct submit_queue *queue, struct group *group, struct error 
                          "cannot drop group %u: a snapshot is being installed on this node",
                          group->index);
     }
-    /* In a LOG_RESET frame, the term field holds the last index (see history.c). */
+    /* In a WAL_RESET frame, the term field holds the last index (see history.c). */
     reset.term = group->last_index;
     member_recall(group);
     /* This stops stale reads. Otherwise a READONLY client would find the group empty. */
@@ -372,12 +373,13 @@ int member_forget(struct submit_queue *queue, struct group *group, struct error 
     METRIC_SET(group->member->staleness.fresh_ms, 0);
     cache_reset(&group->member->cache, 0);
     group_clear(group);
-    if (group->member->metadata) metadata_load(r->cluster, slice_of("", 0), NULL);
-    log_append(r->log, &reset, 1);
-    adapter_close(group->adapter);
-    group->adapter = NULL;
+    if (group->member->is_membership_group)
+        membership_table_load(r->cluster, slice_of("", 0), NULL);
+    wal_append(r->log, &reset, 1);
+    raft_close(group->raft);
+    group->raft = NULL;
     group->commit = group->applied = group->last_index = 0;
-    member_unhold(group->member);
+    member_drop_held(group->member);
     rc = member_open(group, &nothing, error);
     if (rc == 0) {
         check_replaced(group);

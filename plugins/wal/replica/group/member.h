@@ -7,13 +7,13 @@
 
 #include "plugins/wal/replica/group/cache.h"
 #include "plugins/wal/replica/group/follower.h"
-#include "plugins/wal/replica/group/metadata.h"
+#include "plugins/wal/replica/group/forward_sessions.h"
+#include "plugins/wal/replica/group/membership_table.h"
 #include "plugins/wal/replica/group/reads.h"
-#include "plugins/wal/replica/group/streams.h"
 
 /* The voters of the latest configuration, committed or not (member_ready.c). */
 struct voters {
-    uint64_t others[ADAPTER_MEMBERS_MAX];
+    uint64_t others[RAFT_MEMBERS_MAX];
     uint32_t n_others;
     bool belongs; /* True if this node is a member. Other threads read it atomically. */
     bool self;    /* True if this node is a voter. */
@@ -22,16 +22,16 @@ struct voters {
 
 /* Election state (member_ready.c). */
 struct election {
-    uint64_t term;           /* Atomic copy of the engine's current term, for ReadIndex rounds. */
-    uint64_t vote;           /* This node's vote in that term, as written to the WAL. */
-    uint64_t deadline_ms;    /* Time of the next raft_tick() (atomic). */
-    struct leader_hint told; /* The leader that was last reported to leader_heard(). */
+    uint64_t term;        /* Atomic copy of the engine's current term, for ReadIndex rounds. */
+    uint64_t vote;        /* This node's vote in that term, as written to the WAL. */
+    uint64_t deadline_ms; /* Time of the next raft_tick() (atomic). */
+    struct leader_hint reported; /* The leader that was last reported to leader_update(). */
     bool pre_voting; /* True during the pre-vote of an election that has already been counted. */
 };
 
 /* Outgoing Raft messages (member_post.c). */
 struct outbox {
-    /* WAL position after the newest LOG_META frame. Messages are held until it is durable. */
+    /* WAL position after the newest WAL_META frame. Messages are held until it is durable. */
     uint64_t meta_position;
     struct held_message *held, **held_last;
     size_t n_held, held_bytes;
@@ -60,15 +60,15 @@ struct lease {
 /* How far a follower lags its leader (member.c). */
 struct staleness {
     /* The leader's last reported commit index, and its send time by the local clock. */
-    uint64_t commit, heard_ms;
+    uint64_t commit, sent_ms;
     /* Last time at which the store held every entry that the leader had committed (atomic). */
     uint64_t fresh_ms;
     /* Upper bound of the offset by which the local clock is ahead of the clock of a term's
      * leader. */
-    struct apart {
+    struct clock_offset {
         uint64_t term, ms; /* If the local clock is behind, ms wraps around. */
         uint64_t since_ms;
-    } apart;
+    } offset;
 };
 
 /* The state of the group's data in the store (install_load.c). */
@@ -89,14 +89,15 @@ struct member {
     struct staleness staleness;
     struct reads reads;
     struct follower follower;
-    struct streams streams;
+    struct forward_sessions sessions;
     enum member_data data; /* Other threads read this atomically. */
-    bool metadata;         /* True for the metadata group, which has no partitions (metadata.h). */
+    bool
+        is_membership_group; /* True for the metadata group, which has no partitions (membership_table.h). */
     /* member_advance.c maintains the following members. */
     struct applier *applier; /* Applies entries for which no local request waits. */
     uint64_t leads;          /* Atomic. Read it with member_leads(). */
     uint64_t ready_applied;  /* A new leader may serve reads once this index is applied. */
-    uint64_t hinted;         /* Commit index last written to the WAL in a LOG_COMMIT frame. */
+    uint64_t hinted;         /* Commit index last written to the WAL in a WAL_COMMIT frame. */
 };
 
 static inline struct cluster *cluster_of(const struct group *g) { return g->replica->cluster; }
@@ -115,17 +116,17 @@ static inline uint32_t member_majority(const struct member *m)
 /* A member_boot is the recovered state from which member_open() creates the Raft engine and the
  * entry cache. */
 struct member_boot {
-    struct adapter_boot boot;
+    struct raft_boot boot;
     /* Index and term of the last entry that is applied to the store. */
     uint64_t applied, applied_term;
     /* For each of boot.entries, the WAL positions of its frame and of its atomic batch. */
-    const uint64_t *positions, *bundles;
+    const uint64_t *positions, *batch_positions;
 };
 int member_open(struct group *group, const struct member_boot *boot, struct error *error);
 void member_close(struct group *group);
 /* member_bootstrap() starts a new group on one of its initial members. It writes config as the
  * first entry of the Raft log and waits until that is durable. */
-int member_bootstrap(struct group *group, const struct adapter_config *config, struct error *error);
+int member_bootstrap(struct group *group, const struct raft_config *config, struct error *error);
 /* member_advance() reports durable entries to the engine and applies committed entries. If queue is
  * NULL, nothing is applied. */
 void member_advance(struct submit_queue *queue, struct group *group);
@@ -136,8 +137,8 @@ int member_receive(struct submit_queue *queue, struct group *group, struct peer 
 void member_tick(struct submit_queue *queue, struct group *group, uint64_t now_ms);
 /* member_change() and member_transfer() call raft_change() and raft_transfer() and process the
  * resulting update. They take the group's lock. */
-int member_change(struct submit_queue *queue, struct group *group, enum adapter_change change,
-                  const struct adapter_member *member, uint64_t now_ms, struct error *error);
+int member_change(struct submit_queue *queue, struct group *group, enum raft_change change,
+                  const struct raft_member *member, uint64_t now_ms, struct error *error);
 int member_transfer(struct submit_queue *queue, struct group *group, uint64_t id, uint64_t now_ms,
                     struct error *error);
 /* member_recall() returns the requests proposed here, and the waiting reads, to their forwarding
@@ -156,7 +157,7 @@ int member_forget(struct submit_queue *queue, struct group *group, struct error 
 
 /* member_handle_ready() carries out an update from the engine (etcd calls this a "Ready"). It
  * writes to the WAL, sends messages and records state changes. */
-void member_handle_ready(struct group *group, const struct adapter_update *update);
+void member_handle_ready(struct group *group, const struct raft_update *update);
 /* member_read_config() refreshes member.voters from the engine's latest configuration. */
 void member_read_config(struct group *group);
 /* member_submit() proposes a command. On success the command is in the log and entry, unless it is
@@ -169,8 +170,8 @@ uint64_t member_submit_barrier(struct group *group, struct slice payload);
 /* member_send() sends one message of an update, or holds it until the term and vote are durable.
  * member_send_held() sends the held messages if the term and vote have become durable.
  * member_drop_held() discards the held messages. */
-void member_send(struct group *group, const struct adapter_message *message);
-void member_release(struct group *group);
-void member_unhold(struct member *member);
+void member_send(struct group *group, const struct raft_message *message);
+void member_send_held(struct group *group);
+void member_drop_held(struct member *member);
 
 #endif

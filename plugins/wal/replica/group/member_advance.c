@@ -7,24 +7,24 @@
 
 /* Maximum number of entries applied before the group's lock is released. */
 #define APPLY_BATCH_MAX 512u
-#define HINT_EVERY 1024u /* Number of entries between two LOG_COMMIT frames. */
+#define HINT_EVERY 1024u /* Number of entries between two WAL_COMMIT frames. */
 
 /* ---- durable --------------------------------------------------------------------------------- */
 
 static void report_durable(struct group *group)
 {
     const struct cache *cache = &group->member->cache;
-    uint64_t durable = log_durable_position(group->replica->log);
-    uint64_t reported = adapter_persisted_index(group->adapter), index = reported;
-    struct adapter_update update;
+    uint64_t durable = wal_durable_position(group->replica->log);
+    uint64_t reported = raft_persisted_index(group->raft), index = reported;
+    struct raft_update update;
     struct error error;
 
-    if (METRIC_READ(group->replica->sync) != LOG_SYNC_ALWAYS) index = group->last_index;
+    if (METRIC_READ(group->replica->sync) != WAL_SYNC_ALWAYS) index = group->last_index;
     while (index < group->last_index &&
            (!cache_has(cache, index + 1) || cache_at(cache, index + 1)->position < durable))
         index++;
-    if (adapter_installing(group->adapter) || index <= reported) return;
-    if (adapter_persisted(group->adapter, index, clock_boot_ms(), &update, &error) != 0)
+    if (raft_installing(group->raft) || index <= reported) return;
+    if (raft_persisted(group->raft, index, clock_boot_ms(), &update, &error) != 0)
         replica_broken(group->replica, &error);
     else member_handle_ready(group, &update);
 }
@@ -39,13 +39,14 @@ static int apply_payload(struct group *group, uint64_t index, struct error *erro
     int rc = cache_payload(&m->cache, group->replica->log, group->index, index, &payload, error);
 
     if (rc != 0) return rc;
-    if (m->metadata) return metadata_apply(cluster_of(group), index, payload, error);
+    if (m->is_membership_group)
+        return membership_table_apply(cluster_of(group), index, payload, error);
     applier_set_group(m->applier, group, true);
     rc = applier_run(m->applier, payload, &timestamp_ms, &n, error);
     if (rc != 0)
         return error_wrap(error, "cannot apply Raft log entry: group %u, entry %" PRIu64,
                           group->index, index);
-    group_stamp(group, timestamp_ms);
+    group_timestamp(group, timestamp_ms);
     __atomic_fetch_add(&group->replica->applied, n, __ATOMIC_RELAXED);
     return 0;
 }
@@ -67,7 +68,7 @@ static int apply_one(struct submit_queue *queue, struct group *group, uint64_t i
                      struct error *error)
 {
     struct member *m = group->member;
-    const struct cached at = *cache_at(&m->cache, index);
+    const struct cached_entry at = *cache_at(&m->cache, index);
     struct entry *e = take_entry(group, index, at.term);
     uint64_t nomem = queue->executor->n_nomem;
     int rc = 0;
@@ -75,7 +76,7 @@ static int apply_one(struct submit_queue *queue, struct group *group, uint64_t i
     if (e != NULL) reads_before(queue, group, e);
     check_applying(group);
     if (e != NULL && e->requests != NULL) group_apply(queue, group, e);
-    else if (at.type == ADAPTER_COMMAND) rc = apply_payload(group, index, error);
+    else if (at.type == RAFT_COMMAND) rc = apply_payload(group, index, error);
     if (e != NULL) {
         if (e->requests == NULL) group_release(group, e);
         entry_free(e);
@@ -118,20 +119,20 @@ static void apply_committed(struct submit_queue *queue, struct group *group)
 static void write_hint(struct group *group)
 {
     struct member *m = group->member;
-    struct log_frame frame = {.kind = LOG_COMMIT, .group = group->index, .index = group->commit};
+    struct wal_frame frame = {.kind = WAL_COMMIT, .group = group->index, .index = group->commit};
 
     if (group->commit < m->hinted + HINT_EVERY) return;
-    log_gather(group->replica->log, &frame, 1);
+    wal_append_deferred(group->replica->log, &frame, 1);
     m->hinted = group->commit;
 }
 
 static void member_publish(struct group *group)
 {
     struct member *m = group->member;
-    bool ready = adapter_ready(group->adapter), leads;
+    bool ready = raft_ready(group->raft), leads;
 
     if (ready && m->ready_applied == 0) m->ready_applied = group->commit;
-    leads = ready && !adapter_transferring(group->adapter) && !member_installing(m) &&
+    leads = ready && !raft_transferring(group->raft) && !member_installing(m) &&
             group->applied >= m->ready_applied && !check_is_quarantined(group);
     if (leads != m->leads) {
         METRIC_SET(m->leads, leads);
@@ -140,9 +141,9 @@ static void member_publish(struct group *group)
         if (leads) reads_ask_again(group);
     }
     if (m->staleness.commit <= group->applied && m->staleness.commit > 0)
-        METRIC_SET(m->staleness.fresh_ms, m->staleness.heard_ms);
+        METRIC_SET(m->staleness.fresh_ms, m->staleness.sent_ms);
     bool waiting = m->outbox.held != NULL ||
-                   adapter_persisted_index(group->adapter) < group->last_index ||
+                   raft_persisted_index(group->raft) < group->last_index ||
                    (group->applied < group->commit && cache_has(&m->cache, group->applied + 1));
 
     __atomic_store_n(&group->waiting, waiting, __ATOMIC_RELEASE);
@@ -154,7 +155,7 @@ void member_advance(struct submit_queue *queue, struct group *group)
     struct member *m = group->member;
 
     report_durable(group);
-    member_release(group);
+    member_send_held(group);
     /* A quarantined member's replies may be wrong, so its requests go to another member. */
     if (check_is_quarantined(group)) member_recall(group);
     if (queue != NULL) {
@@ -162,9 +163,9 @@ void member_advance(struct submit_queue *queue, struct group *group)
         apply_committed(queue, group);
         reads_run(queue, group);
         follower_run(queue, group);
-        follower_tell_commit(group);
+        follower_announce_commit(group);
     }
-    if (!adapter_ready(group->adapter)) member_step_down(group);
+    if (!raft_ready(group->raft)) member_step_down(group);
     write_hint(group);
     cache_trim(&m->cache, (is_paused(group) ? group->commit : group->applied) + 1);
     member_publish(group);

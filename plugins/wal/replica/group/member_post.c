@@ -31,14 +31,14 @@ static void drop_oldest(struct member *m)
     mem_free(MEM_BUFFER, h);
 }
 
-void member_unhold(struct member *m)
+void member_drop_held(struct member *m)
 {
     while (m->outbox.held != NULL) drop_oldest(m);
 }
 
 static bool meta_is_durable(const struct group *group)
 {
-    return log_durable_position(group->replica->log) >= group->member->outbox.meta_position;
+    return wal_durable_position(group->replica->log) >= group->member->outbox.meta_position;
 }
 
 static bool outbox_hold(struct member *m, uint64_t peer, const struct slice *parts, size_t n)
@@ -70,10 +70,10 @@ static bool outbox_post(struct group *group, uint64_t id, const struct slice *pa
 
     if (m->outbox.held != NULL || !meta_is_durable(group)) return outbox_hold(m, id, parts, n);
     return peer_send(peer_of_id(cluster_of(group), id), LINK_RAFT,
-                     (uint16_t)(LINK_STREAM_GROUP + group->index), parts, n);
+                     (uint16_t)(LINK_CHANNEL_GROUP + group->index), parts, n);
 }
 
-void member_release(struct group *group)
+void member_send_held(struct group *group)
 {
     struct member *m = group->member;
 
@@ -82,7 +82,7 @@ void member_release(struct group *group)
         const struct slice part = slice_of(m->outbox.held->at, m->outbox.held->bytes);
 
         peer_send(peer_of_id(cluster_of(group), m->outbox.held->peer), LINK_RAFT,
-                  (uint16_t)(LINK_STREAM_GROUP + group->index), &part, 1);
+                  (uint16_t)(LINK_CHANNEL_GROUP + group->index), &part, 1);
     }
     cluster_wake(cluster_of(group));
 }
@@ -94,11 +94,11 @@ void member_release(struct group *group)
 
 /* post_chunk() sends one AppendEntries message with the n cached entries that follow the entry
  * (index, term). It returns false if the message is lost. */
-static bool post_chunk(struct group *group, const struct adapter_message *message, uint64_t index,
+static bool post_chunk(struct group *group, const struct raft_message *message, uint64_t index,
                        uint64_t term, uint32_t n)
 {
     struct cache *cache = &group->member->cache;
-    struct adapter_message chunk = *message;
+    struct raft_message chunk = *message;
     char head[MESSAGE_HEAD_MAX], heads[CHUNK_ENTRIES][MESSAGE_ENTRY_HEAD];
     struct slice parts[1 + 2 * CHUNK_ENTRIES];
     struct error error;
@@ -109,7 +109,7 @@ static bool post_chunk(struct group *group, const struct adapter_message *messag
     chunk.append.n = n;
     parts[0] = slice_of(head, message_head(&chunk, clock_boot_ms(), 0, 0, head));
     for (uint32_t i = 0; i < n; i++) {
-        const struct cached *at = cache_at(cache, index + 1 + i);
+        const struct cached_entry *at = cache_at(cache, index + 1 + i);
 
         message_entry_head(at->term, at->type, at->bytes, heads[i]);
         parts[n_parts++] = slice_of(heads[i], MESSAGE_ENTRY_HEAD);
@@ -130,7 +130,7 @@ static uint32_t chunk_length(const struct cache *cache, uint64_t index, uint32_t
     uint32_t i = 0;
 
     for (; i < n && i < CHUNK_ENTRIES; i++) {
-        const struct cached *at = cache_at(cache, index + i);
+        const struct cached_entry *at = cache_at(cache, index + i);
         bool on_disk = at->payload == NULL && at->bytes > 0;
 
         bytes += at->bytes;
@@ -148,7 +148,7 @@ static uint32_t chunk_length(const struct cache *cache, uint64_t index, uint32_t
  * member with a slow or full disk would overload its leader. Entries that the member has dropped,
  * for example for lack of memory, are sent again after a pause. */
 static uint32_t count_already_sent(struct sent *sent, const struct peer *peer,
-                                   const struct adapter_message *message, uint64_t now_ms)
+                                   const struct raft_message *message, uint64_t now_ms)
 {
     uint64_t first = message->append.prev_index + 1, last = first + message->append.n - 1;
     uint64_t epoch = METRIC_READ(peer->epoch);
@@ -176,7 +176,7 @@ static uint32_t count_already_sent(struct sent *sent, const struct peer *peer,
 }
 
 static void post_append(struct group *group, const struct peer *peer,
-                        const struct adapter_message *message)
+                        const struct raft_message *message)
 {
     struct cache *cache = &group->member->cache;
     uint64_t index = message->append.prev_index, term = message->append.prev_term;
@@ -211,7 +211,7 @@ static void post_append(struct group *group, const struct peer *peer,
     } while (left > 0);
 }
 
-void member_send(struct group *group, const struct adapter_message *message)
+void member_send(struct group *group, const struct raft_message *message)
 {
     const struct member *m = group->member;
     const struct peer *peer = peer_of_id(cluster_of(group), message->peer);
@@ -219,9 +219,9 @@ void member_send(struct group *group, const struct adapter_message *message)
 
     /* Without a link, the message is treated as lost in transit. */
     if (!peer_is_linked(peer)) return;
-    if (message->kind == ADAPTER_INSTALL) {
-        install_wanted(cluster_of(group), group, message);
-    } else if (message->kind == ADAPTER_APPEND) {
+    if (message->kind == RAFT_INSTALL) {
+        install_request_send(cluster_of(group), group, message);
+    } else if (message->kind == RAFT_APPEND) {
         post_append(group, peer, message);
     } else {
         const struct slice part =

@@ -13,17 +13,17 @@
 void member_read_config(struct group *group)
 {
     struct member *m = group->member;
-    struct adapter_config config;
+    struct raft_config config;
     bool belongs = false;
 
     m->voters.n_others = 0;
     m->voters.self = false;
-    adapter_config_now(group->adapter, &config);
+    raft_config_latest(group->raft, &config);
     for (uint32_t i = 0; i < config.n; i++) {
         bool self = config.members[i].id == group->replica->self;
 
         if (self) belongs = true;
-        if (config.members[i].role != ADAPTER_VOTER) continue;
+        if (config.members[i].role != RAFT_VOTER) continue;
         if (self) m->voters.self = true;
         else m->voters.others[m->voters.n_others++] = config.members[i].id;
     }
@@ -31,31 +31,31 @@ void member_read_config(struct group *group)
     METRIC_SET(m->voters.sole, m->voters.self && m->voters.n_others == 0);
 }
 
-static void write_meta(struct group *group, const struct adapter_update *update)
+static void write_meta(struct group *group, const struct raft_update *update)
 {
-    struct log_frame frame = {
-        .kind = LOG_META, .group = group->index, .index = update->vote, .term = update->term};
+    struct wal_frame frame = {
+        .kind = WAL_META, .group = group->index, .index = update->vote, .term = update->term};
     struct replica *r = group->replica;
 
     group->member->election.vote = update->vote;
-    group->member->outbox.meta_position = log_gather(r->log, &frame, 1);
-    log_sync_soon(r->log);
+    group->member->outbox.meta_position = wal_append_deferred(r->log, &frame, 1);
+    wal_sync_soon(r->log);
 }
 
-static bool write_entry_batch(struct group *group, const struct adapter_entry *entries, size_t n)
+static bool write_entry_batch(struct group *group, const struct raft_entry *entries, size_t n)
 {
-    struct log_frame frames[BATCH_FRAMES_MAX];
+    struct wal_frame frames[BATCH_FRAMES_MAX];
     struct cache *cache = &group->member->cache;
 
     for (size_t i = 0; i < n; i++)
-        frames[i] = (struct log_frame){.kind = LOG_ENTRY,
+        frames[i] = (struct wal_frame){.kind = WAL_ENTRY,
                                        .type = (uint8_t)entries[i].type,
                                        .group = group->index,
                                        .index = entries[i].index,
                                        .term = entries[i].term,
                                        .payload = entries[i].payload};
     /* The WAL reports the failure itself. */
-    if (log_gather(group->replica->log, frames, n) == 0) return false;
+    if (wal_append_deferred(group->replica->log, frames, n) == 0) return false;
     for (size_t i = 0; i < n; i++)
         if (cache_append(cache, entries[i].term, (uint8_t)entries[i].type, entries[i].payload,
                          frames[i].position, frames[0].position) != 0) {
@@ -75,8 +75,8 @@ static bool write_entry_batch(struct group *group, const struct adapter_entry *e
 static void recall_requests(struct group *group, struct request *requests, bool has_unnumbered)
 {
     for (struct request *t = requests; has_unnumbered && t != NULL; t = t->next)
-        t->once |= t->stream == 0;
-    streams_put_back(group, requests, true);
+        t->once |= t->session_id == 0;
+    forward_sessions_put_back(group, requests, true);
 }
 
 void member_recall(struct group *group)
@@ -85,7 +85,7 @@ void member_recall(struct group *group)
 
     for (const struct entry *e = group->head; e != NULL; e = e->next)
         for (const struct request *t = e->requests; t != NULL; t = t->next)
-            has_unnumbered |= t->once && t->stream == 0;
+            has_unnumbered |= t->once && t->session_id == 0;
     for (struct entry *e; (e = group->head) != NULL;) {
         group->head = e->next;
         recall_requests(group, group_put_back(group, e), has_unnumbered);
@@ -103,7 +103,7 @@ static bool needs_proposer(const struct request *t)
                      : t->command != NULL   ? t->command->flags
                                             : 0;
 
-    return t->once && (t->stream == 0 || (flags & (COMMAND_PUBLISHES | COMMAND_SCRIPT)));
+    return t->once && (t->session_id == 0 || (flags & (COMMAND_PUBLISHES | COMMAND_SCRIPT)));
 }
 
 bool member_step_down(struct group *group)
@@ -115,9 +115,9 @@ bool member_step_down(struct group *group)
     return true;
 }
 
-static void take_entries(struct group *group, const struct adapter_update *update)
+static void take_entries(struct group *group, const struct raft_update *update)
 {
-    const struct adapter_entry *entries = update->entries;
+    const struct raft_entry *entries = update->entries;
     size_t i = 0;
 
     /* A new leader's entries overwrite the end of our log. */
@@ -142,28 +142,28 @@ static void take_entries(struct group *group, const struct adapter_update *updat
  * An election begins with a pre-vote, which is repeated until a majority agrees. The real vote that
  * follows belongs to the same election. Any other new term in which the node is a candidate counts
  * as a further election. */
-static void count_election(struct group *group, const struct adapter_update *update)
+static void count_election(struct group *group, const struct raft_update *update)
 {
     struct member *m = group->member;
-    enum adapter_state state = adapter_state(group->adapter);
-    bool campaigns = state != ADAPTER_FOLLOWER && update->term > m->election.term;
-    bool starts_pre_vote = state == ADAPTER_CANDIDATE && update->state;
+    enum raft_state state = raft_state(group->raft);
+    bool campaigns = state != RAFT_FOLLOWER && update->term > m->election.term;
+    bool starts_pre_vote = state == RAFT_CANDIDATE && update->state;
 
     if ((campaigns || starts_pre_vote) && !m->election.pre_voting)
         __atomic_fetch_add(&group->replica->cluster->n_elections, 1, __ATOMIC_RELAXED);
     m->election.pre_voting =
-        state == ADAPTER_CANDIDATE && !campaigns && (starts_pre_vote || m->election.pre_voting);
+        state == RAFT_CANDIDATE && !campaigns && (starts_pre_vote || m->election.pre_voting);
 }
 
 static void on_state(struct group *group)
 {
     struct cluster *c = cluster_of(group);
-    enum adapter_state state = adapter_state(group->adapter);
-    uint64_t term = adapter_term(group->adapter);
+    enum raft_state state = raft_state(group->raft);
+    uint64_t term = raft_term(group->raft);
 
-    if (state == ADAPTER_LEADER) {
+    if (state == RAFT_LEADER) {
         group->member->ready_applied = 0;
-        for (uint32_t i = 0; i <= CLUSTER_NODES_MAX; i++) group->member->streams.of[i].index = 0;
+        for (uint32_t i = 0; i <= CLUSTER_NODES_MAX; i++) group->member->sessions.of[i].index = 0;
         LOG_INFO("replica", "elected leader of group %u in term %" PRIu64, group->index, term);
     } else {
         METRIC_SET(group->member->lease.until_ms, 0);
@@ -175,15 +175,15 @@ static void on_state(struct group *group)
 static void report_leader(struct group *group)
 {
     struct member *m = group->member;
-    uint64_t id = adapter_leader(group->adapter), term = adapter_term(group->adapter);
+    uint64_t id = raft_leader(group->raft), term = raft_term(group->raft);
 
-    if (id == 0 || (id == m->election.told.id && term == m->election.told.term)) return;
-    m->election.told = (struct leader_hint){term, id};
-    leader_heard(cluster_of(group), group->index, term, id);
-    if (m->streams.n_waiting > 0) cluster_wake(cluster_of(group));
+    if (id == 0 || (id == m->election.reported.id && term == m->election.reported.term)) return;
+    m->election.reported = (struct leader_hint){term, id};
+    leader_update(cluster_of(group), group->index, term, id);
+    if (m->sessions.n_waiting > 0) cluster_wake(cluster_of(group));
 }
 
-void member_handle_ready(struct group *group, const struct adapter_update *update)
+void member_handle_ready(struct group *group, const struct raft_update *update)
 {
     struct member *m = group->member;
     bool config = update->config;
@@ -191,8 +191,8 @@ void member_handle_ready(struct group *group, const struct adapter_update *updat
     /* The configuration can change if an entry adds a new configuration or overwrites an old
      * entry. */
     for (size_t i = 0; i < update->n_entries; i++)
-        config |= update->entries[i].type == ADAPTER_CONFIG ||
-                  update->entries[i].index <= group->last_index;
+        config |=
+            update->entries[i].type == RAFT_CONFIG || update->entries[i].index <= group->last_index;
     if (update->meta) write_meta(group, update);
     if (update->n_entries > 0) take_entries(group, update);
     if (update->commit > group->commit) METRIC_SET(group->commit, update->commit);
@@ -210,13 +210,13 @@ void member_handle_ready(struct group *group, const struct adapter_update *updat
 
 int member_submit(struct group *group, struct slice payload, struct entry *entry)
 {
-    const struct adapter_entry proposed = {.type = ADAPTER_COMMAND, .payload = payload};
-    struct adapter_update update;
+    const struct raft_entry proposed = {.type = RAFT_COMMAND, .payload = payload};
+    struct raft_update update;
     struct error error;
     int rc;
 
     if (group->last_index - group->commit > IN_FLIGHT_MAX) return LOOM_E_BUSY;
-    rc = adapter_submit(group->adapter, &proposed, 1, clock_boot_ms(), &update, &error);
+    rc = raft_submit(group->raft, &proposed, 1, clock_boot_ms(), &update, &error);
     if (rc == LOOM_E_BUSY || rc == LOOM_E_STATE) return rc;
     if (rc != 0) {
         replica_broken(group->replica, &error);
@@ -233,12 +233,11 @@ int member_submit(struct group *group, struct slice payload, struct entry *entry
 
 uint64_t member_submit_barrier(struct group *group, struct slice payload)
 {
-    const struct adapter_entry barrier = {.type = ADAPTER_BARRIER, .payload = payload};
-    struct adapter_update update;
+    const struct raft_entry barrier = {.type = RAFT_BARRIER, .payload = payload};
+    struct raft_update update;
     struct error error;
 
-    if (adapter_submit(group->adapter, &barrier, 1, clock_boot_ms(), &update, &error) != 0)
-        return 0;
+    if (raft_submit(group->raft, &barrier, 1, clock_boot_ms(), &update, &error) != 0) return 0;
     uint64_t index = update.entries[0].index;
 
     member_handle_ready(group, &update);

@@ -117,7 +117,7 @@ static struct read_batch *add_batch(const struct submit_queue *queue, struct gro
     if (batch == NULL) return NULL;
     batch->index = group->commit;
     batch->last = group->last_index;
-    batch->now_ms = group_stamp_peek(group, queue->now_ms);
+    batch->now_ms = group_timestamp_peek(group, queue->now_ms);
     if (!agreed && !holds_lease(group, clock_boot_ms()))
         batch->round = want_round(group->replica->cluster, group->index);
     *m->reads.last = batch;
@@ -241,7 +241,7 @@ static bool round_count(struct cluster *c, struct group *group)
     struct member *m = group->member;
     uint32_t n_agreed = m->voters.self;
 
-    if (adapter_term(group->adapter) == rounds->terms[group->index] && member_leads(group)) {
+    if (raft_term(group->raft) == rounds->terms[group->index] && member_leads(group)) {
         for (uint32_t i = 0; i < m->voters.n_others; i++) {
             const struct peer *peer = peer_of_id(c, m->voters.others[i]);
 
@@ -292,7 +292,7 @@ static void round_ping(struct cluster *c, uint64_t peers)
         pack_u64(&p, rounds->terms[i]);
     }
     for (; peers != 0; peers &= peers - 1)
-        peer_tell(&c->peers[__builtin_ctzll(peers)], LINK_ECHO, packed(&p));
+        peer_send_control(&c->peers[__builtin_ctzll(peers)], LINK_ECHO, packed(&p));
 }
 
 static void begin_round(struct cluster *c, uint64_t now_ms)
@@ -312,7 +312,7 @@ static void begin_round(struct cluster *c, uint64_t now_ms)
         struct group *group = cluster_group_at(c, i);
 
         stall_lock(&group->lock);
-        rounds->terms[i] = adapter_term(group->adapter);
+        rounds->terms[i] = raft_term(group->raft);
         /* A sole voter has its majority immediately. */
         if (!round_count(c, group)) peers = choose_peers(c, group, peers);
         pthread_mutex_unlock(&group->lock);
@@ -352,7 +352,7 @@ static void end_round(struct rounds *rounds)
     memset(&rounds->asked, 0, sizeof rounds->asked);
 }
 
-uint64_t reads_turn(struct cluster *c, uint64_t now_ms)
+uint64_t reads_poll(struct cluster *c, uint64_t now_ms)
 {
     struct rounds *rounds = c->rounds;
     bool wanted;
@@ -382,11 +382,11 @@ static void answer_ping(struct cluster *c, struct peer *peer, uint64_t round, st
             METRIC_READ(cluster_group_at(c, i)->member->election.term) == term)
             pack_u16(&p, i);
     }
-    peer_tell(peer, LINK_ECHO, packed(&p));
+    peer_send_control(peer, LINK_ECHO, packed(&p));
 }
 
-int reads_heard(struct cluster *c, struct peer *peer, struct slice payload, uint64_t now_ms,
-                struct error *error)
+int reads_receive(struct cluster *c, struct peer *peer, struct slice payload, uint64_t now_ms,
+                  struct error *error)
 {
     struct unpack u = unpack_of(payload);
     uint8_t kind = unpack_u8(&u);
@@ -415,6 +415,6 @@ int reads_heard(struct cluster *c, struct peer *peer, struct slice payload, uint
         round_count(c, cluster_group_at(c, i));
         pthread_mutex_unlock(&cluster_group_at(c, i)->lock);
     }
-    reads_turn(c, now_ms);
+    reads_poll(c, now_ms);
     return 0;
 }

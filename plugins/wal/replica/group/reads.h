@@ -36,10 +36,10 @@ void reads_ask_again(struct group *group);
 struct request *reads_take(struct group *group);
 /* reads_poll() ends a finished round and begins a new round if reads wait for it. It returns the
  * time at which it must be called again, or UINT64_MAX. */
-uint64_t reads_turn(struct cluster *c, uint64_t now_ms);
+uint64_t reads_poll(struct cluster *c, uint64_t now_ms);
 /* reads_receive() processes a LINK_ECHO frame. */
-int reads_heard(struct cluster *c, struct peer *peer, struct slice payload, uint64_t now_ms,
-                struct error *error);
+int reads_receive(struct cluster *c, struct peer *peer, struct slice payload, uint64_t now_ms,
+                  struct error *error);
 /* reads_lease() returns true if a read may run on this node immediately, without a round. Any
  * thread may call it. */
 bool reads_lease(const struct group *group, uint64_t now_ms);

@@ -20,12 +20,12 @@ void agreement_offer(const struct cluster *c, struct pack *p)
     pack_u8(p, (uint8_t)(end - 1));
     for (uint32_t i = EPOCH_OWN_SET + 1; (set = epoch_set_at(i)) != NULL; i++) {
         pack_text(p, set->name);
-        pack_u8(p, set->least);
+        pack_u8(p, set->oldest);
         pack_u8(p, set->newest);
         pack_u8(p, active.of[i]);
         pack_u32(p, set->options_digest);
-        for (uint32_t epoch = set->least; epoch <= set->newest; epoch++)
-            pack_u32(p, set->digests[epoch - set->least]);
+        for (uint32_t epoch = set->oldest; epoch <= set->newest; epoch++)
+            pack_u32(p, set->digests[epoch - set->oldest]);
     }
 }
 
@@ -34,14 +34,14 @@ static bool unpack_set(struct unpack *u, char name[EPOCH_NAME_BYTES], struct epo
 {
     unpack_text(u, name, EPOCH_NAME_BYTES);
     ret->name = name;
-    ret->least = unpack_u8(u);
+    ret->oldest = unpack_u8(u);
     ret->newest = unpack_u8(u);
     *ret_active = unpack_u8(u);
     ret->options_digest = unpack_u32(u);
-    if (ret->least == 0 || ret->newest < ret->least ||
-        (uint32_t)(ret->newest - ret->least) >= EPOCH_SPAN_MAX)
+    if (ret->oldest == 0 || ret->newest < ret->oldest ||
+        (uint32_t)(ret->newest - ret->oldest) >= EPOCH_SPAN_MAX)
         return false;
-    for (uint32_t i = 0; i <= (uint32_t)(ret->newest - ret->least); i++)
+    for (uint32_t i = 0; i <= (uint32_t)(ret->newest - ret->oldest); i++)
         ret->digests[i] = unpack_u32(u);
     return !u->bad;
 }
@@ -51,7 +51,7 @@ static bool unpack_set(struct unpack *u, char name[EPOCH_NAME_BYTES], struct epo
 static int check_set(const char *peer_name, const struct epoch_set *local,
                      const struct epoch_set *remote, uint8_t active, struct error *error)
 {
-    uint8_t least = local->least > remote->least ? local->least : remote->least;
+    uint8_t least = local->oldest > remote->oldest ? local->oldest : remote->oldest;
     uint8_t newest = local->newest < remote->newest ? local->newest : remote->newest;
 
     if (least > newest || (active != 0 && (active < least || active > newest)))
@@ -59,10 +59,10 @@ static int check_set(const char *peer_name, const struct epoch_set *local,
                          "incompatible command plugin: peer '%s' supports epochs %u to %u of "
                          "plugin %s, this node supports %u to %u, and epoch %u is active. Upgrade "
                          "the plugin one release at a time",
-                         peer_name, remote->least, remote->newest, local->name, local->least,
+                         peer_name, remote->oldest, remote->newest, local->name, local->oldest,
                          local->newest, active);
     for (uint32_t epoch = least; epoch <= newest; epoch++)
-        if (local->digests[epoch - local->least] != remote->digests[epoch - remote->least])
+        if (local->digests[epoch - local->oldest] != remote->digests[epoch - remote->oldest])
             return error_set(
                 error, LOOM_E_INVALID,
                 "command plugin mismatch: peer '%s' defines different commands or types in epoch "
@@ -77,8 +77,8 @@ static int check_set(const char *peer_name, const struct epoch_set *local,
     return 0;
 }
 
-int agreement_meet(const struct cluster *c, const char *peer_name, struct slice offer,
-                   struct peer_epochs *ret, struct error *error)
+int agreement_receive(const struct cluster *c, const char *peer_name, struct slice offer,
+                      struct peer_epochs *ret, struct error *error)
 {
     struct epochs active = epochs_load(&c->replica->epochs);
     struct unpack u = unpack_of(offer);
@@ -150,7 +150,7 @@ static void lower_to_member(struct cluster *c, uint64_t id, struct agreement *a)
     if (peer_is_linked(peer) && peer->members_epoch <= c->members->epoch)
         lower_epochs(a, peer->version, &peer->epochs.newest);
     else if (bootstrap_state(c) != BOOTSTRAP_FORMED &&
-             members_state(c->members, founder_of(c->id)) != MEMBER_UNKNOWN)
+             members_state(c->members, bootstrap_node_of(c->id)) != MEMBER_UNKNOWN)
         lower_epochs(a, PROTOCOL_5, &(struct epochs){{0}});
     else lower_epochs(a, PROTOCOL_OLDEST, &(struct epochs){{0}});
 }

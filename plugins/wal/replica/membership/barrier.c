@@ -17,7 +17,7 @@
 
 uint64_t cluster_barrier(struct cluster *c)
 {
-    uint64_t number = __atomic_add_fetch(&c->reconciler->barrier.wanted, 1, __ATOMIC_ACQ_REL);
+    uint64_t number = __atomic_add_fetch(&c->reconciler->barrier.requested, 1, __ATOMIC_ACQ_REL);
 
     cluster_wake(c);
     return number;
@@ -40,7 +40,7 @@ static uint64_t write_barrier(struct group *group, uint64_t *ret_term)
     if (group->member != NULL && member_leads(group))
         index = member_submit_barrier(group, slice_of(NULL, 0));
     if (index != 0) {
-        *ret_term = adapter_term(group->adapter);
+        *ret_term = raft_term(group->raft);
         /* The next event-loop iteration processes the new entry. */
         __atomic_store_n(&group->waiting, 1, __ATOMIC_RELEASE);
     }
@@ -48,37 +48,37 @@ static uint64_t write_barrier(struct group *group, uint64_t *ret_term)
     return index;
 }
 
-void barrier_asked(struct cluster *c, struct peer *peer, uint32_t i, uint64_t number)
+void barrier_receive_request(struct cluster *c, struct peer *peer, uint32_t i, uint64_t number)
 {
     uint64_t term = 0, index = write_barrier(cluster_group_at(c, i), &term);
 
     if (index == 0) return; /* The peer will retry. */
-    reconcile_tell(peer, RECONCILE_BARRIER_AT, i, (uint64_t[]){number, term, index}, 3);
+    reconciler_send(peer, RECONCILE_BARRIER_REPLY, i, (uint64_t[]){number, term, index}, 3);
 }
 
 /* ---- sending requests ------------------------------------------------------------------------ */
 
-void barrier_heard(struct cluster *c, uint32_t i, struct unpack *u)
+void barrier_receive_reply(struct cluster *c, uint32_t i, struct unpack *u)
 {
     struct barrier *b = &c->reconciler->barrier;
     uint64_t number = unpack_u64(u), term = unpack_u64(u), index = unpack_u64(u);
 
-    if (u->bad || number != b->running || b->places[i].index != 0) return;
-    b->places[i].term = term;
-    b->places[i].index = index;
+    if (u->bad || number != b->running || b->groups[i].index != 0) return;
+    b->groups[i].term = term;
+    b->groups[i].index = index;
 }
 
 static void barrier_request(struct cluster *c, uint32_t i, uint64_t now_ms)
 {
-    struct barrier_place *state = &c->reconciler->barrier.places[i];
+    struct barrier_group *state = &c->reconciler->barrier.groups[i];
     uint64_t leader = leader_of(c, i);
     struct peer *peer = peer_of_id(c, leader);
 
-    if (state->asked_ms != 0 && now_ms < state->asked_ms + RETRY_INTERVAL_MS) return;
-    state->asked_ms = now_ms;
+    if (state->requested_ms != 0 && now_ms < state->requested_ms + RETRY_INTERVAL_MS) return;
+    state->requested_ms = now_ms;
     if (leader == c->replica->self)
         state->index = write_barrier(cluster_group_at(c, i), &state->term);
-    else reconcile_tell(peer, RECONCILE_BARRIER, i, &c->reconciler->barrier.running, 1);
+    else reconciler_send(peer, RECONCILE_BARRIER, i, &c->reconciler->barrier.running, 1);
 }
 
 /* is_past() returns true if this node has applied the barrier entry of group i. If the term has
@@ -87,7 +87,7 @@ static void barrier_request(struct cluster *c, uint32_t i, uint64_t now_ms)
 static bool is_past(struct cluster *c, uint32_t i)
 {
     struct group *group = cluster_group_at(c, i);
-    struct barrier_place *state = &c->reconciler->barrier.places[i];
+    struct barrier_group *state = &c->reconciler->barrier.groups[i];
     bool belongs, past;
     uint64_t term;
 
@@ -97,26 +97,26 @@ static bool is_past(struct cluster *c, uint32_t i)
     term = belongs ? group->applied_term : 0;
     pthread_mutex_unlock(&group->lock);
     if (!belongs) return true; /* This node is not a member of the group, so it need not wait. */
-    if (past && term != state->term) *state = (struct barrier_place){0};
+    if (past && term != state->term) *state = (struct barrier_group){0};
     state->done = past && term == state->term;
     return state->done;
 }
 
-void barrier_turn(struct cluster *c, uint64_t now_ms)
+void barrier_tick(struct cluster *c, uint64_t now_ms)
 {
     struct barrier *b = &c->reconciler->barrier;
-    uint64_t wanted = __atomic_load_n(&b->wanted, __ATOMIC_ACQUIRE);
+    uint64_t wanted = __atomic_load_n(&b->requested, __ATOMIC_ACQUIRE);
     uint32_t n_done = 0;
 
     if (b->running == METRIC_READ(b->reached)) {
         if (wanted == b->running) return;
         b->running = wanted;
-        memset(b->places, 0, sizeof b->places);
+        memset(b->groups, 0, sizeof b->groups);
     }
     for (uint32_t i = 0; i < c->n_all; i++) {
-        bool done = b->places[i].done || is_past(c, i);
+        bool done = b->groups[i].done || is_past(c, i);
 
-        if (!done && b->places[i].index == 0) barrier_request(c, i, now_ms);
+        if (!done && b->groups[i].index == 0) barrier_request(c, i, now_ms);
         n_done += done;
     }
     if (n_done == c->n_all) __atomic_store_n(&b->reached, b->running, __ATOMIC_RELEASE);

@@ -52,7 +52,7 @@ struct survey {
      * this node. */
     uint32_t n_empty, n_votes;
     /* The compatible bootstrap node with the smallest cluster id, or NULL. */
-    const struct peer *founder;
+    const struct peer *bootstrap_node;
     bool first; /* True if this node has the smallest name among the empty nodes. */
     bool busy;  /* True if some peer has voted or is in a cluster. */
     bool rival; /* True if a peer voted for a smaller cluster id than ours. */
@@ -86,9 +86,10 @@ static struct survey survey_peers(struct cluster *c, uint64_t now_ms)
             s.ours_formed |= peer_is_ours(c, peer);
         } else if (peer->bootstrap == BOOTSTRAP_ACCEPTED) {
             s.rival |= memcmp(peer->cluster_id, c->id, 16) < 0;
-            if (founder_of(peer->cluster_id) == peer->id && is_compatible(c, peer, now_ms) &&
-                (s.founder == NULL || memcmp(peer->cluster_id, s.founder->cluster_id, 16) < 0))
-                s.founder = peer;
+            if (bootstrap_node_of(peer->cluster_id) == peer->id && is_compatible(c, peer, now_ms) &&
+                (s.bootstrap_node == NULL ||
+                 memcmp(peer->cluster_id, s.bootstrap_node->cluster_id, 16) < 0))
+                s.bootstrap_node = peer;
         } else if (peer->pristine && is_compatible(c, peer, now_ms)) {
             s.n_empty++;
             s.first &= strcmp(c->replica->node_id, peer->name) < 0;
@@ -115,11 +116,11 @@ static bool are_enough(struct cluster *c, uint32_t n, uint64_t now_ms)
  * becomes the bootstrap node and votes for a new id. */
 static void cast_vote(struct cluster *c, const struct peer *bootstrap_node, uint64_t now_ms)
 {
-    struct folder next = folder_anew(c);
+    struct cluster_file next = cluster_file_with_new_id(c);
 
     if (bootstrap_node != NULL) memcpy(next.id, bootstrap_node->cluster_id, 16);
     else le_put((char *)next.id, c->replica->self, 8);
-    if (!folder_change(c, FOLDER_ACCEPTED, &next)) return;
+    if (!cluster_file_update(c, CLUSTER_FILE_ACCEPTED, &next)) return;
     LOG_INFO("cluster", "bootstrap started: the bootstrap node is '%s'",
              bootstrap_node != NULL ? bootstrap_node->name : c->replica->node_id);
     c->next_warning_ms = now_ms + WARN_EVERY_MS;
@@ -127,7 +128,7 @@ static void cast_vote(struct cluster *c, const struct peer *bootstrap_node, uint
 
 static void withdraw_vote(struct cluster *c)
 {
-    if (folder_change(c, FOLDER_NOTHING, NULL))
+    if (cluster_file_update(c, CLUSTER_FILE_NOTHING, NULL))
         LOG_INFO(
             "cluster",
             "bootstrap restarted: the bootstrap node abandoned its cluster in favor of another");
@@ -135,23 +136,23 @@ static void withdraw_vote(struct cluster *c)
 
 void bootstrap_vote_seen(struct cluster *c, struct peer *peer)
 {
-    char at[17] = {BOOTSTRAP_SAYS_RELEASED};
+    char at[17] = {BOOTSTRAP_MSG_RELEASE_VOTE};
 
-    if (peer->bootstrap != BOOTSTRAP_ACCEPTED || founder_of(peer->cluster_id) != c->replica->self ||
-        peer_is_ours(c, peer))
+    if (peer->bootstrap != BOOTSTRAP_ACCEPTED ||
+        bootstrap_node_of(peer->cluster_id) != c->replica->self || peer_is_ours(c, peer))
         return;
     memcpy(at + 1, peer->cluster_id, 16);
-    peer_tell(peer, LINK_BOOTSTRAP, slice_of(at, sizeof at));
+    peer_send_control(peer, LINK_BOOTSTRAP, slice_of(at, sizeof at));
 }
 
-void bootstrap_released(struct cluster *c, const struct peer *peer, struct slice id)
+void bootstrap_receive_release(struct cluster *c, const struct peer *peer, struct slice id)
 {
-    if (c->folder->state == FOLDER_ACCEPTED && founder_of(c->id) == peer->id &&
+    if (c->identity_file->state == CLUSTER_FILE_ACCEPTED && bootstrap_node_of(c->id) == peer->id &&
         slice_equal(id, slice_of(c->id, 16)))
         withdraw_vote(c);
 }
 
-void bootstrap_roster_heard(struct cluster *c, const struct peer *peer, uint64_t now_ms)
+void bootstrap_receive_roster(struct cluster *c, const struct peer *peer, uint64_t now_ms)
 {
     if (peer->bootstrap != BOOTSTRAP_FORMED && !cluster_belongs(c) && may_warn(c, now_ms))
         LOG_ERROR("cluster",
@@ -180,17 +181,17 @@ static void inspect_raft_logs(struct cluster *c)
         pthread_mutex_unlock(&group->lock);
     }
 
-    c->log_known = true;
-    for (uint32_t i = 0; i < cluster_n_peers(c); i++) log_loss_say(c, &c->peers[i]);
-    if (c->folder->state != FOLDER_NOTHING) return;
+    c->wal_examined = true;
+    for (uint32_t i = 0; i < cluster_n_peers(c); i++) log_loss_send_state(c, &c->peers[i]);
+    if (c->identity_file->state != CLUSTER_FILE_NOTHING) return;
     if (empty) {
-        folder_publish(c);
+        cluster_file_publish(c);
     } else if (sole_voter) { /* The data comes from a standalone node, which needs no votes. */
-        struct folder next = folder_anew(c);
+        struct cluster_file next = cluster_file_with_new_id(c);
 
         next.single_until = c->recovered;
         /* If the file cannot be written, the next tick tries again. */
-        c->log_known = folder_change(c, FOLDER_FORMED, &next);
+        c->wal_examined = cluster_file_update(c, CLUSTER_FILE_FORMED, &next);
     } else {
         error_set(&error, LOOM_E_CORRUPT,
                   "missing cluster file: %s/cluster does not exist, but the Raft groups have other "
@@ -205,11 +206,11 @@ static void inspect_raft_logs(struct cluster *c)
  * before it has finished. */
 static void begin_groups(struct cluster *c)
 {
-    struct adapter_config config = {1, {{.id = c->replica->self, .role = ADAPTER_VOTER}}};
+    struct raft_config config = {1, {{.id = c->replica->self, .role = RAFT_VOTER}}};
     struct error error;
     int rc = 0;
 
-    snprintf(config.members[0].address, ADAPTER_ADDRESS_BYTES, "%s", c->replica->node_id);
+    snprintf(config.members[0].address, RAFT_ADDRESS_BYTES, "%s", c->replica->node_id);
     for (uint32_t i = 0; rc == 0 && i < c->n_all; i++) {
         struct group *group = cluster_group_at(c, i);
 
@@ -218,7 +219,7 @@ static void begin_groups(struct cluster *c)
         pthread_mutex_unlock(&group->lock);
         if (empty) rc = member_bootstrap(group, &config, &error);
     }
-    if (rc == 0) folder_change(c, FOLDER_JOINED, NULL);
+    if (rc == 0) cluster_file_update(c, CLUSTER_FILE_JOINED, NULL);
     else if (rc != LOOM_E_NOMEM) replica_broken(c->replica, &error);
 }
 
@@ -229,7 +230,9 @@ static void begin_groups(struct cluster *c)
  * holds c->lock. */
 static uint32_t n_expected(const struct cluster *c)
 {
-    return members_state(c->members, founder_of(c->id)) != MEMBER_UNKNOWN ? c->settings.expect : 1;
+    return members_state(c->members, bootstrap_node_of(c->id)) != MEMBER_UNKNOWN
+               ? c->settings.expect
+               : 1;
 }
 
 bool bootstrap_has_all(struct cluster *c)
@@ -271,47 +274,48 @@ static void open_cluster(struct cluster *c)
     char id[ID_TEXT_BYTES];
 
     id_text(c->id, id);
-    if (folder_change(c, FOLDER_STARTED, NULL))
+    if (cluster_file_update(c, CLUSTER_FILE_STARTED, NULL))
         LOG_INFO("cluster", "cluster formed: id %s, %u groups with %u replicas each", id,
-                 c->folder->n_groups, c->folder->replicas);
+                 c->identity_file->n_groups, c->identity_file->replicas);
 }
 
 /* ---- periodic work --------------------------------------------------------------------------- */
 
-void bootstrap_turn(struct cluster *c, uint64_t now_ms)
+void bootstrap_tick(struct cluster *c, uint64_t now_ms)
 {
-    if (!c->log_known) {
+    if (!c->wal_examined) {
         c->listen_until_ms = now_ms + LISTEN_MS;
-        if (c->folder->state != FOLDER_NOTHING) c->next_warning_ms = now_ms + WARN_EVERY_MS;
+        if (c->identity_file->state != CLUSTER_FILE_NOTHING)
+            c->next_warning_ms = now_ms + WARN_EVERY_MS;
         inspect_raft_logs(c);
     }
-    bool is_bootstrap_node =
-        c->folder->state == FOLDER_ACCEPTED && founder_of(c->id) == c->replica->self;
+    bool is_bootstrap_node = c->identity_file->state == CLUSTER_FILE_ACCEPTED &&
+                             bootstrap_node_of(c->id) == c->replica->self;
 
     /* A node in state CLUSTER_FILE_FORMED has data or soon will, so it must not join another
      * cluster. */
-    if (!is_bootstrap_node && c->folder->state != FOLDER_FORMED &&
+    if (!is_bootstrap_node && c->identity_file->state != CLUSTER_FILE_FORMED &&
         (c->pristine || bootstrap_state(c) != BOOTSTRAP_NONE))
-        join_turn(c, now_ms);
+        join_tick(c, now_ms);
     if (bootstrap_state(c) == BOOTSTRAP_FORMED) return;
     const struct survey s = survey_peers(c, now_ms);
 
     if (c->pristine && !s.formed) {
-        if (s.founder != NULL || (!s.busy && now_ms >= c->listen_until_ms &&
-                                  are_enough(c, s.n_empty, now_ms) && s.first))
-            cast_vote(c, s.founder, now_ms);
+        if (s.bootstrap_node != NULL || (!s.busy && now_ms >= c->listen_until_ms &&
+                                         are_enough(c, s.n_empty, now_ms) && s.first))
+            cast_vote(c, s.bootstrap_node, now_ms);
     } else if (is_bootstrap_node) {
         if (s.formed || s.rival) withdraw_vote(c);
         else if (now_ms >= c->listen_until_ms && are_enough(c, s.n_votes, now_ms))
-            folder_change(c, FOLDER_FORMED, NULL);
-    } else if (c->folder->state == FOLDER_JOINED && (s.ours_formed || may_open(c))) {
+            cluster_file_update(c, CLUSTER_FILE_FORMED, NULL);
+    } else if (c->identity_file->state == CLUSTER_FILE_JOINED && (s.ours_formed || may_open(c))) {
         open_cluster(c);
     }
-    if (c->folder->state == FOLDER_FORMED) begin_groups(c);
+    if (c->identity_file->state == CLUSTER_FILE_FORMED) begin_groups(c);
     if (bootstrap_state(c) == BOOTSTRAP_ACCEPTED && may_warn(c, now_ms))
         LOG_WARN(
             "cluster",
             "cannot open the cluster to clients yet: bootstrap node %016" PRIx64
             " needs %u nodes of this release and has %u. Run loomctl cluster status for details",
-            founder_of(c->id), c->settings.expect, s.n_votes);
+            bootstrap_node_of(c->id), c->settings.expect, s.n_votes);
 }

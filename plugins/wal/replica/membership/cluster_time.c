@@ -14,8 +14,8 @@
 #define AHEAD_MAX_MS 3000
 #define TIME_MAX_MS (UINT64_C(1) << 50)
 
-int cluster_time_heard(struct cluster *c, struct slice payload, uint64_t boot_ms,
-                       struct error *error)
+int cluster_time_receive(struct cluster *c, struct slice payload, uint64_t boot_ms,
+                         struct error *error)
 {
     struct unpack u = unpack_of(payload);
     uint64_t leader_ms = unpack_u64(&u);
@@ -34,13 +34,13 @@ static void cluster_time_broadcast(struct cluster *c, uint64_t steady_ms, uint64
 {
     char at[sizeof steady_ms];
 
-    if (boot_ms < c->time.next_tell_ms || !protocol_in_force(c, PROTOCOL_2)) return;
-    c->time.next_tell_ms = boot_ms + SEND_INTERVAL_MS;
+    if (boot_ms < c->time.next_send_ms || !protocol_is_active(c, PROTOCOL_2)) return;
+    c->time.next_send_ms = boot_ms + SEND_INTERVAL_MS;
     le_put(at, steady_ms, sizeof at);
-    peers_tell_all(c, LINK_TIME, slice_of(at, sizeof at));
+    peers_send_control_all(c, LINK_TIME, slice_of(at, sizeof at));
 }
 
-int64_t cluster_time_turn(struct cluster *c, uint64_t steady_ms, uint64_t boot_ms)
+int64_t cluster_time_tick(struct cluster *c, uint64_t steady_ms, uint64_t boot_ms)
 {
     const struct group *groups = c->replica->groups;
     uint64_t target_ms = steady_ms, timestamp_ms = 0;
@@ -56,8 +56,8 @@ int64_t cluster_time_turn(struct cluster *c, uint64_t steady_ms, uint64_t boot_m
         if (over) c->time.since_ms = 0;
     }
     for (uint32_t i = 0; i < c->replica->n_groups; i++)
-        if (METRIC_READ(groups[i].stamp_ms) > timestamp_ms)
-            timestamp_ms = METRIC_READ(groups[i].stamp_ms);
+        if (METRIC_READ(groups[i].timestamp_ms) > timestamp_ms)
+            timestamp_ms = METRIC_READ(groups[i].timestamp_ms);
     /* This thread may have been paused since it read the clock, while other threads wrote newer
      * timestamps. */
     if (clock_boot_ms() - boot_ms > SEND_INTERVAL_MS) return 0;

@@ -19,7 +19,7 @@
 struct cluster;
 
 struct cluster_time {
-    uint64_t next_tell_ms;
+    uint64_t next_send_ms;
     uint64_t since_ms; /* Arrival time of the first message of the current window, or 0. */
     /* Largest value in this window of the leader's time minus our boot clock. */
     int64_t offset_ms;
@@ -27,10 +27,10 @@ struct cluster_time {
 
 /* cluster_time_tick() returns the number of milliseconds to add to this node's steady clock, which
  * is almost always 0. Call it a few times per second, with both clocks read at the same moment. */
-int64_t cluster_time_turn(struct cluster *c, uint64_t steady_ms, uint64_t boot_ms);
+int64_t cluster_time_tick(struct cluster *c, uint64_t steady_ms, uint64_t boot_ms);
 /* cluster_time_receive() handles a LINK_TIME message. It returns LOOM_E_INVALID if it is
  * malformed. */
-int cluster_time_heard(struct cluster *c, struct slice payload, uint64_t boot_ms,
-                       struct error *error);
+int cluster_time_receive(struct cluster *c, struct slice payload, uint64_t boot_ms,
+                         struct error *error);
 
 #endif

@@ -56,38 +56,41 @@ static const struct sm_state states[] = {
 
 /* ---- the file -------------------------------------------------------------------------------- */
 
-bool force_is_new_cluster(const struct cluster *c) { return c->folder->state == FOLDER_DETACHED; }
+bool force_is_new_cluster(const struct cluster *c)
+{
+    return c->identity_file->state == CLUSTER_FILE_DETACHED;
+}
 
 bool force_is_sole_voter(const struct cluster *c, uint32_t group)
 {
     return force_is_new_cluster(c) ||
-           (group < REPLICA_GROUPS_MAX && group_set_has(&c->folder->forced, group));
+           (group < REPLICA_GROUPS_MAX && group_set_has(&c->identity_file->forced, group));
 }
 
-static int force_write(struct cluster *c, enum folder_state state, const struct folder *next,
-                       struct error *error)
+static int force_write(struct cluster *c, enum cluster_file_state state,
+                       const struct cluster_file *next, struct error *error)
 {
-    if (folder_change(c, state, next)) return 0;
+    if (cluster_file_update(c, state, next)) return 0;
     return error_set(error, LOOM_E_IO, "unsafe recovery failed: cannot write %s/cluster",
                      c->replica->dir);
 }
 
 int force_new_cluster(struct cluster *c, struct error *error)
 {
-    struct folder next = folder_anew(c);
+    struct cluster_file next = cluster_file_with_new_id(c);
 
-    if (next.state == FOLDER_NOTHING) next.single_until = c->recovered;
-    return force_write(c, FOLDER_DETACHED, &next, error);
+    if (next.state == CLUSTER_FILE_NOTHING) next.single_until = c->recovered;
+    return force_write(c, CLUSTER_FILE_DETACHED, &next, error);
 }
 
 /* force_sole_voter() records on disk that this node is to become the only member of `groups`. The
  * cluster id does not change. */
 static int force_sole_voter(struct cluster *c, const struct group_set *groups, struct error *error)
 {
-    struct folder next = *c->folder;
+    struct cluster_file next = *c->identity_file;
 
     next.forced = *groups;
-    return force_write(c, FOLDER_STARTED, &next, error);
+    return force_write(c, CLUSTER_FILE_STARTED, &next, error);
 }
 
 int force_done(struct cluster *c, struct error *error)
@@ -99,7 +102,7 @@ int force_done(struct cluster *c, struct error *error)
 
 int force_command(struct cluster *c, char *at, struct error *error)
 {
-    struct members_command command = registry_command(c, MEMBERS_DETACH, NULL);
+    struct members_command command = membership_table_command(c, MEMBERS_DETACH, NULL);
     uint32_t n_others = 0;
 
     pthread_mutex_lock(&c->lock);
@@ -123,7 +126,7 @@ static struct log_end log_end_of(struct group *group)
     stall_lock(&group->lock);
     if (group->member != NULL && member_installing(group->member)) {
         log_end.index = LOG_END_LOADING;
-    } else if (group->member != NULL && group->adapter != NULL && group->last_index > 0) {
+    } else if (group->member != NULL && group->raft != NULL && group->last_index > 0) {
         const struct cache *cache = &group->member->cache;
 
         log_end.index = group->last_index;
@@ -155,10 +158,10 @@ static void send_log_ends(struct cluster *c)
         pack_u64(&p, log_end.term);
         pack_u64(&p, log_end.index);
     }
-    peers_tell_all(c, LINK_RECONCILE, packed(&p));
+    peers_send_control_all(c, LINK_RECONCILE, packed(&p));
 }
 
-void force_heard(struct cluster *c, struct peer *peer, struct unpack *u, uint64_t now_ms)
+void force_receive_log_ends(struct cluster *c, struct peer *peer, struct unpack *u, uint64_t now_ms)
 {
     if (unpack_u16(u) != c->n_all || unpack_left(u) < c->n_all * 16) return;
     pthread_mutex_lock(&c->lock);
@@ -236,11 +239,11 @@ static int check_peer(struct cluster *c, const struct peer *peer, struct error *
 /* check_lost() returns 0 if an unreachable voter has been removed from the membership table and so
  * can never return. If the voter is LEAVING, the function proposes its removal and returns
  * LOOM_E_BUSY. */
-static int check_lost(struct cluster *c, uint32_t i, const struct adapter_member *member,
+static int check_lost(struct cluster *c, uint32_t i, const struct raft_member *member,
                       struct error *error)
 {
     struct members_command command = {.kind = MEMBERS_REMOVE, .id = member->id};
-    enum member_state state = metadata_state(c, member->id);
+    enum member_state state = membership_table_state(c, member->id);
 
     if (state == MEMBER_REMOVED) return 0;
     if (state != MEMBER_LEAVING)
@@ -249,7 +252,7 @@ static int check_lost(struct cluster *c, uint32_t i, const struct adapter_member
                          "is lost, start that node with an empty data directory or remove it "
                          "(loomctl cluster remove), then try again",
                          i, member->address);
-    registry_propose(c, &command, NULL);
+    membership_table_propose(c, &command, NULL);
     return error_set(error, LOOM_E_BUSY,
                      "unsafe recovery refused: group %u is waiting for the lost member '%s' to be "
                      "removed from the cluster. Try again in a few seconds",
@@ -263,19 +266,19 @@ static int check_forced_group(struct cluster *c, uint32_t i, struct error *error
 {
     struct group *group = cluster_group_at(c, i);
     uint32_t n_voters = 0, n_present = 0;
-    struct adapter_config config;
+    struct raft_config config;
     int rc = 0, more = -1;
 
     stall_lock(&group->lock);
-    adapter_config_now(group->adapter, &config);
+    raft_config_latest(group->raft, &config);
     pthread_mutex_unlock(&group->lock);
     for (uint32_t k = 0; rc == 0 && k < config.n; k++) {
-        const struct adapter_member *member = &config.members[k];
+        const struct raft_member *member = &config.members[k];
         const struct peer *peer = peer_of_id(c, member->id);
         bool self = member->id == c->replica->self, present = peer_is_present(peer);
 
-        if (member->role == ADAPTER_VOTER) n_voters++, n_present += self || present;
-        if (self || (!present && member->role != ADAPTER_VOTER)) continue;
+        if (member->role == RAFT_VOTER) n_voters++, n_present += self || present;
+        if (self || (!present && member->role != RAFT_VOTER)) continue;
         rc = present ? compare_logs(c, peer, i, &more, error) : check_lost(c, i, member, error);
         if (rc == 0 && present && (more > 0 || (more == 0 && member->id < c->replica->self)))
             rc = error_set(error, LOOM_E_STATE,
@@ -346,9 +349,9 @@ static int check_self(struct cluster *c, struct error *error)
     return 0;
 }
 
-/* check_metadata_group() returns 0 if the metadata group has lost its majority. Only then is a new
+/* check_membership_group() returns 0 if the metadata group has lost its majority. Only then is a new
  * cluster needed. */
-static int check_metadata_group(struct cluster *c, struct error *error)
+static int check_membership_group(struct cluster *c, struct error *error)
 {
     struct cluster_group metadata;
     char missing[256] = "";
@@ -369,7 +372,7 @@ static int check_metadata_group(struct cluster *c, struct error *error)
     }
     pthread_mutex_unlock(&c->lock);
     if (2 * n_present <= metadata.n_voters &&
-        election_wait_elapsed(c, METRIC_READ(c->force.headless_ms)))
+        election_wait_elapsed(c, METRIC_READ(c->force.membership_leaderless_ms)))
         return 0;
     return error_set(error, LOOM_E_BUSY,
                      "unsafe recovery refused: the metadata group has no leader but may still "
@@ -385,7 +388,7 @@ static int check_all(struct cluster *c, bool partial, struct group_set *ret, str
 
     if (rc != 0) return rc;
     if (cluster_is_led(c, c->replica->n_groups)) return choose_forced_groups(c, ret, error);
-    rc = check_metadata_group(c, error);
+    rc = check_membership_group(c, error);
     if (rc != 0 || partial) return rc;
     rc = check_groups(c, error);
     for (uint32_t i = 0; rc == 0 && i < cluster_n_peers(c); i++)
@@ -448,16 +451,16 @@ static void watch_leaders(struct cluster *c, uint64_t now_ms)
 {
     bool all_led;
 
-    if (bootstrap_state(c) != BOOTSTRAP_FORMED || now_ms < c->force.next_tell_ms) return;
-    c->force.next_tell_ms = now_ms + SEND_INTERVAL_MS;
+    if (bootstrap_state(c) != BOOTSTRAP_FORMED || now_ms < c->force.next_notify_ms) return;
+    c->force.next_notify_ms = now_ms + SEND_INTERVAL_MS;
     all_led = all_groups_have_leaders(c);
     track_leaderless(&c->force.leaderless_ms, all_led, now_ms);
-    track_leaderless(&c->force.headless_ms, all_led || cluster_is_led(c, c->replica->n_groups),
-                     now_ms);
+    track_leaderless(&c->force.membership_leaderless_ms,
+                     all_led || cluster_is_led(c, c->replica->n_groups), now_ms);
     if (!all_led) send_log_ends(c);
 }
 
-void force_turn(struct cluster *c, uint64_t now_ms)
+void force_tick(struct cluster *c, uint64_t now_ms)
 {
     enum force_state state = __atomic_load_n(&c->force.state, __ATOMIC_ACQUIRE);
     struct error error;

@@ -34,7 +34,7 @@ static void update_leaders(struct cluster *c, const struct peer *peer, struct un
 
         if (u->bad || group >= c->n_all) return;
         leads[group] = true;
-        leader_heard(c, group, term, peer->id);
+        leader_update(c, group, term, peer->id);
     }
     pthread_mutex_lock(&c->lock);
     for (uint32_t i = 0; i < c->n_all; i++)
@@ -50,11 +50,11 @@ static size_t write_gossip(struct cluster *c, char *at, size_t capacity)
     char *n_at;
     uint16_t n = 0;
 
-    for (enum protocol v = PROTOCOL_2; protocol_in_force(c, v); v++) flags |= FLAG_PROTOCOL(v);
+    for (enum protocol v = PROTOCOL_2; protocol_is_active(c, v); v++) flags |= FLAG_PROTOCOL(v);
     pack_u8(&p, (uint8_t)flags);
     pack_u8(&p, (uint8_t)bootstrap_state(c));
     pack_bytes(&p, c->id, 16);
-    pack_u64(&p, metadata_epoch(c));
+    pack_u64(&p, membership_table_epoch(c));
     n_at = p.at;
     pack_u16(&p, 0);
     for (uint32_t i = 0; i < c->n_all; i++) {
@@ -69,7 +69,7 @@ static size_t write_gossip(struct cluster *c, char *at, size_t capacity)
     return packed(&p).bytes;
 }
 
-void peer_gossip(struct cluster *c, uint64_t now_ms)
+void gossip_send(struct cluster *c, uint64_t now_ms)
 {
     char at[GOSSIP_BYTES];
     struct slice parts[2];
@@ -80,7 +80,7 @@ void peer_gossip(struct cluster *c, uint64_t now_ms)
     parts[0] = slice_of(at, write_gossip(c, at, sizeof at));
     for (uint32_t i = 0; i < cluster_n_peers(c); i++) {
         parts[1] = check_report(c, &c->peers[i], now_ms);
-        peer_send(&c->peers[i], LINK_GOSSIP, LINK_STREAM_CONTROL, parts, 2);
+        peer_send(&c->peers[i], LINK_GOSSIP, LINK_CHANNEL_CONTROL, parts, 2);
     }
 }
 
@@ -107,7 +107,8 @@ static int check_belongs(struct cluster *c, struct peer *peer, uint64_t now_ms, 
     epoch = c->members->epoch;
     pthread_mutex_unlock(&c->lock);
     METRIC_SET(peer->removed, state == MEMBER_REMOVED);
-    if (peer_is_ours(c, peer) && peer->members_epoch < epoch) registry_send(c, peer, now_ms);
+    if (peer_is_ours(c, peer) && peer->members_epoch < epoch)
+        membership_table_send(c, peer, now_ms);
     if (state == MEMBER_REMOVED && now_ms - peer->linked_ms >= REMOVED_GRACE_MS &&
         (peer->members_epoch >= epoch || now_ms - peer->linked_ms >= 3 * REMOVED_GRACE_MS))
         return error_set(error, LOOM_E_INVALID,
@@ -116,8 +117,8 @@ static int check_belongs(struct cluster *c, struct peer *peer, uint64_t now_ms, 
     return 0;
 }
 
-int peer_gossip_heard(struct cluster *c, struct peer *peer, struct slice payload, uint64_t now_ms,
-                      struct error *error)
+int gossip_receive(struct cluster *c, struct peer *peer, struct slice payload, uint64_t now_ms,
+                   struct error *error)
 {
     struct unpack u = unpack_of(payload);
     uint8_t flags = unpack_u8(&u), bootstrap = unpack_u8(&u), id[16];
@@ -146,13 +147,13 @@ int peer_gossip_heard(struct cluster *c, struct peer *peer, struct slice payload
     bootstrap_vote_seen(c, peer);
     if (cluster_belongs(c) && peer_is_ours(c, peer) && !peer->removed) {
         update_leaders(c, peer, &u, n);
-        if (check_report_heard(c, peer, &u, error) != 0) return LOOM_E_INVALID;
+        if (check_report_receive(c, peer, &u, error) != 0) return LOOM_E_INVALID;
     }
     return check_belongs(c, peer, now_ms, error);
 }
 
-void reconcile_tell(struct peer *peer, enum reconciler_kind kind, uint32_t group,
-                    const uint64_t *numbers, size_t n)
+void reconciler_send(struct peer *peer, enum reconciler_kind kind, uint32_t group,
+                     const uint64_t *numbers, size_t n)
 {
     char at[3 + 3 * 8];
     struct pack p = pack_into(at, sizeof at);
@@ -160,5 +161,5 @@ void reconcile_tell(struct peer *peer, enum reconciler_kind kind, uint32_t group
     pack_u8(&p, (uint8_t)kind);
     pack_u16(&p, (uint16_t)group);
     for (size_t i = 0; i < n; i++) pack_u64(&p, numbers[i]);
-    peer_tell(peer, LINK_RECONCILE, packed(&p));
+    peer_send_control(peer, LINK_RECONCILE, packed(&p));
 }

@@ -16,7 +16,7 @@
  * 9798-4. The response, called the proof, is an HMAC-SHA-256 keyed with the secret over the
  * sender's id, the receiver's id and the nonce of the receiver's hello. Each nonce is accepted
  * once, so a captured proof cannot be replayed. No other message is sent or accepted before
- * authentication. The node that opened the connection sends its proof first (cluster_vet()).
+ * authentication. The node that opened the connection sends its proof first (cluster_validate_hello()).
  * Otherwise an attacker could make one node answer the nonce of another.
  *
  * Without TLS, later messages are neither encrypted nor authenticated. The secret keeps out
@@ -241,10 +241,10 @@ static int hello_check(struct cluster *c, struct slice payload, struct hello *h,
     pthread_mutex_lock(&c->lock);
     rc = check_name(c, h, error);
     pthread_mutex_unlock(&c->lock);
-    return rc != 0 ? rc : agreement_meet(c, h->name, h->plugins, &h->epochs, error);
+    return rc != 0 ? rc : agreement_receive(c, h->name, h->plugins, &h->epochs, error);
 }
 
-int cluster_vet(struct cluster *c, struct slice payload, struct error *error)
+int cluster_validate_hello(struct cluster *c, struct slice payload, struct error *error)
 {
     return hello_check(c, payload, &(struct hello){0}, error);
 }
@@ -259,7 +259,7 @@ static bool new_link_wins(const struct cluster *c, const struct peer *peer, cons
 {
     uint64_t age_ms = now_ms - peer->connected_ms;
 
-    if (outbound == peer->dialled) {
+    if (outbound == peer->outbound) {
         if (outbound) return false; /* This node reached the same peer at two addresses. */
         /* The peer connected again. Either the old connection is dead, or the peer has not yet
          * identified this node on it. */
@@ -286,29 +286,30 @@ static void hello_record(struct cluster *c, struct peer *peer, const struct hell
     peer->pristine = (h->flags & FLAG_EMPTY) != 0;
     peer->n_groups = h->n_groups;
     peer->replicas = h->replicas;
-    peer->dialled = outbound;
+    peer->outbound = outbound;
     pthread_mutex_unlock(&c->lock);
 }
 
-enum cluster_meeting cluster_meet(struct cluster *c, struct slice payload, bool outbound,
-                                  uint64_t now_ms, uint32_t *ret_peer, struct error *error)
+enum cluster_hello_result cluster_accept_hello(struct cluster *c, struct slice payload,
+                                               bool outbound, uint64_t now_ms, uint32_t *ret_peer,
+                                               struct error *error)
 {
     struct hello h;
     struct peer *peer;
 
-    if (hello_check(c, payload, &h, error) != 0) return CLUSTER_MEET_REFUSED;
-    peer = peer_place(c, h.id, now_ms);
+    if (hello_check(c, payload, &h, error) != 0) return CLUSTER_HELLO_REFUSED;
+    peer = peer_find_or_add(c, h.id, now_ms);
     if (peer == NULL) {
         error_set(error, LOOM_E_LIMIT,
                   "peer limit exceeded: cannot accept '%s', the limit is %u nodes", h.name,
                   CLUSTER_NODES_MAX);
-        return CLUSTER_MEET_REFUSED;
+        return CLUSTER_HELLO_REFUSED;
     }
     *ret_peer = peer->index;
     if (peer->link != PEER_DOWN && !new_link_wins(c, peer, &h, outbound, now_ms))
-        return CLUSTER_MEET_SECOND;
+        return CLUSTER_HELLO_DUPLICATE;
     hello_record(c, peer, &h, outbound);
-    return CLUSTER_MEET_KEEP;
+    return CLUSTER_HELLO_ACCEPTED;
 }
 
 /* ---- the secret ------------------------------------------------------------------------------ */
@@ -334,7 +335,7 @@ static bool compute_proof(const struct cluster *c, uint64_t from, uint64_t to,
 static bool is_proof(const struct cluster *c, uint64_t from, const uint8_t nonce[16],
                      struct slice message)
 {
-    uint8_t expected[1 + PROOF_BYTES] = {BOOTSTRAP_SAYS_PROOF};
+    uint8_t expected[1 + PROOF_BYTES] = {BOOTSTRAP_MSG_PROOF};
 
     return compute_proof(c, from, c->replica->self, nonce, expected + 1) &&
            bytes_equal_secret(message, slice_of(expected, sizeof expected));
@@ -342,15 +343,15 @@ static bool is_proof(const struct cluster *c, uint64_t from, const uint8_t nonce
 
 void hello_prove(struct cluster *c, struct peer *peer)
 {
-    uint8_t proof[1 + PROOF_BYTES] = {BOOTSTRAP_SAYS_PROOF};
+    uint8_t proof[1 + PROOF_BYTES] = {BOOTSTRAP_MSG_PROOF};
     const struct slice message = slice_of(proof, sizeof proof);
 
     compute_proof(c, c->replica->self, peer->id, peer->nonce, proof + 1);
-    link_put(peer->out, LINK_BOOTSTRAP, LINK_STREAM_CONTROL, &message, 1);
+    link_put(peer->out, LINK_BOOTSTRAP, LINK_CHANNEL_CONTROL, &message, 1);
 }
 
-int hello_proof_heard(struct cluster *c, struct peer *peer, struct slice message, uint64_t now_ms,
-                      struct error *error)
+int hello_receive_proof(struct cluster *c, struct peer *peer, struct slice message, uint64_t now_ms,
+                        struct error *error)
 {
     static const uint8_t spent[16];
 
@@ -366,8 +367,8 @@ int hello_proof_heard(struct cluster *c, struct peer *peer, struct slice message
                      "peer authentication failed: '%s' has a different cluster.secret", peer->name);
 }
 
-int cluster_vet_proof(struct cluster *c, struct slice hello, const uint8_t nonce[16], uint8_t kind,
-                      struct slice payload, struct error *error)
+int cluster_validate_proof(struct cluster *c, struct slice hello, const uint8_t nonce[16],
+                           uint8_t kind, struct slice payload, struct error *error)
 {
     struct hello h;
 
@@ -406,7 +407,7 @@ void hello_accept(struct cluster *c, struct peer *peer, uint64_t now_ms)
     LOG_INFO("cluster", "peer connected: %s (id %016" PRIx64 ") at %s:%u", peer->name, peer->id,
              peer->host, peer->peer_port);
     log_loss_remember(c, peer);
-    if (c->log_known) log_loss_say(c, peer);
+    if (c->wal_examined) log_loss_send_state(c, peer);
     __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
     cluster_wake(c);
 }

@@ -45,7 +45,7 @@ static void adopt_group_count(struct cluster *c, const struct peer *peer)
         return;
     }
     /* Withdraw the vote first, because it records the old number of groups. */
-    if (!c->pristine && !folder_change(c, FOLDER_NOTHING, NULL)) return;
+    if (!c->pristine && !cluster_file_update(c, CLUSTER_FILE_NOTHING, NULL)) return;
     if (identity_write(r, peer->n_groups, &error) == 0) {
         LOG_INFO("cluster",
                  "restarting this empty node to adopt the cluster's number of groups (%u)",
@@ -89,7 +89,7 @@ static struct peer *choose_member(struct cluster *c, uint64_t attempt)
     return n_members > 0 ? members[attempt % n_members] : NULL;
 }
 
-void join_turn(struct cluster *c, uint64_t now_ms)
+void join_tick(struct cluster *c, uint64_t now_ms)
 {
     struct peer *peer = choose_member(c, now_ms / RETRY_INTERVAL_MS);
     const struct members *m = c->members;
@@ -97,7 +97,7 @@ void join_turn(struct cluster *c, uint64_t now_ms)
     struct pack p = pack_into(at, sizeof at);
 
     if (peer == NULL) return;
-    struct folder next = {.n_groups = peer->n_groups};
+    struct cluster_file next = {.n_groups = peer->n_groups};
 
     memcpy(next.id, peer->cluster_id, 16);
     pthread_mutex_lock(&c->lock);
@@ -110,11 +110,12 @@ void join_turn(struct cluster *c, uint64_t now_ms)
     } else if (!known && now_ms >= c->next_join_ms) {
         c->next_join_ms = now_ms + RETRY_INTERVAL_MS;
         join_pack(c, &p);
-        peer_tell(peer, LINK_JOIN, packed(&p));
+        peer_send_control(peer, LINK_JOIN, packed(&p));
     } else if (known && !cluster_belongs(c) &&
-               folder_change(c,
-                             peer->bootstrap == BOOTSTRAP_FORMED ? FOLDER_STARTED : FOLDER_JOINED,
-                             &next)) {
+               cluster_file_update(c,
+                                   peer->bootstrap == BOOTSTRAP_FORMED ? CLUSTER_FILE_STARTED
+                                                                       : CLUSTER_FILE_JOINED,
+                                   &next)) {
         LOG_INFO("cluster", "joined the cluster through peer '%s'", peer->name);
     }
 }
@@ -130,10 +131,10 @@ void join_refused(struct cluster *c, const struct peer *peer, struct slice reaso
 
 static void send_refusal(struct peer *peer, const struct error *error)
 {
-    const uint8_t kind = BOOTSTRAP_SAYS_SENTENCE;
+    const uint8_t kind = BOOTSTRAP_MSG_JOIN_REFUSED;
     const struct slice parts[] = {slice_of(&kind, 1), slice_of(error->text, strlen(error->text))};
 
-    peer_send(peer, LINK_BOOTSTRAP, LINK_STREAM_CONTROL, parts, 2);
+    peer_send(peer, LINK_BOOTSTRAP, LINK_CHANNEL_CONTROL, parts, 2);
 }
 
 /* join_decide() decides on a join request. It returns 0 if the command in *ret should be proposed,
@@ -155,7 +156,7 @@ static int join_decide(struct cluster *c, const struct peer *peer, struct member
                          peer->id, peer->name);
     default: return 1;
     }
-    *ret = registry_command(c, MEMBERS_ADD, peer);
+    *ret = membership_table_command(c, MEMBERS_ADD, peer);
     if (named == NULL) return 0;
     holder = peer_of_id(c, named->id);
     if (named->id == c->replica->self || (peer_is_linked(holder) && named->state != MEMBER_LEAVING))
@@ -169,17 +170,17 @@ static int join_decide(struct cluster *c, const struct peer *peer, struct member
     return 0;
 }
 
-void join_heard(struct cluster *c, struct peer *peer, uint64_t now_ms)
+void join_receive(struct cluster *c, struct peer *peer, uint64_t now_ms)
 {
     struct members_command command;
     struct error why;
     int rc;
 
-    if (!cluster_belongs(c) || metadata_epoch(c) == 0) return; /* The peer will retry. */
+    if (!cluster_belongs(c) || membership_table_epoch(c) == 0) return; /* The peer will retry. */
     pthread_mutex_lock(&c->lock);
     rc = join_decide(c, peer, &command, &why);
     pthread_mutex_unlock(&c->lock);
-    if (rc == 1) registry_send(c, peer, now_ms);
-    else if (rc != 0 || registry_propose(c, &command, &why) == LOOM_E_INVALID)
+    if (rc == 1) membership_table_send(c, peer, now_ms);
+    else if (rc != 0 || membership_table_propose(c, &command, &why) == LOOM_E_INVALID)
         send_refusal(peer, &why);
 }

@@ -37,40 +37,40 @@ void log_loss_remember(struct cluster *c, struct peer *peer)
     for (uint32_t i = 0; i < c->n_all; i++) {
         struct group *group = cluster_group_at(c, i);
 
-        peer->acked[i] = (struct acked){.said = UINT64_MAX};
+        peer->acked[i] = (struct acked){.reported = UINT64_MAX};
         if (!__atomic_load_n(&c->started, __ATOMIC_ACQUIRE)) continue;
         stall_lock(&group->lock);
-        if (group->adapter != NULL && adapter_state(group->adapter) == ADAPTER_LEADER)
-            peer->acked[i] = (struct acked){adapter_term(group->adapter),
-                                            adapter_match(group->adapter, peer->id), UINT64_MAX};
+        if (group->raft != NULL && raft_state(group->raft) == RAFT_LEADER)
+            peer->acked[i] = (struct acked){raft_term(group->raft),
+                                            raft_match_index(group->raft, peer->id), UINT64_MAX};
         pthread_mutex_unlock(&group->lock);
     }
 }
 
 /* ---- reported log state ---------------------------------------------------------------------- */
 
-void log_loss_say(struct cluster *c, struct peer *peer)
+void log_loss_send_state(struct cluster *c, struct peer *peer)
 {
     char at[LOG_STATE_BYTES];
     struct pack p = pack_into(at, sizeof at);
 
-    pack_u8(&p, BOOTSTRAP_SAYS_HAVE);
+    pack_u8(&p, BOOTSTRAP_MSG_LOG_STATE);
     pack_u16(&p, (uint16_t)c->n_all);
     for (uint32_t i = 0; i < c->n_all; i++) {
         struct group *group = cluster_group_at(c, i);
         uint64_t term = UINT64_MAX, last = 0; /* These values mean that the state is unknown. */
 
         stall_lock(&group->lock);
-        if (group->member != NULL && group->adapter != NULL && !member_installing(group->member)) {
-            term = adapter_term(group->adapter);
-            last = adapter_persisted_index(group->adapter);
+        if (group->member != NULL && group->raft != NULL && !member_installing(group->member)) {
+            term = raft_term(group->raft);
+            last = raft_persisted_index(group->raft);
         }
         pthread_mutex_unlock(&group->lock);
         pack_u64(&p, term);
         pack_u64(&p, last);
-        if (peer->acked != NULL) peer->acked[i].said = term == UINT64_MAX ? term : last;
+        if (peer->acked != NULL) peer->acked[i].reported = term == UINT64_MAX ? term : last;
     }
-    peer_tell(peer, LINK_BOOTSTRAP, packed(&p));
+    peer_send_control(peer, LINK_BOOTSTRAP, packed(&p));
 }
 
 static void log_loss_send_report(struct peer *peer, uint32_t group, uint64_t last, uint64_t index)
@@ -82,25 +82,25 @@ static void log_loss_send_report(struct peer *peer, uint32_t group, uint64_t las
               "data loss detected on peer '%s': its Raft log for group %u ends at entry %" PRIu64
               ", but it had acknowledged entry %" PRIu64,
               peer->name, group, last, index);
-    pack_u8(&p, BOOTSTRAP_SAYS_LOG_LOST);
+    pack_u8(&p, BOOTSTRAP_MSG_LOG_LOST);
     pack_u16(&p, (uint16_t)group);
     pack_u64(&p, index);
-    peer_tell(peer, LINK_BOOTSTRAP, packed(&p));
+    peer_send_control(peer, LINK_BOOTSTRAP, packed(&p));
 }
 
 /* another_voter() returns a connected voter other than node `id` and this node, or 0 if none
  * exists. */
 static uint64_t another_voter(struct cluster *c, struct group *group, uint64_t id)
 {
-    struct adapter_config config;
+    struct raft_config config;
 
     stall_lock(&group->lock);
-    adapter_config_now(group->adapter, &config);
+    raft_config_latest(group->raft, &config);
     pthread_mutex_unlock(&group->lock);
     for (uint32_t i = 0; i < config.n; i++) {
         const struct peer *peer = peer_of_id(c, config.members[i].id);
 
-        if (config.members[i].role == ADAPTER_VOTER && peer != NULL && peer->id != id &&
+        if (config.members[i].role == RAFT_VOTER && peer != NULL && peer->id != id &&
             peer_is_linked(peer))
             return peer->id;
     }
@@ -113,11 +113,11 @@ static uint64_t another_voter(struct cluster *c, struct group *group, uint64_t i
 static void reset_match_index(struct cluster *c, const struct peer *peer, uint32_t i)
 {
     struct group *group = cluster_group_at(c, i);
-    const struct adapter_member member = {.id = peer->id};
+    const struct raft_member member = {.id = peer->id};
     uint64_t now_ms = METRIC_READ(c->now_ms), to = another_voter(c, group, peer->id);
     struct error error;
     int rc = to != 0 ? member_transfer(c->queue, group, to, now_ms, &error)
-                     : member_change(c->queue, group, ADAPTER_REMOVE, &member, now_ms, &error);
+                     : member_change(c->queue, group, RAFT_REMOVE, &member, now_ms, &error);
 
     if (rc != 0) LOG_WARN("cluster", "%s", error.text);
 }
@@ -128,11 +128,11 @@ static void log_loss_found(struct cluster *c, struct peer *peer, uint32_t i, uin
     uint64_t index = peer->acked[i].index;
 
     stall_lock(&group->lock);
-    bool leads_still = group->adapter != NULL && adapter_state(group->adapter) == ADAPTER_LEADER &&
-                       adapter_term(group->adapter) == peer->acked[i].term;
+    bool leads_still = group->raft != NULL && raft_state(group->raft) == RAFT_LEADER &&
+                       raft_term(group->raft) == peer->acked[i].term;
     pthread_mutex_unlock(&group->lock);
     if (!leads_still) return;
-    if (METRIC_READ(c->replica->sync) == LOG_SYNC_ALWAYS) {
+    if (METRIC_READ(c->replica->sync) == WAL_SYNC_ALWAYS) {
         log_loss_send_report(peer, i, last, index);
         return;
     }
@@ -143,7 +143,8 @@ static void log_loss_found(struct cluster *c, struct peer *peer, uint32_t i, uin
     reset_match_index(c, peer, i);
 }
 
-int log_loss_heard(struct cluster *c, struct peer *peer, struct unpack *u, struct error *error)
+int log_loss_receive_state(struct cluster *c, struct peer *peer, struct unpack *u,
+                           struct error *error)
 {
     uint32_t n = unpack_u16(u);
 
@@ -170,11 +171,11 @@ int log_loss_heard(struct cluster *c, struct peer *peer, struct unpack *u, struc
 static bool is_implausible(const struct cluster *c, const struct peer *peer, uint32_t group,
                            uint64_t index)
 {
-    return group >= c->n_all || (peer->acked != NULL && index <= peer->acked[group].said);
+    return group >= c->n_all || (peer->acked != NULL && index <= peer->acked[group].reported);
 }
 
-int log_loss_accused(struct cluster *c, const struct peer *peer, struct unpack *u,
-                     struct error *error)
+int log_loss_receive_report(struct cluster *c, const struct peer *peer, struct unpack *u,
+                            struct error *error)
 {
     uint32_t group = unpack_u16(u);
     uint64_t index = unpack_u64(u);

@@ -20,7 +20,7 @@
 /* The current state of a group that this node leads. */
 struct group_view {
     struct plan_view plan;
-    struct adapter_config config;
+    struct raft_config config;
     uint64_t term;
 };
 
@@ -46,23 +46,23 @@ static void view_node(const struct group *group, uint64_t id, enum plan_role rol
     struct plan_node *node = &view->plan.nodes[view->plan.n++];
 
     *node = (struct plan_node){.id = id, .role = role, .lost = is_lost(c, id)};
-    if (role == PLAN_STANDBY) node->catching = adapter_catch_up(group->adapter, id);
+    if (role == PLAN_STANDBY) node->catching = raft_catch_up(group->raft, id);
     if (!peer_is_present(peer)) return;
     node->linked = true;
     if (role == PLAN_OUTSIDE) return;
     const struct echo *echo = &group->member->lease.echoes[peer->index];
 
-    node->lag = group->last_index - adapter_match(group->adapter, id);
-    node->answers = echo->term == view->term && echo->ms + c->settings.election_ms >= now_ms;
-    node->willing = !peer->stopping && check_may_lead(group, id);
+    node->lag = group->last_index - raft_match_index(group->raft, id);
+    node->responsive = echo->term == view->term && echo->ms + c->settings.election_ms >= now_ms;
+    node->may_lead = !peer->stopping && check_may_lead(group, id);
 }
 
-static bool is_committed(const struct group *group, const struct adapter_config *config)
+static bool is_committed(const struct group *group, const struct raft_config *config)
 {
-    struct adapter_config committed;
+    struct raft_config committed;
     struct slice payload;
-    bool same = adapter_config_committed(group->adapter, group->commit, &payload) > 0 &&
-                adapter_config_decode(payload, &committed, NULL) == 0 && committed.n == config->n;
+    bool same = raft_config_committed(group->raft, group->commit, &payload) > 0 &&
+                raft_config_decode(payload, &committed, NULL) == 0 && committed.n == config->n;
 
     for (uint32_t i = 0; same && i < config->n; i++)
         same = committed.members[i].id == config->members[i].id &&
@@ -72,7 +72,7 @@ static bool is_committed(const struct group *group, const struct adapter_config 
 
 /* view_group() fills *ret with the state of the group. It returns false if this node is not the
  * leader. */
-static bool view_group(struct group *group, const struct plan_wish *desired, uint64_t now_ms,
+static bool view_group(struct group *group, const struct plan_desired *desired, uint64_t now_ms,
                        struct group_view *ret)
 {
     uint64_t self = group->replica->self;
@@ -81,19 +81,19 @@ static bool view_group(struct group *group, const struct plan_wish *desired, uin
         (!member_leads(group) && leader_of(cluster_of(group), group->index) != self))
         return false;
     stall_lock(&group->lock);
-    bool transferring = group->adapter != NULL && adapter_transferring(group->adapter);
-    bool leads = transferring || (group->adapter != NULL && member_leads(group));
+    bool transferring = group->raft != NULL && raft_transferring(group->raft);
+    bool leads = transferring || (group->raft != NULL && member_leads(group));
 
     if (leads) {
-        adapter_config_now(group->adapter, &ret->config);
-        ret->term = adapter_term(group->adapter);
+        raft_config_latest(group->raft, &ret->config);
+        ret->term = raft_term(group->raft);
         ret->plan = (struct plan_view){.self = self,
                                        .transferring = transferring,
                                        .changing = !is_committed(group, &ret->config)};
         for (uint32_t i = 0; i < ret->config.n; i++) {
-            const struct adapter_member *at = &ret->config.members[i];
+            const struct raft_member *at = &ret->config.members[i];
 
-            view_node(group, at->id, at->role == ADAPTER_VOTER ? PLAN_VOTER : PLAN_STANDBY, now_ms,
+            view_node(group, at->id, at->role == RAFT_VOTER ? PLAN_VOTER : PLAN_STANDBY, now_ms,
                       ret);
         }
         for (uint32_t i = 0; i < desired->n; i++)
@@ -108,17 +108,17 @@ static bool view_group(struct group *group, const struct plan_wish *desired, uin
 
 /* name_of() builds the address string of a new member for the Raft configuration. This is the
  * node's name, followed by its id if the member that it replaces still uses that name. */
-static void name_of(struct cluster *c, const struct adapter_config *config, uint64_t id, char *ret)
+static void name_of(struct cluster *c, const struct raft_config *config, uint64_t id, char *ret)
 {
     const struct members_node *node;
 
     pthread_mutex_lock(&c->lock);
     node = members_find(c->members, id);
-    snprintf(ret, ADAPTER_ADDRESS_BYTES, "%s", node != NULL ? node->name : "");
+    snprintf(ret, RAFT_ADDRESS_BYTES, "%s", node != NULL ? node->name : "");
     pthread_mutex_unlock(&c->lock);
     for (uint32_t i = 0; i < config->n; i++)
         if (strcmp(config->members[i].address, ret) == 0) {
-            ret[ADAPTER_ADDRESS_BYTES - 20] = '\0';
+            ret[RAFT_ADDRESS_BYTES - 20] = '\0';
             snprintf(ret + strlen(ret), 20, ".%016" PRIx64, id);
             return;
         }
@@ -127,12 +127,12 @@ static void name_of(struct cluster *c, const struct adapter_config *config, uint
 static void take_step(struct group *group, const struct group_view *view, struct plan plan,
                       uint64_t now_ms)
 {
-    static const enum adapter_change changes[] = {[PLAN_ADD] = ADAPTER_ADD,
-                                                  [PLAN_CATCH_UP] = ADAPTER_CATCH_UP,
-                                                  [PLAN_PROMOTE] = ADAPTER_PROMOTE,
-                                                  [PLAN_REMOVE] = ADAPTER_REMOVE};
+    static const enum raft_change changes[] = {[PLAN_ADD] = RAFT_ADD,
+                                               [PLAN_CATCH_UP] = RAFT_CATCH_UP,
+                                               [PLAN_PROMOTE] = RAFT_PROMOTE,
+                                               [PLAN_REMOVE] = RAFT_REMOVE};
     struct cluster *c = cluster_of(group);
-    struct adapter_member member = {.id = plan.id};
+    struct raft_member member = {.id = plan.id};
     struct error error;
     int rc;
 
@@ -142,8 +142,8 @@ static void take_step(struct group *group, const struct group_view *view, struct
     else rc = member_change(c->queue, group, changes[plan.step], &member, now_ms, &error);
     /* This log line bypasses the rate limit, because tests count it. It cannot flood the log, since
      * each step takes a Raft round trip. */
-    if (rc == 0 && log_wanted(LOOM_LOG_DEBUG))
-        log_line(&(struct log_place){0}, LOOM_LOG_DEBUG, "cluster",
+    if (rc == 0 && log_level_enabled(LOOM_LOG_DEBUG))
+        log_line(&(struct log_site){0}, LOOM_LOG_DEBUG, "cluster",
                  "reconfiguration step: group %u %s: node %016" PRIx64, group->index,
                  plan_text(plan.step), plan.id);
     if (rc == 0) return;
@@ -162,22 +162,22 @@ static bool is_moving(const struct membership_change *change)
            step == PLAN_WAIT_COMMIT;
 }
 
-static struct report report_of(const struct group_view *view, const struct plan_wish *desired,
+static struct report report_of(const struct group_view *view, const struct plan_desired *desired,
                                struct plan plan, uint64_t now_ms)
 {
-    struct report report = {.heard_ms = now_ms,
+    struct report report = {.received_ms = now_ms,
                             .term = view->term,
                             .done = plan_is_placed(&view->plan, desired),
                             .plan = plan};
 
     for (uint32_t i = 0; i < view->config.n && i < RECONCILE_MEMBERS_MAX; i++) {
         report.ids[report.n++] = view->config.members[i].id;
-        report.n_voters += view->config.members[i].role == ADAPTER_VOTER;
+        report.n_voters += view->config.members[i].role == RAFT_VOTER;
     }
     return report;
 }
 
-bool membership_turn(struct cluster *c, bool fresh, uint64_t now_ms)
+bool membership_tick(struct cluster *c, bool fresh, uint64_t now_ms)
 {
     struct membership_change *changes = c->reconciler->changes;
     bool rebalance = __atomic_exchange_n(&c->reconciler->rebalance, 0, __ATOMIC_RELAXED);
@@ -191,18 +191,19 @@ bool membership_turn(struct cluster *c, bool fresh, uint64_t now_ms)
     for (uint32_t i = 0; i < c->n_all; i++) n_moving += is_moving(&changes[i]);
     for (uint32_t i = 0; i < c->n_all; i++) {
         struct membership_change *change = &changes[i];
-        struct plan_wish desired = {.resign = stopping || reconciler_drained(c)};
+        struct plan_desired desired = {.resign = stopping || reconciler_drained(c)};
         struct plan plan = {PLAN_DONE, 0};
         const struct report before = change->report;
 
         if (rebalance) METRIC_SET(change->hold_until_ms, 0);
         if (rebalance) change->unsteady_ms = 0;
-        if (fresh && !stopping) desired.n = reconciler_wants(c, i, &desired.ids);
+        if (fresh && !stopping) desired.n = reconciler_placement(c, i, &desired.ids);
         n_moving -= is_moving(change);
         change->report = (struct report){0};
         if (view_group(cluster_group_at(c, i), &desired, now_ms, &view)) {
-            desired.asked = __atomic_exchange_n(&change->asked, 0, __ATOMIC_RELAXED);
-            desired.held = now_ms < METRIC_READ(change->hold_until_ms);
+            desired.requested_leader =
+                __atomic_exchange_n(&change->requested_leader, 0, __ATOMIC_RELAXED);
+            desired.leader_pinned = now_ms < METRIC_READ(change->hold_until_ms);
             view.plan.steady = unthrottled || now_ms - change->unsteady_ms > STEADY_MS;
             view.plan.may_add = unthrottled || n_moving < MOVING_MAX;
             view.plan.may_transfer = unthrottled || !transferred;
@@ -210,7 +211,7 @@ bool membership_turn(struct cluster *c, bool fresh, uint64_t now_ms)
             take_step(cluster_group_at(c, i), &view, plan, now_ms);
             change->report = report_of(&view, &desired, plan, now_ms);
         }
-        if (plan.step != PLAN_WAIT_STEADY && plan.step != PLAN_WAIT_TURN)
+        if (plan.step != PLAN_WAIT_STEADY && plan.step != PLAN_WAIT_OTHER_GROUPS)
             change->unsteady_ms = now_ms;
         n_moving += is_moving(change);
         transferred |= plan.step == PLAN_TRANSFER;
@@ -227,13 +228,14 @@ uint32_t cluster_transfer_all(struct cluster *c, uint64_t now_ms)
     if (!__atomic_load_n(&c->started, __ATOMIC_ACQUIRE)) return 0;
     if (!__atomic_exchange_n(&c->stopping, 1, __ATOMIC_RELAXED)) {
         __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
-        peer_gossip(c, now_ms);
+        gossip_send(c, now_ms);
     }
-    membership_turn(c, false, now_ms);
+    membership_tick(c, false, now_ms);
     for (uint32_t i = 0; i < c->n_all; i++) {
         enum plan_step step = c->reconciler->changes[i].report.plan.step;
 
-        n += step == PLAN_TRANSFER || step == PLAN_WAIT_TRANSFER || step == PLAN_WAIT_HEIR;
+        n += step == PLAN_TRANSFER || step == PLAN_WAIT_TRANSFER ||
+             step == PLAN_WAIT_TRANSFER_TARGET;
     }
     return n;
 }
@@ -245,53 +247,53 @@ uint32_t cluster_transfer_all(struct cluster *c, uint64_t now_ms)
 static bool is_stale_replica(struct cluster *c, uint32_t i, uint64_t now_ms)
 {
     struct group *group = cluster_group_at(c, i);
-    struct plan_wish desired = {0};
+    struct plan_desired desired = {0};
     bool stale;
 
-    desired.n = reconciler_wants(c, i, &desired.ids);
-    if (desired.n == 0 || plan_wants(&desired, c->replica->self)) return false;
+    desired.n = reconciler_placement(c, i, &desired.ids);
+    if (desired.n == 0 || plan_is_desired(&desired, c->replica->self)) return false;
     stall_lock(&group->lock);
-    stale = group->member != NULL && group->adapter != NULL && !member_installing(group->member) &&
-            adapter_state(group->adapter) != ADAPTER_LEADER &&
+    stale = group->member != NULL && group->raft != NULL && !member_installing(group->member) &&
+            raft_state(group->raft) != RAFT_LEADER &&
             (group->last_index > 0 || group->applied > 0) &&
-            now_ms - group->member->staleness.heard_ms > SILENT_ELECTIONS * c->settings.election_ms;
+            now_ms - group->member->staleness.sent_ms > SILENT_ELECTIONS * c->settings.election_ms;
     pthread_mutex_unlock(&group->lock);
     return stale;
 }
 
-void membership_forget(struct cluster *c, uint64_t now_ms)
+void membership_query_stale(struct cluster *c, uint64_t now_ms)
 {
     for (uint32_t i = 0; i < c->n_all; i++) {
         struct membership_change *change = &c->reconciler->changes[i];
         struct peer *peer;
 
-        if (now_ms - change->asked_ms < QUERY_INTERVAL_MS || !is_stale_replica(c, i, now_ms))
+        if (now_ms - change->queried_ms < QUERY_INTERVAL_MS || !is_stale_replica(c, i, now_ms))
             continue;
         peer = peer_of_id(c, leader_of(c, i));
         if (peer == NULL) continue;
-        change->asked_ms = now_ms;
-        reconcile_tell(peer, RECONCILE_ASK, i, &now_ms, 1);
+        change->queried_ms = now_ms;
+        reconciler_send(peer, RECONCILE_QUERY_MEMBER, i, &now_ms, 1);
     }
 }
 
-void membership_asked(struct cluster *c, struct peer *peer, uint32_t i, uint64_t when_ms)
+void membership_receive_query(struct cluster *c, struct peer *peer, uint32_t i, uint64_t when_ms)
 {
     struct group_view view;
 
-    if (view_group(cluster_group_at(c, i), &(struct plan_wish){0}, 0, &view) &&
+    if (view_group(cluster_group_at(c, i), &(struct plan_desired){0}, 0, &view) &&
         !view.plan.changing && !view.plan.transferring && plan_find(&view.plan, peer->id) == NULL)
-        reconcile_tell(peer, RECONCILE_GONE, i, &when_ms, 1);
+        reconciler_send(peer, RECONCILE_NOT_MEMBER, i, &when_ms, 1);
 }
 
-void membership_gone(struct cluster *c, uint32_t i, uint64_t when_ms, uint64_t now_ms)
+void membership_receive_not_member(struct cluster *c, uint32_t i, uint64_t when_ms, uint64_t now_ms)
 {
     struct membership_change *change = &c->reconciler->changes[i];
     struct error error;
 
     /* If this node had been added to the group again meanwhile, the leader would have contacted
      * it. */
-    if (when_ms == 0 || change->asked_ms != when_ms || !is_stale_replica(c, i, now_ms)) return;
-    change->asked_ms = now_ms;
+    if (when_ms == 0 || change->queried_ms != when_ms || !is_stale_replica(c, i, now_ms)) return;
+    change->queried_ms = now_ms;
     if (member_forget(c->queue, cluster_group_at(c, i), &error) == 0)
         LOG_INFO("cluster", "replica deleted: group %u has moved to other nodes", i);
     else replica_broken(c->replica, &error);

@@ -24,8 +24,8 @@ int reconciler_open(struct cluster *c, struct error *error)
                          "cannot allocate the membership table: out of memory");
     c->members = &s->newest;
     c->applied_members = &s->applied;
-    registry_read(c);
-    metadata_changed(c);
+    membership_table_read(c);
+    membership_table_changed(c);
     return 0;
 }
 
@@ -75,7 +75,7 @@ static void receive_report(struct cluster *c, struct unpack *u, uint64_t now_ms)
     }
     pthread_mutex_lock(&c->lock);
     for (; n > 0 && !u->bad; n--) {
-        struct report report = {.heard_ms = now_ms, .epoch = epoch};
+        struct report report = {.received_ms = now_ms, .epoch = epoch};
         uint32_t group = unpack_u16(u), step = unpack_u8(&plans);
 
         report.term = unpack_u64(u);
@@ -127,7 +127,7 @@ static void send_report(struct cluster *c, uint64_t now_ms)
 
     pack_report(c, &p);
     receive_report(c, &(struct unpack){at + 1, p.at, false}, now_ms);
-    peers_tell_all(c, LINK_RECONCILE, packed(&p));
+    peers_send_control_all(c, LINK_RECONCILE, packed(&p));
     mem_free(MEM_BUFFER, at);
     c->reconciler->next_report_ms = now_ms + REPORT_EVERY_MS;
 }
@@ -140,7 +140,7 @@ static void check_file(struct cluster *c)
     pthread_mutex_lock(&c->lock);
     if (memcmp(c->members->cluster, c->id, 16) != 0 && c->members->epoch > 0)
         *c->members = *c->applied_members;
-    metadata_changed(c);
+    membership_table_changed(c);
     pthread_mutex_unlock(&c->lock);
 }
 
@@ -153,29 +153,29 @@ static void log_if_removed(struct cluster *c, uint64_t now_ms)
     LOG_ERROR("cluster", "cannot use data directory %s: %s", c->replica->dir, CLUSTER_REMOVED);
 }
 
-void reconciler_turn(struct cluster *c, uint64_t now_ms)
+void reconciler_tick(struct cluster *c, uint64_t now_ms)
 {
     struct reconciler *s = c->reconciler;
 
     if (!cluster_belongs(c)) return;
     if (!s->checked) check_file(c);
-    registry_turn(c, now_ms);
+    membership_table_tick(c, now_ms);
     if (now_ms < s->next_ms) return;
-    s->next_ms =
-        now_ms + (bootstrap_state(c) == BOOTSTRAP_FORMED ? TICK_INTERVAL_MS : RECONCILE_HURRY_MS);
+    s->next_ms = now_ms + (bootstrap_state(c) == BOOTSTRAP_FORMED ? TICK_INTERVAL_MS
+                                                                  : RECONCILE_BOOTSTRAP_TICK_MS);
     place_groups(c);
     bool fresh = is_fresh(c);
 
-    if (membership_turn(c, fresh, now_ms) || now_ms >= s->next_report_ms) send_report(c, now_ms);
-    if (fresh) membership_forget(c, now_ms);
-    registry_save(c, now_ms);
+    if (membership_tick(c, fresh, now_ms) || now_ms >= s->next_report_ms) send_report(c, now_ms);
+    if (fresh) membership_query_stale(c, now_ms);
+    membership_table_save(c, now_ms);
     log_if_removed(c, now_ms);
 }
 
 /* ---- incoming messages ----------------------------------------------------------------------- */
 
-int reconciler_members_heard(struct cluster *c, struct peer *peer, struct slice payload,
-                             struct error *error)
+int reconciler_receive_members(struct cluster *c, struct peer *peer, struct slice payload,
+                               struct error *error)
 {
     struct members *m = &c->reconciler->incoming;
     const uint8_t *cluster_id = cluster_belongs(c) ? c->id : peer->cluster_id;
@@ -189,7 +189,7 @@ int reconciler_members_heard(struct cluster *c, struct peer *peer, struct slice 
     pthread_mutex_lock(&c->lock);
     if (m->epoch > c->members->epoch || memcmp(m->cluster, c->members->cluster, 16) != 0) {
         *c->members = *m;
-        metadata_changed(c);
+        membership_table_changed(c);
     }
     pthread_mutex_unlock(&c->lock);
     return 0;
@@ -205,7 +205,7 @@ static void set_drained(struct cluster *c, bool on)
     __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
 }
 
-void reconciler_heard(struct cluster *c, struct peer *peer, struct unpack *u, uint64_t now_ms)
+void reconciler_receive(struct cluster *c, struct peer *peer, struct unpack *u, uint64_t now_ms)
 {
     uint8_t kind = unpack_u8(u);
     struct members_command command;
@@ -217,22 +217,26 @@ void reconciler_heard(struct cluster *c, struct peer *peer, struct unpack *u, ui
     case RECONCILE_PROPOSE:
         if (leader_of(c, c->replica->n_groups) == c->replica->self &&
             members_command_decode(unpack_rest(u), &command, NULL) == 0)
-            registry_propose(c, &command, NULL);
+            membership_table_propose(c, &command, NULL);
         return;
     case RECONCILE_REPORT: receive_report(c, u, now_ms); return;
     case RECONCILE_DRAIN: set_drained(c, unpack_u8(u) != 0); return;
     case RECONCILE_REBALANCE: METRIC_SET(c->reconciler->rebalance, 1); return;
-    case RECONCILE_LOG_ENDS: force_heard(c, peer, u, now_ms); return;
+    case RECONCILE_LOG_ENDS: force_receive_log_ends(c, peer, u, now_ms); return;
     default: break;
     }
     group = unpack_u16(u);
     if (u->bad || group >= c->n_all) return;
     switch (kind) {
-    case RECONCILE_BARRIER: barrier_asked(c, peer, group, unpack_u64(u)); break;
-    case RECONCILE_BARRIER_AT: barrier_heard(c, group, u); break;
-    case RECONCILE_ASK: membership_asked(c, peer, group, unpack_u64(u)); break;
-    case RECONCILE_GONE: membership_gone(c, group, unpack_u64(u), now_ms); break;
-    case RECONCILE_TRANSFER: METRIC_SET(c->reconciler->changes[group].asked, unpack_u64(u)); break;
+    case RECONCILE_BARRIER: barrier_receive_request(c, peer, group, unpack_u64(u)); break;
+    case RECONCILE_BARRIER_REPLY: barrier_receive_reply(c, group, u); break;
+    case RECONCILE_QUERY_MEMBER: membership_receive_query(c, peer, group, unpack_u64(u)); break;
+    case RECONCILE_NOT_MEMBER:
+        membership_receive_not_member(c, group, unpack_u64(u), now_ms);
+        break;
+    case RECONCILE_TRANSFER:
+        METRIC_SET(c->reconciler->changes[group].requested_leader, unpack_u64(u));
+        break;
     case RECONCILE_HOLD:
         METRIC_SET(c->reconciler->changes[group].hold_until_ms, now_ms + HOLD_MS);
         break;

@@ -61,7 +61,7 @@ uint32_t targets_n_nodes(struct cluster *c)
 struct targets {
     struct cluster *c;
     struct cluster_target *all;
-    size_t n, room;
+    size_t n, capacity;
 };
 
 static void add_target(struct targets *t, const char *name, const char *host, uint16_t port,
@@ -78,7 +78,7 @@ static void add_target(struct targets *t, const char *name, const char *host, ui
         at->wanted |= wanted;
         return;
     }
-    if (t->n == t->room) return;
+    if (t->n == t->capacity) return;
     *at = (struct cluster_target){.port = port, .wanted = wanted};
     snprintf(at->name, sizeof at->name, "%s", name);
     snprintf(at->host, sizeof at->host, "%s", host);
@@ -123,7 +123,7 @@ static bool is_connected(const struct cluster *c, const struct cluster_target *t
 
 size_t cluster_targets(struct cluster *c, struct cluster_target *ret, size_t capacity)
 {
-    struct targets t = {.c = c, .all = ret, .room = capacity};
+    struct targets t = {.c = c, .all = ret, .capacity = capacity};
 
     if (cluster_is_removed(c)) return 0;
     pthread_mutex_lock(&c->lock);

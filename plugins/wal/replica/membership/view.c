@@ -9,10 +9,10 @@
  * clients. */
 bool reconciler_drained(const struct cluster *c)
 {
-    return METRIC_READ(c->reconciler->drained) || !log_accepts(c->replica->log);
+    return METRIC_READ(c->reconciler->drained) || !wal_accepts(c->replica->log);
 }
 
-uint32_t reconciler_wants(const struct cluster *c, uint32_t group, const uint64_t **ret)
+uint32_t reconciler_placement(const struct cluster *c, uint32_t group, const uint64_t **ret)
 {
     *ret = c->reconciler->ring.members[group];
     return c->reconciler->placed_epoch != 0 ? c->reconciler->ring.n_members : 0;
@@ -20,11 +20,11 @@ uint32_t reconciler_wants(const struct cluster *c, uint32_t group, const uint64_
 
 bool report_is_current(const struct cluster *c, const struct report *report)
 {
-    return report->heard_ms != 0 && report->epoch == c->members->epoch &&
-           METRIC_READ(c->now_ms) <= report->heard_ms + RECONCILE_FRESH_MS;
+    return report->received_ms != 0 && report->epoch == c->members->epoch &&
+           METRIC_READ(c->now_ms) <= report->received_ms + RECONCILE_FRESH_MS;
 }
 
-bool report_names(const struct report *report, uint64_t id)
+bool report_has_member(const struct report *report, uint64_t id)
 {
     for (uint32_t i = 0; i < report->n; i++)
         if (report->ids[i] == id) return true;
@@ -40,7 +40,7 @@ bool cluster_is_led(struct cluster *c, uint32_t i)
     if (id != c->replica->self) return peer_reachable(peer_of_id(c, id));
     /* The record may be stale: this node may have stepped down without a successor. */
     stall_lock(&group->lock);
-    leads = group->adapter != NULL && adapter_state(group->adapter) == ADAPTER_LEADER;
+    leads = group->raft != NULL && raft_state(group->raft) == RAFT_LEADER;
     pthread_mutex_unlock(&group->lock);
     return leads;
 }
@@ -66,7 +66,7 @@ void cluster_view(struct cluster *c, struct cluster_view *ret)
                  "%u of %u Raft groups have no reachable leader (the first is group %u)", n,
                  c->n_all, first);
     if (ret->formed) id_text(c->id, ret->id_text);
-    ret->epoch = metadata_epoch(c);
+    ret->epoch = membership_table_epoch(c);
     ret->n_nodes = 1 + cluster_n_peers(c);
     ret->elections = METRIC_READ(c->n_elections);
     ret->forwards = METRIC_READ(c->n_forwards);
@@ -80,15 +80,14 @@ void cluster_view(struct cluster *c, struct cluster_view *ret)
 
 static void describe_members(const struct group *group, struct cluster_group *ret)
 {
-    struct adapter_config config;
+    struct raft_config config;
 
-    adapter_config_now(group->adapter, &config);
+    raft_config_latest(group->raft, &config);
     for (int voters = 1; voters >= 0; voters--)
         for (uint32_t i = 0; i < config.n && ret->n_members < 8; i++)
-            if ((config.members[i].role == ADAPTER_VOTER) == voters)
+            if ((config.members[i].role == RAFT_VOTER) == voters)
                 ret->members[ret->n_members++] = config.members[i].id;
-    for (uint32_t i = 0; i < config.n; i++)
-        ret->n_voters += config.members[i].role == ADAPTER_VOTER;
+    for (uint32_t i = 0; i < config.n; i++) ret->n_voters += config.members[i].role == RAFT_VOTER;
 }
 
 /* describe_reported() adds the plan from the leader's latest report. If this node is not in the
@@ -101,7 +100,7 @@ static void describe_reported(struct cluster *c, uint32_t index, struct cluster_
 
     pthread_mutex_lock(&c->lock);
     bool left =
-        report->n > 0 && report->term >= ret->term && !report_names(report, c->replica->self);
+        report->n > 0 && report->term >= ret->term && !report_has_member(report, c->replica->self);
     struct plan plan = report_is_current(c, report) ? report->plan : (struct plan){PLAN_DONE, 0};
 
     ret->plan = plan_text(plan.step);
@@ -131,8 +130,8 @@ bool cluster_group(struct cluster *c, uint32_t index, struct cluster_group *ret)
         ret->slot_last = (uint16_t)((index + 1) * each - 1);
     }
     stall_lock(&group->lock);
-    if (group->member != NULL && group->adapter != NULL) {
-        ret->term = adapter_term(group->adapter);
+    if (group->member != NULL && group->raft != NULL) {
+        ret->term = raft_term(group->raft);
         ret->commit = group->commit;
         ret->applied = group->applied;
         ret->last = group->last_index;
@@ -156,7 +155,8 @@ void cluster_progress(struct cluster *c, struct cluster_progress *ret)
 
         if (!report_is_current(c, report)) ret->n_unknown++;
         else if (!report->done) ret->n_moving++;
-        ret->n_away += c->leaders[i].id != (reconciler_wants(c, i, &ids) > 0 ? ids[0] : 0);
+        ret->n_off_preferred_leader +=
+            c->leaders[i].id != (reconciler_placement(c, i, &ids) > 0 ? ids[0] : 0);
     }
     for (uint32_t i = 0; i < c->members->n; i++) {
         ret->n_joining += c->members->all[i].state == MEMBER_JOINING;
@@ -187,13 +187,13 @@ static void describe_member(const struct members_node *node, struct cluster_node
  * the leader. The caller holds no lock. */
 static void measure_lag(struct group *group, struct cluster_node *others, size_t n)
 {
-    struct adapter_config config = {0};
+    struct raft_config config = {0};
 
     if (group->member == NULL || !member_leads(group)) return;
     stall_lock(&group->lock);
-    if (group->adapter != NULL && member_leads(group)) adapter_config_now(group->adapter, &config);
+    if (group->raft != NULL && member_leads(group)) raft_config_latest(group->raft, &config);
     for (uint32_t k = 0; k < config.n; k++) {
-        uint64_t lag = group->last_index - adapter_match(group->adapter, config.members[k].id);
+        uint64_t lag = group->last_index - raft_match_index(group->raft, config.members[k].id);
 
         for (struct cluster_node *at = others; at < others + n; at++)
             if (at->id == config.members[k].id && lag > at->lag) at->lag = lag;
@@ -248,7 +248,7 @@ size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t capacit
         ret[i].joining = state == MEMBER_JOINING || state == MEMBER_UNKNOWN;
         ret[i].leaving = state == MEMBER_LEAVING || state == MEMBER_REMOVED;
         for (uint32_t g = 0; g < c->n_all; g++)
-            ret[i].n_member += report_names(&c->reconciler->reports[g], ret[i].id);
+            ret[i].n_member += report_has_member(&c->reconciler->reports[g], ret[i].id);
     }
     pthread_mutex_unlock(&c->lock);
     for (uint32_t g = 0; g < c->n_all; g++) measure_lag(cluster_group_at(c, g), ret + 1, n - 1);
@@ -259,7 +259,7 @@ size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t capacit
 static bool has_all(const struct cluster *c, uint64_t id)
 {
     for (uint32_t i = 0; i < c->replica->n_groups; i++)
-        if (!report_names(&c->reconciler->reports[i], id)) return false;
+        if (!report_has_member(&c->reconciler->reports[i], id)) return false;
     return true;
 }
 

@@ -270,11 +270,11 @@ int members_apply(struct members *members, struct slice payload, struct error *e
     int rc = members_command_decode(payload, &c, error);
 
     if (rc != 0) return rc;
-    if (members->epoch == 0 && c.kind != MEMBERS_FOUND && c.kind != MEMBERS_DETACH)
+    if (members->epoch == 0 && c.kind != MEMBERS_BOOTSTRAP && c.kind != MEMBERS_DETACH)
         return error_set(error, LOOM_E_STATE,
                          "cannot change the membership: no cluster exists yet");
     switch (c.kind) {
-    case MEMBERS_FOUND: return do_bootstrap(members, &c, error);
+    case MEMBERS_BOOTSTRAP: return do_bootstrap(members, &c, error);
     case MEMBERS_ADD: return do_add(members, &c, error);
     case MEMBERS_REPLACE: return do_replace(members, &c, error);
     case MEMBERS_AUDIT: return do_audit(members, &c);

@@ -32,7 +32,7 @@
 #define MEMBERS_REMOVED_MAX 1024
 #define MEMBERS_AUDITS_MAX 64 /* Number of audit lines that are kept. */
 #define MEMBERS_UUID_BYTES 16
-/* Size of a node name with its NUL, as in a Raft configuration (adapter.h). */
+/* Size of a node name with its NUL, as in a Raft configuration (raft.h). */
 #define MEMBERS_NAME_BYTES 128
 #define MEMBERS_ADDRESS_BYTES 272      /* Size of "host:port" with its NUL. */
 #define MEMBERS_TEXT_BYTES 256         /* Size of an audit line with its NUL. */
@@ -79,7 +79,7 @@ struct members {
  * comment lists the fields of struct members_command that the command uses. */
 enum members_kind {
     /* Uses cluster, n_groups and replicas. Earlier releases created a cluster with it. */
-    MEMBERS_FOUND = 1,
+    MEMBERS_BOOTSTRAP = 1,
     MEMBERS_ADD,      /* Uses id, uuid, name, client and peer. */
     MEMBERS_ACTIVATE, /* Uses id. */
     MEMBERS_LEAVE,    /* Uses id. The last node on the ring cannot leave. */

@@ -19,13 +19,13 @@ const char *plan_text(enum plan_step step)
         [PLAN_WAIT_COMMIT] = "waits for the last membership change to commit",
         [PLAN_WAIT_TRANSFER] = "waits for the leadership transfer to complete",
         [PLAN_WAIT_CATCH_UP] = "waits for a standby to catch up",
-        [PLAN_WAIT_TURN] = "waits for other groups to finish moving",
+        [PLAN_WAIT_OTHER_GROUPS] = "waits for other groups to finish moving",
         [PLAN_WAIT_STEADY] = "waits for the preferred leader to be stable",
-        [PLAN_WAIT_REGISTRY] = "waits for the latest membership table",
+        [PLAN_WAIT_MEMBERSHIP] = "waits for the latest membership table",
         [PLAN_WAIT_NODE] = "waits for an unreachable node",
         [PLAN_WAIT_MAJORITY] =
             "waits because the next change would leave no reachable majority of voters",
-        [PLAN_WAIT_HEIR] = "waits for a voter that can take over leadership",
+        [PLAN_WAIT_TRANSFER_TARGET] = "waits for a voter that can take over leadership",
         [PLAN_WAIT_PREFERRED] =
             "waits for the preferred leader, which is unreachable, lagging or drained",
         [PLAN_WAIT_OPERATOR] =
@@ -42,17 +42,17 @@ const struct plan_node *plan_find(const struct plan_view *view, uint64_t id)
     return NULL;
 }
 
-bool plan_wants(const struct plan_wish *desired, uint64_t id)
+bool plan_is_desired(const struct plan_desired *desired, uint64_t id)
 {
     for (uint32_t i = 0; i < desired->n; i++)
         if (desired->ids[i] == id) return true;
     return false;
 }
 
-bool plan_is_placed(const struct plan_view *view, const struct plan_wish *desired)
+bool plan_is_placed(const struct plan_view *view, const struct plan_desired *desired)
 {
     for (uint32_t i = 0; i < view->n; i++)
-        if (view->nodes[i].role != PLAN_VOTER || !plan_wants(desired, view->nodes[i].id))
+        if (view->nodes[i].role != PLAN_VOTER || !plan_is_desired(desired, view->nodes[i].id))
             return false;
     return view->n == desired->n;
 }
@@ -61,7 +61,7 @@ bool plan_is_placed(const struct plan_view *view, const struct plan_wish *desire
 
 static bool is_live(const struct plan_view *view, const struct plan_node *node)
 {
-    return node->id == view->self || (node->linked && node->answers);
+    return node->id == view->self || (node->linked && node->responsive);
 }
 
 /* safe_change() returns `step` if a majority of the resulting voters is responsive. Otherwise it
@@ -102,32 +102,32 @@ static enum need need_of(const struct plan_view *view, const struct plan_node *n
         if (node->lost && !node->linked) return NEED_REMOVE_LOST;
         return wanted ? NEED_NOTHING : is_live(view, node) ? NEED_REMOVE : NEED_REMOVE_UNREACHABLE;
     }
-    if (node->catching == ADAPTER_CATCH_RUNNING) return NEED_END_CATCH_UP;
+    if (node->catching == RAFT_CATCH_UP_RUNNING) return NEED_END_CATCH_UP;
     if (!wanted) return NEED_REMOVE_STANDBY;
     return !node->linked ? NEED_RETURN : node->role == PLAN_STANDBY ? NEED_VOTE : NEED_ADD;
 }
 
 /* plan_members() returns the next membership change. It returns PLAN_DONE if no node other than the
  * leader needs a change. */
-static struct plan plan_members(const struct plan_view *view, const struct plan_wish *desired)
+static struct plan plan_members(const struct plan_view *view, const struct plan_desired *desired)
 {
     const struct plan_node *node = NULL;
     enum need first = NEED_NOTHING;
 
     for (const struct plan_node *at = view->nodes; at < view->nodes + view->n; at++) {
-        enum need need = need_of(view, at, plan_wants(desired, at->id));
+        enum need need = need_of(view, at, plan_is_desired(desired, at->id));
 
         if (need < first) first = need, node = at;
     }
     if (node == NULL) return (struct plan){PLAN_DONE, 0};
-    if (!plan_wants(desired, node->id) || first == NEED_REMOVE_LOST)
+    if (!plan_is_desired(desired, node->id) || first == NEED_REMOVE_LOST)
         return safe_change(view, PLAN_REMOVE, node);
     if (!node->linked) return (struct plan){PLAN_WAIT_NODE, node->id};
     if (first == NEED_END_CATCH_UP) return (struct plan){PLAN_WAIT_CATCH_UP, node->id};
     if (first == NEED_ADD)
         return view->may_add ? safe_change(view, PLAN_ADD, node)
-                             : (struct plan){PLAN_WAIT_TURN, node->id};
-    if (node->catching == ADAPTER_CATCH_FINISHED && node->lag <= PROMOTE_LAG)
+                             : (struct plan){PLAN_WAIT_OTHER_GROUPS, node->id};
+    if (node->catching == RAFT_CATCH_UP_FINISHED && node->lag <= PROMOTE_LAG)
         return safe_change(view, PLAN_PROMOTE, node);
     return (struct plan){PLAN_CATCH_UP, node->id};
 }
@@ -145,58 +145,59 @@ static bool is_transfer_target(const struct plan_view *view, const struct plan_n
  * If no candidate is responsive, the plan is to wait. A transfer to a partitioned node would leave
  * clients unserved for an election timeout. */
 static struct plan best_transfer_target(const struct plan_view *view,
-                                        const struct plan_wish *desired)
+                                        const struct plan_desired *desired)
 {
     struct plan plan = {PLAN_DONE, 0};
     uint64_t lag = UINT64_MAX;
 
     for (const struct plan_node *at = view->nodes; at < view->nodes + view->n; at++) {
-        if (!is_transfer_target(view, at) || !at->willing ||
-            (desired != NULL && !plan_wants(desired, at->id)))
+        if (!is_transfer_target(view, at) || !at->may_lead ||
+            (desired != NULL && !plan_is_desired(desired, at->id)))
             continue;
-        if (at->answers && at->lag < lag) {
+        if (at->responsive && at->lag < lag) {
             plan = (struct plan){PLAN_TRANSFER, at->id};
             lag = at->lag;
         } else if (plan.step == PLAN_DONE) {
-            plan.step = PLAN_WAIT_HEIR;
+            plan.step = PLAN_WAIT_TRANSFER_TARGET;
         }
     }
     return plan;
 }
 
-static struct plan plan_leader(const struct plan_view *view, const struct plan_wish *desired)
+static struct plan plan_leader(const struct plan_view *view, const struct plan_desired *desired)
 {
     const struct plan_node *node = plan_find(view, desired->ids[0]);
     struct plan plan = {PLAN_TRANSFER, desired->ids[0]};
 
     if (plan.id == view->self) return (struct plan){PLAN_DONE, 0};
-    if (!plan_wants(desired, view->self)) {
+    if (!plan_is_desired(desired, view->self)) {
         plan = best_transfer_target(view, desired);
-        if (plan.step == PLAN_DONE) plan.step = PLAN_WAIT_HEIR;
-    } else if (!is_transfer_target(view, node) || !node->willing || !node->answers ||
+        if (plan.step == PLAN_DONE) plan.step = PLAN_WAIT_TRANSFER_TARGET;
+    } else if (!is_transfer_target(view, node) || !node->may_lead || !node->responsive ||
                node->lag > PREFERRED_LAG) {
         plan.step = PLAN_WAIT_PREFERRED;
-    } else if (desired->held || !view->steady) {
-        plan.step = desired->held ? PLAN_WAIT_OPERATOR : PLAN_WAIT_STEADY;
+    } else if (desired->leader_pinned || !view->steady) {
+        plan.step = desired->leader_pinned ? PLAN_WAIT_OPERATOR : PLAN_WAIT_STEADY;
     }
-    if (plan.step == PLAN_TRANSFER && !view->may_transfer) plan.step = PLAN_WAIT_TURN;
+    if (plan.step == PLAN_TRANSFER && !view->may_transfer) plan.step = PLAN_WAIT_OTHER_GROUPS;
     return plan;
 }
 
-struct plan plan_group(const struct plan_view *view, const struct plan_wish *desired)
+struct plan plan_group(const struct plan_view *view, const struct plan_desired *desired)
 {
     struct plan transfer = desired->resign ? best_transfer_target(view, NULL)
                                            : (struct plan){PLAN_DONE, 0},
                 plan;
 
     if (view->transferring) return (struct plan){PLAN_WAIT_TRANSFER, 0};
-    if (is_transfer_target(view, plan_find(view, desired->asked)))
-        return (struct plan){PLAN_TRANSFER, desired->asked};
+    if (is_transfer_target(view, plan_find(view, desired->requested_leader)))
+        return (struct plan){PLAN_TRANSFER, desired->requested_leader};
     if (transfer.step == PLAN_TRANSFER) return transfer;
     if (desired->n == 0)
-        return transfer.step != PLAN_DONE ? transfer : (struct plan){PLAN_WAIT_REGISTRY, 0};
+        return transfer.step != PLAN_DONE ? transfer : (struct plan){PLAN_WAIT_MEMBERSHIP, 0};
     if (view->changing) return (struct plan){PLAN_WAIT_COMMIT, 0};
     plan = plan_members(view, desired);
     if (plan.step != PLAN_DONE) return plan;
-    return desired->resign ? (struct plan){PLAN_WAIT_HEIR, 0} : plan_leader(view, desired);
+    return desired->resign ? (struct plan){PLAN_WAIT_TRANSFER_TARGET, 0}
+                           : plan_leader(view, desired);
 }

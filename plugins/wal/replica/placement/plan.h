@@ -24,20 +24,20 @@
 #define PLUGINS_WAL_REPLICA_PLACEMENT_PLAN_H
 
 #include "plugins/wal/replica/placement/ring.h"
-#include "plugins/wal/replica/raft/adapter.h"
+#include "plugins/wal/replica/raft/raft.h"
 
 enum plan_role { PLAN_OUTSIDE, PLAN_STANDBY, PLAN_VOTER };
 
 struct plan_node {
     uint64_t id;
     enum plan_role role;
-    enum adapter_catch_up catching;
+    enum raft_catch_up catching;
     uint64_t lag; /* Number of log entries that the node lacks. */
     bool linked;
     /* True if the node responded within the last election timeout. A connection can be dead without
      * having been closed. */
-    bool answers;
-    bool willing; /* True if the node may lead: it is not stopping, drained or quarantined. */
+    bool responsive;
+    bool may_lead; /* True if the node may lead: it is not stopping, drained or quarantined. */
     /* True if the node will never return: it was removed, or another node has taken its name. */
     bool lost;
 };
@@ -46,7 +46,7 @@ struct plan_view { /* The state of a group as its leader sees it. */
     uint64_t self;
     uint32_t n;
     /* The current members and the desired nodes. */
-    struct plan_node nodes[ADAPTER_MEMBERS_MAX + RING_REPLICAS_MAX];
+    struct plan_node nodes[RAFT_MEMBERS_MAX + RING_REPLICAS_MAX];
     /* True while a membership change is uncommitted, and while a leadership transfer is in
      * progress, respectively. */
     bool changing, transferring;
@@ -57,12 +57,12 @@ struct plan_view { /* The state of a group as its leader sees it. */
 };
 
 /* The desired members and leader of a group. */
-struct plan_wish {
-    const uint64_t *ids; /* Ids of the desired voters, with the preferred leader first. */
-    uint32_t n;          /* Number of ids, or 0 if the placement is not known. */
-    uint64_t asked;      /* Id of the node that an operator requested as leader, or 0. */
-    bool held;           /* True if an operator chose the current leader, so it stays. */
-    bool resign;         /* True if the current leader should not lead any group. */
+struct plan_desired {
+    const uint64_t *ids;       /* Ids of the desired voters, with the preferred leader first. */
+    uint32_t n;                /* Number of ids, or 0 if the placement is not known. */
+    uint64_t requested_leader; /* Id of the node that an operator requested as leader, or 0. */
+    bool leader_pinned;        /* True if an operator chose the current leader, so it stays. */
+    bool resign;               /* True if the current leader should not lead any group. */
 };
 
 /* The numbers of these steps are sent to other nodes in status reports (reconciler.h). */
@@ -77,13 +77,13 @@ enum plan_step {
     PLAN_WAIT_COMMIT,
     PLAN_WAIT_TRANSFER,
     PLAN_WAIT_CATCH_UP,
-    PLAN_WAIT_TURN,
+    PLAN_WAIT_OTHER_GROUPS,
     PLAN_WAIT_STEADY,
-    PLAN_WAIT_REGISTRY,
+    PLAN_WAIT_MEMBERSHIP,
     /* The following steps wait for a condition that may persist. */
     PLAN_WAIT_NODE,
     PLAN_WAIT_MAJORITY,
-    PLAN_WAIT_HEIR,
+    PLAN_WAIT_TRANSFER_TARGET,
     PLAN_WAIT_PREFERRED,
     PLAN_WAIT_OPERATOR,
     PLAN_STEPS
@@ -95,11 +95,11 @@ struct plan {
 };
 
 /* plan_group() returns the next step for the group, or the reason why it has to wait. */
-struct plan plan_group(const struct plan_view *view, const struct plan_wish *desired);
+struct plan plan_group(const struct plan_view *view, const struct plan_desired *desired);
 /* plan_is_placed() returns true if the members are exactly the desired nodes and all are voters. */
-bool plan_is_placed(const struct plan_view *view, const struct plan_wish *desired);
+bool plan_is_placed(const struct plan_view *view, const struct plan_desired *desired);
 /* plan_is_desired() returns true if node `id` is one of the desired voters. */
-bool plan_wants(const struct plan_wish *desired, uint64_t id);
+bool plan_is_desired(const struct plan_desired *desired, uint64_t id);
 /* Returns NULL if the node is not in the view. */
 const struct plan_node *plan_find(const struct plan_view *view, uint64_t id);
 /* plan_text() describes a step for operators, as a phrase with the group as its subject. The caller

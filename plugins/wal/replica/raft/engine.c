@@ -5,24 +5,23 @@
 
 #include "core/base/mem.h"
 
-int adapter_open(const struct adapter_settings *settings, struct raft_adapter **ret,
-                 struct error *error)
+int raft_open(const struct raft_settings *settings, struct raft **ret, struct error *error)
 {
-    struct raft_adapter *raft = mem_alloc(MEM_OTHER, sizeof *raft);
+    struct raft *raft = mem_alloc(MEM_OTHER, sizeof *raft);
 
     LOOM_ASSERT(settings->self != 0 && settings->address[0] != 0);
     LOOM_ASSERT(settings->heartbeat_ms > 0 && settings->election_ms > settings->heartbeat_ms);
     if (raft == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot open Raft group %u: out of memory",
                          settings->group);
-    *raft = (struct raft_adapter){.state = FOLLOWER, .log.first = 1, .settings = *settings};
+    *raft = (struct raft){.state = FOLLOWER, .log.first = 1, .settings = *settings};
     random_seed(&raft->random,
                 ((uint64_t)settings->seed << 32 | settings->group << 8) ^ settings->self);
     *ret = raft;
     return 0;
 }
 
-void adapter_close(struct raft_adapter *raft)
+void raft_close(struct raft *raft)
 {
     if (raft == NULL) return;
     engine_log_truncate(&raft->log, 1);
@@ -32,10 +31,10 @@ void adapter_close(struct raft_adapter *raft)
     mem_free(MEM_OTHER, raft);
 }
 
-static bool load_log(struct engine_log *log, const struct adapter_boot *boot)
+static bool load_log(struct engine_log *log, const struct raft_boot *boot)
 {
-    const struct adapter_snapshot snapshot = {boot->snapshot_index, boot->snapshot_term,
-                                              boot->config_index, boot->config};
+    const struct raft_snapshot snapshot = {boot->snapshot_index, boot->snapshot_term,
+                                           boot->config_index, boot->config};
     bool ok = snapshot.last_index == 0 || engine_log_restore(log, &snapshot);
 
     for (uint64_t i = 0; ok && i < boot->n_entries; i++)
@@ -45,8 +44,8 @@ static bool load_log(struct engine_log *log, const struct adapter_boot *boot)
 }
 
 /* The term, the vote and the log are the only state that a server keeps across a restart (3.8). */
-int adapter_start(struct raft_adapter *raft, const struct adapter_boot *boot, uint64_t now_ms,
-                  struct adapter_update *ret, struct error *error)
+int raft_start(struct raft *raft, const struct raft_boot *boot, uint64_t now_ms,
+               struct raft_update *ret, struct error *error)
 {
     const char *why = valid_boot(boot, raft->settings.self);
 
@@ -56,7 +55,7 @@ int adapter_start(struct raft_adapter *raft, const struct adapter_boot *boot, ui
                          raft->settings.group, why);
     engine_begin(raft, now_ms);
     if (!load_log(&raft->log, boot)) {
-        engine_break(raft, LOOM_E_NOMEM, "out of memory while loading the Raft log");
+        engine_fail(raft, LOOM_E_NOMEM, "out of memory while loading the Raft log");
         return engine_finish(raft, ret, error);
     }
     raft->current_term = boot->current_term;
@@ -68,13 +67,12 @@ int adapter_start(struct raft_adapter *raft, const struct adapter_boot *boot, ui
     /* This node is the only voter, so no other log can conflict with its log. */
     if (engine_majority_answered(raft)) {
         engine_commit(raft, raft->log.last);
-        engine_lead(raft);
+        engine_become_leader(raft);
     }
     return engine_finish(raft, ret, error);
 }
 
-int adapter_tick(struct raft_adapter *raft, uint64_t now_ms, struct adapter_update *ret,
-                 struct error *error)
+int raft_tick(struct raft *raft, uint64_t now_ms, struct raft_update *ret, struct error *error)
 {
     if (!engine_begin(raft, now_ms)) return engine_finish(raft, ret, error);
     engine_election_tick(raft);
@@ -83,8 +81,8 @@ int adapter_tick(struct raft_adapter *raft, uint64_t now_ms, struct adapter_upda
     return engine_finish(raft, ret, error);
 }
 
-static int receive(struct raft_adapter *raft, const struct adapter_message *message,
-                   __typeof__(valid_message) *validate, uint64_t now_ms, struct adapter_update *ret,
+static int receive(struct raft *raft, const struct raft_message *message,
+                   __typeof__(valid_message) *validate, uint64_t now_ms, struct raft_update *ret,
                    struct error *error)
 {
     const struct engine_log *log = &raft->log;
@@ -98,27 +96,27 @@ static int receive(struct raft_adapter *raft, const struct adapter_message *mess
                          "invalid Raft message in group %u: the message from node %" PRIu64 " %s",
                          raft->settings.group, message->peer, why);
     switch (message->kind) {
-    case ADAPTER_APPEND: engine_on_append(raft, message); break;
-    case ADAPTER_APPEND_RESULT:
+    case RAFT_APPEND: engine_on_append(raft, message); break;
+    case RAFT_APPEND_RESULT:
         engine_on_append_result(raft, message);
-        engine_membership_heard(raft, message->peer);
+        engine_membership_on_response(raft, message->peer);
         break;
-    case ADAPTER_VOTE: engine_on_vote(raft, message); break;
-    case ADAPTER_VOTE_RESULT: engine_on_vote_result(raft, message); break;
-    case ADAPTER_INSTALL: engine_on_install(raft, message); break;
-    case ADAPTER_TIMEOUT_NOW: engine_on_timeout_now(raft, message); break;
+    case RAFT_VOTE: engine_on_vote(raft, message); break;
+    case RAFT_VOTE_RESULT: engine_on_vote_result(raft, message); break;
+    case RAFT_INSTALL: engine_on_install(raft, message); break;
+    case RAFT_TIMEOUT_NOW: engine_on_timeout_now(raft, message); break;
     }
     return engine_finish(raft, ret, error);
 }
 
-int adapter_receive(struct raft_adapter *raft, const struct adapter_message *message,
-                    uint64_t now_ms, struct adapter_update *ret, struct error *error)
+int raft_receive(struct raft *raft, const struct raft_message *message, uint64_t now_ms,
+                 struct raft_update *ret, struct error *error)
 {
     return receive(raft, message, valid_message, now_ms, ret, error);
 }
 
-int adapter_install(struct raft_adapter *raft, const struct adapter_message *message,
-                    uint64_t now_ms, struct adapter_update *ret, struct error *error)
+int raft_install(struct raft *raft, const struct raft_message *message, uint64_t now_ms,
+                 struct raft_update *ret, struct error *error)
 {
     return receive(raft, message, valid_snapshot, now_ms, ret, error);
 }

@@ -16,14 +16,14 @@
 #define PLUGINS_WAL_REPLICA_RAFT_ENGINE_H
 
 #include "core/base/random.h"
-#include "plugins/wal/replica/raft/adapter.h"
+#include "plugins/wal/replica/raft/raft.h"
 #include "plugins/wal/replica/raft/valid.h"
 
 /* A struct marks is a sparse list of log entries in ascending order of index. Each mark applies to
  * all entries up to the next mark. */
 struct marks {
-    struct adapter_entry *at;
-    size_t n, room;
+    struct raft_entry *at;
+    size_t n, capacity;
 };
 
 /* engine_log describes the Raft log, but the caller stores the entries. The invariant is first - 1
@@ -49,13 +49,13 @@ struct progress {
     /* Only the leader uses the following members. */
     /* True while the last matching index is unknown. The member receives no entries meanwhile. */
     bool probing;
-    enum adapter_catch_up catch_up;
+    enum raft_catch_up catch_up;
     uint64_t next_index, match_index;
 };
 
 enum engine_state { FOLLOWER, PRE_CANDIDATE, CANDIDATE, LEADER };
 
-struct raft_adapter {
+struct raft {
     enum engine_state state;
     uint64_t current_term, voted_for, commit_index;
     struct engine_log log;
@@ -81,15 +81,15 @@ struct raft_adapter {
 
     /* The fatal error that stopped the engine. Its code is 0 while the engine works. */
     struct error broken;
-    struct adapter_settings settings;
+    struct raft_settings settings;
     struct random random;
     uint32_t n_servers;
-    struct progress servers[ADAPTER_MEMBERS_MAX];
+    struct progress servers[RAFT_MEMBERS_MAX];
 
-    struct adapter_update update; /* Result of the call in progress. */
-    struct adapter_entry *entries;
-    size_t entries_room;
-    struct adapter_message messages[ADAPTER_MEMBERS_MAX + 1];
+    struct raft_update update; /* Result of the call in progress. */
+    struct raft_entry *entries;
+    size_t entries_capacity;
+    struct raft_message messages[RAFT_MEMBERS_MAX + 1];
 };
 
 #define EACH_SERVER(server, raft)                                                                  \
@@ -100,43 +100,43 @@ static inline uint64_t lesser(uint64_t a, uint64_t b) { return a < b ? a : b; }
 static inline uint64_t greater(uint64_t a, uint64_t b) { return a > b ? a : b; }
 
 /* These functions are in engine_log.c. A result of false means that memory is exhausted. */
-const struct adapter_entry *marks_at(const struct marks *marks, uint64_t index);
+const struct raft_entry *marks_at(const struct marks *marks, uint64_t index);
 uint64_t engine_log_term(const struct engine_log *log, uint64_t index);
-bool engine_log_append(struct engine_log *log, const struct adapter_entry *entry);
+bool engine_log_append(struct engine_log *log, const struct raft_entry *entry);
 void engine_log_truncate(struct engine_log *log, uint64_t index);
 void engine_log_compact(struct engine_log *log, uint64_t index, uint64_t trailing);
-bool engine_log_restore(struct engine_log *log, const struct adapter_snapshot *snapshot);
+bool engine_log_restore(struct engine_log *log, const struct raft_snapshot *snapshot);
 
 /* These functions are in engine_state.c. */
-bool engine_begin(struct raft_adapter *raft, uint64_t now_ms);
-int engine_finish(struct raft_adapter *raft, struct adapter_update *ret, struct error *error);
-int engine_refuse(const struct raft_adapter *raft, int code, struct error *error, const char *why);
-void engine_break(struct raft_adapter *raft, int code, const char *why);
-struct adapter_message *engine_send(struct raft_adapter *raft, enum adapter_kind kind, uint64_t to);
-void engine_become(struct raft_adapter *raft, enum engine_state state);
-void engine_enter_term(struct raft_adapter *raft, uint64_t term);
-void engine_commit(struct raft_adapter *raft, uint64_t index);
-void engine_load_config(struct raft_adapter *raft);
-struct progress *engine_server(const struct raft_adapter *raft, uint64_t id);
-bool engine_majority_answered(const struct raft_adapter *raft);
+bool engine_begin(struct raft *raft, uint64_t now_ms);
+int engine_finish(struct raft *raft, struct raft_update *ret, struct error *error);
+int engine_refuse(const struct raft *raft, int code, struct error *error, const char *why);
+void engine_fail(struct raft *raft, int code, const char *why);
+struct raft_message *engine_send(struct raft *raft, enum raft_message_kind kind, uint64_t to);
+void engine_become(struct raft *raft, enum engine_state state);
+void engine_enter_term(struct raft *raft, uint64_t term);
+void engine_commit(struct raft *raft, uint64_t index);
+void engine_load_config(struct raft *raft);
+struct progress *engine_server(const struct raft *raft, uint64_t id);
+bool engine_majority_answered(const struct raft *raft);
 
 /* These functions are in engine_replication.c. */
-void engine_propose(struct raft_adapter *raft, const struct adapter_entry *entries, size_t n);
-void engine_send_append(struct raft_adapter *raft, struct progress *to);
-void engine_heartbeat(struct raft_adapter *raft);
-void engine_on_append(struct raft_adapter *raft, const struct adapter_message *message);
-void engine_on_append_result(struct raft_adapter *raft, const struct adapter_message *message);
-void engine_on_install(struct raft_adapter *raft, const struct adapter_message *message);
+void engine_propose(struct raft *raft, const struct raft_entry *entries, size_t n);
+void engine_send_append(struct raft *raft, struct progress *to);
+void engine_heartbeat(struct raft *raft);
+void engine_on_append(struct raft *raft, const struct raft_message *message);
+void engine_on_append_result(struct raft *raft, const struct raft_message *message);
+void engine_on_install(struct raft *raft, const struct raft_message *message);
 
 /* These functions are in engine_election.c. */
-void engine_lead(struct raft_adapter *raft);
-void engine_election_tick(struct raft_adapter *raft);
-void engine_on_vote(struct raft_adapter *raft, const struct adapter_message *message);
-void engine_on_vote_result(struct raft_adapter *raft, const struct adapter_message *message);
-void engine_on_timeout_now(struct raft_adapter *raft, const struct adapter_message *message);
+void engine_become_leader(struct raft *raft);
+void engine_election_tick(struct raft *raft);
+void engine_on_vote(struct raft *raft, const struct raft_message *message);
+void engine_on_vote_result(struct raft *raft, const struct raft_message *message);
+void engine_on_timeout_now(struct raft *raft, const struct raft_message *message);
 
 /* These functions are in engine_membership.c. */
-void engine_membership_tick(struct raft_adapter *raft);
-void engine_membership_heard(struct raft_adapter *raft, uint64_t id);
+void engine_membership_tick(struct raft *raft);
+void engine_membership_on_response(struct raft *raft, uint64_t id);
 
 #endif

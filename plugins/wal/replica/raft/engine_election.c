@@ -10,9 +10,9 @@
 /* engine_become_leader() starts the term with a no-op entry. Once that entry is committed, all
  * earlier entries are committed too (6.4), and no membership change by an earlier leader can still
  * take effect. */
-void engine_lead(struct raft_adapter *raft)
+void engine_become_leader(struct raft *raft)
 {
-    static const struct adapter_entry barrier = {.type = ADAPTER_BARRIER};
+    static const struct raft_entry barrier = {.type = RAFT_BARRIER};
 
     engine_become(raft, LEADER);
     engine_server(raft, raft->settings.self)->match_index = raft->log.persisted;
@@ -24,19 +24,19 @@ void engine_lead(struct raft_adapter *raft)
 
 /* may_campaign() returns true if this node may start an election. A node with entries that are not
  * yet durable may not, because it could become a leader that cannot write. */
-static bool may_campaign(const struct raft_adapter *raft)
+static bool may_campaign(const struct raft *raft)
 {
     const struct progress *self = engine_server(raft, raft->settings.self);
 
     return self != NULL && self->voter && raft->log.persisted == raft->log.last;
 }
 
-static void count_votes(struct raft_adapter *raft);
+static void count_votes(struct raft *raft);
 
-static void campaign(struct raft_adapter *raft, enum engine_state state, bool disrupt)
+static void campaign(struct raft *raft, enum engine_state state, bool disrupt)
 {
-    const struct adapter_vote vote = {raft->log.last, engine_log_term(&raft->log, raft->log.last),
-                                      disrupt, .pre_vote = state == PRE_CANDIDATE};
+    const struct raft_vote vote = {raft->log.last, engine_log_term(&raft->log, raft->log.last),
+                                   disrupt, .pre_vote = state == PRE_CANDIDATE};
 
     engine_become(raft, state);
     if (state == CANDIDATE) {
@@ -47,7 +47,7 @@ static void campaign(struct raft_adapter *raft, enum engine_state state, bool di
     }
     EACH_SERVER (server, raft) {
         if (!server->voter || server->id == raft->settings.self) continue;
-        struct adapter_message *request = engine_send(raft, ADAPTER_VOTE, server->id);
+        struct raft_message *request = engine_send(raft, RAFT_VOTE, server->id);
 
         /* A pre-vote carries the term in which the node would be a candidate. */
         request->term += vote.pre_vote;
@@ -56,16 +56,16 @@ static void campaign(struct raft_adapter *raft, enum engine_state state, bool di
     count_votes(raft);
 }
 
-static void count_votes(struct raft_adapter *raft)
+static void count_votes(struct raft *raft)
 {
     if (!engine_majority_answered(raft)) return;
     if (raft->state == PRE_CANDIDATE) campaign(raft, CANDIDATE, false);
-    else engine_lead(raft);
+    else engine_become_leader(raft);
 }
 
 /* check_quorum() makes the leader step down if no majority has responded for an election timeout
  * (6.2). */
-static void check_quorum(struct raft_adapter *raft)
+static void check_quorum(struct raft *raft)
 {
     if (engine_majority_answered(raft)) {
         raft->timer_ms = raft->now_ms;
@@ -75,7 +75,7 @@ static void check_quorum(struct raft_adapter *raft)
     }
 }
 
-void engine_election_tick(struct raft_adapter *raft)
+void engine_election_tick(struct raft *raft)
 {
     if (raft->state == LEADER) check_quorum(raft);
     else if (raft->now_ms < raft->timer_ms + raft->timeout_ms) return;
@@ -83,12 +83,12 @@ void engine_election_tick(struct raft_adapter *raft)
     else engine_become(raft, FOLLOWER);
 }
 
-void adapter_postpone(struct raft_adapter *raft, uint64_t now_ms)
+void raft_postpone(struct raft *raft, uint64_t now_ms)
 {
     if (raft->leader != 0) raft->timer_ms = greater(raft->timer_ms, now_ms);
 }
 
-static bool has_leader(const struct raft_adapter *raft)
+static bool has_leader(const struct raft *raft)
 {
     return raft->state == LEADER ||
            (raft->leader != 0 && raft->now_ms < raft->timer_ms + raft->settings.election_ms);
@@ -96,7 +96,7 @@ static bool has_leader(const struct raft_adapter *raft)
 
 /* is_up_to_date() implements the election restriction (3.6.1), which ensures that a leader has
  * every committed entry. */
-static bool is_up_to_date(const struct raft_adapter *raft, const struct adapter_vote *vote)
+static bool is_up_to_date(const struct raft *raft, const struct raft_vote *vote)
 {
     uint64_t last_term = engine_log_term(&raft->log, raft->log.last);
 
@@ -108,7 +108,7 @@ static bool is_up_to_date(const struct raft_adapter *raft, const struct adapter_
  * may be a voter in a configuration that it has not received yet (4.1). Unlike in 4.1, a server
  * that is not a member according to its own log does not vote. It may have dropped the log that it
  * had as a member, and could then elect a candidate that lacks entries that it had acknowledged. */
-static bool would_elect(const struct raft_adapter *raft, const struct adapter_message *message)
+static bool would_elect(const struct raft *raft, const struct raft_message *message)
 {
     if (message->term < raft->current_term || raft->installing) return false;
     if (engine_server(raft, raft->settings.self) == NULL) return false;
@@ -116,16 +116,16 @@ static bool would_elect(const struct raft_adapter *raft, const struct adapter_me
            (message->vote.pre_vote || raft->voted_for == 0 || raft->voted_for == message->peer);
 }
 
-void engine_on_vote(struct raft_adapter *raft, const struct adapter_message *message)
+void engine_on_vote(struct raft *raft, const struct raft_message *message)
 {
     bool pre_vote = message->vote.pre_vote, may_vote = message->vote.disrupt || !has_leader(raft);
 
     if (may_vote && !pre_vote && message->term > raft->current_term)
         engine_enter_term(raft, message->term);
     bool granted = may_vote && raft->state != LEADER && would_elect(raft, message);
-    struct adapter_message *result = engine_send(raft, ADAPTER_VOTE_RESULT, message->peer);
+    struct raft_message *result = engine_send(raft, RAFT_VOTE_RESULT, message->peer);
 
-    result->vote_result = (struct adapter_vote_result){granted, pre_vote};
+    result->vote_result = (struct raft_vote_result){granted, pre_vote};
     if (pre_vote) result->term = greater(result->term, message->term);
     if (!granted || pre_vote) return;
     raft->voted_for = message->peer;
@@ -136,9 +136,9 @@ void engine_on_vote(struct raft_adapter *raft, const struct adapter_message *mes
 
 /* A response to a pre-vote carries the requested term, unless its sender is already in a later
  * term. */
-void engine_on_vote_result(struct raft_adapter *raft, const struct adapter_message *message)
+void engine_on_vote_result(struct raft *raft, const struct raft_message *message)
 {
-    const struct adapter_vote_result *result = &message->vote_result;
+    const struct raft_vote_result *result = &message->vote_result;
     uint64_t asked = raft->current_term + result->pre_vote;
     struct progress *from = engine_server(raft, message->peer);
 
@@ -153,7 +153,7 @@ void engine_on_vote_result(struct raft_adapter *raft, const struct adapter_messa
 
 /* TimeoutNow is the last step of a leadership transfer (3.10). The election that it starts skips
  * the pre-vote and may depose the current leader. */
-void engine_on_timeout_now(struct raft_adapter *raft, const struct adapter_message *message)
+void engine_on_timeout_now(struct raft *raft, const struct raft_message *message)
 {
     if (message->term == raft->current_term && message->peer == raft->leader &&
         may_campaign(raft) && message->timeout_now.last_index == raft->log.last)

@@ -6,7 +6,7 @@
 #include "plugins/wal/replica/raft/engine.h"
 
 /* marks_at() returns the newest mark at or before index, or NULL if there is none. */
-const struct adapter_entry *marks_at(const struct marks *marks, uint64_t index)
+const struct raft_entry *marks_at(const struct marks *marks, uint64_t index)
 {
     for (size_t i = marks->n; i > 0; i--)
         if (marks->at[i - 1].index <= index) return &marks->at[i - 1];
@@ -17,19 +17,19 @@ static bool marks_add(struct marks *marks, uint64_t index, uint64_t term, struct
 {
     char *copy = NULL;
 
-    if (marks->n == marks->room) {
+    if (marks->n == marks->capacity) {
         void *at = mem_realloc(MEM_OTHER, marks->at, (2 * marks->n + 4) * sizeof *marks->at);
 
         if (at == NULL) return false;
         marks->at = at;
-        marks->room = 2 * marks->n + 4;
+        marks->capacity = 2 * marks->n + 4;
     }
     if (payload.bytes > 0) {
         if ((copy = mem_alloc(MEM_OTHER, payload.bytes)) == NULL) return false;
         memcpy(copy, payload.at, payload.bytes);
     }
     marks->at[marks->n++] =
-        (struct adapter_entry){.index = index, .term = term, .payload = {copy, payload.bytes}};
+        (struct raft_entry){.index = index, .term = term, .payload = {copy, payload.bytes}};
     return true;
 }
 
@@ -43,12 +43,12 @@ static void marks_remove(struct marks *marks, size_t i)
  * compacted. */
 uint64_t engine_log_term(const struct engine_log *log, uint64_t index)
 {
-    const struct adapter_entry *mark = index <= log->last ? marks_at(&log->terms, index) : NULL;
+    const struct raft_entry *mark = index <= log->last ? marks_at(&log->terms, index) : NULL;
 
     return mark != NULL ? mark->term : 0;
 }
 
-bool engine_log_append(struct engine_log *log, const struct adapter_entry *entry)
+bool engine_log_append(struct engine_log *log, const struct raft_entry *entry)
 {
     uint64_t term = engine_log_term(log, log->last);
 
@@ -56,7 +56,7 @@ bool engine_log_append(struct engine_log *log, const struct adapter_entry *entry
     log->last++;
     return (entry->term == term ||
             marks_add(&log->terms, entry->index, entry->term, (struct slice){0})) &&
-           (entry->type != ADAPTER_CONFIG ||
+           (entry->type != RAFT_CONFIG ||
             marks_add(&log->configs, entry->index, entry->term, entry->payload));
 }
 
@@ -83,7 +83,7 @@ void engine_log_compact(struct engine_log *log, uint64_t index, uint64_t trailin
 }
 
 /* engine_log_restore() replaces the whole log with a snapshot. */
-bool engine_log_restore(struct engine_log *log, const struct adapter_snapshot *snapshot)
+bool engine_log_restore(struct engine_log *log, const struct raft_snapshot *snapshot)
 {
     engine_log_truncate(log, 1);
     log->snapshot = log->last = snapshot->last_index;

@@ -8,26 +8,26 @@
 #include "core/base/mem.h"
 #include "plugins/wal/replica/raft/engine.h"
 
-#define WINDOW ADAPTER_ENTRIES_MAX /* Maximum number of unacknowledged entries for each member. */
+#define WINDOW RAFT_ENTRIES_MAX /* Maximum number of unacknowledged entries for each member. */
 
 /* append_entries() appends entries to the log and adds them to the update. On a leader they get the
  * current term. */
-static void append_entries(struct raft_adapter *raft, const struct adapter_entry *entries, size_t n)
+static void append_entries(struct raft *raft, const struct raft_entry *entries, size_t n)
 {
     LOOM_ASSERT(raft->update.n_entries == 0);
-    if (n > raft->entries_room) {
+    if (n > raft->entries_capacity) {
         mem_free(MEM_OTHER, raft->entries);
         raft->entries = mem_alloc(MEM_OTHER, n * sizeof *entries);
-        raft->entries_room = raft->entries != NULL ? n : 0;
+        raft->entries_capacity = raft->entries != NULL ? n : 0;
     }
     for (size_t i = 0; i < n && raft->entries != NULL; i++) {
-        struct adapter_entry *entry = &raft->entries[i];
+        struct raft_entry *entry = &raft->entries[i];
 
         *entry = entries[i];
         entry->index = raft->log.last + 1;
         if (raft->state == LEADER) entry->term = raft->current_term;
         if (!engine_log_append(&raft->log, entry)) break;
-        if (entry->type == ADAPTER_CONFIG) {
+        if (entry->type == RAFT_CONFIG) {
             entry->payload = marks_at(&raft->log.configs, entry->index)->payload;
             engine_load_config(raft);
         }
@@ -35,12 +35,12 @@ static void append_entries(struct raft_adapter *raft, const struct adapter_entry
     }
     raft->update.entries = raft->entries;
     if (raft->update.n_entries < n)
-        engine_break(raft, LOOM_E_NOMEM, "out of memory while appending an entry");
+        engine_fail(raft, LOOM_E_NOMEM, "out of memory while appending an entry");
 }
 
 /* ---- the leader ------------------------------------------------------------------------------ */
 
-static uint32_t n_sendable(const struct raft_adapter *raft, const struct progress *to)
+static uint32_t n_sendable(const struct raft *raft, const struct progress *to)
 {
     uint64_t last = lesser(raft->log.last, to->match_index + WINDOW);
 
@@ -49,7 +49,7 @@ static uint32_t n_sendable(const struct raft_adapter *raft, const struct progres
 
 /* engine_send_append() sends one AppendEntries message. If the entries that the member needs have
  * been compacted, it probes for the last entry of the snapshot instead. */
-void engine_send_append(struct raft_adapter *raft, struct progress *to)
+void engine_send_append(struct raft *raft, struct progress *to)
 {
     if (to->next_index < raft->log.first) {
         to->next_index = raft->log.snapshot + 1;
@@ -59,19 +59,19 @@ void engine_send_append(struct raft_adapter *raft, struct progress *to)
     uint32_t n = n_sendable(raft, to);
 
     LOOM_ASSERT(raft->state == LEADER && to->match_index <= prev && prev <= raft->log.last);
-    engine_send(raft, ADAPTER_APPEND, to->id)->append = (struct adapter_append){
-        prev, engine_log_term(&raft->log, prev), raft->commit_index, n, NULL};
+    engine_send(raft, RAFT_APPEND, to->id)->append =
+        (struct raft_append){prev, engine_log_term(&raft->log, prev), raft->commit_index, n, NULL};
     to->next_index += n;
 }
 
-void engine_heartbeat(struct raft_adapter *raft)
+void engine_heartbeat(struct raft *raft)
 {
     raft->lead.heartbeat_ms = raft->now_ms + raft->settings.heartbeat_ms;
     EACH_SERVER (server, raft)
         if (server->id != raft->settings.self) engine_send_append(raft, server);
 }
 
-void engine_propose(struct raft_adapter *raft, const struct adapter_entry *entries, size_t n)
+void engine_propose(struct raft *raft, const struct raft_entry *entries, size_t n)
 {
     append_entries(raft, entries, n);
     EACH_SERVER (server, raft)
@@ -79,16 +79,16 @@ void engine_propose(struct raft_adapter *raft, const struct adapter_entry *entri
             engine_send_append(raft, server);
 }
 
-int adapter_submit(struct raft_adapter *raft, const struct adapter_entry *entries, size_t n,
-                   uint64_t now_ms, struct adapter_update *ret, struct error *error)
+int raft_submit(struct raft *raft, const struct raft_entry *entries, size_t n, uint64_t now_ms,
+                struct raft_update *ret, struct error *error)
 {
-    LOOM_ASSERT(n >= 1 && n <= ADAPTER_ENTRIES_MAX);
+    LOOM_ASSERT(n >= 1 && n <= RAFT_ENTRIES_MAX);
     for (size_t i = 0; i < n; i++)
-        LOOM_ASSERT(entries[i].type == ADAPTER_COMMAND || entries[i].type == ADAPTER_BARRIER);
+        LOOM_ASSERT(entries[i].type == RAFT_COMMAND || entries[i].type == RAFT_BARRIER);
     if (!engine_begin(raft, now_ms)) return engine_finish(raft, ret, error);
     if (raft->state != LEADER)
         return engine_refuse(raft, LOOM_E_STATE, error, "this node is not the leader");
-    if (adapter_transferring(raft))
+    if (raft_transferring(raft))
         return engine_refuse(raft, LOOM_E_BUSY, error, "a leadership transfer is in progress");
     if (raft->n_servers > 1 && raft->log.last - raft->commit_index + n > WINDOW)
         return engine_refuse(raft, LOOM_E_BUSY, error, "too many entries are uncommitted");
@@ -99,7 +99,7 @@ int adapter_submit(struct raft_adapter *raft, const struct adapter_entry *entrie
 /* advance_commit() commits the newest entry that a majority has on disk, provided that it is from
  * the current term. An entry from an earlier term can still be overwritten even if a majority has
  * it (3.6.2). */
-static void advance_commit(struct raft_adapter *raft)
+static void advance_commit(struct raft *raft)
 {
     EACH_SERVER (server, raft) {
         uint64_t index = server->match_index;
@@ -112,7 +112,7 @@ static void advance_commit(struct raft_adapter *raft)
     }
 }
 
-static void on_accepted(struct raft_adapter *raft, struct progress *from, uint64_t index)
+static void on_accepted(struct raft *raft, struct progress *from, uint64_t index)
 {
     if (index > raft->log.last) return;
     from->match_index = greater(from->match_index, index);
@@ -126,7 +126,7 @@ static void on_accepted(struct raft_adapter *raft, struct progress *from, uint64
 
 /* on_rejected() handles a failed consistency check. The member lacks the entry at index `rejected`,
  * and its log cannot match after last_index. */
-static void on_rejected(struct raft_adapter *raft, struct progress *from, uint64_t rejected,
+static void on_rejected(struct raft *raft, struct progress *from, uint64_t rejected,
                         uint64_t last_index)
 {
     const struct engine_log *log = &raft->log;
@@ -140,17 +140,17 @@ static void on_rejected(struct raft_adapter *raft, struct progress *from, uint64
         engine_send_append(raft, from);
         return;
     }
-    const struct adapter_entry *config = marks_at(&log->configs, log->snapshot);
+    const struct raft_entry *config = marks_at(&log->configs, log->snapshot);
 
     /* InstallSnapshot is sent again after each rejected heartbeat, for as long as the member needs
      * the snapshot (5.1). */
-    engine_send(raft, ADAPTER_INSTALL, from->id)->install = (struct adapter_snapshot){
+    engine_send(raft, RAFT_INSTALL, from->id)->install = (struct raft_snapshot){
         log->snapshot, engine_log_term(log, log->snapshot), config->index, config->payload};
 }
 
-void engine_on_append_result(struct raft_adapter *raft, const struct adapter_message *message)
+void engine_on_append_result(struct raft *raft, const struct raft_message *message)
 {
-    const struct adapter_append_result *result = &message->append_result;
+    const struct raft_append_result *result = &message->append_result;
     struct progress *from = engine_server(raft, message->peer);
 
     if (raft->state != LEADER) return;
@@ -164,14 +164,14 @@ void engine_on_append_result(struct raft_adapter *raft, const struct adapter_mes
 
 /* ---- the follower ---------------------------------------------------------------------------- */
 
-static void send_append_result(struct raft_adapter *raft, uint64_t to, uint64_t rejected,
+static void send_append_result(struct raft *raft, uint64_t to, uint64_t rejected,
                                uint64_t last_index)
 {
-    engine_send(raft, ADAPTER_APPEND_RESULT, to)->append_result =
-        (struct adapter_append_result){rejected, last_index};
+    engine_send(raft, RAFT_APPEND_RESULT, to)->append_result =
+        (struct raft_append_result){rejected, last_index};
 }
 
-static void acknowledge(struct raft_adapter *raft)
+static void acknowledge(struct raft *raft)
 {
     if (raft->leader != 0)
         send_append_result(raft, raft->leader, 0, lesser(raft->agreed_index, raft->log.persisted));
@@ -181,7 +181,7 @@ static void acknowledge(struct raft_adapter *raft)
  * follower. A sender from an earlier term gets a response with our term but no index. That sender
  * may have become the leader of our term by the time the response arrives, and would then
  * misinterpret an index. */
-static bool follow_sender(struct raft_adapter *raft, const struct adapter_message *message)
+static bool follow_sender(struct raft *raft, const struct raft_message *message)
 {
     if (message->term < raft->current_term) {
         send_append_result(raft, message->peer, 0, 0);
@@ -199,21 +199,21 @@ static bool follow_sender(struct raft_adapter *raft, const struct adapter_messag
 /* has_entry() returns true if the log contains the leader's entry (index, term). Entries in the
  * snapshot are committed, so they match every leader's log. By the Log Matching Property, a
  * match implies that all earlier entries match too. */
-static bool has_entry(const struct raft_adapter *raft, uint64_t index, uint64_t term)
+static bool has_entry(const struct raft *raft, uint64_t index, uint64_t term)
 {
     return index < raft->log.snapshot || engine_log_term(&raft->log, index) == term;
 }
 
-static void accept_entries(struct raft_adapter *raft, const struct adapter_append *append)
+static void accept_entries(struct raft *raft, const struct raft_append *append)
 {
-    const struct adapter_entry *entries = append->entries;
+    const struct raft_entry *entries = append->entries;
     uint32_t i = 0;
 
     /* Only a conflict truncates the log. A delayed AppendEntries must not remove entries that a
      * later message added. */
     while (i < append->n && has_entry(raft, entries[i].index, entries[i].term)) i++;
     if (i < append->n && entries[i].index <= raft->commit_index) {
-        engine_break(raft, LOOM_E_CORRUPT, "the leader's log lacks committed entries");
+        engine_fail(raft, LOOM_E_CORRUPT, "the leader's log lacks committed entries");
         return;
     }
     if (i < append->n && entries[i].index <= raft->log.last) {
@@ -230,7 +230,7 @@ static void accept_entries(struct raft_adapter *raft, const struct adapter_appen
     if (i == append->n) acknowledge(raft);
 }
 
-void engine_on_append(struct raft_adapter *raft, const struct adapter_message *message)
+void engine_on_append(struct raft *raft, const struct raft_message *message)
 {
     uint64_t prev = message->append.prev_index;
 
@@ -241,12 +241,12 @@ void engine_on_append(struct raft_adapter *raft, const struct adapter_message *m
     else if (prev > raft->commit_index)
         send_append_result(raft, message->peer, prev, lesser(prev - 1, raft->log.last));
     else
-        engine_break(raft, LOOM_E_CORRUPT,
-                     "a committed entry differs from the leader's entry at the same index");
+        engine_fail(raft, LOOM_E_CORRUPT,
+                    "a committed entry differs from the leader's entry at the same index");
 }
 
-int adapter_persisted(struct raft_adapter *raft, uint64_t index, uint64_t now_ms,
-                      struct adapter_update *ret, struct error *error)
+int raft_persisted(struct raft *raft, uint64_t index, uint64_t now_ms, struct raft_update *ret,
+                   struct error *error)
 {
     if (!engine_begin(raft, now_ms) || raft->installing || index <= raft->log.persisted ||
         index > raft->log.last)
@@ -261,9 +261,9 @@ int adapter_persisted(struct raft_adapter *raft, uint64_t index, uint64_t now_ms
 
 /* ---- snapshots (5.1) ------------------------------------------------------------------------- */
 
-void engine_on_install(struct raft_adapter *raft, const struct adapter_message *message)
+void engine_on_install(struct raft *raft, const struct raft_message *message)
 {
-    const struct adapter_snapshot *snapshot = &message->install;
+    const struct raft_snapshot *snapshot = &message->install;
 
     raft->update.discarded = true;
     if (!follow_sender(raft, message) || raft->installing) return;
@@ -274,15 +274,14 @@ void engine_on_install(struct raft_adapter *raft, const struct adapter_message *
         return;
     }
     if (!engine_log_restore(&raft->log, snapshot))
-        engine_break(raft, LOOM_E_NOMEM, "out of memory while installing a snapshot");
+        engine_fail(raft, LOOM_E_NOMEM, "out of memory while installing a snapshot");
     engine_load_config(raft);
     raft->agreed_index = 0;
     raft->installing = raft->update.install = true;
     raft->update.discarded = false;
 }
 
-int adapter_installed(struct raft_adapter *raft, uint64_t now_ms, struct adapter_update *ret,
-                      struct error *error)
+int raft_installed(struct raft *raft, uint64_t now_ms, struct raft_update *ret, struct error *error)
 {
     if (!engine_begin(raft, now_ms)) return engine_finish(raft, ret, error);
     LOOM_ASSERT(raft->installing);
@@ -295,12 +294,12 @@ int adapter_installed(struct raft_adapter *raft, uint64_t now_ms, struct adapter
 
 /* Writing a snapshot takes long, so a newer snapshot from the leader may have been installed
  * meanwhile. */
-int adapter_snapshot_taken(struct raft_adapter *raft, uint64_t index, uint64_t term,
-                           uint64_t trailing, struct slice config, uint64_t config_index,
-                           uint64_t now_ms, struct adapter_update *ret, struct error *error)
+int raft_snapshot_taken(struct raft *raft, uint64_t index, uint64_t term, uint64_t trailing,
+                        struct slice config, uint64_t config_index, uint64_t now_ms,
+                        struct raft_update *ret, struct error *error)
 {
     struct engine_log *log = &raft->log;
-    const struct adapter_entry *expected = marks_at(&log->configs, index);
+    const struct raft_entry *expected = marks_at(&log->configs, index);
 
     if (index == log->snapshot) engine_log_compact(log, index, trailing);
     if (!engine_begin(raft, now_ms) || index <= log->snapshot ||

@@ -7,7 +7,7 @@
 
 /* engine_become() enters a state. It restarts the election timer with a new random timeout (3.4)
  * and resets the progress of all members. */
-void engine_become(struct raft_adapter *raft, enum engine_state state)
+void engine_become(struct raft *raft, enum engine_state state)
 {
     static const struct sm_state states[] = {
         /* A follower becomes a candidate directly on TimeoutNow. It becomes leader directly at
@@ -19,11 +19,11 @@ void engine_become(struct raft_adapter *raft, enum engine_state state)
         [CANDIDATE] = {"candidate", SM_TO(FOLLOWER) | SM_TO(PRE_CANDIDATE) | SM_TO(LEADER)},
         [LEADER] = {"leader", SM_TO(FOLLOWER)},
     };
-    enum adapter_state before = adapter_state(raft);
+    enum raft_state before = raft_state(raft);
     uint32_t election_ms = raft->settings.election_ms;
 
     SM_MOVE(states, raft->state, state);
-    raft->update.state |= adapter_state(raft) != before;
+    raft->update.state |= raft_state(raft) != before;
     raft->leader = state == LEADER ? raft->settings.self : 0;
     raft->lead = (struct leadership){0};
     raft->timer_ms = raft->now_ms;
@@ -36,7 +36,7 @@ void engine_become(struct raft_adapter *raft, enum engine_state state)
 /* engine_enter_term() moves to a newer term, which turns any server into a follower (3.3). A
  * follower's election timer keeps running, so that candidates that cannot win do not prevent it
  * from starting its own election. */
-void engine_enter_term(struct raft_adapter *raft, uint64_t term)
+void engine_enter_term(struct raft *raft, uint64_t term)
 {
     LOOM_ASSERT(term > raft->current_term);
     raft->current_term = term;
@@ -45,7 +45,7 @@ void engine_enter_term(struct raft_adapter *raft, uint64_t term)
     if (raft->state != FOLLOWER) engine_become(raft, FOLLOWER);
 }
 
-void engine_commit(struct raft_adapter *raft, uint64_t index)
+void engine_commit(struct raft *raft, uint64_t index)
 {
     if (index <= raft->commit_index) return;
     raft->update.config |= marks_at(&raft->log.configs, index)->index > raft->commit_index;
@@ -55,7 +55,7 @@ void engine_commit(struct raft_adapter *raft, uint64_t index)
 /* ---- the configuration ----------------------------------------------------------------------- */
 
 /* engine_server() returns the progress of member id, or NULL if id is not a member. */
-struct progress *engine_server(const struct raft_adapter *raft, uint64_t id)
+struct progress *engine_server(const struct raft *raft, uint64_t id)
 {
     EACH_SERVER (server, raft)
         if (server->id == id) return (struct progress *)(uintptr_t)server;
@@ -64,19 +64,19 @@ struct progress *engine_server(const struct raft_adapter *raft, uint64_t id)
 
 /* engine_load_config() rebuilds the list of servers after the newest configuration in the log has
  * changed. Members that remain keep their progress. */
-void engine_load_config(struct raft_adapter *raft)
+void engine_load_config(struct raft *raft)
 {
-    struct progress servers[ADAPTER_MEMBERS_MAX] = {{0}};
-    struct adapter_config config;
+    struct progress servers[RAFT_MEMBERS_MAX] = {{0}};
+    struct raft_config config;
 
-    adapter_config_now(raft, &config);
+    raft_config_latest(raft, &config);
     for (uint32_t i = 0; i < config.n; i++) {
         const struct progress *known = engine_server(raft, config.members[i].id),
                               new = {config.members[i].id, .probing = true,
                                      .next_index = raft->log.last + 1};
 
         servers[i] = known != NULL ? *known : new;
-        servers[i].voter = config.members[i].role == ADAPTER_VOTER;
+        servers[i].voter = config.members[i].role == RAFT_VOTER;
     }
     memcpy(raft->servers, servers, config.n * sizeof *servers);
     raft->n_servers = config.n;
@@ -84,7 +84,7 @@ void engine_load_config(struct raft_adapter *raft)
 
 /* engine_majority_answered() returns true if a majority of the voters, counting this node, has
  * responded. */
-bool engine_majority_answered(const struct raft_adapter *raft)
+bool engine_majority_answered(const struct raft *raft)
 {
     int margin = 0;
 
@@ -97,38 +97,38 @@ bool engine_majority_answered(const struct raft_adapter *raft)
 
 /* engine_begin() resets the update for a new call. It returns false if the engine has failed, and
  * engine_finish() then returns the error. */
-bool engine_begin(struct raft_adapter *raft, uint64_t now_ms)
+bool engine_begin(struct raft *raft, uint64_t now_ms)
 {
     raft->now_ms = greater(raft->now_ms, now_ms);
-    raft->update = (struct adapter_update){.messages = raft->messages};
+    raft->update = (struct raft_update){.messages = raft->messages};
     return raft->broken.code == 0;
 }
 
 /* engine_send() adds a message with the current term to the update. The caller fills in the
  * remaining members. */
-struct adapter_message *engine_send(struct raft_adapter *raft, enum adapter_kind kind, uint64_t to)
+struct raft_message *engine_send(struct raft *raft, enum raft_message_kind kind, uint64_t to)
 {
-    struct adapter_message *message = &raft->messages[raft->update.n_messages++];
+    struct raft_message *message = &raft->messages[raft->update.n_messages++];
 
     LOOM_ASSERT(raft->update.n_messages <= sizeof raft->messages / sizeof *message);
-    *message = (struct adapter_message){.kind = kind, .peer = to, .term = raft->current_term};
+    *message = (struct raft_message){.kind = kind, .peer = to, .term = raft->current_term};
     return message;
 }
 
-int engine_refuse(const struct raft_adapter *raft, int code, struct error *error, const char *why)
+int engine_refuse(const struct raft *raft, int code, struct error *error, const char *why)
 {
     return error_set(error, code, "Raft request refused in group %u: %s", raft->settings.group,
                      why);
 }
 
-void engine_break(struct raft_adapter *raft, int code, const char *why)
+void engine_fail(struct raft *raft, int code, const char *why)
 {
     error_set(&raft->broken, code,
               "Raft failed in group %u: %s. The node must stop and restart from its disk",
               raft->settings.group, why);
 }
 
-static void assert_invariants(const struct raft_adapter *raft)
+static void assert_invariants(const struct raft *raft)
 {
     const struct engine_log *log = &raft->log;
 
@@ -140,7 +140,7 @@ static void assert_invariants(const struct raft_adapter *raft)
     LOOM_ASSERT(raft->state != CANDIDATE || raft->voted_for == raft->settings.self);
 }
 
-int engine_finish(struct raft_adapter *raft, struct adapter_update *ret, struct error *error)
+int engine_finish(struct raft *raft, struct raft_update *ret, struct error *error)
 {
     if (raft->broken.code != 0) return error_set(error, raft->broken.code, "%s", raft->broken.text);
     assert_invariants(raft);
@@ -155,54 +155,53 @@ int engine_finish(struct raft_adapter *raft, struct adapter_update *ret, struct 
 
 /* ---- queries --------------------------------------------------------------------------------- */
 
-uint64_t adapter_term(const struct raft_adapter *raft) { return raft->current_term; }
-uint64_t adapter_commit(const struct raft_adapter *raft) { return raft->commit_index; }
-uint64_t adapter_leader(const struct raft_adapter *raft) { return raft->leader; }
-uint64_t adapter_first_index(const struct raft_adapter *raft) { return raft->log.first; }
-uint64_t adapter_last_index(const struct raft_adapter *raft) { return raft->log.last; }
-uint64_t adapter_persisted_index(const struct raft_adapter *raft) { return raft->log.persisted; }
-bool adapter_installing(const struct raft_adapter *raft) { return raft->installing; }
-bool adapter_transferring(const struct raft_adapter *raft) { return raft->lead.transfer_to != 0; }
+uint64_t raft_term(const struct raft *raft) { return raft->current_term; }
+uint64_t raft_commit_index(const struct raft *raft) { return raft->commit_index; }
+uint64_t raft_leader(const struct raft *raft) { return raft->leader; }
+uint64_t raft_first_index(const struct raft *raft) { return raft->log.first; }
+uint64_t raft_last_index(const struct raft *raft) { return raft->log.last; }
+uint64_t raft_persisted_index(const struct raft *raft) { return raft->log.persisted; }
+bool raft_installing(const struct raft *raft) { return raft->installing; }
+bool raft_transferring(const struct raft *raft) { return raft->lead.transfer_to != 0; }
 
-enum adapter_state adapter_state(const struct raft_adapter *raft)
+enum raft_state raft_state(const struct raft *raft)
 {
-    if (raft->state == FOLLOWER) return ADAPTER_FOLLOWER;
-    return raft->state == LEADER ? ADAPTER_LEADER : ADAPTER_CANDIDATE;
+    if (raft->state == FOLLOWER) return RAFT_FOLLOWER;
+    return raft->state == LEADER ? RAFT_LEADER : RAFT_CANDIDATE;
 }
 
-bool adapter_ready(const struct raft_adapter *raft)
+bool raft_ready(const struct raft *raft)
 {
     return raft->state == LEADER && raft->commit_index >= raft->lead.first_index;
 }
 
-uint64_t adapter_match(const struct raft_adapter *raft, uint64_t id)
+uint64_t raft_match_index(const struct raft *raft, uint64_t id)
 {
     const struct progress *server = engine_server(raft, id);
 
     return server != NULL ? server->match_index : 0;
 }
 
-enum adapter_catch_up adapter_catch_up(const struct raft_adapter *raft, uint64_t id)
+enum raft_catch_up raft_catch_up(const struct raft *raft, uint64_t id)
 {
     const struct progress *server = engine_server(raft, id);
 
-    return server != NULL ? server->catch_up : ADAPTER_CATCH_NONE;
+    return server != NULL ? server->catch_up : RAFT_CATCH_UP_NONE;
 }
 
-void adapter_config_now(const struct raft_adapter *raft, struct adapter_config *ret)
+void raft_config_latest(const struct raft *raft, struct raft_config *ret)
 {
-    const struct adapter_entry *newest = marks_at(&raft->log.configs, UINT64_MAX);
-    int rc = newest != NULL ? adapter_config_decode(newest->payload, ret, NULL) : 0;
+    const struct raft_entry *newest = marks_at(&raft->log.configs, UINT64_MAX);
+    int rc = newest != NULL ? raft_config_decode(newest->payload, ret, NULL) : 0;
 
     LOOM_ASSERT(rc == 0); /* The configuration was validated before it entered the log. */
-    if (newest == NULL) *ret = (struct adapter_config){0};
+    if (newest == NULL) *ret = (struct raft_config){0};
 }
 
-uint64_t adapter_config_committed(const struct raft_adapter *raft, uint64_t index,
-                                  struct slice *ret)
+uint64_t raft_config_committed(const struct raft *raft, uint64_t index, struct slice *ret)
 {
     uint64_t committed = greater(raft->commit_index, raft->log.snapshot);
-    const struct adapter_entry *config = marks_at(&raft->log.configs, lesser(index, committed));
+    const struct raft_entry *config = marks_at(&raft->log.configs, lesser(index, committed));
 
     if (config == NULL) return 0;
     *ret = config->payload;

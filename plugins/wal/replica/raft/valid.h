@@ -4,14 +4,14 @@
 #ifndef PLUGINS_WAL_REPLICA_RAFT_VALID_H
 #define PLUGINS_WAL_REPLICA_RAFT_VALID_H
 
-#include "plugins/wal/replica/raft/adapter.h"
+#include "plugins/wal/replica/raft/raft.h"
 
 /* A struct receiver is the state of this node against which a message is validated. */
 struct receiver {
     uint64_t self, term, snapshot_index, snapshot_term;
 };
-const char *valid_boot(const struct adapter_boot *boot, uint64_t self);
-const char *valid_message(const struct adapter_message *message, struct receiver to);
-const char *valid_snapshot(const struct adapter_message *message, struct receiver to);
+const char *valid_boot(const struct raft_boot *boot, uint64_t self);
+const char *valid_message(const struct raft_message *message, struct receiver to);
+const char *valid_snapshot(const struct raft_message *message, struct receiver to);
 
 #endif

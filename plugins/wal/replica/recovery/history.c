@@ -20,19 +20,19 @@ struct past {
     uint64_t applied, applied_term;
     /* The entries after the snapshot. The payloads of applied entries are freed and remain only on
      * disk. */
-    struct adapter_entry *entries;
-    uint64_t *positions, *bundles;
-    uint64_t n, room;
+    struct raft_entry *entries;
+    uint64_t *positions, *batch_positions;
+    uint64_t n, capacity;
 };
 
 struct history {
     struct replica *r;
     struct applier *applier;
-    uint64_t bundle;       /* WAL position at which the current atomic batch begins. */
-    uint64_t single_until; /* The WAL before this position was written by a standalone node. */
-    bool in_bundle;
-    bool single;  /* True if a standalone node wrote the current frame. */
-    bool foreign; /* True if another node took the snapshot. */
+    uint64_t batch_position; /* WAL position at which the current atomic batch begins. */
+    uint64_t single_until;   /* The WAL before this position was written by a standalone node. */
+    bool in_batch;
+    bool standalone;      /* True if a standalone node wrote the current frame. */
+    bool from_other_node; /* True if another node took the snapshot. */
     struct past past[CLUSTER_GROUPS_MAX];
 };
 
@@ -46,12 +46,13 @@ struct history *history_open(struct replica *r, struct applier *applier, struct 
     }
     h->r = r;
     h->applier = applier;
-    h->single_until =
-        r->cluster->folder->state == FOLDER_NOTHING ? UINT64_MAX : r->cluster->folder->single_until;
+    h->single_until = r->cluster->identity_file->state == CLUSTER_FILE_NOTHING
+                          ? UINT64_MAX
+                          : r->cluster->identity_file->single_until;
     return h;
 }
 
-static void drop_payload(struct adapter_entry *entry)
+static void drop_payload(struct raft_entry *entry)
 {
     mem_free(MEM_BUFFER, (void *)(uintptr_t)entry->payload.at);
     entry->payload.at = NULL;
@@ -67,7 +68,7 @@ static void past_free(struct past *past)
     past_truncate(past, 0);
     mem_free(MEM_BUFFER, past->entries);
     mem_free(MEM_BUFFER, past->positions);
-    mem_free(MEM_BUFFER, past->bundles);
+    mem_free(MEM_BUFFER, past->batch_positions);
     mem_free(MEM_BUFFER, past->config);
     memset(past, 0, sizeof *past);
 }
@@ -92,7 +93,7 @@ int history_begin(struct history *h, const struct snapshot_group *group, bool fr
 {
     struct past *past = &h->past[group->group];
 
-    h->foreign = from_other_node;
+    h->from_other_node = from_other_node;
     past_free(past);
     past->snapshot_index = past->applied = group->index;
     past->snapshot_term = past->applied_term = group->term;
@@ -109,22 +110,23 @@ int history_begin(struct history *h, const struct snapshot_group *group, bool fr
 
 static bool past_grow(struct past *past)
 {
-    uint64_t capacity = past->room ? past->room * 2 : 64;
+    uint64_t capacity = past->capacity ? past->capacity * 2 : 64;
     void *entries, *positions, *batch_positions;
 
-    if (past->n < past->room) return true;
+    if (past->n < past->capacity) return true;
     entries = mem_realloc(MEM_BUFFER, past->entries, capacity * sizeof *past->entries);
     if (entries != NULL) past->entries = entries;
     positions = mem_realloc(MEM_BUFFER, past->positions, capacity * sizeof *past->positions);
     if (positions != NULL) past->positions = positions;
-    batch_positions = mem_realloc(MEM_BUFFER, past->bundles, capacity * sizeof *past->bundles);
-    if (batch_positions != NULL) past->bundles = batch_positions;
+    batch_positions =
+        mem_realloc(MEM_BUFFER, past->batch_positions, capacity * sizeof *past->batch_positions);
+    if (batch_positions != NULL) past->batch_positions = batch_positions;
     if (entries == NULL || positions == NULL || batch_positions == NULL) return false;
-    past->room = capacity;
+    past->capacity = capacity;
     return true;
 }
 
-static int add_entry(struct history *h, const struct log_frame *frame, struct error *error)
+static int add_entry(struct history *h, const struct wal_frame *frame, struct error *error)
 {
     struct past *past = &h->past[frame->group];
     uint64_t last = past->snapshot_index + past->n;
@@ -139,7 +141,7 @@ static int add_entry(struct history *h, const struct log_frame *frame, struct er
     /* Reading starts at the oldest position that any group needs. For this group, that part of the
      * WAL may hold the tail of entries that were discarded before the snapshot. Either a later
      * leader overwrote them, and its entries come next, or they belong to an earlier membership
-     * that a LOG_RESET ended. */
+     * that a WAL_RESET ended. */
     if (frame->index > last + 1) {
         if (past->gap == 0) past->gap = frame->index;
         return 0;
@@ -157,24 +159,24 @@ static int add_entry(struct history *h, const struct log_frame *frame, struct er
         return error_set(error, LOOM_E_NOMEM, "recovery failed: out of memory");
     }
     past->entries[past->n] =
-        (struct adapter_entry){frame->index, frame->term, (enum adapter_type)frame->type,
-                               slice_of(payload, frame->payload.bytes)};
+        (struct raft_entry){frame->index, frame->term, (enum raft_entry_type)frame->type,
+                            slice_of(payload, frame->payload.bytes)};
     past->positions[past->n] = frame->position;
-    past->bundles[past->n++] = h->bundle;
+    past->batch_positions[past->n++] = h->batch_position;
     return 0;
 }
 
-static int apply_entry(struct history *h, uint16_t group, const struct adapter_entry *entry,
+static int apply_entry(struct history *h, uint16_t group, const struct raft_entry *entry,
                        uint64_t *ret_stamp_ms, struct error *error)
 {
     struct group *g = &h->r->groups[group];
     uint64_t stamp_ms = 0, n = 0;
     int rc = 0;
 
-    if (entry->type != ADAPTER_COMMAND) return 0;
-    applier_set_group(h->applier, g, !h->single);
+    if (entry->type != RAFT_COMMAND) return 0;
+    applier_set_group(h->applier, g, !h->standalone);
     if (group == h->r->n_groups)
-        rc = metadata_apply(h->r->cluster, entry->index, entry->payload, error);
+        rc = membership_table_apply(h->r->cluster, entry->index, entry->payload, error);
     else rc = applier_run(h->applier, entry->payload, &stamp_ms, &n, error);
     if (rc != 0)
         return error_wrap(error, "cannot replay group %u, entry %" PRIu64, group, entry->index);
@@ -191,11 +193,11 @@ static int history_commit(struct history *h, uint16_t group, uint64_t index, uin
     struct past *past = &h->past[group];
 
     while (past->applied < index && past->applied < past->snapshot_index + past->n) {
-        struct adapter_entry *entry = &past->entries[past->applied - past->snapshot_index];
+        struct raft_entry *entry = &past->entries[past->applied - past->snapshot_index];
         int rc = apply_entry(h, group, entry, ret_stamp_ms, error);
 
         if (rc != 0) return rc;
-        if (entry->type != ADAPTER_CONFIG) drop_payload(entry);
+        if (entry->type != RAFT_CONFIG) drop_payload(entry);
         past->applied = entry->index;
         past->applied_term = entry->term;
         h->r->groups[group].n_entries++;
@@ -210,9 +212,9 @@ static int history_commit(struct history *h, uint16_t group, uint64_t index, uin
 static void past_fold(struct past *past)
 {
     for (uint64_t i = 0; i < past->n && past->entries[i].index <= past->applied; i++) {
-        struct adapter_entry *entry = &past->entries[i];
+        struct raft_entry *entry = &past->entries[i];
 
-        if (entry->type != ADAPTER_CONFIG) continue;
+        if (entry->type != RAFT_CONFIG) continue;
         mem_free(MEM_BUFFER, past->config);
         past->config = (char *)(uintptr_t)entry->payload.at;
         past->config_bytes = entry->payload.bytes;
@@ -224,7 +226,7 @@ static void past_fold(struct past *past)
     past_truncate(past, 0);
 }
 
-/* past_reset() handles a LOG_RESET frame, which has two meanings.
+/* past_reset() handles a WAL_RESET frame, which has two meanings.
  *
  * With index 0, the node left the group (member_forget()), and frame->term holds the last index of
  * its log at that time. The loaded snapshot may date from before the node left, or from after it
@@ -234,7 +236,7 @@ static void past_fold(struct past *past)
  * With any other index, the node began to install a snapshot. If the installation completed, the
  * loaded snapshot covers that index. An earlier snapshot that covers it is equally valid, because
  * committed entries never differ. If the installation did not complete, the frame is ignored. */
-static void past_reset(struct past *past, const struct log_frame *frame)
+static void past_reset(struct past *past, const struct wal_frame *frame)
 {
     if (frame->index > 0) {
         if (frame->index > past->snapshot_index) return;
@@ -257,37 +259,37 @@ static void history_leave(struct history *h, uint16_t group)
 
     if (!past->left) return;
     group_clear(&h->r->groups[group]);
-    if (group == h->r->n_groups) metadata_load(h->r->cluster, slice_of("", 0), NULL);
+    if (group == h->r->n_groups) membership_table_load(h->r->cluster, slice_of("", 0), NULL);
     past_free(past);
     past->current_term = term;
     past->vote = vote;
 }
 
-int history_frame(struct history *h, const struct log_frame *frame, bool last,
+int history_frame(struct history *h, const struct wal_frame *frame, bool last,
                   uint64_t *ret_stamp_ms, struct error *error)
 {
     struct past *past = &h->past[frame->group];
     int rc = 0;
 
-    if (!h->in_bundle) h->bundle = frame->position;
-    h->in_bundle = !last;
-    h->single = frame->position < h->single_until;
+    if (!h->in_batch) h->batch_position = frame->position;
+    h->in_batch = !last;
+    h->standalone = frame->position < h->single_until;
     switch (frame->kind) {
-    case LOG_ENTRY:
+    case WAL_ENTRY:
         history_leave(h, frame->group);
         rc = add_entry(h, frame, error);
-        if (rc != 0 || !h->single || past->n == 0) break;
+        if (rc != 0 || !h->standalone || past->n == 0) break;
         rc = history_commit(h, frame->group, frame->index, ret_stamp_ms, error);
         if (rc == 0) past_fold(past);
         break;
-    case LOG_META:
+    case WAL_META:
         if (frame->term >= past->current_term) {
             past->current_term = frame->term;
             past->vote = frame->index;
         }
         break;
-    case LOG_RESET: past_reset(past, frame); break;
-    case LOG_COMMIT: rc = history_commit(h, frame->group, frame->index, ret_stamp_ms, error); break;
+    case WAL_RESET: past_reset(past, frame); break;
+    case WAL_COMMIT: rc = history_commit(h, frame->group, frame->index, ret_stamp_ms, error); break;
     default: break;
     }
     return rc;
@@ -295,37 +297,37 @@ int history_frame(struct history *h, const struct log_frame *frame, bool last,
 
 /* ---- starting -------------------------------------------------------------------------------- */
 
-static struct adapter_boot boot_of(struct past *past)
+static struct raft_boot boot_of(struct past *past)
 {
     uint64_t last_term = past->n > 0 ? past->entries[past->n - 1].term : past->snapshot_term;
 
     if (past->current_term < last_term) past->current_term = last_term;
-    return (struct adapter_boot){.current_term = past->current_term,
-                                 .vote = past->vote,
-                                 .snapshot_index = past->snapshot_index,
-                                 .snapshot_term = past->snapshot_term,
-                                 .config = slice_of(past->config, past->config_bytes),
-                                 .config_index = past->config_index,
-                                 .n_entries = past->n,
-                                 .entries = past->entries};
+    return (struct raft_boot){.current_term = past->current_term,
+                              .vote = past->vote,
+                              .snapshot_index = past->snapshot_index,
+                              .snapshot_term = past->snapshot_term,
+                              .config = slice_of(past->config, past->config_bytes),
+                              .config_index = past->config_index,
+                              .n_entries = past->n,
+                              .entries = past->entries};
 }
 
 static int start_member(struct history *h, uint32_t i, struct error *error)
 {
     struct past *past = &h->past[i];
-    struct adapter_config config;
+    struct raft_config config;
     struct member_boot boot = {.boot = boot_of(past),
                                .applied = past->applied,
                                .applied_term = past->applied_term,
                                .positions = past->positions,
-                               .bundles = past->bundles};
-    int rc = adapter_boot_config(&boot.boot, &config, error);
+                               .batch_positions = past->batch_positions};
+    int rc = raft_boot_config(&boot.boot, &config, error);
 
     /* A sole voter must start a new term. Otherwise it would lead again in the term from before the
      * crash, and could write new entries with the same index and term as entries that a standby
      * already has. */
-    if (rc == 0 && adapter_is_sole_voter(&config, h->r->self)) {
-        struct log_frame meta = {.kind = LOG_META, .group = (uint16_t)i};
+    if (rc == 0 && raft_is_sole_voter(&config, h->r->self)) {
+        struct wal_frame meta = {.kind = WAL_META, .group = (uint16_t)i};
 
         meta.term = ++boot.boot.current_term;
         meta.index = boot.boot.vote = h->r->self;
@@ -342,12 +344,12 @@ static int start_member(struct history *h, uint32_t i, struct error *error)
  * lists this node as a member. */
 static int is_restored(struct history *h, bool *ret, struct error *error)
 {
-    struct adapter_config config;
+    struct raft_config config;
 
-    *ret = h->foreign && h->r->cluster->folder->state == FOLDER_NOTHING;
+    *ret = h->from_other_node && h->r->cluster->identity_file->state == CLUSTER_FILE_NOTHING;
     for (uint32_t i = 0; *ret && i <= h->r->n_groups; i++) {
-        struct adapter_boot boot = boot_of(&h->past[i]);
-        int rc = adapter_boot_config(&boot, &config, error);
+        struct raft_boot boot = boot_of(&h->past[i]);
+        int rc = raft_boot_config(&boot, &config, error);
 
         if (rc != 0) return rc;
         for (uint32_t k = 0; k < config.n; k++) *ret &= config.members[k].id != h->r->self;
@@ -357,7 +359,7 @@ static int is_restored(struct history *h, bool *ret, struct error *error)
 
 /* build_detach_frames() builds the WAL frames that make this node the only member of group i, in a
  * new term. It returns the number of frames. */
-static size_t build_detach_frames(struct history *h, uint32_t i, struct log_frame *frames)
+static size_t build_detach_frames(struct history *h, uint32_t i, struct wal_frame *frames)
 {
     struct replica *r = h->r;
     struct past *past = &h->past[i];
@@ -366,10 +368,10 @@ static size_t build_detach_frames(struct history *h, uint32_t i, struct log_fram
     boot_of(past); /* This raises current_term to at least the term of the last entry. */
     past->current_term++;
     past->vote = r->self;
-    frames[0] = (struct log_frame){
-        .kind = LOG_META, .group = (uint16_t)i, .index = past->vote, .term = past->current_term};
-    frames[1] = (struct log_frame){.kind = LOG_ENTRY,
-                                   .type = ADAPTER_CONFIG,
+    frames[0] = (struct wal_frame){
+        .kind = WAL_META, .group = (uint16_t)i, .index = past->vote, .term = past->current_term};
+    frames[1] = (struct wal_frame){.kind = WAL_ENTRY,
+                                   .type = RAFT_CONFIG,
                                    .group = (uint16_t)i,
                                    .index = last + 1,
                                    .term = past->current_term,
@@ -379,14 +381,14 @@ static size_t build_detach_frames(struct history *h, uint32_t i, struct log_fram
 
 /* append_detach_command() appends the entry that removes all other nodes from the membership table.
  * The last frame in `frames` must be the configuration entry of the metadata group. */
-static int append_detach_command(struct history *h, struct log_frame *frames, size_t *n,
+static int append_detach_command(struct history *h, struct wal_frame *frames, size_t *n,
                                  char *command, struct error *error)
 {
     int bytes = force_command(h->r->cluster, command, error);
 
     if (bytes < 0) return bytes;
     frames[*n] = frames[*n - 1];
-    frames[*n].type = ADAPTER_COMMAND;
+    frames[*n].type = RAFT_COMMAND;
     frames[*n].index++;
     frames[(*n)++].payload = slice_of(command, (size_t)bytes);
     return 0;
@@ -398,7 +400,7 @@ static int commit_forced(struct history *h, uint64_t *ret_stamp_ms, struct error
 {
     int rc = 0;
 
-    h->single = false;
+    h->standalone = false;
     for (uint32_t i = 0; rc == 0 && i <= h->r->n_groups; i++)
         if (force_is_sole_voter(h->r->cluster, i))
             rc = history_commit(h, (uint16_t)i, UINT64_MAX, ret_stamp_ms, error);
@@ -409,7 +411,7 @@ static int history_detach(struct history *h, uint64_t *ret_stamp_ms, struct erro
 {
     struct replica *r = h->r;
     char command[MEMBERS_COMMAND_BYTES];
-    struct log_frame *frames = mem_zalloc(MEM_OTHER, (2 * r->n_groups + 3) * sizeof *frames);
+    struct wal_frame *frames = mem_zalloc(MEM_OTHER, (2 * r->n_groups + 3) * sizeof *frames);
     int rc = frames != NULL
                  ? commit_forced(h, ret_stamp_ms, error)
                  : error_set(error, LOOM_E_NOMEM, "cannot start the Raft groups: out of memory");
@@ -422,9 +424,9 @@ static int history_detach(struct history *h, uint64_t *ret_stamp_ms, struct erro
     if (rc == 0 && n > 0) {
         rc = replica_write_durably(r, frames, n, error);
         /* Process the written frames as if they had been read from the WAL. */
-        h->bundle = frames[0].position;
+        h->batch_position = frames[0].position;
         for (size_t i = 0; rc == 0 && i < n; i++)
-            if (frames[i].kind == LOG_ENTRY) rc = add_entry(h, &frames[i], error);
+            if (frames[i].kind == WAL_ENTRY) rc = add_entry(h, &frames[i], error);
         if (rc == 0) rc = commit_forced(h, ret_stamp_ms, error);
         if (rc == 0) rc = force_done(r->cluster, error);
     }
@@ -446,7 +448,7 @@ int history_start(struct history *h, uint64_t *ret_stamp_ms, struct error *error
                 " follows entry %" PRIu64,
                 i, h->past[i].gap, h->past[i].snapshot_index + h->past[i].n);
     }
-    h->r->cluster->recovered = log_position(h->r->log);
+    h->r->cluster->recovered = wal_position(h->r->log);
     rc = is_restored(h, &restored, error);
     if (rc == 0 && restored) rc = force_new_cluster(h->r->cluster, error);
     if (rc == 0) rc = history_detach(h, ret_stamp_ms, error);

@@ -3,7 +3,7 @@
  *
  * On a standalone node, every entry in the WAL is committed. A cluster member instead learns the
  * commit index from its leader. Recovery therefore applies entries only up to the commit index that
- * the WAL records (LOG_COMMIT). The rest is applied when the group has a leader again.
+ * the WAL records (WAL_COMMIT). The rest is applied when the group has a leader again.
  *
  * If a standalone node became the first node of a cluster, its WAL begins with entries from its
  * standalone time. They are all committed. They are applied in WAL order across all groups, because
@@ -24,7 +24,7 @@ int history_begin(struct history *history, const struct snapshot_group *group, b
                   struct error *error);
 /* history_frame() processes the next WAL frame. `last` is true for the last frame of an atomic
  * batch. *ret_stamp_ms is raised to the newest timestamp that is applied. */
-int history_frame(struct history *history, const struct log_frame *frame, bool last,
+int history_frame(struct history *history, const struct wal_frame *frame, bool last,
                   uint64_t *ret_stamp_ms, struct error *error);
 /* history_start() starts every group from its recovered state, after the whole WAL has been read
  * and opened. If an unsafe recovery is pending (force_new_cluster.c), it first makes this node the

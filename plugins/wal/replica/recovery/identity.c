@@ -14,10 +14,10 @@
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/base/random.h"
-#include "plugins/wal/journal/segment.h"
+#include "plugins/wal/files/segment.h"
 #include "plugins/wal/replica/placement/members.h"
 #include "plugins/wal/replica/recovery/identity.h"
-#include "plugins/wal/replica/recovery/remains.h"
+#include "plugins/wal/replica/recovery/unusable_snapshots.h"
 
 #define FILE_NAME "node"
 #define FILE_BYTES 1024
@@ -88,9 +88,9 @@ static int read_membership_table(void *arg, uint16_t group, struct slice records
     return n == 1 ? members_decode(records, arg, error) : LOOM_E_CORRUPT;
 }
 
-/* is_metadata_group() returns true if the second group of a two-group snapshot is a cluster's
+/* is_membership_group() returns true if the second group of a two-group snapshot is a cluster's
  * metadata group. If that group is empty, the configured number of groups decides. */
-static bool is_metadata_group(const struct replica *r, const struct snapshot_found *found)
+static bool is_membership_group(const struct replica *r, const struct snapshot_found *found)
 {
     const struct snapshot_file *file = snapshot_manifest_file(found, 1);
     struct members *members;
@@ -110,7 +110,7 @@ static uint32_t data_groups(const struct replica *r, const struct snapshot_found
 {
     uint32_t n = found->cut.n_groups;
 
-    return (n == 2 && is_metadata_group(r, found)) || (n > 2 && (n & (n - 1)) != 0) ? n - 1 : n;
+    return (n == 2 && is_membership_group(r, found)) || (n > 2 && (n & (n - 1)) != 0) ? n - 1 : n;
 }
 
 static int check_group_count(const struct replica *r, const struct snapshot_found *found,
@@ -138,15 +138,15 @@ static int groups_of_snapshot(struct replica *r, struct error *error)
     struct error why = {0};
     uint32_t n_groups;
     size_t n = 0;
-    int rc = snapshot_list(r->disk, r->dir, found, &n, remains_pass_over, &why, error);
+    int rc = snapshot_list(r->disk, r->dir, found, &n, unusable_snapshots_skip, &why, error);
 
     if (rc != 0) return rc;
-    if (n == 0) return remains_check(r->disk, r->dir, &why, error);
+    if (n == 0) return unusable_snapshots_check(r->disk, r->dir, &why, error);
     n_groups = data_groups(r, &found[0]);
     rc = check_group_count(r, &found[0], n_groups, error);
     if (rc == 0) r->n_groups = n_groups;
     if (rc == 0) r->status.restored_ms = found[0].taken_ms;
-    for (size_t i = 0; i < n; i++) snapshot_forget(&found[i]);
+    for (size_t i = 0; i < n; i++) snapshot_found_free(&found[i]);
     return rc;
 }
 

@@ -14,9 +14,9 @@
 #include "core/base/mem.h"
 #include "plugins/wal/checkpoint_load.h"
 #include "plugins/wal/replica/group/group.h"
-#include "plugins/wal/replica/group/metadata.h"
+#include "plugins/wal/replica/group/membership_table.h"
 #include "plugins/wal/replica/recovery/history.h"
-#include "plugins/wal/replica/recovery/remains.h"
+#include "plugins/wal/replica/recovery/unusable_snapshots.h"
 #include "plugins/wal/replica/snapshot/snapshotter.h"
 
 #define LOAD_THREADS_MAX 8
@@ -37,8 +37,8 @@ struct recovery {
     struct applier *applier;
     uint64_t position; /* WAL position at which the replay starts. */
     uint64_t stamp_ms, sequence;
-    uint64_t used;      /* Sequence number of the loaded snapshot, or 0. */
-    struct error unfit; /* The reason why the first unusable snapshot was skipped. */
+    uint64_t used;            /* Sequence number of the loaded snapshot, or 0. */
+    struct error skip_reason; /* The reason why the first unusable snapshot was skipped. */
     uint64_t started_ns;
 };
 
@@ -85,7 +85,7 @@ static int load_block(void *arg, uint16_t group, struct slice records, uint64_t 
     int rc = check_cancelled(r, error);
 
     if (rc == 0 && group == r->n_groups)
-        return r->cluster != NULL ? metadata_load(r->cluster, records, error) : 0;
+        return r->cluster != NULL ? membership_table_load(r->cluster, records, error) : 0;
     if (rc == 0) rc = checkpoint_load(r->store, records, n, load_section, &r->groups[group], error);
     if (rc == 0)
         set_progress(r, REPLICA_LOADING,
@@ -159,7 +159,7 @@ static int adopt_snapshot(struct recovery *recovery, const struct snapshot_found
             rc = history_begin(recovery->history, g, is_from_other_node(r, found), error);
     }
     recovery->position = found->cut.position;
-    recovery->stamp_ms = found->cut.stamp_ms;
+    recovery->stamp_ms = found->cut.timestamp_ms;
     pthread_mutex_lock(&r->status_lock);
     r->status.snapshot_last_ms = found->taken_ms;
     r->status.snapshot_last_bytes = found->totals.disk_bytes;
@@ -204,7 +204,7 @@ static int try_snapshot(struct recovery *recovery, const struct snapshot_found *
         return 0;
     }
     if (rc != LOOM_E_CORRUPT && rc != LOOM_E_IO) return error_set(error, rc, "%s", why.text);
-    remains_pass_over(&recovery->unfit, why.text);
+    unusable_snapshots_skip(&recovery->skip_reason, why.text);
     for (uint32_t i = 0; i < r->n_groups; i++) group_clear(&r->groups[i]);
     return 0;
 }
@@ -216,21 +216,22 @@ static int newest_snapshot(struct recovery *recovery, struct error *error)
     struct replica *r = recovery->r;
     struct snapshot_found found[SNAPSHOT_FOUND_MAX];
     size_t n = 0;
-    int rc = snapshot_list(r->disk, r->dir, found, &n, remains_pass_over, &recovery->unfit, error);
+    int rc = snapshot_list(r->disk, r->dir, found, &n, unusable_snapshots_skip,
+                           &recovery->skip_reason, error);
 
     for (size_t i = 0; rc == 0 && i < n && recovery->used == 0; i++) {
         if (found[i].cut.sequence > recovery->sequence) recovery->sequence = found[i].cut.sequence;
         rc = try_snapshot(recovery, &found[i], error);
     }
-    for (size_t i = 0; i < n; i++) snapshot_forget(&found[i]);
+    for (size_t i = 0; i < n; i++) snapshot_found_free(&found[i]);
     if (rc == 0 && recovery->used == 0)
-        rc = remains_check(r->disk, r->dir, &recovery->unfit, error);
+        rc = unusable_snapshots_check(r->disk, r->dir, &recovery->skip_reason, error);
     return rc;
 }
 
 /* ---- the WAL --------------------------------------------------------------------------------- */
 
-static int replay_entry(struct recovery *recovery, const struct log_frame *frame,
+static int replay_entry(struct recovery *recovery, const struct wal_frame *frame,
                         struct error *error)
 {
     struct past *past = &recovery->past[frame->group];
@@ -249,7 +250,7 @@ static int replay_entry(struct recovery *recovery, const struct log_frame *frame
                          " twice, so a cluster node wrote this data directory",
                          frame->group, frame->index);
     applier_set_group(recovery->applier, &recovery->r->groups[frame->group], false);
-    if (frame->type == ADAPTER_COMMAND)
+    if (frame->type == RAFT_COMMAND)
         rc = applier_run(recovery->applier, frame->payload, &stamp_ms, &n, error);
     /* Each group has its own timestamps, so the last entry in the WAL does not always have the
      * newest. */
@@ -257,7 +258,7 @@ static int replay_entry(struct recovery *recovery, const struct log_frame *frame
     if (rc != 0)
         return error_wrap(error, "cannot replay group %u, entry %" PRIu64, frame->group,
                           frame->index);
-    if (frame->type == ADAPTER_CONFIG) past->config = true;
+    if (frame->type == RAFT_CONFIG) past->config = true;
     past->index = frame->index;
     past->term = frame->term;
     recovery->r->groups[frame->group].n_entries++;
@@ -266,7 +267,7 @@ static int replay_entry(struct recovery *recovery, const struct log_frame *frame
     return 0;
 }
 
-static int replay_frame(void *arg, const struct log_frame *frame, uint64_t position, bool last,
+static int replay_frame(void *arg, const struct wal_frame *frame, uint64_t position, bool last,
                         struct error *error)
 {
     struct recovery *recovery = arg;
@@ -282,9 +283,9 @@ static int replay_frame(void *arg, const struct log_frame *frame, uint64_t posit
     if (recovery->history != NULL)
         return history_frame(recovery->history, frame, last, &recovery->stamp_ms, error);
     switch (frame->kind) {
-    case LOG_ENTRY: return replay_entry(recovery, frame, error);
-    case LOG_META: past->current_term = frame->term; return 0;
-    case LOG_COMMIT: return 0;
+    case WAL_ENTRY: return replay_entry(recovery, frame, error);
+    case WAL_META: past->current_term = frame->term; return 0;
+    case WAL_COMMIT: return 0;
     default:
         return error_set(error, LOOM_E_CORRUPT,
                          "invalid WAL frame: a standalone node never writes frames of kind %u",
@@ -316,7 +317,7 @@ static void on_space(void *arg, bool accepts, const struct error *why)
     snprintf(r->status.refusal, sizeof r->status.refusal, "%.*s", (int)sizeof r->status.refusal - 1,
              accepts || why == NULL ? "" : why->text);
     pthread_mutex_unlock(&r->status_lock);
-    __atomic_store_n(&r->space_news, 1, __ATOMIC_RELEASE);
+    __atomic_store_n(&r->disk_space_changed, 1, __ATOMIC_RELEASE);
     /* Replies may have been held back while the disk was full. */
     if (accepts) on_durable(arg, 0);
     if (accepts) LOG_INFO("replica", "disk space available again: writes are accepted");
@@ -329,9 +330,9 @@ static int open_wal(struct recovery *recovery, struct error *error)
 {
     struct replica *r = recovery->r;
     const struct replica_settings *s = &r->settings;
-    struct log_settings settings = {.disk = r->disk,
+    struct wal_settings settings = {.disk = r->disk,
                                     .dir = r->dir,
-                                    .inline_only = s->inline_log,
+                                    .inline_only = s->inline_wal,
                                     .segment_bytes = s->segment_bytes,
                                     .reserve_bytes = s->reserve_bytes,
                                     .retain_ms = s->retain_ms,
@@ -340,16 +341,16 @@ static int open_wal(struct recovery *recovery, struct error *error)
                                     .fatal = on_fatal,
                                     .space = on_space,
                                     .arg = r};
-    const struct log_recovery from = {
+    const struct wal_recovery from = {
         .from = recovery->position, .each = replay_frame, .progress = on_replayed, .arg = recovery};
-    struct log_report report = {0};
+    struct wal_report report = {0};
 
     memcpy(settings.node_uuid, r->uuid, sizeof settings.node_uuid);
     pthread_mutex_lock(&r->status_lock);
     settings.sync = s->sync;
     settings.interval_ms = s->interval_ms;
     pthread_mutex_unlock(&r->status_lock);
-    int rc = log_open(&settings, &from, &r->log, &report, error);
+    int rc = wal_open(&settings, &from, &r->log, &report, error);
 
     if (rc != 0) return rc;
     pthread_mutex_lock(&r->status_lock);
@@ -365,13 +366,13 @@ static int open_wal(struct recovery *recovery, struct error *error)
 
 static int encode_config(struct replica *r, struct error *error)
 {
-    struct adapter_config config = {.n = 1, .members = {{.id = r->self, .role = ADAPTER_VOTER}}};
+    struct raft_config config = {.n = 1, .members = {{.id = r->self, .role = RAFT_VOTER}}};
 
-    snprintf(config.members[0].address, ADAPTER_ADDRESS_BYTES, "%s", r->node_id);
-    r->config_bytes = adapter_config_encode(&config, r->config_payload, sizeof r->config_payload);
+    snprintf(config.members[0].address, RAFT_ADDRESS_BYTES, "%s", r->node_id);
+    r->config_bytes = raft_config_encode(&config, r->config_payload, sizeof r->config_payload);
     if (r->config_bytes == 0)
         return error_set(error, LOOM_E_CONFIG, "invalid node.id: it exceeds the limit of %u bytes",
-                         ADAPTER_ADDRESS_BYTES - 1);
+                         RAFT_ADDRESS_BYTES - 1);
     return 0;
 }
 
@@ -381,7 +382,7 @@ static int encode_config(struct replica *r, struct error *error)
 static int start_groups(struct recovery *recovery, struct error *error)
 {
     struct replica *r = recovery->r;
-    struct log_frame *frames = mem_zalloc(MEM_OTHER, 3 * r->n_groups * sizeof *frames);
+    struct wal_frame *frames = mem_zalloc(MEM_OTHER, 3 * r->n_groups * sizeof *frames);
     size_t n = 0;
 
     if (frames == NULL)
@@ -389,23 +390,23 @@ static int start_groups(struct recovery *recovery, struct error *error)
     for (uint16_t i = 0; i < r->n_groups; i++) {
         struct past *past = &recovery->past[i];
         struct group *group = &r->groups[i];
-        struct log_frame entry = {.kind = LOG_ENTRY, .group = i};
+        struct wal_frame entry = {.kind = WAL_ENTRY, .group = i};
 
         if (!past->config) {
             frames[n] = entry;
-            frames[n].type = ADAPTER_CONFIG;
+            frames[n].type = RAFT_CONFIG;
             frames[n].index = frames[n].term = past->index = past->term = 1;
             frames[n++].payload = slice_of(r->config_payload, r->config_bytes);
         }
-        entry.type = ADAPTER_BARRIER;
+        entry.type = RAFT_BARRIER;
         entry.term = 1 + (past->current_term > past->term ? past->current_term : past->term);
         entry.index = past->index + 1;
         frames[n++] =
-            (struct log_frame){.kind = LOG_META, .group = i, .index = r->self, .term = entry.term};
+            (struct wal_frame){.kind = WAL_META, .group = i, .index = r->self, .term = entry.term};
         frames[n++] = entry;
         group->applied = group->commit = group->last_index = entry.index;
         group->applied_term = entry.term;
-        group->stamp_ms = recovery->stamp_ms;
+        group->timestamp_ms = recovery->stamp_ms;
         /* Saved replies can only come from a cluster's backup, and its nodes will never request
          * them. */
         replies_clear(&group->replies);
@@ -426,8 +427,9 @@ static void quarantine_skipped(struct recovery *recovery)
     struct error error = {0};
     uint32_t n = 0;
 
-    if (recovery->unfit.text[0] == '\0') return;
-    if (remains_set_aside(r->disk, r->dir, recovery->used, &n, &recovery->sequence, &error) != 0)
+    if (recovery->skip_reason.text[0] == '\0') return;
+    if (unusable_snapshots_quarantine(r->disk, r->dir, recovery->used, &n, &recovery->sequence,
+                                      &error) != 0)
         LOG_WARN("replica",
                  "cannot quarantine a corrupt snapshot in %s; move its files away manually: %s",
                  r->dir, error.text);
@@ -444,7 +446,7 @@ static void recovery_finished(struct recovery *recovery)
     struct replica *r = recovery->r;
     uint64_t took_ms = (clock_monotonic_ns() - recovery->started_ns) / 1000000;
 
-    METRIC_SET(r->newest_stamp_ms, recovery->stamp_ms);
+    METRIC_SET(r->newest_timestamp_ms, recovery->stamp_ms);
     r->sequence = recovery->sequence;
     pthread_mutex_lock(&r->status_lock);
     r->status.recovery_ms = took_ms;
@@ -493,7 +495,7 @@ int replica_recover(struct replica *r, struct error *error)
     mem_free(MEM_OTHER, recovery);
     /* The sync settings may have changed while the WAL was being read. */
     pthread_mutex_lock(&r->status_lock);
-    if (rc == 0) log_set_sync(r->log, r->settings.sync, r->settings.interval_ms);
+    if (rc == 0) wal_set_sync(r->log, r->settings.sync, r->settings.interval_ms);
     replica_set_phase(r, rc == 0 ? REPLICA_READY : REPLICA_FAILED);
     pthread_mutex_unlock(&r->status_lock);
     return rc;

@@ -22,7 +22,7 @@ struct parts {
     uint32_t n;
     struct group *groups[REPLICA_GROUPS_MAX];
     struct entry *entries[REPLICA_GROUPS_MAX];
-    struct log_frame frames[REPLICA_GROUPS_MAX];
+    struct wal_frame frames[REPLICA_GROUPS_MAX];
 };
 
 static void parts_free(struct parts *parts)
@@ -62,11 +62,11 @@ static int parts_fill(struct submit_queue *queue, struct parts *parts,
     uint16_t whole = parts->groups[parts->n - 1]->index;
 
     for (uint32_t i = 0; i < parts->n; i++) {
-        uint64_t timestamp_ms = group_stamp(parts->groups[i], now_ms);
+        uint64_t timestamp_ms = group_timestamp(parts->groups[i], now_ms);
 
-        if (timestamp_ms > multi_group->stamp_ms) multi_group->stamp_ms = timestamp_ms;
+        if (timestamp_ms > multi_group->timestamp_ms) multi_group->timestamp_ms = timestamp_ms;
     }
-    if (admission_measure(queue, multi_group->request, multi_group->stamp_ms, &left) != 0)
+    if (admission_measure(queue, multi_group->request, multi_group->timestamp_ms, &left) != 0)
         return LOOM_E_NOSPACE;
     for (uint32_t i = 0; i < parts->n; i++) {
         struct group *group = parts->groups[i];
@@ -76,8 +76,8 @@ static int parts_fill(struct submit_queue *queue, struct parts *parts,
 
         left.bytes -= share.bytes;
         left.items -= share.items;
-        entry->stamp_ms = group_stamp(group, multi_group->stamp_ms);
-        record_begin(&group->buffer, multi_group->stamp_ms);
+        entry->timestamp_ms = group_timestamp(group, multi_group->timestamp_ms);
+        record_begin(&group->buffer, multi_group->timestamp_ms);
         record_epochs(&group->buffer, epochs_newest());
         int rc = admission_reserve(&share, group, entry, &multi_group->reservation);
 
@@ -86,9 +86,8 @@ static int parts_fill(struct submit_queue *queue, struct parts *parts,
         if (i + 1 < parts->n) {
             record_part(&group->buffer, whole);
         } else {
-            multi_group->allowance_bytes =
-                allowance_to_propose(queue->replica->store, epochs_newest());
-            record_allowance(&group->buffer, multi_group->allowance_bytes);
+            multi_group->quota_bytes = quota_to_propose(queue->replica->store, epochs_newest());
+            record_quota(&group->buffer, multi_group->quota_bytes);
             request_encode(multi_group->request, true, 0, &group->buffer);
         }
         if (group->buffer.failed) return LOOM_E_NOMEM;
@@ -98,12 +97,12 @@ static int parts_fill(struct submit_queue *queue, struct parts *parts,
 
 /* parts_append() appends all entries to the WAL as one atomic batch. A result of false means that
  * the WAL has failed, and the node stops. */
-static bool parts_append(struct log *log, struct parts *parts)
+static bool parts_append(struct wal *log, struct parts *parts)
 {
-    uint64_t before = log_position(log), position;
+    uint64_t before = wal_position(log), position;
 
     for (uint32_t i = 0; i < parts->n; i++) parts->frames[i] = standalone_frame(parts->groups[i]);
-    position = log_gather(log, parts->frames, parts->n);
+    position = wal_append_deferred(log, parts->frames, parts->n);
     for (uint32_t i = 0; position != 0 && i < parts->n; i++) {
         standalone_push(parts->groups[i], parts->entries[i], before, position);
         parts->entries[i] = NULL; /* The group's queue owns the entry now. */
@@ -129,7 +128,7 @@ void multi_group_propose(struct submit_queue *queue, struct request *request,
     for (uint32_t i = 0; i < parts->n; i++) stall_lock(&parts->groups[i]->lock);
     rc = parts_fill(queue, parts, multi_group, now_ms);
     if (rc == 0) {
-        if (request->swaps) __atomic_fetch_add(&r->swaps_under_way, 1, __ATOMIC_RELAXED);
+        if (request->swaps) __atomic_fetch_add(&r->swaps_in_flight, 1, __ATOMIC_RELAXED);
         if (!parts_append(r->log, parts)) rc = LOOM_E_IO;
     }
     if (rc != 0) {
@@ -150,13 +149,13 @@ bool multi_group_apply(struct submit_queue *queue, struct entry *entry, struct g
 
     if (!entry->arrived) {
         entry->arrived = true;
-        if (entry->n_keys > 0) apply_keys(queue->replica, &entry->keys, entry->stamp_ms);
+        if (entry->n_keys > 0) apply_keys(queue->replica, &entry->keys, entry->timestamp_ms);
         if (__atomic_add_fetch(&multi->n_arrived, 1, __ATOMIC_ACQ_REL) == multi->n_groups) {
-            queue->executor->allowance = (struct allowance){multi->allowance_bytes, 0};
-            apply_request(queue, multi->request, NULL, multi->stamp_ms);
-            queue->executor->allowance.max_bytes = 0;
+            queue->executor->quota = (struct build_quota){multi->quota_bytes, 0};
+            apply_request(queue, multi->request, NULL, multi->timestamp_ms);
+            queue->executor->quota.max_bytes = 0;
             if (multi->request->swaps)
-                __atomic_fetch_sub(&queue->replica->swaps_under_way, 1, __ATOMIC_RELAXED);
+                __atomic_fetch_sub(&queue->replica->swaps_in_flight, 1, __ATOMIC_RELAXED);
             logged_settled(queue->replica->store, &multi->reservation);
             __atomic_fetch_add(&queue->replica->applied, 1, __ATOMIC_RELAXED);
             request_deliver(queue, multi->request);

@@ -4,11 +4,11 @@
 
 #include "core/command/transaction.h"
 #include "plugins/wal/replica/check/check.h"
+#include "plugins/wal/replica/forwarding/batch.h"
+#include "plugins/wal/replica/forwarding/route.h"
+#include "plugins/wal/replica/forwarding/scatter.h"
+#include "plugins/wal/replica/forwarding/upload.h"
 #include "plugins/wal/replica/snapshot/trailing.h"
-#include "plugins/wal/replica/stream/batch.h"
-#include "plugins/wal/replica/stream/route.h"
-#include "plugins/wal/replica/stream/scatter.h"
-#include "plugins/wal/replica/stream/upload.h"
 #include "plugins/wal/transaction_log.h"
 
 /* A value of session->reads_batch that matches no batch, because batch ids are odd. */
@@ -84,7 +84,7 @@ static bool stale_read(const struct submit_queue *queue, const struct call *call
                now_ms;
 }
 
-enum route_look {
+enum route_choice {
     ROUTE_ON,      /* The command becomes a request and is routed to the leader. */
     ROUTE_NOW,     /* The command is a read that runs locally and immediately. */
     ROUTE_SCATTER, /* The command spans several groups and must be split. */
@@ -94,8 +94,8 @@ enum route_look {
 /* choose_route() decides where a command for a group runs. group is NULL if the command spans
  * several groups. exec is true for EXEC and WATCH, which are bound to their connection and are
  * never redirected. */
-static enum route_look choose_route(struct submit_queue *queue, const struct call *call, bool exec,
-                                    struct group *group, char *why, size_t capacity)
+static enum route_choice choose_route(struct submit_queue *queue, const struct call *call,
+                                      bool exec, struct group *group, char *why, size_t capacity)
 {
     struct cluster *c = queue->replica->cluster;
     /* A script always needs a request, which restricts it to its group. */
@@ -126,9 +126,9 @@ static enum route_look choose_route(struct submit_queue *queue, const struct cal
 /* ---- commands -------------------------------------------------------------------------------- */
 
 /* propose_request() creates and submits the request for a command or an EXEC within one group. */
-static enum execute_way propose_request(struct submit_queue *queue, struct call *call,
-                                        const struct store_key *key, uint32_t group,
-                                        struct request **ret)
+static enum execute_action propose_request(struct submit_queue *queue, struct call *call,
+                                           const struct store_key *key, uint32_t group,
+                                           struct request **ret)
 {
     struct group_set groups;
     struct request *request = call_is_exec(call) ? submit_queue_exec(queue, call, &groups)
@@ -144,26 +144,26 @@ static enum execute_way propose_request(struct submit_queue *queue, struct call 
 
 /* propose_watch() submits a WATCH. refusal is the error reply if the WATCH cannot be logged, or
  * NULL. */
-static enum execute_way propose_watch(struct submit_queue *queue, struct call *call, uint32_t group,
-                                      const char *refusal, struct request **ret)
+static enum execute_action propose_watch(struct submit_queue *queue, struct call *call,
+                                         uint32_t group, const char *refusal, struct request **ret)
 {
     struct cluster *c = queue->replica->cluster;
     char why[400];
 
     if (session_in_multi(call->session) ||
-        (bootstrap_state(c) == BOOTSTRAP_FORMED && !protocol_in_force(c, PROTOCOL_2)))
+        (bootstrap_state(c) == BOOTSTRAP_FORMED && !protocol_is_active(c, PROTOCOL_2)))
         return EXECUTE_NOW;
     if (refusal == NULL && METRIC_READ(call->executor->loading))
         refusal = "LOADING LoomCache is loading the dataset in memory";
     if (refusal == NULL && choose_route(queue, call, true, cluster_group_at(c, group), why,
                                         sizeof why) == ROUTE_REFUSED)
         refusal = why;
-    if (transaction_watch_ask(call)) {
+    if (transaction_watch_begin(call)) {
         if (refusal != NULL) submit_queue_refuse(queue, call, refusal, ret);
         else propose_request(queue, call, NULL, group, ret);
     }
     if (*ret != NULL) (*ret)->concludes = true;
-    else transaction_watch_answer(call->session, VERSIONS_NEVER);
+    else transaction_watch_complete(call->session, VERSIONS_NEVER);
     return EXECUTE_TAKEN;
 }
 
@@ -173,14 +173,14 @@ static enum execute_way propose_watch(struct submit_queue *queue, struct call *c
 static bool is_supported_by_all(struct cluster *c, const struct command *command)
 {
     if (bootstrap_state(c) != BOOTSTRAP_FORMED) return command->set == EPOCH_OWN_SET;
-    return command_in_force(command, &c->replica->epochs) &&
-           (!(command->flags & COMMAND_PROTOCOL_2) || protocol_in_force(c, PROTOCOL_2));
+    return command_is_active(command, &c->replica->epochs) &&
+           (!(command->flags & COMMAND_PROTOCOL_2) || protocol_is_active(c, PROTOCOL_2));
 }
 
 static bool is_too_new(struct cluster *c, const struct call *call)
 {
-    if (rights_to_carry(call) != NULL && bootstrap_state(c) == BOOTSTRAP_FORMED &&
-        !protocol_in_force(c, PROTOCOL_4))
+    if (permissions_to_attach(call) != NULL && bootstrap_state(c) == BOOTSTRAP_FORMED &&
+        !protocol_is_active(c, PROTOCOL_4))
         return true;
     if (dedup_is_command(call->command))
         return !is_supported_by_all(c, command_find(call->argv[2]));
@@ -198,7 +198,7 @@ static bool supports_wait_ids(const struct submit_queue *queue, uint32_t group)
     struct replica *r = queue->replica;
 
     return bootstrap_state(r->cluster) == BOOTSTRAP_FORMED &&
-           protocol_in_force(r->cluster, PROTOCOL_3) && replicated_applies(&r->groups[group]);
+           protocol_is_active(r->cluster, PROTOCOL_3) && replicated_applies(&r->groups[group]);
 }
 
 /* may_follow() returns false if a write must wait for its client's earlier reads. A read that is
@@ -223,8 +223,8 @@ static bool may_follow(struct submit_queue *queue, const struct call *call, bool
     return true;
 }
 
-static enum execute_way replicated_propose(struct submit_queue *queue, struct call *call,
-                                           const struct store_key *key, struct request **ret)
+static enum execute_action replicated_propose(struct submit_queue *queue, struct call *call,
+                                              const struct store_key *key, struct request **ret)
 {
     struct replica *r = queue->replica;
     bool strict = call->session->cluster_client || r->cluster->settings.redirect;
@@ -234,15 +234,15 @@ static enum execute_way replicated_propose(struct submit_queue *queue, struct ca
     char why[400];
 
     if (key != NULL) group = group_of_partition(r, key->partition->index)->index;
-    else where = scatter_look(r, call, strict, &group, &error);
+    else where = scatter_classify(r, call, strict, &group, &error);
     if (where == SCATTER_NOWHERE) return here_or_held(call);
     if (call->command->flags & COMMAND_WATCHES)
         return propose_watch(queue, call, group, error, ret);
     if (where == SCATTER_REFUSED) return submit_queue_refuse(queue, call, error, ret);
     if (is_too_new(r->cluster, call)) return submit_queue_refuse(queue, call, COMMAND_TOO_NEW, ret);
-    if (call->ticket != 0 && (where != SCATTER_ONE || !supports_wait_ids(queue, group)))
-        call->ticket = 0;
-    enum route_look choice =
+    if (call->wait_id != 0 && (where != SCATTER_ONE || !supports_wait_ids(queue, group)))
+        call->wait_id = 0;
+    enum route_choice choice =
         choose_route(queue, call, call_is_exec(call),
                      where == SCATTER_ONE ? &r->groups[group] : NULL, why, sizeof why);
 
@@ -262,4 +262,4 @@ const struct sequencer sequencer_replicated = {.propose = replicated_propose,
                                                .advance = replicated_advance,
                                                .position = trailing_position,
                                                .checkpointed = trailing_trim,
-                                               .log_needed = trailing_log_needed};
+                                               .wal_needed = trailing_wal_needed};

@@ -7,7 +7,7 @@
  * entry is queued to preserve the order, but it is not logged. */
 #include "plugins/wal/replica/sequencer/standalone.h"
 
-#include "plugins/wal/replica/stream/batch.h"
+#include "plugins/wal/replica/forwarding/batch.h"
 
 /* ---- commands -------------------------------------------------------------------------------- */
 
@@ -15,17 +15,17 @@
  * are missing or invalid. */
 static bool groups_of(struct replica *r, const struct call *call, struct group_set *ret)
 {
-    struct key_places keys;
+    struct key_positions keys;
 
     memset(ret, 0, sizeof *ret);
     if (call->command->flags & COMMAND_ALL_KEYS) {
         for (uint32_t i = 0; i < r->n_groups; i++) group_set_add(ret, i);
         return true;
     }
-    if (!command_key_places(call->command, call->argc, call->argv, &keys) || keys.n == 0)
+    if (!command_key_positions(call->command, call->argc, call->argv, &keys) || keys.n == 0)
         return false;
     for (uint32_t i = 0; i < keys.n; i++) {
-        struct slice name = call->argv[key_places_at(&keys, i)];
+        struct slice name = call->argv[key_positions_at(&keys, i)];
 
         if (name.bytes > STORE_KEY_MAX) return false;
         group_set_add(ret, group_of_slot(r, hash_slot(name.at, name.bytes))->index);
@@ -33,8 +33,8 @@ static bool groups_of(struct replica *r, const struct call *call, struct group_s
     return true;
 }
 
-static enum execute_way standalone_propose(struct submit_queue *queue, struct call *call,
-                                           const struct store_key *key, struct request **ret)
+static enum execute_action standalone_propose(struct submit_queue *queue, struct call *call,
+                                              const struct store_key *key, struct request **ret)
 {
     struct replica *r = queue->replica;
     bool exec = call_is_exec(call), logged = exec || (call->command->flags & COMMAND_WRITE);
@@ -76,9 +76,9 @@ static void standalone_submit(struct submit_queue *queue, struct group *group,
 
 static int standalone_append(struct group *group, struct entry *entry)
 {
-    struct log *log = group->replica->log;
-    struct log_frame frame = standalone_frame(group);
-    uint64_t before = log_position(log), position = log_gather(log, &frame, 1);
+    struct wal *log = group->replica->log;
+    struct wal_frame frame = standalone_frame(group);
+    uint64_t before = wal_position(log), position = wal_append_deferred(log, &frame, 1);
 
     if (position == 0) return LOOM_E_IO;
     standalone_push(group, entry, before, position);
@@ -95,7 +95,7 @@ static void standalone_append_reads(struct submit_queue *queue, struct group *gr
 static void standalone_advance(struct submit_queue *queue, struct group *group,
                                struct group_set *more)
 {
-    uint64_t durable = log_durable_position(group->replica->log);
+    uint64_t durable = wal_durable_position(group->replica->log);
 
     for (struct entry *entry; (entry = group->head) != NULL;) {
         if (entry->index > group->commit) {
@@ -164,4 +164,4 @@ const struct sequencer sequencer_standalone = {.propose = standalone_propose,
                                                .advance = standalone_advance,
                                                .position = standalone_position,
                                                .checkpointed = standalone_checkpointed,
-                                               .log_needed = standalone_wal_needed};
+                                               .wal_needed = standalone_wal_needed};

@@ -8,10 +8,10 @@
 
 /* standalone_frame() assigns the group's next index and returns the WAL frame for the group's
  * buffer. The term is fixed at startup. */
-static inline struct log_frame standalone_frame(struct group *group)
+static inline struct wal_frame standalone_frame(struct group *group)
 {
-    return (struct log_frame){.kind = LOG_ENTRY,
-                              .type = ADAPTER_COMMAND,
+    return (struct wal_frame){.kind = WAL_ENTRY,
+                              .type = RAFT_COMMAND,
                               .group = group->index,
                               .index = ++group->last_index,
                               .term = group->applied_term,
@@ -27,7 +27,7 @@ static inline void standalone_push(struct group *group, struct entry *entry, uin
     entry->before = before;
     entry->position = position;
     group_push(group, entry);
-    if (METRIC_READ(group->replica->sync) != LOG_SYNC_ALWAYS) group->commit = entry->index;
+    if (METRIC_READ(group->replica->sync) != WAL_SYNC_ALWAYS) group->commit = entry->index;
 }
 
 /* multi_group_propose() proposes a request that spans several groups. It takes the groups' locks

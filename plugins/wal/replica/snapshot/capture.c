@@ -17,7 +17,7 @@ static void drop_sections(struct capture *t, uint32_t group)
 {
     dedup_copy_drop(&t->dedup[group]);
     stage_clear(&t->stages[group]);
-    catalog_copy_drop(&t->catalogs[group]);
+    metadata_copy_drop(&t->catalogs[group]);
     replies_copy_drop(t->replies[group]);
     t->replies[group] = NULL;
     mem_free(MEM_BUFFER, t->versions[group].at);
@@ -29,7 +29,7 @@ void capture_free(struct capture *t)
     mem_free(MEM_OTHER, t->configs);
     t->configs = NULL;
     for (uint32_t i = 0; i < t->r->n_groups; i++) drop_sections(t, i);
-    checkpoint_records_free(&t->registry);
+    checkpoint_records_free(&t->membership);
     checkpoint_records_free(&t->records);
 }
 
@@ -52,13 +52,13 @@ static int record_positions(struct capture *t, bool *ret_loading)
     struct replica *r = t->r;
     int rc = 0;
 
-    t->cut.position = log_position(r->log);
+    t->cut.position = wal_position(r->log);
     for (uint32_t i = 0; i < t->cut.n_groups && rc == 0; i++) {
         struct group *group = &r->groups[i];
 
         if (group->member != NULL && group->member->data == DATA_LOADING) *ret_loading = true;
         rc = record_group(t, group);
-        if (group->stamp_ms > t->cut.stamp_ms) t->cut.stamp_ms = group->stamp_ms;
+        if (group->timestamp_ms > t->cut.timestamp_ms) t->cut.timestamp_ms = group->timestamp_ms;
         t->n_entries[i] = group->n_entries;
         if (i == r->n_groups) break;
         /* Free the copies left by an earlier attempt that started no checkpoint. */
@@ -67,12 +67,12 @@ static int record_positions(struct capture *t, bool *ret_loading)
         if (rc == 0)
             rc = versions_save(&group->versions, &t->versions[i].at, &t->versions[i].bytes);
         if (rc == 0) rc = stage_copy(&group->stage, &t->stages[i]);
-        if (rc == 0) rc = catalog_copy(&group->catalog, &t->catalogs[i]);
+        if (rc == 0) rc = metadata_copy(&group->metadata, &t->catalogs[i]);
         if (rc == 0) rc = replies_copy(&group->replies, &t->replies[i]);
     }
-    t->registry.bytes = t->registry.n = 0;
+    t->membership.bytes = t->membership.n = 0;
     if (rc == 0 && r->cluster != NULL && t->groups[r->n_groups].index != 0)
-        rc = metadata_capture(r->cluster, &t->registry, NULL);
+        rc = membership_table_capture(r->cluster, &t->membership, NULL);
     return rc;
 }
 
@@ -156,7 +156,7 @@ int capture_write_sections(struct capture *t, struct error *error)
         if (rc == 0) rc = write_replies(t, (uint16_t)i, error);
         for (size_t k = 0; rc == 0 && k < t->catalogs[i].n_sections; k++)
             rc = write_section(t, (uint16_t)i, slice_of("", 0),
-                               catalog_copy_section(&t->catalogs[i], k), error);
+                               metadata_copy_section(&t->catalogs[i], k), error);
         if (rc == 0 && t->versions[i].at != NULL)
             rc = write_section(t, (uint16_t)i, slice_of("", 0),
                                slice_of(t->versions[i].at, t->versions[i].bytes), error);
@@ -166,7 +166,7 @@ int capture_write_sections(struct capture *t, struct error *error)
 
 /* ---- after the snapshot is durable ----------------------------------------------------------- */
 
-void capture_tell(struct capture *t)
+void capture_notify_groups(struct capture *t)
 {
     struct replica *r = t->r;
 
@@ -185,13 +185,13 @@ void capture_tell(struct capture *t)
     }
 }
 
-uint64_t capture_log_needed(struct replica *r)
+uint64_t capture_wal_needed(struct replica *r)
 {
     uint64_t position = UINT64_MAX;
 
     for (uint32_t i = 0; i < n_all(r); i++) {
         stall_lock(&r->groups[i].lock);
-        uint64_t needed = r->sequencer->log_needed(&r->groups[i]);
+        uint64_t needed = r->sequencer->wal_needed(&r->groups[i]);
 
         pthread_mutex_unlock(&r->groups[i].lock);
         if (needed < position) position = needed;

@@ -16,11 +16,11 @@ struct capture {
     struct snapshot_group groups[REPLICA_GROUPS_MAX + 1];
     /* For each group, the entries since the previous snapshot, counted at the checkpoint. */
     uint64_t n_entries[REPLICA_GROUPS_MAX + 1];
-    char *configs;                      /* Copies of the Raft configurations of the groups. */
-    struct checkpoint_records registry; /* State of the metadata group. */
+    char *configs;                        /* Copies of the Raft configurations of the groups. */
+    struct checkpoint_records membership; /* State of the metadata group. */
     struct dedup_copy dedup[REPLICA_GROUPS_MAX];
     struct stage stages[REPLICA_GROUPS_MAX];
-    struct catalog_copy catalogs[REPLICA_GROUPS_MAX];
+    struct metadata_copy catalogs[REPLICA_GROUPS_MAX];
     struct replies *replies[REPLICA_GROUPS_MAX];
     struct capture_versions {
         char *at; /* Serialized WATCH versions, or NULL. */
@@ -44,10 +44,10 @@ int capture_begin(struct capture *t, bool *ret_loading, struct error *error);
 int capture_write_sections(struct capture *t, struct error *error);
 /* capture_notify_groups() notifies every group that the snapshot is durable and is now the newest.
  * It takes each group's lock. */
-void capture_tell(struct capture *t);
+void capture_notify_groups(struct capture *t);
 void capture_free(struct capture *t);
 /* capture_wal_needed() returns the oldest WAL position of any entry that a group member may still
  * request from this node, or UINT64_MAX if there is none. It takes each group's lock. */
-uint64_t capture_log_needed(struct replica *r);
+uint64_t capture_wal_needed(struct replica *r);
 
 #endif

@@ -6,18 +6,18 @@
 
 #include "core/base/mem.h"
 
-int install_heard(struct cluster *c, struct peer *peer, struct slice payload, uint64_t now_ms,
-                  struct error *error)
+int install_receive_message(struct cluster *c, struct peer *peer, struct slice payload,
+                            uint64_t now_ms, struct error *error)
 {
     struct install_frame frame;
     int rc = install_frame_parse(payload, &frame, error);
 
     if (rc != 0) return rc;
-    switch (frame.what) {
+    switch (frame.kind) {
     case INSTALL_BEGIN:
     case INSTALL_CHUNK:
-    case INSTALL_END: return arriving_heard(c->installs, peer, &frame, now_ms, error);
-    default: return sending_heard(c->installs, peer, &frame, now_ms, error);
+    case INSTALL_END: return receiving_on_message(c->installs, peer, &frame, now_ms, error);
+    default: return sending_on_message(c->installs, peer, &frame, now_ms, error);
     }
 }
 
@@ -73,32 +73,32 @@ void installs_close(struct cluster *c)
 
     if (all == NULL) return;
     sending_free_all(all);
-    arriving_free_all(all);
+    receiving_free_all(all);
     pthread_mutex_destroy(&all->lock);
     mem_free(MEM_OTHER, all);
     c->installs = NULL;
 }
 
-uint64_t installs_turn(struct cluster *c, uint64_t now_ms)
+uint64_t installs_tick(struct cluster *c, uint64_t now_ms)
 {
-    uint64_t sending = sending_turn(c->installs, now_ms);
-    uint64_t receiving = arriving_turn(c->installs, now_ms);
+    uint64_t sending = sending_tick(c->installs, now_ms);
+    uint64_t receiving = receiving_tick(c->installs, now_ms);
 
     return sending < receiving ? sending : receiving;
 }
 
 void install_peer_lost(struct cluster *c, struct peer *peer)
 {
-    sending_lost(c->installs, peer, clock_boot_ms());
-    arriving_lost(c->installs, peer);
+    sending_peer_lost(c->installs, peer, clock_boot_ms());
+    receiving_peer_lost(c->installs, peer);
 }
 
-bool installs_load(const struct cluster *c)
+bool installs_loading(const struct cluster *c)
 {
     return c->installs != NULL && METRIC_READ(c->installs->n_loading) > 0;
 }
 
-bool installs_wait(const struct cluster *c)
+bool installs_pending(const struct cluster *c)
 {
     return c->installs != NULL && METRIC_READ(c->installs->n_waiting) > 0;
 }
@@ -118,18 +118,18 @@ size_t cluster_installs(struct cluster *c, struct cluster_install *ret, size_t c
         ret[n++] = (struct cluster_install){.group = s->group,
                                             .peer = s->peer->id,
                                             .sending = true,
-                                            .doing = sending_states[state].name,
+                                            .phase = sending_states[state].name,
                                             .done_bytes = METRIC_READ(s->acked),
                                             .all_bytes = METRIC_READ(s->offer.file.file_bytes)};
     }
     for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX && n < capacity; i++) {
-        const struct arriving *a = all->arriving[i];
+        const struct receiving *a = all->receiving[i];
 
         if (a == NULL) continue;
         ret[n++] = (struct cluster_install){.group = i,
                                             .peer = a->peer_id,
-                                            .doing = arriving_states[METRIC_READ(a->state)].name,
-                                            .done_bytes = METRIC_READ(a->got),
+                                            .phase = receiving_states[METRIC_READ(a->state)].name,
+                                            .done_bytes = METRIC_READ(a->received_bytes),
                                             .all_bytes = METRIC_READ(a->offer.file.file_bytes)};
     }
     pthread_mutex_unlock(&all->lock);

@@ -18,21 +18,22 @@ static bool send_frame(struct peer *peer, const char *head, const char *end, str
 {
     const struct slice parts[2] = {slice_of(head, (size_t)(end - head)), rest};
 
-    return peer_send(peer, LINK_SNAPSHOT, LINK_STREAM_BULK, parts, rest.bytes > 0 ? 2 : 1);
+    return peer_send(peer, LINK_SNAPSHOT, LINK_CHANNEL_BULK, parts, rest.bytes > 0 ? 2 : 1);
 }
 
-bool install_say(struct peer *peer, enum install_what kind, uint64_t transfer, uint64_t value)
+bool install_send_control(struct peer *peer, enum install_kind kind, uint64_t transfer,
+                          uint64_t value)
 {
-    char head[INSTALL_HEAD_MAX], *at = le_put(le_put(head, kind, 1), transfer, 8);
+    char head[INSTALL_HEADER_MAX], *at = le_put(le_put(head, kind, 1), transfer, 8);
 
     if (kind == INSTALL_RESUME || kind == INSTALL_ACK) at = le_put(at, value, 8);
     if (kind == INSTALL_REFUSE) at = le_put(at, value, 1);
     return send_frame(peer, head, at, (struct slice){0});
 }
 
-bool install_say_begin(struct peer *peer, uint64_t transfer, const struct install_offer *offer)
+bool install_send_begin(struct peer *peer, uint64_t transfer, const struct install_offer *offer)
 {
-    char head[INSTALL_HEAD_MAX];
+    char head[INSTALL_HEADER_MAX];
     struct pack p = pack_into(head, sizeof head);
 
     pack_u8(&p, INSTALL_BEGIN);
@@ -42,9 +43,9 @@ bool install_say_begin(struct peer *peer, uint64_t transfer, const struct instal
     return send_frame(peer, head, p.at, offer->config);
 }
 
-bool install_say_chunk(struct peer *peer, uint64_t transfer, uint64_t offset, struct slice bytes)
+bool install_send_chunk(struct peer *peer, uint64_t transfer, uint64_t offset, struct slice bytes)
 {
-    char head[INSTALL_HEAD_MAX], *at = le_put(le_put(head, INSTALL_CHUNK, 1), transfer, 8);
+    char head[INSTALL_HEADER_MAX], *at = le_put(le_put(head, INSTALL_CHUNK, 1), transfer, 8);
 
     at = le_put(le_put(at, offset, 8), crc32c(0, bytes.at, bytes.bytes), 4);
     return send_frame(peer, head, at, bytes);
@@ -55,9 +56,9 @@ int install_frame_parse(struct slice payload, struct install_frame *ret, struct 
     struct unpack u = unpack_of(payload);
     struct install_offer *offer = &ret->offer;
 
-    *ret = (struct install_frame){.what = (enum install_what)unpack_u8(&u)};
+    *ret = (struct install_frame){.kind = (enum install_kind)unpack_u8(&u)};
     ret->transfer = unpack_u64(&u);
-    switch (ret->what) {
+    switch (ret->kind) {
     /* Reject impossible values here. The rest is verified against the received file. */
     case INSTALL_BEGIN:
         if (unpack_u8(&u) != FORMAT) u.bad = true;
@@ -74,14 +75,14 @@ int install_frame_parse(struct slice payload, struct install_frame *ret, struct 
         break;
     case INSTALL_RESUME:
     case INSTALL_ACK: ret->offset = unpack_u64(&u); break;
-    case INSTALL_REFUSE: ret->why = (enum install_why)unpack_u8(&u); break;
+    case INSTALL_REFUSE: ret->why = (enum install_refusal)unpack_u8(&u); break;
     case INSTALL_END:
-    case INSTALL_TAKEN:
+    case INSTALL_VERIFIED:
     case INSTALL_INSTALLED: break;
     default: u.bad = true;
     }
     if (!u.bad && unpack_left(&u) == 0) return 0;
     return error_set(error, LOOM_E_INVALID,
-                     "invalid snapshot transfer message (kind %u, %zu bytes)", (unsigned)ret->what,
+                     "invalid snapshot transfer message (kind %u, %zu bytes)", (unsigned)ret->kind,
                      payload.bytes);
 }

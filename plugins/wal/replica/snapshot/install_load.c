@@ -39,12 +39,12 @@ static void member_set_data(struct member *m, enum member_data data)
  * the group's lock. */
 static void restart_log(struct group *group, const struct install_offer *offer)
 {
-    struct log_frame reset = {.kind = LOG_RESET,
+    struct wal_frame reset = {.kind = WAL_RESET,
                               .group = group->index,
                               .index = offer->last_index,
                               .term = offer->last_term};
 
-    log_gather(group->replica->log, &reset, 1);
+    wal_append_deferred(group->replica->log, &reset, 1);
     cache_reset(&group->member->cache, offer->last_index);
     group->last_index = offer->last_index;
     METRIC_SET(group->commit, offer->last_index);
@@ -62,22 +62,22 @@ static void begin_loading(struct installs *all, struct group *group,
     member_set_data(m, DATA_LOADING);
     member_recall(group);
     group_clear_sections(group);
-    if (adapter_installing(group->adapter)) restart_log(group, offer);
+    if (raft_installing(group->raft)) restart_log(group, offer);
     METRIC_SET(group->applied, offer->last_index);
     group->applied_term = offer->last_term;
-    group_stamp(group, offer->stamp_ms);
+    group_timestamp(group, offer->stamp_ms);
     __atomic_fetch_add(&all->n_loading, 1, __ATOMIC_RELAXED);
     __atomic_fetch_add(&all->n_waiting, 1, __ATOMIC_RELAXED);
 }
 
 /* offer_to_engine() passes the snapshot to the Raft engine and returns true if the engine accepts
  * it. The caller holds the group's lock. */
-static bool offer_to_engine(struct group *group, struct arriving *a, uint64_t now_ms)
+static bool offer_to_engine(struct group *group, struct receiving *a, uint64_t now_ms)
 {
-    const struct adapter_message message = arriving_message(&a->offer, a->peer_id);
-    struct adapter_update update;
+    const struct raft_message message = receiving_message(&a->offer, a->peer_id);
+    struct raft_update update;
     struct error error;
-    int rc = adapter_install(group->adapter, &message, now_ms, &update, &error);
+    int rc = raft_install(group->raft, &message, now_ms, &update, &error);
 
     if (rc != 0) {
         if (rc == LOOM_E_INVALID) LOG_WARN("replica", "%s", error.text);
@@ -88,22 +88,22 @@ static bool offer_to_engine(struct group *group, struct arriving *a, uint64_t no
     return update.install;
 }
 
-static void receiving_accept(struct installs *all, struct arriving *a, uint64_t now_ms)
+static void receiving_accept(struct installs *all, struct receiving *a, uint64_t now_ms)
 {
     struct group *group = cluster_group_at(all->c, a->offer.file.group);
-    enum install_why why = 0;
+    enum install_refusal why = 0;
 
     stall_lock(&group->lock);
     /* A repair may leave the applied index unchanged. No local snapshot may be running, or its
      * checkpoint of the old data could be mistaken for the repaired data. */
     if (a->offer.term == INSTALL_TERM_REPAIR)
-        why = snapshotter_idle(group->replica) ? arriving_unfit_for_repair(group, &a->offer)
+        why = snapshotter_idle(group->replica) ? receiving_check_repair(group, &a->offer)
                                                : INSTALL_LATER;
-    else if (adapter_term(group->adapter) > a->offer.term) why = INSTALL_STALE;
+    else if (raft_term(group->raft) > a->offer.term) why = INSTALL_STALE;
     else if (!offer_to_engine(group, a, now_ms)) why = INSTALL_NOT_NEEDED;
     if (why == 0) {
         begin_loading(all, group, &a->offer);
-        arriving_set(a, ARRIVING_CLEAR, now_ms);
+        receiving_set_state(a, RECEIVING_CLEAR, now_ms);
         a->next_partition = 0;
         LOG_INFO("replica",
                  "installing snapshot: group %u, up to entry %" PRIu64 ", replacing the local data",
@@ -113,8 +113,8 @@ static void receiving_accept(struct installs *all, struct arriving *a, uint64_t 
     pthread_mutex_unlock(&group->lock);
     if (why == 0) return;
     /* Keep the file after a stale term. If the sender is elected again, it offers the same file. */
-    if (why == INSTALL_STALE) install_say(a->peer, INSTALL_REFUSE, a->transfer, why);
-    else arriving_refuse(all, a, why);
+    if (why == INSTALL_STALE) install_send_control(a->peer, INSTALL_REFUSE, a->transfer, why);
+    else receiving_refuse(all, a, why);
     if (why == INSTALL_STALE) a->peer = NULL;
 }
 
@@ -136,35 +136,35 @@ static int load_block(void *arg, uint16_t group, struct slice records, uint64_t 
 {
     struct cluster *c = arg;
 
-    if (group == c->replica->n_groups) return metadata_load(c, records, error);
+    if (group == c->replica->n_groups) return membership_table_load(c, records, error);
     return checkpoint_load(c->replica->store, records, n, load_section, cluster_group_at(c, group),
                            error);
 }
 
-static void load_finish(struct installs *all, struct arriving *a, uint64_t now_ms)
+static void load_finish(struct installs *all, struct receiving *a, uint64_t now_ms)
 {
     struct group *group = cluster_group_at(all->c, a->offer.file.group);
     struct disk *disk = all->c->replica->disk;
 
-    arriving_close(all, a);
+    receiving_close(all, a);
     (void)disk->ops->unlink(disk, a->path);
     stall_lock(&group->lock);
     member_set_data(group->member, DATA_UNSAVED);
-    arriving_set(a, ARRIVING_LOADED, now_ms);
+    receiving_set_state(a, RECEIVING_LOADED, now_ms);
     pthread_mutex_unlock(&group->lock);
     __atomic_fetch_sub(&all->n_loading, 1, __ATOMIC_RELAXED);
 }
 
 /* load_step() clears one partition of the old data, or loads a few blocks of the new data. */
-static void load_step(struct installs *all, struct arriving *a, uint64_t now_ms)
+static void load_step(struct installs *all, struct receiving *a, uint64_t now_ms)
 {
     struct group *group = cluster_group_at(all->c, a->offer.file.group);
     struct error why = {0}, error;
     bool more = true;
     int rc = 0;
 
-    if (a->state == ARRIVING_LOAD) {
-        for (uint32_t i = 0; i < ARRIVING_BLOCKS && rc == 0 && more; i++)
+    if (a->state == RECEIVING_LOAD) {
+        for (uint32_t i = 0; i < RECEIVING_BLOCKS && rc == 0 && more; i++)
             rc = snapshot_reader_step(a->reader, &more, &why);
         if (rc == 0 && !more) load_finish(all, a, now_ms);
     } else if (a->next_partition < group->n_partitions) {
@@ -172,7 +172,7 @@ static void load_step(struct installs *all, struct arriving *a, uint64_t now_ms)
     } else {
         rc = snapshot_reader_open(group->replica->disk, a->path, &a->offer.file, load_block, all->c,
                                   &a->reader, &why);
-        if (rc == 0) arriving_set(a, ARRIVING_LOAD, now_ms);
+        if (rc == 0) receiving_set_state(a, RECEIVING_LOAD, now_ms);
     }
     /* The group is now only partly loaded, so the node must stop. A restart recovers the old
      * data. */
@@ -188,15 +188,15 @@ static void load_step(struct installs *all, struct arriving *a, uint64_t now_ms)
 
 void install_snapshot_done(struct cluster *c, struct group *group, uint64_t index)
 {
-    struct arriving *a = c->installs->arriving[group->index];
-    struct adapter_update update;
+    struct receiving *a = c->installs->receiving[group->index];
+    struct raft_update update;
     struct error error;
 
-    if (a == NULL || a->state != ARRIVING_LOADED || a->installed || index < a->offer.last_index)
+    if (a == NULL || a->state != RECEIVING_LOADED || a->installed || index < a->offer.last_index)
         return;
-    bool repair = !adapter_installing(group->adapter);
+    bool repair = !raft_installing(group->raft);
 
-    if (!repair && adapter_installed(group->adapter, clock_boot_ms(), &update, &error) != 0) {
+    if (!repair && raft_installed(group->raft, clock_boot_ms(), &update, &error) != 0) {
         replica_broken(group->replica, &error);
         return;
     }
@@ -224,37 +224,37 @@ static void receiving_tally(struct installs *all, struct tally *ret)
 {
     *ret = (struct tally){.first_ready_ms = UINT64_MAX};
     for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++) {
-        const struct arriving *a = all->arriving[i];
+        const struct receiving *a = all->receiving[i];
 
         if (a == NULL) continue;
         ret->n++;
-        if (a->state <= ARRIVING_CHECK) ret->n_coming += a->peer != NULL;
-        else if (a->state == ARRIVING_READY) ret->n_ready += a->peer != NULL;
-        else if (a->state < ARRIVING_LOADED) ret->n_loading++;
+        if (a->state <= RECEIVING_CHECK) ret->n_coming += a->peer != NULL;
+        else if (a->state == RECEIVING_READY) ret->n_ready += a->peer != NULL;
+        else if (a->state < RECEIVING_LOADED) ret->n_loading++;
         else ret->n_loaded++;
-        if (a->state == ARRIVING_READY && a->ready_ms < ret->first_ready_ms)
+        if (a->state == RECEIVING_READY && a->ready_ms < ret->first_ready_ms)
             ret->first_ready_ms = a->ready_ms;
     }
 }
 
-static void receiving_step(struct installs *all, struct arriving *a, uint64_t now_ms)
+static void receiving_step(struct installs *all, struct receiving *a, uint64_t now_ms)
 {
     switch (a->state) {
-    case ARRIVING_CHECK: arriving_check(all, a, now_ms); break;
-    case ARRIVING_CLEAR:
-    case ARRIVING_LOAD: load_step(all, a, now_ms); break;
-    case ARRIVING_LOADED:
+    case RECEIVING_CHECK: receiving_verify(all, a, now_ms); break;
+    case RECEIVING_CLEAR:
+    case RECEIVING_LOAD: load_step(all, a, now_ms); break;
+    case RECEIVING_LOADED:
         if (!__atomic_load_n(&a->installed, __ATOMIC_ACQUIRE)) break;
         LOG_INFO("replica", "snapshot installed: group %u continues with log replication",
                  a->offer.file.group);
-        install_say(a->peer, INSTALL_INSTALLED, a->transfer, 0);
-        arriving_drop(all, a);
+        install_send_control(a->peer, INSTALL_INSTALLED, a->transfer, 0);
+        receiving_drop(all, a);
         break;
     /* A complete transfer with a connected sender never times out, because it is waiting for this
      * node. */
     default:
-        if (now_ms > a->touched_ms + IDLE_MS && (a->state == ARRIVING_CHUNKS || a->peer == NULL))
-            arriving_drop(all, a);
+        if (now_ms > a->touched_ms + IDLE_MS && (a->state == RECEIVING_CHUNKS || a->peer == NULL))
+            receiving_drop(all, a);
     }
 }
 
@@ -267,22 +267,22 @@ static void accept_all(struct installs *all, const struct tally *tally, uint64_t
         !snapshotter_idle(all->c->replica) || METRIC_READ(all->c->replica->stopping))
         return;
     for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++)
-        if (all->arriving[i] != NULL && all->arriving[i]->state == ARRIVING_READY &&
-            all->arriving[i]->peer != NULL)
-            receiving_accept(all, all->arriving[i], now_ms);
+        if (all->receiving[i] != NULL && all->receiving[i]->state == RECEIVING_READY &&
+            all->receiving[i]->peer != NULL)
+            receiving_accept(all, all->receiving[i], now_ms);
     cluster_wake(all->c);
 }
 
-uint64_t arriving_turn(struct installs *all, uint64_t now_ms)
+uint64_t receiving_tick(struct installs *all, uint64_t now_ms)
 {
     struct tally tally;
 
     receiving_tally(all, &tally);
     if (tally.n == 0) return UINT64_MAX;
     for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++)
-        if (all->arriving[i] != NULL) receiving_step(all, all->arriving[i], now_ms);
+        if (all->receiving[i] != NULL) receiving_step(all, all->receiving[i], now_ms);
     receiving_tally(all, &tally);
     accept_all(all, &tally, now_ms);
-    if (tally.n_loading == 0 && tally.n_loaded > 0) snapshotter_want(all->c->replica);
+    if (tally.n_loading == 0 && tally.n_loaded > 0) snapshotter_request(all->c->replica);
     return now_ms + TICK_INTERVAL_MS;
 }

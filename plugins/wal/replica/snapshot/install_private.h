@@ -44,30 +44,30 @@
 /* Maximum number of unacknowledged bytes. */
 #define INSTALL_WINDOW_BYTES (4u * INSTALL_CHUNK_BYTES)
 #define INSTALL_CONFIG_MAX 8192u
-#define INSTALL_HEAD_MAX 160u /* Maximum size of a message without its configuration or data. */
+#define INSTALL_HEADER_MAX 160u /* Maximum size of a message without its configuration or data. */
 #define INSTALL_PATH_BYTES 4096u
 #define PART_START "transfer-g"
 #define PART_END ".part"
 
-enum install_what {
+enum install_kind {
     INSTALL_BEGIN = 1,
     INSTALL_CHUNK,
     INSTALL_END,
     INSTALL_RESUME,
     INSTALL_ACK,
     INSTALL_REFUSE,
-    INSTALL_TAKEN,
+    INSTALL_VERIFIED,
     INSTALL_INSTALLED
 };
-enum install_why { /* The reasons for refusing a snapshot. */
-                   /* The receiver is busy, for example with another snapshot. */
-                   INSTALL_LATER = 1,
-                   INSTALL_NOT_NEEDED, /* The receiver already has all entries of the snapshot. */
-                   INSTALL_STALE,      /* The receiver has a newer term. */
-                   INSTALL_NO_SPACE,
-                   /* The received data does not match the announced file. The transfer must
+enum install_refusal { /* The reasons for refusing a snapshot. */
+                       /* The receiver is busy, for example with another snapshot. */
+                       INSTALL_LATER = 1,
+                       INSTALL_NOT_NEEDED, /* The receiver already has all entries of the snapshot. */
+                       INSTALL_STALE,      /* The receiver has a newer term. */
+                       INSTALL_NO_SPACE,
+                       /* The received data does not match the announced file. The transfer must
                     * restart. */
-                   INSTALL_DAMAGED
+                       INSTALL_DAMAGED
 };
 
 /* An offer describes the snapshot of one group: its Raft metadata and its file. */
@@ -78,9 +78,9 @@ struct install_offer {
 };
 
 struct install_frame { /* A decoded message. The slices point into the received payload. */
-    enum install_what what;
+    enum install_kind kind;
     uint64_t transfer, offset;
-    enum install_why why;
+    enum install_refusal why;
     uint32_t crc;
     struct slice bytes;
     struct install_offer offer;
@@ -88,16 +88,17 @@ struct install_frame { /* A decoded message. The slices point into the received 
 int install_frame_parse(struct slice payload, struct install_frame *ret, struct error *error);
 /* install_send_control() sends a message other than BEGIN and CHUNK. `value` is the offset for
  * RESUME and ACK, and the reason for REFUSE. It returns false if the message was dropped. */
-bool install_say(struct peer *peer, enum install_what kind, uint64_t transfer, uint64_t value);
-bool install_say_begin(struct peer *peer, uint64_t transfer, const struct install_offer *offer);
-bool install_say_chunk(struct peer *peer, uint64_t transfer, uint64_t offset, struct slice bytes);
+bool install_send_control(struct peer *peer, enum install_kind kind, uint64_t transfer,
+                          uint64_t value);
+bool install_send_begin(struct peer *peer, uint64_t transfer, const struct install_offer *offer);
+bool install_send_chunk(struct peer *peer, uint64_t transfer, uint64_t offset, struct slice bytes);
 
 enum sending_state {
     SENDING_QUEUED, /* The transfer is requested but has not started. */
     SENDING_BEGUN,  /* BEGIN has been sent. */
     SENDING_CHUNKS,
-    SENDING_ENDED, /* END has been sent. */
-    SENDING_TAKEN, /* The receiver has verified the file and is installing it. */
+    SENDING_ENDED,    /* END has been sent. */
+    SENDING_VERIFIED, /* The receiver has verified the file and is installing it. */
     /* The snapshot is installed. The entries after it are retained a little longer. */
     SENDING_DONE
 };
@@ -121,40 +122,41 @@ struct sending {
     uint64_t touched_ms, pinned_ms, not_before_ms;
 };
 
-enum arriving_state {
-    ARRIVING_CHUNKS,
-    ARRIVING_CHECK, /* The file is complete and is being verified block by block. */
-    ARRIVING_READY, /* The file is verified and is waiting to be loaded. */
-    ARRIVING_CLEAR, /* The snapshot is accepted, and the group's old data is being deleted. */
-    ARRIVING_LOAD,
-    ARRIVING_LOADED /* The data is loaded and is waiting for a local snapshot. */
+enum receiving_state {
+    RECEIVING_CHUNKS,
+    RECEIVING_CHECK, /* The file is complete and is being verified block by block. */
+    RECEIVING_READY, /* The file is verified and is waiting to be loaded. */
+    RECEIVING_CLEAR, /* The snapshot is accepted, and the group's old data is being deleted. */
+    RECEIVING_LOAD,
+    RECEIVING_LOADED /* The data is loaded and is waiting for a local snapshot. */
 };
-struct arriving { /* The state of one incoming snapshot transfer. Each group has at most one. */
+struct receiving { /* The state of one incoming snapshot transfer. Each group has at most one. */
     struct peer *peer; /* The sender, or NULL if it has disconnected. */
     uint64_t peer_id;
     uint64_t transfer;
     /* Transitions into and out of RECEIVING_LOADED require the group's lock. Other threads read the
      * state with relaxed atomics. */
-    enum arriving_state state;
+    enum receiving_state state;
     uint32_t installed; /* Non-zero once a local snapshot contains the loaded data. Atomic. */
     struct install_offer offer;
     char config[INSTALL_CONFIG_MAX];
     int fd;
     char path[INSTALL_PATH_BYTES];
-    uint64_t got; /* Number of bytes received. Other threads read it with relaxed atomics. */
+    uint64_t
+        received_bytes; /* Number of bytes received. Other threads read it with relaxed atomics. */
     uint64_t touched_ms, ready_ms;
     struct snapshot_reader *reader;
     uint32_t next_partition;
 };
 
-extern const struct sm_state sending_states[], arriving_states[];
+extern const struct sm_state sending_states[], receiving_states[];
 
 struct installs {
     struct cluster *c;
     /* Protects the lists and the members marked above. No other lock is taken while it is held. */
     pthread_mutex_t lock;
     struct sending *sendings;
-    struct arriving *arriving[CLUSTER_GROUPS_MAX];
+    struct receiving *receiving[CLUSTER_GROUPS_MAX];
     uint64_t next_transfer;
     /* Token bucket for the rate limit: the number of bytes that may be sent now. */
     int64_t tokens;
@@ -166,33 +168,33 @@ struct installs {
 
 void install_part_path(const struct installs *all, uint32_t group, char ret[INSTALL_PATH_BYTES]);
 
-int sending_heard(struct installs *all, struct peer *peer, const struct install_frame *frame,
-                  uint64_t now_ms, struct error *error);
-uint64_t sending_turn(struct installs *all, uint64_t now_ms);
-void sending_lost(struct installs *all, const struct peer *peer, uint64_t now_ms);
+int sending_on_message(struct installs *all, struct peer *peer, const struct install_frame *frame,
+                       uint64_t now_ms, struct error *error);
+uint64_t sending_tick(struct installs *all, uint64_t now_ms);
+void sending_peer_lost(struct installs *all, const struct peer *peer, uint64_t now_ms);
 void sending_free_all(struct installs *all);
 
-int arriving_heard(struct installs *all, struct peer *peer, const struct install_frame *frame,
-                   uint64_t now_ms, struct error *error);
-void arriving_lost(struct installs *all, const struct peer *peer);
-void arriving_free_all(struct installs *all);
-#define ARRIVING_BLOCKS 4u /* Number of blocks verified or loaded per tick, about 1 MiB. */
+int receiving_on_message(struct installs *all, struct peer *peer, const struct install_frame *frame,
+                         uint64_t now_ms, struct error *error);
+void receiving_peer_lost(struct installs *all, const struct peer *peer);
+void receiving_free_all(struct installs *all);
+#define RECEIVING_BLOCKS 4u /* Number of blocks verified or loaded per tick, about 1 MiB. */
 /* receiving_verify() verifies the next few blocks of a transfer in RECEIVING_CHECK. It frees `a` if
  * the file is corrupt. */
-void arriving_check(struct installs *all, struct arriving *a, uint64_t now_ms);
+void receiving_verify(struct installs *all, struct receiving *a, uint64_t now_ms);
 /* receiving_check_repair() returns 0 if the local log can continue from the repair snapshot, or
  * else the reason to refuse it. The caller holds the group's lock. */
-enum install_why arriving_unfit_for_repair(const struct group *group,
-                                           const struct install_offer *offer);
-void arriving_set(struct arriving *a, enum arriving_state state, uint64_t now_ms);
+enum install_refusal receiving_check_repair(const struct group *group,
+                                            const struct install_offer *offer);
+void receiving_set_state(struct receiving *a, enum receiving_state state, uint64_t now_ms);
 /* receiving_message() builds the InstallSnapshot message for the Raft engine from an offer. */
-struct adapter_message arriving_message(const struct install_offer *offer, uint64_t peer);
+struct raft_message receiving_message(const struct install_offer *offer, uint64_t peer);
 /* Closes the file and its reader. */
-void arriving_close(struct installs *all, struct arriving *a);
+void receiving_close(struct installs *all, struct receiving *a);
 /* receiving_drop() frees the transfer and deletes its file. receiving_refuse() sends the reason to
  * the sender and then does the same. */
-void arriving_drop(struct installs *all, struct arriving *a);
-void arriving_refuse(struct installs *all, struct arriving *a, enum install_why why);
-uint64_t arriving_turn(struct installs *all, uint64_t now_ms); /* Defined in install_load.c. */
+void receiving_drop(struct installs *all, struct receiving *a);
+void receiving_refuse(struct installs *all, struct receiving *a, enum install_refusal why);
+uint64_t receiving_tick(struct installs *all, uint64_t now_ms); /* Defined in install_load.c. */
 
 #endif

@@ -16,7 +16,7 @@
 
 /* ---- ending ---------------------------------------------------------------------------------- */
 
-void arriving_close(struct installs *all, struct arriving *a)
+void receiving_close(struct installs *all, struct receiving *a)
 {
     struct disk *disk = all->c->replica->disk;
 
@@ -26,50 +26,50 @@ void arriving_close(struct installs *all, struct arriving *a)
     a->reader = NULL;
 }
 
-void arriving_drop(struct installs *all, struct arriving *a)
+void receiving_drop(struct installs *all, struct receiving *a)
 {
     struct disk *disk = all->c->replica->disk;
 
-    arriving_close(all, a);
+    receiving_close(all, a);
     (void)disk->ops->unlink(disk, a->path);
     pthread_mutex_lock(&all->lock);
-    all->arriving[a->offer.file.group] = NULL;
+    all->receiving[a->offer.file.group] = NULL;
     pthread_mutex_unlock(&all->lock);
     mem_free(MEM_OTHER, a);
 }
 
-void arriving_refuse(struct installs *all, struct arriving *a, enum install_why why)
+void receiving_refuse(struct installs *all, struct receiving *a, enum install_refusal why)
 {
-    install_say(a->peer, INSTALL_REFUSE, a->transfer, why);
-    arriving_drop(all, a);
+    install_send_control(a->peer, INSTALL_REFUSE, a->transfer, why);
+    receiving_drop(all, a);
 }
 
-void arriving_free_all(struct installs *all)
-{
-    for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++)
-        if (all->arriving[i] != NULL) arriving_drop(all, all->arriving[i]);
-}
-
-void arriving_lost(struct installs *all, const struct peer *peer)
+void receiving_free_all(struct installs *all)
 {
     for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++)
-        if (all->arriving[i] != NULL && all->arriving[i]->peer == peer)
-            all->arriving[i]->peer = NULL; /* The partial file is kept for receiving_resume(). */
+        if (all->receiving[i] != NULL) receiving_drop(all, all->receiving[i]);
 }
 
-const struct sm_state arriving_states[] = {
-    [ARRIVING_CHUNKS] = {"receiving", SM_TO(ARRIVING_CHECK)},
-    [ARRIVING_CHECK] = {"checking", SM_TO(ARRIVING_READY)},
-    [ARRIVING_READY] = {"ready", SM_TO(ARRIVING_CLEAR)},
-    [ARRIVING_CLEAR] = {"clearing", SM_TO(ARRIVING_LOAD)},
-    [ARRIVING_LOAD] = {"loading", SM_TO(ARRIVING_LOADED)},
-    [ARRIVING_LOADED] = {"saving locally", 0},
+void receiving_peer_lost(struct installs *all, const struct peer *peer)
+{
+    for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++)
+        if (all->receiving[i] != NULL && all->receiving[i]->peer == peer)
+            all->receiving[i]->peer = NULL; /* The partial file is kept for receiving_resume(). */
+}
+
+const struct sm_state receiving_states[] = {
+    [RECEIVING_CHUNKS] = {"receiving", SM_TO(RECEIVING_CHECK)},
+    [RECEIVING_CHECK] = {"checking", SM_TO(RECEIVING_READY)},
+    [RECEIVING_READY] = {"ready", SM_TO(RECEIVING_CLEAR)},
+    [RECEIVING_CLEAR] = {"clearing", SM_TO(RECEIVING_LOAD)},
+    [RECEIVING_LOAD] = {"loading", SM_TO(RECEIVING_LOADED)},
+    [RECEIVING_LOADED] = {"saving locally", 0},
 };
 
-void arriving_set(struct arriving *a, enum arriving_state state, uint64_t now_ms)
+void receiving_set_state(struct receiving *a, enum receiving_state state, uint64_t now_ms)
 {
-    LOOM_ASSERT(a->got == a->offer.file.file_bytes);
-    SM_MOVE(arriving_states, a->state, state);
+    LOOM_ASSERT(a->received_bytes == a->offer.file.file_bytes);
+    SM_MOVE(receiving_states, a->state, state);
     a->touched_ms = now_ms;
 }
 
@@ -85,15 +85,15 @@ static bool same_file(const struct install_offer *a, const struct install_offer 
            slice_equal(a->config, b->config);
 }
 
-struct adapter_message arriving_message(const struct install_offer *offer, uint64_t peer)
+struct raft_message receiving_message(const struct install_offer *offer, uint64_t peer)
 {
-    return (struct adapter_message){.kind = ADAPTER_INSTALL,
-                                    .peer = peer,
-                                    .term = offer->term,
-                                    .install = {.last_index = offer->last_index,
-                                                .last_term = offer->last_term,
-                                                .config_index = offer->config_index,
-                                                .config = offer->config}};
+    return (struct raft_message){.kind = RAFT_INSTALL,
+                                 .peer = peer,
+                                 .term = offer->term,
+                                 .install = {.last_index = offer->last_index,
+                                             .last_term = offer->last_term,
+                                             .config_index = offer->config_index,
+                                             .config = offer->config}};
 }
 
 /* reply_up_to_date() handles a snapshot that contains only entries that this node has already
@@ -102,47 +102,47 @@ struct adapter_message arriving_message(const struct install_offer *offer, uint6
 static void reply_up_to_date(struct group *group, const struct peer *peer,
                              const struct install_offer *offer, uint64_t now_ms)
 {
-    const struct adapter_message message = arriving_message(offer, peer->id);
-    struct adapter_update update;
+    const struct raft_message message = receiving_message(offer, peer->id);
+    struct raft_update update;
     struct error error;
-    int rc = adapter_install(group->adapter, &message, now_ms, &update, &error);
+    int rc = raft_install(group->raft, &message, now_ms, &update, &error);
 
     if (rc == 0 && update.install)
         rc = error_set(&error, LOOM_E_CORRUPT,
                        "inconsistent Raft state: group %u accepted a snapshot up to entry %" PRIu64
                        " although it has committed up to entry %" PRIu64,
-                       group->index, offer->last_index, adapter_commit(group->adapter));
+                       group->index, offer->last_index, raft_commit_index(group->raft));
     if (rc == LOOM_E_INVALID) LOG_WARN("replica", "%s", error.text);
     else if (rc != 0) replica_broken(group->replica, &error);
     else member_handle_ready(group, &update);
 }
 
-enum install_why arriving_unfit_for_repair(const struct group *group,
-                                           const struct install_offer *offer)
+enum install_refusal receiving_check_repair(const struct group *group,
+                                            const struct install_offer *offer)
 {
     if (!check_awaits_snapshot(group) || offer->last_index < group->applied)
         return INSTALL_NOT_NEEDED;
-    return offer->last_index > adapter_commit(group->adapter) ? INSTALL_LATER : 0;
+    return offer->last_index > raft_commit_index(group->raft) ? INSTALL_LATER : 0;
 }
 
 /* check_offer() returns 0 if this node should receive the snapshot, or else the reason to refuse
  * it. */
-static enum install_why check_offer(struct installs *all, const struct peer *peer,
-                                    const struct install_offer *offer, uint64_t now_ms)
+static enum install_refusal check_offer(struct installs *all, const struct peer *peer,
+                                        const struct install_offer *offer, uint64_t now_ms)
 {
     struct replica *r = all->c->replica;
     struct group *group = cluster_group_at(all->c, offer->file.group);
-    enum install_why why = 0;
+    enum install_refusal why = 0;
     int64_t left;
 
     stall_lock(&group->lock);
-    if (group->adapter == NULL || group->member == NULL || member_installing(group->member)) {
+    if (group->raft == NULL || group->member == NULL || member_installing(group->member)) {
         why = INSTALL_LATER;
     } else if (offer->term == INSTALL_TERM_REPAIR) {
-        why = arriving_unfit_for_repair(group, offer);
-    } else if (offer->term < adapter_term(group->adapter)) {
+        why = receiving_check_repair(group, offer);
+    } else if (offer->term < raft_term(group->raft)) {
         why = INSTALL_STALE;
-    } else if (offer->last_index <= adapter_commit(group->adapter)) {
+    } else if (offer->last_index <= raft_commit_index(group->raft)) {
         why = INSTALL_NOT_NEEDED;
         reply_up_to_date(group, peer, offer, now_ms);
     }
@@ -162,11 +162,11 @@ void install_part_path(const struct installs *all, uint32_t group, char ret[INST
 
 /* receiving_begin() starts a transfer into a new partial file. It returns 0, or the reason to
  * refuse the snapshot. */
-static enum install_why receiving_begin(struct installs *all, struct peer *peer,
-                                        const struct install_frame *frame, uint64_t now_ms)
+static enum install_refusal receiving_begin(struct installs *all, struct peer *peer,
+                                            const struct install_frame *frame, uint64_t now_ms)
 {
     struct disk *disk = all->c->replica->disk;
-    struct arriving *a = mem_zalloc(MEM_OTHER, sizeof *a);
+    struct receiving *a = mem_zalloc(MEM_OTHER, sizeof *a);
     uint32_t group = frame->offer.file.group;
 
     if (a == NULL) return INSTALL_LATER;
@@ -188,19 +188,19 @@ static enum install_why receiving_begin(struct installs *all, struct peer *peer,
     }
     a->touched_ms = now_ms;
     pthread_mutex_lock(&all->lock);
-    all->arriving[group] = a;
+    all->receiving[group] = a;
     pthread_mutex_unlock(&all->lock);
     LOG_INFO("replica",
              "receiving snapshot: group %u, up to entry %" PRIu64 ", %" PRIu64
              " bytes, from node %s",
              group, a->offer.last_index, a->offer.file.file_bytes, peer->name);
-    install_say(peer, INSTALL_RESUME, a->transfer, 0);
+    install_send_control(peer, INSTALL_RESUME, a->transfer, 0);
     return 0;
 }
 
 /* receiving_resume() continues a transfer when the same file is offered again, on a new connection
  * or with a newer term. */
-static void receiving_resume(struct arriving *a, struct peer *peer,
+static void receiving_resume(struct receiving *a, struct peer *peer,
                              const struct install_frame *frame, uint64_t now_ms)
 {
     if (frame->offer.term > a->offer.term) a->offer.term = frame->offer.term;
@@ -208,52 +208,52 @@ static void receiving_resume(struct arriving *a, struct peer *peer,
     METRIC_SET(a->peer_id, peer->id);
     a->transfer = frame->transfer;
     a->touched_ms = now_ms;
-    if (a->state >= ARRIVING_READY) install_say(peer, INSTALL_TAKEN, a->transfer, 0);
-    else install_say(peer, INSTALL_RESUME, a->transfer, a->got);
+    if (a->state >= RECEIVING_READY) install_send_control(peer, INSTALL_VERIFIED, a->transfer, 0);
+    else install_send_control(peer, INSTALL_RESUME, a->transfer, a->received_bytes);
 }
 
 static void on_begin(struct installs *all, struct peer *peer, const struct install_frame *frame,
                      uint64_t now_ms)
 {
-    struct arriving *a = all->arriving[frame->offer.file.group];
-    enum install_why why;
+    struct receiving *a = all->receiving[frame->offer.file.group];
+    enum install_refusal why;
 
     if (a != NULL && same_file(&a->offer, &frame->offer)) {
         receiving_resume(a, peer, frame, now_ms);
         return;
     }
-    if (a != NULL && a->state >= ARRIVING_CLEAR) why = INSTALL_LATER;
+    if (a != NULL && a->state >= RECEIVING_CLEAR) why = INSTALL_LATER;
     else if (a != NULL && frame->offer.term < a->offer.term) why = INSTALL_STALE;
     else why = check_offer(all, peer, &frame->offer, now_ms);
     if (why == 0) {
         /* The existing transfer is from an older leader or of an older snapshot. */
-        if (a != NULL) arriving_drop(all, a);
+        if (a != NULL) receiving_drop(all, a);
         why = receiving_begin(all, peer, frame, now_ms);
     }
-    if (why != 0) install_say(peer, INSTALL_REFUSE, frame->transfer, why);
+    if (why != 0) install_send_control(peer, INSTALL_REFUSE, frame->transfer, why);
 }
 
 /* ---- incoming messages ----------------------------------------------------------------------- */
 
-static struct arriving *receiving_find(struct installs *all, const struct peer *peer,
-                                       uint64_t transfer)
+static struct receiving *receiving_find(struct installs *all, const struct peer *peer,
+                                        uint64_t transfer)
 {
     for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++)
-        if (all->arriving[i] != NULL && all->arriving[i]->peer == peer &&
-            all->arriving[i]->transfer == transfer)
-            return all->arriving[i];
+        if (all->receiving[i] != NULL && all->receiving[i]->peer == peer &&
+            all->receiving[i]->transfer == transfer)
+            return all->receiving[i];
     return NULL;
 }
 
-static int on_chunk(struct installs *all, struct arriving *a, const struct install_frame *frame,
+static int on_chunk(struct installs *all, struct receiving *a, const struct install_frame *frame,
                     uint64_t now_ms, struct error *error)
 {
     struct disk *disk = all->c->replica->disk;
-    uint64_t left = a->offer.file.file_bytes - a->got;
+    uint64_t left = a->offer.file.file_bytes - a->received_bytes;
     int rc;
 
     /* Ignore a chunk from an earlier attempt. */
-    if (a->state != ARRIVING_CHUNKS || frame->offset != a->got) return 0;
+    if (a->state != RECEIVING_CHUNKS || frame->offset != a->received_bytes) return 0;
     if (frame->bytes.bytes > left)
         return error_set(error, LOOM_E_INVALID,
                          "invalid snapshot chunk: peer %s sent more data than it announced",
@@ -262,36 +262,36 @@ static int on_chunk(struct installs *all, struct arriving *a, const struct insta
         LOG_WARN("replica",
                  "corrupt snapshot chunk: group %u, from node %s, CRC mismatch at offset %" PRIu64,
                  a->offer.file.group, a->peer->name, frame->offset);
-        arriving_refuse(all, a, INSTALL_DAMAGED);
+        receiving_refuse(all, a, INSTALL_DAMAGED);
         return 0;
     }
-    rc = disk_write_all(disk, a->fd, a->got, frame->bytes.at, frame->bytes.bytes);
+    rc = disk_write_all(disk, a->fd, a->received_bytes, frame->bytes.at, frame->bytes.bytes);
     if (rc != 0) {
         LOG_WARN("replica", "cannot write snapshot transfer file %s: %s", a->path, strerror(-rc));
-        arriving_refuse(all, a, INSTALL_NO_SPACE);
+        receiving_refuse(all, a, INSTALL_NO_SPACE);
         return 0;
     }
-    METRIC_SET(a->got, a->got + frame->bytes.bytes);
+    METRIC_SET(a->received_bytes, a->received_bytes + frame->bytes.bytes);
     a->touched_ms = now_ms;
-    install_say(a->peer, INSTALL_ACK, a->transfer, a->got);
+    install_send_control(a->peer, INSTALL_ACK, a->transfer, a->received_bytes);
     return 0;
 }
 
-static void refuse_damaged(struct installs *all, struct arriving *a, const struct error *error)
+static void refuse_damaged(struct installs *all, struct receiving *a, const struct error *error)
 {
     LOG_WARN("replica", "invalid snapshot received for group %u: %s", a->offer.file.group,
              error->text);
-    arriving_refuse(all, a, INSTALL_DAMAGED);
+    receiving_refuse(all, a, INSTALL_DAMAGED);
 }
 
-static void on_end(struct installs *all, struct arriving *a, uint64_t now_ms)
+static void on_end(struct installs *all, struct receiving *a, uint64_t now_ms)
 {
     struct disk *disk = all->c->replica->disk;
     struct error error = {0};
 
-    if (a->state != ARRIVING_CHUNKS) return;
-    if (a->got != a->offer.file.file_bytes) {
-        arriving_refuse(all, a, INSTALL_DAMAGED);
+    if (a->state != RECEIVING_CHUNKS) return;
+    if (a->received_bytes != a->offer.file.file_bytes) {
+        receiving_refuse(all, a, INSTALL_DAMAGED);
         return;
     }
     disk->ops->close(disk, a->fd);
@@ -300,16 +300,16 @@ static void on_end(struct installs *all, struct arriving *a, uint64_t now_ms)
         refuse_damaged(all, a, &error);
         return;
     }
-    arriving_set(a, ARRIVING_CHECK, now_ms);
+    receiving_set_state(a, RECEIVING_CHECK, now_ms);
     cluster_wake(all->c);
 }
 
-int arriving_heard(struct installs *all, struct peer *peer, const struct install_frame *frame,
-                   uint64_t now_ms, struct error *error)
+int receiving_on_message(struct installs *all, struct peer *peer, const struct install_frame *frame,
+                         uint64_t now_ms, struct error *error)
 {
-    struct arriving *a;
+    struct receiving *a;
 
-    if (frame->what == INSTALL_BEGIN) {
+    if (frame->kind == INSTALL_BEGIN) {
         if (frame->offer.file.group >= all->c->n_all)
             return error_set(error, LOOM_E_INVALID,
                              "invalid snapshot offer: peer %s named group %u, which does not exist",
@@ -319,20 +319,20 @@ int arriving_heard(struct installs *all, struct peer *peer, const struct install
     }
     a = receiving_find(all, peer, frame->transfer);
     if (a == NULL) return 0; /* The transfer was refused or aborted. */
-    if (frame->what == INSTALL_CHUNK) return on_chunk(all, a, frame, now_ms, error);
+    if (frame->kind == INSTALL_CHUNK) return on_chunk(all, a, frame, now_ms, error);
     on_end(all, a, now_ms);
     return 0;
 }
 
 /* ---- checking -------------------------------------------------------------------------------- */
 
-void arriving_check(struct installs *all, struct arriving *a, uint64_t now_ms)
+void receiving_verify(struct installs *all, struct receiving *a, uint64_t now_ms)
 {
     struct error error = {0};
     bool more = true;
     int rc = 0;
 
-    for (uint32_t i = 0; i < ARRIVING_BLOCKS && rc == 0 && more; i++)
+    for (uint32_t i = 0; i < RECEIVING_BLOCKS && rc == 0 && more; i++)
         rc = snapshot_reader_step(a->reader, &more, &error);
     if (rc != 0) {
         refuse_damaged(all, a, &error);
@@ -340,8 +340,8 @@ void arriving_check(struct installs *all, struct arriving *a, uint64_t now_ms)
     }
     cluster_wake(all->c);
     if (more) return;
-    arriving_close(all, a);
+    receiving_close(all, a);
     a->ready_ms = now_ms;
-    arriving_set(a, ARRIVING_READY, now_ms);
-    install_say(a->peer, INSTALL_TAKEN, a->transfer, 0);
+    receiving_set_state(a, RECEIVING_READY, now_ms);
+    install_send_control(a->peer, INSTALL_VERIFIED, a->transfer, 0);
 }

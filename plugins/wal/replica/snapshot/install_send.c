@@ -39,7 +39,8 @@ static struct sending *sending_find(struct installs *all, const struct peer *pee
     return s;
 }
 
-void install_wanted(struct cluster *c, struct group *group, const struct adapter_message *message)
+void install_request_send(struct cluster *c, struct group *group,
+                          const struct raft_message *message)
 {
     struct installs *all = c->installs;
     struct peer *peer = peer_of_id(c, message->peer);
@@ -70,7 +71,7 @@ void install_wanted(struct cluster *c, struct group *group, const struct adapter
     if (new != NULL) cluster_wake(c);
 }
 
-uint64_t install_keeps(struct cluster *c, uint32_t group)
+uint64_t install_first_needed(struct cluster *c, uint32_t group)
 {
     struct installs *all = c->installs;
     uint64_t from = UINT64_MAX;
@@ -98,13 +99,13 @@ static uint64_t pin_owner(const struct sending *s) { return s->transfer | UINT64
 
 /* These transitions are allowed at any time after BEGIN. The transfer may be aborted, or the
  * receiver may already have the whole file. */
-#define TO_AN_END (SM_TO(SENDING_QUEUED) | SM_TO(SENDING_TAKEN) | SM_TO(SENDING_DONE))
+#define TO_AN_END (SM_TO(SENDING_QUEUED) | SM_TO(SENDING_VERIFIED) | SM_TO(SENDING_DONE))
 const struct sm_state sending_states[] = {
     [SENDING_QUEUED] = {"queued", SM_TO(SENDING_BEGUN) | SM_TO(SENDING_QUEUED)},
     [SENDING_BEGUN] = {"announced", SM_TO(SENDING_CHUNKS) | TO_AN_END},
     [SENDING_CHUNKS] = {"sending", SM_TO(SENDING_ENDED) | TO_AN_END},
     [SENDING_ENDED] = {"peer verifying", TO_AN_END},
-    [SENDING_TAKEN] = {"peer loading", TO_AN_END},
+    [SENDING_VERIFIED] = {"peer loading", TO_AN_END},
     [SENDING_DONE] = {"done", SM_TO(SENDING_QUEUED)},
 };
 
@@ -159,7 +160,7 @@ void sending_free_all(struct installs *all)
     while (all->sendings != NULL) sending_free(all, all->sendings);
 }
 
-void sending_lost(struct installs *all, const struct peer *peer, uint64_t now_ms)
+void sending_peer_lost(struct installs *all, const struct peer *peer, uint64_t now_ms)
 {
     for (struct sending *s = sending_first(all); s != NULL; s = s->next)
         if (s->peer == peer && s->state != SENDING_QUEUED && s->state != SENDING_DONE)
@@ -198,7 +199,7 @@ static void make_offer(struct installs *all, struct sending *s, const struct sna
                                       .last_index = g->index,
                                       .last_term = g->term,
                                       .config_index = g->config_index,
-                                      .stamp_ms = found->cut.stamp_ms,
+                                      .stamp_ms = found->cut.timestamp_ms,
                                       .file = *snapshot_manifest_file(found, s->group),
                                       .config = slice_of(s->config, g->config.bytes)};
     s->kept_index = g->index;
@@ -250,9 +251,9 @@ static int sending_prepare(struct installs *all, struct sending *s, struct error
         make_offer(all, s, chosen, g);
         rc = open_file(all, s, error);
     }
-    for (size_t i = 0; i < n; i++) snapshot_forget(&found[i]);
+    for (size_t i = 0; i < n; i++) snapshot_found_free(&found[i]);
     mem_free(MEM_OTHER, found);
-    if (rc == LOOM_E_STATE) snapshotter_want(r);
+    if (rc == LOOM_E_STATE) snapshotter_request(r);
     return rc;
 }
 
@@ -270,7 +271,7 @@ static void sending_begin(struct installs *all, struct sending *s, uint64_t now_
     if (sending_prepare(all, s, &error) != 0) {
         LOG_WARN("replica", "%s", error.text);
         abort_transfer(all, s, now_ms, RETRY_MS);
-    } else if (!install_say_begin(s->peer, s->transfer, &s->offer)) {
+    } else if (!install_send_begin(s->peer, s->transfer, &s->offer)) {
         abort_transfer(all, s, now_ms, RETRY_MS);
     } else {
         s->pinned_ms = now_ms;
@@ -326,7 +327,7 @@ static bool send_chunk(struct installs *all, struct sending *s, uint64_t now_ms)
         abort_transfer(all, s, now_ms, DISK_FULL_RETRY_MS);
         return false;
     }
-    if (!install_say_chunk(s->peer, s->transfer, s->sent, slice_of(all->chunk, bytes))) {
+    if (!install_send_chunk(s->peer, s->transfer, s->sent, slice_of(all->chunk, bytes))) {
         abort_transfer(all, s, now_ms, RETRY_MS);
         return false;
     }
@@ -346,7 +347,8 @@ static void send_chunks(struct installs *all, struct sending *s, uint64_t now_ms
     while (n < CHUNKS_PER_TICK && send_chunk(all, s, now_ms)) n++;
     if (n > 0) cluster_wake(all->c);
     if (s->state != SENDING_CHUNKS || s->sent < s->offer.file.file_bytes) return;
-    if (install_say(s->peer, INSTALL_END, s->transfer, 0)) set_state(s, SENDING_ENDED, now_ms);
+    if (install_send_control(s->peer, INSTALL_END, s->transfer, 0))
+        set_state(s, SENDING_ENDED, now_ms);
     else abort_transfer(all, s, now_ms, RETRY_MS);
 }
 
@@ -360,7 +362,7 @@ static int invalid_offset(const struct sending *s, struct error *error)
         s->peer->name, s->group);
 }
 
-static void on_refusal(struct installs *all, struct sending *s, enum install_why why,
+static void on_refusal(struct installs *all, struct sending *s, enum install_refusal why,
                        uint64_t now_ms)
 {
     static const char *const reasons[] = {"",
@@ -388,8 +390,8 @@ static void on_installed(struct installs *all, struct sending *s, uint64_t now_m
              s->group, s->peer->name, s->offer.last_index);
 }
 
-int sending_heard(struct installs *all, struct peer *peer, const struct install_frame *frame,
-                  uint64_t now_ms, struct error *error)
+int sending_on_message(struct installs *all, struct peer *peer, const struct install_frame *frame,
+                       uint64_t now_ms, struct error *error)
 {
     struct sending *s = sending_first(all);
 
@@ -397,7 +399,7 @@ int sending_heard(struct installs *all, struct peer *peer, const struct install_
     /* Ignore a reply to a transfer that has ended. */
     if (s == NULL || s->state == SENDING_QUEUED || s->state == SENDING_DONE) return 0;
     s->touched_ms = now_ms;
-    switch (frame->what) {
+    switch (frame->kind) {
     case INSTALL_RESUME:
         if (s->state != SENDING_BEGUN) return 0;
         if (frame->offset > s->offer.file.file_bytes) return invalid_offset(s, error);
@@ -410,9 +412,9 @@ int sending_heard(struct installs *all, struct peer *peer, const struct install_
         if (frame->offset > s->acked) METRIC_SET(s->acked, frame->offset);
         break;
     case INSTALL_REFUSE: on_refusal(all, s, frame->why, now_ms); break;
-    case INSTALL_TAKEN:
+    case INSTALL_VERIFIED:
         close_file(all, s);
-        set_state(s, SENDING_TAKEN, now_ms);
+        set_state(s, SENDING_VERIFIED, now_ms);
         break;
     default: on_installed(all, s, now_ms); break;
     }
@@ -446,7 +448,7 @@ static bool sending_step(struct installs *all, struct sending *s, uint64_t now_m
             sending_begin(all, s, now_ms);
         return wanted;
     }
-    if ((!wanted && s->state != SENDING_TAKEN) || now_ms > s->touched_ms + silence_ms) {
+    if ((!wanted && s->state != SENDING_VERIFIED) || now_ms > s->touched_ms + silence_ms) {
         LOG_INFO("replica", "snapshot transfer aborted: group %u, to node %s: %s", s->group,
                  s->peer->name,
                  wanted ? "timed out waiting for a reply" : "the snapshot is no longer needed");
@@ -457,7 +459,7 @@ static bool sending_step(struct installs *all, struct sending *s, uint64_t now_m
     return true;
 }
 
-uint64_t sending_turn(struct installs *all, uint64_t now_ms)
+uint64_t sending_tick(struct installs *all, uint64_t now_ms)
 {
     uint64_t again_ms = UINT64_MAX;
 

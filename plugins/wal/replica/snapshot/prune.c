@@ -8,7 +8,7 @@
 
 uint64_t prune_leave_bytes(const struct replica *r)
 {
-    return log_accepts(r->log) ? r->settings.reserve_bytes + r->settings.segment_bytes : 0;
+    return wal_accepts(r->log) ? r->settings.reserve_bytes + r->settings.segment_bytes : 0;
 }
 
 /* is_low_on_space() returns true if the next snapshot may need the disk space of the old snapshots.
@@ -17,7 +17,7 @@ static bool is_low_on_space(const struct replica *r, const struct snapshot_found
 {
     int64_t n_free = r->disk->ops->free_bytes(r->disk, r->dir);
 
-    return !log_accepts(r->log) ||
+    return !wal_accepts(r->log) ||
            (n_free >= 0 && (uint64_t)n_free < prune_leave_bytes(r) + 2 * newest->totals.disk_bytes);
 }
 
@@ -25,7 +25,7 @@ bool prune_old(struct replica *r, bool (*is_pinned)(void *arg, uint64_t sequence
 {
     struct snapshot_found found[SNAPSHOT_FOUND_MAX];
     size_t n = 0;
-    uint64_t now_ms = clock_unix_ms(), position = capture_log_needed(r);
+    uint64_t now_ms = clock_unix_ms(), position = capture_wal_needed(r);
     bool spare = false;
 
     if (snapshot_list(r->disk, r->dir, found, &n, NULL, NULL, NULL) != 0) return true;
@@ -38,7 +38,7 @@ bool prune_old(struct replica *r, bool (*is_pinned)(void *arg, uint64_t sequence
     }
     for (size_t i = 0; i < n && i < KEPT; i++)
         if (found[i].cut.position < position) position = found[i].cut.position;
-    if (n >= KEPT) log_release(r->log, position);
-    for (size_t i = 0; i < n; i++) snapshot_forget(&found[i]);
+    if (n >= KEPT) wal_release(r->log, position);
+    for (size_t i = 0; i < n; i++) snapshot_found_free(&found[i]);
     return spare;
 }

@@ -3,7 +3,7 @@
  *
  * 1. Briefly lock all groups, record their positions and call checkpoint_begin().
  * 2. Visit the partitions in round-robin order with checkpoint_step() and snapshot_add().
- * 3. Call log_flush(), because the WAL must be durable up to the checkpoint before the snapshot may
+ * 3. Call wal_flush(), because the WAL must be durable up to the checkpoint before the snapshot may
  *    be used.
  * 4. Call snapshot_commit(), which reads the snapshot back and verifies it. Then release the WAL
  *    before the previous snapshot, and delete all snapshots older than that one. */
@@ -50,8 +50,8 @@ struct snapshotter {
     struct capture capture; /* The snapshot in progress. Only the snapshot thread uses it. */
     struct pins pins;
     uint64_t newest; /* Sequence number of the newest snapshot taken since startup, or 0. */
-    uint64_t log_bytes_at_last; /* WAL position of the last checkpoint. */
-    uint64_t applied_at_last;   /* Number of commands applied at the last checkpoint. */
+    uint64_t wal_position_at_last; /* WAL position of the last checkpoint. */
+    uint64_t applied_at_last;      /* Number of commands applied at the last checkpoint. */
     bool spare; /* True if old snapshots may exist that are kept only while disk space allows. */
 };
 
@@ -127,10 +127,10 @@ static int snapshotter_begin(struct capture *t, struct error *error)
     if (rc != 0) return rc;
     t->expected_bytes = store_used_bytes(r->store) + 1;
     rc = snapshot_begin(r->disk, r->dir, &t->cut, &t->writer, error);
-    if (rc == 0) snapshot_leave(t->writer, prune_leave_bytes(r));
-    if (rc == 0 && t->registry.n > 0)
+    if (rc == 0) snapshot_set_reserve(t->writer, prune_leave_bytes(r));
+    if (rc == 0 && t->membership.n > 0)
         rc = snapshot_add(t->writer, (uint16_t)r->n_groups,
-                          slice_of(t->registry.at, t->registry.bytes), t->registry.n, error);
+                          slice_of(t->membership.at, t->membership.bytes), t->membership.n, error);
     return rc == 0 ? capture_write_sections(t, error) : rc;
 }
 
@@ -173,7 +173,8 @@ static void limit_rate(struct capture *t)
     const struct replica *r = t->r;
     uint64_t rate = METRIC_READ(r->settings.snapshot_rate_bytes);
 
-    if (r->settings.inline_snapshots || (r->cluster != NULL && installs_wait(r->cluster))) return;
+    if (r->settings.inline_snapshots || (r->cluster != NULL && installs_pending(r->cluster)))
+        return;
     while (rate != 0 && !checkpoint_full(t->r->store) && !METRIC_READ(t->s->stop)) {
         uint64_t took_ms = (clock_monotonic_ns() - t->started_ns) / 1000000;
         uint64_t due_ms = snapshot_written(t->writer) * 1000 / rate;
@@ -269,10 +270,10 @@ static bool wal_reached_checkpoint(const struct capture *t)
 {
     const struct replica *r = t->r;
 
-    if (r->cluster == NULL && METRIC_READ(r->sync) == LOG_SYNC_ALWAYS &&
-        log_durable_position(r->log) >= t->cut.position)
+    if (r->cluster == NULL && METRIC_READ(r->sync) == WAL_SYNC_ALWAYS &&
+        wal_durable_position(r->log) >= t->cut.position)
         return true;
-    return log_flush(r->log, FLUSH_TIMEOUT_MS) == 0;
+    return wal_flush(r->log, FLUSH_TIMEOUT_MS) == 0;
 }
 
 static int snapshotter_take(struct snapshotter *s, struct error *error)
@@ -297,10 +298,10 @@ static int snapshotter_take(struct snapshotter *s, struct error *error)
         pthread_mutex_lock(&s->lock);
         s->newest = t->cut.sequence;
         pthread_mutex_unlock(&s->lock);
-        capture_tell(t);
+        capture_notify_groups(t);
         snapshotter_prune(s);
         pthread_mutex_lock(&s->lock);
-        s->log_bytes_at_last = t->cut.position;
+        s->wal_position_at_last = t->cut.position;
         s->applied_at_last = applied;
         pthread_mutex_unlock(&s->lock);
     }
@@ -327,7 +328,7 @@ static int take_requested(struct snapshotter *s)
     s->result = rc != 0 ? error : (struct error){0};
     /* The backoff keeps growing while the disk stays full, because another program may be filling
      * it. */
-    if (rc == 0 && log_accepts(s->r->log)) s->retry = (struct retry){0};
+    if (rc == 0 && wal_accepts(s->r->log)) s->retry = (struct retry){0};
     else if (rc == LOOM_E_CANCELLED) retry_cancelled(&s->retry, clock_boot_ms());
     else retry_failed(&s->retry, clock_boot_ms());
     pthread_cond_broadcast(&s->changed);
@@ -353,7 +354,7 @@ bool replica_snapshot_step(struct replica *r)
     struct snapshotter *s = r->snapshotter;
     bool taken = false;
 
-    if (s == NULL || (r->cluster != NULL && installs_load(r->cluster))) return false;
+    if (s == NULL || (r->cluster != NULL && installs_loading(r->cluster))) return false;
     LOOM_ASSERT(r->settings.inline_snapshots);
     pthread_mutex_lock(&s->lock);
     if (s->state == SNAPSHOT_WANTED && !s->stop) taken = take_requested(s) == 0;
@@ -374,7 +375,7 @@ int snapshotter_open(struct replica *r, struct error *error)
     pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
     pthread_cond_init(&s->changed, &monotonic);
     pthread_condattr_destroy(&monotonic);
-    s->log_bytes_at_last = log_oldest(r->log);
+    s->wal_position_at_last = wal_oldest(r->log);
     s->spare = true;
     if (!r->settings.inline_snapshots &&
         pthread_create(&s->thread, NULL, snapshotter_main, s) != 0) {
@@ -445,13 +446,13 @@ static void set_requested(struct snapshotter *s)
  * snapshot, but do not take twice the time. The caller holds s->lock. */
 static bool snapshot_pays_off(struct snapshotter *s, uint64_t last_bytes, uint64_t last_records)
 {
-    uint64_t bytes = log_position(s->r->log) - s->log_bytes_at_last;
+    uint64_t bytes = wal_position(s->r->log) - s->wal_position_at_last;
     uint64_t n = METRIC_READ(s->r->applied) - s->applied_at_last;
 
     return bytes >= last_bytes && (n >= last_records || bytes / 2 >= last_bytes);
 }
 
-void snapshotter_due(struct replica *r)
+void snapshotter_start_if_due(struct replica *r)
 {
     struct snapshotter *s = __atomic_load_n(&r->snapshotter, __ATOMIC_ACQUIRE);
     uint64_t every = METRIC_READ(r->snapshot_entries), newest = 0;
@@ -459,7 +460,7 @@ void snapshotter_due(struct replica *r)
 
     if (s == NULL || every == 0) return;
     /* On a full disk, a snapshot allows the older part of the WAL to be deleted. */
-    full = !log_accepts(r->log);
+    full = !wal_accepts(r->log);
     for (uint32_t i = 0; i < r->n_groups; i++) {
         uint64_t n = METRIC_READ(r->groups[i].n_entries);
 
@@ -471,10 +472,11 @@ void snapshotter_due(struct replica *r)
     uint64_t last_records = r->status.snapshot_last_records;
     pthread_mutex_unlock(&r->status_lock);
     pthread_mutex_lock(&s->lock);
-    if (__atomic_exchange_n(&r->space_news, 0, __ATOMIC_ACQ_REL)) s->retry = (struct retry){0};
+    if (__atomic_exchange_n(&r->disk_space_changed, 0, __ATOMIC_ACQ_REL))
+        s->retry = (struct retry){0};
     /* On a full disk, take a snapshot only if that can free some space. */
     if (s->state == SNAPSHOT_IDLE && retry_due(&s->retry, clock_boot_ms()) &&
-        (full ? s->spare || log_position(r->log) - log_oldest(r->log) > r->settings.segment_bytes
+        (full ? s->spare || wal_position(r->log) - wal_oldest(r->log) > r->settings.segment_bytes
               : snapshot_pays_off(s, last_bytes, last_records)))
         set_requested(s);
     pthread_mutex_unlock(&s->lock);
@@ -502,7 +504,7 @@ int replica_snapshot_start(struct replica *r, struct error *error)
     return busy ? error_set(error, LOOM_E_BUSY, "Background save already in progress") : 0;
 }
 
-bool snapshotter_want(struct replica *r)
+bool snapshotter_request(struct replica *r)
 {
     struct snapshotter *s = __atomic_load_n(&r->snapshotter, __ATOMIC_ACQUIRE);
     bool begun = false;

@@ -34,19 +34,19 @@ uint64_t trailing_position(struct group *group, struct snapshot_group *ret)
 
     *ret = (struct snapshot_group){.group = group->index};
     /* This node has never been a member of the group. */
-    if (m == NULL || group->adapter == NULL) return UINT64_MAX;
-    ret->current_term = adapter_term(group->adapter);
+    if (m == NULL || group->raft == NULL) return UINT64_MAX;
+    ret->current_term = raft_term(group->raft);
     ret->vote = m->election.vote;
     if (group->applied > 0) {
         ret->index = group->applied;
         ret->term = group->applied_term;
-        ret->config_index = adapter_config_committed(group->adapter, ret->index, &ret->config);
+        ret->config_index = raft_config_committed(group->raft, ret->index, &ret->config);
     }
     if (!cache_has(&m->cache, group->applied + 1)) return UINT64_MAX;
-    const struct cached *next = cache_at(&m->cache, group->applied + 1);
+    const struct cached_entry *next = cache_at(&m->cache, group->applied + 1);
 
     /* Recovery can start only at the beginning of an atomic batch. */
-    return next->position - next->back;
+    return next->position - next->batch_offset;
 }
 
 /* first_kept() returns the index of the oldest entry to retain after a snapshot up to `index`. */
@@ -54,9 +54,9 @@ static uint64_t first_kept(const struct group *group, uint64_t index)
 {
     const struct replica *r = group->replica;
     const struct cache *cache = &group->member->cache;
-    uint64_t end = log_position(r->log), low, high = index + 1;
+    uint64_t end = wal_position(r->log), low, high = index + 1;
     uint64_t from = end > trailing_bytes(r) ? end - trailing_bytes(r) : 0;
-    uint64_t needed = install_keeps(r->cluster, group->index);
+    uint64_t needed = install_first_needed(r->cluster, group->index);
 
     if (index < cache->first || index > cache->last) return index + 1;
     low = high > trailing_entries(r) ? high - trailing_entries(r) : 1;
@@ -80,12 +80,12 @@ static void propose_noop(struct group *group, uint64_t index)
     uint64_t idle;
 
     if (cache->first > cache->last || cache->last > index) return;
-    idle = log_position(r->log) - cache_at(cache, cache->first)->position;
+    idle = wal_position(r->log) - cache_at(cache, cache->first)->position;
     if (idle < trailing_bytes(r)) return;
     if (member_leads(group)) {
         if (member_submit_barrier(group, slice_of(NULL, 0)) == 0) return;
         member_advance(NULL, group);
-        log_sync_soon(r->log);
+        wal_sync_soon(r->log);
     } else if (idle > IDLE_FACTOR * trailing_bytes(r)) {
         cache_release(cache, index + 1);
     }
@@ -94,27 +94,27 @@ static void propose_noop(struct group *group, uint64_t index)
 int trailing_trim(struct group *group, const struct snapshot_group *g, struct error *error)
 {
     struct member *m = group->member;
-    struct adapter_update update;
+    struct raft_update update;
     int rc;
 
-    if (m == NULL || group->adapter == NULL || g->index == 0) return 0;
+    if (m == NULL || group->raft == NULL || g->index == 0) return 0;
     if (member_installing(m)) {
         install_snapshot_done(group->replica->cluster, group, g->index);
         return 0;
     }
     /* Report the durable entries first, because the Raft engine ignores a snapshot beyond them. */
     member_advance(NULL, group);
-    rc = adapter_snapshot_taken(group->adapter, g->index, g->term,
-                                g->index + 1 - first_kept(group, g->index), g->config,
-                                g->config_index, clock_boot_ms(), &update, error);
+    rc = raft_snapshot_taken(group->raft, g->index, g->term,
+                             g->index + 1 - first_kept(group, g->index), g->config, g->config_index,
+                             clock_boot_ms(), &update, error);
     if (rc != 0) return rc;
     member_handle_ready(group, &update);
-    cache_release(&m->cache, adapter_first_index(group->adapter));
+    cache_release(&m->cache, raft_first_index(group->raft));
     propose_noop(group, g->index);
     return 0;
 }
 
-uint64_t trailing_log_needed(const struct group *group)
+uint64_t trailing_wal_needed(const struct group *group)
 {
     const struct cache *cache = group->member != NULL ? &group->member->cache : NULL;
 

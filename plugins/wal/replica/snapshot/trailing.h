@@ -14,6 +14,6 @@ uint64_t trailing_position(struct group *group, struct snapshot_group *ret);
 /* trailing_trim() reports a durable snapshot to the Raft engine and discards the older entries. */
 int trailing_trim(struct group *group, const struct snapshot_group *g, struct error *error);
 /* trailing_wal_needed() returns the WAL position of the oldest retained entry, or UINT64_MAX. */
-uint64_t trailing_log_needed(const struct group *group);
+uint64_t trailing_wal_needed(const struct group *group);
 
 #endif

@@ -3,10 +3,10 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/base/loan.h"
+#include "core/base/buffer_poison.h"
 #include "core/base/mem.h"
 #include "core/command/fetch.h"
-#include "plugins/acl/rights.h"
+#include "plugins/acl/permissions.h"
 #include "plugins/wal/execute_timer.h"
 #include "plugins/wal/replica/state/apply.h"
 #include "plugins/wal/transaction_log.h"
@@ -34,7 +34,7 @@ static void dedup_keep(struct request_dedup *dedup, struct slice idempotency_key
 {
     char stored[DEDUP_REPLY_MAX];
     size_t bytes = reply_waiting(reply);
-    bool fits = bytes > 0 && bytes <= sizeof stored && reply->failed == REPLY_WELL;
+    bool fits = bytes > 0 && bytes <= sizeof stored && reply->failed == REPLY_NO_FAILURE;
 
     if (fits) reply_flatten(reply, 0, stored, bytes);
     /* Other members store the full reply, so this node would diverge. */
@@ -137,7 +137,7 @@ void apply_request(struct submit_queue *queue, struct request *request, struct r
                         .now_ms = timestamp_ms,
                         .first_partition = request->first_partition,
                         .n_partitions = request->n_partitions,
-                        .ticket = request->line_ticket,
+                        .wait_id = request->client_wait_id,
                         .applying = request->logged,
                         .detached = true};
     const struct store_writer outer = store_writer;
@@ -146,13 +146,13 @@ void apply_request(struct submit_queue *queue, struct request *request, struct r
     session->db = request->db;
     session->proto = request->proto;
     session->no_touch = request->no_touch;
-    session->rights = request->rights;
+    session->permissions = request->permissions;
     reply_begin(&queue->reply, request->proto, queue->hooks.reply_max);
     if (request->chunk_bytes != 0) apply_chunk(stage, request_chunk(request), &call);
     else if (has_values(stage, request->upload, &call, request->transaction))
         apply_command(request, dedup, &call);
     if (request->upload != 0) stage_release(stage);
-    session->rights = NULL;
+    session->permissions = NULL;
     request_keep_reply(request, &queue->reply);
     store_writer = outer;
 }
@@ -190,8 +190,8 @@ struct applier {
     struct session session;
     struct reply reply;
     struct record_reader reader;
-    struct epochs epochs;    /* Epochs of the entry being applied. */
-    struct epochs *in_force; /* The node's active epochs, or NULL until a group is set. */
+    struct epochs epochs;         /* Epochs of the entry being applied. */
+    struct epochs *active_epochs; /* The node's active epochs, or NULL until a group is set. */
     uint32_t first_partition, n_partitions;
     struct request_dedup *dedup;
     struct replies *replies;
@@ -235,7 +235,7 @@ void applier_set_group(struct applier *a, struct group *group, bool group_only)
     a->n_partitions = group_only ? group->n_partitions : 0;
     a->dedup = &group->dedup;
     a->replies = &group->replies;
-    a->in_force = &group->replica->epochs;
+    a->active_epochs = &group->replica->epochs;
     a->stage = &group->stage;
 }
 
@@ -279,10 +279,10 @@ static struct call call_of(struct applier *a, const struct record *record)
                          .reply = &a->reply,
                          .argc = record->argc,
                          .argv = record->argv,
-                         .now_ms = a->reader.stamp_ms,
+                         .now_ms = a->reader.timestamp_ms,
                          .first_partition = a->first_partition,
                          .n_partitions = a->n_partitions,
-                         .ticket = record->ticket,
+                         .wait_id = record->wait_id,
                          .applying = true,
                          .detached = true};
 }
@@ -292,7 +292,7 @@ static struct call call_of(struct applier *a, const struct record *record)
 static int decode_exec(struct applier *a, const struct record *record, struct call *call,
                        struct transaction **ret, struct error *error)
 {
-    if (record->numbered.stream == 0)
+    if (record->numbered.session_id == 0)
         return transaction_decode(&a->reader, record, call, ret, error);
     int rc = transaction_decode_whole(&a->reader, record, call, ret, error);
 
@@ -305,7 +305,7 @@ static bool may_be_logged(const struct record *record, const struct command *com
 {
     return command != NULL && record->db < STORE_DBS &&
            (command_logged(command, record->argc) ||
-            (record->numbered.stream != 0 && apply_takes_read(command)));
+            (record->numbered.session_id != 0 && apply_takes_read(command)));
 }
 
 static int run_record(struct applier *a, const struct record *record, struct error *error)
@@ -315,9 +315,10 @@ static int run_record(struct applier *a, const struct record *record, struct err
     int rc;
 
     a->session.proto = record->numbered.proto3 ? 3 : 2;
-    reply_begin(&a->reply, a->session.proto, record->numbered.stream != 0 ? KEEP_MAX : DISCARD_MAX);
+    reply_begin(&a->reply, a->session.proto,
+                record->numbered.session_id != 0 ? KEEP_MAX : DISCARD_MAX);
     a->executor.n_nomem = 0;
-    a->executor.allowance.max_bytes = a->reader.allowance_bytes;
+    a->executor.quota.max_bytes = a->reader.quota_bytes;
     a->session.one_db = a->n_partitions > 0 && a->reader.version < RECORD_VERSION_DBS;
     if (record->kind == RECORD_CHUNK) {
         apply_chunk(a->stage, record->chunk, &call);
@@ -327,7 +328,7 @@ static int run_record(struct applier *a, const struct record *record, struct err
         rc = decode_exec(a, record, &call, &t, error);
         if (rc != 0) return rc;
         if (has_values(a->stage, a->upload, &call, t)) transaction_apply(&call, t);
-        transaction_forget(t);
+        transaction_destroy(t);
         return check_memory(a, error);
     }
     call.command = command_resolve(record->argc, record->argv);
@@ -340,9 +341,10 @@ static int run_record(struct applier *a, const struct record *record, struct err
     return call.applying ? check_memory(a, error) : 0;
 }
 
-static int parse_permissions(const struct record *record, struct rights **ret, struct error *error)
+static int parse_permissions(const struct record *record, struct permissions **ret,
+                             struct error *error)
 {
-    int rc = record->rights.bytes != 0 ? rights_parse(record->rights, ret) : 0;
+    int rc = record->permissions.bytes != 0 ? permissions_parse(record->permissions, ret) : 0;
 
     if (rc == LOOM_E_NOMEM)
         return error_set(error, rc, "cannot load the ACL permissions of a script: out of memory");
@@ -353,12 +355,12 @@ static int parse_permissions(const struct record *record, struct rights **ret, s
 
 static int run_with_permissions(struct applier *a, const struct record *record, struct error *error)
 {
-    int rc = parse_permissions(record, &a->session.rights, error);
+    int rc = parse_permissions(record, &a->session.permissions, error);
 
     if (rc == 0) rc = run_record(a, record, error);
-    rights_drop(a->session.rights);
-    a->session.rights = NULL;
-    if (rc == 0 && record->numbered.stream != 0 && a->replies != NULL)
+    permissions_drop(a->session.permissions);
+    a->session.permissions = NULL;
+    if (rc == 0 && record->numbered.session_id != 0 && a->replies != NULL)
         replies_add(a->replies, &record->numbered, &a->reply);
     return rc;
 }
@@ -380,9 +382,9 @@ static int begin_entry(struct applier *a, struct slice payload, struct error *er
 
     if (rc == 0) rc = record_read_epochs(&a->reader, &a->epochs, error);
     if (rc != 0) return rc;
-    for (uint32_t i = EPOCH_OWN_SET + 1; a->in_force != NULL && epoch_set_at(i) != NULL; i++)
-        epochs_raise(a->in_force, i, a->epochs.of[i]);
-    stage_expire(a->stage, a->reader.stamp_ms);
+    for (uint32_t i = EPOCH_OWN_SET + 1; a->active_epochs != NULL && epoch_set_at(i) != NULL; i++)
+        epochs_raise(a->active_epochs, i, a->epochs.of[i]);
+    stage_expire(a->stage, a->reader.timestamp_ms);
     return 0;
 }
 
@@ -390,12 +392,12 @@ int applier_run(struct applier *a, struct slice payload, uint64_t *ret_timestamp
                 uint64_t *ret_n, struct error *error)
 {
     struct record record;
-    struct slice borrowed = loan_begin(payload);
+    struct slice borrowed = buffer_borrow(payload);
     uint64_t n = 0;
     int rc = begin_entry(a, borrowed, error);
 
     a->upload = 0;
-    a->executor.allowance.spent_bytes = 0;
+    a->executor.quota.spent_bytes = 0;
     store_writer.replays = true;
     while (rc == 0 && (rc = record_read(&a->reader, &record, error)) == 1) {
         rc = 0;
@@ -406,7 +408,7 @@ int applier_run(struct applier *a, struct slice payload, uint64_t *ret_timestamp
         n++;
         if (record.kind == RECORD_EVICT || record.kind == RECORD_EXPIRE) {
             rc = check_removal(&record, error);
-            if (rc == 0) apply_key(a->store, &record, a->reader.stamp_ms);
+            if (rc == 0) apply_key(a->store, &record, a->reader.timestamp_ms);
         } else if (record.kind != RECORD_PART) {
             rc = run_with_permissions(a, &record, error);
         }
@@ -416,9 +418,9 @@ int applier_run(struct applier *a, struct slice payload, uint64_t *ret_timestamp
     store_writer.replays = false;
     /* This releases the last reply, which may reference a large value. */
     reply_begin(&a->reply, 2, 0);
-    loan_return(borrowed, payload);
+    buffer_return(borrowed, payload);
     if (rc != 0) return rc;
-    *ret_timestamp_ms = a->reader.stamp_ms;
+    *ret_timestamp_ms = a->reader.timestamp_ms;
     *ret_n += n;
     return 0;
 }
@@ -429,11 +431,11 @@ static int check_record(struct applier *a, const struct record *record, struct e
 {
     struct call call = call_of(a, record), inner;
     struct transaction *t;
-    struct rights *permissions = NULL;
+    struct permissions *permissions = NULL;
     char why[200];
     int rc = parse_permissions(record, &permissions, error);
 
-    rights_drop(permissions);
+    permissions_drop(permissions);
     if (rc != 0) return rc;
     switch (record->kind) {
     case RECORD_EVICT:
@@ -444,7 +446,7 @@ static int check_record(struct applier *a, const struct record *record, struct e
     case RECORD_PART: return 0;
     case RECORD_EXEC:
         rc = decode_exec(a, record, &call, &t, error);
-        if (rc == 0) transaction_forget(t);
+        if (rc == 0) transaction_destroy(t);
         return rc;
     case RECORD_COMMAND: break;
     }

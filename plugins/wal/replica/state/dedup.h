@@ -85,7 +85,7 @@ int dedup_load(struct request_dedup *dedup, struct slice section, struct error *
 /* ---- the command: dedup_command.c ------------------------------------------------------------ */
 
 /* The definition of the command LOOM.ONCE token COMMAND key ... */
-extern const struct command dedup_rows[];
+extern const struct command dedup_command_defs[];
 bool dedup_is_command(const struct command *command);
 /* dedup_inner() builds in *ret the call of the command that a LOOM.ONCE wraps. It returns NULL on
  * success. If the command may not be wrapped, it writes an error reply, including the error code,

@@ -14,7 +14,7 @@ static void dedup_command_run(struct call *call)
                      "(persistence.enabled = no) and cannot store tokens");
 }
 
-const struct command dedup_rows[] = {
+const struct command dedup_command_defs[] = {
     {"loom.once", dedup_command_run, -4,
      COMMAND_WRITE | COMMAND_GROWS | COMMAND_NO_MULTI | COMMAND_NORMALIZED, 3, 3, 1, "cluster",
      "1.0.0", "token command key [argument ...]",

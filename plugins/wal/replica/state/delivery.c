@@ -3,13 +3,13 @@
 
 void submit_queue_count(struct submit_queue *queue, const struct request *request)
 {
-    METRIC_ADD(queue->n_under_way, 1);
-    queue->bytes_under_way += request->bytes;
+    METRIC_ADD(queue->n_in_flight, 1);
+    queue->bytes_in_flight += request->bytes;
 }
 
 void submit_queue_wake(struct submit_queue *queue)
 {
-    if (METRIC_READ(queue->n_under_way) == 0 && !METRIC_READ(queue->always)) return;
+    if (METRIC_READ(queue->n_in_flight) == 0 && !METRIC_READ(queue->wake_always)) return;
     pthread_mutex_lock(&queue->inbox_lock);
     if (queue->open) queue->hooks.wake(queue->hooks.arg);
     pthread_mutex_unlock(&queue->inbox_lock);

@@ -4,8 +4,8 @@
 #ifndef PLUGINS_WAL_REPLICA_STATE_DELIVERY_H
 #define PLUGINS_WAL_REPLICA_STATE_DELIVERY_H
 
+#include "plugins/wal/replica/forwarding/submit_queue.h"
 #include "plugins/wal/replica/state/node.h"
-#include "plugins/wal/replica/stream/submit_queue.h"
 
 struct submit_queue {
     struct replica *replica;
@@ -18,7 +18,7 @@ struct submit_queue {
     struct request_list batches[REPLICA_GROUPS_MAX], done;
     uint64_t batch_bytes[REPLICA_GROUPS_MAX];
     /* Number and size of the requests that have not been delivered yet. */
-    uint64_t n_under_way, bytes_under_way;
+    uint64_t n_in_flight, bytes_in_flight;
     /* Total number of reads served under the lease, without a ReadIndex round. */
     uint64_t n_reads_lease;
     pthread_mutex_t inbox_lock;
@@ -32,7 +32,7 @@ struct submit_queue {
     uint64_t now_ms; /* Unix time of the current event-loop iteration. */
     /* True if the queue is woken whenever WAL data becomes durable, even without requests in
      * flight. */
-    bool always;
+    bool wake_always;
 };
 
 /* submit_queue_count() counts a request as in flight. */

@@ -25,11 +25,11 @@ bool replica_ready(const struct replica *r)
 
 const char *replica_refusal(struct replica *r, char *buffer, size_t bytes)
 {
-    if (__builtin_expect(log_accepts(r->log) && !METRIC_READ(r->stopping), 1)) return NULL;
+    if (__builtin_expect(wal_accepts(r->log) && !METRIC_READ(r->stopping), 1)) return NULL;
     if (METRIC_READ(r->stopping)) return "MISCONF writes are refused: this node is shutting down";
     struct error why;
 
-    log_refusal(r->log, &why);
+    wal_refusal(r->log, &why);
     snprintf(buffer, bytes,
              "MISCONF cannot append to the WAL (%.*s). Writes are refused until this is resolved; "
              "reads are still served",
@@ -37,10 +37,10 @@ const char *replica_refusal(struct replica *r, char *buffer, size_t bytes)
     return buffer;
 }
 
-int replica_write_durably(struct replica *r, struct log_frame *frames, size_t n,
+int replica_write_durably(struct replica *r, struct wal_frame *frames, size_t n,
                           struct error *error)
 {
-    int rc = log_append(r->log, frames, n) == 0 ? LOOM_E_IO : log_flush(r->log, 60000);
+    int rc = wal_append(r->log, frames, n) == 0 ? LOOM_E_IO : wal_flush(r->log, 60000);
 
     return rc == 0 ? 0 : error_set(error, rc, "cannot write the first WAL record in %s", r->dir);
 }
@@ -63,10 +63,10 @@ bool id_parse(const char *text, uint8_t ret[16])
 
 /* ---- groups ---------------------------------------------------------------------------------- */
 
-uint64_t group_stamp(struct group *group, uint64_t now_ms)
+uint64_t group_timestamp(struct group *group, uint64_t now_ms)
 {
-    if (now_ms > group->stamp_ms) METRIC_SET(group->stamp_ms, now_ms);
-    return group->stamp_ms;
+    if (now_ms > group->timestamp_ms) METRIC_SET(group->timestamp_ms, now_ms);
+    return group->timestamp_ms;
 }
 
 int group_load_section(struct group *group, struct slice section, struct error *error)
@@ -74,7 +74,7 @@ int group_load_section(struct group *group, struct slice section, struct error *
     switch (section.bytes > 0 ? section.at[0] : 0) {
     case STAGE_TAG: return stage_load(&group->stage, section, error);
     case VERSIONS_TAG: return versions_load(&group->versions, section, error);
-    case CATALOG_TAG: return catalog_load(&group->catalog, section, error);
+    case METADATA_TAG: return metadata_load_section(&group->metadata, section, error);
     case REPLIES_TAG: return replies_load(&group->replies, section, error);
     default: return dedup_load(&group->dedup, section, error);
     }
@@ -85,7 +85,7 @@ void group_clear_sections(struct group *group)
     dedup_clear(&group->dedup);
     versions_clear(&group->versions);
     stage_clear(&group->stage);
-    catalog_clear(&group->catalog);
+    metadata_clear(&group->metadata);
     replies_clear(&group->replies);
 }
 

@@ -6,12 +6,12 @@
 #include <pthread.h>
 
 #include "core/base/clock.h"
-#include "core/store/catalog.h"
 #include "core/store/checkpoint.h"
 #include "core/store/logged.h"
+#include "core/store/metadata.h"
 #include "core/store/versions.h"
 #include "plugins/wal/record.h"
-#include "plugins/wal/replica/raft/adapter.h"
+#include "plugins/wal/replica/raft/raft.h"
 #include "plugins/wal/replica/replica.h"
 #include "plugins/wal/replica/state/dedup.h"
 #include "plugins/wal/replica/state/replies.h"
@@ -45,12 +45,12 @@ struct group {
     struct replica *replica;
     uint16_t index;
     uint32_t first_partition, n_partitions;
-    struct raft_adapter *adapter; /* The Raft engine. It is NULL on a standalone node. */
+    struct raft *raft; /* The Raft engine. It is NULL on a standalone node. */
     /* Queue of the entries that are proposed but not yet applied, in log order. */
     struct entry *head, **tail;
     uint64_t applied, applied_term, last_index;
     uint64_t commit;
-    uint64_t stamp_ms;
+    uint64_t timestamp_ms;
     uint64_t n_entries; /* Number of entries applied since the last snapshot. */
     /* LOOM.ONCE tokens. Like the keys in the store, they are replicated state. */
     struct request_dedup dedup;
@@ -63,35 +63,35 @@ struct group {
     struct member *member; /* Cluster state of the group, or NULL on a standalone node. */
     /* Replicated metadata: scripts, functions and users. The locks of the group's partitions
      * protect it. */
-    struct catalog catalog;
+    struct metadata metadata;
     /* Replies kept for resent commands. They are saved in snapshots but may differ between
      * members. */
     struct replies replies;
 };
 
-#define REPLICA_CHANGED_PLACES 16384u
+#define REPLICA_CHANGED_SLOTS 16384u
 
 struct replica {
     struct replica_settings settings;
     char *dir, *node_id;
     struct disk *disk;
     struct store *store;
-    struct log *log;
+    struct wal *log;
     int lock_fd;
     uint8_t uuid[16];
     uint64_t self; /* This node's Raft id. */
-    char config_payload[ADAPTER_ADDRESS_BYTES + 64];
+    char config_payload[RAFT_ADDRESS_BYTES + 64];
     size_t config_bytes;
     uint32_t n_groups, partitions_per_group_shift;
-    enum log_sync sync; /* The fsync policy (relaxed atomic). */
+    enum wal_sync sync; /* The fsync policy (relaxed atomic). */
     struct group *groups;
     struct submit_queue *queues[REPLICA_QUEUES_MAX];
     uint32_t n_queues;
     /* The active command epochs. Access them with epochs_load() and epochs_raise(). */
     struct epochs epochs;
     /* Number of SWAPDB requests that are proposed but not yet applied (atomic). */
-    uint32_t swaps_under_way;
-    uint64_t newest_stamp_ms; /* Newest timestamp among the recovered entries (atomic). */
+    uint32_t swaps_in_flight;
+    uint64_t newest_timestamp_ms; /* Newest timestamp among the recovered entries (atomic). */
     /* Numbers of applied requests and of replayed entries (atomic). */
     uint64_t applied, replayed;
     /* Number of entries applied since the last snapshot (atomic). */
@@ -104,18 +104,18 @@ struct replica {
     pthread_mutex_t status_lock;
     uint32_t cancelled, stopping, phase; /* These flags and the phase are atomic. */
     struct snapshotter *snapshotter, *snapshotter_ended;
-    /* Atomic flag for snapshotter_due(). It is set when the disk becomes full or has free space
+    /* Atomic flag for snapshotter_start_if_due(). It is set when the disk becomes full or has free space
      * again. */
-    uint32_t space_news;
+    uint32_t disk_space_changed;
     const struct sequencer *sequencer;
     /* NULL on a standalone node. In a cluster, groups[n_groups] is the metadata group. */
     struct cluster *cluster;
     /* Index of the last entry that writes a key, by group and key hash (admission.c). The group's
      * lock protects its slots. */
-    uint64_t changed_at[REPLICA_CHANGED_PLACES];
+    uint64_t changed_at[REPLICA_CHANGED_SLOTS];
     /* For each partition, the index that must be applied before expiry resumes (housekeeping.c).
      * The group's lock protects it. */
-    uint64_t expiry_rests_for[STORE_PARTITIONS_MAX];
+    uint64_t expiry_paused_until[STORE_PARTITIONS_MAX];
 };
 
 /* request_in_group() restricts a request to the partitions of one group. In a cluster, a command
@@ -140,12 +140,12 @@ struct group_set groups_of_partitions(struct replica *r, const struct partition_
 /* The caller of the following group functions holds the group's lock. */
 /* group_timestamp() returns and records the timestamp of the next entry. It is now_ms, or the
  * previous entry's timestamp if that is later. */
-uint64_t group_stamp(struct group *group, uint64_t now_ms);
+uint64_t group_timestamp(struct group *group, uint64_t now_ms);
 /* group_timestamp_peek() returns the time for a read. It is never earlier than the newest entry's
  * timestamp. */
-static inline uint64_t group_stamp_peek(const struct group *group, uint64_t now_ms)
+static inline uint64_t group_timestamp_peek(const struct group *group, uint64_t now_ms)
 {
-    return now_ms > group->stamp_ms ? now_ms : group->stamp_ms;
+    return now_ms > group->timestamp_ms ? now_ms : group->timestamp_ms;
 }
 /* A group's state outside the store is saved in sections of its snapshot. group_load_section()
  * loads one section. It fails with LOOM_E_CORRUPT or LOOM_E_NOMEM. */
@@ -166,7 +166,7 @@ const char *replica_refusal(struct replica *r, char *buffer, size_t bytes);
 
 /* replica_write_durably() appends frames to the WAL as one atomic batch and waits until they are
  * durable. It is used when a group starts. */
-int replica_write_durably(struct replica *r, struct log_frame *frames, size_t n,
+int replica_write_durably(struct replica *r, struct wal_frame *frames, size_t n,
                           struct error *error);
 
 /* id_text() formats a disk's UUID or a cluster id as 32 hex digits. id_parse() parses that form and

@@ -10,36 +10,36 @@
 
 /* ---- one session ----------------------------------------------------------------------------- */
 
-static void kept_free(struct kept_stream *kept)
+static void kept_free(struct kept_session *kept)
 {
     reply_free(&kept->bytes);
     mem_free(MEM_BUFFER, kept->all);
-    *kept = (struct kept_stream){
+    *kept = (struct kept_session){
         .id = kept->id, .applied = kept->applied, .forgotten = kept->applied, .used = kept->used};
 }
 
 /* kept_close() records the bytes just appended to kept->bytes as the reply, or the continuation of
  * the reply, with this sequence number. */
-static void kept_close(struct kept_stream *kept, uint64_t number)
+static void kept_close(struct kept_session *kept, uint64_t number)
 {
     if (kept->end > kept->first && kept->all[kept->end - 1].number == number) kept->end--;
-    if (kept->end == kept->room && kept->first > kept->room / 2) {
+    if (kept->end == kept->capacity && kept->first > kept->capacity / 2) {
         kept->end -= kept->first;
         memmove(kept->all, kept->all + kept->first, kept->end * sizeof *kept->all);
         kept->first = 0;
-    } else if (kept->end == kept->room) {
-        size_t capacity = 2 * kept->room + 16;
+    } else if (kept->end == kept->capacity) {
+        size_t capacity = 2 * kept->capacity + 16;
         struct kept_reply *all = mem_realloc(MEM_BUFFER, kept->all, capacity * sizeof *all);
 
-        if (all != NULL) kept->all = all, kept->room = capacity;
+        if (all != NULL) kept->all = all, kept->capacity = capacity;
     }
-    if (kept->end == kept->room || kept->bytes.failed) kept_free(kept);
+    if (kept->end == kept->capacity || kept->bytes.failed) kept_free(kept);
     else
         kept->all[kept->end++] =
             (struct kept_reply){number, kept->cut_bytes + reply_waiting(&kept->bytes)};
 }
 
-void replies_forget(struct kept_stream *kept, uint64_t number)
+void replies_forget(struct kept_session *kept, uint64_t number)
 {
     if (kept == NULL || number <= kept->forgotten) return;
     uint64_t cut_bytes = kept->cut_bytes;
@@ -54,7 +54,7 @@ void replies_forget(struct kept_stream *kept, uint64_t number)
     kept->cut_bytes = cut_bytes;
 }
 
-bool replies_find(const struct kept_stream *kept, uint64_t number, struct reply *to)
+bool replies_find(const struct kept_session *kept, uint64_t number, struct reply *to)
 {
     size_t low = kept->first, high = kept->end;
 
@@ -75,23 +75,23 @@ bool replies_find(const struct kept_stream *kept, uint64_t number, struct reply 
 
 void replies_clear(struct replies *replies)
 {
-    while (replies->n > 0) kept_free(&replies->streams[--replies->n]);
+    while (replies->n > 0) kept_free(&replies->sessions[--replies->n]);
 }
 
-struct kept_stream *replies_of(struct replies *replies, uint64_t session_id)
+struct kept_session *replies_of(struct replies *replies, uint64_t session_id)
 {
     for (uint32_t i = replies->n; i > 0; i--)
-        if (replies->streams[i - 1].id == session_id) return &replies->streams[i - 1];
+        if (replies->sessions[i - 1].id == session_id) return &replies->sessions[i - 1];
     return NULL;
 }
 
 /* replies_use() finds or creates a session and marks it as used. New sessions are appended, and the
  * search starts at the end. */
-static struct kept_stream *replies_use(struct replies *replies, uint64_t session_id)
+static struct kept_session *replies_use(struct replies *replies, uint64_t session_id)
 {
-    struct kept_stream *kept = replies_of(replies, session_id), *all = replies->streams;
+    struct kept_session *kept = replies_of(replies, session_id), *all = replies->sessions;
 
-    if (kept == NULL && replies->n == REPLIES_STREAMS_MAX) {
+    if (kept == NULL && replies->n == REPLIES_SESSIONS_MAX) {
         uint32_t oldest = 0;
 
         for (uint32_t i = 1; i < replies->n; i++)
@@ -99,7 +99,7 @@ static struct kept_stream *replies_use(struct replies *replies, uint64_t session
         kept_free(&all[oldest]);
         memmove(all + oldest, all + oldest + 1, (--replies->n - oldest) * sizeof *all);
     }
-    if (kept == NULL) *(kept = &all[replies->n++]) = (struct kept_stream){.id = session_id};
+    if (kept == NULL) *(kept = &all[replies->n++]) = (struct kept_session){.id = session_id};
     kept->used = ++replies->clock;
     return kept;
 }
@@ -107,7 +107,7 @@ static struct kept_stream *replies_use(struct replies *replies, uint64_t session
 void replies_add(struct replies *replies, const struct record_number *numbered,
                  const struct reply *reply)
 {
-    struct kept_stream *kept = replies_use(replies, numbered->stream);
+    struct kept_session *kept = replies_use(replies, numbered->session_id);
 
     /* A correct leader never proposes a number that is already applied. */
     if (numbered->number <= kept->applied) return;
@@ -125,7 +125,7 @@ void replies_add(struct replies *replies, const struct record_number *numbered,
 void replies_sweep(struct replies *replies)
 {
     for (uint32_t i = 0; i < replies->n; i++)
-        if (replies->streams[i].used <= replies->swept) kept_free(&replies->streams[i]);
+        if (replies->sessions[i].used <= replies->swept) kept_free(&replies->sessions[i]);
     replies->swept = replies->clock;
 }
 
@@ -139,7 +139,7 @@ void replies_copy_drop(struct replies *copy)
 
 static int by_recent_use(const void *a, const void *b)
 {
-    return ((const struct kept_stream *)a)->used > ((const struct kept_stream *)b)->used ? -1 : 1;
+    return ((const struct kept_session *)a)->used > ((const struct kept_session *)b)->used ? -1 : 1;
 }
 
 int replies_copy(const struct replies *replies, struct replies **ret)
@@ -148,13 +148,13 @@ int replies_copy(const struct replies *replies, struct replies **ret)
     bool failed = replies->n > 0 && copy == NULL;
 
     for (uint32_t i = 0; !failed && i < replies->n; i++) {
-        const struct kept_stream *from = &replies->streams[i];
-        struct kept_stream *to = &copy->streams[copy->n++];
+        const struct kept_session *from = &replies->sessions[i];
+        struct kept_session *to = &copy->sessions[copy->n++];
 
         *to = *from;
         to->first = 0;
-        to->end = to->room = from->end - from->first;
-        to->all = mem_alloc(MEM_BUFFER, (to->room + 1) * sizeof *to->all);
+        to->end = to->capacity = from->end - from->first;
+        to->all = mem_alloc(MEM_BUFFER, (to->capacity + 1) * sizeof *to->all);
         if (to->all != NULL && to->end > 0)
             memcpy(to->all, from->all + from->first, to->end * sizeof *to->all);
         to->bytes = (struct reply){0};
@@ -167,7 +167,7 @@ int replies_copy(const struct replies *replies, struct replies **ret)
     }
     /* Sessions are saved from last to first, and loading marks them as used. Sorting therefore
      * preserves their LRU order. */
-    if (copy != NULL) qsort(copy->streams, copy->n, sizeof *copy->streams, by_recent_use);
+    if (copy != NULL) qsort(copy->sessions, copy->n, sizeof *copy->sessions, by_recent_use);
     *ret = copy;
     return 0;
 }
@@ -175,7 +175,7 @@ int replies_copy(const struct replies *replies, struct replies **ret)
 size_t replies_save(struct replies *copy, char section[REPLIES_SECTION_BYTES])
 {
     if (copy == NULL || copy->n == 0) return 0;
-    struct kept_stream *kept = &copy->streams[copy->n - 1];
+    struct kept_session *kept = &copy->sessions[copy->n - 1];
     char *at = le_put(le_put(section, REPLIES_TAG, 1), kept->id, 8);
     const char *end = section + REPLIES_SECTION_BYTES;
 
@@ -193,14 +193,14 @@ size_t replies_save(struct replies *copy, char section[REPLIES_SECTION_BYTES])
         kept->cut_bytes += bytes;
         at += bytes;
     }
-    if (kept->first == kept->end) kept_free(&copy->streams[--copy->n]);
+    if (kept->first == kept->end) kept_free(&copy->sessions[--copy->n]);
     return (size_t)(at - section);
 }
 
 int replies_load(struct replies *replies, struct slice section, struct error *error)
 {
     struct unpack u = unpack_of(slice_of(section.at + 1, section.bytes - 1));
-    struct kept_stream *kept = replies_use(replies, unpack_u64(&u));
+    struct kept_session *kept = replies_use(replies, unpack_u64(&u));
 
     kept->applied = unpack_u64(&u);
     replies_forget(kept, unpack_u64(&u));

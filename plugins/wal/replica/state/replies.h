@@ -23,9 +23,9 @@
 
 /* The limit is twice the maximum number of nodes, because a node has a new session after each
  * restart. When the table is full, the least recently used session is removed. */
-#define REPLIES_STREAMS_MAX 128u
+#define REPLIES_SESSIONS_MAX 128u
 
-struct kept_stream {
+struct kept_session {
     uint64_t id;
     uint64_t applied;   /* Highest sequence number that has been applied. */
     uint64_t forgotten; /* The replies up to this sequence number have been discarded. */
@@ -36,12 +36,12 @@ struct kept_stream {
          * kept. */
         uint64_t number, end;
     } *all;
-    size_t first, end, room; /* Used range and capacity of the array `all`. */
-    uint64_t cut_bytes;      /* Offset, counted like kept_reply.end, at which `bytes` begins. */
+    size_t first, end, capacity; /* Used range and capacity of the array `all`. */
+    uint64_t cut_bytes;          /* Offset, counted like kept_reply.end, at which `bytes` begins. */
 };
 /* The kept replies of one group. A zeroed struct is empty. */
 struct replies {
-    struct kept_stream streams[REPLIES_STREAMS_MAX];
+    struct kept_session sessions[REPLIES_SESSIONS_MAX];
     uint32_t n;
     /* clock counts the calls of replies_add(). swept is its value at the last replies_sweep(). */
     uint64_t clock, swept;
@@ -50,17 +50,17 @@ struct replies {
 void replies_clear(struct replies *replies);
 /* replies_of() returns the state of a session, or NULL if none of its commands has been applied.
  * The cost is linear in the number of sessions. */
-struct kept_stream *replies_of(struct replies *replies, uint64_t session_id);
+struct kept_session *replies_of(struct replies *replies, uint64_t session_id);
 /* replies_add() records that a command has been applied and keeps its reply. It discards the
  * replies that the command acknowledges. reply is NULL if the sending node already has the reply.
  * The function never fails: if memory is exhausted, it discards the session's replies. */
 void replies_add(struct replies *replies, const struct record_number *numbered,
                  const struct reply *reply);
 /* replies_forget() discards the replies up to a sequence number. kept may be NULL. */
-void replies_forget(struct kept_stream *kept, uint64_t number);
+void replies_forget(struct kept_session *kept, uint64_t number);
 /* replies_find() appends the kept reply of a command to `to`. It returns false if that reply is not
  * kept. */
-bool replies_find(const struct kept_stream *kept, uint64_t number, struct reply *to);
+bool replies_find(const struct kept_session *kept, uint64_t number, struct reply *to);
 /* replies_sweep() discards the replies of the sessions that have been idle since the previous
  * call. */
 void replies_sweep(struct replies *replies);

@@ -6,11 +6,11 @@
 #include "core/base/mem.h"
 #include "core/command/arguments.h"
 #include "core/command/transaction.h"
-#include "plugins/acl/rights.h"
+#include "plugins/acl/permissions.h"
 #include "plugins/wal/record.h"
-#include "plugins/wal/replica/stream/forward.h"
-#include "plugins/wal/replica/stream/scatter.h"
-#include "plugins/wal/replica/stream/upload.h"
+#include "plugins/wal/replica/forwarding/forward.h"
+#include "plugins/wal/replica/forwarding/scatter.h"
+#include "plugins/wal/replica/forwarding/upload.h"
 #include "plugins/wal/transaction_log.h"
 
 struct request *request_new(struct submit_queue *queue, const struct call *call,
@@ -27,7 +27,7 @@ struct request *request_new(struct submit_queue *queue, const struct call *call,
     request->argc = call->argc;
     request->bytes = bytes + size.blob_bytes;
     request->client = call->session->id;
-    request->line_ticket = call->ticket;
+    request->client_wait_id = call->wait_id;
     request->db = call->session->db;
     request->proto = call->session->proto;
     request->no_touch = call->session->no_touch;
@@ -35,9 +35,9 @@ struct request *request_new(struct submit_queue *queue, const struct call *call,
     request->silent = call->silent;
     request->argv = (struct slice *)(void *)(request + 1);
     request->blobs = arguments_copy(call, request->argv);
-    if (call->session->rights != NULL && rights_travel(call->command)) {
-        request->rights = rights_hold(call->session->rights);
-        request->bytes += request->rights->text.bytes;
+    if (call->session->permissions != NULL && permissions_are_forwarded(call->command)) {
+        request->permissions = permissions_hold(call->session->permissions);
+        request->bytes += request->permissions->text.bytes;
     }
     if (key != NULL) {
         request->key = *key;
@@ -76,10 +76,10 @@ void request_encode(const struct request *request, bool for_log, uint64_t acknow
 
     if (request->upload != 0) record_upload(to, request->upload);
     if (numbered)
-        record_number(to, &(struct record_number){request->stream, acknowledged, request->number,
-                                                  request->proto == 3});
-    if (request->rights != NULL) record_rights(to, request->rights->text);
-    else if (request->line_ticket != 0) record_ticket(to, request->line_ticket);
+        record_number(to, &(struct record_number){request->session_id, acknowledged,
+                                                  request->number, request->proto == 3});
+    if (request->permissions != NULL) record_permissions(to, request->permissions->text);
+    else if (request->client_wait_id != 0) record_wait_id(to, request->client_wait_id);
     if (request->chunk_bytes != 0) record_chunk(to, request_chunk(request));
     else if (request->transaction == NULL)
         record_command(to, request->db, request->argc, request->argv);
@@ -87,7 +87,7 @@ void request_encode(const struct request *request, bool for_log, uint64_t acknow
     else transaction_encode_whole(request->transaction, to);
 }
 
-struct request *request_said(struct submit_queue *queue, struct reply *reply, bool silent)
+struct request *request_new_completed(struct submit_queue *queue, struct reply *reply, bool silent)
 {
     struct request *request = mem_zalloc(MEM_CONN, sizeof *request);
 
@@ -107,22 +107,22 @@ void request_conclude(struct request *request, struct session *session)
 
     if (!request->concludes) return;
     if (request->transaction != NULL) {
-        if (!request_says(request, "*") || request_says(request, "*-1"))
+        if (!request_reply_starts_with(request, "*") || request_reply_starts_with(request, "*-1"))
             METRIC_SET(session->db, request->db);
         return;
     }
-    if (request->said_bytes > 3 && request_says(request, ":") &&
-        bytes_to_u64(slice_of(request->said + 1, request->said_bytes - 3u), &version)) {
+    if (request->inline_reply_bytes > 3 && request_reply_starts_with(request, ":") &&
+        bytes_to_u64(slice_of(request->said + 1, request->inline_reply_bytes - 3u), &version)) {
         memcpy(request->said, ok, sizeof ok);
-        request->said_bytes = sizeof ok - 1;
+        request->inline_reply_bytes = sizeof ok - 1;
     }
-    transaction_watch_answer(session, version);
+    transaction_watch_complete(session, version);
 }
 
 void request_take_reply(struct request *request, struct reply *to)
 {
     request_reply(request, to);
-    promise_drop_reply(&request->head);
+    pending_reply_clear(&request->head);
 }
 
 void request_free(struct request *request)
@@ -130,10 +130,10 @@ void request_free(struct request *request)
     if (request->origin == REQUEST_OF_SCATTER) scatter_forget(request);
     if (request->origin == REQUEST_OF_UPLOAD) upload_forget(request);
     if (request->origin == REQUEST_OF_PEER) forward_forget(request);
-    if (request->rights != NULL) rights_drop(request->rights);
+    if (request->permissions != NULL) permissions_drop(request->permissions);
     arguments_drop(request->argc, request->blobs);
-    if (request->transaction != NULL) transaction_forget(request->transaction);
-    promise_free(&request->head);
+    if (request->transaction != NULL) transaction_destroy(request->transaction);
+    pending_reply_free(&request->head);
 }
 
 void request_free_all(struct request *list)

@@ -10,7 +10,7 @@
 #ifndef PLUGINS_WAL_REPLICA_STATE_REQUEST_H
 #define PLUGINS_WAL_REPLICA_STATE_REQUEST_H
 
-#include "core/command/promise.h"
+#include "core/command/pending_reply.h"
 
 struct record_buffer;
 
@@ -27,15 +27,15 @@ enum request_origin {
 
 struct request {
     union {
-        struct promise head;
+        struct pending_reply head;
         struct {
-            PROMISE_FIELDS
+            PENDING_REPLY_FIELDS
         };
     };
     struct request *next;
     /* Reference to the ACL permissions for the request's scripts, or NULL if they are
      * unrestricted. */
-    struct rights *rights;
+    struct permissions *permissions;
     struct loom_blob **blobs; /* References to the blobs of large arguments, or NULL. */
     struct store_key key;
     bool hashed; /* True if `key` is set, which is the case for a command with one key. */
@@ -53,7 +53,7 @@ struct request {
     bool once;
     bool repeated; /* In a cluster: true if the request has been sent before and may have run. */
     /* For a peer's request: true if it is the first numbered request in its message. */
-    bool opens;
+    bool first_in_message;
     /* For a peer's request: true if it is returned unexecuted because this node is not the
      * leader. */
     bool bounced;
@@ -68,7 +68,7 @@ struct request {
     uint64_t order;    /* In a cluster: position among this node's requests for the group. */
     /* Forwarding session id and sequence number (record.h). The id is 0 until peer protocol 5 is
      * active. */
-    uint64_t stream, number;
+    uint64_t session_id, number;
     uint64_t term;   /* For a peer's request: the term of the leader to which it is addressed. */
     uint64_t client; /* The client's session->id. */
     uint64_t node;   /* For a peer's request: the peer's node id. */
@@ -90,11 +90,12 @@ struct request *request_new(struct submit_queue *queue, const struct call *call,
                             const struct store_key *key);
 /* request_new_completed() creates a request that is already done and moves the contents of reply
  * into it. It returns NULL if memory is exhausted. */
-struct request *request_said(struct submit_queue *queue, struct reply *reply, bool silent);
-#define request_keep_reply(request, reply) promise_keep_reply(&(request)->head, reply)
-#define request_peek_reply(request) promise_peek_reply(&(request)->head)
-#define request_says(request, prefix) promise_says(&(request)->head, prefix)
-#define request_reply(request, to) promise_reply(&(request)->head, to)
+struct request *request_new_completed(struct submit_queue *queue, struct reply *reply, bool silent);
+#define request_keep_reply(request, reply) pending_reply_store(&(request)->head, reply)
+#define request_peek_reply(request) pending_reply_peek(&(request)->head)
+#define request_reply_starts_with(request, prefix)                                                 \
+    pending_reply_starts_with(&(request)->head, prefix)
+#define request_reply(request, to) pending_reply_append_to(&(request)->head, to)
 /* request_conclude() updates the client's session from the request's result. The owner calls it
  * before request_reply(). WATCH records the returned version. An EXEC that did not run undoes any
  * SELECT in its transaction. */
@@ -114,7 +115,7 @@ void request_set_transaction(struct request *request, struct transaction *transa
  * reply is kept (replies.h). */
 static inline bool request_is_numbered(const struct request *request)
 {
-    return request->once && request->stream != 0;
+    return request->once && request->session_id != 0;
 }
 /* request_encode() appends the request's records to `to`, either for the log or for forwarding.
  * acknowledged has the same meaning as in struct record_number. */

@@ -21,8 +21,8 @@ struct group_set;
 struct sequencer {
     /* ---- called on a submit queue's thread with no lock held ---- */
     /* propose() decides how a command is executed. See submit_queue_propose(). */
-    enum execute_way (*propose)(struct submit_queue *queue, struct call *call,
-                                const struct store_key *key, struct request **ret);
+    enum execute_action (*propose)(struct submit_queue *queue, struct call *call,
+                                   const struct store_key *key, struct request **ret);
     /* submit() proposes or forwards the batched requests of a group, in order. */
     void (*submit)(struct submit_queue *queue, struct group *group, struct request *requests,
                    uint64_t now_ms);
@@ -52,7 +52,7 @@ struct sequencer {
     int (*checkpointed)(struct group *group, const struct snapshot_group *at, struct error *error);
     /* wal_needed() returns the oldest WAL position from which other members may still need the
      * group's entries, or UINT64_MAX if they need none. */
-    uint64_t (*log_needed)(const struct group *group);
+    uint64_t (*wal_needed)(const struct group *group);
 };
 
 extern const struct sequencer sequencer_standalone, sequencer_replicated;

@@ -17,14 +17,14 @@
 
 int staged_add(struct staged *staged, const struct staged_value *value)
 {
-    if (staged->n == staged->room) {
-        uint32_t capacity = staged->room * 2 + 1;
+    if (staged->n == staged->capacity) {
+        uint32_t capacity = staged->capacity * 2 + 1;
         struct staged_value *values =
             mem_realloc(MEM_OTHER, staged->values, capacity * sizeof *values);
 
         if (values == NULL) return LOOM_E_NOMEM;
         staged->values = values;
-        staged->room = capacity;
+        staged->capacity = capacity;
     }
     if (value->blob != NULL) loom_blob_hold(value->blob);
     staged->values[staged->n++] = *value;
@@ -85,7 +85,7 @@ bool stage_takes(const struct command *command, uint32_t argc, uint32_t i)
 
 struct queued *stage_next_write(struct queued *q)
 {
-    while (q != NULL && (q->said || !(q->command->flags & COMMAND_WRITE))) q = q->next;
+    while (q != NULL && (q->has_reply || !(q->command->flags & COMMAND_WRITE))) q = q->next;
     return q;
 }
 
@@ -132,7 +132,7 @@ void stage_clear(struct stage *stage)
 void stage_expire(struct stage *stage, uint64_t timestamp_ms)
 {
     for (struct staged **at = &stage->first; *at != NULL;) {
-        if (timestamp_ms >= (*at)->stamp_ms + STAGE_IDLE_MS) drop_staged(stage, at);
+        if (timestamp_ms >= (*at)->timestamp_ms + STAGE_IDLE_MS) drop_staged(stage, at);
         else at = &(*at)->next;
     }
 }
@@ -180,7 +180,7 @@ int stage_put(struct stage *stage, struct slice chunk, uint64_t timestamp_ms)
 
     if (rc == 0 && *at == NULL) rc = begin_staged(stage, at, id, bytes);
     if (rc != 0) return rc;
-    (*at)->stamp_ms = timestamp_ms;
+    (*at)->timestamp_ms = timestamp_ms;
     if (offset < (*at)->end.offset) return 0;
     if (offset > (*at)->end.offset) rc = LOOM_E_INVALID;
     while (rc == 0 && unpack_left(&u) > 0) rc = stage_fragment(*at, &u);
@@ -223,7 +223,7 @@ static int fill_transaction(struct stage_filling *f, struct transaction *t)
     return 0;
 }
 
-struct stage_filling stage_look(struct stage *stage, uint64_t id)
+struct stage_filling stage_peek(struct stage *stage, uint64_t id)
 {
     const struct staged *staged = *find_staged(stage, id);
     bool whole = staged != NULL && staged->end.offset == staged->bytes;
@@ -231,7 +231,7 @@ struct stage_filling stage_look(struct stage *stage, uint64_t id)
     return (struct stage_filling){.staged = whole ? staged : NULL};
 }
 
-int stage_lend(struct stage *stage, struct stage_filling *f, struct call *call)
+int stage_borrow(struct stage *stage, struct stage_filling *f, struct call *call)
 {
     stage->argc = call->argc;
     stage->argv = mem_alloc(MEM_BUFFER, call->argc * sizeof *stage->argv);
@@ -250,11 +250,11 @@ int stage_lend(struct stage *stage, struct stage_filling *f, struct call *call)
 int stage_fill(struct stage *stage, uint64_t id, struct call *call, struct transaction *t)
 {
     struct staged **at = find_staged(stage, id);
-    struct stage_filling f = stage_look(stage, id);
+    struct stage_filling f = stage_peek(stage, id);
     int rc = LOOM_E_INVALID;
 
     if (*at == NULL) return rc;
-    if (f.staged != NULL) rc = t != NULL ? fill_transaction(&f, t) : stage_lend(stage, &f, call);
+    if (f.staged != NULL) rc = t != NULL ? fill_transaction(&f, t) : stage_borrow(stage, &f, call);
     drop_staged(stage, at);
     return rc;
 }
@@ -281,7 +281,7 @@ int stage_copy(const struct stage *stage, struct stage *ret)
 
         for (uint32_t i = 0; rc == 0 && i < from->n; i++) rc = staged_add(*end, &from->values[i]);
         if (rc != 0) return rc;
-        (*end)->stamp_ms = from->stamp_ms;
+        (*end)->timestamp_ms = from->timestamp_ms;
         (*end)->end = from->end;
         end = &(*end)->next;
     }
@@ -296,7 +296,7 @@ int stage_save(struct stage *copy, struct staged_cursor *cursor, struct checkpoi
     if (chunk == NULL) return LOOM_E_NOMEM;
     pack_u8(&p, STAGE_TAG);
     pack_u8(&p, SECTION_VERSION);
-    pack_u64(&p, copy->first->stamp_ms);
+    pack_u64(&p, copy->first->timestamp_ms);
     size_t bytes = staged_chunk(copy->first, cursor, chunk, SECTION_BYTES);
     int rc = checkpoint_records_other(records, slice_of(head, sizeof head), slice_of(chunk, bytes));
 

@@ -47,9 +47,9 @@ struct staged_cursor {
 };
 struct staged {
     struct staged *next;
-    uint64_t id, bytes, stamp_ms;
+    uint64_t id, bytes, timestamp_ms;
     struct staged_cursor end; /* End of the data that is present. */
-    uint32_t n, room;
+    uint32_t n, capacity;
     struct staged_value *values;
 };
 
@@ -99,10 +99,10 @@ struct stage_filling {
     uint32_t value;              /* Index of the next value to insert. */
     uint64_t first;              /* Number of the next call's first argument. */
 };
-struct stage_filling stage_look(struct stage *stage, uint64_t id);
+struct stage_filling stage_peek(struct stage *stage, uint64_t id);
 /* stage_borrow() inserts the staged values into the next write call. They stay valid until
  * stage_release(). The function can fail with LOOM_E_NOMEM. */
-int stage_lend(struct stage *stage, struct stage_filling *f, struct call *call);
+int stage_borrow(struct stage *stage, struct stage_filling *f, struct call *call);
 
 /* ---- for snapshots ----------------------------------------------------------------------------
  *

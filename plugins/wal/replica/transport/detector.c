@@ -45,8 +45,8 @@ static double deviation_ms(const struct detector *detector)
 void detector_heartbeat(struct detector *detector, uint64_t now_ms)
 {
     /* Like Akka, seed the window with two intervals: FIRST_MS plus and minus one quarter. */
-    if (!detector->heard) {
-        detector->heard = true;
+    if (!detector->started) {
+        detector->started = true;
         detector_learn(detector, FIRST_MS - FIRST_MS / 4);
         detector_learn(detector, FIRST_MS + FIRST_MS / 4);
     } else {
@@ -64,7 +64,7 @@ void detector_heartbeat(struct detector *detector, uint64_t now_ms)
 
 double detector_phi(const struct detector *detector, uint64_t now_ms)
 {
-    if (!detector->heard || now_ms <= detector->last_ms) return 0;
+    if (!detector->started || now_ms <= detector->last_ms) return 0;
 
     double usual_ms = detector_mean_ms(detector) + PAUSE_MS;
     double y = ((double)(now_ms - detector->last_ms) - usual_ms) / deviation_ms(detector);

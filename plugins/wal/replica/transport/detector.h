@@ -25,7 +25,7 @@
 #define DETECTOR_PHI_MAX 1000.0
 
 struct detector { /* A zeroed detector has received no heartbeat yet. */
-    bool heard;
+    bool started;
     uint64_t last_ms;
     uint32_t n, next; /* Number of intervals in the window, and index of the next one to write. */
     uint64_t sum, sum_squares; /* Sum of the intervals in the window, and sum of their squares. */

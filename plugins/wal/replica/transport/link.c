@@ -19,18 +19,18 @@
 /* A larger buffer is freed when it becomes empty. */
 #define BUFFER_KEEP_BYTES (UINT64_C(4) << 20)
 #define BUFFER_MIN_BYTES (UINT64_C(16) << 10)
-#define NO_CHANNEL LINK_STREAMS_MAX
+#define NO_CHANNEL LINK_CHANNELS_MAX
 
 struct buffer {
     char *at;
-    size_t head, tail, room;
+    size_t head, tail, capacity;
 };
 
 struct message {
     struct message *next;
     size_t bytes, sent;
     uint8_t kind;
-    bool plain; /* True if a chunk did not compress, so later chunks are not tried. */
+    bool incompressible; /* True if a chunk did not compress, so later chunks are not tried. */
     char payload[];
 };
 
@@ -52,11 +52,11 @@ struct link_out {
     uint64_t n_gathered;    /* Total number of bytes appended to `gathering`. */
     struct buffer gathering;
     struct ring ring, bulk;
-    struct channel streams[LINK_STREAMS_MAX];
+    struct channel channels[LINK_CHANNELS_MAX];
     /* Only the owner thread uses the following members. */
     struct buffer draining;
     uint64_t n_taken; /* Number of the n_gathered bytes that have been taken. */
-    bool pieces_next; /* True if large messages are served next, false if small messages are. */
+    bool chunks_next; /* True if large messages are served next, false if small messages are. */
 };
 
 struct link_out *link_out_new(uint64_t high_bytes)
@@ -82,12 +82,12 @@ static void link_out_clear(struct link_out *out)
 {
     buffer_clear(&out->gathering);
     buffer_clear(&out->draining);
-    for (uint32_t i = 0; i < LINK_STREAMS_MAX; i++)
-        for (struct message *m = out->streams[i].head, *next; m != NULL; m = next) {
+    for (uint32_t i = 0; i < LINK_CHANNELS_MAX; i++)
+        for (struct message *m = out->channels[i].head, *next; m != NULL; m = next) {
             next = m->next;
             mem_free(MEM_BUFFER, m);
         }
-    memset(out->streams, 0, sizeof out->streams);
+    memset(out->channels, 0, sizeof out->channels);
     out->ring = out->bulk = (struct ring){NO_CHANNEL, NO_CHANNEL};
     out->n_gathered = out->n_taken = 0;
     __atomic_store_n(&out->waiting_bytes, 0, __ATOMIC_RELAXED);
@@ -111,7 +111,7 @@ static void set_open(struct link_out *out, bool open)
 
 void link_out_open(struct link_out *out) { set_open(out, true); }
 
-void link_out_shut(struct link_out *out) { set_open(out, false); }
+void link_out_close(struct link_out *out) { set_open(out, false); }
 
 uint64_t link_out_bytes(const struct link_out *out)
 {
@@ -124,11 +124,11 @@ bool link_out_full(const struct link_out *out) { return link_out_bytes(out) > ou
 
 /* ---- queueing -------------------------------------------------------------------------------- */
 
-static bool is_bulk(uint16_t channel) { return channel >= LINK_STREAM_BULK; }
+static bool is_bulk(uint16_t channel) { return channel >= LINK_CHANNEL_BULK; }
 
 bool link_accepts(const struct link_out *out, uint8_t kind)
 {
-    uint64_t times = kind == LINK_REPLY ? LINK_TIMES_REPLY : LINK_TIMES;
+    uint64_t times = kind == LINK_REPLY ? LINK_QUEUE_FACTOR_REPLY : LINK_QUEUE_FACTOR;
 
     return __atomic_load_n(&out->open, __ATOMIC_RELAXED) &&
            link_out_bytes(out) <= times * out->high_bytes;
@@ -136,15 +136,15 @@ bool link_accepts(const struct link_out *out, uint8_t kind)
 
 static bool buffer_reserve(struct buffer *buffer, size_t bytes)
 {
-    size_t capacity = buffer->room ? buffer->room : BUFFER_MIN_BYTES;
+    size_t capacity = buffer->capacity ? buffer->capacity : BUFFER_MIN_BYTES;
     char *at;
 
-    if (buffer->room - buffer->tail >= bytes) return true;
+    if (buffer->capacity - buffer->tail >= bytes) return true;
     while (capacity - buffer->tail < bytes) capacity *= 2;
     at = mem_realloc(MEM_BUFFER, buffer->at, capacity);
     if (at == NULL) return false;
     buffer->at = at;
-    buffer->room = capacity;
+    buffer->capacity = capacity;
     return true;
 }
 
@@ -165,18 +165,18 @@ static bool put_small(struct link_out *out, uint16_t channel, const char *head, 
     bool active;
 
     pthread_mutex_lock(&out->lock);
-    active = out->streams[channel].head != NULL;
+    active = out->channels[channel].head != NULL;
     if (!active) {
-        *ret = link_accepts(out, (uint8_t)head[LINK_REST_AT]) &&
-               buffer_reserve(&out->gathering, LINK_HEAD_BYTES + bytes);
+        *ret = link_accepts(out, (uint8_t)head[LINK_BODY_OFFSET]) &&
+               buffer_reserve(&out->gathering, LINK_HEADER_BYTES + bytes);
         if (*ret) {
             char *to = out->gathering.at + out->gathering.tail;
 
-            memcpy(to, head, LINK_HEAD_BYTES);
-            copy_parts(to + LINK_HEAD_BYTES, parts, n_parts);
-            out->gathering.tail += LINK_HEAD_BYTES + bytes;
-            out->n_gathered += LINK_HEAD_BYTES + bytes;
-            __atomic_fetch_add(&out->waiting_bytes, LINK_HEAD_BYTES + bytes, __ATOMIC_RELAXED);
+            memcpy(to, head, LINK_HEADER_BYTES);
+            copy_parts(to + LINK_HEADER_BYTES, parts, n_parts);
+            out->gathering.tail += LINK_HEADER_BYTES + bytes;
+            out->n_gathered += LINK_HEADER_BYTES + bytes;
+            __atomic_fetch_add(&out->waiting_bytes, LINK_HEADER_BYTES + bytes, __ATOMIC_RELAXED);
         }
     }
     pthread_mutex_unlock(&out->lock);
@@ -187,9 +187,9 @@ static void ring_push(struct link_out *out, uint16_t id)
 {
     struct ring *ring = is_bulk(id) ? &out->bulk : &out->ring;
 
-    out->streams[id].next = NO_CHANNEL;
+    out->channels[id].next = NO_CHANNEL;
     if (ring->tail == NO_CHANNEL) ring->head = id;
-    else out->streams[ring->tail].next = id;
+    else out->channels[ring->tail].next = id;
     ring->tail = id;
 }
 
@@ -197,14 +197,14 @@ static uint16_t ring_pop(struct link_out *out, struct ring *ring)
 {
     uint16_t id = ring->head;
 
-    ring->head = out->streams[id].next;
+    ring->head = out->channels[id].next;
     if (ring->head == NO_CHANNEL) ring->tail = NO_CHANNEL;
     return id;
 }
 
 static bool put_message(struct link_out *out, uint16_t id, struct message *message)
 {
-    struct channel *channel = &out->streams[id];
+    struct channel *channel = &out->channels[id];
     bool queued;
 
     pthread_mutex_lock(&out->lock);
@@ -218,7 +218,8 @@ static bool put_message(struct link_out *out, uint16_t id, struct message *messa
             channel->tail->next = message;
         }
         channel->tail = message;
-        __atomic_fetch_add(&out->waiting_bytes, LINK_HEAD_BYTES + message->bytes, __ATOMIC_RELAXED);
+        __atomic_fetch_add(&out->waiting_bytes, LINK_HEADER_BYTES + message->bytes,
+                           __ATOMIC_RELAXED);
     }
     pthread_mutex_unlock(&out->lock);
     return queued;
@@ -231,14 +232,14 @@ bool link_put(struct link_out *out, uint8_t kind, uint16_t channel, const struct
     size_t bytes = 0;
     bool queued;
 
-    LOOM_ASSERT(kind > 0 && kind < LINK_KINDS && channel < LINK_STREAMS_MAX);
+    LOOM_ASSERT(kind > 0 && kind < LINK_KINDS && channel < LINK_CHANNELS_MAX);
     for (size_t i = 0; i < n_parts; i++) bytes += parts[i].bytes;
     if (bytes > LINK_MESSAGE_MAX || !link_accepts(out, kind)) return false;
-    if (bytes < LINK_PACK_MIN && !is_bulk(channel)) {
-        struct link_head head = {
-            .bytes = LINK_REST_MIN + (uint32_t)bytes, .kind = kind, .stream = channel};
+    if (bytes < LINK_COMPRESS_MIN && !is_bulk(channel)) {
+        struct link_header head = {
+            .bytes = LINK_BODY_MIN + (uint32_t)bytes, .kind = kind, .channel = channel};
 
-        head.crc = crc32c(0, &head.kind, LINK_REST_MIN);
+        head.crc = crc32c(0, &head.kind, LINK_BODY_MIN);
         for (size_t i = 0; i < n_parts; i++)
             head.crc = crc32c(head.crc, parts[i].at, parts[i].bytes);
         if (put_small(out, channel, (const char *)&head, bytes, parts, n_parts, &queued))
@@ -262,7 +263,7 @@ static bool link_refill(struct link_out *out)
     struct buffer empty = out->draining;
 
     if (empty.head < empty.tail) return true;
-    if (empty.room > BUFFER_KEEP_BYTES) buffer_clear(&empty);
+    if (empty.capacity > BUFFER_KEEP_BYTES) buffer_clear(&empty);
     empty.head = empty.tail = 0;
     pthread_mutex_lock(&out->lock);
     out->draining = out->gathering;
@@ -279,11 +280,11 @@ static size_t take_small(struct link_out *out, char *to)
 
     if (!link_refill(out)) return 0;
     while (from->head + bytes < from->tail) {
-        struct link_head head;
+        struct link_header head;
 
         memcpy(&head, from->at + from->head + bytes, sizeof head);
-        if (bytes + LINK_REST_AT + head.bytes > LINK_FRAME_MAX) break;
-        bytes += LINK_REST_AT + head.bytes;
+        if (bytes + LINK_BODY_OFFSET + head.bytes > LINK_FRAME_MAX) break;
+        bytes += LINK_BODY_OFFSET + head.bytes;
     }
     memcpy(to, from->at + from->head, bytes);
     from->head += bytes;
@@ -311,11 +312,11 @@ static size_t compress_chunk(struct slice chunk, char *to)
 static size_t write_chunk(struct message *message, uint16_t channel, char *to)
 {
     struct slice chunk = slice_of(message->payload + message->sent, message->bytes - message->sent);
-    struct link_head head = {.kind = message->kind, .stream = channel};
+    struct link_header head = {.kind = message->kind, .channel = channel};
     size_t at = sizeof head, packed = 0;
 
-    if (chunk.bytes > LINK_PIECE_BYTES) {
-        chunk.bytes = LINK_PIECE_BYTES;
+    if (chunk.bytes > LINK_CHUNK_BYTES) {
+        chunk.bytes = LINK_CHUNK_BYTES;
         head.flags |= LINK_MORE;
         if (message->sent == 0) {
             uint32_t total = (uint32_t)message->bytes;
@@ -326,17 +327,17 @@ static size_t write_chunk(struct message *message, uint16_t channel, char *to)
         }
     }
     /* The bulk channels carry snapshots, which are already compressed. */
-    if (chunk.bytes >= LINK_PACK_MIN && !message->plain && !is_bulk(channel)) {
+    if (chunk.bytes >= LINK_COMPRESS_MIN && !message->incompressible && !is_bulk(channel)) {
         packed = compress_chunk(chunk, to + at);
-        if (packed > 0) head.flags |= LINK_PACKED;
-        else message->plain = true;
+        if (packed > 0) head.flags |= LINK_COMPRESSED;
+        else message->incompressible = true;
     }
     if (packed == 0 && chunk.bytes > 0) memcpy(to + at, chunk.at, chunk.bytes);
     at += packed > 0 ? packed : chunk.bytes;
     message->sent += chunk.bytes;
-    head.bytes = (uint32_t)(at - LINK_REST_AT);
+    head.bytes = (uint32_t)(at - LINK_BODY_OFFSET);
     memcpy(to, &head, sizeof head);
-    head.crc = crc32c(0, to + LINK_REST_AT, head.bytes);
+    head.crc = crc32c(0, to + LINK_BODY_OFFSET, head.bytes);
     memcpy(to, &head, sizeof head);
     return at;
 }
@@ -351,7 +352,7 @@ static uint16_t next_channel(struct link_out *out)
     pthread_mutex_lock(&out->lock);
     small = small || out->gathering.tail > 0;
     if (out->ring.head != NO_CHANNEL) {
-        if (out->streams[out->ring.head].after <= out->n_taken) id = ring_pop(out, &out->ring);
+        if (out->channels[out->ring.head].after <= out->n_taken) id = ring_pop(out, &out->ring);
     } else if (out->bulk.head != NO_CHANNEL && !small) {
         id = ring_pop(out, &out->bulk);
     }
@@ -368,7 +369,7 @@ static struct message *message_done(struct link_out *out, struct channel *channe
     pthread_mutex_lock(&out->lock);
     next = channel->head = done->next;
     pthread_mutex_unlock(&out->lock);
-    __atomic_fetch_sub(&out->waiting_bytes, LINK_HEAD_BYTES + done->bytes, __ATOMIC_RELAXED);
+    __atomic_fetch_sub(&out->waiting_bytes, LINK_HEADER_BYTES + done->bytes, __ATOMIC_RELAXED);
     mem_free(MEM_BUFFER, done);
     return next;
 }
@@ -383,13 +384,13 @@ static size_t take_chunks(struct link_out *out, char *to)
     size_t bytes = 0;
 
     if (id == NO_CHANNEL) return 0;
-    channel = &out->streams[id];
+    channel = &out->channels[id];
     message = channel->head;
     do {
         bytes += write_chunk(message, id, to + bytes);
         if (message->sent == message->bytes) message = message_done(out, channel);
     } while (message != NULL && message->sent == 0 &&
-             bytes + LINK_HEAD_BYTES + message->bytes <= LINK_FRAME_MAX);
+             bytes + LINK_HEADER_BYTES + message->bytes <= LINK_FRAME_MAX);
     if (message == NULL) return bytes;
     pthread_mutex_lock(&out->lock);
     ring_push(out, id);
@@ -403,10 +404,10 @@ size_t link_take(struct link_out *out, char *to, size_t capacity)
 
     LOOM_ASSERT(capacity >= LINK_FRAME_MAX);
     while (capacity - bytes >= LINK_FRAME_MAX && link_waiting(out)) {
-        taken = out->pieces_next ? take_chunks(out, to + bytes) : take_small(out, to + bytes);
-        out->pieces_next = !out->pieces_next;
+        taken = out->chunks_next ? take_chunks(out, to + bytes) : take_small(out, to + bytes);
+        out->chunks_next = !out->chunks_next;
         if (taken == 0)
-            taken = out->pieces_next ? take_chunks(out, to + bytes) : take_small(out, to + bytes);
+            taken = out->chunks_next ? take_chunks(out, to + bytes) : take_small(out, to + bytes);
         if (taken == 0) break;
         bytes += taken;
     }

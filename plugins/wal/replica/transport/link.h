@@ -22,33 +22,33 @@
 #include "core/base/bytes.h"
 #include "core/base/error.h"
 
-#define LINK_PIECE_BYTES (64u << 10)
+#define LINK_CHUNK_BYTES (64u << 10)
 #define LINK_MESSAGE_MAX (1100u << 20) /* This fits the largest Raft log entry with its header. */
-#define LINK_STREAMS_MAX 1024u
+#define LINK_CHANNELS_MAX 1024u
 /* A chunk of at least this size is compressed if that saves one eighth. */
-#define LINK_PACK_MIN 4096u
-#define LINK_HEAD_BYTES 12u
-#define LINK_FRAME_MAX (LINK_PIECE_BYTES + 64u) /* Maximum size of a frame. */
+#define LINK_COMPRESS_MIN 4096u
+#define LINK_HEADER_BYTES 12u
+#define LINK_FRAME_MAX (LINK_CHUNK_BYTES + 64u) /* Maximum size of a frame. */
 #define LINK_HIGH_MAX (UINT64_C(256) << 20)     /* Maximum high watermark of a send queue. */
 /* These factors times the high watermark limit the queued bytes. Replies to forwarded commands have
  * a higher limit, because a client is waiting for them and they occupy memory anyway until they are
  * queued. */
-#define LINK_TIMES 4u
-#define LINK_TIMES_REPLY 8u
+#define LINK_QUEUE_FACTOR 4u
+#define LINK_QUEUE_FACTOR_REPLY 8u
 /* This limits the total size of partly received messages on a connection. It equals the most that a
  * sender can have queued. */
-#define LINK_PARTS_MAX (LINK_TIMES_REPLY * LINK_HIGH_MAX + LINK_MESSAGE_MAX)
+#define LINK_PARTIAL_BYTES_MAX (LINK_QUEUE_FACTOR_REPLY * LINK_HIGH_MAX + LINK_MESSAGE_MAX)
 
 /* These are the channel numbers. Each Raft group has its own channels, and other messages have one
  * channel per purpose. */
-#define LINK_STREAM_CONTROL 0u   /* Handshake, gossip and join requests. */
-#define LINK_STREAM_READS 1u     /* Leadership checks for reads (ReadIndex). */
-#define LINK_STREAM_CHUNKS 2u    /* Large replies to forwarded commands. */
-#define LINK_STREAM_BROADCAST 3u /* Broadcasts. Add the enum broadcast_topic. */
-#define LINK_STREAM_GROUP 16u    /* Raft messages. Add the group index. */
-#define LINK_STREAM_FORWARD 300u /* Forwarded commands. Add the group index. */
-#define LINK_STREAM_REPLY 600u   /* Replies to forwarded commands. Add the group index. */
-#define LINK_STREAM_BULK 900u    /* Snapshots. They are sent only when nothing else is queued. */
+#define LINK_CHANNEL_CONTROL 0u     /* Handshake, gossip and join requests. */
+#define LINK_CHANNEL_READS 1u       /* Leadership checks for reads (ReadIndex). */
+#define LINK_CHANNEL_LARGE_REPLY 2u /* Large replies to forwarded commands. */
+#define LINK_CHANNEL_BROADCAST 3u   /* Broadcasts. Add the enum broadcast_topic. */
+#define LINK_CHANNEL_GROUP 16u      /* Raft messages. Add the group index. */
+#define LINK_CHANNEL_FORWARD 300u   /* Forwarded commands. Add the group index. */
+#define LINK_CHANNEL_REPLY 600u     /* Replies to forwarded commands. Add the group index. */
+#define LINK_CHANNEL_BULK 900u      /* Snapshots. They are sent only when nothing else is queued. */
 
 /* These are the message kinds. message.h describes their meanings and payloads. A new kind needs a
  * new protocol version, which peers negotiate in the hello message. */
@@ -67,7 +67,8 @@ enum link_kind {
     LINK_READ = 12,
     LINK_TIME = 13,
     LINK_BROADCAST = 14,
-    LINK_STALLED = 15, /* Sent by cluster_stalled() during a busy script. It has no payload. */
+    LINK_BUSY_SCRIPT =
+        15, /* Sent by cluster_announce_busy() during a busy script. It has no payload. */
     LINK_KINDS
 };
 
@@ -89,7 +90,7 @@ void link_out_free(struct link_out *out);
  * all queued messages, because a message is valid only for the connection that it was queued for. A
  * disconnected queue drops new messages. [owner] */
 void link_out_open(struct link_out *out);
-void link_out_shut(struct link_out *out);
+void link_out_close(struct link_out *out);
 /* link_put() copies the concatenated `parts` into the queue as one message. It drops the message
  * and returns false if the queue is disconnected, memory is exhausted, the message is too large, or
  * more than LINK_QUEUE_FACTOR times the high watermark is already queued. [any-thread] */

@@ -8,8 +8,8 @@
 #include <lz4.h>
 #include <string.h>
 
+#include "core/base/buffer_poison.h"
 #include "core/base/crc32c.h"
-#include "core/base/loan.h"
 #include "core/base/mem.h"
 #include "plugins/wal/replica/transport/link_frame.h"
 
@@ -21,17 +21,17 @@
 struct partial {
     char *at;
     /* Announced, received and allocated sizes. total_bytes is 0 if no message is in progress. */
-    uint32_t total_bytes, bytes, room;
+    uint32_t total_bytes, bytes, capacity;
     uint8_t kind;
 };
 
 struct link_in {
     char *frame; /* Buffer for a frame that has been received only in part. */
-    size_t frame_bytes, frame_room;
+    size_t frame_bytes, frame_capacity;
     char *unpacked;         /* Decompression buffer of LINK_CHUNK_BYTES, allocated on first use. */
     uint64_t offset;        /* Offset of the current frame in the connection. */
     uint64_t partial_bytes; /* Sum of the announced sizes of all partial messages. */
-    struct partial partials[LINK_STREAMS_MAX];
+    struct partial partials[LINK_CHANNELS_MAX];
 };
 
 /* The arguments of one link_feed() call. */
@@ -49,7 +49,7 @@ struct link_in *link_in_new(void) { return mem_zalloc(MEM_BUFFER, sizeof(struct 
 void link_in_free(struct link_in *in)
 {
     if (in == NULL) return;
-    for (uint32_t i = 0; i < LINK_STREAMS_MAX; i++) mem_free(MEM_BUFFER, in->partials[i].at);
+    for (uint32_t i = 0; i < LINK_CHANNELS_MAX; i++) mem_free(MEM_BUFFER, in->partials[i].at);
     mem_free(MEM_BUFFER, in->frame);
     mem_free(MEM_BUFFER, in->unpacked);
     mem_free(MEM_BUFFER, in);
@@ -88,10 +88,10 @@ static int partial_begin(const struct feed *feed, struct partial *partial, uint8
     if (payload->bytes < sizeof total) return link_corrupt(feed, "the frame is too short");
     memcpy(&total, payload->at, sizeof total);
     *payload = slice_of(payload->at + sizeof total, payload->bytes - sizeof total);
-    if (total <= LINK_PIECE_BYTES)
+    if (total <= LINK_CHUNK_BYTES)
         return link_corrupt(feed, "a small message is split into chunks");
     if (total > feed->limit_bytes) return too_large(feed, total);
-    if (in->partial_bytes + total > LINK_PARTS_MAX)
+    if (in->partial_bytes + total > LINK_PARTIAL_BYTES_MAX)
         return error_set(feed->error, LOOM_E_LIMIT,
                          "limit on partly received peer messages exceeded: %" PRIu64 " bytes",
                          in->partial_bytes + total);
@@ -104,15 +104,15 @@ static int partial_begin(const struct feed *feed, struct partial *partial, uint8
  * write them at. It returns NULL if memory is exhausted. */
 static char *partial_reserve(struct partial *partial, uint32_t bytes)
 {
-    uint64_t capacity = partial->room ? partial->room * UINT64_C(2) : GROWS_FROM_BYTES;
+    uint64_t capacity = partial->capacity ? partial->capacity * UINT64_C(2) : GROWS_FROM_BYTES;
     char *at;
 
-    if (partial->room - partial->bytes >= bytes) return partial->at + partial->bytes;
+    if (partial->capacity - partial->bytes >= bytes) return partial->at + partial->bytes;
     if (capacity > partial->total_bytes) capacity = partial->total_bytes;
     at = mem_realloc(MEM_BUFFER, partial->at, capacity);
     if (at == NULL) return NULL;
     partial->at = at;
-    partial->room = (uint32_t)capacity;
+    partial->capacity = (uint32_t)capacity;
     return at + partial->bytes;
 }
 
@@ -140,8 +140,8 @@ static int decompress_chunk(const struct feed *feed, struct slice packed, char *
 
     memcpy(&bytes, packed.at, sizeof bytes);
     if (to == NULL) {
-        if (in->unpacked == NULL) in->unpacked = mem_alloc(MEM_BUFFER, LINK_PIECE_BYTES);
-        if (in->unpacked == NULL) return no_memory(feed, LINK_PIECE_BYTES);
+        if (in->unpacked == NULL) in->unpacked = mem_alloc(MEM_BUFFER, LINK_CHUNK_BYTES);
+        if (in->unpacked == NULL) return no_memory(feed, LINK_CHUNK_BYTES);
         to = in->unpacked;
     }
     if (LZ4_decompress_safe(packed.at + sizeof bytes, to, (int)(packed.bytes - sizeof bytes),
@@ -153,20 +153,20 @@ static int decompress_chunk(const struct feed *feed, struct slice packed, char *
 
 /* unpacked_bytes() returns the uncompressed size of a payload. It returns 0 for a compressed
  * payload that is too short. */
-static uint32_t unpacked_bytes(const struct link_head *head, struct slice payload)
+static uint32_t unpacked_bytes(const struct link_header *head, struct slice payload)
 {
     uint32_t bytes;
 
-    if (!(head->flags & LINK_PACKED)) return (uint32_t)payload.bytes;
+    if (!(head->flags & LINK_COMPRESSED)) return (uint32_t)payload.bytes;
     if (payload.bytes <= sizeof bytes) return 0;
     memcpy(&bytes, payload.at, sizeof bytes);
     return bytes;
 }
 
-static int receive_chunk(const struct feed *feed, const struct link_head *head,
+static int receive_chunk(const struct feed *feed, const struct link_header *head,
                          struct slice payload)
 {
-    struct partial *partial = &feed->in->partials[head->stream];
+    struct partial *partial = &feed->in->partials[head->channel];
     bool more = (head->flags & LINK_MORE) != 0;
     uint32_t bytes;
     char *to;
@@ -179,56 +179,56 @@ static int receive_chunk(const struct feed *feed, const struct link_head *head,
     bytes = unpacked_bytes(head, payload);
     if (partial->total_bytes == 0 || partial->kind != head->kind)
         return link_corrupt(feed, "a chunk belongs to no message");
-    if (bytes == 0 || bytes > LINK_PIECE_BYTES || bytes > partial->total_bytes - partial->bytes ||
+    if (bytes == 0 || bytes > LINK_CHUNK_BYTES || bytes > partial->total_bytes - partial->bytes ||
         more == (bytes == partial->total_bytes - partial->bytes))
         return link_corrupt(feed, "a chunk does not match the length of its message");
     to = partial_reserve(partial, bytes);
     if (to == NULL) return no_memory(feed, partial->total_bytes);
-    if (head->flags & LINK_PACKED) {
+    if (head->flags & LINK_COMPRESSED) {
         rc = decompress_chunk(feed, payload, to, &payload);
         if (rc) return rc;
     } else {
         memcpy(to, payload.at, bytes);
     }
     partial->bytes += bytes;
-    return more ? 0 : partial_end(feed, partial, head->stream);
+    return more ? 0 : partial_end(feed, partial, head->channel);
 }
 
-static int receive_whole(const struct feed *feed, const struct link_head *head,
+static int receive_whole(const struct feed *feed, const struct link_header *head,
                          struct slice payload)
 {
     uint32_t bytes = unpacked_bytes(head, payload);
     int rc;
 
-    if (bytes > LINK_PIECE_BYTES || (bytes == 0 && (head->flags & LINK_PACKED)))
+    if (bytes > LINK_CHUNK_BYTES || (bytes == 0 && (head->flags & LINK_COMPRESSED)))
         return link_corrupt(feed, "the payload length is invalid");
     if (bytes > feed->limit_bytes) return too_large(feed, bytes);
-    if (head->flags & LINK_PACKED) {
+    if (head->flags & LINK_COMPRESSED) {
         rc = decompress_chunk(feed, payload, NULL, &payload);
         if (rc) return rc;
     }
-    struct slice borrowed = loan_begin(payload);
+    struct slice borrowed = buffer_borrow(payload);
 
-    rc = feed->each(feed->arg, head->kind, head->stream, borrowed, feed->error);
-    loan_return(borrowed, payload);
+    rc = feed->each(feed->arg, head->kind, head->channel, borrowed, feed->error);
+    buffer_return(borrowed, payload);
     return rc;
 }
 
 /* receive_frame() validates and processes one complete frame. */
 static int receive_frame(const struct feed *feed, struct slice bytes)
 {
-    struct link_head head;
-    struct slice payload = slice_of(bytes.at + LINK_HEAD_BYTES, bytes.bytes - LINK_HEAD_BYTES);
+    struct link_header head;
+    struct slice payload = slice_of(bytes.at + LINK_HEADER_BYTES, bytes.bytes - LINK_HEADER_BYTES);
     int rc;
 
     memcpy(&head, bytes.at, sizeof head);
-    if (crc32c(0, bytes.at + LINK_REST_AT, head.bytes) != head.crc)
+    if (crc32c(0, bytes.at + LINK_BODY_OFFSET, head.bytes) != head.crc)
         return link_corrupt(feed, "checksum mismatch");
-    if (head.kind == 0 || head.kind >= LINK_KINDS || head.stream >= LINK_STREAMS_MAX ||
+    if (head.kind == 0 || head.kind >= LINK_KINDS || head.channel >= LINK_CHANNELS_MAX ||
         (head.flags & ~LINK_FLAGS) != 0)
         return link_corrupt(feed, "unknown message kind, channel or flags");
     if ((head.flags & (LINK_FIRST | LINK_MORE)) != 0 ||
-        feed->in->partials[head.stream].total_bytes > 0)
+        feed->in->partials[head.channel].total_bytes > 0)
         rc = receive_chunk(feed, &head, payload);
     else rc = receive_whole(feed, &head, payload);
     feed->in->offset += bytes.bytes;
@@ -244,13 +244,13 @@ static int frame_size(const struct feed *feed, const char *at, size_t *ret)
     uint32_t body_bytes;
 
     memcpy(&body_bytes, at, sizeof body_bytes);
-    if (body_bytes < LINK_REST_MIN || body_bytes > LINK_REST_MAX)
+    if (body_bytes < LINK_BODY_MIN || body_bytes > LINK_BODY_MAX)
         return link_corrupt(
             feed, "invalid frame length; the sender may not be using the cluster bus protocol");
-    if (body_bytes > LINK_REST_MIN + LENGTHS_BYTES &&
-        body_bytes - LINK_REST_MIN - LENGTHS_BYTES > feed->limit_bytes)
-        return too_large(feed, body_bytes - LINK_REST_MIN);
-    *ret = LINK_REST_AT + body_bytes;
+    if (body_bytes > LINK_BODY_MIN + LENGTHS_BYTES &&
+        body_bytes - LINK_BODY_MIN - LENGTHS_BYTES > feed->limit_bytes)
+        return too_large(feed, body_bytes - LINK_BODY_MIN);
+    *ret = LINK_BODY_OFFSET + body_bytes;
     return 0;
 }
 
@@ -261,12 +261,12 @@ static int fill_partial(const struct feed *feed, struct slice *bytes, size_t upt
     struct link_in *in = feed->in;
     size_t n = upto - in->frame_bytes;
 
-    if (upto > in->frame_room) {
+    if (upto > in->frame_capacity) {
         char *at = mem_realloc(MEM_BUFFER, in->frame, upto);
 
         if (at == NULL) return no_memory(feed, upto);
         in->frame = at;
-        in->frame_room = upto;
+        in->frame_capacity = upto;
     }
     if (n > bytes->bytes) n = bytes->bytes;
     memcpy(in->frame + in->frame_bytes, bytes->at, n);

@@ -52,7 +52,7 @@ static bool is_free(const struct cluster *c, const struct peer *peer, uint64_t n
     return state == MEMBER_UNKNOWN || state == MEMBER_REMOVED;
 }
 
-struct peer *peer_place(struct cluster *c, uint64_t id, uint64_t now_ms)
+struct peer *peer_find_or_add(struct cluster *c, uint64_t id, uint64_t now_ms)
 {
     struct peer *peer = peer_of_id(c, id);
 
@@ -85,23 +85,24 @@ bool peer_send(struct peer *peer, uint8_t kind, uint16_t channel, const struct s
     return peer_is_linked(peer) && link_put(peer->out, kind, channel, parts, n_parts);
 }
 
-bool peer_tell(struct peer *peer, enum link_kind kind, struct slice message)
+bool peer_send_control(struct peer *peer, enum link_kind kind, struct slice message)
 {
     bool reads = kind == LINK_ECHO || kind == LINK_READ;
 
     return message.bytes > 0 &&
-           peer_send(peer, kind, reads ? LINK_STREAM_READS : LINK_STREAM_CONTROL, &message, 1);
+           peer_send(peer, kind, reads ? LINK_CHANNEL_READS : LINK_CHANNEL_CONTROL, &message, 1);
 }
 
-void peers_tell_all(struct cluster *c, enum link_kind kind, struct slice message)
+void peers_send_control_all(struct cluster *c, enum link_kind kind, struct slice message)
 {
-    for (uint32_t i = 0; i < cluster_n_peers(c); i++) peer_tell(&c->peers[i], kind, message);
+    for (uint32_t i = 0; i < cluster_n_peers(c); i++)
+        peer_send_control(&c->peers[i], kind, message);
 }
 
 bool peer_admits(const struct peer *peer, uint8_t kind)
 {
     return peer_is_linked(peer) ||
-           (METRIC_READ(peer->link) == PEER_PROVING && kind == LINK_BOOTSTRAP);
+           (METRIC_READ(peer->link) == PEER_AUTHENTICATING && kind == LINK_BOOTSTRAP);
 }
 
 /* ---- links ----------------------------------------------------------------------------------- */
@@ -109,8 +110,8 @@ bool peer_admits(const struct peer *peer, uint8_t kind)
 void peer_set_link(struct peer *peer, enum peer_link link)
 {
     static const struct sm_state states[] = {
-        [PEER_DOWN] = {"down", SM_TO(PEER_PROVING)},
-        [PEER_PROVING] = {"proving", SM_TO(PEER_LINKED) | SM_TO(PEER_DOWN)},
+        [PEER_DOWN] = {"down", SM_TO(PEER_AUTHENTICATING)},
+        [PEER_AUTHENTICATING] = {"proving", SM_TO(PEER_LINKED) | SM_TO(PEER_DOWN)},
         [PEER_LINKED] = {"linked", SM_TO(PEER_DOWN)},
     };
 
@@ -128,7 +129,7 @@ bool peer_reachable(const struct peer *peer)
     return peer_is_linked(peer) && !METRIC_READ(peer->suspected);
 }
 
-void peers_suspect(struct cluster *c, uint64_t now_ms)
+void peers_update_suspicion(struct cluster *c, uint64_t now_ms)
 {
     for (uint32_t i = 0; i < cluster_n_peers(c); i++) {
         struct peer *peer = &c->peers[i];
@@ -140,7 +141,7 @@ void peers_suspect(struct cluster *c, uint64_t now_ms)
 
 /* ---- leaders --------------------------------------------------------------------------------- */
 
-struct leader_hint leader_now(struct cluster *c, uint32_t group)
+struct leader_hint leader_with_term(struct cluster *c, uint32_t group)
 {
     struct leader_hint hint;
 
@@ -150,9 +151,9 @@ struct leader_hint leader_now(struct cluster *c, uint32_t group)
     return hint;
 }
 
-uint64_t leader_of(struct cluster *c, uint32_t group) { return leader_now(c, group).id; }
+uint64_t leader_of(struct cluster *c, uint32_t group) { return leader_with_term(c, group).id; }
 
-void leader_heard(struct cluster *c, uint32_t group, uint64_t term, uint64_t id)
+void leader_update(struct cluster *c, uint32_t group, uint64_t term, uint64_t id)
 {
     struct leader_hint *hint = &c->leaders[group];
     bool changed = false;

@@ -11,7 +11,7 @@
 
 /* The state of the connection to a peer. PEER_AUTHENTICATING means that the peer is connected but
  * has not yet proven that it has the cluster secret. */
-enum peer_link { PEER_DOWN, PEER_PROVING, PEER_LINKED };
+enum peer_link { PEER_DOWN, PEER_AUTHENTICATING, PEER_LINKED };
 
 /* The epochs (core/command/epoch.h) that a peer reported in its hello message, for each command
  * plugin that this node has too. */
@@ -35,7 +35,7 @@ struct peer {
     /* True if the membership table listed the peer as removed when last checked. Relaxed atomic. */
     bool removed;
     bool pristine;     /* True if the peer is in no cluster and its data directory is empty. */
-    bool dialled;      /* True if this node opened the connection. */
+    bool outbound;     /* True if this node opened the connection. */
     uint16_t version;  /* Version of the peer protocol negotiated with the peer. */
     uint16_t protocol; /* Protocol version that the peer reports as active in its cluster. */
     struct peer_epochs epochs;
@@ -57,7 +57,7 @@ struct peer {
         uint64_t term, index;
         /* Last log index that this node reported to the peer as being on its own disk, or
          * UINT64_MAX if it reported none. */
-        uint64_t said;
+        uint64_t reported;
     } *acked;
     /* End of the peer's log for each group, used by force_new_cluster.c. Protected by
      * cluster->lock. */
@@ -105,27 +105,27 @@ bool peer_send(struct peer *peer, uint8_t kind, uint16_t channel, const struct s
                size_t n_parts);
 /* peer_send_control() is peer_send() for a short message. It uses the read channel for LINK_ECHO
  * and LINK_READ, and the control channel for other kinds. */
-bool peer_tell(struct peer *peer, enum link_kind kind, struct slice message);
-void peers_tell_all(struct cluster *c, enum link_kind kind, struct slice message);
+bool peer_send_control(struct peer *peer, enum link_kind kind, struct slice message);
+void peers_send_control_all(struct cluster *c, enum link_kind kind, struct slice message);
 /* leader_of() returns the id of a group's leader, which may be this node, or 0 if the leader is
  * unknown. [any-thread] */
 uint64_t leader_of(struct cluster *c, uint32_t group);
 /* Like leader_of(), but also returns the term. */
-struct leader_hint leader_now(struct cluster *c, uint32_t group);
+struct leader_hint leader_with_term(struct cluster *c, uint32_t group);
 /* peer_reachable() returns true if the peer is connected and not suspected of having failed. It
  * returns false for NULL. [any-thread] */
 bool peer_reachable(const struct peer *peer);
 /* Updates each peer's `suspected` flag from its failure detector. */
-void peers_suspect(struct cluster *c, uint64_t now_ms);
+void peers_update_suspicion(struct cluster *c, uint64_t now_ms);
 /* leader_update() records that node `id` leads the group in `term`, as reported by a peer or by the
  * local Raft engine. Reports from older terms are ignored. */
-void leader_heard(struct cluster *c, uint32_t group, uint64_t term, uint64_t id);
+void leader_update(struct cluster *c, uint32_t group, uint64_t term, uint64_t id);
 /* peer_admits() returns true if a message of this kind is accepted from the peer. Until the peer is
  * authenticated, only LINK_BOOTSTRAP is accepted, which carries the proof of the secret. */
 bool peer_admits(const struct peer *peer, uint8_t kind);
 /* peer_find_or_add() returns the slot of a node that sent a hello message, and assigns a free slot
  * if it has none. It returns NULL if the table is full or memory is exhausted. */
-struct peer *peer_place(struct cluster *c, uint64_t id, uint64_t now_ms);
+struct peer *peer_find_or_add(struct cluster *c, uint64_t id, uint64_t now_ms);
 /* peer_address() formats "host:port" or "[IPv6]:port", the form that the membership table stores.
  * peer_address_split() parses that form and returns false if the address is invalid. */
 void peer_address(const char *host, uint16_t port, char *ret, size_t capacity);

@@ -114,10 +114,10 @@ Test(disk, folders)
     cr_assert_eq(disk->ops->unlink(disk, moved), -ENOENT);
     cr_assert_gt(disk->ops->free_bytes(disk, dir), 0);
     cr_assert_eq(disk->ops->sync_dir(disk, inside), -ENOENT);
-    cr_assert_eq(disk->ops->open(disk, inside, DISK_FOLDER), -ENOENT);
-    fd = disk->ops->open(disk, dir, DISK_FOLDER);
+    cr_assert_eq(disk->ops->open(disk, inside, DISK_DIRECTORY), -ENOENT);
+    fd = disk->ops->open(disk, dir, DISK_DIRECTORY);
     cr_assert_geq(fd, 0);
-    cr_assert_eq(disk->ops->sync_names(disk, fd), 0);
+    cr_assert_eq(disk->ops->sync_dir_fd(disk, fd), 0);
     disk->ops->close(disk, fd);
 }
 

@@ -129,7 +129,7 @@ Test(log, long_messages_are_cut_in_one_line)
 /* However fast, LOG_BURST lines a second from one place; and nothing is lost uncounted. */
 Test(log, floods_are_counted)
 {
-    struct log_place place = {0};
+    struct log_site place = {0};
     uint64_t began = clock_unix_ms() / 1000, seconds, n_told = 0;
 
     open_log(LOG_TEXT);
@@ -151,7 +151,7 @@ Test(log, floods_are_counted)
 
 Test(log, the_next_second_tells_how_many_were_left_out)
 {
-    struct log_place place = {.second = 1, .n_written = LOG_BURST, .n_dropped = 7};
+    struct log_site place = {.second = 1, .n_written = LOG_BURST, .n_dropped = 7};
 
     open_log(LOG_TEXT);
     log_line(&place, LOOM_LOG_ERROR, "server", "again");
@@ -196,7 +196,7 @@ Test(log, a_bad_file_leaves_the_old_target)
 static void *write_many(void *arg)
 {
     for (int i = 0; i < 500; i++) {
-        struct log_place place = {0}; /* a place of one's own is never over its rate */
+        struct log_site place = {0}; /* a place of one's own is never over its rate */
         log_line(&place, LOOM_LOG_INFO, arg, "line %d of many", i);
     }
     return NULL;

@@ -7,7 +7,7 @@
 #include <stdlib.h>
 
 #include "core/base/mem.h"
-#include "core/command/door.h"
+#include "core/command/command_api.h"
 #include "plugins/common/collection/collection.h"
 #include "plugins/common/rdb.h"
 
@@ -126,7 +126,7 @@ void type_damage_elements(struct fixture *f, const struct loom_type *type, unsig
 
     if (damaged_type == NULL) { /* an executor counts by row */
         executor_close(&f->executor);
-        cr_assert_eq(door_register(&ops, EPOCH_OWN_SET), 0);
+        cr_assert_eq(command_api_register(&ops, EPOCH_OWN_SET), 0);
         cr_assert_eq(executor_open(&f->executor, f->store, &(struct error){0}), 0);
     }
     damaged_type = type;

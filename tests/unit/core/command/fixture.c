@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/command/door.h"
+#include "core/command/command_api.h"
 #include "core/protocol/inline.h"
 #include "core/store/types.h"
 #include "plugins/admin/introspect.h"
@@ -17,8 +17,8 @@
 void fixture_register(void)
 {
     static const struct command *const tables[] = {
-        command_rows_keys,   command_rows_expire,   command_rows_scan,        command_rows_dump,
-        command_rows_object, command_rows_blocking, command_rows_transaction, command_rows_introspect,
+        keyspace_key_commands,    keyspace_expire_commands, keyspace_scan_commands,   keyspace_dump_commands,
+        keyspace_object_commands, command_defs_blocking,    command_defs_transaction, introspect_commands,
     };
 
     if (command_count() != 0) return;
@@ -104,7 +104,7 @@ const char *fixture_run(struct fixture *f, uint32_t argc, const struct slice *ar
     const char *shown;
 
     execute(f, argc, argv, blobs);
-    cr_assert_eq(f->reply.failed, REPLY_WELL);
+    cr_assert_eq(f->reply.failed, REPLY_NO_FAILURE);
     shown = reply_shown(f);
     reply_begin(&f->reply, f->session.proto, 0); /* lets go of blobs, as sending would */
     return shown;
@@ -142,7 +142,7 @@ bool fixture_refused(struct fixture *f, const char *from)
 
     line_split(&line, from);
     execute(f, (uint32_t)line.argc, line.argv, NULL);
-    refused = f->reply.failed == REPLY_WELL && f->reply.bytes > 0 && f->reply.at[0] == '-';
+    refused = f->reply.failed == REPLY_NO_FAILURE && f->reply.bytes > 0 && f->reply.at[0] == '-';
     reply_begin(&f->reply, f->session.proto, 0);
     return refused;
 }

@@ -6,7 +6,7 @@
 
 #include "core/base/mem.h"
 #include "core/command/blocking.h"
-#include "core/command/door.h"
+#include "core/command/command_api.h"
 #include "core/command/script_host.h"
 #include "core/store/checkpoint.h"
 #include "core/store/digest.h"
@@ -163,7 +163,7 @@ static void open_with(const struct fixture_setup *setup)
         .struct_size = sizeof ops, LOOM_COMMANDS(tables), .type = &pile_type, .group = "pile"};
 
     fixture_register();
-    cr_assert_eq(door_register(&ops, EPOCH_OWN_SET), 0);
+    cr_assert_eq(command_api_register(&ops, EPOCH_OWN_SET), 0);
     fixture_open(&f, setup);
 }
 
@@ -360,7 +360,7 @@ Test(door, damaged_records_are_refused, .init = open_plain, .fini = close_clean)
 
 /* ---- waiting --------------------------------------------------------------------------------- */
 
-static struct blocking_notice *noticed;
+static struct blocking_marker *noticed;
 
 static bool on_block(void *arg, struct call *call, size_t offset)
 {
@@ -392,9 +392,9 @@ static void expect_woken(const char *who)
 
 Test(door, only_the_first_of_a_line_is_woken, .init = open_plain, .fini = close_clean)
 {
-    struct waiter all[] = {{.type = &pile_type, .line = 1, .wake = note_wake, .owner = "a"},
-                           {.type = &pile_type, .line = 1, .wake = note_wake, .owner = "b"},
-                           {.type = &pile_type, .line = 1, .wake = note_wake, .owner = "c"},
+    struct waiter all[] = {{.type = &pile_type, .queue_id = 1, .wake = note_wake, .owner = "a"},
+                           {.type = &pile_type, .queue_id = 1, .wake = note_wake, .owner = "b"},
+                           {.type = &pile_type, .queue_id = 1, .wake = note_wake, .owner = "c"},
                            {.type = &pile_type, .on_removal = true, .wake = note_wake, .owner = "r"}};
     struct store_key key;
 
@@ -429,7 +429,7 @@ Test(door, scripts_are_not_registered_without_a_script_host)
     static const struct loom_command_ops with_language = {.struct_size = sizeof with_language, .language = &language};
 
     script_host = NULL;
-    cr_expect_eq(door_register(&with_command, EPOCH_OWN_SET), LOOM_E_UNSUPPORTED);
-    cr_expect_eq(door_register(&with_language, EPOCH_OWN_SET), LOOM_E_UNSUPPORTED);
+    cr_expect_eq(command_api_register(&with_command, EPOCH_OWN_SET), LOOM_E_UNSUPPORTED);
+    cr_expect_eq(command_api_register(&with_language, EPOCH_OWN_SET), LOOM_E_UNSUPPORTED);
     cr_expect_null(command_find(slice_of_text("calling")));
 }

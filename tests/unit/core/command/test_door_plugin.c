@@ -1,7 +1,7 @@
 /* Tests of the checks and the digest of a third-party command table. */
 #include <criterion/criterion.h>
 
-#include "core/command/door.h"
+#include "core/command/command_api.h"
 #include "core/plugin/host.h"
 #include "core/plugin/registry.h"
 
@@ -28,7 +28,7 @@ static int register_row(struct loom_command row, size_t row_size)
 
     memcpy(rows, &row, row_size);
     ops.row_size = row_size;
-    return door_register_plugin(&instance, &error);
+    return command_api_register_plugin(&instance, &error);
 }
 
 static uint32_t digest_with(struct loom_acl acl, size_t row_size)
@@ -50,7 +50,7 @@ static void expect_refusal(struct loom_command row, const char *reason)
 
 Test(door_plugin, an_old_plugin_keeps_its_digest)
 {
-    cr_expect_eq(digest_with((struct loom_acl){0}, DOOR_ROW_BYTES_1_0), DIGEST_OF_ABI_1_2);
+    cr_expect_eq(digest_with((struct loom_acl){0}, COMMAND_API_DEF_BYTES_1_0), DIGEST_OF_ABI_1_2);
 }
 
 Test(door_plugin, acl_defaults_keep_the_digest) { cr_expect_eq(digest_of((struct loom_acl){0}), DIGEST_OF_ABI_1_2); }

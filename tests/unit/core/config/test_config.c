@@ -26,20 +26,18 @@ Test(config, defaults)
     cr_expect(c->server.query_buffer_max_bytes == 1u << 30);
     cr_expect(c->server.bulk_max_bytes == 512u << 20);
     cr_expect(c->server.tcp_keepalive_ms == 300000 && c->server.idle_timeout_ms == 0);
-    cr_expect(observe_config(c)->slowlog_threshold_us == 10000 && c->server.args_max == 1048576);
+    cr_expect(monitoring_config(c)->slowlog_threshold_us == 10000 && c->server.args_max == 1048576);
     cr_expect(c->storage.max_memory_bytes == 1u << 30 && c->storage.partitions == 16);
     cr_expect(c->storage.compress == CONFIG_COMPRESS_NONE && c->storage.inline_max_bytes == 16384);
-    cr_expect(observe_config(c)->health.port == 8080 && c->shutdown.drain_ms == 200);
+    cr_expect(monitoring_config(c)->health.port == 8080 && c->shutdown.drain_ms == 200);
     cr_expect(c->server.persistence_enabled == false);
-    cr_expect(durable_config(c)->persistence.sync == LOG_SYNC_ALWAYS);
-    cr_expect(eq(str, (char *)durable_config(c)->persistence.dir, "./data"));
-    cr_expect(durable_config(c)->persistence.interval_ms == 1000 &&
-              durable_config(c)->persistence.segment_bytes == 64u << 20);
-    cr_expect(durable_config(c)->persistence.reserve_bytes == 64u << 20 &&
-              durable_config(c)->persistence.retain_ms == 60000);
-    cr_expect(durable_config(c)->persistence.retain_bytes == 1u << 30 && durable_config(c)->snapshot.entries == 10000);
-    cr_expect(durable_config(c)->snapshot.memory_bytes == 64u << 20 && durable_config(c)->snapshot.rate_bytes == 0);
-    cr_expect(durable_config(c)->groups == 1);
+    cr_expect(wal_config(c)->persistence.sync == WAL_SYNC_ALWAYS);
+    cr_expect(eq(str, (char *)wal_config(c)->persistence.dir, "./data"));
+    cr_expect(wal_config(c)->persistence.interval_ms == 1000 && wal_config(c)->persistence.segment_bytes == 64u << 20);
+    cr_expect(wal_config(c)->persistence.reserve_bytes == 64u << 20 && wal_config(c)->persistence.retain_ms == 60000);
+    cr_expect(wal_config(c)->persistence.retain_bytes == 1u << 30 && wal_config(c)->snapshot.entries == 10000);
+    cr_expect(wal_config(c)->snapshot.memory_bytes == 64u << 20 && wal_config(c)->snapshot.rate_bytes == 0);
+    cr_expect(wal_config(c)->groups == 1);
     cr_expect(cluster_config(c)->enabled == false && cluster_config(c)->expect == 3 &&
               cluster_config(c)->replicas == 3);
     cr_expect(cluster_config(c)->port == 0 && config_cluster_port(c) == 17654);
@@ -69,7 +67,7 @@ Test(config, precedence)
     struct config *c = load_good(file, environment, "server.port=3");
 
     cr_expect(c->server.port == 3 && c->server.backlog == 20 && c->server.max_clients == 100);
-    cr_expect(observe_config(c)->slowlog_len == 128);
+    cr_expect(monitoring_config(c)->slowlog_len == 128);
     cr_expect(config_find(c, "server.port")->origin == CONFIG_FROM_COMMAND_LINE);
     cr_expect(config_find(c, "server.backlog")->origin == CONFIG_FROM_ENVIRONMENT);
     cr_expect(config_find(c, "server.max_clients")->origin == CONFIG_FROM_FILE);
@@ -88,7 +86,7 @@ Test(config, units_and_words)
 
     cr_expect(c->storage.max_memory_bytes == 64u << 20 && c->storage.rss_max_bytes == 2ull << 30);
     cr_expect(c->storage.compress == CONFIG_COMPRESS_LZ4 && c->log.format == LOG_JSON);
-    cr_expect(c->server.idle_timeout_ms == 300000 && observe_config(c)->slowlog_threshold_us == 500);
+    cr_expect(c->server.idle_timeout_ms == 300000 && monitoring_config(c)->slowlog_threshold_us == 500);
     cr_expect(c->log.level == LOOM_LOG_DEBUG && c->shutdown.drain_ms == 2000);
     cr_expect(eq(str, (char *)c->node.id, "node-1.example_x"));
     config_free(c);
@@ -101,7 +99,7 @@ Test(config, every_key_has_an_environment_name)
     char env[400], name[160], *environment[2] = {env, NULL};
 
     for (size_t i = 0; row_at(i) != NULL; i++) {
-        const struct config_row *row = row_at(i);
+        const struct config_def *row = row_at(i);
         struct config *c = NULL;
         option_env_name(row->section, row->option.key, name, sizeof name);
         /* The choice of plugins and their folder is fixed by the command line in these tests. */
@@ -131,7 +129,7 @@ Test(config, names_from_the_handbook)
 
     /* The toy exporter has no options: a warning, with nothing near enough to name. */
     c = load_good(NULL, environment, NULL);
-    cr_expect(observe_config(c)->health.port == 1 && c->server.threads == 3 && config_threads(c) == 3);
+    cr_expect(monitoring_config(c)->health.port == 1 && c->server.threads == 3 && config_threads(c) == 3);
     cr_expect(c->storage.max_memory_bytes == 5u << 20 && c->storage.max_items == 7);
     cr_expect(c->server.enabled == false && c->server.persistence_enabled == false);
     cr_expect(eq(str, (char *)c->node.id, "n7"));
@@ -139,7 +137,7 @@ Test(config, names_from_the_handbook)
     cr_assert(n == 1);
     cr_expect(eq(str, (char *)s->key, "small_ratio"));
     cr_expect(eq(str, (char *)s->value, "0.5"));
-    cr_expect(eq(str, (char *)s->place, "environment LOOMCACHE_EVICTION_TOY_SMALL_RATIO"));
+    cr_expect(eq(str, (char *)s->location, "environment LOOMCACHE_EVICTION_TOY_SMALL_RATIO"));
     cr_assert(c->n_warnings == 1, "%s", error.text);
     cr_expect(strstr(c->warnings[0], "unknown environment variable LOOMCACHE_EXPORTER_TOY_NAME") != NULL);
     config_free(c);
@@ -402,10 +400,10 @@ Test(config, settings_of_a_plugin)
     for (size_t i = 0; i < n; i++) {
         if (strcmp(s[i].key, "n") == 0) {
             cr_expect(eq(str, (char *)s[i].value, "6"));
-            cr_expect(eq(str, (char *)s[i].place, "command line"));
+            cr_expect(eq(str, (char *)s[i].location, "command line"));
         } else {
             cr_expect(eq(str, (char *)s[i].key, "wait"));
-            cr_expect(strstr(s[i].place, "t.ini:3") != NULL);
+            cr_expect(strstr(s[i].location, "t.ini:3") != NULL);
         }
     }
     cr_expect(config_settings(c, PLUGIN_EXPORTER, "toy", &n) == NULL && n == 0);
@@ -549,7 +547,7 @@ Test(config, describe_names_everything)
     cr_assert(config_describe(&args, NULL, out, stderr) == 0);
     fclose(out);
     for (size_t i = 0; row_at(i) != NULL; i++) {
-        const struct config_row *row = row_at(i);
+        const struct config_def *row = row_at(i);
         snprintf(want, sizeof want,
                  "{\"type\":\"option\",\"section\":\"%s\",\"key\":\"%s\","
                  "\"default\":\"%s\"",

@@ -103,7 +103,7 @@ Test(config_file, has_every_key_of_every_plugin_with_default_and_help)
     }
 }
 
-static const struct config_row *row_named(const char *section, const char *key)
+static const struct config_def *row_named(const char *section, const char *key)
 {
     for (size_t i = 0; row_at(i) != NULL; i++)
         if (strcmp(row_at(i)->section, section) == 0 && strcmp(row_at(i)->option.key, key) == 0) return row_at(i);
@@ -150,10 +150,10 @@ Test(config_file, both_files_load_and_mean_the_defaults)
         struct config *config = NULL;
         load_real(names[i], &config);
         for (size_t key = 0; row_at(key) != NULL; key++) {
-            const struct config_row *row = row_at(key);
+            const struct config_def *row = row_at(key);
             struct option_value is, preset;
             if (row->if_empty != NULL) continue; /* of the machine */
-            cr_assert(config_row_parse(row, row->option.preset, &preset, NULL) == 0);
+            cr_assert(config_def_parse(row, row->option.preset, &preset, NULL) == 0);
             option_load(&row->option, key_of(config, row)->values, &is);
             cr_expect(option_equal(&is, &preset), "%s: %s", names[i], row->option.key);
         }
@@ -176,17 +176,17 @@ Test(config_file, the_cluster_one_loads)
 Test(config_file, rows_are_complete)
 {
     for (size_t i = 0; row_at(i) != NULL; i++) {
-        const struct config_row *row = row_at(i);
+        const struct config_def *row = row_at(i);
         struct option_value value, again;
         char at[OPTION_TEXT_MAX];
         struct error error = {0};
         cr_assert(row->section != NULL && row->option.key != NULL, "row %zu is missing", i);
         cr_expect(row_named(row->section, row->option.key) == row);
-        cr_assert(config_row_parse(row, row->option.preset, &value, &error) == 0, "%s: %s", row->option.key,
+        cr_assert(config_def_parse(row, row->option.preset, &value, &error) == 0, "%s: %s", row->option.key,
                   error.text);
-        if (row->option.choices != NULL) snprintf(at, sizeof at, "%s", row->option.choices[value.as.whole]);
+        if (row->option.choices != NULL) snprintf(at, sizeof at, "%s", row->option.choices[value.as.integer]);
         else option_format(&value, at, sizeof at);
-        cr_assert(config_row_parse(row, at, &again, &error) == 0);
+        cr_assert(config_def_parse(row, at, &again, &error) == 0);
         cr_expect(option_equal(&value, &again), "%s: %s", row->option.key, at);
         cr_expect(row->option.help[strlen(row->option.help) - 1] == '.', "%s", row->option.help);
     }

@@ -119,7 +119,7 @@ Test(config_live, get_takes_globs)
     config_get(c, slice_of("*", 1), count, &all);
     config_get(c, slice_of("*slowlog*", 9), count, &slow);
     config_get(c, slice_of("x*", 2), count, &none);
-    cr_expect(gt(sz, all, c->state->n_rows + 30));
+    cr_expect(gt(sz, all, c->state->n_defs + 30));
     cr_expect(eq(sz, slow, 4));
     cr_expect(eq(sz, none, 0));
     config_free(c);
@@ -251,7 +251,7 @@ Test(config_live, redis_names_of_the_disk)
     cr_expect(set(c, "appendfsync", "interval") == LOOM_E_CONFIG);
     cr_expect(set(c, "save", "10") == LOOM_E_CONFIG && set(c, "save", "0 5") == LOOM_E_CONFIG);
     cr_expect(set(c, "dir", "/elsewhere") == LOOM_E_CONFIG);
-    cr_expect(durable_config(c)->snapshot.entries == 500 && durable_config(c)->persistence.sync == LOG_SYNC_INTERVAL);
+    cr_expect(wal_config(c)->snapshot.entries == 500 && wal_config(c)->persistence.sync == WAL_SYNC_INTERVAL);
     config_free(c);
 }
 
@@ -264,12 +264,12 @@ Test(config_live, everysec_is_two_settings)
     size_t at = 9;
 
     cr_expect(config_set(c, pairs, 2, &at, &error) == LOOM_E_CONFIG && at == 1);
-    cr_expect(durable_config(c)->persistence.interval_ms == 5 && heard.n == 0);
+    cr_expect(wal_config(c)->persistence.interval_ms == 5 && heard.n == 0);
     pairs[1] = pair("persistence.interval", "9ms");
     cr_expect(config_set(c, pairs, 2, &at, &error) == LOOM_E_CONFIG && at == 1);
     pairs[1] = pair("maxclients", "8");
     cr_expect(config_set(c, pairs, 2, &at, &error) == 0, "%s", error.text);
-    cr_expect(durable_config(c)->persistence.interval_ms == 1000 && c->server.max_clients == 8);
+    cr_expect(wal_config(c)->persistence.interval_ms == 1000 && c->server.max_clients == 8);
     cr_expect(heard.n == 3 && strcmp(heard.keys[0], "persistence.sync") == 0 &&
               strcmp(heard.keys[1], "persistence.interval") == 0);
     config_free(c);
@@ -435,7 +435,7 @@ Test(config_live, reload_applies_what_changed_in_the_file)
                  "1 configuration reload: [server] requirepass = *** was applied\n"
                  "1 configuration reload: [server] max_clients = 6 was applied\n"
                  "1 configuration reload: [server] slowlog_len = 128 was applied\n"));
-    cr_expect(c->server.max_clients == 6 && c->server.port == 1 && observe_config(c)->slowlog_len == 128);
+    cr_expect(c->server.max_clients == 6 && c->server.port == 1 && monitoring_config(c)->slowlog_len == 128);
     cr_expect(config_find(c, "server.max_clients")->origin == CONFIG_FROM_FILE);
     cr_expect(config_find(c, "server.slowlog_len")->origin == CONFIG_FROM_DEFAULT);
     cr_expect(heard.n == 3);
@@ -471,7 +471,7 @@ Test(config_live, reload_respects_precedence)
     struct config *c = load_good("[server]\n", environment, "server.max_clients=4");
 
     cr_expect(eq(str, (char *)reload(c, "[server]\nmax_clients = 9\nslowlog_len = 9\n"), ""));
-    cr_expect(c->server.max_clients == 4 && observe_config(c)->slowlog_len == 3);
+    cr_expect(c->server.max_clients == 4 && monitoring_config(c)->slowlog_len == 3);
     config_free(c);
 }
 
@@ -533,7 +533,7 @@ Test(config_live, reload_survives_every_failing_allocation, .timeout = 120)
     } while (rc != 0 && k < 200);
     cr_assert(rc == 0);
     cr_expect(gt(u64, k, 10));
-    cr_expect(c->server.max_clients == 6 && observe_config(c)->slowlog_len == 1);
+    cr_expect(c->server.max_clients == 6 && monitoring_config(c)->slowlog_len == 1);
     cr_expect(le(u64, mem_used(MEM_CONFIG), used + 256));
     config_free(c);
 }

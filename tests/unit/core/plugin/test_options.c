@@ -203,8 +203,8 @@ Test(options, every_size_and_time_survives_the_way_through_text)
         char at[64], again[64];
         struct option_value value = {.type = i & 1 ? LOOM_OPT_SIZE : LOOM_OPT_MS}, parsed;
         seed = seed * 6364136223846793005u + 1442695040888963407u;
-        value.as.whole = (seed >> (i % 60)) << (i % 41);
-        if (value.type == LOOM_OPT_MS) value.as.whole &= UINT32_MAX;
+        value.as.integer = (seed >> (i % 60)) << (i % 41);
+        if (value.type == LOOM_OPT_MS) value.as.integer &= UINT32_MAX;
         option_format(&value, at, sizeof at);
         cr_assert(option_parse(options_find(any, i & 1 ? "size" : "ms"), at, &parsed, NULL) == 0, "%s", at);
         cr_assert(option_equal(&value, &parsed), "%s became %s", at, option_format(&parsed, again, sizeof again));

@@ -310,18 +310,18 @@ Test(reply, the_limit_counts_bytes_and_blobs)
     char bulk[1000] = {0};
 
     reply_begin(&reply, 2, 4000);
-    for (int i = 0; i < 10 && reply.failed == REPLY_WELL; i++) reply_bulk(&reply, bulk, 1000);
+    for (int i = 0; i < 10 && reply.failed == REPLY_NO_FAILURE; i++) reply_bulk(&reply, bulk, 1000);
     cr_assert_eq(reply.failed, REPLY_OVER_LIMIT);
     cr_assert_eq(reply_waiting(&reply), 3 * (1000 + 9));
-    cr_assert_leq(reply.room, 4000);
+    cr_assert_leq(reply.capacity, 4000);
     reply_ok(&reply);
     cr_assert_eq(reply_waiting(&reply), 3 * (1000 + 9), "nothing more is written");
     reply_rewind(&reply, 0);
     cr_assert_eq(reply.failed, REPLY_OVER_LIMIT, "it stays failed");
 
     reply_begin(&reply, 2, 100);
-    cr_assert_eq(reply.failed, REPLY_WELL, "the larger buffer of before changes nothing");
-    for (int i = 0; i < 10 && reply.failed == REPLY_WELL; i++) reply_blob(&reply, blob, loom_blob_at(blob), 10);
+    cr_assert_eq(reply.failed, REPLY_NO_FAILURE, "the larger buffer of before changes nothing");
+    for (int i = 0; i < 10 && reply.failed == REPLY_NO_FAILURE; i++) reply_blob(&reply, blob, loom_blob_at(blob), 10);
     cr_assert_eq(reply.failed, REPLY_OVER_LIMIT);
     cr_assert_leq(reply_waiting(&reply), 100);
     cr_assert_geq(reply_waiting(&reply), 60);
@@ -332,7 +332,7 @@ Test(reply, the_limit_counts_bytes_and_blobs)
         reply_bulk(&reply, bulk, 40);
         reply_cut(&reply, reply_waiting(&reply) - 3);
         reply_cut(&reply, 3);
-        cr_assert_eq(reply.failed, REPLY_WELL);
+        cr_assert_eq(reply.failed, REPLY_NO_FAILURE);
     }
     reply_free(&reply);
     loom_blob_drop(blob);
@@ -350,7 +350,7 @@ Test(reply, a_failure_moves_along)
     reply_move_rest(&kept, &turn, 2);
     expect(&kept, "K\r\n");
     cr_assert_eq(kept.failed, REPLY_OVER_LIMIT);
-    cr_assert_eq(turn.failed, REPLY_WELL, "ready for the next client");
+    cr_assert_eq(turn.failed, REPLY_NO_FAILURE, "ready for the next client");
     reply_free(&turn);
     reply_free(&kept);
 }
@@ -377,13 +377,13 @@ Test(reply, every_allocation_may_fail)
             reply_blob(&reply, blob, loom_blob_at(blob), blob->bytes);
         }
         good = reply_waiting(&reply);
-        if (reply.failed == REPLY_WELL) reply_move_rest(&kept, &reply, 1);
+        if (reply.failed == REPLY_NO_FAILURE) reply_move_rest(&kept, &reply, 1);
         bool done = mem_count() < k;
         mem_fail_at(0);
         struct reply *last = kept.bytes + kept.failed > 0 ? &kept : &reply;
         char *got = sent_from(last, 0, 64);
         cr_assert_eq(memcmp(got, want + (last == &kept), reply_waiting(last)), 0);
-        cr_assert_eq(last->failed, done ? REPLY_WELL : REPLY_NOMEM);
+        cr_assert_eq(last->failed, done ? REPLY_NO_FAILURE : REPLY_NOMEM);
         if (done) cr_assert_eq(reply_waiting(last), good - 1);
         free(got);
         reply_free(&reply);
@@ -404,14 +404,14 @@ Test(reply, buffers_are_kept_but_not_when_huge)
     reply_begin(&reply, 2, 0);
     reply_bulk(&reply, bulk, 1000);
     reply_begin(&reply, 2, 0);
-    cr_assert_gt(reply.room, 1000);
+    cr_assert_gt(reply.capacity, 1000);
     mem_fail_at(1);
     reply_bulk(&reply, bulk, 1000);
     cr_assert_eq(mem_count(), 0);
     mem_fail_at(0);
     reply_bulk(&reply, bulk, sizeof bulk);
-    cr_assert_geq(reply.room, sizeof bulk);
+    cr_assert_geq(reply.capacity, sizeof bulk);
     reply_begin(&reply, 2, 0);
-    cr_assert_eq(reply.room, 0);
+    cr_assert_eq(reply.capacity, 0);
     reply_free(&reply);
 }

@@ -251,9 +251,9 @@ Test(resp, a_command_can_keep_the_blob)
     char *at;
     size_t room;
 
-    cr_assert_not(resp_room(pending, &at, &room));
+    cr_assert_not(resp_read_buffer(pending, &at, &room));
     cr_assert_eq(resp_parse(&batch, &pending, &usual, &input, &command), RESP_MORE);
-    cr_assert(resp_room(pending, &at, &room));
+    cr_assert(resp_read_buffer(pending, &at, &room));
     cr_assert_gt(room, 98000);
     cr_assert_leq(room, 99100);
     memcpy(at, stream.at + 1000, room);

@@ -12,7 +12,7 @@
 #include "core/server/login.h"
 #include "core/server/module.h"
 #include "core/server/run.h"
-#include "plugins/monitoring/observe.h"
+#include "plugins/monitoring/monitoring.h"
 #include "tests/kit/scratch.h"
 
 extern const struct module acl_module;
@@ -64,11 +64,11 @@ static void open_loop(struct cmd_kit *kit)
     kit->conn.loop = loop;
     kit->conn.created_ms = kit->conn.active_ms = NOW_MS;
     session_init(&kit->conn.session, 1);
-    loop->executor.hooks.judge = login_judge;
+    loop->executor.hooks.authorize = login_authorize;
     loop->executor.hooks.refused = login_script_refused;
     login_begin(&kit->conn);
     LIST_INSERT_HEAD(&loop->conns, &kit->conn, link);
-    TAILQ_INIT(&loop->strangers.list);
+    TAILQ_INIT(&loop->unauth.list);
     loop->n_conns = 1;
     kit->server.loops[0] = loop;
     kit->server.n_loops = kit->server.n_clients = 1;
@@ -87,7 +87,7 @@ void cmd_kit_open(struct cmd_kit *kit, const char *set)
     cr_assert_eq(modules_create(server, NULL), 0);
     cr_assert_eq(modules_start(server, MODULE_PREPARE, &(struct error){0}), 0);
     open_loop(kit);
-    observe_of(server)->events = (struct events)EVENTS_OFF;
+    monitoring_of(server)->events = (struct events)EVENTS_OFF;
 }
 
 void cmd_kit_close(struct cmd_kit *kit)
@@ -106,7 +106,7 @@ void cmd_kit_close(struct cmd_kit *kit)
     store_close(server->store);
     acl_module.stop[MODULE_CLOSE](server);
     config_free(server->config);
-    events_free(&observe_of(server)->events);
+    events_free(&monitoring_of(server)->events);
     modules_free(server);
 }
 
@@ -154,7 +154,7 @@ static const char *shown(struct cmd_kit *kit)
 const char *cmd_say(struct cmd_kit *kit, const char *line)
 {
     execute(kit, line);
-    cr_assert_eq(kit->reply.failed, REPLY_WELL);
+    cr_assert_eq(kit->reply.failed, REPLY_NO_FAILURE);
     return shown(kit);
 }
 
@@ -182,7 +182,7 @@ uint64_t cmd_failures(struct cmd_kit *kit, const char *line)
 
         mem_fail_at(0);
         if (!failed) break;
-        if (kit->reply.failed == REPLY_WELL && strcmp(shown(kit), whole) != 0)
+        if (kit->reply.failed == REPLY_NO_FAILURE && strcmp(shown(kit), whole) != 0)
             cr_expect_eq(*kit->text, '-', "%s, allocation %llu: %s", line, (unsigned long long)k, kit->text);
     }
     cr_expect_lt(k, FAILURES_MAX);

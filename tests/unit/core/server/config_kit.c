@@ -98,19 +98,19 @@ int set(struct config *config, const char *name, const char *value)
     return rc;
 }
 
-const struct config_row *row_at(size_t i)
+const struct config_def *row_at(size_t i)
 {
     cr_assert_eq(bundled_load("", NULL), 0);
     modules_collect();
-    for (const struct config_row *row = config_core_table.rows; row->section != NULL; row++)
+    for (const struct config_def *row = config_core_table.defs; row->section != NULL; row++)
         if (i-- == 0) return row;
     MODULES_EACH (module)
-        for (size_t j = 0; module->options != NULL && module->options->rows[j].section != NULL; j++)
-            if (i-- == 0) return &module->options->rows[j];
+        for (size_t j = 0; module->options != NULL && module->options->defs[j].section != NULL; j++)
+            if (i-- == 0) return &module->options->defs[j];
     return NULL;
 }
 
-const struct config_key *key_of(const struct config *config, const struct config_row *row)
+const struct config_key *key_of(const struct config *config, const struct config_def *row)
 {
     char name[CONFIG_NAME_MAX];
 

@@ -18,7 +18,7 @@ const char *get(struct config *config, const char *name);
 int set(struct config *config, const char *name, const char *value);
 extern struct error set_error;
 /* row_at - the rows of the core and of all modules; NULL behind the last. */
-const struct config_row *row_at(size_t i);
-const struct config_key *key_of(const struct config *config, const struct config_row *row);
+const struct config_def *row_at(size_t i);
+const struct config_key *key_of(const struct config *config, const struct config_def *row);
 
 #endif

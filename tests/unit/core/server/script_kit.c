@@ -8,7 +8,7 @@ void script_kit_open(void) { cmd_kit_open(&kit, NULL); }
 
 void script_kit_close(void)
 {
-    known_clear(known_of(&kit.server));
+    local_scripts_clear(local_scripts_of(&kit.server));
     languages_drop_caches();
     reply_free(&said);
     cmd_kit_close(&kit);
@@ -21,7 +21,7 @@ const char *script_say(const char *script)
     reply_begin(&said, 2, 0);
     execute_batch(&kit.loop.executor, &kit.conn.session, &said, &(struct execute_item){3, argv, NULL}, 1, kit.now_ms);
     reply_raw(&said, "", 1);
-    return said.failed == REPLY_WELL ? said.at : "-OOM";
+    return said.failed == REPLY_NO_FAILURE ? said.at : "-OOM";
 }
 
 void script_steps(const struct cmd_step *steps, size_t n)

@@ -153,11 +153,11 @@ Test(conn, a_peer_that_has_read_everything_is_not_waited_for)
 /* ---- the last reply -------------------------------------------------------------------------- */
 
 static int more; /* atomic: there is something to read on both connections */
-static int left; /* atomic: conn_leave() has been called, while so many commands were to be served,
+static int left; /* atomic: conn_close_after_next_reply() has been called, while so many commands were to be served,
                   * less one */
 
 /* hang - a change that takes until there is more. */
-static enum execute_way hang(void *arg, struct call *call, const struct store_key *key)
+static enum execute_action hang(void *arg, struct call *call, const struct store_key *key)
 {
     (void)arg, (void)call, (void)key;
     while (!__atomic_load_n(&more, __ATOMIC_ACQUIRE)) usleep(100);
@@ -176,7 +176,7 @@ static void leave(struct loop *on, void *arg)
     struct conn *conn = LIST_FIRST(&on->conns);
 
     (void)arg;
-    conn_leave(conn);
+    conn_close_after_next_reply(conn);
     conn_begin_reply(conn);
     reply_raw(&on->reply, "+early\r\n", 8);
     conn_send_reply(conn, false);

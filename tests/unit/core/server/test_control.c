@@ -15,7 +15,7 @@
 #include "core/server/process.h"
 #include "plugins/cluster/clustering.h"
 #include "plugins/monitoring/health.h"
-#include "plugins/monitoring/observe.h"
+#include "plugins/monitoring/monitoring.h"
 #include "tests/unit/core/server/http_kit.h"
 #include "tests/unit/core/server/server_kit.h"
 
@@ -271,7 +271,7 @@ Test(control, what_a_plugin_used_goes_with_it)
     world.n_fired = 0;
     uv_run(&kit.server.uv, UV_RUN_DEFAULT);
     cr_assert_eq(world.n_fired, 0);
-    httpd_stats(observe_of(&kit.server)->httpd, &stats);
+    httpd_stats(monitoring_of(&kit.server)->httpd, &stats);
     cr_assert_eq(stats.n_listeners, 0u);
     host_services_close(&services); /* empty: nothing happens */
 }
@@ -522,7 +522,7 @@ Test(health_open, is_refused_without_a_password)
 
 Test(health_open, is_fine_with_one)
 {
-    kit.server.password_wanted = true;
+    kit.server.password_required = true;
     must_start();
     cr_assert_eq(get(health_port, GET("/livez")), 200);
 }

@@ -129,10 +129,10 @@ static inline void restore(struct store *store, uint32_t i)
 
 static inline void check_nothing_in_flight(const struct store *store)
 {
-    cr_assert_eq(store->flight_bytes.reserved, 0);
-    cr_assert_eq(store->flight_bytes.claimed, 0);
-    cr_assert_eq(store->flight_items.reserved, 0);
-    cr_assert_eq(store->flight_items.claimed, 0);
+    cr_assert_eq(store->in_flight_bytes.reserved, 0);
+    cr_assert_eq(store->in_flight_bytes.claimed, 0);
+    cr_assert_eq(store->in_flight_items.reserved, 0);
+    cr_assert_eq(store->in_flight_items.claimed, 0);
     for (uint32_t i = 0; i < store->n_partitions; i++) {
         cr_assert_eq(store->partitions[i].claimed_items, 0);
         cr_assert_eq(store->partitions[i].claimed_bytes, 0);

@@ -31,8 +31,8 @@ static void check_books(const struct store *store)
         cr_assert_leq(p->entry_bytes, p->bytes.used);
         cr_assert_eq(p->items.used, (int64_t)p->stats.n_items);
         cr_assert_eq((uint64_t)p->bytes.used, p->stats.used_bytes);
-        bytes += p->bytes.allowance;
-        items += p->items.allowance;
+        bytes += p->bytes.granted;
+        items += p->items.granted;
     }
     if (store->max_memory != 0)
         cr_assert_eq(bytes, store->max_memory, "pool and allowances are %ld of %ld bytes", (long)bytes,

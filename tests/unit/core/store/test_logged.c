@@ -144,8 +144,8 @@ Test(logged, a_full_store_stays_full)
     cr_expect_leq(most, MAX + 16384);
     cr_expect_geq(least, MAX - 4 * SIZE - 16384, "%lu of %d bytes are used", (unsigned long)least, MAX);
     for (uint32_t w = 0; w < WINDOW; w++) logged_settled(store, &reservations[w]);
-    cr_expect_eq(store->flight_bytes.reserved, 0);
-    cr_expect_eq(store->flight_bytes.claimed, 0);
+    cr_expect_eq(store->in_flight_bytes.reserved, 0);
+    cr_expect_eq(store->in_flight_bytes.claimed, 0);
     store_close(store);
 }
 

@@ -208,7 +208,7 @@ Test(logged, draws_when_the_policy_gives_none)
     for (uint32_t i = 0; i < victims.n; i++) {
         if (i % 3 == 0) cr_assert(evict(store, victims.keys[i], 0));
         else if (i % 3 == 1) restore(store, victims.keys[i]);
-        if (i % 3 == 1) cr_assert_eq(peek(store, victims.keys[i], 0)->size_flags & ENTRY_DRAWN, 0);
+        if (i % 3 == 1) cr_assert_eq(peek(store, victims.keys[i], 0)->size_flags & ENTRY_UNTRACKED, 0);
         if (i % 3 == 2) change(store, victims.keys[i], (int)i % 9);
         cr_assert(store_kit_verify(store));
     }

@@ -339,7 +339,7 @@ static void fail(struct run *run)
 /* read_some - by any clock: time never runs behind the newest stamp, and nothing changes. */
 static void read_some(struct run *run)
 {
-    static const enum store_look looks[] = {STORE_READ, STORE_PEEK, STORE_WRITE};
+    static const enum store_lookup_mode looks[] = {STORE_READ, STORE_PEEK, STORE_WRITE};
     struct name name = {(uint8_t)random_below(&run->random, DBS), (uint32_t)random_below(&run->random, KEYS)};
     const struct model_key *m = &run->keys[name.db][name.key];
     struct store_key key;
@@ -349,7 +349,7 @@ static void read_some(struct run *run)
     uint64_t by_ms = run->now_ms + random_below(&run->random, 8000) - 4000;
 
     partition_lock(key.partition, by_ms);
-    uint64_t newest_ms = key.partition->stamp_ms > by_ms ? key.partition->stamp_ms : by_ms;
+    uint64_t newest_ms = key.partition->timestamp_ms > by_ms ? key.partition->timestamp_ms : by_ms;
     loom_entry *e = partition_find(&key, looks[random_below(&run->random, 3)]);
 
     cr_assert_eq(e != NULL, m->present && !expired(m, newest_ms));
@@ -371,10 +371,10 @@ static void check(struct run *run)
         flying.claimed_items += run->log[i].reservation.claimed_items;
     }
     cr_assert(store_kit_verify(run->store));
-    cr_assert_eq(store->flight_bytes.reserved, flying.bytes);
-    cr_assert_eq(store->flight_items.reserved, flying.items);
-    cr_assert_eq(store->flight_bytes.claimed, flying.claimed_bytes);
-    cr_assert_eq(store->flight_items.claimed, flying.claimed_items);
+    cr_assert_eq(store->in_flight_bytes.reserved, flying.bytes);
+    cr_assert_eq(store->in_flight_items.reserved, flying.items);
+    cr_assert_eq(store->in_flight_bytes.claimed, flying.claimed_bytes);
+    cr_assert_eq(store->in_flight_items.claimed, flying.claimed_items);
     store_stats(store, &sum);
     cr_assert_eq(sum.n_items, run->n_present, "%lu items, the log says %lu", (unsigned long)sum.n_items,
                  (unsigned long)run->n_present);
@@ -414,10 +414,10 @@ static void drain(struct run *run)
     check_values(run, run->store);
     const struct store *store = run->store;
 
-    cr_assert_eq(store->flight_bytes.reserved, 0);
-    cr_assert_eq(store->flight_bytes.claimed, 0);
-    cr_assert_eq(store->flight_items.reserved, 0);
-    cr_assert_eq(store->flight_items.claimed, 0);
+    cr_assert_eq(store->in_flight_bytes.reserved, 0);
+    cr_assert_eq(store->in_flight_bytes.claimed, 0);
+    cr_assert_eq(store->in_flight_items.reserved, 0);
+    cr_assert_eq(store->in_flight_items.claimed, 0);
     for (uint32_t i = 0; i < PARTITIONS; i++) cr_assert_eq(store->partitions[i].claimed_items, 0);
     if (store->max_items != 0) cr_assert_leq((int64_t)run->n_present, store->max_items);
     if (store->max_memory != 0) cr_assert_leq((int64_t)store_used_bytes(store), store->max_memory + INDEX_MAX);

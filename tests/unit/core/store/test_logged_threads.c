@@ -128,10 +128,10 @@ Test(logged, threads)
     }
     for (uint64_t i = 0; i < THREADS; i++) pthread_join(workers[i].thread, NULL);
     cr_assert(store_kit_verify(store));
-    cr_expect_eq(store->flight_bytes.reserved, 0);
-    cr_expect_eq(store->flight_bytes.claimed, 0);
-    cr_expect_eq(store->flight_items.reserved, 0);
-    cr_expect_eq(store->flight_items.claimed, 0);
+    cr_expect_eq(store->in_flight_bytes.reserved, 0);
+    cr_expect_eq(store->in_flight_bytes.claimed, 0);
+    cr_expect_eq(store->in_flight_items.reserved, 0);
+    cr_expect_eq(store->in_flight_items.claimed, 0);
     for (uint32_t i = 0; i < 4; i++) cr_expect_eq(store->partitions[i].claimed_items, 0);
     store_stats(store, &sum);
     cr_expect_gt(sum.evictions, 0);

@@ -48,7 +48,7 @@ static void key_of(struct run *run, uint32_t i, char *name, struct store_key *re
 }
 
 /* sync - make the model forget what may have gone; what is there must be right. */
-static loom_entry *sync(struct run *run, uint32_t i, const struct store_key *key, enum store_look look)
+static loom_entry *sync(struct run *run, uint32_t i, const struct store_key *key, enum store_lookup_mode look)
 {
     struct model_key *m = &run->keys[i];
     loom_entry *e = partition_find(key, look);

@@ -31,7 +31,7 @@ static void count_wake(struct waiter *waiter) { ++*(int *)waiter->owner; }
 
 static struct waiter client(uint64_t ticket, int *n_wakes)
 {
-    return (struct waiter){.line = 1, .ticket = ticket, .on_removal = true, .wake = count_wake, .owner = n_wakes};
+    return (struct waiter){.queue_id = 1, .wait_id = ticket, .on_removal = true, .wake = count_wake, .owner = n_wakes};
 }
 
 static void apply_attempt(uint64_t ticket, uint64_t timeout_ms)
@@ -61,13 +61,13 @@ Test(waiter, a_client_takes_the_place_of_its_proxy)
     struct waiter w = client(TICKET(1, 1), &n);
 
     apply_attempt(TICKET(2, 1), 0);
-    apply_attempt(w.ticket, 0);
+    apply_attempt(w.wait_id, 0);
     apply_attempt(TICKET(3, 1), 0);
     cr_assert_eq(waiter_add(&w, &key), 0);
     change();
-    cr_assert(n == 0 && waiter_is_behind(&w) && turn_find(&key, false) != NULL);
-    proxy_rest(&key, TICKET(2, 1));
-    cr_assert(n == 0 && turn_find(&key, false) == NULL);
+    cr_assert(n == 0 && waiter_is_behind(&w) && waiter_priority_find(&key, false) != NULL);
+    proxy_clear_signal(&key, TICKET(2, 1));
+    cr_assert(n == 0 && waiter_priority_find(&key, false) == NULL);
     proxy_remove(&key, TICKET(2, 1));
     cr_assert_eq(n, 1);
     waiter_remove(&w);
@@ -80,7 +80,7 @@ Test(waiter, one_whose_answer_came_early_moves_to_its_place)
 
     cr_assert_eq(waiter_add(&w, &key), 0);
     apply_attempt(TICKET(2, 1), 0);
-    apply_attempt(w.ticket, 0);
+    apply_attempt(w.wait_id, 0);
     n = 0;
     change();
     cr_assert(n == 0 && waiter_is_behind(&w));
@@ -111,24 +111,24 @@ Test(waiter, a_turn_holds_others_up_for_a_while)
     int n = 0, n_steps = 0;
     struct waiter w = client(0, &n), other = client(0, &n_steps);
 
-    cr_assert_null(turn_announce(&key));
+    cr_assert_null(waiter_priority_announce(&key));
     cr_assert_eq(waiter_add(&w, &key), 0);
-    waiter_rest(&w);
-    struct watch *watch = turn_announce(&key);
+    waiter_clear_signal(&w);
+    struct watch *watch = waiter_priority_announce(&key);
 
-    cr_assert(turn_find(&key, false) == NULL && turn_find(&key, true) == watch);
-    cr_assert_eq(turn_yield(&other, key.partition, watch, 50), 50);
+    cr_assert(waiter_priority_find(&key, false) == NULL && waiter_priority_find(&key, true) == watch);
+    cr_assert_eq(waiter_priority_yield(&other, key.partition, watch, 50), 50);
     change();
-    turn_arrived(key.partition, watch);
+    waiter_priority_arrived(key.partition, watch);
     cr_assert_eq(n_steps, 0);
-    turn_leave(&other);
+    waiter_priority_leave(&other);
     tick(NOW_MS + 50);
-    cr_assert_eq(turn_yield(&other, key.partition, watch, 50), 0);
-    waiter_rest(&w);
+    cr_assert_eq(waiter_priority_yield(&other, key.partition, watch, 50), 0);
+    waiter_clear_signal(&w);
     change();
-    cr_assert_eq(turn_yield(&other, key.partition, watch, 50), 50, "after a pause it is a new one");
+    cr_assert_eq(waiter_priority_yield(&other, key.partition, watch, 50), 50, "after a pause it is a new one");
     waiter_remove(&w);
     cr_assert_eq(n_steps, 1);
-    turn_leave(&other);
-    cr_assert_eq(key.partition->waiting.n_turns, 0);
+    waiter_priority_leave(&other);
+    cr_assert_eq(key.partition->waiting.n_prioritized, 0);
 }

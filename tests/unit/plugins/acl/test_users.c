@@ -6,7 +6,7 @@
 
 #include "core/base/mem.h"
 #include "core/server/run.h"
-#include "core/store/catalog.h"
+#include "core/store/metadata.h"
 #include "plugins/acl/acl.h"
 
 static struct slice text_of(const char *text) { return slice_of(text, strlen(text)); }
@@ -27,31 +27,32 @@ Test(users, a_failed_allocation_loses_nothing)
         cr_assert_eq(rc == 0, mem_count() < k);
     }
     cr_assert_eq(rc, 0, "%s", error.text);
-    cr_expect(user_takes(user, text_of("b")) && !user_takes(user, text_of("c")) && !user_takes(NULL, text_of("b")));
-    cr_expect_eq(user->rights->n_selectors, 3);
+    cr_expect(user_accepts_password(user, text_of("b")) && !user_accepts_password(user, text_of("c")) &&
+              !user_accepts_password(NULL, text_of("b")));
+    cr_expect_eq(user->permissions->n_selectors, 3);
     user_drop(user);
 }
 
 Test(users, are_in_snapshots_and_in_the_digest)
 {
-    static struct catalog from, to;
-    struct catalog_copy copy;
+    static struct metadata from, to;
+    struct metadata_copy copy;
 
-    cr_assert_eq(catalog_set_users(&from, text_of("1"), text_of("")), 0);
-    uint64_t announced = catalog_digest(&from);
+    cr_assert_eq(metadata_set_users(&from, text_of("1"), text_of("")), 0);
+    uint64_t announced = metadata_digest(&from);
 
-    cr_assert_eq(catalog_set_users(&from, text_of("2"), text_of("2 u")), 0);
-    catalog_clear_scripts(&from);
-    catalog_clear_libraries(&from);
-    cr_assert(catalog_copy(&from, &copy) == 0 && copy.n_sections == 1);
-    cr_assert_eq(catalog_load(&to, catalog_copy_section(&copy, 0), NULL), 0);
-    cr_expect_eq(catalog_load(&to, catalog_copy_section(&copy, 0), NULL), LOOM_E_CORRUPT);
-    cr_expect(catalog_digest(&to) == catalog_digest(&from) && catalog_digest(&to) != announced);
-    cr_expect_eq(to.users->hash + 2, ledger_print(2, text_of("2 u")));
-    catalog_copy_drop(&copy);
-    catalog_clear(&from);
-    catalog_clear(&to);
-    cr_expect_eq(catalog_digest(&to), 0);
+    cr_assert_eq(metadata_set_users(&from, text_of("2"), text_of("2 u")), 0);
+    metadata_clear_scripts(&from);
+    metadata_clear_libraries(&from);
+    cr_assert(metadata_copy(&from, &copy) == 0 && copy.n_sections == 1);
+    cr_assert_eq(metadata_load_section(&to, metadata_copy_section(&copy, 0), NULL), 0);
+    cr_expect_eq(metadata_load_section(&to, metadata_copy_section(&copy, 0), NULL), LOOM_E_CORRUPT);
+    cr_expect(metadata_digest(&to) == metadata_digest(&from) && metadata_digest(&to) != announced);
+    cr_expect_eq(to.users->hash + 2, acl_state_fingerprint(2, text_of("2 u")));
+    metadata_copy_drop(&copy);
+    metadata_clear(&from);
+    metadata_clear(&to);
+    cr_expect_eq(metadata_digest(&to), 0);
 }
 
 static struct throttle throttle = {.delay_ms = 100};
@@ -79,15 +80,15 @@ Test(throttle, lets_one_guess_through_in_each_delay_however_many_ask)
 
     for (uint64_t now_ms = 1000; now_ms < 11000; now_ms += 100)
         for (int i = 0; i < 100; i++) {
-            enum throttle_answer answer = throttle_ask(&throttle, key, now_ms);
+            enum throttle_answer answer = throttle_check(&throttle, key, now_ms);
 
             n[answer]++;
             if (answer == THROTTLE_TRY) throttle_count_failure(&throttle, key, now_ms);
             /* A crowd of other addresses does not make it forget, and none of them waits. */
-            cr_assert_eq(throttle_ask(&throttle, key + (now_ms + i) * THROTTLE_SETS, now_ms), THROTTLE_TRY);
+            cr_assert_eq(throttle_check(&throttle, key + (now_ms + i) * THROTTLE_SETS, now_ms), THROTTLE_TRY);
             if (now_ms > 1000) throttle_count_failure(&throttle, key + (now_ms + i) * THROTTLE_SETS, now_ms);
         }
     cr_expect_eq(n[THROTTLE_TRY], THROTTLE_BURST + 99);
     cr_expect_eq(n[THROTTLE_WAIT], 100 * THROTTLE_WAITING_MAX);
-    cr_expect_eq(throttle_ask(&throttle, key, 11000), THROTTLE_TRY);
+    cr_expect_eq(throttle_check(&throttle, key, 11000), THROTTLE_TRY);
 }

@@ -77,7 +77,7 @@ Test(streams, lag_behind_deleted_entries)
         {"XINFO GROUPS x", "*1 *12 name g consumers :1 pending :0 last-delivered-id 4-0 entries-read :4 lag :1"});
 }
 
-static struct blocking_notice *notice;
+static struct blocking_marker *notice;
 
 static bool on_block(void *arg, struct call *call, size_t offset)
 {
@@ -86,7 +86,7 @@ static bool on_block(void *arg, struct call *call, size_t offset)
     return notice != NULL;
 }
 
-static struct blocking_notice *notice_of(const char *line)
+static struct blocking_marker *notice_of(const char *line)
 {
     f.executor.hooks.block = on_block;
     notice = NULL;
@@ -101,13 +101,13 @@ Test(streams, waiting)
     TYPE_STEPS(&f, {"XGROUP CREATE x streams $", "+OK"}, {"XREADGROUP GROUP streams streams STREAMS x >", "*-1"},
                {"XREADGROUP NOACK GROUP g streams STREAMS x >",
                 "-ERR syntax error, GROUP must be the first option if the group or the consumer is named 'streams'"});
-    struct blocking_notice *reader = notice_of("XREAD BLOCK 5 STREAMS x none $ +");
+    struct blocking_marker *reader = notice_of("XREAD BLOCK 5 STREAMS x none $ +");
     cr_assert(reader->wait.timeout_ms == 5 && reader->wait.line == 0 && !reader->wait.on_removal);
     cr_assert(memcmp(reader->argv[6].at, "2-0", 3) == 0 && memcmp(reader->argv[7].at, "0-0", 3) == 0);
     mem_free(MEM_CONN, reader);
 
     f.now_ms += 999; /* a change would wake the others that wait, and theirs would wake this one */
-    struct blocking_notice *member = notice_of("XREADGROUP GROUP streams streams BLOCK 0 STREAMS x >");
+    struct blocking_marker *member = notice_of("XREADGROUP GROUP streams streams BLOCK 0 STREAMS x >");
     cr_assert(member->wait.line != 0 && member->wait.on_removal);
     mem_free(MEM_CONN, member);
     cr_assert_not_null(strstr(type_say(&f, "XINFO CONSUMERS x streams"), "idle :999"));

@@ -7,7 +7,7 @@
 #include <unistd.h>
 
 #include "core/plugin/bundled.h"
-#include "core/server/cmd_rows.h"
+#include "core/server/cmd_defs.h"
 #include "core/server/config_core.h"
 #include "core/server/loop.h"
 #include "core/server/module.h"
@@ -28,8 +28,8 @@ struct bell_config {
 };
 
 #define CONFIG_VALUES struct bell_config
-static const struct config_row bell_rows[] = {
-    CONFIG_ROW("bell", "sound", STR, sound, "ding", 1, 16, "What RING replies.", .apply = config_read_on_use),
+static const struct config_def bell_rows[] = {
+    CONFIG_DEF("bell", "sound", STR, sound, "ding", 1, 16, "What RING replies.", .apply = config_read_on_use),
     {0},
 };
 static const struct config_table bell_options = {bell_rows, .values_bytes = sizeof(struct bell_config)};
@@ -47,24 +47,24 @@ static void run_ring(struct call *call)
 }
 
 static const struct command bell_commands[] = {
-    CMD_ROW("ring", run_ring, 1, COMMAND_NO_MULTI, "server", "1.0.0", "", "Rings the bell."),
+    CMD_DEF("ring", run_ring, 1, COMMAND_NO_MULTI, "server", "1.0.0", "", "Rings the bell."),
     CMD_END,
 };
 
-static void bell_facts(struct facts *f)
+static void bell_facts(struct statistics_reader *f)
 {
     const struct bell *bell = module_state(f->server, &bell_module);
     uint32_t n = METRIC_READ(bell->n_rings);
 
-    FACT(f, "bell_rings", n, COUNTER("loomcache_bell_rings_total", "Times that the bell was rung."));
-    if (n > 1) facts_problem(f, PROBLEM_WARNING, "the bell was rung %u times", n);
+    STATISTIC(f, "bell_rings", n, COUNTER("loomcache_bell_rings_total", "Times that the bell was rung."));
+    if (n > 1) statistics_problem(f, PROBLEM_WARNING, "the bell was rung %u times", n);
 }
 
 static uint32_t muffle_bell(struct shutdown *s)
 {
     const struct bell *bell = module_state(s->server, &bell_module);
 
-    shutdown_say(s, "rings: %u", METRIC_READ(bell->n_rings));
+    shutdown_set_outcome(s, "rings: %u", METRIC_READ(bell->n_rings));
     return 0;
 }
 
@@ -73,7 +73,7 @@ static const struct module bell_module = {
     .state_bytes = sizeof(struct bell),
     .options = &bell_options,
     .commands = (const struct command *const[]){bell_commands, NULL},
-    .facts = (const struct fact_source[]){{FACTS_STATS, bell_facts, .health = true}, {0}},
+    .statistics = (const struct statistics_source[]){{STATISTICS_STATS, bell_facts, .health = true}, {0}},
     .phases = (const struct shutdown_phase[]){{SHUTDOWN_DRAIN + 1, "muffle the bell", muffle_bell, NULL}, {0}},
 };
 
@@ -158,7 +158,7 @@ Test(example, adds_a_fact_that_every_reader_sees)
     cr_expect_eq(n_sampled, 1);
     metrics_free(&metrics);
 
-    const struct describe_metric *described = facts_describe(node.config, &n);
+    const struct describe_metric *described = statistics_describe(node.config, &n);
 
     for (size_t i = 0; i < n; i++) n_described += strcmp(described[i].name, name) == 0;
     cr_expect_eq(n_described, 1);

@@ -206,12 +206,12 @@ Test(httpd, paths_share_a_port_and_go_with_their_owner)
     cr_assert_eq(serve("127.0.0.1", kit.port, "/a", &second, &error), LOOM_E_CONFIG);
     cr_assert_not_null(strstr(error.text, "already served"), "%s", error.text);
     cr_assert_eq(ask(&kit, &client, GET("/a")), 200, "the first one stays");
-    httpd_forget(kit.httpd, &first);
+    httpd_remove_routes(kit.httpd, &first);
     cr_assert_eq(ask(&kit, &client, GET("/a")), 404);
     cr_assert_eq(ask(&kit, &client, GET("/b")), 200);
     cr_assert(client_open(&client, "127.0.0.1", kit.port));
     client_say(&kit, &client, "GET /b");
-    httpd_forget(kit.httpd, &second);
+    httpd_remove_routes(kit.httpd, &second);
     cr_assert(client_ends(&kit, &client), "the last path takes the clients along");
     cr_assert_eq(client.n, 0u);
     client_end(&client);

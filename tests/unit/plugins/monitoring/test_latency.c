@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "plugins/monitoring/observe.h"
+#include "plugins/monitoring/monitoring.h"
 #include "tests/unit/core/server/cmd_kit.h"
 
 #define MS 1000000ull
@@ -51,7 +51,7 @@ Test(latency, kinds_are_bounded_and_reset)
     struct cmd_kit kit;
 
     cmd_kit_open(&kit, NULL);
-    struct events *events = &observe_of(&kit.server)->events;
+    struct events *events = &monitoring_of(&kit.server)->events;
 
     events_configure(events, -1, 0, 1);
     for (size_t i = 0; i < 10; i++) events_add_spike(events, names[i], 5 * MS, 1000);
@@ -72,11 +72,11 @@ Test(latency, command)
     cr_expect_not_null(strstr(cmd_body(&kit, "LATENCY DOCTOR"), "latency-monitor-threshold"));
     CMD_STEPS(&kit, {"LATENCY LATEST", "*0\r\n"}, {"LATENCY HISTORY command", "*0\r\n"}, {"LATENCY RESET", ":0\r\n"},
               {"LATENCY HISTOGRAM nosuch", "*0\r\n"});
-    events_configure(&observe_of(&kit.server)->events, -1, 0, 10);
+    events_configure(&monitoring_of(&kit.server)->events, -1, 0, 10);
     cr_expect_not_null(strstr(cmd_body(&kit, "LATENCY DOCTOR"), "10 ms"));
-    events_add_spike(&observe_of(&kit.server)->events, "command", 20 * MS, 100000);
-    events_add_spike(&observe_of(&kit.server)->events, "command", 40 * MS, 110000);
-    events_add_spike(&observe_of(&kit.server)->events, "expire-cycle", 11 * MS, 111000);
+    events_add_spike(&monitoring_of(&kit.server)->events, "command", 20 * MS, 100000);
+    events_add_spike(&monitoring_of(&kit.server)->events, "command", 40 * MS, 110000);
+    events_add_spike(&monitoring_of(&kit.server)->events, "expire-cycle", 11 * MS, 111000);
     CMD_STEPS(&kit,
               {"LATENCY LATEST", "*2\r\n*4\r\n$7\r\ncommand\r\n:110\r\n:40\r\n:40\r\n"
                                  "*4\r\n$12\r\nexpire-cycle\r\n:111\r\n:11\r\n:11\r\n"},

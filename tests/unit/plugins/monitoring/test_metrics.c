@@ -60,7 +60,7 @@ Test(metrics, rows_are_as_prometheus_wants_them)
 {
     static const char *const kinds[] = {"counter", "gauge", "histogram"};
     size_t n;
-    const struct describe_metric *all = facts_describe(kit.server.config, &n);
+    const struct describe_metric *all = statistics_describe(kit.server.config, &n);
 
     cr_assert_gt(n, 30u);
     for (size_t i = 0; i < n; i++) {
@@ -94,7 +94,7 @@ static void count_everything(void)
 static const struct describe_metric *row_of(const struct loom_metric *metric)
 {
     size_t n;
-    const struct describe_metric *all = facts_describe(kit.server.config, &n);
+    const struct describe_metric *all = statistics_describe(kit.server.config, &n);
 
     for (size_t i = 0; i < n; i++)
         if (strcmp(all[i].name, metric->name) == 0) return &all[i];
@@ -123,7 +123,7 @@ Test(metrics, every_name_is_documented_and_every_row_is_sampled)
     static const char plugin[] = "loomcache_plugin_";
     bool seen[256] = {false};
     size_t n, n_rows;
-    const struct describe_metric *rows = facts_describe(kit.server.config, &n_rows);
+    const struct describe_metric *rows = statistics_describe(kit.server.config, &n_rows);
     const struct loom_metric *const *all;
 
     count_everything();
@@ -178,8 +178,8 @@ Test(metrics, series_of_a_name_stand_together_and_are_there_once)
 
 Test(metrics, figures_are_sums_over_threads)
 {
-    kit.loops[0].stats = (struct loop_stats){.bytes_in = 10, .bytes_out = 100, .turn_max_ns = 5000};
-    kit.loops[1].stats = (struct loop_stats){.bytes_in = 1, .bytes_out = 2, .turn_max_ns = 7000};
+    kit.loops[0].stats = (struct loop_stats){.bytes_in = 10, .bytes_out = 100, .eventloop_max_ns = 5000};
+    kit.loops[1].stats = (struct loop_stats){.bytes_in = 1, .bytes_out = 2, .eventloop_max_ns = 7000};
     command(0, "get")->calls = 3;
     command(1, "get")->calls = 4;
     command(1, "get")->failed = 2;

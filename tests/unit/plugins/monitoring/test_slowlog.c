@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "core/base/mem.h"
-#include "plugins/monitoring/observe.h"
+#include "plugins/monitoring/monitoring.h"
 #include "tests/unit/core/server/cmd_kit.h"
 
 #define LENGTH 8
@@ -187,7 +187,7 @@ static void on_slow(void *arg, const struct call *call, uint64_t ns)
 {
     struct cmd_kit *kit = arg;
 
-    events_add_command(&observe_of(&kit->server)->events, call, ns < 1000 ? 1000 : ns, "127.0.0.1:9",
+    events_add_command(&monitoring_of(&kit->server)->events, call, ns < 1000 ? 1000 : ns, "127.0.0.1:9",
                        call->session->name);
 }
 
@@ -202,7 +202,7 @@ Test(slowlog, command)
               {"SLOWLOG GET -2", "-ERR count should be greater than or equal to -1\r\n"},
               {"SLOWLOG GET 1 2", "-ERR wrong number of arguments for 'slowlog|get' command\r\n"},
               {"CLIENT SETNAME me", OK});
-    events_configure(&observe_of(&kit.server)->events, 0, 100, 0);
+    events_configure(&monitoring_of(&kit.server)->events, 0, 100, 0);
     kit.loop.executor.slow_ns = 0;
     kit.loop.executor.hooks = (struct execute_hooks){.slow = on_slow, .arg = &kit};
     cmd_say(&kit, "GET short");

@@ -109,7 +109,7 @@ Test(broker, an_outbox_stops_growing_at_the_limit)
     cmd_say(&kit, "SUBSCRIBE a");
     for (int i = 0; i < 1000; i++) broker_publish(b, NULL, TOPIC_CHANNEL, text_of("a"), slice_of(text, sizeof text));
     cr_expect_eq(kit.conn.session.subscriber->outbox.failed, REPLY_OVER_LIMIT);
-    cr_expect_leq(kit.conn.session.subscriber->outbox.room, b->buffer_max_bytes);
+    cr_expect_leq(kit.conn.session.subscriber->outbox.capacity, b->buffer_max_bytes);
     cr_expect_str_eq(pushes(), "", "half a message was let out");
 }
 
@@ -131,9 +131,9 @@ Test(broker, a_failed_allocation_leaves_nothing_behind)
 Test(broker, a_frame_of_another_node_is_checked)
 {
     cmd_say(&kit, "SUBSCRIBE a");
-    cr_expect_eq(publish_heard(b, slice_of("\0\1", 2)), LOOM_E_INVALID);
-    cr_expect_eq(publish_heard(b, slice_of("\0\2\0a", 4)), LOOM_E_INVALID);
-    cr_expect_eq(publish_heard(b, slice_of("\1\1\0a", 4)), LOOM_E_INVALID);
-    cr_expect_eq(publish_heard(b, slice_of("\0\1\0ahi", 6)), 0);
+    cr_expect_eq(publish_receive(b, slice_of("\0\1", 2)), LOOM_E_INVALID);
+    cr_expect_eq(publish_receive(b, slice_of("\0\2\0a", 4)), LOOM_E_INVALID);
+    cr_expect_eq(publish_receive(b, slice_of("\1\1\0a", 4)), LOOM_E_INVALID);
+    cr_expect_eq(publish_receive(b, slice_of("\0\1\0ahi", 6)), 0);
     cr_expect_str_eq(pushes(), "*3\r\n$7\r\nmessage\r\n$1\r\na\r\n$2\r\nhi\r\n");
 }

@@ -34,16 +34,16 @@ Test(eval, known_scripts)
               {"SCRIPT EXISTS x E0E1F9FABFC9D4800C877A703B823AC0578FF8DB", "*2\r\n:0\r\n:1\r\n"},
               {"SCRIPT SHOW " SHA, "$8\r\nreturn 1\r\n"}, {"SCRIPT FLUSH ASYNC", OK}, {"EVALSHA " SHA " 0", UNKNOWN},
               {"EVAL 'return 1' 0", ":1\r\n"}, {"EVALSHA " SHA " 0", ":1\r\n"});
-    cr_expect_eq(known_heard(known_of(&kit.server), slice_of("Lreturn 1", 9)), 0);
-    cr_expect_eq(known_heard(known_of(&kit.server), slice_of("", 0)), LOOM_E_INVALID);
+    cr_expect_eq(local_scripts_receive(local_scripts_of(&kit.server), slice_of("Lreturn 1", 9)), 0);
+    cr_expect_eq(local_scripts_receive(local_scripts_of(&kit.server), slice_of("", 0)), LOOM_E_INVALID);
     cmd_say(&kit, "SCRIPT LOAD 'return 1'");
-    for (unsigned i = 2; i < CATALOG_EVALS_MAX + 10; i++) {
+    for (unsigned i = 2; i < METADATA_EVALS_MAX + 10; i++) {
         char script[32];
 
         snprintf(script, sizeof script, "return %u", i);
         if (atoi(script_say(script) + 1) != (int)i) cr_assert_fail("%s", script);
     }
-    cr_expect_eq(catalogs_count(kit.server.store).n[CATALOG_EVAL], CATALOG_EVALS_MAX);
+    cr_expect_eq(script_cache_totals(kit.server.store).n[METADATA_EVAL], METADATA_EVALS_MAX);
     CMD_STEPS(&kit, {"EVALSHA " SHA " 0", ":1\r\n"});
 }
 

@@ -56,7 +56,7 @@ static const char *restore(struct slice payload, const char *policy)
     execute_batch(&kit.loop.executor, &kit.conn.session, &restored, &(struct execute_item){4, argv, NULL}, 1,
                   kit.now_ms);
     reply_raw(&restored, "", 1);
-    return restored.failed == REPLY_WELL ? restored.at : "-OOM";
+    return restored.failed == REPLY_NO_FAILURE ? restored.at : "-OOM";
 }
 
 /* dump_two - libraries a and b, of which a new b alone is left. */

@@ -5,7 +5,7 @@
 static void sort_open(void)
 {
     fixture_register();
-    command_register(command_rows_sort); /* before the executor counts by row */
+    command_register(sort_commands); /* before the executor counts by row */
     types_open();
 }
 

@@ -148,12 +148,12 @@ Test(args, place)
     uint64_t segment = 0, offset = 0;
     struct error error;
 
-    cr_assert_eq(files_place("4:8192", &segment, &offset, &error), 0, "%s", error.text);
+    cr_assert_eq(files_parse_position("4:8192", &segment, &offset, &error), 0, "%s", error.text);
     cr_assert(segment == 4 && offset == 8192);
-    cr_assert_eq(files_place("000000000000001f.dat:0", &segment, &offset, &error), 0, "%s", error.text);
+    cr_assert_eq(files_parse_position("000000000000001f.dat:0", &segment, &offset, &error), 0, "%s", error.text);
     cr_assert(segment == 31 && offset == 0);
     for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
-        cr_expect_eq(files_place(bad[i], &segment, &offset, &error), LOOM_E_CONFIG, "%s", bad[i]);
+        cr_expect_eq(files_parse_position(bad[i], &segment, &offset, &error), LOOM_E_CONFIG, "%s", bad[i]);
         cr_expect(strstr(error.text, "SEGMENT:OFFSET") != NULL, "%s", error.text);
     }
     cr_assert(segment == 31 && offset == 0, "untouched on failure");

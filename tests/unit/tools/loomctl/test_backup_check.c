@@ -20,7 +20,7 @@ static void make_snapshot(const char *dir, uint64_t sequence)
 {
     struct snapshot_group groups[GROUPS];
     struct snapshot_cut cut = {
-        .sequence = sequence, .position = 5, .stamp_ms = 1, .n_groups = GROUPS, .groups = groups};
+        .sequence = sequence, .position = 5, .timestamp_ms = 1, .n_groups = GROUPS, .groups = groups};
     struct snapshot_writer *writer;
     struct snapshot_totals totals;
     struct error error;
@@ -92,7 +92,7 @@ static int check(int fd, struct error *error)
     rc = backup_check(fd, "it", &found, error);
     if (rc == 0) {
         cr_expect_eq(found.totals.n_records, 300);
-        snapshot_forget(&found);
+        snapshot_found_free(&found);
     }
     close(fd);
     return rc;

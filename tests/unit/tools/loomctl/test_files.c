@@ -7,13 +7,13 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "plugins/wal/journal/segment.h"
-#include "plugins/wal/journal/snapshot.h"
+#include "plugins/wal/files/segment.h"
+#include "plugins/wal/files/snapshot.h"
 #include "plugins/wal/record.h"
 #include "tests/kit/scratch.h"
 #include "tools/loomctl/files.h"
 
-#define SEGMENT_BYTES LOG_SEGMENT_BYTES_MIN
+#define SEGMENT_BYTES WAL_SEGMENT_BYTES_MIN
 #define N_FRAMES 300
 #define PAYLOAD_BYTES 10000 /* so that there are several segments */
 
@@ -27,7 +27,7 @@ static void fatal(void *arg, const struct error *error)
     (void)arg;
     cr_assert_fail("%s", error->text);
 }
-static int take(void *arg, const struct log_frame *frame, uint64_t position, bool last, struct error *error)
+static int take(void *arg, const struct wal_frame *frame, uint64_t position, bool last, struct error *error)
 {
     (void)frame, (void)position, (void)last, (void)error;
     ++*(uint64_t *)arg;
@@ -35,11 +35,11 @@ static int take(void *arg, const struct log_frame *frame, uint64_t position, boo
 }
 
 /* Opens the folder's log from a position on as a node would; how many frames there are. */
-static int open_log(const char *dir, uint64_t from, struct log **ret, uint64_t *ret_n, struct error *error)
+static int open_log(const char *dir, uint64_t from, struct wal **ret, uint64_t *ret_n, struct error *error)
 {
-    const struct log_settings settings = {.disk = disk_real(),
+    const struct wal_settings settings = {.disk = disk_real(),
                                           .dir = dir,
-                                          .sync = LOG_SYNC_NEVER,
+                                          .sync = WAL_SYNC_NEVER,
                                           .interval_ms = 1000,
                                           .segment_bytes = SEGMENT_BYTES,
                                           .retain_ms = 3600000,
@@ -47,11 +47,11 @@ static int open_log(const char *dir, uint64_t from, struct log **ret, uint64_t *
                                           .node_uuid = "a node's uuid...",
                                           .durable = durable,
                                           .fatal = fatal};
-    const struct log_recovery recovery = {.from = from, .each = take, .arg = ret_n};
-    struct log_report report;
+    const struct wal_recovery recovery = {.from = from, .each = take, .arg = ret_n};
+    struct wal_report report;
 
     *ret_n = 0;
-    return log_open(&settings, &recovery, ret, &report, error);
+    return wal_open(&settings, &recovery, ret, &report, error);
 }
 
 static const char *make_log(void)
@@ -60,7 +60,7 @@ static const char *make_log(void)
     struct record_buffer buffer = {0};
     char value[PAYLOAD_BYTES];
     struct error error;
-    struct log *log;
+    struct wal *log;
     uint64_t n;
 
     cr_assert_eq(mkdir(dir, 0700), 0);
@@ -71,9 +71,9 @@ static const char *make_log(void)
         record_begin(&buffer, 1000000000000 + 1000 * i);
         record_command(&buffer, 0, 3, argv);
         cr_assert(!buffer.failed);
-        positions[i] = log_position(log);
-        cr_assert_neq(log_append(log,
-                                 &(struct log_frame){.kind = LOG_ENTRY,
+        positions[i] = wal_position(log);
+        cr_assert_neq(wal_append(log,
+                                 &(struct wal_frame){.kind = WAL_ENTRY,
                                                      .type = 1,
                                                      .group = i % 3,
                                                      .index = 1 + i / 3,
@@ -81,10 +81,10 @@ static const char *make_log(void)
                                                      .payload = slice_of(buffer.at, buffer.bytes)},
                                  1),
                       0);
-        cr_assert_eq(log_write(log), 0);
+        cr_assert_eq(wal_write(log), 0);
     }
-    positions[N_FRAMES] = log_position(log);
-    log_close(log);
+    positions[N_FRAMES] = wal_position(log);
+    wal_close(log);
     record_free(&buffer);
     scratch_text("data/node", "whose log this is");
     return dir;
@@ -96,7 +96,7 @@ static void make_snapshot(const char *dir, uint64_t sequence, uint64_t position)
     const struct snapshot_group group = {.group = 0, .index = 1, .term = 1, .current_term = 1};
     const struct snapshot_cut cut = {.sequence = sequence,
                                      .position = position,
-                                     .stamp_ms = 1,
+                                     .timestamp_ms = 1,
                                      .node_uuid = "a node's uuid...",
                                      .n_groups = 1,
                                      .groups = &group};
@@ -165,11 +165,11 @@ static int repair(const char *dir, const char *place, bool yes, struct error *er
 static uint64_t start(const char *dir, uint64_t from)
 {
     struct error error = {0};
-    struct log *log;
+    struct wal *log;
     uint64_t n;
 
     cr_assert_eq(open_log(dir, from, &log, &n, &error), 0, "%s", error.text);
-    log_close(log);
+    wal_close(log);
     return n;
 }
 

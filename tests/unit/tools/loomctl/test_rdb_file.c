@@ -45,9 +45,9 @@ static int read_all(const char *at, size_t bytes, char *said, size_t room)
         char key[16] = "-";
 
         if (r.key.at != NULL) print_plain(key, sizeof key, r.key);
-        if (r.kind != RDB_RECORD_FOREIGN && !rdb_verify(r.payload) && !rdb_is_newer(r.payload)) abort();
+        if (r.kind != RDB_RECORD_UNSUPPORTED && !rdb_verify(r.payload) && !rdb_is_newer(r.payload)) abort();
         if (n + 100 > room) continue;
-        if (r.kind == RDB_RECORD_FOREIGN) n += (size_t)sprintf(said + n, "%s: %s\n", key, r.what);
+        if (r.kind == RDB_RECORD_UNSUPPORTED) n += (size_t)sprintf(said + n, "%s: %s\n", key, r.unsupported);
         else n += (size_t)sprintf(said + n, "%s %d %lld\n", key, (uint8_t)r.payload.at[0], (long long)r.expires_ms);
     }
     if (rc == 0) snprintf(said + n, room - n, "stream %llu", (unsigned long long)file.stream_db);

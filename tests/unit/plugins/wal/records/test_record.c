@@ -138,7 +138,7 @@ Test(record, everything_comes_back)
     write_all(&buffer);
     cr_assert_not(buffer.failed);
     cr_assert_eq(record_read_begin(&r, payload(), NULL), 0);
-    cr_expect_eq(r.stamp_ms, STAMP_MS);
+    cr_expect_eq(r.timestamp_ms, STAMP_MS);
     cr_assert_eq(record_read(&r, &record, NULL), 1);
     cr_expect(record.kind == RECORD_EVICT && record.db == 1 && slice_is(record.key, "victim"));
     cr_assert_eq(record_read(&r, &record, NULL), 1);
@@ -312,7 +312,7 @@ Test(record, memory_fails_while_writing)
         record_part(&buffer, 1);
         failed = buffer.failed;
         mem_fail_at(0);
-        cr_assert_leq(buffer.bytes, buffer.room);
+        cr_assert_leq(buffer.bytes, buffer.capacity);
         cr_assert(failed || k > 1);
         if (!failed) break;
         record_begin(&buffer, 7);
@@ -350,9 +350,9 @@ Test(record, a_large_buffer_is_let_go)
 
     record_begin(&buffer, 0);
     record_command(&buffer, 0, 3, argv);
-    cr_assert_geq(buffer.room, 1u << 20);
+    cr_assert_geq(buffer.capacity, 1u << 20);
     record_begin(&buffer, 0);
-    cr_expect_lt(buffer.room, 1u << 20);
+    cr_expect_lt(buffer.capacity, 1u << 20);
     free(big);
 }
 

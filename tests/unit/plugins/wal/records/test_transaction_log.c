@@ -34,7 +34,7 @@ static struct call detached(struct fixture *f, const struct command *command)
 }
 
 /* propose - a submit queue's work without a submit queue: an EXEC is taken and encoded; a single write is run. */
-static enum execute_way propose(void *arg, struct call *call, const struct store_key *key)
+static enum execute_action propose(void *arg, struct call *call, const struct store_key *key)
 {
     struct fixture *f = arg;
     struct partition_set set;
@@ -90,7 +90,7 @@ static void open_nodes(void)
 
 static void close_nodes(void)
 {
-    if (taken != NULL) transaction_forget(taken);
+    if (taken != NULL) transaction_destroy(taken);
     taken = NULL;
     record_free(&entry);
     fixture_close(&here);
@@ -125,7 +125,7 @@ static const char *apply_here(void)
     cr_assert_not_null(taken);
     reply_begin(&here.reply, 2, 0);
     transaction_apply(&exec, taken);
-    transaction_forget(taken);
+    transaction_destroy(taken);
     taken = NULL;
     return shown(&here);
 }
@@ -154,10 +154,10 @@ static bool apply_there(void)
 
     cr_assert_eq(decode(&r, &exec, &t, &error), 0, "%s", error.text);
     cr_assert_eq(record_read(&r, &end, &error), 0, "%s", error.text);
-    cr_assert_eq(exec.now_ms, r.stamp_ms);
+    cr_assert_eq(exec.now_ms, r.timestamp_ms);
     reply_begin(&there.reply, 2, 0);
     transaction_apply(&exec, t);
-    transaction_forget(t);
+    transaction_destroy(t);
     record_reader_free(&r);
     return strcmp(shown(&there), NULL_ARRAY) != 0;
 }
@@ -361,8 +361,8 @@ Test(transaction_log, an_expired_key_is_absent)
     here.now_ms += 100;
     there.now_ms = here.now_ms;
     FIXTURE_STEPS(&here, {"WATCH a", OK}, {"MULTI", OK}, {"SET b 1", QUEUED}, {"EXEC", ""});
-    cr_expect_eq(taken->n_prints, 1);
-    cr_expect_eq(taken->prints[0].print, 0);
+    cr_expect_eq(taken->n_fingerprints, 1);
+    cr_expect_eq(taken->fingerprints[0].fingerprint, 0);
     cr_expect(apply_there());
     cr_expect_str_eq(apply_here(), ARRAY("1") OK);
     same_data();
@@ -461,7 +461,7 @@ Test(transaction_log, memory_fails_while_decoding)
         mem_fail_at(0);
         record_reader_free(&r);
         if (rc == 0) {
-            transaction_forget(t);
+            transaction_destroy(t);
             return;
         }
         cr_assert_eq(rc, LOOM_E_NOMEM, "allocation %lu: %s", (unsigned long)k, error.text);
@@ -471,7 +471,7 @@ Test(transaction_log, memory_fails_while_decoding)
 
 /* ---- refused, and held back ---------------------------------------------------------------------- */
 
-static enum execute_way refuse(void *arg, struct call *call, const struct store_key *key)
+static enum execute_action refuse(void *arg, struct call *call, const struct store_key *key)
 {
     (void)arg, (void)key;
     reply_error(call->reply, "MISCONF no room");
@@ -488,11 +488,11 @@ Test(transaction_log, a_refused_exec_ends_the_transaction)
 }
 
 static struct {
-    enum execute_way way;
+    enum execute_action way;
     uint32_t n_proposed, n_held;
 } hooks;
 
-static enum execute_way count_proposed(void *arg, struct call *call, const struct store_key *key)
+static enum execute_action count_proposed(void *arg, struct call *call, const struct store_key *key)
 {
     (void)arg, (void)call, (void)key;
     hooks.n_proposed++;

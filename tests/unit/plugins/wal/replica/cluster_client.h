@@ -46,11 +46,11 @@ static inline void on_done(void *arg, struct request *request)
     request_free(request);
 }
 
-static inline enum execute_way on_propose(void *arg, struct call *call, const struct store_key *key)
+static inline enum execute_action on_propose(void *arg, struct call *call, const struct store_key *key)
 {
     struct asked *asked = arg;
     struct request *request;
-    enum execute_way way = submit_queue_propose(asked->node->queue, call, key, &request);
+    enum execute_action way = submit_queue_propose(asked->node->queue, call, key, &request);
 
     asked->taken = way == EXECUTE_TAKEN && request != NULL;
     if (asked->taken) request->owner = asked;
@@ -94,7 +94,7 @@ static inline void ask(struct kit_node *node, struct asked *asked, const char *l
 {
     begin(node, asked);
     say(asked, line);
-    submit_queue_turn(node->queue, clock_unix_ms());
+    submit_queue_flush_all(node->queue, clock_unix_ms());
 }
 
 static inline void until_answered(struct kit *kit, const struct asked *asked, uint32_t n)
@@ -109,9 +109,9 @@ static inline struct kit_node *open_reading(struct kit *kit, bool lease)
     struct kit_node *leader = NULL;
 
     kit_open(kit, 3, (struct kit_setup){.n_groups = 1, .expect = 3, .replicas = 3, .lease = lease});
-    command_register(command_rows_keys);
-    command_register(command_rows_scan);
-    command_register(command_rows_transaction);
+    command_register(keyspace_key_commands);
+    command_register(keyspace_scan_commands);
+    command_register(command_defs_transaction);
     kit_start_all(kit);
     kit_until(kit, kit_settled, 30000);
     for (uint32_t i = 0; i < 3; i++) {

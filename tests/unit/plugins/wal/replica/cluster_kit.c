@@ -25,7 +25,7 @@ static void register_commands(void)
 {
     if (command_count() != 0) return;
     commands_kit_register_strings();
-    cr_assert_eq(command_register(dedup_rows), 0);
+    cr_assert_eq(command_register(dedup_command_defs), 0);
 }
 
 void kit_open(struct kit *kit, uint32_t n, struct kit_setup setup)
@@ -35,7 +35,7 @@ void kit_open(struct kit *kit, uint32_t n, struct kit_setup setup)
     memset(kit, 0, sizeof *kit);
     kit->n = n;
     kit->now_us = 1000000000;
-    clock_pretend(on_clock, kit, UNIX_US);
+    clock_simulate(on_clock, kit, UNIX_US);
     if (getenv("LOOM_KIT_LOG") == NULL) log_level_set((enum loom_log_level)(LOOM_LOG_ERROR + 1));
     for (uint32_t i = 0; i < n; i++) {
         struct kit_node *node = &kit->nodes[i];
@@ -56,7 +56,7 @@ void kit_close(struct kit *kit)
         if (kit->nodes[i].up) kit_stop(kit, i);
         disk_sim_free(kit->nodes[i].disk);
     }
-    clock_pretend(NULL, NULL, 0);
+    clock_simulate(NULL, NULL, 0);
 }
 
 /* ---- connections ----------------------------------------------------------------------------- */
@@ -97,11 +97,11 @@ static void dial(struct kit *kit, uint32_t a, uint32_t b)
         cr_assert_gt(bytes[i], 0);
     }
     for (int i = 0; i < 2; i++) {
-        enum cluster_meeting met = cluster_meet(nodes[i]->cluster, slice_of(hello[1 - i], bytes[1 - i]), i == 0,
-                                                now_ms(kit), &link->peer[i], &error);
+        enum cluster_hello_result met = cluster_accept_hello(nodes[i]->cluster, slice_of(hello[1 - i], bytes[1 - i]),
+                                                             i == 0, now_ms(kit), &link->peer[i], &error);
 
-        if (met == CLUSTER_MEET_REFUSED) snprintf(kit->refused, sizeof kit->refused, "%s", error.text);
-        if (met != CLUSTER_MEET_KEEP) return;
+        if (met == CLUSTER_HELLO_REFUSED) snprintf(kit->refused, sizeof kit->refused, "%s", error.text);
+        if (met != CLUSTER_HELLO_ACCEPTED) return;
     }
     link->open = true;
     for (int i = 0; i < 2; i++) {
@@ -181,14 +181,14 @@ static int open_node(struct kit_node *node, struct error *error)
                                               .disk = disk_sim_disk(node->disk),
                                               .node_id = node->name,
                                               .n_groups = node->setup.n_groups,
-                                              .sync = node->setup.lazy ? LOG_SYNC_INTERVAL : LOG_SYNC_ALWAYS,
+                                              .sync = node->setup.lazy ? WAL_SYNC_INTERVAL : WAL_SYNC_ALWAYS,
                                               .interval_ms = 100,
                                               .segment_bytes = 256u << 10,
                                               .reserve_bytes = node->setup.reserve_bytes,
                                               .trailing_bytes = node->setup.trailing_bytes,
                                               .snapshot_entries = 1000,
                                               .snapshot_memory_bytes = 16u << 20,
-                                              .inline_log = true,
+                                              .inline_wal = true,
                                               .inline_snapshots = true,
                                               .fatal = on_fatal,
                                               .arg = node};
@@ -251,7 +251,7 @@ static bool start(struct kit *kit, uint32_t i, struct error *error)
     node->queue = submit_queue_open(node->replica, &node->executor, &hooks, error);
     cr_assert_not_null(node->queue);
     node->up = true;
-    submit_queue_time(node->queue, unix_ms(kit));
+    submit_queue_set_time(node->queue, unix_ms(kit));
     cluster_start(node->cluster, node->queue, now_ms(kit));
     return true;
 }
@@ -301,11 +301,11 @@ static void turn(struct kit_node *node)
 {
     struct kit *kit = node->kit;
 
-    submit_queue_time(node->queue, unix_ms(kit));
+    submit_queue_set_time(node->queue, unix_ms(kit));
     submit_queue_run(node->queue);
-    if (!node->dead) cluster_turn(node->cluster, now_ms(kit));
+    if (!node->dead) cluster_run_once(node->cluster, now_ms(kit));
     if (!node->dead) replica_snapshot_step(node->replica);
-    if (!node->dead) log_sync_here(node->replica->log);
+    if (!node->dead) wal_sync_here(node->replica->log);
 }
 
 static void step(struct kit *kit)
@@ -351,8 +351,8 @@ static void describe(struct kit *kit)
                 "%s%s: form %d, cluster %.8s, epoch %llu, moving %u unknown %u away %u joining %u leaving %u; "
                 "%s%s\n",
                 node->name, node->dead ? " (dead)" : "", bootstrap_state(node->cluster), view.id_text,
-                (unsigned long long)view.epoch, p.n_moving, p.n_unknown, p.n_away, p.n_joining, p.n_leaving, view.why,
-                node->fatal);
+                (unsigned long long)view.epoch, p.n_moving, p.n_unknown, p.n_off_preferred_leader, p.n_joining,
+                p.n_leaving, view.why, node->fatal);
     }
     fprintf(stderr, "refused: %s\n", kit->refused);
 }
@@ -396,8 +396,8 @@ bool kit_settled(struct kit *kit)
     for (uint32_t i = 0; i < kit->n; i++) {
         if (!kit->nodes[i].up) continue;
         cluster_progress(kit->nodes[i].cluster, &p);
-        if (p.n_moving + p.n_unknown + p.n_away + p.n_joining + p.n_leaving > 0) return false;
-        if (metadata_epoch(kit->nodes[i].cluster) == 0) return false;
+        if (p.n_moving + p.n_unknown + p.n_off_preferred_leader + p.n_joining + p.n_leaving > 0) return false;
+        if (membership_table_epoch(kit->nodes[i].cluster) == 0) return false;
     }
     return true;
 }

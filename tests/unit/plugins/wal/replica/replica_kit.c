@@ -19,7 +19,8 @@
 static void register_commands(void)
 {
     static const struct command *const tables[] = {
-        command_rows_keys, command_rows_expire, command_rows_scan, command_rows_transaction, dedup_rows,
+        keyspace_key_commands,    keyspace_expire_commands, keyspace_scan_commands,
+        command_defs_transaction, dedup_command_defs,
     };
 
     if (command_count() != 0) return;
@@ -43,11 +44,11 @@ static void on_done(void *arg, struct request *request)
     node->done = request;
 }
 
-static enum execute_way on_propose(void *arg, struct call *call, const struct store_key *key)
+static enum execute_action on_propose(void *arg, struct call *call, const struct store_key *key)
 {
     struct node *node = arg;
     struct request *request = NULL;
-    enum execute_way way = submit_queue_propose(node->queue, call, key, &request);
+    enum execute_action way = submit_queue_propose(node->queue, call, key, &request);
 
     cr_assert_neq(way, EXECUTE_HOLD);
     if (request != NULL && request->done) on_done(node, request);
@@ -60,7 +61,7 @@ static int recover(struct node *node, struct disk_sim *sim, struct error *error)
                                         .disk = disk_sim_disk(sim),
                                         .node_id = "unit",
                                         .n_groups = NODE_PARTITIONS,
-                                        .sync = LOG_SYNC_INTERVAL,
+                                        .sync = WAL_SYNC_INTERVAL,
                                         .interval_ms = 10,
                                         .segment_bytes = NODE_SEGMENT_BYTES,
                                         .snapshot_memory_bytes = 1 << 20,
@@ -125,7 +126,8 @@ const char *node_say(struct node *node, const char *line)
 
     reply_begin(&node->reply, 2, 0);
     execute_batch(&node->executor, &node->session, &node->reply, &item, 1, now_ms);
-    for (int i = 0; i < NODE_PARTITIONS; i++) submit_queue_turn(node->queue, now_ms); /* SCAN: one for each group */
+    for (int i = 0; i < NODE_PARTITIONS; i++)
+        submit_queue_flush_all(node->queue, now_ms); /* SCAN: one for each group */
     if (node->done != NULL) {
         request_reply(node->done, &node->reply);
         request_free(node->done);

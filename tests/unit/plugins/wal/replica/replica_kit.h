@@ -9,8 +9,8 @@
 #ifndef TESTS_UNIT_PLUGINS_WAL_REPLICA_REPLICA_KIT_H
 #define TESTS_UNIT_PLUGINS_WAL_REPLICA_REPLICA_KIT_H
 
+#include "plugins/wal/replica/forwarding/submit_queue.h"
 #include "plugins/wal/replica/replica.h"
-#include "plugins/wal/replica/stream/submit_queue.h"
 #include "tests/kit/disk_sim.h"
 
 #define NODE_PARTITIONS 4

@@ -86,7 +86,7 @@ static void check(const struct acknowledged *a, uint64_t k, const char *when)
     }
 }
 
-static bool one_life(enum log_sync sync, uint64_t k)
+static bool one_life(enum wal_sync sync, uint64_t k)
 {
     struct acknowledged acknowledged = {0};
     bool reached;
@@ -118,7 +118,7 @@ static bool one_life(enum log_sync sync, uint64_t k)
     return reached;
 }
 
-static void lives(enum log_sync sync)
+static void lives(enum wal_sync sync)
 {
     uint64_t k = 1;
 
@@ -126,5 +126,5 @@ static void lives(enum log_sync sync)
     cr_assert_gt(k, 100, "%lu allocations are few", k);
 }
 
-Test(replica_memory, every_allocation_always) { lives(LOG_SYNC_ALWAYS); }
-Test(replica_memory, every_allocation_interval) { lives(LOG_SYNC_INTERVAL); }
+Test(replica_memory, every_allocation_always) { lives(WAL_SYNC_ALWAYS); }
+Test(replica_memory, every_allocation_interval) { lives(WAL_SYNC_INTERVAL); }

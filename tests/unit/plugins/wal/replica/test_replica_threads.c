@@ -88,7 +88,7 @@ static void control(bool switch_sync)
 {
     struct replica_status status;
     struct replica_group_status group;
-    static const enum log_sync ways[] = {LOG_SYNC_INTERVAL, LOG_SYNC_NEVER, LOG_SYNC_ALWAYS};
+    static const enum wal_sync ways[] = {WAL_SYNC_INTERVAL, WAL_SYNC_NEVER, WAL_SYNC_ALWAYS};
 
     for (unsigned i = 0; __atomic_load_n(&over, __ATOMIC_ACQUIRE) < THREADS; i++) {
         struct error error;
@@ -141,26 +141,26 @@ static void live(struct replica_kit_setup setup, bool switch_sync)
     replica_kit_free(&kit);
 }
 
-Test(replica_threads, always) { live((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS}, false); }
+Test(replica_threads, always) { live((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS}, false); }
 Test(replica_threads, always_in_one_group)
 {
-    live((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .n_groups = 1}, false);
+    live((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_groups = 1}, false);
 }
 Test(replica_threads, interval_with_a_limit)
 {
-    live((struct replica_kit_setup){.sync = LOG_SYNC_INTERVAL, .n_groups = 4, .max_memory = 100u << 10}, false);
+    live((struct replica_kit_setup){.sync = WAL_SYNC_INTERVAL, .n_groups = 4, .max_memory = 100u << 10}, false);
 }
-Test(replica_threads, sync_is_switched) { live((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS}, true); }
+Test(replica_threads, sync_is_switched) { live((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS}, true); }
 Test(replica_threads, each_syncs_for_all)
 {
-    live((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .idle_thread = true}, true);
+    live((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .idle_thread = true}, true);
 }
 
 /* A submit queue is closed while others go on and the log still has entries of its. */
 Test(replica_threads, a_queue_goes_before_the_others)
 {
     for (int i = 0; i < 30; i++) {
-        replica_kit_init(&kit, &(struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .n_queues = 2});
+        replica_kit_init(&kit, &(struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_queues = 2});
         cr_assert_eq(replica_kit_start(&kit), 0, "%s", kit.error.text);
         for (int k = 0; k < 50; k++) replica_kit_sendf(&kit, 0, "MSET k:%d 1 l:%d 1 m:%d 1", k, k, k);
         disk_sim_hold(kit.sim, i % 2 == 0);
@@ -197,7 +197,7 @@ Test(replica_threads, snapshots_end_while_somebody_asks)
     pthread_t asker;
 
     for (int i = 0; i < 20; i++) {
-        replica_kit_init(&kit, &(struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS});
+        replica_kit_init(&kit, &(struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS});
         cr_assert_eq(replica_kit_start(&kit), 0, "%s", kit.error.text);
         METRIC_SET(over, 0);
         pthread_create(&asker, NULL, look, NULL);

@@ -171,7 +171,7 @@ Test(check, a_disputed_copy_is_not_handed_out)
     kit_start(&kit, third);
     kit_run(&kit, 10000);
     cr_assert(view_on(leader).n_disputed == 1 && !kit_has(&kit, third, "c"));
-    cr_assert_eq(check_ask_reinstall(kit.nodes[leader].cluster, 0, kit.nodes[follower].replica->self, &error), 0);
+    cr_assert_eq(check_request_reinstall(kit.nodes[leader].cluster, 0, kit.nodes[follower].replica->self, &error), 0);
     UNTIL(kit_has(&kit, third, "c") && view_on(follower).n_disputed == 0)
     cr_assert(*value_on(leader, "a") == '1' && *value_on(third, "a") == '1');
     kit_close(&kit);
@@ -186,7 +186,7 @@ Test(check, a_report_that_is_cut_short_is_refused)
 
     for (size_t bytes = 0; bytes <= report.bytes; bytes++) {
         struct unpack u = unpack_of(slice_of(report.at, bytes));
-        int rc = check_report_heard(to, peer_of_id(to, from->replica->self), &u, &error);
+        int rc = check_report_receive(to, peer_of_id(to, from->replica->self), &u, &error);
 
         cr_assert_eq(rc, bytes <= 1 || bytes == report.bytes ? 0 : LOOM_E_INVALID, "%zu bytes", bytes);
     }

@@ -20,14 +20,14 @@ Test(layouts, messages_of_raft)
 {
     static const struct {
         const char *widths;
-        struct adapter_message message;
+        struct raft_message message;
     } cases[] = {
-        {"888884", {.kind = ADAPTER_APPEND, .term = 1, .append = {2, 3, 4, 6, NULL}}},
-        {"88888", {.kind = ADAPTER_APPEND_RESULT, .term = 1, .append_result = {2, 3}}},
-        {"88811", {.kind = ADAPTER_VOTE, .term = 1, .vote = {2, 3, 4, 5}}},
-        {"811", {.kind = ADAPTER_VOTE_RESULT, .term = 1, .vote_result = {2, 3}}},
-        {"88884", {.kind = ADAPTER_INSTALL, .term = 1, .install = {2, 3, 4, {"12345", 5}}}},
-        {"888", {.kind = ADAPTER_TIMEOUT_NOW, .term = 1, .timeout_now = {2, 3}}},
+        {"888884", {.kind = RAFT_APPEND, .term = 1, .append = {2, 3, 4, 6, NULL}}},
+        {"88888", {.kind = RAFT_APPEND_RESULT, .term = 1, .append_result = {2, 3}}},
+        {"88811", {.kind = RAFT_VOTE, .term = 1, .vote = {2, 3, 4, 5}}},
+        {"811", {.kind = RAFT_VOTE_RESULT, .term = 1, .vote_result = {2, 3}}},
+        {"88884", {.kind = RAFT_INSTALL, .term = 1, .install = {2, 3, 4, {"12345", 5}}}},
+        {"888", {.kind = RAFT_TIMEOUT_NOW, .term = 1, .timeout_now = {2, 3}}},
     };
     char head[MESSAGE_HEAD_MAX];
 

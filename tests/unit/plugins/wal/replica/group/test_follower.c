@@ -51,7 +51,7 @@ Test(follower, reads_before_and_behind_a_change_go_with_it)
     begin(from, &behind);
     change.session.waiting = behind.session.waiting = SESSION_REQUESTS;
     say(&change, "SET key 1");
-    submit_queue_turn(from->queue, clock_unix_ms());
+    submit_queue_flush_all(from->queue, clock_unix_ms());
     cr_assert_str_eq(answer_of(&behind, "GET key"), "$1\r\n1\r\n");
     cr_assert_str_eq(reader.said, "$-1\r\n");
     cr_assert_eq(from->cluster->n_forwards, 3);
@@ -69,7 +69,7 @@ Test(follower, a_read_outlives_the_leader)
 Test(follower, keys_expire_by_the_leaders_clock)
 {
     answer_of(&writer, "SET key 1 EX 100");
-    group_stamp(group_of(leader), clock_unix_ms() + 101000);
+    group_timestamp(group_of(leader), clock_unix_ms() + 101000);
     cr_assert_str_eq(answer_of(&reader, "GET key"), "$-1\r\n");
     cr_assert(from->cluster->n_forwards == 0 && kit_has(&kit, from->index, "key"));
 }

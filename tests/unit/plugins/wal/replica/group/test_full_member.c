@@ -53,7 +53,7 @@ static void write_values(struct kit *kit)
 
 static bool c_recovers(struct kit *kit)
 {
-    snapshotter_due(kit->nodes[2].replica); /* as housekeeping does, ten times a second */
+    snapshotter_start_if_due(kit->nodes[2].replica); /* as housekeeping does, ten times a second */
     return c_has_all(kit);
 }
 
@@ -77,7 +77,7 @@ Test(full_member, it_keeps_the_reserve_and_makes_room_by_itself)
     for (int round = 0; round < 8; round++) { /* 16 MB */
         write_values(&kit);
         if (end - disk_sim_used(disk) < least) least = end - disk_sim_used(disk);
-        n_full += !log_accepts(kit.nodes[2].replica->log);
+        n_full += !wal_accepts(kit.nodes[2].replica->log);
     }
     cr_assert_gt(n_full, 0);
     cr_expect_geq(least, reserve - (1u << 20), "%lu bytes are left", least);

@@ -30,10 +30,10 @@ Test(nonsense, who_is_accused_of_what_it_never_said_does_not_stop)
     for (uint32_t group = 0; group <= 5; group += 5) { /* the last of 0 to 4 is the metadata group's */
         struct pack p = pack_into(at, sizeof at);
 
-        pack_u8(&p, BOOTSTRAP_SAYS_LOG_LOST);
+        pack_u8(&p, BOOTSTRAP_MSG_LOG_LOST);
         pack_u16(&p, (uint16_t)group);
         pack_u64(&p, group == 0 ? 0 : 1000000);
-        cr_assert_eq(hear(&kit, LINK_BOOTSTRAP, LINK_STREAM_CONTROL, packed(&p), &error), LOOM_E_INVALID);
+        cr_assert_eq(hear(&kit, LINK_BOOTSTRAP, LINK_CHANNEL_CONTROL, packed(&p), &error), LOOM_E_INVALID);
         cr_assert_not_null(strstr(error.text, "contradicts the log state that this node sent"), "%s", error.text);
         cr_assert_not(kit.nodes[0].dead, "%s", kit.nodes[0].fatal);
     }
@@ -45,7 +45,7 @@ static uint32_t led_elsewhere(struct kit *kit)
 {
     uint32_t i = 0;
 
-    while (i < 4 && adapter_state(kit->nodes[0].replica->groups[i].adapter) == ADAPTER_LEADER) i++;
+    while (i < 4 && raft_state(kit->nodes[0].replica->groups[i].raft) == RAFT_LEADER) i++;
     cr_assert_lt(i, 4, "node 0 leads everything");
     return i;
 }
@@ -53,22 +53,22 @@ static uint32_t led_elsewhere(struct kit *kit)
 static void entry_is_refused(struct kit *kit, uint32_t index, const char *payload, size_t bytes, const char *word)
 {
     struct group *group = &kit->nodes[0].replica->groups[index];
-    struct adapter_message message = {.kind = ADAPTER_APPEND, .term = adapter_term(group->adapter)};
+    struct raft_message message = {.kind = RAFT_APPEND, .term = raft_term(group->raft)};
     struct error error = {0};
-    uint64_t last = adapter_last_index(group->adapter);
+    uint64_t last = raft_last_index(group->raft);
     char at[200];
     size_t n;
 
-    message.append = (struct adapter_append){.prev_index = last, .prev_term = message.term, .commit = last + 1, .n = 1};
+    message.append = (struct raft_append){.prev_index = last, .prev_term = message.term, .commit = last + 1, .n = 1};
     n = message_head(&message, 1, 0, 0, at);
-    message_entry_head(message.term, ADAPTER_COMMAND, bytes, at + n);
+    message_entry_head(message.term, RAFT_COMMAND, bytes, at + n);
     memcpy(at + n + MESSAGE_ENTRY_HEAD, payload, bytes);
-    cr_assert_eq(hear(kit, LINK_RAFT, (uint16_t)(LINK_STREAM_GROUP + index),
+    cr_assert_eq(hear(kit, LINK_RAFT, (uint16_t)(LINK_CHANNEL_GROUP + index),
                       slice_of(at, n + MESSAGE_ENTRY_HEAD + bytes), &error),
                  LOOM_E_INVALID);
     cr_assert_not_null(strstr(error.text, "which no node can apply"), "%s", error.text);
     cr_assert_not_null(strstr(error.text, word), "%s", error.text);
-    cr_assert_eq(adapter_last_index(group->adapter), last, "it is not in the log");
+    cr_assert_eq(raft_last_index(group->raft), last, "it is not in the log");
     cr_assert_not(kit->nodes[0].dead, "%s", kit->nodes[0].fatal);
 }
 
@@ -93,16 +93,16 @@ Test(nonsense, an_entry_that_nobody_can_apply_does_not_get_into_the_log)
 static uint64_t ask_for_vote(struct kit *kit, uint32_t index)
 {
     struct group *group = &kit->nodes[1].replica->groups[index];
-    struct adapter_message message = {.kind = ADAPTER_VOTE, .term = adapter_term(group->adapter) + 3};
+    struct raft_message message = {.kind = RAFT_VOTE, .term = raft_term(group->raft) + 3};
     struct error error = {0};
     char at[MESSAGE_HEAD_MAX];
 
-    message.vote = (struct adapter_vote){1000000, message.term - 1, 0, 0};
+    message.vote = (struct raft_vote){1000000, message.term - 1, 0, 0};
     cr_assert_eq(cluster_frame(kit->nodes[1].cluster, kit->links[1][2].peer[0], LINK_RAFT,
-                               (uint16_t)(LINK_STREAM_GROUP + index), slice_of(at, message_head(&message, 0, 0, 0, at)),
-                               kit->now_us / 1000, &error),
+                               (uint16_t)(LINK_CHANNEL_GROUP + index),
+                               slice_of(at, message_head(&message, 0, 0, 0, at)), kit->now_us / 1000, &error),
                  0, "%s", error.text);
-    return adapter_term(group->adapter);
+    return raft_term(group->raft);
 }
 
 /* The study's 6c: it has forgotten to whom it promised, before it went, to elect nobody else. */
@@ -115,13 +115,13 @@ Test(nonsense, who_has_just_started_elects_nobody_while_a_lease_may_run)
     kit_open(&kit, 3, (struct kit_setup){.n_groups = 4, .expect = 3, .replicas = 3, .lease = true});
     kit_start_all(&kit);
     kit_until(&kit, kit_settled, 10000);
-    while (adapter_state(kit.nodes[0].replica->groups[group].adapter) != ADAPTER_LEADER) group++;
+    while (raft_state(kit.nodes[0].replica->groups[group].raft) != RAFT_LEADER) group++;
     cr_assert_lt(group, 4);
     kit_crash(&kit, 1);
     kit_cut(&kit, 0, 1, true); /* the leader: it does not hear from it */
     kit_start(&kit, 1);
     KIT_WHILE(&kit, !kit.links[1][2].open);
-    term = adapter_term(kit.nodes[1].replica->groups[group].adapter);
+    term = raft_term(kit.nodes[1].replica->groups[group].raft);
     cr_assert_eq(ask_for_vote(&kit, group), term, "not heard");
     kit_run(&kit, 320); /* 1.05 election timeouts */
     cr_assert_gt(ask_for_vote(&kit, group), term);

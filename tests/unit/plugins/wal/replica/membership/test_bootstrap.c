@@ -50,12 +50,12 @@ Test(bootstrap, a_snapshot_after_a_restart_has_the_members_of_its_index)
     kit_open(&kit, 3, (struct kit_setup){.n_groups = 1, .expect = 3, .replicas = 3});
     kit_start_all(&kit);
     kit_until(&kit, kit_settled, 10000);
-    for (int i = 0; i < 1100; i++) cr_assert(kit_set(&kit, "key", "value")); /* up to a LOG_COMMIT */
+    for (int i = 0; i < 1100; i++) cr_assert(kit_set(&kit, "key", "value")); /* up to a WAL_COMMIT */
     for (uint32_t i = 0; i < 3; i++) kit_stop(&kit, i);
     for (uint32_t i = 0; i < 3; i++) {
         kit_start(&kit, i);
         kit_run(&kit, 100);
-        cr_assert(snapshotter_want(kit.nodes[i].replica) && replica_snapshot_step(kit.nodes[i].replica));
+        cr_assert(snapshotter_request(kit.nodes[i].replica) && replica_snapshot_step(kit.nodes[i].replica));
         kit_stop(&kit, i);
         kit_start(&kit, i);
         cr_assert_eq(cluster_group_at(kit.nodes[i].cluster, 0)->member->voters.n_others, 2);
@@ -152,11 +152,11 @@ Test(bootstrap, a_write_that_may_have_happened_ends_the_node)
     kit_start_all(&kit);
     kit_until(&kit, kit_settled, 10000);
     disk_sim_fail(kit.nodes[0].disk, SIM_RENAME, 1, 1, -EIO);
-    cr_assert_not(folder_change(kit.nodes[0].cluster, FOLDER_STARTED, NULL));
+    cr_assert_not(cluster_file_update(kit.nodes[0].cluster, CLUSTER_FILE_STARTED, NULL));
     cr_assert_not(kit.nodes[0].dead);
-    cr_assert(folder_change(kit.nodes[0].cluster, FOLDER_STARTED, NULL));
+    cr_assert(cluster_file_update(kit.nodes[0].cluster, CLUSTER_FILE_STARTED, NULL));
     disk_sim_fail(kit.nodes[0].disk, SIM_SYNC_DIR, 1, 1, -EIO);
-    cr_assert_not(folder_change(kit.nodes[0].cluster, FOLDER_STARTED, NULL));
+    cr_assert_not(cluster_file_update(kit.nodes[0].cluster, CLUSTER_FILE_STARTED, NULL));
     cr_assert(kit.nodes[0].dead);
     cr_assert(strstr(kit.nodes[0].fatal, "cannot write cluster file") != NULL, "%s", kit.nodes[0].fatal);
     kit_close(&kit);
@@ -199,10 +199,10 @@ Test(bootstrap, goes_on_after_a_crash_at_any_moment)
     }
 }
 
-static void run_until_in(struct kit *kit, uint32_t i, enum folder_state state)
+static void run_until_in(struct kit *kit, uint32_t i, enum cluster_file_state state)
 {
-    for (int n = 0; n < 2000 && kit->nodes[i].cluster->folder->state != state; n++) kit_run(kit, 2);
-    cr_assert_eq(kit->nodes[i].cluster->folder->state, state, "node %u", i);
+    for (int n = 0; n < 2000 && kit->nodes[i].cluster->identity_file->state != state; n++) kit_run(kit, 2);
+    cr_assert_eq(kit->nodes[i].cluster->identity_file->state, state, "node %u", i);
 }
 
 Test(bootstrap, opens_when_all_have_joined)
@@ -211,13 +211,13 @@ Test(bootstrap, opens_when_all_have_joined)
 
     kit_open(&kit, 3, three);
     kit_start_all(&kit);
-    run_until_in(&kit, 2, FOLDER_ACCEPTED);
+    run_until_in(&kit, 2, CLUSTER_FILE_ACCEPTED);
     kit_run(&kit, 2); /* its vote is on its way, and it never asks to join */
     kit_crash(&kit, 2);
     kit_run(&kit, 5000);
-    for (uint32_t i = 0; i < 2; i++) cr_assert_eq(kit.nodes[i].cluster->folder->state, FOLDER_JOINED);
+    for (uint32_t i = 0; i < 2; i++) cr_assert_eq(kit.nodes[i].cluster->identity_file->state, CLUSTER_FILE_JOINED);
     kit_start(&kit, 2);
-    run_until_in(&kit, 0, FOLDER_STARTED);
+    run_until_in(&kit, 0, CLUSTER_FILE_STARTED);
     kit_crash(&kit, 0);
     kit_until(&kit, kit_all_led, 5000);
     cr_assert(kit_set(&kit, "key", "value"));
@@ -232,14 +232,14 @@ Test(bootstrap, opens_without_one_that_has_joined_but_not_without_two)
 
     kit_open(&kit, 3, three);
     kit_start_all(&kit);
-    run_until_in(&kit, 2, FOLDER_JOINED);
-    run_until_in(&kit, 1, FOLDER_JOINED);
+    run_until_in(&kit, 2, CLUSTER_FILE_JOINED);
+    run_until_in(&kit, 1, CLUSTER_FILE_JOINED);
     kit_crash(&kit, 1);
     kit_crash(&kit, 2);
     kit_run(&kit, 5000);
-    cr_assert_eq(kit.nodes[0].cluster->folder->state, FOLDER_JOINED);
+    cr_assert_eq(kit.nodes[0].cluster->identity_file->state, CLUSTER_FILE_JOINED);
     kit_start(&kit, 1);
-    run_until_in(&kit, 0, FOLDER_STARTED);
+    run_until_in(&kit, 0, CLUSTER_FILE_STARTED);
     for (uint32_t i = 0; i < kit.nodes[0].cluster->n_all; i++)
         cr_assert_eq(member_majority(cluster_group_at(kit.nodes[0].cluster, i)->member), 2);
     cr_assert_geq(kit.nodes[0].cluster->protocol, PROTOCOL_5);
@@ -255,10 +255,10 @@ Test(bootstrap, who_joins_hears_of_it_without_waiting_for_a_heartbeat)
 
     kit_open(&kit, 3, three);
     kit_start_all(&kit);
-    run_until_in(&kit, 2, FOLDER_ACCEPTED);
+    run_until_in(&kit, 2, CLUSTER_FILE_ACCEPTED);
     uint64_t voted_us = kit.now_us;
 
-    run_until_in(&kit, 2, FOLDER_JOINED);
+    run_until_in(&kit, 2, CLUSTER_FILE_JOINED);
     cr_assert_lt(kit.now_us - voted_us, 60000);
     kit_close(&kit);
 }
@@ -297,7 +297,7 @@ static void split_votes(struct kit *kit)
     kit_stop(kit, 5);
     kit_run(kit, 1000);
     for (uint32_t i = 0; i < 2; i++) {
-        cr_assert_eq(kit->nodes[i].cluster->folder->state, FOLDER_ACCEPTED);
+        cr_assert_eq(kit->nodes[i].cluster->identity_file->state, CLUSTER_FILE_ACCEPTED);
         cr_assert_arr_eq(kit->nodes[2 + 2 * i].cluster->id, kit->nodes[i].cluster->id, 16);
     }
 }
@@ -316,10 +316,10 @@ Test(bootstrap, a_vote_is_kept_until_its_founder_releases_it)
     kit_start(&kit, voter);
     kit_run(&kit, 5000);
     cr_assert_arr_eq(kit.nodes[voter].cluster->id, kit.nodes[loses].cluster->id, 16);
-    cr_assert_eq(kit.nodes[wins].cluster->folder->state, FOLDER_ACCEPTED);
+    cr_assert_eq(kit.nodes[wins].cluster->identity_file->state, CLUSTER_FILE_ACCEPTED);
     kit_cut(&kit, wins, loses, false);
     kit_cut(&kit, voter, loses, false);
-    run_until_in(&kit, voter, FOLDER_NOTHING);
+    run_until_in(&kit, voter, CLUSTER_FILE_NOTHING);
     for (uint32_t i = 0; i < 6; i++) kit_isolate(&kit, i, false);
     kit_until(&kit, kit_settled, 10000);
     check_active(&kit, 4);
@@ -334,7 +334,7 @@ Test(bootstrap, who_has_voted_for_a_founder_that_is_lost_joins_a_cluster_that_ha
     kit_stop(&kit, 1);
     kit_start(&kit, 3);
     kit_cut(&kit, 2, 3, false);
-    run_until_in(&kit, 0, FOLDER_STARTED);
+    run_until_in(&kit, 0, CLUSTER_FILE_STARTED);
     kit_isolate(&kit, 4, false);
     kit_until(&kit, kit_settled, 30000);
     check_active(&kit, 4);
@@ -350,7 +350,7 @@ Test(bootstrap, half_of_the_votes_found_nothing)
     kit_start_all(&kit);
     discover(&kit, 6, false);
     kit_run(&kit, 5000);
-    for (uint32_t i = 0; i < 6; i++) cr_assert_eq(kit.nodes[i].cluster->folder->state, FOLDER_ACCEPTED);
+    for (uint32_t i = 0; i < 6; i++) cr_assert_eq(kit.nodes[i].cluster->identity_file->state, CLUSTER_FILE_ACCEPTED);
     for (uint32_t i = 0; i < 6; i++) kit_isolate(&kit, i, false);
     kit_until(&kit, kit_settled, 30000);
     check_active(&kit, 6);
@@ -368,7 +368,7 @@ Test(bootstrap, a_first_start_of_an_earlier_release_is_finished)
         kit_open(&kit, 3, (struct kit_setup){.n_groups = 4, .expect = 2, .replicas = 3});
         kit_isolate(&kit, 2, true);
         kit_start_all(&kit);
-        run_until_in(&kit, 0, FOLDER_STARTED);
+        run_until_in(&kit, 0, CLUSTER_FILE_STARTED);
         id_text(kit.nodes[0].cluster->id, id);
         int n = sprintf(text, "loomcache cluster 1\nstate %s\nid %s\ngroups 4\nreplicas 3\n",
                         formed ? "formed" : "accepted", id);
@@ -527,7 +527,7 @@ Test(bootstrap, a_damaged_file_is_named)
     cr_assert_not_null(memmem(at, bytes, " 17654 7654 node-a node-a\n", 26), "the release before needs a member");
     for (size_t i = 0; i + 1 < bytes; i++) { /* the last one ends the line */
         at[i] ^= 1;
-        folder_close(kit.nodes[0].cluster);
+        cluster_file_close(kit.nodes[0].cluster);
         cr_assert_eq(cluster_file_open(kit.nodes[0].cluster, &error), LOOM_E_CORRUPT, "byte %zu", i);
         cr_assert_not_null(strstr(error.text, path), "%s", error.text);
         at[i] ^= 1;

@@ -176,7 +176,7 @@ Test(force_new_cluster, the_survivor_that_has_most)
 static bool wants(struct kit *kit, uint32_t group, uint32_t node)
 {
     const uint64_t *ids;
-    uint32_t n = reconciler_wants(kit->nodes[0].cluster, group, &ids);
+    uint32_t n = reconciler_placement(kit->nodes[0].cluster, group, &ids);
 
     for (uint32_t i = 0; i < n; i++)
         if (ids[i] == kit->nodes[node].replica->self) return true;

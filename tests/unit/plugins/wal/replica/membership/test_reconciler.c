@@ -168,10 +168,10 @@ Test(reconciler, the_registry_outlives_everybody)
     uint64_t epoch;
 
     open_settled(&kit, 4, 0);
-    epoch = metadata_epoch(kit.nodes[0].cluster);
+    epoch = membership_table_epoch(kit.nodes[0].cluster);
     for (uint32_t i = 0; i < 4; i++) kit_crash(&kit, i);
     for (uint32_t i = 0; i < 4; i++) kit_start(&kit, i);
-    cr_assert_geq(metadata_epoch(kit.nodes[0].cluster), epoch, "the file says it before anybody is there");
+    cr_assert_geq(membership_table_epoch(kit.nodes[0].cluster), epoch, "the file says it before anybody is there");
     kit_until(&kit, kit_settled, 20000);
     for (uint32_t i = 0; i < 4; i++) {
         const struct cluster *c = kit.nodes[i].cluster;

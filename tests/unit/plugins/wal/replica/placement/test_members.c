@@ -56,7 +56,7 @@ static struct members_command replace(uint64_t old, uint64_t id)
 
 static struct members_command found(void)
 {
-    return (struct members_command){.kind = MEMBERS_FOUND, .n_groups = 16, .replicas = 3, .cluster = {1, 2, 3}};
+    return (struct members_command){.kind = MEMBERS_BOOTSTRAP, .n_groups = 16, .replicas = 3, .cluster = {1, 2, 3}};
 }
 
 static void begin(void)

@@ -24,17 +24,18 @@ static struct plan_view view_of(const char *nodes, const char *flags)
     for (const char *at = nodes; *at != '\0'; at++) {
         if (*at >= '1' && *at <= '9') {
             node = &view.nodes[view.n++];
-            *node = (struct plan_node){.id = (uint64_t)(*at - '0'), .linked = true, .answers = true, .willing = true};
+            *node =
+                (struct plan_node){.id = (uint64_t)(*at - '0'), .linked = true, .responsive = true, .may_lead = true};
         }
         if (*at == 'v' || *at == 's') node->role = *at == 'v' ? PLAN_VOTER : PLAN_STANDBY;
-        if (*at == 'd') node->linked = node->answers = node->willing = false;
-        if (*at == 'q') node->answers = false;
-        if (*at == 'u') node->willing = false;
+        if (*at == 'd') node->linked = node->responsive = node->may_lead = false;
+        if (*at == 'q') node->responsive = false;
+        if (*at == 'u') node->may_lead = false;
         if (*at == 'x') node->lost = true;
         if (*at == 'b' || *at == 'B') node->lag = *at == 'b' ? 5 : 1000;
-        if (*at == 'r') node->catching = ADAPTER_CATCH_RUNNING;
-        if (*at == 'f') node->catching = ADAPTER_CATCH_FINISHED;
-        if (*at == 'a') node->catching = ADAPTER_CATCH_ABORTED;
+        if (*at == 'r') node->catching = RAFT_CATCH_UP_RUNNING;
+        if (*at == 'f') node->catching = RAFT_CATCH_UP_FINISHED;
+        if (*at == 'a') node->catching = RAFT_CATCH_UP_ABORTED;
     }
     return view;
 }
@@ -46,10 +47,10 @@ static const struct {
 } cases[] = {
     {"1v 2v 3v", "123", "", PLAN_DONE, 0},
     {"1v 2v 3vd", "123", "", PLAN_DONE, 0},
-    {"1v 2v 3v", "", "", PLAN_WAIT_REGISTRY, 0},
+    {"1v 2v 3v", "", "", PLAN_WAIT_MEMBERSHIP, 0},
     /* 4 takes the place of 3 */
     {"1v 2v 3v 4o", "124", "", PLAN_ADD, 4},
-    {"1v 2v 3v 4o", "124", "busy", PLAN_WAIT_TURN, 4},
+    {"1v 2v 3v 4o", "124", "busy", PLAN_WAIT_OTHER_GROUPS, 4},
     {"1v 2v 3v 4od", "124", "", PLAN_WAIT_NODE, 4},
     {"1v 2v 3v 4s", "124", "changing", PLAN_WAIT_COMMIT, 0},
     {"1v 2v 3v 4s", "124", "busy", PLAN_CATCH_UP, 4},
@@ -80,13 +81,13 @@ static const struct {
     /* the leader is not wanted */
     {"1v 2v 3v 4v 5v", "234", "", PLAN_REMOVE, 5},
     {"1v 2vb 3v 4vb", "234", "", PLAN_TRANSFER, 3},
-    {"1v 2v 3v 4v", "234", "busy", PLAN_WAIT_TURN, 2},
-    {"1v 2vu 3vq 4vd", "234", "", PLAN_WAIT_HEIR, 0},
+    {"1v 2v 3v 4v", "234", "busy", PLAN_WAIT_OTHER_GROUPS, 2},
+    {"1v 2vu 3vq 4vd", "234", "", PLAN_WAIT_TRANSFER_TARGET, 0},
     /* the preferred leader */
     {"1v 2vb 3v", "213", "", PLAN_TRANSFER, 2},
     {"1v 2v 3v", "213", "transferring", PLAN_WAIT_TRANSFER, 0},
     {"1v 2v 3v", "213", "young", PLAN_WAIT_STEADY, 2},
-    {"1v 2v 3v", "213", "busy", PLAN_WAIT_TURN, 2},
+    {"1v 2v 3v", "213", "busy", PLAN_WAIT_OTHER_GROUPS, 2},
     {"1v 2v 3v", "213", "held", PLAN_WAIT_OPERATOR, 2},
     {"1v 2vB 3v", "213", "", PLAN_WAIT_PREFERRED, 2},
     {"1v 2vq 3v", "213", "", PLAN_WAIT_PREFERRED, 2},
@@ -97,8 +98,8 @@ static const struct {
     {"1v 2v 3sr", "123", "asked", PLAN_WAIT_CATCH_UP, 3},
     {"1v 2vb 3v", "123", "resign busy changing", PLAN_TRANSFER, 3},
     {"1v 2vq 3vb", "", "resign", PLAN_TRANSFER, 3},
-    {"1v 2vq 3vu", "", "resign", PLAN_WAIT_HEIR, 0},
-    {"1v 2vd 3vu", "", "resign", PLAN_WAIT_REGISTRY, 0},
+    {"1v 2vq 3vu", "", "resign", PLAN_WAIT_TRANSFER_TARGET, 0},
+    {"1v 2vd 3vu", "", "resign", PLAN_WAIT_MEMBERSHIP, 0},
     {"1v 2o", "12", "resign", PLAN_ADD, 2},
 };
 
@@ -107,10 +108,10 @@ Test(plan, as_the_table_says)
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         struct plan_view view = view_of(cases[i].nodes, cases[i].flags);
         uint64_t ids[RING_REPLICAS_MAX];
-        struct plan_wish wish = {.ids = ids,
-                                 .asked = strstr(cases[i].flags, "asked") != NULL ? 3 : 0,
-                                 .held = strstr(cases[i].flags, "held") != NULL,
-                                 .resign = strstr(cases[i].flags, "resign") != NULL};
+        struct plan_desired wish = {.ids = ids,
+                                    .requested_leader = strstr(cases[i].flags, "asked") != NULL ? 3 : 0,
+                                    .leader_pinned = strstr(cases[i].flags, "held") != NULL,
+                                    .resign = strstr(cases[i].flags, "resign") != NULL};
 
         for (const char *at = cases[i].wanted; *at != '\0'; at++) ids[wish.n++] = (uint64_t)(*at - '0');
         struct plan plan = plan_group(&view, &wish);
@@ -128,34 +129,34 @@ Test(plan, as_the_table_says)
 static bool one_in(struct random *random, uint64_t n) { return random_below(random, n) == 0; }
 
 /* Node i has the id i + 1, and those that are neither members nor wanted are left out by shown(). */
-static void choose(struct random *random, struct plan_view *all, struct plan_wish *wish, uint64_t *ids)
+static void choose(struct random *random, struct plan_view *all, struct plan_desired *wish, uint64_t *ids)
 {
     uint32_t first = (uint32_t)random_below(random, N);
 
     *all = (struct plan_view){.self = 1, .n = N, .changing = one_in(random, 8), .transferring = one_in(random, 8)};
     all->steady = all->may_add = all->may_transfer = true;
-    *wish = (struct plan_wish){.ids = ids};
+    *wish = (struct plan_desired){.ids = ids};
     for (uint32_t i = 0; i < N; i++) {
         struct plan_node *node = &all->nodes[i];
 
         *node = (struct plan_node){.id = i + 1, .role = i == 0 ? PLAN_VOTER : (enum plan_role)random_below(random, 3)};
-        if (node->role == PLAN_STANDBY) node->catching = (enum adapter_catch_up)random_below(random, 4);
+        if (node->role == PLAN_STANDBY) node->catching = (enum raft_catch_up)random_below(random, 4);
         node->lag = random_below(random, 300);
         node->linked = !one_in(random, 4);
-        node->answers = node->linked && !one_in(random, 6);
-        node->willing = node->linked && !one_in(random, 6);
+        node->responsive = node->linked && !one_in(random, 6);
+        node->may_lead = node->linked && !one_in(random, 6);
         if (i == 0 || one_in(random, 2)) ids[wish->n++] = (first + i) % N + 1;
     }
-    for (uint32_t i = 1; i < N; i++) all->nodes[i].lost = !plan_wants(wish, i + 1) && one_in(random, 3);
+    for (uint32_t i = 1; i < N; i++) all->nodes[i].lost = !plan_is_desired(wish, i + 1) && one_in(random, 3);
 }
 
-static struct plan_view shown(const struct plan_view *all, const struct plan_wish *wish)
+static struct plan_view shown(const struct plan_view *all, const struct plan_desired *wish)
 {
     struct plan_view view = *all;
 
     view.n = 0;
     for (uint32_t i = 0; i < N; i++)
-        if (all->nodes[i].role != PLAN_OUTSIDE || plan_wants(wish, i + 1)) view.nodes[view.n++] = all->nodes[i];
+        if (all->nodes[i].role != PLAN_OUTSIDE || plan_is_desired(wish, i + 1)) view.nodes[view.n++] = all->nodes[i];
     return view;
 }
 
@@ -166,14 +167,14 @@ static bool take(struct plan_view *all, struct plan plan)
     uint32_t n_voters = 0, n_live = 0, n_catching = 0;
 
     if (all->transferring || all->changing || plan.id == all->self) return false;
-    for (uint32_t i = 0; i < N; i++) n_catching += all->nodes[i].catching == ADAPTER_CATCH_RUNNING;
+    for (uint32_t i = 0; i < N; i++) n_catching += all->nodes[i].catching == RAFT_CATCH_UP_RUNNING;
     if (n_catching > 0 && plan.step != PLAN_TRANSFER &&
-        !(plan.step == PLAN_REMOVE && was.catching == ADAPTER_CATCH_RUNNING))
+        !(plan.step == PLAN_REMOVE && was.catching == RAFT_CATCH_UP_RUNNING))
         return false;
-    node->catching = plan.step == PLAN_CATCH_UP ? ADAPTER_CATCH_FINISHED : ADAPTER_CATCH_NONE;
+    node->catching = plan.step == PLAN_CATCH_UP ? RAFT_CATCH_UP_FINISHED : RAFT_CATCH_UP_NONE;
     node->lag = 0;
     switch (plan.step) {
-    case PLAN_TRANSFER: all->self = plan.id; return was.role == PLAN_VOTER && was.answers;
+    case PLAN_TRANSFER: all->self = plan.id; return was.role == PLAN_VOTER && was.responsive;
     case PLAN_CATCH_UP: return was.role == PLAN_STANDBY;
     case PLAN_ADD: node->role = PLAN_STANDBY; break;
     case PLAN_PROMOTE: node->role = PLAN_VOTER; break;
@@ -181,14 +182,14 @@ static bool take(struct plan_view *all, struct plan plan)
     }
     for (uint32_t i = 0; i < N; i++) {
         n_voters += all->nodes[i].role == PLAN_VOTER;
-        n_live += all->nodes[i].role == PLAN_VOTER && (i + 1 == all->self || all->nodes[i].answers);
+        n_live += all->nodes[i].role == PLAN_VOTER && (i + 1 == all->self || all->nodes[i].responsive);
     }
-    if (plan.step == PLAN_PROMOTE && was.catching != ADAPTER_CATCH_FINISHED) return false;
+    if (plan.step == PLAN_PROMOTE && was.catching != RAFT_CATCH_UP_FINISHED) return false;
     return 2 * n_live > n_voters && (was.role == PLAN_OUTSIDE) == (plan.step == PLAN_ADD);
 }
 
 /* follow - until the plan is no action. */
-static struct plan follow(struct plan_view *all, const struct plan_wish *wish, uint64_t seed)
+static struct plan follow(struct plan_view *all, const struct plan_desired *wish, uint64_t seed)
 {
     for (int n = 0;; n++) {
         struct plan_view view = shown(all, wish);
@@ -206,7 +207,7 @@ Test(plan, every_step_is_safe_and_the_steps_end_where_the_group_belongs)
     for (uint64_t seed = 1; seed <= 50000; seed++) {
         struct random random;
         struct plan_view all;
-        struct plan_wish wish;
+        struct plan_desired wish;
         uint64_t ids[N];
 
         random_seed(&random, seed);
@@ -214,9 +215,9 @@ Test(plan, every_step_is_safe_and_the_steps_end_where_the_group_belongs)
         follow(&all, &wish, seed);
         all.changing = all.transferring = false; /* calm weather */
         for (struct plan_node *node = all.nodes; node < all.nodes + N; node++) {
-            node->linked = node->answers = node->willing = true;
+            node->linked = node->responsive = node->may_lead = true;
             node->lag = 0;
-            if (node->catching == ADAPTER_CATCH_RUNNING) node->catching = ADAPTER_CATCH_FINISHED;
+            if (node->catching == RAFT_CATCH_UP_RUNNING) node->catching = RAFT_CATCH_UP_FINISHED;
         }
         struct plan last = follow(&all, &wish, seed);
         struct plan_view view = shown(&all, &wish);

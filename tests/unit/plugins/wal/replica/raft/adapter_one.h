@@ -7,15 +7,15 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "plugins/wal/replica/raft/adapter.h"
+#include "plugins/wal/replica/raft/raft.h"
 
 #define ONE_ELECTION_MS 1000
 #define ONE_HEARTBEAT_MS 100
 
 struct one {
-    struct raft_adapter *adapter;
+    struct raft *adapter;
     uint64_t now;
-    struct adapter_update update; /* of the last call */
+    struct raft_update update; /* of the last call */
     struct error error;
     int rc;
 };
@@ -25,40 +25,40 @@ static inline struct slice one_config(uint32_t n_voters, uint32_t n_standbys)
 {
     static char bytes[4][1024];
     static unsigned turn;
-    struct adapter_config config = {.n = n_voters + n_standbys};
+    struct raft_config config = {.n = n_voters + n_standbys};
 
     for (uint32_t i = 0; i < config.n; i++) {
         config.members[i].id = i + 1;
-        config.members[i].role = i < n_voters ? ADAPTER_VOTER : ADAPTER_STANDBY;
-        snprintf(config.members[i].address, ADAPTER_ADDRESS_BYTES, "node-%u", i + 1);
+        config.members[i].role = i < n_voters ? RAFT_VOTER : RAFT_STANDBY;
+        snprintf(config.members[i].address, RAFT_ADDRESS_BYTES, "node-%u", i + 1);
     }
     turn = (turn + 1) % 4;
-    return slice_of(bytes[turn], adapter_config_encode(&config, bytes[turn], sizeof bytes[turn]));
+    return slice_of(bytes[turn], raft_config_encode(&config, bytes[turn], sizeof bytes[turn]));
 }
 
-static inline void one_start(struct one *one, uint64_t id, const struct adapter_boot *boot)
+static inline void one_start(struct one *one, uint64_t id, const struct raft_boot *boot)
 {
-    struct adapter_settings settings = {
+    struct raft_settings settings = {
         .group = 1, .self = id, .election_ms = ONE_ELECTION_MS, .heartbeat_ms = ONE_HEARTBEAT_MS, .seed = 1};
 
     *one = (struct one){.now = 10000};
     snprintf(settings.address, sizeof settings.address, "node-%u", (unsigned)id);
-    cr_assert_eq(adapter_open(&settings, &one->adapter, &one->error), 0);
-    one->rc = adapter_start(one->adapter, boot, one->now, &one->update, &one->error);
+    cr_assert_eq(raft_open(&settings, &one->adapter, &one->error), 0);
+    one->rc = raft_start(one->adapter, boot, one->now, &one->update, &one->error);
     cr_assert_eq(one->rc, 0, "%s", one->error.text);
 }
 
 /* A member of three, in the given term, of which the log holds the first configuration. */
 static inline void one_of_three(struct one *one, uint64_t id, uint64_t term)
 {
-    struct adapter_entry first = {1, 1, ADAPTER_CONFIG, one_config(3, 0)};
+    struct raft_entry first = {1, 1, RAFT_CONFIG, one_config(3, 0)};
 
-    one_start(one, id, &(struct adapter_boot){.current_term = term, .n_entries = 1, .entries = &first});
+    one_start(one, id, &(struct raft_boot){.current_term = term, .n_entries = 1, .entries = &first});
 }
 
-static inline int one_receive(struct one *one, struct adapter_message message)
+static inline int one_receive(struct one *one, struct raft_message message)
 {
-    one->rc = adapter_receive(one->adapter, &message, one->now, &one->update, &one->error);
+    one->rc = raft_receive(one->adapter, &message, one->now, &one->update, &one->error);
     return one->rc;
 }
 
@@ -66,14 +66,14 @@ static inline int one_receive(struct one *one, struct adapter_message message)
 static inline int one_append(struct one *one, uint64_t term, uint64_t prev, uint64_t prev_term, uint64_t commit,
                              uint32_t n, uint32_t n_config, struct slice config)
 {
-    struct adapter_entry entries[64] = {{0}};
-    struct adapter_message message = {.kind = ADAPTER_APPEND, .peer = 1, .term = term};
+    struct raft_entry entries[64] = {{0}};
+    struct raft_message message = {.kind = RAFT_APPEND, .peer = 1, .term = term};
 
     for (uint32_t i = 0; i < n; i++) {
-        entries[i] = (struct adapter_entry){prev + 1 + i, term, ADAPTER_COMMAND, slice_of("x", 1)};
-        if (i + 1 == n_config) entries[i].type = ADAPTER_CONFIG, entries[i].payload = config;
+        entries[i] = (struct raft_entry){prev + 1 + i, term, RAFT_COMMAND, slice_of("x", 1)};
+        if (i + 1 == n_config) entries[i].type = RAFT_CONFIG, entries[i].payload = config;
     }
-    message.append = (struct adapter_append){prev, prev_term, commit, n, entries};
+    message.append = (struct raft_append){prev, prev_term, commit, n, entries};
     one_receive(one, message);
     one->update.entries = NULL; /* they pointed to this frame */
     return one->rc;
@@ -81,42 +81,40 @@ static inline int one_append(struct one *one, uint64_t term, uint64_t prev, uint
 
 static inline int one_persist(struct one *one)
 {
-    return one->rc =
-               adapter_persisted(one->adapter, adapter_last_index(one->adapter), one->now, &one->update, &one->error);
+    return one->rc = raft_persisted(one->adapter, raft_last_index(one->adapter), one->now, &one->update, &one->error);
 }
 
 static inline int one_tick(struct one *one)
 {
-    return one->rc = adapter_tick(one->adapter, one->now, &one->update, &one->error);
+    return one->rc = raft_tick(one->adapter, one->now, &one->update, &one->error);
 }
 
 static inline int one_submit(struct one *one, size_t n)
 {
-    static struct adapter_entry entries[ADAPTER_ENTRIES_MAX];
+    static struct raft_entry entries[RAFT_ENTRIES_MAX];
 
-    for (size_t i = 0; i < n; i++)
-        entries[i] = (struct adapter_entry){.type = ADAPTER_COMMAND, .payload = slice_of("x", 1)};
-    return one->rc = adapter_submit(one->adapter, entries, n, one->now, &one->update, &one->error);
+    for (size_t i = 0; i < n; i++) entries[i] = (struct raft_entry){.type = RAFT_COMMAND, .payload = slice_of("x", 1)};
+    return one->rc = raft_submit(one->adapter, entries, n, one->now, &one->update, &one->error);
 }
 
 static inline int one_ack(struct one *one, uint64_t peer, uint64_t index)
 {
-    struct adapter_message message = {.kind = ADAPTER_APPEND_RESULT, .peer = peer, .term = adapter_term(one->adapter)};
+    struct raft_message message = {.kind = RAFT_APPEND_RESULT, .peer = peer, .term = raft_term(one->adapter)};
 
     message.append_result.last_index = index;
     return one_receive(one, message);
 }
 
-static inline int one_change(struct one *one, enum adapter_change change, uint64_t id)
+static inline int one_change(struct one *one, enum raft_change change, uint64_t id)
 {
-    struct adapter_member member = {.id = id};
+    struct raft_member member = {.id = id};
 
     snprintf(member.address, sizeof member.address, "node-%u", (unsigned)id);
-    return one->rc = adapter_change(one->adapter, change, &member, one->now, &one->update, &one->error);
+    return one->rc = raft_change(one->adapter, change, &member, one->now, &one->update, &one->error);
 }
 
 /* The first message of a kind to a peer (0: any) in the last update. */
-static inline const struct adapter_message *one_said(const struct one *one, enum adapter_kind kind, uint64_t peer)
+static inline const struct raft_message *one_said(const struct one *one, enum raft_message_kind kind, uint64_t peer)
 {
     for (size_t i = 0; i < one->update.n_messages; i++)
         if (one->update.messages[i].kind == kind && (peer == 0 || one->update.messages[i].peer == peer))
@@ -126,9 +124,9 @@ static inline const struct adapter_message *one_said(const struct one *one, enum
 
 static inline int one_grant(struct one *one, uint64_t peer, uint64_t term, uint8_t pre_vote)
 {
-    struct adapter_message message = {.kind = ADAPTER_VOTE_RESULT, .peer = peer, .term = term};
+    struct raft_message message = {.kind = RAFT_VOTE_RESULT, .peer = peer, .term = term};
 
-    message.vote_result = (struct adapter_vote_result){1, pre_vote};
+    message.vote_result = (struct raft_vote_result){1, pre_vote};
     return one_receive(one, message);
 }
 
@@ -137,18 +135,18 @@ static inline void one_elect(struct one *one)
 {
     one->now += 3 * ONE_ELECTION_MS;
     one_tick(one);
-    cr_assert_eq(adapter_state(one->adapter), ADAPTER_CANDIDATE);
-    one_grant(one, 3, adapter_term(one->adapter) + 1, 1);
-    one_grant(one, 3, adapter_term(one->adapter), 0);
-    cr_assert_eq(adapter_state(one->adapter), ADAPTER_LEADER);
+    cr_assert_eq(raft_state(one->adapter), RAFT_CANDIDATE);
+    one_grant(one, 3, raft_term(one->adapter) + 1, 1);
+    one_grant(one, 3, raft_term(one->adapter), 0);
+    cr_assert_eq(raft_state(one->adapter), RAFT_LEADER);
 }
 
 /* Everything is durable here and at 3, hence committed. */
 static inline void one_commit_all(struct one *one)
 {
     one_persist(one);
-    one_ack(one, 3, adapter_last_index(one->adapter));
-    cr_assert_eq(adapter_commit(one->adapter), adapter_last_index(one->adapter));
+    one_ack(one, 3, raft_last_index(one->adapter));
+    cr_assert_eq(raft_commit_index(one->adapter), raft_last_index(one->adapter));
 }
 
 #endif

@@ -9,15 +9,15 @@ TestSuite(history, .init = scratch_open, .fini = scratch_close);
 
 #define ENTRIES_MAX 64
 
-static struct log_frame entries[ENTRIES_MAX]; /* of group 0, with payloads of their own */
+static struct wal_frame entries[ENTRIES_MAX]; /* of group 0, with payloads of their own */
 static size_t n_entries;
 
-static int keep(void *arg, const struct log_frame *frame, uint64_t position, bool last, struct error *error)
+static int keep(void *arg, const struct wal_frame *frame, uint64_t position, bool last, struct error *error)
 {
     char *payload;
 
     (void)arg, (void)position, (void)last, (void)error;
-    if (frame->kind != LOG_ENTRY || frame->group != 0) return 0;
+    if (frame->kind != WAL_ENTRY || frame->group != 0) return 0;
     cr_assert_lt(n_entries, ENTRIES_MAX);
     payload = mem_alloc(MEM_OTHER, frame->payload.bytes + 1);
     if (frame->payload.bytes > 0) memcpy(payload, frame->payload.at, frame->payload.bytes);
@@ -33,22 +33,22 @@ static void on_fatal(void *arg, const struct error *error)
     cr_assert_fail("%s", error->text);
 }
 
-static struct log *open_log(struct kit_node *node, const uint8_t uuid[16])
+static struct wal *open_log(struct kit_node *node, const uint8_t uuid[16])
 {
-    struct log_settings settings = {.disk = disk_sim_disk(node->disk),
+    struct wal_settings settings = {.disk = disk_sim_disk(node->disk),
                                     .dir = node->dir,
                                     .inline_only = true,
                                     .segment_bytes = 256u << 10,
                                     .durable = on_durable,
                                     .fatal = on_fatal};
-    const struct log_recovery all = {.each = keep};
-    struct log_report report;
+    const struct wal_recovery all = {.each = keep};
+    struct wal_report report;
     struct error error;
-    struct log *log;
+    struct wal *log;
 
     memcpy(settings.node_uuid, uuid, 16);
     n_entries = 0;
-    cr_assert_eq(log_open(&settings, &all, &log, &report, &error), 0, "%s", error.text);
+    cr_assert_eq(wal_open(&settings, &all, &log, &report, &error), 0, "%s", error.text);
     return log;
 }
 
@@ -56,18 +56,18 @@ static struct log *open_log(struct kit_node *node, const uint8_t uuid[16])
  * from, and then what follows. */
 static void come_back(struct kit_node *node, const uint8_t uuid[16], uint64_t from)
 {
-    struct log_frame resets[2] = {{.kind = LOG_RESET}, {.kind = LOG_RESET, .index = from, .term = 1}};
-    struct log *log = open_log(node, uuid);
+    struct wal_frame resets[2] = {{.kind = WAL_RESET}, {.kind = WAL_RESET, .index = from, .term = 1}};
+    struct wal *log = open_log(node, uuid);
 
     resets[0].term = entries[n_entries - 1].index;
     cr_assert_gt(resets[0].term, from, "there must be something after the snapshot");
-    cr_assert(log_append(log, &resets[0], 1) && log_append(log, &resets[1], 1));
+    cr_assert(wal_append(log, &resets[0], 1) && wal_append(log, &resets[1], 1));
     for (size_t i = 0; i < n_entries; i++) {
-        if (entries[i].index > from) cr_assert(log_append(log, &entries[i], 1));
+        if (entries[i].index > from) cr_assert(wal_append(log, &entries[i], 1));
         mem_free(MEM_OTHER, (void *)(uintptr_t)entries[i].payload.at);
     }
-    cr_assert_eq(log_flush(log, 1000), 0);
-    log_close(log);
+    cr_assert_eq(wal_flush(log, 1000), 0);
+    wal_close(log);
 }
 
 /* open_with_20 - keys, and a snapshot after the first ten, whose last entry is *ret_at.  It is stopped. */
@@ -122,9 +122,9 @@ Test(history, a_group_that_was_left_and_joined_again)
  * and what was lost stays lost. */
 Test(history, what_was_replaced_before_the_snapshot)
 {
-    struct log_frame late = {.kind = LOG_ENTRY, .type = ADAPTER_BARRIER, .term = 1}, again = late;
+    struct wal_frame late = {.kind = WAL_ENTRY, .type = RAFT_BARRIER, .term = 1}, again = late;
     struct kit kit;
-    struct log *log;
+    struct wal *log;
     uint8_t uuid[16];
     uint64_t at = 0;
 
@@ -132,9 +132,9 @@ Test(history, what_was_replaced_before_the_snapshot)
     log = open_log(&kit.nodes[0], uuid);
     late.index = at + 30;
     again.index = at;
-    cr_assert(log_append(log, &late, 1) && log_append(log, &again, 1));
-    cr_assert_eq(log_flush(log, 1000), 0);
-    log_close(log);
+    cr_assert(wal_append(log, &late, 1) && wal_append(log, &again, 1));
+    cr_assert_eq(wal_flush(log, 1000), 0);
+    wal_close(log);
     for (size_t i = 0; i < n_entries; i++) mem_free(MEM_OTHER, (void *)(uintptr_t)entries[i].payload.at);
     close_with(&kit, 10);
 }

@@ -71,7 +71,7 @@ static const char *line_of(size_t i, char *room)
 
 static bool idle_thread; /* the submit queue syncs by itself */
 
-static void open_kit(enum log_sync sync, uint32_t n_groups)
+static void open_kit(enum wal_sync sync, uint32_t n_groups)
 {
     replica_kit_init(&kit, &(struct replica_kit_setup){.sync = sync,
                                                        .n_groups = n_groups,
@@ -152,7 +152,7 @@ static size_t run_many(size_t from)
 
 static void record_states(uint32_t n_groups)
 {
-    open_kit(LOG_SYNC_ALWAYS, n_groups);
+    open_kit(WAL_SYNC_ALWAYS, n_groups);
     cr_assert_eq(replica_kit_start(&kit), 0, "%s", kit.error.text);
     state[0] = replica_kit_digest(&kit, UINT32_MAX);
     cr_assert_eq(run(0, true), N_LINES);
@@ -189,7 +189,7 @@ static size_t check(bool many, size_t acknowledged, size_t at_least, uint64_t k,
 }
 
 /* Two cuts, the second one perhaps during the recovery from the first.  false: k is behind the end. */
-static bool one_life(enum log_sync sync, uint32_t n_groups, bool many, uint64_t k, uint64_t seed)
+static bool one_life(enum wal_sync sync, uint32_t n_groups, bool many, uint64_t k, uint64_t seed)
 {
     uint64_t second = k % 3 == 0 ? 100000 : 1 + k * 7 % 90;
     size_t acknowledged = 0;
@@ -201,7 +201,7 @@ static bool one_life(enum log_sync sync, uint32_t n_groups, bool many, uint64_t 
         int rc = replica_kit_start(&kit);
 
         if (rc == 0) {
-            if (life > 0) acknowledged = check(many, acknowledged, sync == LOG_SYNC_ALWAYS ? acknowledged : 0, k, seed);
+            if (life > 0) acknowledged = check(many, acknowledged, sync == WAL_SYNC_ALWAYS ? acknowledged : 0, k, seed);
             acknowledged = many ? run_many(acknowledged) : run(acknowledged, false);
         } else {
             cr_assert(disk_sim_dark(kit.sim), "k %lu, seed %lu, life %d: %s", k, seed, life, kit.error.text);
@@ -218,7 +218,7 @@ static bool one_life(enum log_sync sync, uint32_t n_groups, bool many, uint64_t 
     return was_cut;
 }
 
-static void lives(enum log_sync sync, uint32_t n_groups, bool many, uint64_t step)
+static void lives(enum wal_sync sync, uint32_t n_groups, bool many, uint64_t step)
 {
     uint64_t k = 1;
 
@@ -227,14 +227,14 @@ static void lives(enum log_sync sync, uint32_t n_groups, bool many, uint64_t ste
     cr_assert_gt(k, 100, "%lu calls are few", k);
 }
 
-Test(power, at_every_call_always) { lives(LOG_SYNC_ALWAYS, 16, false, 1); }
-Test(power, at_every_call_always_4_groups) { lives(LOG_SYNC_ALWAYS, 4, false, 2); }
-Test(power, at_every_call_always_many_under_way) { lives(LOG_SYNC_ALWAYS, 16, true, 1); }
+Test(power, at_every_call_always) { lives(WAL_SYNC_ALWAYS, 16, false, 1); }
+Test(power, at_every_call_always_4_groups) { lives(WAL_SYNC_ALWAYS, 4, false, 2); }
+Test(power, at_every_call_always_many_under_way) { lives(WAL_SYNC_ALWAYS, 16, true, 1); }
 Test(power, at_every_call_always_alone)
 {
     idle_thread = true;
-    lives(LOG_SYNC_ALWAYS, 16, false, 1);
+    lives(WAL_SYNC_ALWAYS, 16, false, 1);
 }
-Test(power, at_many_calls_interval) { lives(LOG_SYNC_INTERVAL, 16, false, 3); }
-Test(power, at_many_calls_interval_many_under_way) { lives(LOG_SYNC_INTERVAL, 16, true, 3); }
-Test(power, at_many_calls_never) { lives(LOG_SYNC_NEVER, 4, false, 3); }
+Test(power, at_many_calls_interval) { lives(WAL_SYNC_INTERVAL, 16, false, 3); }
+Test(power, at_many_calls_interval_many_under_way) { lives(WAL_SYNC_INTERVAL, 16, true, 3); }
+Test(power, at_many_calls_never) { lives(WAL_SYNC_NEVER, 4, false, 3); }

@@ -130,7 +130,7 @@ static void same_again(uint64_t seed, unsigned round)
 
 static bool idle_thread;
 
-static void lives(enum log_sync sync, uint32_t n_groups, uint64_t max_memory)
+static void lives(enum wal_sync sync, uint32_t n_groups, uint64_t max_memory)
 {
     static const char *const policies[] = {"fifo", "lru", "s3fifo"};
 
@@ -153,18 +153,18 @@ static void lives(enum log_sync sync, uint32_t n_groups, uint64_t max_memory)
     }
 }
 
-Test(recover, random_lives_16_groups_always) { lives(LOG_SYNC_ALWAYS, 16, 0); }
+Test(recover, random_lives_16_groups_always) { lives(WAL_SYNC_ALWAYS, 16, 0); }
 Test(recover, random_lives_alone)
 {
     idle_thread = true;
-    lives(LOG_SYNC_ALWAYS, 16, 200u << 10);
+    lives(WAL_SYNC_ALWAYS, 16, 200u << 10);
 }
-Test(recover, random_lives_4_groups_always) { lives(LOG_SYNC_ALWAYS, 4, 0); }
-Test(recover, random_lives_16_groups_interval) { lives(LOG_SYNC_INTERVAL, 16, 0); }
-Test(recover, random_lives_4_groups_never) { lives(LOG_SYNC_NEVER, 4, 0); }
-Test(recover, random_lives_1_group) { lives(LOG_SYNC_ALWAYS, 1, 0); }
-Test(recover, random_lives_with_a_limit_always) { lives(LOG_SYNC_ALWAYS, 16, 200u << 10); }
-Test(recover, random_lives_with_a_limit_interval) { lives(LOG_SYNC_INTERVAL, 4, 200u << 10); }
+Test(recover, random_lives_4_groups_always) { lives(WAL_SYNC_ALWAYS, 4, 0); }
+Test(recover, random_lives_16_groups_interval) { lives(WAL_SYNC_INTERVAL, 16, 0); }
+Test(recover, random_lives_4_groups_never) { lives(WAL_SYNC_NEVER, 4, 0); }
+Test(recover, random_lives_1_group) { lives(WAL_SYNC_ALWAYS, 1, 0); }
+Test(recover, random_lives_with_a_limit_always) { lives(WAL_SYNC_ALWAYS, 16, 200u << 10); }
+Test(recover, random_lives_with_a_limit_interval) { lives(WAL_SYNC_INTERVAL, 4, 200u << 10); }
 
 /* ---- whose folder ------------------------------------------------------------------------------- */
 
@@ -176,7 +176,7 @@ Test(recover, one_node_one_folder)
     struct replica *other = NULL;
     char pid[32];
 
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS});
     store = store_kit_open("fifo", &settings, &error);
     cr_assert_eq(replica_open(&kit.settings, store, &other, &error), LOOM_E_BUSY);
     snprintf(pid, sizeof pid, "process %d.", (int)getpid());
@@ -188,7 +188,7 @@ Test(recover, one_node_one_folder)
 
 Test(recover, groups_are_fixed_by_the_first_start)
 {
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .n_groups = 16});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_groups = 16});
     says(0, "MSET a 1 b 2 c 3", "+OK\r\n");
     replica_kit_stop(&kit);
     kit.settings.n_groups = 4;
@@ -211,7 +211,7 @@ Test(recover, a_damaged_node_file_is_said)
     char path[300], *at;
     size_t bytes;
 
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS});
     replica_kit_stop(&kit);
     snprintf(path, sizeof path, "%s/node", kit.dir);
     at = disk_sim_data(kit.sim, path, &bytes);
@@ -239,7 +239,7 @@ static uint64_t open_restored(uint32_t n_groups)
 {
     const char *name;
 
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .n_groups = n_groups});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_groups = n_groups});
     for (int i = 0; i < 100; i++) cr_assert_not_null(replica_kit_sayf(&kit, 0, "SET key:%d %d", i, i));
     cr_assert_eq(replica_kit_snapshot(&kit), 0, "%s", kit.error.text);
     uint64_t digest = replica_kit_digest(&kit, UINT32_MAX);
@@ -332,7 +332,7 @@ Test(recover, a_spoilt_snapshot_and_no_log)
     const char *name;
     size_t bytes;
 
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS});
     says(0, "SET a 1", "+OK\r\n");
     cr_assert_eq(replica_kit_snapshot(&kit), 0, "%s", kit.error.text);
     replica_kit_stop(&kit);
@@ -357,7 +357,7 @@ Test(recover, is_seen_and_counted)
     struct replica_status status;
     struct replica_group_status before, after;
 
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS});
     for (int i = 0; i < 100; i++) cr_assert_not_null(replica_kit_sayf(&kit, 0, "SET key:%d %d", i, i));
     says(0, "MSET a 1 b 1 c 1", "+OK\r\n");
     replica_group_status(kit.replica, 3, &before);
@@ -381,7 +381,7 @@ Test(recover, can_be_cancelled)
     struct store_settings settings = {.n_partitions = 16, .inline_max = 4096};
     struct store *store;
 
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS});
     for (int i = 0; i < 100; i++) cr_assert_not_null(replica_kit_sayf(&kit, 0, "SET key:%d %d", i, i));
     for (int with_snapshot = 0; with_snapshot < 2; with_snapshot++) {
         if (with_snapshot) cr_assert_eq(replica_kit_snapshot(&kit), 0, "%s", kit.error.text);
@@ -407,7 +407,7 @@ Test(recover, damage_is_said)
     char *at;
     size_t bytes;
 
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS});
     for (int i = 0; i < 100; i++) cr_assert_not_null(replica_kit_sayf(&kit, 0, "SET key:%d %d", i, i));
     replica_kit_stop(&kit);
     path = disk_sim_find(kit.sim, ".dat", 0);
@@ -429,7 +429,7 @@ static void fallback(const char *part)
     size_t bytes, i = 0;
     const char *path, *last = NULL;
 
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .segment_bytes = 16u << 10});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .segment_bytes = 16u << 10});
     for (int round = 0; round < 3; round++) {
         for (int k = 0; k < 100; k++)
             cr_assert_not_null(replica_kit_sayf(&kit, 0, "SET key:%d:%d %d PX 100000", round, k, k));
@@ -473,7 +473,7 @@ static void keeps_the_good_one(const char *part)
     const char *name;
     size_t bytes;
 
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .segment_bytes = 16u << 10});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .segment_bytes = 16u << 10});
     for (int round = 1; round <= 3; round++) {
         for (int k = 0; k < 400; k++) cr_assert_not_null(replica_kit_sayf(&kit, 0, "SET key:%d:%d %d", round, k, k));
         cr_assert_eq(replica_kit_snapshot(&kit), 0, "%s", kit.error.text);
@@ -506,7 +506,7 @@ Test(recover, a_spoilt_snapshot_is_set_aside_beside_another)
     char path[300];
     size_t bytes;
 
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS});
     says(0, "SET a 1", "+OK\r\n");
     cr_assert_eq(replica_kit_snapshot(&kit), 0, "%s", kit.error.text);
     replica_kit_stop(&kit);
@@ -538,14 +538,14 @@ Test(recover, no_snapshot_and_not_enough_log)
     const char *path;
     size_t bytes;
 
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .segment_bytes = 16u << 10});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .segment_bytes = 16u << 10});
     for (int round = 0; round < 4; round++) {
         for (int k = 0; k < 400; k++) cr_assert_not_null(replica_kit_sayf(&kit, 0, "SET key:%d:%d %d", round, k, k));
         cr_assert_eq(replica_kit_snapshot(&kit), 0, "%s", kit.error.text);
     }
-    for (int i = 0; i < 20000 && log_oldest(kit.replica->log) == 0; i++)
+    for (int i = 0; i < 20000 && wal_oldest(kit.replica->log) == 0; i++)
         nanosleep(&(struct timespec){.tv_nsec = 1000000}, NULL);
-    cr_assert_gt(log_oldest(kit.replica->log), 0);
+    cr_assert_gt(wal_oldest(kit.replica->log), 0);
     replica_kit_stop(&kit);
     for (size_t i = 0; (path = disk_sim_find(kit.sim, "g003.snap", i)) != NULL; i++)
         disk_sim_data(kit.sim, path, &bytes)[40] ^= 1;
@@ -571,7 +571,7 @@ Test(recover, sync_is_switched_meanwhile)
     pthread_t thread;
     void *rc;
 
-    replica_kit_init(&kit, &(struct replica_kit_setup){.sync = LOG_SYNC_INTERVAL});
+    replica_kit_init(&kit, &(struct replica_kit_setup){.sync = WAL_SYNC_INTERVAL});
     kit.store = store_kit_open("fifo", &settings, &error);
     cr_assert_eq(replica_open(&kit.settings, kit.store, &kit.replica, &error), 0, "%s", error.text);
     uint64_t n_open = disk_sim_calls(kit.sim, SIM_OPEN);
@@ -579,19 +579,19 @@ Test(recover, sync_is_switched_meanwhile)
     disk_sim_hold(kit.sim, true);
     cr_assert_eq(pthread_create(&thread, NULL, recover_here, &kit), 0);
     while (disk_sim_calls(kit.sim, SIM_OPEN) == n_open) nanosleep(&(struct timespec){.tv_nsec = 1000000}, NULL);
-    replica_set_sync(kit.replica, LOG_SYNC_ALWAYS, 7);
+    replica_set_sync(kit.replica, WAL_SYNC_ALWAYS, 7);
     disk_sim_hold(kit.sim, false);
     pthread_join(thread, &rc);
     cr_assert_eq((intptr_t)rc, 0, "%s", kit.error.text);
     struct replica_kit_queue *queue = &kit.queues[0];
 
     (void)queue;
-    cr_assert_eq(kit.replica->sync, LOG_SYNC_ALWAYS);
-    struct log_frame frame = {.kind = LOG_META, .group = 0, .index = kit.replica->self, .term = 2};
-    uint64_t position = log_append(kit.replica->log, &frame, 1);
+    cr_assert_eq(kit.replica->sync, WAL_SYNC_ALWAYS);
+    struct wal_frame frame = {.kind = WAL_META, .group = 0, .index = kit.replica->self, .term = 2};
+    uint64_t position = wal_append(kit.replica->log, &frame, 1);
 
-    for (int i = 0; i < 10000 && log_durable_position(kit.replica->log) < position; i++)
+    for (int i = 0; i < 10000 && wal_durable_position(kit.replica->log) < position; i++)
         nanosleep(&(struct timespec){.tv_nsec = 1000000}, NULL);
-    cr_assert_geq(log_durable_position(kit.replica->log), position, "nobody asked for it");
+    cr_assert_geq(wal_durable_position(kit.replica->log), position, "nobody asked for it");
     replica_kit_free(&kit);
 }

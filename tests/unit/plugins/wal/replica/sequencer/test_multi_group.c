@@ -72,14 +72,14 @@ static uint32_t group_of(const char *name)
 
 Test(multi_group, the_keys_of_these_tests_lie_apart)
 {
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS});
     cr_assert(group_of("a") != group_of("b") && group_of("b") != group_of("c") && group_of("a") != group_of("c"));
     replica_kit_free(&kit);
 }
 
 Test(multi_group, in_order_with_single_ones_of_several_queues)
 {
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .n_queues = 3});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_queues = 3});
     for (int run_first = 0; run_first < 3; run_first++) {
         says(0, "FLUSHALL", "+OK\r\n");
         hold();
@@ -107,7 +107,7 @@ Test(multi_group, in_order_with_single_ones_of_several_queues)
 /* Each waits for another one, all around. */
 Test(multi_group, chained)
 {
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .n_queues = 2});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_queues = 2});
     says(0, "MSET a 1 b 2 c 3", "+OK\r\n");
     hold();
     sends(0, "RENAME a b");     /* b: 1 */
@@ -131,7 +131,7 @@ Test(multi_group, waits_for_all_of_its_groups)
     struct group *group;
     struct group_set one = {{0}};
 
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .n_queues = 2});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_queues = 2});
     hold();
     sends(0, "MSET a 1 b 1 c 1");
     sends(1, "APPEND a 2");
@@ -163,7 +163,7 @@ Test(multi_group, goes_on_where_it_was_waited_for)
     struct group_set one = {{0}};
     uint32_t b;
 
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .n_queues = 2});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_queues = 2});
     b = group_of("b");
     hold();
     sends(0, "MSET a 1 b 1");
@@ -185,7 +185,7 @@ Test(multi_group, has_the_newest_stamp_of_its_groups)
     static const char *const names[] = {"a", "b", "c"};
 
     for (int ahead = 0; ahead < 3; ahead++) {
-        open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS});
+        open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS});
         kit.now_ms += 5000;
         replica_kit_sayf(&kit, 0, "SET %s 0", names[ahead]);
         kit.now_ms -= 5000;
@@ -204,7 +204,7 @@ Test(multi_group, has_the_newest_stamp_of_its_groups)
 /* What a submit queue gathered before in the same turn comes before. */
 Test(multi_group, in_order_with_its_own_turn)
 {
-    for (enum log_sync sync = LOG_SYNC_ALWAYS; sync <= LOG_SYNC_NEVER; sync++) {
+    for (enum wal_sync sync = WAL_SYNC_ALWAYS; sync <= WAL_SYNC_NEVER; sync++) {
         open_kit((struct replica_kit_setup){.sync = sync});
         replica_kit_send(&kit, 0, "APPEND a 1");
         replica_kit_send(&kit, 0, "APPEND b 1");
@@ -223,7 +223,7 @@ Test(multi_group, in_order_with_its_own_turn)
 Test(multi_group, whole_data_set)
 {
     for (uint32_t n_groups = 1; n_groups <= 16; n_groups *= 4) {
-        open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .n_groups = n_groups});
+        open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_groups = n_groups});
         says(0, "MSET a 1 b 2 c 3", "+OK\r\n");
         says(0, "SWAPDB 0 1", "+OK\r\n");
         says(0, "SET a 9", "+OK\r\n");
@@ -243,7 +243,7 @@ Test(multi_group, whole_data_set)
 
 Test(multi_group, transactions)
 {
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .n_queues = 2});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_queues = 2});
     says(0, "MULTI", "+OK\r\n");
     says(0, "SET a 1", "+QUEUED\r\n");
     says(0, "INCR b", "+QUEUED\r\n");
@@ -263,7 +263,7 @@ Test(multi_group, transactions)
 /* What was refused is refused again, what ran runs again. */
 Test(multi_group, watched)
 {
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .n_queues = 2});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_queues = 2});
     says(0, "SET a 1", "+OK\r\n");
     says(0, "WATCH a nothing", "+OK\r\n");
     says(0, "MULTI", "+OK\r\n");
@@ -312,7 +312,7 @@ Test(multi_group, makes_room)
 {
     char line[9000], *at = line;
 
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .max_memory = 128u << 10, .n_groups = 4});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .max_memory = 128u << 10, .n_groups = 4});
     for (int i = 0; i < 400; i++) cr_assert_not_null(replica_kit_sayf(&kit, 0, "SET key:%d %0500d", i, i));
     at += sprintf(at, "MSET");
     for (int i = 0; i < 12; i++) at += sprintf(at, " wide:%d %0600d", i, i);
@@ -328,7 +328,7 @@ Test(multi_group, makes_room)
 static void swap_and_grow(uint32_t n_groups, bool exec)
 {
     open_kit((struct replica_kit_setup){
-        .sync = LOG_SYNC_ALWAYS, .max_memory = 256u << 10, .n_groups = n_groups, .n_queues = 2});
+        .sync = WAL_SYNC_ALWAYS, .max_memory = 256u << 10, .n_groups = n_groups, .n_queues = 2});
     says(1, "SELECT 1", "+OK\r\n");
     for (int i = 0; i < 40; i++) cr_assert_str_eq(replica_kit_sayf(&kit, 1, "SET key:%d small", i), "+OK\r\n");
     for (int i = 0; i < 230; i++) cr_assert_str_eq(replica_kit_sayf(&kit, 0, "SET key:%d %0800d", i, i), "+OK\r\n");
@@ -345,17 +345,17 @@ static void swap_and_grow(uint32_t n_groups, bool exec)
     sends(1, exec ? "EXEC" : "SWAPDB 0 1");
     for (int i = 0; i < 60; i++) replica_kit_sendf(&kit, 0, "SET more:%d %0800d", i, i);
     replica_kit_turn(&kit, 0);
-    cr_assert_eq(kit.replica->swaps_under_way, 1);
-    uint64_t position = log_position(kit.replica->log);
+    cr_assert_eq(kit.replica->swaps_in_flight, 1);
+    uint64_t position = wal_position(kit.replica->log);
 
     store_set_limits(kit.store, 200u << 10, 0); /* a debt */
     replica_kit_tick(&kit, 0);
-    cr_assert_eq(log_position(kit.replica->log), position);
+    cr_assert_eq(wal_position(kit.replica->log), position);
     store_set_limits(kit.store, 256u << 10, 0);
     let_go();
     waits(1, exec ? "*2\r\n+OK\r\n+OK\r\n" : "+OK\r\n");
     cr_assert_not_null(replica_kit_wait(&kit, 0));
-    cr_assert_eq(kit.replica->swaps_under_way, 0);
+    cr_assert_eq(kit.replica->swaps_in_flight, 0);
     store_stats(kit.store, &after);
     /* EXEC makes room for what it sets itself, before it exchanges anything. */
     cr_assert_leq(after.evictions, before.evictions + (exec ? 20 : 0));
@@ -375,7 +375,7 @@ Test(multi_group, more_keys_than_are_counted_at_once)
 {
     char line[30000], *at = line;
 
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS});
     at += sprintf(at, "MSET");
     for (int i = 0; i < 1000; i++) at += sprintf(at, " key:%d %d", i, i);
     says(0, line, "+OK\r\n");

@@ -50,8 +50,8 @@ static void no_wake(void *arg) { (void)arg; }
 static void belong(struct cluster *c, struct error *error)
 {
     cr_assert_eq(cluster_file_open(c, error), 0, "%s", error->text);
-    c->folder->state = FOLDER_STARTED;
-    folder_publish(c);
+    c->identity_file->state = CLUSTER_FILE_STARTED;
+    cluster_file_publish(c);
 }
 
 static int opened(struct replica_kit *kit)
@@ -88,7 +88,7 @@ static void closing(struct replica_kit *kit)
     struct cluster *c = &node->cluster;
 
     for (uint32_t i = 0; i < c->n_all; i++) member_close(cluster_group_at(c, i));
-    folder_close(c);
+    cluster_file_close(c);
     installs_close(c);
     checks_close(c);
     link_out_free(c->peers[0].out);
@@ -108,13 +108,13 @@ static void make(uint32_t i)
 {
     replica_kit_init(&nodes[i].kit, &(struct replica_kit_setup){.n_groups = GROUPS,
                                                                 .n_partitions = 8,
-                                                                .sync = LOG_SYNC_ALWAYS,
+                                                                .sync = WAL_SYNC_ALWAYS,
                                                                 .segment_bytes = 1u << 20,
                                                                 .node_id = i ? "two" : "one",
                                                                 .opened = opened,
                                                                 .closing = closing,
                                                                 .arg = &nodes[i]});
-    nodes[i].kit.settings.inline_log = nodes[i].kit.settings.inline_snapshots = true;
+    nodes[i].kit.settings.inline_wal = nodes[i].kit.settings.inline_snapshots = true;
     nodes[i].kit.settings.trailing_entries = 10;
     start(&nodes[i]);
 }
@@ -122,11 +122,11 @@ static void make(uint32_t i)
 /* begin - the first leads every group, alone; the second is a standby of each, and has nothing. */
 static void begin(void)
 {
-    struct adapter_config config = {.n = 2, .members = {{1, ADAPTER_VOTER, "one"}, {2, ADAPTER_STANDBY, "two"}}};
+    struct raft_config config = {.n = 2, .members = {{1, RAFT_VOTER, "one"}, {2, RAFT_STANDBY, "two"}}};
     struct error error;
 
     memset(nodes, 0, sizeof nodes);
-    clock_pretend(pretended, NULL, UINT64_C(1700000000000000));
+    clock_simulate(pretended, NULL, UINT64_C(1700000000000000));
     make(0);
     make(1);
     for (uint32_t i = 0; i <= GROUPS; i++)
@@ -144,7 +144,7 @@ static void end(void)
         unlink(lock);
         rmdir(dir);
     }
-    clock_pretend(NULL, NULL, 0);
+    clock_simulate(NULL, NULL, 0);
 }
 
 /* ---- time and frames ------------------------------------------------------------------------- */
@@ -159,17 +159,17 @@ static int deliver(void *arg, uint8_t kind, uint16_t stream, struct slice payloa
         from->n_frames[(uint8_t)bytes[0]]++;
         if (bytes[0] == INSTALL_CHUNK) from->bytes += payload.bytes - 21;
         if (bytes[0] == INSTALL_CHUNK && from->n_frames[INSTALL_CHUNK] == spoil) bytes[payload.bytes / 2] ^= 1;
-        return install_heard(c, &c->peers[0], payload, clock_boot_ms(), error);
+        return install_receive_message(c, &c->peers[0], payload, clock_boot_ms(), error);
     }
     cr_assert_eq(kind, LINK_RAFT);
-    return member_receive(c->queue, cluster_group_at(c, stream - LINK_STREAM_GROUP), &c->peers[0], payload,
+    return member_receive(c->queue, cluster_group_at(c, stream - LINK_CHANNEL_GROUP), &c->peers[0], payload,
                           clock_boot_ms(), error);
 }
 
 /* carry - at most so many bytes of frames from a node; false: there was nothing. */
 static bool carry(struct node *from, struct link_in *in)
 {
-    static char room[LINK_PIECE_BYTES + 64];
+    static char room[LINK_CHUNK_BYTES + 64];
     struct error error = {0};
     size_t bytes = link_take(from->cluster.peers[0].out, room, sizeof room);
 
@@ -184,9 +184,9 @@ static void turn(struct node *node)
 {
     struct cluster *c = &node->cluster;
 
-    cr_assert_eq(log_flush(node->kit.replica->log, 20000), 0);
+    cr_assert_eq(wal_flush(node->kit.replica->log, 20000), 0);
     for (uint32_t i = 0; i < c->n_all; i++) member_tick(c->queue, cluster_group_at(c, i), clock_boot_ms());
-    installs_turn(c, clock_boot_ms());
+    installs_tick(c, clock_boot_ms());
     replica_snapshot_step(node->kit.replica);
     cr_assert_eq(node->kit.n_fatal, 0, "%s", node->kit.fatal.text);
 }
@@ -215,7 +215,7 @@ static void cut_link(void)
         link_in_free(ins[k]);
         ins[k] = NULL;
         peer->link = PEER_DOWN;
-        link_out_shut(peer->out);
+        link_out_close(peer->out);
         if (nodes[k].kit.replica != NULL) install_peer_lost(&nodes[k].cluster, peer);
     }
 }
@@ -252,7 +252,7 @@ static void set(uint32_t group, uint32_t i, uint32_t bytes)
     const struct slice argv[3] = {slice_of("SET", 3), slice_of(name, strlen(name)), slice_of(value, bytes)};
 
     pthread_mutex_lock(&g->lock);
-    record_begin(&g->buffer, group_stamp(g, clock_unix_ms()));
+    record_begin(&g->buffer, group_timestamp(g, clock_unix_ms()));
     record_command(&g->buffer, 0, 3, argv);
     cr_assert_eq(member_submit(g, slice_of(g->buffer.at, g->buffer.bytes), NULL), 0);
     pthread_mutex_unlock(&g->lock);
@@ -297,14 +297,14 @@ static void snapshot(struct node *node)
 }
 
 /* submit - to a group of the leader. */
-static void submit(struct group *group, enum adapter_type type, struct slice payload)
+static void submit(struct group *group, enum raft_entry_type type, struct slice payload)
 {
-    const struct adapter_entry entry = {.type = type, .payload = payload};
-    struct adapter_update update;
+    const struct raft_entry entry = {.type = type, .payload = payload};
+    struct raft_update update;
     struct error error;
 
     pthread_mutex_lock(&group->lock);
-    cr_assert_eq(adapter_submit(group->adapter, &entry, 1, clock_boot_ms(), &update, &error), 0);
+    cr_assert_eq(raft_submit(group->raft, &entry, 1, clock_boot_ms(), &update, &error), 0);
     member_handle_ready(group, &update);
     pthread_mutex_unlock(&group->lock);
 }
@@ -312,13 +312,14 @@ static void submit(struct group *group, enum adapter_type type, struct slice pay
 /* found - a registry with something in it. */
 static void found(void)
 {
-    struct members_command command = {.kind = MEMBERS_FOUND, .n_groups = GROUPS, .replicas = 2, .cluster = {1, 2, 3}};
+    struct members_command command = {
+        .kind = MEMBERS_BOOTSTRAP, .n_groups = GROUPS, .replicas = 2, .cluster = {1, 2, 3}};
     char bytes[MEMBERS_COMMAND_BYTES];
     struct error error;
     int n = members_command_encode(&command, bytes, &error);
 
     cr_assert_gt(n, 0, "%s", error.text);
-    submit(cluster_group_at(&nodes[0].cluster, GROUPS), ADAPTER_COMMAND, slice_of(bytes, (size_t)n));
+    submit(cluster_group_at(&nodes[0].cluster, GROUPS), RAFT_COMMAND, slice_of(bytes, (size_t)n));
 }
 
 /* lag - the leader has data that its log does not hold any more. */
@@ -331,10 +332,10 @@ static void lag(uint32_t n, uint32_t bytes)
     metadata = cluster_group_at(&nodes[0].cluster, GROUPS);
     for (uint32_t g = 0; g < 2; g++) fill(g, 0, n, bytes);
     found();
-    for (uint32_t i = 0; i < 20; i++) submit(metadata, ADAPTER_BARRIER, (struct slice){0});
+    for (uint32_t i = 0; i < 20; i++) submit(metadata, RAFT_BARRIER, (struct slice){0});
     pass(100, NULL);
     snapshot(&nodes[0]);
-    cr_assert_gt(adapter_first_index(cluster_group_at(&nodes[0].cluster, 0)->adapter), n - 10);
+    cr_assert_gt(raft_first_index(cluster_group_at(&nodes[0].cluster, 0)->raft), n - 10);
 }
 
 static size_t n_parts(const struct node *node)
@@ -365,7 +366,7 @@ Test(install, brings_a_lagging_member_up_to_date)
     join_link();
     cr_assert(pass(20000, applied));
     same();
-    cr_assert_eq(nodes[1].n_frames[INSTALL_TAKEN], 3, "two groups with data, and the registry");
+    cr_assert_eq(nodes[1].n_frames[INSTALL_VERIFIED], 3, "two groups with data, and the registry");
     cr_assert_eq(nodes[1].cluster.n_transfers, 3);
     cr_assert_eq(n_parts(&nodes[1]), 0);
     cr_assert(replica_kit_verify(&nodes[1].kit));
@@ -399,8 +400,8 @@ Test(install, goes_on_where_a_lost_link_left_it)
     join_link();
     cr_assert(pass(20000, some_chunks));
     for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++)
-        if (nodes[1].cluster.installs->arriving[i] != NULL)
-            size += nodes[1].cluster.installs->arriving[i]->offer.file.file_bytes;
+        if (nodes[1].cluster.installs->receiving[i] != NULL)
+            size += nodes[1].cluster.installs->receiving[i]->offer.file.file_bytes;
     cut_link();
     bytes = nodes[0].bytes;
     n_begun = nodes[0].n_frames[INSTALL_BEGIN]; /* the registry's, too, if its heartbeat came first */
@@ -429,8 +430,8 @@ static bool any_install(void)
 static bool any_load(void)
 {
     for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++)
-        if (nodes[1].cluster.installs->arriving[i] != NULL &&
-            nodes[1].cluster.installs->arriving[i]->state == ARRIVING_LOAD)
+        if (nodes[1].cluster.installs->receiving[i] != NULL &&
+            nodes[1].cluster.installs->receiving[i]->state == RECEIVING_LOAD)
             return true;
     return false;
 }
@@ -466,7 +467,7 @@ Test(install, refuses_what_is_damaged)
     cr_assert(pass(40000, applied));
     same();
     cr_assert_eq(nodes[1].n_frames[INSTALL_REFUSE], 1);
-    cr_assert_eq(nodes[1].n_frames[INSTALL_TAKEN], 3);
+    cr_assert_eq(nodes[1].n_frames[INSTALL_VERIFIED], 3);
     cut_link();
     end();
 }
@@ -525,14 +526,14 @@ Test(install, keeps_the_entries_behind_it)
     nodes[0].cluster.settings.transfer_rate_bytes = 500000;
     join_link();
     cr_assert(pass(20000, some_chunks));
-    cr_assert_neq(install_keeps(&nodes[0].cluster, 0) == UINT64_MAX, install_keeps(&nodes[0].cluster, 1) == UINT64_MAX,
-                  "one at a time");
+    cr_assert_neq(install_first_needed(&nodes[0].cluster, 0) == UINT64_MAX,
+                  install_first_needed(&nodes[0].cluster, 1) == UINT64_MAX, "one at a time");
     for (uint32_t i = 0; i < 3; i++) {
         for (uint32_t g = 0; g < 2; g++) fill(g, 2000 + 100 * i, 50, 100);
         snapshot(&nodes[0]);
     }
-    if (install_keeps(&nodes[0].cluster, 0) != UINT64_MAX)
-        cr_assert_leq(adapter_first_index(group->adapter), index + 1);
+    if (install_first_needed(&nodes[0].cluster, 0) != UINT64_MAX)
+        cr_assert_leq(raft_first_index(group->raft), index + 1);
     cr_assert(pass(60000, applied));
     same();
     cut_link();
@@ -559,7 +560,7 @@ Test(install, shows_what_is_under_way)
     cr_assert_geq(n, 1);
     cr_assert(!views[0].sending);
     cr_assert_gt(views[0].done_bytes, 0);
-    cr_assert_str_eq(views[0].doing, "receiving");
+    cr_assert_str_eq(views[0].phase, "receiving");
     cut_link();
     end();
 }
@@ -573,12 +574,12 @@ Test(install, lets_the_log_go)
     lag(100, 100);
     idle = cluster_group_at(&nodes[0].cluster, 0);
     index = idle->applied;
-    oldest = log_oldest(nodes[0].kit.replica->log);
+    oldest = wal_oldest(nodes[0].kit.replica->log);
     for (uint32_t i = 0; i < 4; i++) {
         fill(1, 1000 + 1000 * i, 600, 3000);
         snapshot(&nodes[0]);
     }
-    cr_assert_eq(log_oldest(nodes[0].kit.replica->log), oldest, "it has entries at hand there");
+    cr_assert_eq(wal_oldest(nodes[0].kit.replica->log), oldest, "it has entries at hand there");
     cr_assert_eq(idle->last_index, index);
     nodes[0].kit.replica->settings.trailing_bytes = 1u << 20;
     for (uint32_t i = 0; i < 4; i++) {
@@ -587,7 +588,7 @@ Test(install, lets_the_log_go)
     }
     cr_assert_leq(idle->last_index, index + 4);
     pass(100, NULL);
-    cr_assert_gt(log_oldest(nodes[0].kit.replica->log), oldest + (4u << 20));
+    cr_assert_gt(wal_oldest(nodes[0].kit.replica->log), oldest + (4u << 20));
     join_link();
     cr_assert(pass(20000, applied));
     same();
@@ -609,6 +610,6 @@ Test(install, takes_no_nonsense)
 
             if (rc != 0) cr_assert_eq(rc, LOOM_E_INVALID);
             if (what == 0 || what > INSTALL_INSTALLED || n < 9) cr_assert_neq(rc, 0);
-            if (rc == 0) cr_assert_neq(frame.what, INSTALL_BEGIN, "of format 0");
+            if (rc == 0) cr_assert_neq(frame.kind, INSTALL_BEGIN, "of format 0");
         }
 }

@@ -96,7 +96,7 @@ static void pause_ms(uint64_t ms) { nanosleep(&(struct timespec){.tv_nsec = (lon
 Test(snapshotter, with_entries_under_way)
 {
     for (int applied_in_between = 0; applied_in_between < 2; applied_in_between++) {
-        open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .n_queues = 2, .segment_bytes = 1u << 20});
+        open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_queues = 2, .segment_bytes = 1u << 20});
         fill(50, 10);
         cr_assert_eq(replica_kit_snapshot(&kit), 0, "%s", kit.error.text);
         disk_sim_hold(kit.sim, true);
@@ -108,7 +108,7 @@ Test(snapshotter, with_entries_under_way)
         replica_kit_turn(&kit, 1);
         cr_assert_eq(replica_snapshot_start(kit.replica, &kit.error), 0);
         UNTIL(status().snapshot_running);
-        if (applied_in_between) UNTIL(METRIC_READ(kit.store->checkpoint.under_way));
+        if (applied_in_between) UNTIL(METRIC_READ(kit.store->checkpoint.in_progress));
         replica_kit_send(&kit, 0, "APPEND c 4");
         replica_kit_turn(&kit, 0);
         disk_sim_hold(kit.sim, false);
@@ -128,7 +128,7 @@ Test(snapshotter, with_a_command_over_several_groups_half_gone)
     struct store_key key;
     struct error error;
 
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .n_queues = 2});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_queues = 2});
     says(0, "MSET a 1 b 1 c 1", "+OK\r\n");
     disk_sim_hold(kit.sim, true);
     replica_kit_send(&kit, 0, "RENAME a b");
@@ -166,12 +166,12 @@ Test(snapshotter, with_a_command_over_several_groups_half_gone)
 /* Changes of every kind while it is written: it holds what was, the log the rest. */
 Test(snapshotter, while_data_change)
 {
-    for (enum log_sync sync = LOG_SYNC_ALWAYS; sync <= LOG_SYNC_NEVER; sync++) {
+    for (enum wal_sync sync = WAL_SYNC_ALWAYS; sync <= WAL_SYNC_NEVER; sync++) {
         open_kit((struct replica_kit_setup){.sync = sync, .segment_bytes = 1u << 20});
         fill(1500, 3000);
         kit.replica->settings.snapshot_rate_bytes = 200000;
         cr_assert_eq(replica_snapshot_start(kit.replica, &kit.error), 0);
-        UNTIL(METRIC_READ(kit.store->checkpoint.under_way));
+        UNTIL(METRIC_READ(kit.store->checkpoint.in_progress));
         for (int i = 0; i < 1500; i += 3) {
             replica_kit_sendf(&kit, 0, "APPEND key:%d x", i);
             replica_kit_sendf(&kit, 0, "RENAME key:%d new:%d", i + 1, i);
@@ -192,7 +192,7 @@ Test(snapshotter, is_seen_and_counted)
 {
     struct error error;
 
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS});
     cr_assert_eq(status().snapshot_last_ms, 0);
     fill(100, 10);
     uint64_t since = status().entries_since_snapshot, now_ms = clock_unix_ms();
@@ -230,7 +230,7 @@ Test(snapshotter, is_seen_and_counted)
 
 Test(snapshotter, begins_by_itself)
 {
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .n_groups = 4, .snapshot_entries = 50});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_groups = 4, .snapshot_entries = 50});
     for (int i = 0; i < 49; i++) says(0, "SET a 1", "+OK\r\n");
     replica_kit_tick(&kit, 0);
     cr_assert_eq(replica_snapshot_wait(kit.replica, 0, &kit.error), 0, "none has begun");
@@ -252,18 +252,18 @@ Test(snapshotter, begins_by_itself)
 Test(snapshotter, does_not_begin_for_little)
 {
     open_kit((struct replica_kit_setup){
-        .sync = LOG_SYNC_ALWAYS, .n_groups = 4, .snapshot_entries = 50, .segment_bytes = 1u << 20});
+        .sync = WAL_SYNC_ALWAYS, .n_groups = 4, .snapshot_entries = 50, .segment_bytes = 1u << 20});
     fill_noise(100);
     cr_assert_eq(replica_kit_snapshot(&kit), 0, "%s", kit.error.text);
-    uint64_t position = log_position(kit.replica->log), bytes = status().snapshot_last_bytes;
+    uint64_t position = wal_position(kit.replica->log), bytes = status().snapshot_last_bytes;
 
     cr_assert_gt(bytes, 20000);
     for (int i = 0; i < 60; i++) says(0, "SET a 1", "+OK\r\n");
-    cr_assert_lt(log_position(kit.replica->log) - position, bytes);
+    cr_assert_lt(wal_position(kit.replica->log) - position, bytes);
     replica_kit_tick(&kit, 0);
     cr_assert_eq(replica_snapshot_wait(kit.replica, 0, &kit.error), 0, "none has begun");
     cr_assert_eq(status().snapshots, 1);
-    while (log_position(kit.replica->log) - position < bytes + 200) says(0, "SET a 1", "+OK\r\n");
+    while (wal_position(kit.replica->log) - position < bytes + 200) says(0, "SET a 1", "+OK\r\n");
     replica_kit_tick(&kit, 0);
     UNTIL(status().snapshots == 2);
     replica_kit_free(&kit);
@@ -272,11 +272,11 @@ Test(snapshotter, does_not_begin_for_little)
 /* Everything is cleared: there is nothing to keep; the next one is good. */
 Test(snapshotter, is_cancelled_by_flushall)
 {
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .segment_bytes = 1u << 20});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .segment_bytes = 1u << 20});
     fill(1000, 4000);
     kit.replica->settings.snapshot_rate_bytes = 100000;
     cr_assert_eq(replica_snapshot_start(kit.replica, &kit.error), 0);
-    UNTIL(METRIC_READ(kit.store->checkpoint.under_way));
+    UNTIL(METRIC_READ(kit.store->checkpoint.in_progress));
     says(0, "FLUSHALL", "+OK\r\n");
     cr_assert_eq(replica_snapshot_wait(kit.replica, 20000, &kit.error), LOOM_E_CANCELLED);
     cr_assert(strstr(kit.error.text, "cleared") != NULL, "%s", kit.error.text);
@@ -294,11 +294,11 @@ Test(snapshotter, is_cancelled_by_flushall)
 
 Test(snapshotter, is_given_up_when_the_node_stops)
 {
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .segment_bytes = 1u << 20});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .segment_bytes = 1u << 20});
     fill(1000, 4000);
     kit.replica->settings.snapshot_rate_bytes = 100000;
     cr_assert_eq(replica_snapshot_start(kit.replica, &kit.error), 0);
-    UNTIL(METRIC_READ(kit.store->checkpoint.under_way));
+    UNTIL(METRIC_READ(kit.store->checkpoint.in_progress));
     uint64_t start_ns = clock_monotonic_ns();
 
     replica_stop(kit.replica);
@@ -314,7 +314,7 @@ Test(snapshotter, a_failing_disk_costs_only_the_snapshot)
 {
     struct error error;
 
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .segment_bytes = 1u << 20});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .segment_bytes = 1u << 20});
     fill(100, 10);
     disk_sim_fail(kit.sim, SIM_RENAME, 1, 1, -EIO);
     cr_assert_eq(replica_kit_snapshot(&kit), LOOM_E_IO);
@@ -335,7 +335,7 @@ Test(snapshotter, a_failing_disk_costs_only_the_snapshot)
  * failed, and no more. */
 Test(snapshotter, may_fail_before_it_has_begun)
 {
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS});
     says(0, "SET a 1", "+OK\r\n");
     cr_assert_eq(checkpoint_begin(kit.store), 0);
     cr_assert_eq(replica_kit_snapshot(&kit), LOOM_E_BUSY);
@@ -349,7 +349,7 @@ Test(snapshotter, may_fail_before_it_has_begun)
 Test(snapshotter, waits_after_a_failure)
 {
     open_kit((struct replica_kit_setup){
-        .sync = LOG_SYNC_ALWAYS, .n_groups = 4, .snapshot_entries = 50, .segment_bytes = 1u << 20});
+        .sync = WAL_SYNC_ALWAYS, .n_groups = 4, .snapshot_entries = 50, .segment_bytes = 1u << 20});
     for (int i = 0; i < 60; i++) says(0, "SET a 1", "+OK\r\n");
     disk_sim_fail(kit.sim, SIM_RENAME, 1, UINT32_MAX, -ENOSPC);
     for (int i = 0; i < 500; i++) {
@@ -375,7 +375,7 @@ Test(snapshotter, waits_after_a_failure)
 /* A disk with room for the log, but not for the snapshot too: that gives up, and nobody is refused. */
 Test(snapshotter, leaves_the_reserve_alone)
 {
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .reserve_bytes = 512u << 10});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .reserve_bytes = 512u << 10});
     fill_noise(1000);
     disk_sim_capacity(kit.sim, disk_sim_used(kit.sim) + (2u << 20));
     kit.replica->settings.snapshot_rate_bytes = 2u << 20; /* slow enough for the log to notice */
@@ -399,7 +399,7 @@ Test(snapshotter, leaves_the_reserve_alone)
 /* The log has filled the disk, the data are small: two snapshots, and most of it can go. */
 Test(snapshotter, may_use_the_reserve_when_changes_are_refused)
 {
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .reserve_bytes = 512u << 10});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .reserve_bytes = 512u << 10});
     fill_noise(300);
     says(0, "FLUSHALL", "+OK\r\n");
     says(0, "SET a 1", "+OK\r\n");
@@ -415,11 +415,11 @@ Test(snapshotter, may_use_the_reserve_when_changes_are_refused)
 
 Test(snapshotter, waits_a_moment_after_a_flushall)
 {
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .segment_bytes = 1u << 20});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .segment_bytes = 1u << 20});
     fill(1000, 4000);
     kit.replica->settings.snapshot_rate_bytes = 100000;
     cr_assert_eq(replica_snapshot_start(kit.replica, &kit.error), 0);
-    UNTIL(METRIC_READ(kit.store->checkpoint.under_way));
+    UNTIL(METRIC_READ(kit.store->checkpoint.in_progress));
     says(0, "FLUSHALL", "+OK\r\n");
     METRIC_SET(kit.replica->settings.snapshot_rate_bytes, 0);
     cr_assert_eq(replica_snapshot_wait(kit.replica, 20000, &kit.error), LOOM_E_CANCELLED);
@@ -436,7 +436,7 @@ Test(snapshotter, waits_a_moment_after_a_flushall)
 /* Whoever has asked for one and looks sees it running, or over: nothing in between. */
 Test(snapshotter, runs_as_soon_as_it_is_wanted)
 {
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS});
     fill(20, 10);
     for (uint64_t i = 0; i < 100; i++) {
         cr_assert_eq(replica_snapshot_start(kit.replica, &kit.error), 0, "%s", kit.error.text);
@@ -456,18 +456,18 @@ Test(snapshotter, keeps_two_and_the_log_behind_the_older)
 {
     uint64_t position[8];
 
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .segment_bytes = 16u << 10});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .segment_bytes = 16u << 10});
     for (int i = 0; i < 6; i++) {
         for (int k = 0; k < 300; k++) cr_assert_not_null(replica_kit_sayf(&kit, 0, "SET key:%d:%d %d", i, k, k));
-        position[i] = log_position(kit.replica->log);
+        position[i] = wal_position(kit.replica->log);
         cr_assert_eq(replica_kit_snapshot(&kit), 0, "%s", kit.error.text);
         cr_assert_eq(n_files(".manifest"), i == 0 ? 1 : 2);
         cr_assert_eq(n_files(".snap"), i == 0 ? 16 : 32);
         if (i == 0) {
-            cr_assert_eq(log_oldest(kit.replica->log), 0, "one snapshot alone may be bad");
+            cr_assert_eq(wal_oldest(kit.replica->log), 0, "one snapshot alone may be bad");
         } else { /* as far as whole segments are not needed any more, and no further */
-            UNTIL(log_oldest(kit.replica->log) + (32u << 10) > position[i - 1]);
-            cr_assert_leq(log_oldest(kit.replica->log), position[i - 1]);
+            UNTIL(wal_oldest(kit.replica->log) + (32u << 10) > position[i - 1]);
+            cr_assert_leq(wal_oldest(kit.replica->log), position[i - 1]);
         }
     }
     same_after_restart();
@@ -476,19 +476,19 @@ Test(snapshotter, keeps_two_and_the_log_behind_the_older)
 
 static void under_way(const char *line)
 {
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .segment_bytes = 16u << 10});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .segment_bytes = 16u << 10});
     for (int i = 0; i < 3; i++) {
         fill(300, 100);
         cr_assert_eq(replica_kit_snapshot(&kit), 0);
     }
-    uint64_t position = log_position(kit.replica->log);
+    uint64_t position = wal_position(kit.replica->log);
 
     /* Durable, but not applied: nobody runs. */
     replica_kit_send(&kit, 0, line);
     replica_kit_turn(&kit, 0);
     cr_assert_eq(replica_flush(kit.replica, 20000, &kit.error), 0);
     for (int i = 0; i < 3; i++) cr_assert_eq(replica_kit_snapshot(&kit), 0, "%s", kit.error.text);
-    cr_assert_leq(log_oldest(kit.replica->log), position);
+    cr_assert_leq(wal_oldest(kit.replica->log), position);
     replica_kit_stop(&kit);
     cr_assert_eq(replica_kit_start(&kit), 0, "%s", kit.error.text);
     says(0, "GET a", "$1\r\n1\r\n");
@@ -505,7 +505,7 @@ Test(snapshotter, keeps_what_is_pinned)
 {
     uint64_t sequence = 0, again = 0, other = 0;
 
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS});
     fill(20, 10);
     cr_assert_eq(replica_snapshot_pin(kit.replica, 7, 0, 60000, &sequence, &kit.error), LOOM_E_INVALID);
     cr_assert_eq(replica_kit_snapshot(&kit), 0);
@@ -529,7 +529,7 @@ Test(snapshotter, keeps_what_is_pinned)
 /* Somebody may be copying the folder: what was just replaced stays a while. */
 Test(snapshotter, keeps_what_may_be_being_copied)
 {
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .retain_ms = 3600000});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .retain_ms = 3600000});
     for (int i = 0; i < 5; i++) cr_assert_eq(replica_kit_snapshot(&kit), 0);
     cr_assert_eq(n_files(".manifest"), 5);
     for (int i = 0; i < 15; i++) cr_assert_eq(replica_kit_snapshot(&kit), 0);
@@ -541,7 +541,7 @@ Test(snapshotter, keeps_what_may_be_being_copied)
  * for another snapshot. */
 Test(snapshotter, what_was_replaced_goes_when_the_disk_is_full)
 {
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS,
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS,
                                         .n_groups = 4,
                                         .snapshot_entries = 50,
                                         .reserve_bytes = 512u << 10,
@@ -566,7 +566,7 @@ Test(snapshotter, does_not_wait_for_what_waits_for_room)
 
     random_seed(&random, 2);
     for (size_t i = strlen(line); i + 1 < sizeof line; i++) line[i] = (char)('a' + random_below(&random, 26));
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .n_groups = 4, .snapshot_entries = 50});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_groups = 4, .snapshot_entries = 50});
     fill_noise(300);
     says(0, "FLUSHALL", "+OK\r\n");
     disk_sim_capacity(kit.sim, disk_sim_used(kit.sim) + (300u << 10));
@@ -584,11 +584,11 @@ Test(snapshotter, does_not_wait_for_what_waits_for_room)
 Test(snapshotter, holds_writers_back_when_much_waits)
 {
     open_kit((struct replica_kit_setup){
-        .sync = LOG_SYNC_ALWAYS, .segment_bytes = 1u << 20, .snapshot_memory_bytes = 300u << 10});
+        .sync = WAL_SYNC_ALWAYS, .segment_bytes = 1u << 20, .snapshot_memory_bytes = 300u << 10});
     fill(1000, 4000);
     kit.replica->settings.snapshot_rate_bytes = 100000;
     cr_assert_eq(replica_snapshot_start(kit.replica, &kit.error), 0);
-    UNTIL(METRIC_READ(kit.store->checkpoint.under_way));
+    UNTIL(METRIC_READ(kit.store->checkpoint.in_progress));
     bool congested = false;
 
     for (int i = 999; i >= 0 && !congested; i--) {

@@ -50,7 +50,7 @@ Test(replies, each_is_kept_until_it_is_acknowledged)
 
 Test(replies, the_stream_that_was_used_least_recently_makes_room)
 {
-    for (uint64_t stream = 1; stream <= REPLIES_STREAMS_MAX; stream++) add(stream, 0, 1, 5);
+    for (uint64_t stream = 1; stream <= REPLIES_SESSIONS_MAX; stream++) add(stream, 0, 1, 5);
     add(1, 0, 2, 5);
     add(1000, 0, 1, 5);
     cr_assert(replies_of(&replies, 2) == NULL && has(&replies, 1, 1, 5) && has(&replies, 3, 1, 5));
@@ -77,7 +77,7 @@ Test(replies, a_snapshot_has_them_as_they_were)
     add(1, 1, 2, 3);
     add(1, 1, 5, 2 * REPLIES_SECTION_BYTES + 7);
     add(1, 1, 6, 4);
-    replies_add(&replies, &(struct record_number){.stream = 2, .number = 8}, NULL);
+    replies_add(&replies, &(struct record_number){.session_id = 2, .number = 8}, NULL);
     cr_assert_eq(replies_copy(&replies, &copy), 0);
     add(1, 6, 7, 4);
     for (size_t bytes; (bytes = replies_save(copy, section)) > 0;)

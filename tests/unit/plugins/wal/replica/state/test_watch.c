@@ -96,7 +96,7 @@ Test(watch, a_forwarded_command_that_the_leader_does_not_know_is_an_error_and_th
     struct command *row = (struct command *)(uintptr_t)command_find(slice_of("incr", 4));
 
     say(&here, "INCR k");
-    submit_queue_turn(here.node->queue, clock_unix_ms());
+    submit_queue_flush_all(here.node->queue, clock_unix_ms());
     row->flags &= ~(uint32_t)COMMAND_ROUTED; /* the nodes share one table: changed while the message is on its way */
     until_answered(&kit, &here, 1);
     cr_assert_not_null(strstr(here.said, "unknown command"), "%s", here.said);

@@ -31,7 +31,7 @@ TestSuite(forward, .init = open_all, .fini = close_all, .timeout = 120);
  * client's node hears nothing of it. */
 static void unheard(void)
 {
-    submit_queue_turn(from->queue, clock_unix_ms());
+    submit_queue_flush_all(from->queue, clock_unix_ms());
     KIT_WHILE(&kit, group_of(leader)->head == NULL);
     cr_assert_not_null(group_of(leader)->head->requests);
     kit_cut(&kit, leader->index, from->index, true);
@@ -78,11 +78,11 @@ Test(forward, so_has_the_same_leader_over_a_new_link)
 
 Test(forward, a_copy_waits_for_the_entry_that_is_on_its_way)
 {
-    struct streams *streams = &group_of(from)->member->streams;
+    struct forward_sessions *streams = &group_of(from)->member->sessions;
 
     ask(from, &asked, "INCR key");
-    streams->way.epoch--; /* as if its link had been another: it is sent again at once */
-    streams->look_ms = 0;
+    streams->target.epoch--; /* as if its link had been another: it is sent again at once */
+    streams->check_ms = 0;
     until_answered(&kit, &asked, 1);
     cr_assert_eq(from->cluster->n_forwards, 2);
     cr_assert_str_eq(asked.said, ":1\r\n");
@@ -137,7 +137,7 @@ Test(forward, a_read_does_not_see_the_change_behind_it)
 Test(forward, a_change_waits_for_a_read_that_has_gone_ahead)
 {
     say(&asked, "GET key");
-    submit_queue_turn(from->queue, clock_unix_ms());
+    submit_queue_flush_all(from->queue, clock_unix_ms());
     asked.session.waiting = SESSION_REQUESTS;
     say(&asked, "INCR key");
     cr_assert(asked.held);
@@ -155,7 +155,7 @@ Test(forward, a_large_reply_is_kept_whole_and_outlives_a_restart)
     cr_assert(kit_set(&kit, "later", "1")); /* only the third node can be elected */
     kit_cut(&kit, third->index, from->index, true);
     KIT_WHILE(&kit, group_of(third)->applied < group_of(leader)->applied);
-    cr_assert(snapshotter_want(third->replica) && replica_snapshot_step(third->replica));
+    cr_assert(snapshotter_request(third->replica) && replica_snapshot_step(third->replica));
     kit_crash(&kit, third->index);
     kit_crash(&kit, leader->index);
     kit_start(&kit, third->index);
@@ -215,7 +215,7 @@ Test(forward, before_all_members_know_numbers_nothing_is_repeated)
 
 static size_t kept_bytes(const struct kit_node *node)
 {
-    return reply_waiting(&replies_of(&group_of(node)->replies, from->cluster->stream)->bytes);
+    return reply_waiting(&replies_of(&group_of(node)->replies, from->cluster->forward_session_id)->bytes);
 }
 
 Test(forward, a_full_window_delays_until_the_replies_have_come)
@@ -226,7 +226,7 @@ Test(forward, a_full_window_delays_until_the_replies_have_come)
     cr_assert(kit_set(&kit, "key", value));
     free(value);
     say(&asked, "GETDEL key");
-    KIT_WHILE(&kit, replies_of(&group_of(leader)->replies, from->cluster->stream) == NULL);
+    KIT_WHILE(&kit, replies_of(&group_of(leader)->replies, from->cluster->forward_session_id) == NULL);
     ask(from, &small, "INCR other");
     kit_run(&kit, 40);
     cr_assert(asked.n == 0 && small.n == 0 && kept_bytes(leader) > 40u << 20);

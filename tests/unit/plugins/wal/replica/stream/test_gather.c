@@ -6,7 +6,7 @@
 
 #include "core/base/blob.h"
 #include "core/base/mem.h"
-#include "plugins/wal/replica/stream/gather.h"
+#include "plugins/wal/replica/forwarding/gather.h"
 
 #define PARTS_MAX 8
 

@@ -8,7 +8,7 @@
 #include "tests/kit/scratch.h"
 #include "tests/unit/plugins/wal/replica/cluster_client.h"
 
-#define WAITING(node) (group_of(node)->member->streams.n_waiting)
+#define WAITING(node) (group_of(node)->member->sessions.n_waiting)
 
 TestSuite(route, .init = scratch_open, .fini = scratch_close, .timeout = 120);
 
@@ -89,7 +89,7 @@ Test(route, a_leader_that_says_nothing_gets_nothing)
     leader->dead = true; /* it stands still; its connections are there */
     for (uint64_t ms = 0; ms < 3000; ms += 20) {
         kit.now_us += 20000;
-        cluster_turn(from->cluster, kit.now_us / 1000);
+        cluster_run_once(from->cluster, kit.now_us / 1000);
     }
     cr_assert(peer_is_linked(peer) && !peer_reachable(peer));
     ask(from, &asked, "INCR key");
@@ -114,7 +114,7 @@ Test(route, however_many_have_waited_they_all_go)
     begin(from, &asked);
     for (uint32_t i = 0; i < n; i++) {
         say(&asked, "GET key");
-        submit_queue_turn(from->queue, clock_unix_ms());
+        submit_queue_flush_all(from->queue, clock_unix_ms());
     }
     cr_assert_eq(WAITING(from), n);
     kit_isolate(&kit, from->index, false);
@@ -143,13 +143,13 @@ Test(route, what_has_waited_is_not_one_entry)
     for (; WAITING(leader) == 0; n++) {
         n_wakes = 0;
         say(&asked, "INCR key");
-        submit_queue_turn(leader->queue, clock_unix_ms());
+        submit_queue_flush_all(leader->queue, clock_unix_ms());
         cr_assert_lt(n, 5000);
     }
     cr_assert_gt(n_wakes, 0, "who waits is looked after by another thread");
     for (first = group->last_index + 1; WAITING(leader) < 10000; n++) {
         say(&asked, "INCR key");
-        submit_queue_turn(leader->queue, clock_unix_ms());
+        submit_queue_flush_all(leader->queue, clock_unix_ms());
     }
     kit_isolate(&kit, leader->index, false);
     until_answered(&kit, &asked, n);
@@ -189,7 +189,7 @@ Test(route, a_large_answer_comes_in_pieces)
     forward_reads(from);
     begin(from, &asked);
     for (int i = 0; i < 9; i++) say(&asked, "GET key");
-    submit_queue_turn(from->queue, clock_unix_ms());
+    submit_queue_flush_all(from->queue, clock_unix_ms());
     until_answered(&kit, &asked, 9);
     cr_assert_eq(asked.bytes, bytes + strlen("$8388608\r\n\r\n"));
     free(value);
@@ -253,7 +253,7 @@ static void fill(struct peer *peer)
     char *block = calloc(1, 1 << 20);
     const struct slice part = slice_of(block, 1 << 20);
 
-    while (link_accepts(peer->out, LINK_REPLY)) cr_assert(peer_send(peer, LINK_REPLY, LINK_STREAM_REPLY, &part, 1));
+    while (link_accepts(peer->out, LINK_REPLY)) cr_assert(peer_send(peer, LINK_REPLY, LINK_CHANNEL_REPLY, &part, 1));
     free(block);
 }
 
@@ -267,10 +267,10 @@ Test(route, an_answer_waits_for_room_in_its_link)
     forward_reads(from);
     ask(from, &asked, "GET key");
     kit_run(&kit, 2); /* it is there, and not looked at yet */
-    cr_assert_eq(leader->queue->n_under_way, 1);
+    cr_assert_eq(leader->queue->n_in_flight, 1);
     fill(peer);
-    submit_queue_turn(leader->queue, clock_unix_ms());
-    cr_assert_eq(leader->queue->n_under_way, 0);
+    submit_queue_flush_all(leader->queue, clock_unix_ms());
+    cr_assert_eq(leader->queue->n_in_flight, 0);
     until_answered(&kit, &asked, 1);
     cr_assert_str_eq(asked.said, "$-1\r\n");
     kit_close(&kit);
@@ -285,9 +285,9 @@ Test(route, a_node_that_stops_forgets_what_others_wanted)
     begin(from, &asked);
     say(&asked, "GET key");
     say(&asked, "INCR key");
-    submit_queue_turn(from->queue, clock_unix_ms());
+    submit_queue_flush_all(from->queue, clock_unix_ms());
     kit_run(&kit, 2);
-    cr_assert_eq(leader->queue->n_under_way, 2);
+    cr_assert_eq(leader->queue->n_in_flight, 2);
     kit_close(&kit);
     cr_assert_eq(mem_used(MEM_CONN), 0);
 }
@@ -328,9 +328,9 @@ Test(route, what_is_heard_late_is_not_fresh)
 
     kit_run(&kit, 300); /* it has applied everything, and been told so */
     uint64_t now_ms = clock_boot_ms(), last = group->last_index;
-    const struct adapter_message message = {
-        .kind = ADAPTER_APPEND,
-        .term = adapter_term(group->adapter),
+    const struct raft_message message = {
+        .kind = RAFT_APPEND,
+        .term = raft_term(group->raft),
         .append = {.prev_index = last, .prev_term = group->applied_term, .commit = last}};
     char bytes[MESSAGE_HEAD_MAX];
     struct error error = {0};
@@ -372,15 +372,15 @@ Test(route, what_waits_for_a_full_disk_is_bounded)
     struct group *group = cluster_group_at(leader->cluster, 0);
     struct member *m = group->member;
     uint64_t position = m->outbox.meta_position, before = mem_used(MEM_BUFFER);
-    const struct adapter_message message = {
-        .kind = ADAPTER_VOTE_RESULT, .peer = to->replica->self, .term = adapter_term(group->adapter)};
+    const struct raft_message message = {
+        .kind = RAFT_VOTE_RESULT, .peer = to->replica->self, .term = raft_term(group->raft)};
 
     m->outbox.meta_position = UINT64_MAX; /* it will not be */
     for (int i = 0; i < 100000; i++) member_send(group, &message);
     cr_assert(m->outbox.n_held > 0 && m->outbox.n_held <= 1024, "%zu messages", m->outbox.n_held);
     cr_assert_lt(mem_used(MEM_BUFFER), before + (1u << 20));
     m->outbox.meta_position = position;
-    member_release(group);
+    member_send_held(group);
     cr_assert(m->outbox.held == NULL && m->outbox.n_held == 0 && m->outbox.held_bytes == 0);
     kit_close(&kit);
 }

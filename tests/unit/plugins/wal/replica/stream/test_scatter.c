@@ -8,9 +8,9 @@
 #include "core/base/clock.h"
 #include "core/base/mem.h"
 #include "core/base/random.h"
+#include "plugins/wal/replica/forwarding/batch.h"
+#include "plugins/wal/replica/forwarding/scatter.h"
 #include "plugins/wal/replica/group/member.h"
-#include "plugins/wal/replica/stream/batch.h"
-#include "plugins/wal/replica/stream/scatter.h"
 #include "tests/kit/scratch.h"
 #include "tests/unit/plugins/wal/replica/replica_kit.h"
 
@@ -27,17 +27,17 @@ static void show_members(bool shown)
 }
 
 /* What submit_queue_propose() does on a node of a cluster, whose groups are all led here. */
-static enum execute_way on_propose(void *arg, struct call *call, const struct store_key *key)
+static enum execute_action on_propose(void *arg, struct call *call, const struct store_key *key)
 {
     struct request *request = NULL;
     const char *error = NULL;
-    enum execute_way way = EXECUTE_TAKEN;
+    enum execute_action way = EXECUTE_TAKEN;
     enum scatter_where where;
     uint32_t group;
 
     (void)arg;
     show_members(strict);
-    where = key != NULL ? SCATTER_ONE : scatter_look(node.replica, call, strict, &group, &error);
+    where = key != NULL ? SCATTER_ONE : scatter_classify(node.replica, call, strict, &group, &error);
     if (where == SCATTER_REFUSED) submit_queue_refuse(node.queue, call, error, &request);
     if (where == SCATTER_SEVERAL) way = scatter_propose(node.queue, call, strict, &request);
     show_members(false);
@@ -431,7 +431,7 @@ Test(scatter, every_command_on_data_has_its_way)
         call.argc = c->arity > 0 ? (uint32_t)c->arity : (uint32_t)-c->arity;
         for (uint32_t a = 1; a < call.argc; a++) argv[a] = slice_of("1", 1);
         if (!(c->flags & (COMMAND_READ | COMMAND_WRITE)) || c->first_key != 0) continue;
-        cr_assert_neq(scatter_look(node.replica, &call, false, &group, &error), SCATTER_NOWHERE, "%s", c->name);
+        cr_assert_neq(scatter_classify(node.replica, &call, false, &group, &error), SCATTER_NOWHERE, "%s", c->name);
     }
     stop();
 }
@@ -461,7 +461,7 @@ Test(scatter, memory_may_fail_anywhere)
         reply_begin(&reply, 2, 0);
         mem_fail_at(k);
         cr_assert_eq(scatter_propose(node.queue, &call, false, &request), EXECUTE_TAKEN);
-        submit_queue_turn(node.queue, call.now_ms);
+        submit_queue_flush_all(node.queue, call.now_ms);
         went = mem_count() < k;
         mem_fail_at(0);
         if (request != NULL) {

@@ -48,7 +48,7 @@ static void same_after_restart(void)
 
 Test(queue, answers_in_every_mode)
 {
-    for (enum log_sync sync = LOG_SYNC_ALWAYS; sync <= LOG_SYNC_NEVER; sync++) {
+    for (enum wal_sync sync = WAL_SYNC_ALWAYS; sync <= WAL_SYNC_NEVER; sync++) {
         open_kit((struct replica_kit_setup){.sync = sync});
         says(0, "SET a 1", "+OK\r\n");
         says(0, "INCR a", ":2\r\n");
@@ -66,7 +66,7 @@ Test(queue, answers_in_every_mode)
 
 Test(queue, waits_for_the_disk)
 {
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .n_queues = 2});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_queues = 2});
     hold();
     replica_kit_send(&kit, 0, "SET a 1");
     replica_kit_turn(&kit, 0);
@@ -81,7 +81,7 @@ Test(queue, waits_for_the_disk)
 
 Test(queue, does_not_wait_otherwise)
 {
-    for (enum log_sync sync = LOG_SYNC_INTERVAL; sync <= LOG_SYNC_NEVER; sync++) {
+    for (enum wal_sync sync = WAL_SYNC_INTERVAL; sync <= WAL_SYNC_NEVER; sync++) {
         open_kit((struct replica_kit_setup){.sync = sync});
         hold();
         replica_kit_send(&kit, 0, "SET a 1");
@@ -96,7 +96,7 @@ Test(queue, does_not_wait_otherwise)
 
 Test(queue, reads_join_what_their_client_has_under_way)
 {
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .n_queues = 2});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_queues = 2});
     hold();
     replica_kit_send(&kit, 0, "SET a 1");
     replica_kit_send(&kit, 0, "GET a");
@@ -124,7 +124,7 @@ Test(queue, one_entry_a_turn)
 {
     struct replica_group_status before, after;
 
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .n_groups = 1});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_groups = 1});
     replica_group_status(kit.replica, 0, &before);
     for (int i = 0; i < 100; i++) replica_kit_sendf(&kit, 0, "SET key:%d %d", i, i);
     cr_assert_not_null(replica_kit_wait(&kit, 0));
@@ -140,7 +140,7 @@ Test(queue, what_is_counted)
 {
     struct replica_status status;
 
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS});
     for (int i = 0; i < 10; i++) says(0, "INCR n", i < 9 ? (char[]){':', (char)('1' + i), '\r', '\n', 0} : ":10\r\n");
     says(0, "MSET a 1 b 2 c 3", "+OK\r\n");
     replica_status(kit.replica, &status);
@@ -150,8 +150,8 @@ Test(queue, what_is_counted)
     cr_assert_eq(status.phase, REPLICA_READY);
     cr_assert_eq(status.n_groups, 16);
     cr_assert_geq(status.entries_since_snapshot, 11);
-    cr_assert_eq(kit.queues[0].queue->n_under_way, 0);
-    cr_assert_eq(kit.queues[0].queue->bytes_under_way, 0);
+    cr_assert_eq(kit.queues[0].queue->n_in_flight, 0);
+    cr_assert_eq(kit.queues[0].queue->bytes_in_flight, 0);
     cr_assert(!submit_queue_congested(kit.queues[0].queue));
     replica_kit_free(&kit);
 }
@@ -163,7 +163,7 @@ Test(queue, is_congested_by_what_is_under_way)
 
     memset(value, 'v', sizeof value - 1);
     value[sizeof value - 1] = '\0';
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .segment_bytes = 1u << 20});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .segment_bytes = 1u << 20});
     hold();
     while (!submit_queue_congested(kit.queues[0].queue) && n < REPLICA_KIT_SENT * 2ull) {
         struct call call = {.command = command_find(slice_of("SET", 3)),
@@ -193,7 +193,7 @@ Test(queue, is_congested_by_what_is_under_way)
 
 Test(queue, stamps_never_go_back)
 {
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS});
     says(0, "SET a 1 PX 1000", "+OK\r\n");
     kit.now_ms += 5000;
     says(0, "SET b 1", "+OK\r\n"); /* another group */
@@ -213,7 +213,7 @@ Test(queue, stamps_never_go_back)
 Test(queue, stamps_never_go_back_over_a_restart)
 {
     for (int with_snapshot = 0; with_snapshot < 2; with_snapshot++) {
-        open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS});
+        open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS});
         uint64_t start_ms = kit.now_ms;
 
         kit.now_ms = start_ms + 90000;
@@ -224,8 +224,8 @@ Test(queue, stamps_never_go_back_over_a_restart)
         replica_kit_stop(&kit);
         kit.now_ms = start_ms;
         cr_assert_eq(replica_kit_start(&kit), 0, "%s", kit.error.text);
-        cr_assert_eq(replica_newest_stamp_ms(kit.replica), start_ms + 90000);
-        cr_assert_eq(kit.replica->groups[3].stamp_ms, start_ms + 90000);
+        cr_assert_eq(replica_newest_timestamp_ms(kit.replica), start_ms + 90000);
+        cr_assert_eq(kit.replica->groups[3].timestamp_ms, start_ms + 90000);
         replica_kit_free(&kit);
     }
 }
@@ -233,7 +233,7 @@ Test(queue, stamps_never_go_back_over_a_restart)
 /* An entry that expired after the log's stamps is not expired for them. */
 Test(queue, replay_lives_in_the_time_of_the_log)
 {
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS});
     says(0, "SET a 5 PX 1000", "+OK\r\n");
     cr_assert_eq(replica_kit_snapshot(&kit), 0, "%s", kit.error.text);
     kit.now_ms += 900;
@@ -249,7 +249,7 @@ Test(queue, replay_lives_in_the_time_of_the_log)
 
 Test(queue, expired_keys_leave_by_the_log)
 {
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .n_queues = 2});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_queues = 2});
     for (int i = 0; i < 200; i++) replica_kit_sendf(&kit, 0, "SET key:%d x PX %d", i, i < 100 ? 10 : 100000);
     cr_assert_not_null(replica_kit_wait(&kit, 0));
     kit.now_ms += 50;
@@ -277,7 +277,7 @@ Test(queue, victims_leave_by_the_log)
 
     memset(value, 'v', 1000);
     value[1000] = '\0';
-    for (enum log_sync sync = LOG_SYNC_ALWAYS; sync <= LOG_SYNC_NEVER; sync++) {
+    for (enum wal_sync sync = WAL_SYNC_ALWAYS; sync <= WAL_SYNC_NEVER; sync++) {
         open_kit((struct replica_kit_setup){.sync = sync, .max_memory = 256u << 10, .n_groups = 4});
         for (int i = 0; i < 2000; i++) {
             replica_kit_sendf(&kit, 0, "SET key:%d %s", i, value);
@@ -299,7 +299,7 @@ Test(queue, victims_leave_by_the_log)
 /* A limit that is lowered is a debt, paid by the log in ticks. */
 Test(queue, debts_are_paid_by_the_log)
 {
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_INTERVAL, .max_memory = 4u << 20, .n_queues = 2});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_INTERVAL, .max_memory = 4u << 20, .n_queues = 2});
     for (int i = 0; i < 2000; i++) {
         replica_kit_sendf(&kit, 0, "SET key:%d %0500d", i, i);
         if (i % 100 == 99) cr_assert_not_null(replica_kit_wait(&kit, 0));
@@ -324,7 +324,7 @@ Test(queue, victims_are_given_back)
     char wide[4000], *at = wide;
     unsigned n_refused = 0;
 
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .max_memory = 128u << 10, .n_groups = 4});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .max_memory = 128u << 10, .n_groups = 4});
     for (int i = 0; i < 400; i++) cr_assert_not_null(replica_kit_sayf(&kit, 0, "SET key:%d %0500d", i, i));
     at += sprintf(at, "MSET");
     for (int i = 0; i < 6; i++) at += sprintf(at, " w:%d %0600d", i, i);
@@ -356,7 +356,7 @@ Test(queue, victims_are_given_back)
 
 Test(queue, no_room_is_refused_and_not_logged)
 {
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .policy = "none", .max_memory = 128u << 10});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .policy = "none", .max_memory = 128u << 10});
     const char *said;
     int n = 0;
 
@@ -397,7 +397,7 @@ Test(queue, a_full_disk_refuses_changes_until_there_is_room)
     struct replica_status status;
     const char *said;
 
-    for (enum log_sync sync = LOG_SYNC_ALWAYS; sync <= LOG_SYNC_INTERVAL; sync++) {
+    for (enum wal_sync sync = WAL_SYNC_ALWAYS; sync <= WAL_SYNC_INTERVAL; sync++) {
         open_kit((struct replica_kit_setup){.sync = sync});
         int n = 0;
 
@@ -416,7 +416,7 @@ Test(queue, a_full_disk_refuses_changes_until_there_is_room)
         cr_assert(!status.accepts_writes);
         cr_assert_eq(kit.n_fatal, 0);
         disk_sim_capacity(kit.sim, UINT64_MAX);
-        for (int i = 0; i < 20000 && !log_accepts(kit.replica->log); i++)
+        for (int i = 0; i < 20000 && !wal_accepts(kit.replica->log); i++)
             nanosleep(&(struct timespec){.tv_nsec = 1000000}, NULL);
         says(0, "SET there 1", "+OK\r\n");
         same_after_restart();
@@ -427,7 +427,7 @@ Test(queue, a_full_disk_refuses_changes_until_there_is_room)
 
 Test(queue, a_failed_fsync_is_the_end)
 {
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS});
     says(0, "SET a 1", "+OK\r\n");
     disk_sim_fail(kit.sim, SIM_SYNC, 1, 100, -EIO);
     /* The log's thread may meet the fault first, in the next segment that it prepares. */
@@ -455,13 +455,13 @@ Test(queue, sync_is_switched_with_entries_under_way)
 {
     struct error error;
 
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS});
     hold();
     replica_kit_send(&kit, 0, "SET a 1");
     replica_kit_send(&kit, 0, "MSET a 2 b 2 c 2");
     replica_kit_turn(&kit, 0);
     cr_assert_eq(replica_kit_answered(&kit, 0), 0);
-    replica_set_sync(kit.replica, LOG_SYNC_INTERVAL, 5);
+    replica_set_sync(kit.replica, WAL_SYNC_INTERVAL, 5);
     replica_kit_send(&kit, 0, "APPEND a 3");
     replica_kit_send(&kit, 0, "APPEND d 3");
     replica_kit_turn(&kit, 0);
@@ -471,13 +471,13 @@ Test(queue, sync_is_switched_with_entries_under_way)
     replica_kit_send(&kit, 0, "SET a 1");
     replica_kit_turn(&kit, 0);
     cr_assert_eq(replica_kit_answered(&kit, 0), 1, "interval: at once");
-    replica_set_sync(kit.replica, LOG_SYNC_ALWAYS, 5);
+    replica_set_sync(kit.replica, WAL_SYNC_ALWAYS, 5);
     replica_kit_send(&kit, 0, "APPEND a 2");
     replica_kit_turn(&kit, 0);
     cr_assert_eq(replica_kit_answered(&kit, 0), 1, "always: not yet");
     let_go();
     cr_assert_str_eq(replica_kit_wait(&kit, 0), "+OK\r\n:2\r\n");
-    replica_set_sync(kit.replica, LOG_SYNC_NEVER, 5);
+    replica_set_sync(kit.replica, WAL_SYNC_NEVER, 5);
     says(0, "APPEND a 3", ":3\r\n");
     cr_assert_eq(replica_flush(kit.replica, 10000, &error), 0);
     same_after_restart();
@@ -486,7 +486,7 @@ Test(queue, sync_is_switched_with_entries_under_way)
 
 Test(queue, closed_with_entries_under_way)
 {
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS, .n_queues = 2});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_queues = 2});
     says(0, "SET a 1", "+OK\r\n");
     hold();
     replica_kit_send(&kit, 0, "SET a 2");
@@ -506,7 +506,7 @@ Test(queue, closed_with_entries_under_way)
 
 Test(queue, refuses_when_it_stops)
 {
-    open_kit((struct replica_kit_setup){.sync = LOG_SYNC_ALWAYS});
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS});
     says(0, "SET a 1", "+OK\r\n");
     replica_stop(kit.replica);
     says(0, "SET a 2", "-MISCONF writes are refused: this node is shutting down\r\n");

@@ -105,7 +105,7 @@ Test(upload, it_goes_on_under_the_next_leader)
 Test(upload, a_snapshot_holds_what_is_staged)
 {
     upload_half();
-    cr_assert(snapshotter_want(third->replica) && replica_snapshot_step(third->replica));
+    cr_assert(snapshotter_request(third->replica) && replica_snapshot_step(third->replica));
     kit_crash(&kit, third->index);
     kit_start(&kit, third->index);
     all_hold("key", VALUE);

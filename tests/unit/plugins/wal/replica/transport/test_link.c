@@ -12,7 +12,7 @@
 #include "plugins/wal/replica/transport/link.h"
 
 #define HIGH (UINT64_C(64) << 20)
-#define GROUP (LINK_STREAM_GROUP + 3)
+#define GROUP (LINK_CHANNEL_GROUP + 3)
 
 /* What arrived: a list of (kind, stream, bytes, checksum), and the last payload. */
 struct heard {
@@ -105,7 +105,7 @@ Test(link, small_messages_come_as_they_were_put)
 
     cr_assert(link_put(out, LINK_ECHO, GROUP, parts, 3));
     cr_assert(link_waiting(out));
-    cr_assert_eq(link_out_bytes(out), 11 + LINK_HEAD_BYTES);
+    cr_assert_eq(link_out_bytes(out), 11 + LINK_HEADER_BYTES);
     cr_assert_eq(feed(in, drain(out), heard, &error), 0);
     cr_assert_eq(heard->n, 1);
     cr_assert_eq(heard->all[0].kind, LINK_ECHO);
@@ -139,7 +139,7 @@ Test(link, every_length_around_the_edges_arrives_whole_however_it_is_cut)
             put(out, GROUP, what, sizes[i]);
             all = drain(out);
             if (packs && sizes[i] > 4096) cr_assert_lt(all.bytes, sizes[i] / 2);
-            cr_assert_leq(all.bytes, sizes[i] + 20 * (sizes[i] / LINK_PIECE_BYTES + 1));
+            cr_assert_leq(all.bytes, sizes[i] + 20 * (sizes[i] / LINK_CHUNK_BYTES + 1));
             heard->n = 0;
             while (all.bytes > 0) {
                 size_t n = 1 + random_below(&random, 1u << random_below(&random, 19));
@@ -197,8 +197,8 @@ Test(link, bulk_goes_when_nothing_else_waits)
     char *large = noise(1 << 18, 1);
     struct error error;
 
-    put(out, LINK_STREAM_BULK, "bulk", 4);
-    put(out, LINK_STREAM_BULK, large, 1 << 18);
+    put(out, LINK_CHANNEL_BULK, "bulk", 4);
+    put(out, LINK_CHANNEL_BULK, large, 1 << 18);
     put(out, GROUP, large, 1 << 18);
     put(out, GROUP + 1, "small", 5);
     cr_assert_eq(feed(in, drain(out), heard, &error), 0);
@@ -227,7 +227,7 @@ Test(link, large_streams_are_not_starved_by_small_messages)
         if (turns > 33) break;
     }
     /* 16 pieces, every second turn: it is gone, and what waits is small. */
-    cr_assert_lt(link_out_bytes(out), 40u * (uint64_t)turns * (sizeof small + LINK_HEAD_BYTES));
+    cr_assert_lt(link_out_bytes(out), 40u * (uint64_t)turns * (sizeof small + LINK_HEADER_BYTES));
     link_out_free(out);
     free(large);
     free(frames);
@@ -243,13 +243,13 @@ Test(link, nothing_is_kept_for_another_connection)
     cr_assert(put(out, 0, "x", 1));
     cr_assert(put(out, GROUP, large, 1 << 18));
     cr_assert_gt(link_take(out, frames, LINK_FRAME_MAX), 0);
-    link_out_shut(out);
+    link_out_close(out);
     cr_assert_not(link_waiting(out));
     cr_assert_not(put(out, 0, "late", 4));
     link_out_open(out);
     cr_assert_eq(link_take(out, frames, LINK_FRAME_MAX), 0);
     cr_assert(put(out, GROUP, "again", 5));
-    cr_assert_eq(link_take(out, frames, LINK_FRAME_MAX), 5 + LINK_HEAD_BYTES);
+    cr_assert_eq(link_take(out, frames, LINK_FRAME_MAX), 5 + LINK_HEADER_BYTES);
     link_out_free(out);
     free(large);
     free(frames);
@@ -263,7 +263,7 @@ Test(link, what_waits_is_bounded)
     int n = 0;
 
     while (put(out, 0, block, sizeof block)) {
-        cr_assert_eq(link_out_full(out), ++n * (sizeof block + LINK_HEAD_BYTES) > 10000);
+        cr_assert_eq(link_out_full(out), ++n * (sizeof block + LINK_HEADER_BYTES) > 10000);
         cr_assert_lt(n, 20);
     }
     cr_assert_eq(n, 10);

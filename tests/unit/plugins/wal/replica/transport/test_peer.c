@@ -16,13 +16,13 @@ static size_t hello_of(struct kit *kit, uint32_t i, uint8_t nonce, char *at, siz
 }
 
 /* meet - i reads the hello of k, that came over a connection dialled by i or by k. */
-static enum cluster_meeting meet(struct kit *kit, uint32_t i, uint32_t k, bool dialled, uint32_t *ret_peer)
+static enum cluster_hello_result meet(struct kit *kit, uint32_t i, uint32_t k, bool dialled, uint32_t *ret_peer)
 {
     struct error error = {0};
     char at[4096];
     size_t bytes = hello_of(kit, k, 9, at, sizeof at);
-    enum cluster_meeting met =
-        cluster_meet(kit->nodes[i].cluster, slice_of(at, bytes), dialled, kit->now_us / 1000, ret_peer, &error);
+    enum cluster_hello_result met =
+        cluster_accept_hello(kit->nodes[i].cluster, slice_of(at, bytes), dialled, kit->now_us / 1000, ret_peer, &error);
 
     snprintf(kit->refused, sizeof kit->refused, "%s", error.text);
     return met;
@@ -44,7 +44,7 @@ Test(peer, of_two_connections_both_sides_keep_the_same)
     for (int order = 0; order < 4; order++) {
         struct kit kit;
         uint32_t peers[2] = {0, 0}, small;
-        enum cluster_meeting met[2][2]; /* [node][connection: dialled by 0, by 1] */
+        enum cluster_hello_result met[2][2]; /* [node][connection: dialled by 0, by 1] */
 
         open_apart(&kit);
         small = kit.nodes[0].replica->self < kit.nodes[1].replica->self ? 0 : 1;
@@ -53,13 +53,13 @@ Test(peer, of_two_connections_both_sides_keep_the_same)
                 uint32_t by = (order >> i & 1) ? 1 - turn : turn;
 
                 met[i][by] = meet(&kit, i, 1 - i, by == i, &peers[i]);
-                if (met[i][by] == CLUSTER_MEET_KEEP) cluster_link_up(kit.nodes[i].cluster, peers[i], ms_of(&kit));
+                if (met[i][by] == CLUSTER_HELLO_ACCEPTED) cluster_link_up(kit.nodes[i].cluster, peers[i], ms_of(&kit));
             }
         for (uint32_t i = 0; i < 2; i++) {
             const struct peer *peer = &kit.nodes[i].cluster->peers[peers[i]];
 
-            cr_assert_eq(met[i][small], CLUSTER_MEET_KEEP, "order %d, node %u", order, i);
-            cr_assert_eq(peer->dialled, small == i, "order %d, node %u", order, i);
+            cr_assert_eq(met[i][small], CLUSTER_HELLO_ACCEPTED, "order %d, node %u", order, i);
+            cr_assert_eq(peer->outbound, small == i, "order %d, node %u", order, i);
             cluster_link_down(kit.nodes[i].cluster, peers[i], ms_of(&kit));
         }
         kit_close(&kit);
@@ -74,12 +74,12 @@ Test(peer, a_connection_that_the_other_side_has_lost_is_replaced)
     open_apart(&kit);
     small = kit.nodes[0].replica->self < kit.nodes[1].replica->self ? 0 : 1;
     other = 1 - small;
-    cr_assert_eq(meet(&kit, small, other, true, &peer), CLUSTER_MEET_KEEP);
+    cr_assert_eq(meet(&kit, small, other, true, &peer), CLUSTER_HELLO_ACCEPTED);
     cluster_link_up(kit.nodes[small].cluster, peer, ms_of(&kit));
-    cr_assert_eq(meet(&kit, small, other, false, &peer), CLUSTER_MEET_SECOND, "begun at the same time");
+    cr_assert_eq(meet(&kit, small, other, false, &peer), CLUSTER_HELLO_DUPLICATE, "begun at the same time");
     kit_run(&kit, 5000);
-    cr_assert_eq(meet(&kit, small, other, true, &peer), CLUSTER_MEET_SECOND, "we have one ourselves");
-    cr_assert_eq(meet(&kit, small, other, false, &peer), CLUSTER_MEET_KEEP, "it knows of none");
+    cr_assert_eq(meet(&kit, small, other, true, &peer), CLUSTER_HELLO_DUPLICATE, "we have one ourselves");
+    cr_assert_eq(meet(&kit, small, other, false, &peer), CLUSTER_HELLO_ACCEPTED, "it knows of none");
     cluster_link_down(kit.nodes[small].cluster, peer, ms_of(&kit));
     kit_close(&kit);
 }
@@ -95,14 +95,16 @@ Test(peer, damaged_and_foreign_hellos_are_refused)
     open_apart(&kit);
     bytes = hello_of(&kit, 1, 1, at, sizeof at);
     for (size_t n = 0; n < bytes; n++)
-        cr_assert_eq(cluster_meet(kit.nodes[0].cluster, slice_of(at, n), true, 1, &peer, &error), CLUSTER_MEET_REFUSED,
-                     "%zu bytes", n);
+        cr_assert_eq(cluster_accept_hello(kit.nodes[0].cluster, slice_of(at, n), true, 1, &peer, &error),
+                     CLUSTER_HELLO_REFUSED, "%zu bytes", n);
     at[4] = at[6] = 9; /* the versions */
-    cr_assert_eq(cluster_meet(kit.nodes[0].cluster, slice_of(at, bytes), true, 1, &peer, &error), CLUSTER_MEET_REFUSED);
+    cr_assert_eq(cluster_accept_hello(kit.nodes[0].cluster, slice_of(at, bytes), true, 1, &peer, &error),
+                 CLUSTER_HELLO_REFUSED);
     cr_assert(strstr(error.text, "versions 9 to 9") != NULL, "%s", error.text);
     at[4] = at[6] = 0;
-    cr_assert_eq(cluster_meet(kit.nodes[0].cluster, slice_of(at, bytes), true, 1, &peer, &error), CLUSTER_MEET_REFUSED);
-    cr_assert_eq(meet(&kit, 0, 0, true, &peer), CLUSTER_MEET_REFUSED);
+    cr_assert_eq(cluster_accept_hello(kit.nodes[0].cluster, slice_of(at, bytes), true, 1, &peer, &error),
+                 CLUSTER_HELLO_REFUSED);
+    cr_assert_eq(meet(&kit, 0, 0, true, &peer), CLUSTER_HELLO_REFUSED);
     cr_assert_str_eq(kit.refused, "peer refused: the connection leads back to this node");
     kit_close(&kit);
 }
@@ -120,11 +122,12 @@ Test(peer, the_newest_version_that_both_speak)
     bytes = hello_of(&kit, 1, 1, at, sizeof at);
     at[4]++;                       /* the newest that it speaks, not the oldest */
     memcpy(at + bytes, "news", 4); /* behind what we know */
-    cr_assert_eq(cluster_meet(kit.nodes[0].cluster, slice_of(at, bytes + 4), true, 1, &peer, &error), CLUSTER_MEET_KEEP,
-                 "%s", error.text);
+    cr_assert_eq(cluster_accept_hello(kit.nodes[0].cluster, slice_of(at, bytes + 4), true, 1, &peer, &error),
+                 CLUSTER_HELLO_ACCEPTED, "%s", error.text);
     cr_assert_eq(kit.nodes[0].cluster->peers[peer].version, at[4] - 1);
     at[6] = at[4]; /* of the release after that */
-    cr_assert_eq(cluster_meet(kit.nodes[0].cluster, slice_of(at, bytes), true, 1, &peer, &error), CLUSTER_MEET_REFUSED);
+    cr_assert_eq(cluster_accept_hello(kit.nodes[0].cluster, slice_of(at, bytes), true, 1, &peer, &error),
+                 CLUSTER_HELLO_REFUSED);
     cr_assert(strstr(error.text, "one release at a time") != NULL, "%s", error.text);
     kit_close(&kit);
 }
@@ -210,7 +213,7 @@ Test(peer, a_proof_is_good_once)
     struct kit kit;
     struct link_in *in;
     struct error error = {0};
-    static char at[LINK_PIECE_BYTES + 64];
+    static char at[LINK_CHUNK_BYTES + 64];
     char hello[4096];
     uint32_t peer;
     size_t n, bytes;
@@ -221,14 +224,14 @@ Test(peer, a_proof_is_good_once)
     kit_start_all(&kit);
     /* 0 says hello; 1 hears it and proves; what 1 says is kept. */
     bytes = hello_of(&kit, 0, 1, hello, sizeof hello);
-    cr_assert_eq(cluster_meet(kit.nodes[1].cluster, slice_of(hello, bytes), true, 1000, &peer, &error),
-                 CLUSTER_MEET_KEEP);
+    cr_assert_eq(cluster_accept_hello(kit.nodes[1].cluster, slice_of(hello, bytes), true, 1000, &peer, &error),
+                 CLUSTER_HELLO_ACCEPTED);
     cluster_link_up(kit.nodes[1].cluster, peer, 1000);
     n = link_take(cluster_out(kit.nodes[1].cluster, peer), at, sizeof at);
     cr_assert_gt(n, 32);
     cluster_link_down(kit.nodes[1].cluster, peer, 1000);
 
-    cr_assert_eq(meet(&kit, 0, 1, false, &peer), CLUSTER_MEET_KEEP);
+    cr_assert_eq(meet(&kit, 0, 1, false, &peer), CLUSTER_HELLO_ACCEPTED);
     cluster_link_up(kit.nodes[0].cluster, peer, ms_of(&kit));
     struct cluster *c = kit.nodes[0].cluster;
     const struct slice proof = slice_of(at + 12, 1 + 32); /* behind the frame's head */
@@ -237,11 +240,11 @@ Test(peer, a_proof_is_good_once)
     for (uint8_t kind = LINK_HELLO; kind < LINK_KINDS; kind++)
         cr_assert_eq(peer_admits(&c->peers[peer], kind), kind == LINK_BOOTSTRAP, "kind %u", kind);
     cr_assert_not(peer_is_linked(&c->peers[peer]));
-    cr_assert_eq(hello_proof_heard(c, &c->peers[peer], proof, 1000, &error), 0, "%s", error.text);
+    cr_assert_eq(hello_receive_proof(c, &c->peers[peer], proof, 1000, &error), 0, "%s", error.text);
     cr_assert(peer_is_linked(&c->peers[peer]));
     cluster_link_down(c, peer, 2000);
     cluster_link_up(c, peer, 2000);
-    cr_assert_eq(hello_proof_heard(c, &c->peers[peer], proof, 2000, &error), LOOM_E_INVALID);
+    cr_assert_eq(hello_receive_proof(c, &c->peers[peer], proof, 2000, &error), LOOM_E_INVALID);
     cr_assert_not(peer_is_linked(&c->peers[peer]));
     cluster_link_down(c, peer, 2000);
     in = link_in_new();
@@ -313,8 +316,8 @@ Test(peer, gossip_that_cannot_be_closes_the_link)
     kit_until(&kit, all_linked, 1000);
     c = kit.nodes[0].cluster;
     for (size_t n = 0; n < 28; n++)
-        cr_assert_eq(peer_gossip_heard(c, &c->peers[0], slice_of(bytes, n), 1000, &error), LOOM_E_INVALID);
+        cr_assert_eq(gossip_receive(c, &c->peers[0], slice_of(bytes, n), 1000, &error), LOOM_E_INVALID);
     bytes[26] = 3; /* three groups, and then nothing */
-    cr_assert_eq(peer_gossip_heard(c, &c->peers[0], slice_of(bytes, 28), 1000, &error), LOOM_E_INVALID);
+    cr_assert_eq(gossip_receive(c, &c->peers[0], slice_of(bytes, 28), 1000, &error), LOOM_E_INVALID);
     kit_close(&kit);
 }

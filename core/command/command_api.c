@@ -1,0 +1,291 @@
+/* This file translates the commands of the plugin API to internal definitions and runs them. It
+ * also calls data types for DUMP, RESTORE and OBJECT ENCODING. */
+#include "core/command/command_api.h"
+
+#include <string.h>
+
+#include "core/command/admit.h"
+#include "core/command/blocked_priority.h"
+#include "core/command/blocking.h"
+#include "core/command/script_host.h"
+#include "core/store/types.h"
+
+/* This is the limit for the subcommands of all commands together, including the terminator of each
+ * list. */
+#define CHILDREN_MAX 256u
+#define ELEMENT_BYTES 8 /* The estimated memory overhead of each argument, in bytes. */
+
+const struct script_host *script_host;
+
+/* ---- running --------------------------------------------------------------------------------- */
+
+/* reserve_memory() evicts keys for the estimated growth of the command. It returns false if the
+ * command must not run, either because it was refused or because this is a dry run. */
+static bool reserve_memory(struct call *call, const struct store_key *key)
+{
+    uint64_t bytes = (uint64_t)admit_argument_bytes(call);
+    /* A single element may be as large as all arguments together, and it must fit into one snapshot
+     * record. */
+    int rc = bytes > STORE_VALUE_MAX ? LOOM_E_LIMIT
+                                     : partition_reserve(key, bytes + call->argc * ELEMENT_BYTES);
+
+    if (rc != 0) call_failed(call, rc);
+    return rc == 0 && key->partition->dry_run == NULL;
+}
+
+/* builds_in_dry_run() returns true if this is a dry run on a node with a WAL. In that case, a
+ * command that builds a new value is really executed, to measure the value. */
+static bool builds_in_dry_run(const struct call *call)
+{
+    return call->keys[0].partition->dry_run != NULL && call->keys[0].partition->logged;
+}
+
+/* written_key() returns the key that grows. That is the last key if the command reads its first key
+ * group or updates its second (as LMOVE does), and the first key otherwise. */
+static const struct store_key *written_key(const struct call *call)
+{
+    const struct loom_keys *groups = call->command->api_def->keys;
+
+    bool last = groups[0].access == LOOM_KEY_READ || groups[1].access == LOOM_KEY_UPDATE;
+
+    return &call->keys[last ? call->n_keys - 1 : 0];
+}
+
+/* spend_on_targets() counts the values that a command has built against the quota of the log entry.
+ * The destination is either the first key or all keys except the first. */
+static void spend_on_targets(const struct call *call)
+{
+    bool first = written_key(call) == call->keys;
+
+    for (uint32_t i = first ? 0 : 1; i < (first ? 1 : call->n_keys); i++)
+        build_quota_spend_key(call, &call->keys[i]);
+}
+
+static void run_type_command(struct call *call)
+{
+    struct command_api_call api;
+
+    if (call->may_yield && !call->locked && priority_yields_locked(call)) return;
+    /* With only one key, the command either has no source key or stores nothing. */
+    bool builds = (call->command->flags & COMMAND_EXPANDS) && call->n_keys > 1;
+
+    if (builds && !build_quota_check(call)) return;
+    if ((call->command->flags & COMMAND_GROWS) && call->n_keys > 0 &&
+        !(builds && builds_in_dry_run(call)) && !reserve_memory(call, written_key(call)))
+        return;
+    command_api_call_begin(&api, call, call->command->set);
+    if (builds) command_api_call_set_limits(&api);
+    command_api_enter(&api);
+    command_api_call_end(&api);
+    if (builds) spend_on_targets(call);
+    if (call->wait_id != 0 && !api.blocked) blocking_served(call);
+}
+
+/* run_bundled_string_command() is compiled without a stack protector, which would slow down every
+ * GET. This is safe because its frame contains no buffer. */
+__attribute__((no_stack_protector)) static void run_bundled_string_command(struct call *call)
+{
+    struct command_api_call api;
+
+    command_api_call_begin(&api, call, EPOCH_OWN_SET);
+    api.evicts = true;
+    call->command->api_def->run(&api.public);
+    command_api_call_end(&api);
+}
+
+static void run_plugin_string_command(struct call *call)
+{
+    struct command_api_call api;
+
+    command_api_call_begin(&api, call, call->command->set);
+    api.evicts = true;
+    command_api_plugin_run(&api);
+    command_api_call_end(&api);
+}
+
+/* ---- command definitions -------------------------------------------------------------------- */
+
+/* describe_keys() derives the key positions and the read or write flag of `def` from the key
+ * groups. Adjacent groups are merged into one plain range. */
+static void describe_keys(const struct loom_keys *groups, struct command *def)
+{
+    for (size_t i = 0; i < LOOM_KEY_GROUPS && groups[i].access != 0; i++) {
+        const struct loom_keys *g = &groups[i];
+
+        def->flags |= g->access == LOOM_KEY_READ ? COMMAND_READ : COMMAND_WRITE;
+        if (g->count_at != 0 || g->half || g->after != NULL ||
+            (i > 0 && g->first != def->last_key + 1))
+            def->key_groups = groups;
+        if (i == 0) def->first_key = g->first;
+        def->last_key = g->last;
+        def->key_step = 1;
+    }
+    if (def->flags & COMMAND_WRITE) def->flags &= ~(uint32_t)COMMAND_READ;
+    if (def->key_groups == NULL) return;
+    def->first_key = 1;
+    def->last_key = -1;
+}
+
+static bool builds_a_value(const struct loom_keys *groups)
+{
+    unsigned accesses = 0;
+
+    for (size_t i = 0; i < LOOM_KEY_GROUPS && groups[i].access != 0; i++)
+        accesses |= 1u << groups[i].access;
+    return accesses == (1u << LOOM_KEY_READ | 1u << LOOM_KEY_OVERWRITE);
+}
+
+/* make_script() adjusts a definition so that the command is locked, routed and checked for memory
+ * like EVAL. */
+static void make_script(struct command *def)
+{
+    def->run = script_host->run_command;
+    def->flags &= ~(uint32_t)(COMMAND_EXPANDS | COMMAND_FAST);
+    def->flags |= COMMAND_SCRIPT | COMMAND_ALL_KEYS | COMMAND_NO_SCRIPT;
+    if (def->flags & COMMAND_WRITE) def->flags |= COMMAND_GROWS;
+    def->key_groups = def->api_def->keys;
+    def->first_key = 1;
+    def->last_key = -1;
+}
+
+/* make_strings() adjusts the definition of a command with LOOM_CMD_STRINGS. The bundled string
+ * commands are older than the plugin API, so every peer protocol version supports them. */
+static void make_strings(struct command *def)
+{
+    if (def->api_def->run == NULL) return;
+    def->run = def->set == EPOCH_OWN_SET ? run_bundled_string_command : run_plugin_string_command;
+    if (def->set == EPOCH_OWN_SET) def->flags &= ~(uint32_t)COMMAND_PROTOCOL_2;
+    if (def->api_def->flags & LOOM_CMD_EXPANDS) def->flags |= COMMAND_EXPANDS;
+}
+
+static struct command translate_def(const struct loom_command *from,
+                                    const struct loom_command_ops *ops, const char *group,
+                                    uint8_t set)
+{
+    struct command def = {.name = from->name,
+                          .run = run_type_command,
+                          .arity = (int16_t)from->arity,
+                          .flags = COMMAND_PROTOCOL_2,
+                          .group = group,
+                          .since = from->since != NULL ? from->since : "1.0.0",
+                          .syntax = from->syntax != NULL ? from->syntax : "",
+                          .summary = from->summary,
+                          .acl = command_api_def_acl(ops, from),
+                          .api_def = from,
+                          .type = ops->type,
+                          .set = set,
+                          .epoch = (uint8_t)(from->flags / LOOM_CMD_SINCE(1))};
+
+    if (set != EPOCH_OWN_SET && def.epoch == 0) def.epoch = 1;
+    if (from->flags & LOOM_CMD_FAST) def.flags |= COMMAND_FAST;
+    if (from->flags & LOOM_CMD_GROWS) def.flags |= COMMAND_GROWS;
+    if ((from->flags & LOOM_CMD_GROWS) && builds_a_value(from->keys)) def.flags |= COMMAND_EXPANDS;
+    if (from->flags & LOOM_CMD_BLIND) def.flags |= COMMAND_BLIND;
+    if (from->flags & LOOM_CMD_BLOCKS) def.flags |= COMMAND_BLOCKS;
+    if (from->flags & (LOOM_CMD_AT_S | LOOM_CMD_AT_MS | LOOM_CMD_AT_OPTION))
+        def.flags |= COMMAND_NORMALIZED;
+    if (from->children != NULL) def.flags |= COMMAND_SUBCOMMANDS;
+    if (from->run == NULL) def.run = from->children != NULL ? call_wrong_args : cmd_help;
+    describe_keys(from->keys, &def);
+    if ((from->flags & LOOM_CMD_PAIRS) && def.first_key != def.last_key) def.key_step = 2;
+    if (from->flags & LOOM_CMD_STRINGS) make_strings(&def);
+    if (from->flags & LOOM_CMD_CALLS) make_script(&def);
+    return def;
+}
+
+static int register_def(const struct loom_command *from, const struct loom_command_ops *ops,
+                        const char *group, uint8_t set)
+{
+    static struct command children[CHILDREN_MAX];
+    static size_t n_children;
+
+    if ((from->flags & LOOM_CMD_CALLS) && script_host == NULL) return LOOM_E_UNSUPPORTED;
+    struct command defs[2] = {translate_def(from, ops, group, set)};
+
+    if (from->children != NULL) defs[0].children = &children[n_children];
+    for (const struct loom_command *child = from->children; child != NULL;
+         child = command_api_next_def(ops, child)) {
+        if (n_children == CHILDREN_MAX) return LOOM_E_LIMIT;
+        n_children++;
+        if (child->name == NULL) break;
+        children[n_children - 1] = translate_def(child, ops, group, set);
+        if (children[n_children - 1].epoch < defs[0].epoch)
+            children[n_children - 1].epoch = defs[0].epoch;
+    }
+    return command_register(defs);
+}
+
+static const char *table_group(const struct loom_command_ops *ops, size_t table)
+{
+    if (LOOM_HAS(ops, table_groups) && ops->table_groups[table] != NULL)
+        return ops->table_groups[table];
+    return ops->group != NULL ? ops->group : "module";
+}
+
+int command_api_register(const struct loom_command_ops *ops, uint8_t set)
+{
+    if (LOOM_HAS(ops, language) && script_host == NULL) return LOOM_E_UNSUPPORTED;
+    int rc = ops->type != NULL ? types_register(ops->type) : 0;
+
+    if (rc == 0 && LOOM_HAS(ops, language)) rc = script_host->register_language(ops->language, set);
+    for (size_t i = 0; ops->commands != NULL && ops->commands[i] != NULL; i++)
+        for (const struct loom_command *def = ops->commands[i]; rc == 0 && def->name != NULL;
+             def = command_api_next_def(ops, def))
+            rc = register_def(def, ops, table_group(ops, i), set);
+    return rc;
+}
+
+/* ---- calls from built-in commands to a data type -------------------------------------------- */
+
+const char *command_api_encoding(struct call *call, const struct loom_type *type)
+{
+    struct command_api_call api;
+
+    if (type->encoding == NULL) return type->name;
+    command_api_call_begin(&api, call, command_api_set_of_type(type));
+    api.only_peeks = true;
+    const char *name = type->encoding(&api.public);
+
+    command_api_call_end(&api);
+    return api.failed ? NULL : name;
+}
+
+int command_api_dump(struct call *call, const struct loom_type *type, struct loom_writer *to,
+                     uint16_t *ret_rdb_version)
+{
+    struct command_api_call api;
+
+    if (type->dump == NULL) {
+        call_error(call, "cannot dump a value of type %s: the type has no Redis RDB encoding",
+                   type->name);
+        return LOOM_E_UNSUPPORTED;
+    }
+    command_api_call_begin(&api, call, command_api_set_of_type(type));
+    api.only_peeks = true; /* DUMP has already counted the access. */
+    int rc = type->dump(&api.public, to);
+
+    command_api_call_end(&api);
+    if (rc < 0 && !api.failed) call_failed(call, rc);
+    if (rc >= 0) *ret_rdb_version = (uint16_t)rc;
+    return rc < 0 ? rc : 0;
+}
+
+int command_api_restore(struct call *call, struct slice rdb)
+{
+    const struct loom_type *type;
+    struct command_api_call api = {0};
+    int rc = LOOM_E_UNSUPPORTED;
+
+    if (!builds_in_dry_run(call) && !reserve_memory(call, &call->keys[0])) return LOOM_E_CANCELLED;
+    for (size_t i = 0; rc == LOOM_E_UNSUPPORTED && (type = types_at(i)) != NULL; i++) {
+        uint8_t set = command_api_set_of_type(type);
+
+        command_api_call_begin(&api, call, set);
+        command_api_call_set_limits(&api);
+        if (type->restore != NULL && (set == EPOCH_OWN_SET || api.public.epoch != 0))
+            rc = type->restore(&api.public, (struct loom_span){rdb.at, rdb.bytes});
+        command_api_call_end(&api);
+    }
+    if (rc != 0 && !api.failed) call_error(call, "Bad data format");
+    return rc;
+}

@@ -1,0 +1,489 @@
+/* This file implements struct loom_call_host, the functions that a running plugin command calls.
+ * loomcache/command.h documents them. */
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "core/command/blocking.h"
+#include "core/command/call.h"
+#include "core/command/command_api.h"
+#include "core/command/execute.h"
+#include "core/command/script_host.h"
+#include "core/store/dry_run.h"
+#include "core/store/tier.h"
+#include "core/store/types.h"
+
+LOOM_STATIC_ASSERT(sizeof(struct loom_span) == sizeof(struct slice) &&
+                       offsetof(struct loom_span, bytes) == offsetof(struct slice, bytes),
+                   "struct loom_span and struct slice must have the same layout, because arguments "
+                   "are passed to plugins without conversion");
+
+/* The length of the format prefix of a verbatim string, such as "txt:". */
+#define VERBATIM_BYTES 4u
+
+/* ---- replies --------------------------------------------------------------------------------- */
+
+static struct reply *reply_of(struct loom_call *c) { return command_api_of(c)->call->reply; }
+
+__attribute__((noinline)) static void reply_of_kind(struct reply *reply, enum loom_reply kind,
+                                                    const void *at, size_t bytes)
+{
+    bool is_number = kind == LOOM_DIGITS || kind == LOOM_BIG_NUMBER;
+
+    if (kind == LOOM_BULK || (is_number && reply->proto != 3)) {
+        reply_bulk(reply, at, bytes);
+    } else if (kind == LOOM_VERBATIM && bytes >= VERBATIM_BYTES) {
+        if (reply->proto == 3) reply_sized(reply, '=', at, bytes);
+        else reply_bulk(reply, (const char *)at + VERBATIM_BYTES, bytes - VERBATIM_BYTES);
+    } else {
+        char *to = reply_reserve(reply, bytes + 3);
+
+        if (to == NULL) return;
+        *to++ = is_number || kind == LOOM_SIMPLE_ERROR ? (char)kind : '+';
+        if (bytes > 0) memcpy(to, at, bytes);
+        memcpy(to + bytes, "\r\n", 2);
+        reply_commit(reply, to + bytes + 2);
+    }
+}
+
+/* host_reply_bytes() handles +OK, the reply of every SET, without setting up a stack frame. */
+static void host_reply_bytes(struct loom_call *c, enum loom_reply kind, const void *at,
+                             size_t bytes)
+{
+    if (kind == LOOM_STATUS && bytes == 2 && memcmp(at, "OK", 2) == 0) reply_ok(reply_of(c));
+    else reply_of_kind(reply_of(c), kind, at, bytes);
+}
+
+static void host_reply_bool(struct loom_call *c, bool value) { reply_bool(reply_of(c), value); }
+
+static void host_reply_int(struct loom_call *c, int64_t value) { reply_int(reply_of(c), value); }
+
+static void host_reply_double(struct loom_call *c, double value)
+{
+    reply_double(reply_of(c), value);
+}
+
+static void host_reply_null(struct loom_call *c, enum loom_reply kind)
+{
+    if (kind == LOOM_BULK) reply_null(reply_of(c));
+    else reply_null_array(reply_of(c));
+}
+
+static void host_reply_begin(struct loom_call *c, enum loom_reply kind, uint64_t n)
+{
+    if (kind == LOOM_MAP) reply_map(reply_of(c), n);
+    else if (kind == LOOM_SET) reply_set(reply_of(c), n);
+    else reply_array(reply_of(c), n);
+}
+
+static size_t host_reply_later(struct loom_call *c) { return reply_later(reply_of(c)); }
+
+static void host_reply_end(struct loom_call *c, size_t position, enum loom_reply kind, uint64_t n)
+{
+    struct reply *reply = reply_of(c);
+
+    /* The error reply has replaced the aggregate that begins at this position. */
+    if (command_api_of(c)->failed) return;
+    if (kind == LOOM_MAP) reply_map_at(reply, position, n);
+    else reply_array_at(reply, position, n);
+    if (kind == LOOM_SET && reply->proto == 3 && !reply->failed) reply->at[position] = '~';
+}
+
+/* begin_error() discards the reply so far, so that the caller can write an error in its place. */
+static struct call *begin_error(struct command_api_call *api)
+{
+    reply_rewind(api->call->reply, api->reply_start);
+    api->failed = true;
+    return api->call;
+}
+
+int command_api_failed(struct command_api_call *api, int rc)
+{
+    call_failed(begin_error(api), rc);
+    return rc;
+}
+
+static int LOOM_PRINTF(2, 3) host_reply_error(struct loom_call *c, const char *format, ...)
+{
+    char text[512];
+    va_list args;
+
+    va_start(args, format);
+    vsnprintf(text, sizeof text, format, args);
+    va_end(args);
+    reply_error(begin_error(command_api_of(c))->reply, "%s", text);
+    return LOOM_E_INVALID;
+}
+
+/* A reply that is returned through the queues of the WAL has no size limit of its own, so
+ * host_reply_full() enforces the maximum size of a value on it. */
+static bool host_reply_full(struct loom_call *c)
+{
+    const struct reply *reply = reply_of(c);
+
+    if (reply->limit == 0 && reply->bytes - command_api_of(c)->reply_start > STORE_VALUE_MAX)
+        host_reply_error(c, "ERR reply too large: the limit is %llu bytes", STORE_VALUE_MAX);
+    return reply->failed || command_api_of(c)->failed;
+}
+
+static int host_reply_nomem(struct loom_call *c)
+{
+    struct command_api_call *api = command_api_of(c);
+    bool over_limit = api->scratch_left_bytes == 0;
+
+    for (const struct object *object = api->held_objects; object != NULL; object = object->next)
+        over_limit |= object->heap_max_bytes == 0;
+    if (over_limit && command_api_is_dry_run(api)) dry_run_overflow(api->call->keys[0].partition);
+    command_api_failed(api, over_limit ? LOOM_E_NOSPACE : LOOM_E_NOMEM);
+    return LOOM_E_NOMEM;
+}
+
+/* ---- memory ---------------------------------------------------------------------------------- */
+
+static void *host_scratch(struct loom_call *c, size_t bytes)
+{
+    struct command_api_call *api = command_api_of(c);
+    char *at = NULL;
+
+    api->needs_cleanup = true;
+    if (bytes < SIZE_MAX / 2) {
+        api->scratch_left_bytes -=
+            bytes < api->scratch_left_bytes ? bytes : api->scratch_left_bytes;
+        if (api->scratch_left_bytes > 0) at = scratch_take(&api->scratch, bytes + 8);
+    }
+    if (at == NULL) host_reply_nomem(c);
+    return at != NULL ? at + (uintptr_t)at % 16 : NULL;
+}
+
+/* hold_object() adds the object to the call's list of held objects, and takes over the caller's
+ * reference. */
+static struct loom_object hold_object(struct command_api_call *api, struct object *object)
+{
+    object->next = api->held_objects;
+    api->held_objects = object;
+    api->needs_cleanup = true;
+    return (struct loom_object){object->data, &object->heap};
+}
+
+static int host_create(struct loom_call *c, const struct loom_type *type, struct loom_object *ret)
+{
+    struct object *object = object_new(type, c->now_ms);
+
+    if (object == NULL) return host_reply_nomem(c);
+    object->heap_max_bytes = command_api_of(c)->build_max_bytes;
+    *ret = hold_object(command_api_of(c), object);
+    return 0;
+}
+
+/* ---- keys ------------------------------------------------------------------------------------ */
+
+bool command_api_holds_object(struct command_api_call *api, uint32_t key)
+{
+    const loom_entry *e = command_api_find(api, key, STORE_PEEK);
+
+    return e != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT;
+}
+
+static int host_look(struct loom_call *c, uint32_t key, const struct loom_type *type,
+                     struct loom_held *ret)
+{
+    struct command_api_call *api = command_api_of(c);
+    enum store_lookup_mode look =
+        api->call->command->flags & COMMAND_WRITE ? STORE_WRITE : STORE_READ;
+    loom_entry *e = command_api_find(api, key, api->only_peeks ? STORE_PEEK : look);
+    struct partition *p = api->call->keys[key].partition;
+    struct value_view view;
+    int rc;
+
+    *ret = (struct loom_held){{NULL, 0}, NULL};
+    if (e == NULL) return 0;
+    if (value_type(e) != type) return host_reply_error(c, CALL_WRONGTYPE);
+    if (loom_entry_type(e) == LOOM_TYPE_OBJECT) {
+        ret->object = object_of(e)->data;
+        return 0;
+    }
+    if ((rc = value_read(p, e, &view)) != 0) return command_api_failed(api, rc);
+    ret->packed = (struct loom_span){view.at, view.bytes};
+    if (view.unpacked == NULL) return 0;
+    char *copy = host_scratch(c, view.bytes);
+
+    if (copy != NULL) ret->packed.at = memcpy(copy, view.at, view.bytes);
+    value_release(&view);
+    return copy != NULL ? 0 : LOOM_E_NOMEM;
+}
+
+static bool host_has(struct loom_call *c, uint32_t key, const struct loom_type *type)
+{
+    struct command_api_call *api = command_api_of(c);
+    loom_entry *e = command_api_find(api, key, STORE_PEEK);
+
+    return e != NULL && value_type(e) == type;
+}
+
+static const struct loom_type *host_find_type(struct loom_call *c, const char *name)
+{
+    (void)c;
+    return types_find(slice_of(name, strlen(name)));
+}
+
+int command_api_put(struct command_api_call *api, uint32_t key, struct store_put *put,
+                    uint64_t expires_ms)
+{
+    put->old = command_api_find(api, key, STORE_PEEK);
+    put->keep_expiry = expires_ms == LOOM_KEEP_TTL;
+    put->expires_ms = put->keep_expiry ? 0 : expires_ms;
+    put->borrow |= !api->evicts;
+    int rc = partition_put(&api->call->keys[key], put, &api->found);
+
+    if (__builtin_expect(rc == 0, 1)) {
+        api->has_written = true;
+        return 0;
+    }
+    api->found_key = COMMAND_API_NO_KEY; /* The failed write may have evicted the entry. */
+    if (rc != LOOM_E_NOSPACE || !api->has_written || put->borrow)
+        return command_api_failed(api, rc);
+    /* The command has already stored other keys and must not stop halfway, so this write may exceed
+     * the memory limit. */
+    put->borrow = true;
+    return command_api_put(api, key, put, expires_ms);
+}
+
+static int host_write(struct loom_call *c, uint32_t key, const struct loom_type *type,
+                      struct loom_span packed, uint64_t expires_ms)
+{
+    struct store_put put = {.value = {packed.at, packed.bytes}, .kind = types_kind(type)};
+
+    if (packed.bytes > STORE_VALUE_MAX) return command_api_failed(command_api_of(c), LOOM_E_LIMIT);
+    return command_api_put(command_api_of(c), key, &put, expires_ms);
+}
+
+static int host_adopt(struct loom_call *c, uint32_t key, struct loom_object created,
+                      uint64_t expires_ms)
+{
+    struct object *object =
+        (struct object *)(void *)((char *)created.at - offsetof(struct object, data));
+    struct store_put put = {.value = {"", 0}, .blob = &object->blob, .kind = LOOM_TYPE_OBJECT};
+
+    LOOM_ASSERT(object->partition == NULL);
+    object->charge = object->heap_bytes;
+    int rc = command_api_put(command_api_of(c), key, &put, expires_ms);
+
+    if (rc == 0) object->partition = command_api_of(c)->call->keys[key].partition;
+    return rc;
+}
+
+static int host_change(struct loom_call *c, uint32_t key, struct loom_object *ret)
+{
+    struct command_api_call *api = command_api_of(c);
+    const struct store_key *k = command_api_key(api, key);
+    loom_entry *e = command_api_find(api, key, STORE_PEEK);
+
+    if (command_api_is_dry_run(api)) /* A dry run has not really stored an adopted object. */
+        return command_api_failed(api, LOOM_E_CANCELLED);
+    LOOM_ASSERT(e != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT);
+    struct object *object = object_of(e);
+
+    /* The call already holds the object, because a command may name the same key twice. */
+    if (object->partition != NULL) {
+        *ret = (struct loom_object){object->data, &object->heap};
+        return 0;
+    }
+    if (partition_change(k, &api->found, &object) != 0) return host_reply_nomem(c);
+    loom_blob_hold(&object->blob);
+    object->partition = k->partition;
+    *ret = hold_object(api, object);
+    return 0;
+}
+
+static int host_end_at(struct loom_call *c, uint32_t key, uint64_t ends_ms)
+{
+    struct command_api_call *api = command_api_of(c);
+    loom_entry *e = command_api_find(api, key, STORE_PEEK);
+
+    if (command_api_is_dry_run(api)) return 0;
+    LOOM_ASSERT(e != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT);
+    return partition_end_at(command_api_key(api, key), &api->found, ends_ms) ? host_reply_nomem(c)
+                                                                             : 0;
+}
+
+static void publish_removal(struct command_api_call *api)
+{
+    if (api->removed_key != COMMAND_API_NO_KEY)
+        call_notify(api->call, api->removed_key, LOOM_EVENT_GENERIC, "del");
+    api->removed_key = COMMAND_API_NO_KEY;
+}
+
+__attribute__((noinline)) static void publish_event(struct command_api_call *api, uint32_t key,
+                                                    enum loom_event event_class, const char *name)
+{
+    if (!api->failed) observer_event(command_api_key(api, key), event_class, name);
+    if (key == api->removed_key) publish_removal(api);
+}
+
+/* Usually no client subscribes to keyspace events. host_notify() handles that case without setting
+ * up a stack frame. */
+static void host_notify(struct loom_call *c, uint32_t key, enum loom_event event_class,
+                        const char *name)
+{
+    struct command_api_call *api = command_api_of(c);
+
+    if (observer_is_enabled(command_api_key(api, key)->partition, event_class) ||
+        key == api->removed_key)
+        publish_event(api, key, event_class, name);
+}
+
+static bool host_remove(struct loom_call *c, uint32_t key)
+{
+    struct command_api_call *api = command_api_of(c);
+    loom_entry *e = command_api_find(api, key, STORE_PEEK);
+
+    if (e == NULL) return false;
+    publish_removal(api);
+    partition_remove(command_api_key(api, key), e);
+    api->found = NULL;
+    /* If a string command removes a key after an error, it is only undoing its own write, so no
+     * "del" event is published. */
+    api->removed_key = api->failed && api->evicts ? COMMAND_API_NO_KEY : key;
+    api->needs_cleanup = true;
+    return true;
+}
+
+static int host_expire(struct loom_call *c, uint32_t key, uint64_t expires_ms)
+{
+    struct command_api_call *api = command_api_of(c);
+    loom_entry *e = command_api_find(api, key, STORE_PEEK);
+
+    if (e == NULL || expires_ms == LOOM_KEEP_TTL || command_api_is_dry_run(api)) return 0;
+    int rc = partition_expire(command_api_key(api, key), e, expires_ms, &api->found);
+
+    if (rc != 0) api->found_key = COMMAND_API_NO_KEY;
+    return rc == 0 ? 0 : command_api_failed(api, rc);
+}
+
+/* ---- randomness and blocking ---------------------------------------------------------------- */
+
+/* deterministic_seed() returns a random seed that is the same on every replica. All commands of one
+ * log entry have the same timestamp, so the seed also includes the first key and its value. */
+static uint64_t deterministic_seed(struct command_api_call *api)
+{
+    const struct call *call = api->call;
+    loom_entry *e = call->n_keys > 0 ? command_api_find(api, 0, STORE_PEEK) : NULL;
+    uint64_t seed = call->now_ms + ((uint64_t)call->ordinal << 42);
+
+    if (e == NULL) return seed;
+    struct partition *p = call->keys[0].partition;
+
+    seed = hash_key(loom_entry_key(e), e->key_bytes, 0, seed);
+    if (loom_entry_type(e) == LOOM_TYPE_OBJECT) return seed + object_of(e)->generation;
+    if (value_hash(p, e, seed, &seed) != 0) host_reply_nomem(&api->public);
+    return seed;
+}
+
+static uint64_t host_random(struct loom_call *c)
+{
+    struct command_api_call *api = command_api_of(c);
+
+    if (!api->seeded) {
+        bool own = !api->call->applying && c->n_keys > 0;
+
+        random_seed(&api->random, c->script != NULL ? script_host->random_seed(c->script)
+                                  : own ? random_next(&api->call->keys[0].partition->random)
+                                        : deterministic_seed(api));
+        api->seeded = true;
+    }
+    return random_next(&api->random);
+}
+
+static bool host_block(struct loom_call *c, const struct loom_wait *wait)
+{
+    struct command_api_call *api = command_api_of(c);
+
+    LOOM_ASSERT(api->call->command->flags & COMMAND_BLOCKS);
+    api->blocked = !api->call->locked;
+    if (api->blocked) blocking_begin(api->call, wait);
+    return api->blocked;
+}
+
+/* ---- the call -------------------------------------------------------------------------------- */
+
+static int64_t host_clock_skew_ms(struct loom_call *c)
+{
+    return executor_clock_skew_s(command_api_of(c)->call->executor) * 1000;
+}
+
+static int host_to_int(struct loom_call *c, struct loom_span text, int64_t *ret)
+{
+    if (bytes_to_i64(slice_of(text.at, text.bytes), ret)) return 0;
+    return host_reply_error(c, "ERR value is not an integer or out of range");
+}
+
+const struct loom_call_host command_api_host = {.struct_size = sizeof command_api_host,
+                                                .reply_bytes = host_reply_bytes,
+                                                .reply_int = host_reply_int,
+                                                .reply_double = host_reply_double,
+                                                .reply_null = host_reply_null,
+                                                .reply_begin = host_reply_begin,
+                                                .reply_later = host_reply_later,
+                                                .reply_end = host_reply_end,
+                                                .reply_full = host_reply_full,
+                                                .reply_error = host_reply_error,
+                                                .reply_nomem = host_reply_nomem,
+                                                .look = host_look,
+                                                .has = host_has,
+                                                .write = host_write,
+                                                .change = host_change,
+                                                .create = host_create,
+                                                .adopt = host_adopt,
+                                                .end_at = host_end_at,
+                                                .remove = host_remove,
+                                                .to_int = host_to_int,
+                                                .random = host_random,
+                                                .scratch = host_scratch,
+                                                .block = host_block,
+                                                .clock_skew_ms = host_clock_skew_ms,
+                                                .notify = host_notify,
+                                                .reply_bool = host_reply_bool,
+                                                .find = command_api_string_find,
+                                                .expire = host_expire,
+                                                .read = command_api_string_read,
+                                                .reply_string = command_api_string_reply,
+                                                .reply_part = command_api_string_reply_part,
+                                                .write_argument = command_api_string_write_argument,
+                                                .build = command_api_string_build,
+                                                .allow = command_api_string_allow,
+                                                .edit = command_api_string_edit,
+                                                .edit_argument = command_api_string_edit_argument,
+                                                .find_type = host_find_type};
+
+void command_api_call_set_limits(struct command_api_call *api)
+{
+    const struct store *store = api->call->store;
+    uint64_t max_bytes = store_max_memory(store);
+
+    if (max_bytes == 0 || (api->call->keys[0].partition->logged && !command_api_is_dry_run(api)))
+        return;
+    api->build_max_bytes = api->scratch_left_bytes = max_bytes;
+    if (store_evicts(store) || tier_handles_limit(store) || command_api_is_dry_run(api)) return;
+    uint64_t used_bytes = store_used_bytes(store);
+
+    api->build_max_bytes = used_bytes < max_bytes ? max_bytes - used_bytes : 1;
+}
+
+void command_api_call_cleanup(struct command_api_call *api)
+{
+    publish_removal(api);
+    if (api->has_view) value_release(&api->view);
+    while (api->held_objects != NULL) {
+        struct object *object = api->held_objects;
+        /* Nothing else can take a reference to an object that was modified under this lock. A
+         * second reference therefore means that the object is stored in a key. */
+        bool resident = METRIC_READ(object->blob.refs) > 1;
+
+        api->held_objects = object->next;
+        if (resident) partition_settle(object->partition, object);
+        object->partition = NULL;
+        object->heap_max_bytes = UINT64_MAX;
+        loom_blob_drop(&object->blob);
+    }
+    if (api->scratch.chunks != NULL) scratch_reset(&api->scratch, 0);
+}

@@ -1,0 +1,579 @@
+/* This file validates third-party command plugins. It checks their command tables before
+ * registration, and checks every host call that a running command makes. Bundled plugins skip both
+ * checks. */
+#include <string.h>
+
+#include "core/base/crc32c.h"
+#include "core/base/log.h"
+#include "core/command/command_api.h"
+#include "core/command/script_host.h"
+#include "core/plugin/bundled.h"
+#include "core/plugin/slow.h"
+#include "core/store/types.h"
+
+#define NAME_LETTERS "abcdefghijklmnopqrstuvwxyz0123456789._-"
+#define NAME_BYTES_MAX 31u
+#define DEFS_MAX 256u
+/* All replicas must agree on these flags, so they are part of the plugin's digest. The last two
+ * determine how much of a script's budget the command uses. */
+#define SHAPE_FLAGS                                                                                \
+    (LOOM_CMD_BLOCKS | LOOM_CMD_CALLS | LOOM_CMD_PAIRS | LOOM_CMD_STRINGS | LOOM_CMD_EXPANDS)
+
+static struct plugin_instance *instances[EPOCH_SETS_MAX];
+
+void *command_api_plugin_self(uint8_t set) { return instances[set]->self; }
+
+uint8_t command_api_set_of_type(const struct loom_type *type)
+{
+    for (uint8_t set = EPOCH_OWN_SET + 1; set < EPOCH_SETS_MAX && instances[set] != NULL; set++)
+        if (((const struct loom_command_ops *)instances[set]->plugin->ops)->type == type)
+            return set;
+    return EPOCH_OWN_SET;
+}
+
+/* ---- tables ---------------------------------------------------------------------------------- */
+
+static const char *keys_fault(const struct loom_command *def)
+{
+    uint32_t min_argc = (uint32_t)(def->arity < 0 ? -def->arity : def->arity);
+    bool writes = false;
+
+    for (size_t i = 0; i < LOOM_KEY_GROUPS && def->keys[i].access != 0; i++) {
+        const struct loom_keys *g = &def->keys[i];
+        bool is_optional_tail = i > 0 && g->last == -1 && (uint32_t)g->first == min_argc;
+
+        writes |= g->access != LOOM_KEY_READ;
+        if (g->access > LOOM_KEY_OVERWRITE)
+            return "a key group has an unknown access mode: use a value of enum loom_access";
+        if (g->first < 1 || g->count_at < 0 || (g->last >= 0 && g->last < g->first && !g->count_at))
+            return "a key group is not a valid range of arguments";
+        if (g->after == NULL && g->count_at == 0 && (uint32_t)g->first >= min_argc &&
+            !is_optional_tail)
+            return "a key position lies beyond the arguments that the arity requires";
+    }
+    return !writes && (def->flags & LOOM_CMD_GROWS)
+               ? "LOOM_CMD_GROWS requires a key that the command writes"
+               : NULL;
+}
+
+static const char *strings_fault(const struct loom_command *def)
+{
+    const uint32_t expanding = LOOM_CMD_STRINGS | LOOM_CMD_GROWS;
+    const struct loom_keys *g = def->keys;
+
+    if ((def->flags & LOOM_CMD_STRINGS) && (def->flags & (LOOM_CMD_BLOCKS | LOOM_CMD_CALLS)))
+        return "LOOM_CMD_STRINGS cannot be combined with LOOM_CMD_BLOCKS or LOOM_CMD_CALLS";
+    if ((def->flags & LOOM_CMD_EXPANDS) && (def->flags & expanding) != expanding)
+        return "LOOM_CMD_EXPANDS requires both LOOM_CMD_STRINGS and LOOM_CMD_GROWS";
+    if ((def->flags & LOOM_CMD_PAIRS) &&
+        (g->access == 0 || g[1].access != 0 || g->half || g->after != NULL || g->count_at > 1 ||
+         g->first != g->count_at + 1 || (def->flags & LOOM_CMD_CALLS)))
+        return "LOOM_CMD_PAIRS requires a single range of keys that starts at argument 1 or is "
+               "counted by it, and cannot be combined with LOOM_CMD_CALLS";
+    return keys_fault(def);
+}
+
+/* has_time_argument() returns true if the keys and the arity allow the Unix time that a
+ * LOOM_CMD_AT_* flag declares. With LOOM_CMD_AT_OPTION, the time is optional, and it may follow any
+ * number of key-value pairs. */
+static bool has_time_argument(const struct loom_command *def)
+{
+    bool is_fixed = def->flags & (LOOM_CMD_AT_S | LOOM_CMD_AT_MS);
+    int32_t min_argc = is_fixed ? 3 : 2;
+
+    if (!is_fixed && (def->flags & LOOM_CMD_PAIRS)) return true;
+    return def->keys[0].first == 1 && def->keys[0].access != 0 && def->keys[0].after == NULL &&
+           (def->arity <= -min_argc || def->arity >= 3);
+}
+
+static const char *acl_fault(const struct loom_command *def, struct loom_acl acl)
+{
+    if (acl.categories >= 2u * LOOM_CATEGORY_SCRIPTING)
+        return ".acl.categories contains an unknown ACL category";
+    if ((acl.categories & LOOM_CATEGORY_FAST) && (acl.categories & LOOM_CATEGORY_SLOW))
+        return "LOOM_CATEGORY_FAST and LOOM_CATEGORY_SLOW cannot both be set";
+    if (acl.first_key > LOOM_USE_METADATA || acl.other_keys > LOOM_USE_METADATA)
+        return ".acl contains an unknown key usage: use a value of enum loom_key_use";
+    if (def->keys[0].access == 0 && (acl.first_key || acl.other_keys || acl.read_write_options))
+        return ".acl declares a key usage, but the command has no keys";
+    return NULL;
+}
+
+/* is_generated_help() returns true for a HELP subcommand that the host generates from the command
+ * table. */
+static bool is_generated_help(const struct loom_command *def, const char *subcommand)
+{
+    return strcmp(subcommand, "help") == 0 && def->run == NULL && def->children == NULL &&
+           def->arity == 2 && def->keys[0].access == 0;
+}
+
+/* def_fault() returns the reason why a command definition is invalid, or NULL if it is valid.
+ * `parent` is NULL unless the definition is a subcommand. */
+static const char *def_fault(const struct loom_command_ops *ops, const struct loom_command *def,
+                             const struct loom_command *parent)
+{
+    size_t n = parent != NULL ? strlen(parent->name) : 0;
+    const char *own = def->name + (parent != NULL ? n + 1 : 0);
+
+    if (parent != NULL && (strncmp(def->name, parent->name, n) != 0 || def->name[n] != '|'))
+        return "the name of a subcommand must have the form \"command|subcommand\"";
+    if (*own == '\0' || strlen(own) > NAME_BYTES_MAX || own[strspn(own, NAME_LETTERS)] != '\0')
+        return "the name must have 1 to 31 characters from a-z, 0-9 and ._-";
+    if (parent == NULL && command_find(slice_of(own, strlen(own))) != NULL)
+        return "another command with this name already exists";
+    bool is_answered = def->run != NULL || (parent != NULL && is_generated_help(def, own));
+
+    if (is_answered == (def->children != NULL) || (parent != NULL && def->children != NULL))
+        return "set exactly one of .run and .children";
+    if (def->arity == 0 || def->arity > INT16_MAX || def->arity < -INT16_MAX)
+        return ".arity must not be 0, and must be between -32767 and 32767";
+    if (def->summary == NULL) return ".summary must not be NULL";
+    if (def->flags % LOOM_CMD_SINCE(1) & ~COMMAND_API_FLAGS)
+        return ".flags contains a flag that this version of LoomCache does not support";
+    if (def->flags / LOOM_CMD_SINCE(1) > (ops->epoch != 0 ? ops->epoch : 1))
+        return "the epoch in LOOM_CMD_SINCE() is newer than the plugin's .epoch";
+    if ((def->flags & (LOOM_CMD_AT_S | LOOM_CMD_AT_MS | LOOM_CMD_AT_OPTION)) &&
+        (parent != NULL || !has_time_argument(def)))
+        return "LOOM_CMD_AT_S, LOOM_CMD_AT_MS and LOOM_CMD_AT_OPTION require a top-level command "
+               "with a key as argument 1 and a further argument after it";
+    if ((def->flags & LOOM_CMD_CALLS) && (parent != NULL || def->children != NULL ||
+                                          (def->flags & LOOM_CMD_BLOCKS) || !def->keys[0].access))
+        return "LOOM_CMD_CALLS requires a key, and cannot be combined with subcommands or "
+               "LOOM_CMD_BLOCKS";
+    const char *fault = acl_fault(def, command_api_def_acl(ops, def));
+
+    return fault != NULL ? fault : strings_fault(def);
+}
+
+/* digest_acl() adds the ACL fields to the CRC. Default values add nothing, so a plugin that was
+ * built before ABI 1.3 keeps its digest. */
+static uint32_t digest_acl(uint32_t crc, struct loom_acl acl)
+{
+    const uint32_t values[] = {acl.categories, acl.first_key, acl.other_keys};
+    const char *options = acl.read_write_options;
+
+    if (acl.categories || acl.first_key || acl.other_keys) crc = crc32c(crc, values, sizeof values);
+    return options != NULL ? crc32c(crc, options, strlen(options) + 1) : crc;
+}
+
+/* digest_def() adds a command definition to the digest of every epoch in which the command
+ * exists. */
+static void digest_def(const struct loom_command *def, const struct loom_command *parent,
+                       struct loom_acl acl, struct epoch_set *set)
+{
+    for (uint32_t epoch = set->oldest; epoch <= set->newest; epoch++) {
+        uint32_t *crc = &set->digests[epoch - set->oldest];
+        const int32_t shape[] = {def->arity, (int32_t)(def->flags & SHAPE_FLAGS)};
+
+        if (epoch < def->flags / LOOM_CMD_SINCE(1)) continue;
+        if (parent != NULL && epoch < parent->flags / LOOM_CMD_SINCE(1)) continue;
+        *crc = crc32c(crc32c(*crc, def->name, strlen(def->name)), shape, sizeof shape);
+        for (size_t i = 0; i < LOOM_KEY_GROUPS; i++) {
+            const struct loom_keys *g = &def->keys[i];
+            const int32_t position[] = {g->access,   g->first, g->last,
+                                        g->count_at, g->half,  g->search_from};
+
+            *crc = crc32c(*crc, position, sizeof position);
+            if (g->after != NULL) *crc = crc32c(*crc, g->after, strlen(g->after));
+        }
+        *crc = digest_acl(*crc, acl);
+    }
+}
+
+static int check_defs(const struct loom_command_ops *ops, const struct loom_command *def,
+                      const struct loom_command *parent, struct epoch_set *set, struct error *error)
+{
+    for (uint32_t n = 0; def->name != NULL; def = command_api_next_def(ops, def)) {
+        const char *fault =
+            ++n > DEFS_MAX
+                ? "its table has more than 256 commands, or does not end with a zeroed element"
+                : def_fault(ops, def, parent);
+
+        if (fault != NULL)
+            return error_set(error, LOOM_E_CONFIG, "invalid command '%.64s': %s", def->name, fault);
+        digest_def(def, parent, command_api_def_acl(ops, def), set);
+        if (def->children != NULL && check_defs(ops, def->children, def, set, error) != 0)
+            return LOOM_E_CONFIG;
+    }
+    return 0;
+}
+
+static int check_table(const struct loom_command_ops *ops, struct epoch_set *set,
+                       struct error *error)
+{
+    const struct loom_type *type = ops->type;
+    const char *language = LOOM_HAS(ops, language) ? ops->language->name : NULL;
+    uint32_t newest = ops->epoch != 0 ? ops->epoch : 1;
+    uint32_t oldest = ops->epoch_least != 0 ? ops->epoch_least : 1;
+
+    if (newest > UINT8_MAX || oldest > newest || newest - oldest >= EPOCH_SPAN_MAX)
+        return error_set(error, LOOM_E_CONFIG,
+                         "invalid epoch range %u to %u: a plugin may support at most %u epochs, "
+                         "numbered from 1 to 255",
+                         oldest, newest, EPOCH_SPAN_MAX);
+    if (ops->commands == NULL ? language == NULL
+                              : ops->row_size < COMMAND_API_DEF_BYTES_1_0 || ops->row_size % 8 != 0)
+        return error_set(error, LOOM_E_CONFIG,
+                         "invalid command table: set it with LOOM_COMMANDS()");
+    if (type != NULL && (type->struct_size < COMMAND_API_TYPE_BYTES_1_0 || type->name == NULL))
+        return error_set(error, LOOM_E_CONFIG, "invalid data type: set its .struct_size and .name");
+    set->oldest = (uint8_t)oldest;
+    set->newest = (uint8_t)newest;
+    for (size_t i = 0; type != NULL && i < EPOCH_SPAN_MAX; i++)
+        set->digests[i] = crc32c(0, type->name, strlen(type->name));
+    for (size_t i = 0; language != NULL && i < EPOCH_SPAN_MAX; i++)
+        set->digests[i] = crc32c(set->digests[i], language, strlen(language) + 1);
+    for (const struct loom_command *const *table = ops->commands; table && *table; table++)
+        if (check_defs(ops, *table, NULL, set, error) != 0) return LOOM_E_CONFIG;
+    return 0;
+}
+
+static uint32_t digest_options(const struct plugin_instance *instance)
+{
+    const struct loom_option *table = instance->plugin->options;
+    char text[OPTION_TEXT_MAX];
+    struct option_value value;
+    uint32_t crc = 0;
+
+    for (size_t i = 0; i < options_count(table); i++) {
+        if (!(table[i].flags & LOOM_CLUSTER)) continue;
+        option_load(&table[i], instance->self, &value);
+        option_format(&value, text, sizeof text);
+        /* An option at its default value is left out of the digest, so that a later build can add
+         * options without changing the digest. */
+        if (option_is_default(&table[i], &value)) continue;
+        crc = crc32c(crc32c(crc, table[i].key, strlen(table[i].key)), text, strlen(text) + 1);
+    }
+    return crc;
+}
+
+int command_api_register_bundled(void)
+{
+    int rc = 0;
+
+    BUNDLED_EACH (entry)
+        if (rc == 0 && (entry->flags & BUNDLED_COMMANDS) && bundled_plugin(entry) != NULL)
+            rc = command_api_register(bundled_plugin(entry)->ops, EPOCH_OWN_SET);
+    return rc;
+}
+
+/* explain_refusal() sets the message for the code `refusal` from registering a plugin. n_commands
+ * is the value of command_count() before that attempt. The type is registered first, then the
+ * language and then the commands, so the parts that are present show which step failed. */
+static int explain_refusal(const struct loom_command_ops *ops, int refusal, size_t n_commands,
+                           struct error *error)
+{
+    const struct loom_type *type = ops->type;
+
+    if (refusal == LOOM_E_UNSUPPORTED) return error_set(error, LOOM_E_CONFIG, SCRIPT_HOST_MISSING);
+    if (refusal == LOOM_E_LIMIT)
+        return error_set(error, LOOM_E_CONFIG,
+                         "too many commands, data types or command plugins: load fewer plugins");
+    if (type != NULL && types_find(slice_of(type->name, strlen(type->name))) != type)
+        return error_set(error, LOOM_E_CONFIG,
+                         "invalid data type '%.64s': it needs a unique name of 1 to 31 bytes, a "
+                         "version up to 255, and for objects encode(), decode() and release()",
+                         type->name);
+    if (command_count() == n_commands)
+        return error_set(error, LOOM_E_CONFIG,
+                         "invalid script language: it needs a struct_size, run(), compile() and a "
+                         "unique name of 1 to 31 characters from a-z, 0-9 and _");
+    return error_set(error, LOOM_E_CONFIG, "duplicate command name in the plugin's tables");
+}
+
+int command_api_register_plugin(struct plugin_instance *instance, struct error *error)
+{
+    const struct plugin *plugin = instance->plugin;
+    struct epoch_set set = {.name = plugin->name, .options_digest = digest_options(instance)};
+    size_t n_commands = command_count();
+    int rc = check_table(plugin->ops, &set, error), number = rc == 0 ? epoch_set_add(&set) : 0;
+
+    if (rc == 0 && number > 0) instances[number] = instance;
+    int refusal = rc != 0      ? 0
+                  : number < 0 ? LOOM_E_LIMIT
+                               : command_api_register(plugin->ops, (uint8_t)number);
+
+    if (refusal != 0) rc = explain_refusal(plugin->ops, refusal, n_commands, error);
+    if (rc != 0)
+        error_wrap(error, "cannot load command plugin %s (%.200s)", plugin->name, plugin->file);
+    return rc;
+}
+
+/* ---- validation of a running command -------------------------------------------------------- */
+
+/* A guard replaces the host's function table while a third-party command runs. Its functions
+ * validate each call and then forward it to the real table. */
+struct guard {
+    struct loom_call_host host; /* This member must be first: guard_of() casts its address. */
+    const struct loom_call_host *real;
+    struct command_api_call *api;
+    /* The number of reply values, including nested elements, that the command must still write. */
+    int64_t n_missing;
+    const char *fault;
+    /* This is the plugin's fill() callback while loom_build() is running, and NULL otherwise. */
+    int (*fill)(struct loom_call *, char *at, uint64_t bytes, void *arg);
+};
+
+static struct guard *guard_of(struct loom_call *c) { return (struct guard *)(uintptr_t)c->host; }
+
+static const struct loom_call_host *count_reply(struct loom_call *c, int64_t n_more)
+{
+    guard_of(c)->n_missing += n_more - 1;
+    return guard_of(c)->real;
+}
+
+static int refuse_call(struct loom_call *c, const char *fault)
+{
+    if (guard_of(c)->fault == NULL) guard_of(c)->fault = fault;
+    return LOOM_E_INVALID;
+}
+
+static void guard_bytes(struct loom_call *c, enum loom_reply kind, const void *at, size_t bytes)
+{
+    bool is_line = kind != LOOM_BULK && !(kind == LOOM_VERBATIM && bytes >= strlen("txt:"));
+
+    if (is_line && bytes > 0 && (memchr(at, '\r', bytes) || memchr(at, '\n', bytes)))
+        refuse_call(c, "wrote a single-line reply that contains CR or LF");
+    count_reply(c, 0)->reply_bytes(c, kind, at, bytes);
+}
+static void guard_int(struct loom_call *c, int64_t n) { count_reply(c, 0)->reply_int(c, n); }
+static void guard_bool(struct loom_call *c, bool is) { count_reply(c, 0)->reply_bool(c, is); }
+static void guard_double(struct loom_call *c, double x) { count_reply(c, 0)->reply_double(c, x); }
+static void guard_null(struct loom_call *c, enum loom_reply kind)
+{
+    count_reply(c, 0)->reply_null(c, kind);
+}
+static void guard_begin(struct loom_call *c, enum loom_reply kind, uint64_t n)
+{
+    count_reply(c, (int64_t)(uint32_t)n * (kind == LOOM_MAP ? 2 : 1))->reply_begin(c, kind, n);
+}
+static void guard_end(struct loom_call *c, size_t position, enum loom_reply kind, uint64_t n)
+{
+    count_reply(c, (int64_t)(uint32_t)n * (kind == LOOM_MAP ? 2 : 1))
+        ->reply_end(c, position, kind, n);
+}
+
+/* may_touch() returns true if the command may access the key, and records a fault otherwise. A
+ * read-only command must not write, because its write would be missing from the WAL. */
+static bool may_touch(struct loom_call *c, uint32_t key, bool writes)
+{
+    if (key >= c->n_keys) refuse_call(c, "accessed a key that its definition does not declare");
+    else if (writes && !(guard_of(c)->api->call->command->flags & COMMAND_WRITE))
+        refuse_call(c, "wrote a key that its definition declares as read-only");
+    else if (writes && guard_of(c)->fill != NULL)
+        refuse_call(c, "wrote a key inside the fill() callback of loom_build()");
+    return guard_of(c)->fault == NULL;
+}
+
+static bool may_be(struct loom_call *c, const struct loom_type *type, bool as_object)
+{
+    if (type != NULL && command_api_set_of_type(type) != guard_of(c)->api->call->command->set)
+        refuse_call(c, "used a data type that its plugin does not define");
+    else if (as_object && (type == NULL || type->object_size == 0))
+        refuse_call(c, "created an object of a type that has no object_size");
+    else if (as_object && guard_of(c)->api->evicts)
+        refuse_call(c, "used an object although it has LOOM_CMD_STRINGS");
+    return guard_of(c)->fault == NULL;
+}
+
+static int guard_look(struct loom_call *c, uint32_t key, const struct loom_type *type,
+                      struct loom_held *ret)
+{
+    return may_touch(c, key, false) ? guard_of(c)->real->look(c, key, type, ret) : LOOM_E_INVALID;
+}
+static bool guard_has(struct loom_call *c, uint32_t key, const struct loom_type *type)
+{
+    return may_touch(c, key, false) && guard_of(c)->real->has(c, key, type);
+}
+static int guard_write(struct loom_call *c, uint32_t key, const struct loom_type *type,
+                       struct loom_span packed, uint64_t expires_ms)
+{
+    if (!may_touch(c, key, true) || !may_be(c, type, false)) return LOOM_E_INVALID;
+    return guard_of(c)->real->write(c, key, type, packed, expires_ms);
+}
+static bool may_change_object(struct loom_call *c, uint32_t key)
+{
+    if (!may_touch(c, key, true)) return false;
+    if (guard_of(c)->api->evicts) refuse_call(c, "used an object although it has LOOM_CMD_STRINGS");
+    else if (!command_api_holds_object(guard_of(c)->api, key))
+        refuse_call(c, "tried to modify the object of a key that holds no object");
+    return guard_of(c)->fault == NULL;
+}
+static int guard_change(struct loom_call *c, uint32_t key, struct loom_object *ret)
+{
+    return may_change_object(c, key) ? guard_of(c)->real->change(c, key, ret) : LOOM_E_INVALID;
+}
+static int guard_create(struct loom_call *c, const struct loom_type *type, struct loom_object *ret)
+{
+    return may_be(c, type, true) ? guard_of(c)->real->create(c, type, ret) : LOOM_E_INVALID;
+}
+static int guard_adopt(struct loom_call *c, uint32_t key, struct loom_object object, uint64_t ms)
+{
+    return may_touch(c, key, true) ? guard_of(c)->real->adopt(c, key, object, ms) : LOOM_E_INVALID;
+}
+static int guard_end_at(struct loom_call *c, uint32_t key, uint64_t ends_ms)
+{
+    return may_change_object(c, key) ? guard_of(c)->real->end_at(c, key, ends_ms) : LOOM_E_INVALID;
+}
+static bool guard_remove(struct loom_call *c, uint32_t key)
+{
+    return may_touch(c, key, true) && guard_of(c)->real->remove(c, key);
+}
+static void guard_notify(struct loom_call *c, uint32_t key, enum loom_event kind, const char *name)
+{
+    if (may_touch(c, key, false)) guard_of(c)->real->notify(c, key, kind, name);
+}
+static bool guard_block(struct loom_call *c, const struct loom_wait *wait)
+{
+    if (!(guard_of(c)->api->call->command->flags & COMMAND_BLOCKS))
+        refuse_call(c, "called loom_block() without LOOM_CMD_BLOCKS");
+    return guard_of(c)->fault == NULL && guard_of(c)->real->block(c, wait);
+}
+
+static bool may_look(struct loom_call *c, uint32_t key, enum loom_as as)
+{
+    if ((uint32_t)as > LOOM_AS_PEEK) refuse_call(c, "passed an unknown value of enum loom_as");
+    return may_touch(c, key, false);
+}
+static bool may_store(struct loom_call *c, uint32_t key, uint32_t arg, bool in_place)
+{
+    if (arg >= c->argc) refuse_call(c, "passed an argument index that is out of range");
+    if (in_place && !guard_of(c)->api->evicts)
+        refuse_call(c, "edited a string in place without LOOM_CMD_STRINGS");
+    return may_touch(c, key, true);
+}
+
+static enum loom_holds guard_find(struct loom_call *c, uint32_t key, enum loom_as as,
+                                  struct loom_found *ret)
+{
+    if (ret != NULL) *ret = (struct loom_found){0};
+    return may_look(c, key, as) ? guard_of(c)->real->find(c, key, as, ret) : LOOM_HOLDS_NOTHING;
+}
+static int guard_expire(struct loom_call *c, uint32_t key, uint64_t expires_ms)
+{
+    return may_touch(c, key, true) ? guard_of(c)->real->expire(c, key, expires_ms) : LOOM_E_INVALID;
+}
+static int guard_read(struct loom_call *c, uint32_t key, enum loom_as as, struct loom_span *ret)
+{
+    return may_look(c, key, as) ? guard_of(c)->real->read(c, key, as, ret) : LOOM_E_INVALID;
+}
+static bool guard_string(struct loom_call *c, uint32_t key, enum loom_as as)
+{
+    return may_look(c, key, as) && count_reply(c, 0)->reply_string(c, key, as);
+}
+static bool guard_part(struct loom_call *c, uint32_t key, uint64_t from, uint64_t bytes)
+{
+    return may_touch(c, key, false) && count_reply(c, 0)->reply_part(c, key, from, bytes);
+}
+static int guard_write_argument(struct loom_call *c, uint32_t key, uint32_t arg, uint64_t ms)
+{
+    if (!may_store(c, key, arg, false)) return LOOM_E_INVALID;
+    return guard_of(c)->real->write_argument(c, key, arg, ms);
+}
+/* guard_fill() zeroes the buffer before it calls the plugin's fill(). Bytes that the plugin leaves
+ * unwritten are then the same on every replica, and cannot leak other data. */
+static int guard_fill(struct loom_call *c, char *at, uint64_t bytes, void *arg)
+{
+    int rc = guard_of(c)->fill(c, memset(at, 0, bytes), bytes, arg);
+
+    return guard_of(c)->fault != NULL ? LOOM_E_INVALID : rc;
+}
+static int guard_build(struct loom_call *c, uint32_t key, uint64_t bytes, uint64_t expires_ms,
+                       int (*fill)(struct loom_call *, char *, uint64_t, void *), void *arg)
+{
+    if (!may_touch(c, key, true)) return LOOM_E_INVALID;
+    guard_of(c)->fill = fill;
+    int rc = guard_of(c)->real->build(c, key, bytes, expires_ms, guard_fill, arg);
+
+    guard_of(c)->fill = NULL;
+    return rc;
+}
+static int guard_edit(struct loom_call *c, uint32_t key, uint64_t bytes, char **ret_at)
+{
+    if (!may_store(c, key, 0, true)) return LOOM_E_INVALID;
+    return guard_of(c)->real->edit(c, key, bytes, ret_at);
+}
+static int guard_edit_argument(struct loom_call *c, uint32_t key, uint64_t offset, uint32_t arg)
+{
+    if (!may_store(c, key, arg, true)) return LOOM_E_INVALID;
+    return guard_of(c)->real->edit_argument(c, key, offset, arg);
+}
+
+static void guard_open(struct guard *guard, struct command_api_call *api, bool needs_reply)
+{
+    struct loom_call_host *host = &guard->host;
+
+    *guard = (struct guard){*api->public.host, api->public.host, api, needs_reply, NULL, NULL};
+    host->reply_bytes = guard_bytes;
+    host->reply_int = guard_int;
+    host->reply_bool = guard_bool;
+    host->reply_double = guard_double;
+    host->reply_null = guard_null;
+    host->reply_begin = guard_begin;
+    host->reply_end = guard_end;
+    host->look = guard_look;
+    host->has = guard_has;
+    host->write = guard_write;
+    host->change = guard_change;
+    host->create = guard_create;
+    host->adopt = guard_adopt;
+    host->end_at = guard_end_at;
+    host->remove = guard_remove;
+    host->block = guard_block;
+    host->notify = guard_notify;
+    host->find = guard_find;
+    host->expire = guard_expire;
+    host->read = guard_read;
+    host->reply_string = guard_string;
+    host->reply_part = guard_part;
+    host->write_argument = guard_write_argument;
+    host->build = guard_build;
+    host->edit = guard_edit;
+    host->edit_argument = guard_edit_argument;
+    api->public.host = host;
+}
+
+void command_api_plugin_guard(struct command_api_call *api, uint8_t set, bool needs_reply,
+                              void (*enter)(struct loom_call *call, void *arg), void *arg)
+{
+    const struct command *command = api->call->command;
+    struct plugin_instance *instance = instances[set];
+    const struct reply *reply = api->call->reply;
+    struct guard guard;
+
+    guard_open(&guard, api, needs_reply);
+    SLOW_CALL(enter(&api->public, arg));
+    attribution_n_returns++;
+    api->public.host = guard.real;
+    /* The error is the first line of the reply. Any output after it is discarded. */
+    if (api->failed && !reply->failed) {
+        const char *end =
+            memchr(reply->at + api->reply_start, '\n', reply->bytes - api->reply_start);
+
+        reply_rewind(api->call->reply, (size_t)(end + 1 - reply->at));
+    } else if (guard.n_missing != 0 && (needs_reply ? !reply->failed : !api->failed) &&
+               guard.fault == NULL) {
+        guard.fault =
+            guard.n_missing > 0 ? "did not complete its reply" : "wrote more than one reply";
+    }
+    if (guard.fault == NULL) return;
+    __atomic_fetch_add(&instance->n_faults, 1, __ATOMIC_RELAXED);
+    LOG_ERROR("plugin", "invalid API use in command plugin %s: %s %s", instance->plugin->name,
+              command->name, guard.fault);
+    loom_reply_error(&api->public, "ERR invalid API use in command plugin %s: %s %s",
+                     instance->plugin->name, command->name, guard.fault);
+}
+
+static void enter_command(struct loom_call *call, void *api)
+{
+    ((struct command_api_call *)api)->call->command->api_def->run(call);
+}
+
+void command_api_plugin_run(struct command_api_call *api)
+{
+    const struct command *command = api->call->command;
+
+    if (command_is_active(command, command_api_epochs(api->call)))
+        command_api_plugin_guard(api, command->set, true, enter_command, api);
+    else loom_reply_error(&api->public, COMMAND_TOO_NEW);
+}

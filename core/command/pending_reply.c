@@ -1,0 +1,71 @@
+/* This file stores and delivers pending replies (see pending_reply.h). */
+#include "core/command/pending_reply.h"
+
+#include <string.h>
+
+#include "core/base/mem.h"
+
+struct pending_reply *pending_reply_new_done(struct reply *reply, bool silent)
+{
+    struct pending_reply *pending = mem_alloc(MEM_CONN, sizeof *pending);
+
+    if (pending == NULL) return NULL;
+    *pending = (struct pending_reply){.bytes = sizeof *pending, .silent = silent, .done = true};
+    pending_reply_store(pending, reply);
+    return pending;
+}
+
+void pending_reply_store(struct pending_reply *pending, struct reply *reply)
+{
+    size_t bytes = reply_waiting(reply);
+
+    if (pending->silent && bytes == 0) return;
+    if (bytes <= REQUEST_INLINE_REPLY_BYTES && reply->n_blobs == 0 && !reply->failed) {
+        memcpy(pending->said, reply->at + reply->start, bytes);
+        pending->inline_reply_bytes = (uint8_t)bytes;
+        reply_begin(reply, reply->proto, reply->limit);
+        return;
+    }
+    pending->long_reply = mem_zalloc(MEM_BUFFER, sizeof *pending->long_reply);
+    /* If this allocation fails, pending_reply_append_to() later sends an -OOM error. */
+    if (pending->long_reply == NULL) return;
+    reply_move_rest(pending->long_reply, reply, 0);
+}
+
+struct reply pending_reply_peek(struct pending_reply *pending)
+{
+    if (pending->long_reply != NULL) return *pending->long_reply;
+    return (struct reply){.at = pending->said, .bytes = pending->inline_reply_bytes};
+}
+
+bool pending_reply_starts_with(struct pending_reply *pending, const char *prefix)
+{
+    const struct reply stored = pending_reply_peek(pending);
+
+    return stored.bytes - stored.start >= strlen(prefix) &&
+           memcmp(stored.at + stored.start, prefix, strlen(prefix)) == 0;
+}
+
+void pending_reply_append_to(struct pending_reply *pending, struct reply *to)
+{
+    if (pending->silent) return;
+    if (pending->long_reply != NULL) reply_move_rest(to, pending->long_reply, 0);
+    else if (pending->inline_reply_bytes != 0)
+        reply_raw(to, pending->said, pending->inline_reply_bytes);
+    else reply_error(to, "OOM out of system memory while storing the reply");
+}
+
+void pending_reply_clear(struct pending_reply *pending)
+{
+    pending->inline_reply_bytes = 0;
+    if (pending->long_reply == NULL) return;
+    reply_free(pending->long_reply);
+    mem_free(MEM_BUFFER, pending->long_reply);
+    pending->long_reply = NULL;
+}
+
+void pending_reply_free(struct pending_reply *pending)
+{
+    pending_reply_clear(pending);
+    mem_free(MEM_CONN, pending);
+}

@@ -1,0 +1,60 @@
+/* A pending reply reserves a position in the order of a connection's replies. Its contents may not
+ * be available yet.
+ *
+ * A pending reply is either standalone or the first part of a request that goes through the WAL. A
+ * standalone one is a reply that is being held back, or that a module provides later. For a
+ * request, the server sees only this first part.
+ *
+ * Thread: the owner's thread may always access the members after, owner, then and ticket. It may
+ * access the other members only after `done` is set. */
+#ifndef CORE_COMMAND_PENDING_REPLY_H
+#define CORE_COMMAND_PENDING_REPLY_H
+
+#include "core/command/execute.h"
+
+#define REQUEST_INLINE_REPLY_BYTES 120 /* A reply up to this size is stored inside the struct. */
+#define REQUEST_NO_MEMORY "OOM out of system memory while executing this command"
+
+/* These members are a macro so that a request can begin with the same members and access them
+ * directly. */
+#define PENDING_REPLY_FIELDS                                                                       \
+    struct pending_reply *after; /* The next reply of the connection. */                           \
+    void *owner;                                                                                   \
+    void (*then)(void *owner,                                                                      \
+                 struct pending_reply *promise); /* Set if the owner is not a client. */           \
+    struct submit_queue *queue;                  /* NULL for a standalone reply. */                \
+    const struct command *command;                                                                 \
+    struct transaction *transaction; /* Set for EXEC. */                                           \
+    struct slice *argv;              /* Copies, stored after the request. */                       \
+    size_t bytes;                    /* The memory that it uses. */                                \
+    uint64_t took_ns;                /* The run time, on any node. */                              \
+    uint64_t client_wait_id;         /* In a cluster: call.wait_id. */                             \
+    uint64_t ticket;                 /* The fence to wait for (fence_holds()). */                  \
+    uint32_t argc;                                                                                 \
+    bool done, silent;                                                                             \
+    uint8_t db, inline_reply_bytes;                                                                \
+    struct reply *long_reply; /* Holds a reply that is too large to be inline. */                  \
+    char said[REQUEST_INLINE_REPLY_BYTES];
+
+struct pending_reply {
+    PENDING_REPLY_FIELDS
+};
+
+/* pending_reply_new_done() creates a pending reply that is already complete, and moves the contents
+ * of *reply into it. If `silent` is true, the reply is not sent to the client. The function returns
+ * NULL if memory is exhausted. */
+struct pending_reply *pending_reply_new_done(struct reply *reply, bool silent);
+/* pending_reply_store() moves the contents of *reply into the pending reply. */
+void pending_reply_store(struct pending_reply *promise, struct reply *reply);
+/* pending_reply_peek() returns the stored reply, even if it is silent. The result is borrowed and
+ * read-only. */
+struct reply pending_reply_peek(struct pending_reply *promise);
+/* pending_reply_starts_with() returns true if the stored reply begins with `prefix`. */
+bool pending_reply_starts_with(struct pending_reply *promise, const char *prefix);
+/* pending_reply_append_to() appends the stored reply to `to`, unless it is silent. */
+void pending_reply_append_to(struct pending_reply *promise, struct reply *to);
+/* pending_reply_clear() discards the stored reply, so that a new one can be stored. */
+void pending_reply_clear(struct pending_reply *promise);
+void pending_reply_free(struct pending_reply *promise);
+
+#endif

@@ -1,0 +1,126 @@
+/* This file implements the stub host, in which every service does nothing (see stub_host.h). */
+#include "core/plugin/stub_host.h"
+
+#include <string.h>
+
+#include <loomcache/command.h>
+#include <loomcache/discovery.h>
+#include <loomcache/eviction.h>
+#include <loomcache/exporter.h>
+#include <loomcache/http.h>
+#include <loomcache/loop.h>
+#include <loomcache/storage.h>
+
+static uint64_t stub_timer(const struct loom_host *host, uint32_t first_ms, uint32_t repeat_ms,
+                           void (*fire)(void *arg), void *arg)
+{
+    (void)host, (void)first_ms, (void)repeat_ms, (void)fire, (void)arg;
+    return 1;
+}
+static uint64_t stub_watch(const struct loom_host *host, int fd, bool readable, bool writable,
+                           void (*ready)(void *arg, int fd, bool readable, bool writable),
+                           void *arg)
+{
+    (void)host, (void)fd, (void)readable, (void)writable, (void)ready, (void)arg;
+    return 2;
+}
+static void stub_cancel(const struct loom_host *host, uint64_t id) { (void)host, (void)id; }
+static int stub_post(const struct loom_host *host, void (*run)(void *arg), void *arg)
+{
+    (void)host, (void)run, (void)arg;
+    return 0;
+}
+static int stub_serve(const struct loom_host *host, const char *bind, uint32_t port,
+                      const char *path, const char *content_type,
+                      int (*body)(void *arg, const struct loom_sink *out), void *arg)
+{
+    (void)host, (void)bind, (void)port, (void)path, (void)content_type, (void)body, (void)arg;
+    return 0;
+}
+static const void *stub_extension(void *arg, const char *id)
+{
+    static const struct loom_loop loop = {sizeof loop, stub_timer, stub_watch, stub_cancel,
+                                          stub_post};
+    static const struct loom_http http = {sizeof http, stub_serve};
+
+    (void)arg;
+    if (strcmp(id, LOOM_EXT_LOOP) == 0) return &loop;
+    return strcmp(id, LOOM_EXT_HTTP) == 0 ? &http : NULL;
+}
+
+static size_t no_sample(const struct loom_host *host, loom_entry **ret, size_t n)
+{
+    (void)host, (void)ret, (void)n;
+    return 0;
+}
+static uint64_t no_hash(const struct loom_host *host, const loom_entry *e)
+{
+    (void)host, (void)e;
+    return 0;
+}
+static int stub_moved(const struct loom_host *host, const struct loom_io *from, uint64_t to)
+{
+    (void)host, (void)from, (void)to;
+    return LOOM_E_STATE;
+}
+static void stub_found(void *to, const struct loom_peer *all, size_t n)
+{
+    (void)to, (void)all, (void)n;
+}
+static void stub_failed(void *to, int code, const char *message)
+{
+    (void)to, (void)code, (void)message;
+}
+static const struct loom_metric *const *no_metrics(void *from, size_t *ret_n)
+{
+    (void)from;
+    *ret_n = 0;
+    return NULL;
+}
+
+static const uint32_t stub_clock;
+static const uint64_t stub_zero; /* This zero serves as now_ms, n_items and used_bytes. */
+
+int stub_host_start(const struct plugin_instance *instance)
+{
+    static const struct loom_eviction_env eviction = {.struct_size = sizeof eviction,
+                                                      .clock = &stub_clock,
+                                                      .n_items = &stub_zero,
+                                                      .used_bytes = &stub_zero,
+                                                      .charged = no_hash,
+                                                      .sample = no_sample,
+                                                      .hash = no_hash};
+    /* The capacity is 0, so the backend must not access the directory of a real node. */
+    static const struct loom_storage_env storage = {.struct_size = sizeof storage,
+                                                    .moved = stub_moved};
+    static const struct loom_discovery_sink sink = {
+        .struct_size = sizeof sink, .found = stub_found, .failed = stub_failed};
+    static const struct loom_metrics_source source = {.struct_size = sizeof source,
+                                                      .sample = no_metrics};
+    const void *ops = instance->plugin->ops;
+    const struct loom_command_ops *commands = ops;
+    void *self = instance->self;
+
+    switch (instance->plugin->kind) {
+    case PLUGIN_EVICTION:
+        return ((const struct loom_eviction_ops *)ops)->init(self, &instance->host, &eviction);
+    case PLUGIN_STORAGE:
+        return ((const struct loom_storage_ops *)ops)->init(self, &instance->host, &storage);
+    case PLUGIN_DISCOVERY:
+        return ((const struct loom_discovery_ops *)ops)->init(self, &instance->host, &sink);
+    case PLUGIN_COMMAND: return commands->init != NULL ? commands->init(self, &instance->host) : 0;
+    default: return ((const struct loom_exporter_ops *)ops)->init(self, &instance->host, &source);
+    }
+}
+
+int stub_host_open(const struct plugin *plugin, const struct option_setting *settings,
+                   size_t n_settings, struct plugin_instance **ret, struct error *error)
+{
+    bool per_partition = plugin->kind == PLUGIN_EVICTION;
+    const struct plugin_env env = {.partition = per_partition ? 0 : LOOM_NODE_WIDE,
+                                   .now_ms = &stub_zero,
+                                   .extension = stub_extension,
+                                   .quiet = true};
+
+    return plugin_instance_create(plugin, settings, n_settings, &env, ret, error);
+}

@@ -1,0 +1,31 @@
+/* This header has helpers that modules use to define and implement their commands. */
+#ifndef CORE_SERVER_CMD_DEFS_H
+#define CORE_SERVER_CMD_DEFS_H
+
+#include "core/base/text.h"
+#include "core/command/command.h"
+
+/* CMD_CONTAINER defines a command that has subcommands, such as CONFIG. The first argument of the
+ * command selects one of its children. */
+#define CMD_CONTAINER(name_, children_, group_, since_, ...)                                       \
+    {.name = name_,                                                                                \
+     .run = cmd_help,                                                                              \
+     .arity = -2,                                                                                  \
+     .flags = COMMAND_SUBCOMMANDS,                                                                 \
+     .group = group_,                                                                              \
+     .since = since_,                                                                              \
+     .syntax = "",                                                                                 \
+     .summary = __VA_ARGS__,                                                                       \
+     .children = children_}
+#define CMD_END {.name = NULL}
+
+/* text_reply() replies with the text as a verbatim string, or with an error if memory ran out while
+ * the text was built. It frees the text. */
+static inline void text_reply(struct call *call, struct text *text)
+{
+    if (text->failed) call_failed(call, LOOM_E_NOMEM);
+    else reply_verbatim(call->reply, "txt", text_bytes(text));
+    text_free(text);
+}
+
+#endif

@@ -1,0 +1,47 @@
+/* This header handles suspended connections. A connection is suspended while a module holds its
+ * next command (for example during CLIENT PAUSE), or while the store's fence (observer.h) delays
+ * its next reply. Suspended connections are retried after requests_wake() and at every tick. The
+ * header is private to conn_requests.c and conn_suspend.c.
+ *
+ * Thread: the connection's loop. */
+#ifndef CORE_SERVER_CONN_SUSPEND_H
+#define CORE_SERVER_CONN_SUSPEND_H
+
+#include "core/server/conn_requests.h"
+
+struct conn_requests {
+    struct conn *conn;
+    struct conn_requests *next_ready, *next_paused, *next_suspended;
+    struct pending_reply *first, **last;
+    struct held *held_first, **held_last;
+    uint32_t n;
+    size_t bytes;
+    bool ready;     /* True while it is in loop->ready, the list of connections to process. */
+    bool paused;    /* True while reading is paused because of too many pending requests. */
+    bool suspended; /* True while it is in loop->suspended. */
+    /* True while a module holds its next command. It then counts as a blocked client. */
+    bool postponed;
+    /* True while a held command is being executed. The command may be held again. */
+    bool resuming;
+    bool held_again; /* True if that command was held again. */
+};
+
+/* requests_of() returns the connection's request state, and creates it if necessary. It returns
+ * NULL if memory ran out. */
+struct conn_requests *requests_of(struct conn *conn);
+void requests_append(struct conn_requests *t, struct pending_reply *request);
+
+/* These two functions are the executor's hooks for intercepting commands. suspend_intercept()
+ * passes a client's command to the modules, and returns false if one of them holds or refuses it.
+ * suspend_intercept_nested() passes on a command that EXEC or a script runs. */
+bool suspend_intercept(void *arg, struct call *call);
+void suspend_intercept_nested(void *arg, const struct call *call);
+/* suspend_if_fenced() returns true, and suspends the connection, if the reply of this request must
+ * still wait for the store's fence. */
+bool suspend_if_fenced(struct conn_requests *t, const struct pending_reply *request);
+/* suspend_release() clears the postponed state after a held command has been run or proposed. */
+void suspend_release(struct conn_requests *t);
+/* suspend_remove() removes a closing connection from the list of suspended connections. */
+void suspend_remove(struct conn_requests *t);
+
+#endif

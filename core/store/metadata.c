@@ -1,0 +1,300 @@
+/* This file implements the replicated metadata: scripts, function libraries and ACL users (see
+ * membership_table.h). */
+#include "core/store/metadata.h"
+
+#include <string.h>
+
+#include "core/base/hash.h"
+#include "core/base/mem.h"
+#include "core/base/metric.h"
+
+#define HEAD_BYTES 4u
+
+static bool kind_is_script(unsigned kind) { return kind <= METADATA_LOAD; }
+
+static uint64_t item_bytes(const struct metadata_item *item)
+{
+    return METADATA_ITEM_BYTES + item->name.bytes + item->body.bytes;
+}
+
+static uint64_t item_fingerprint(const struct metadata_item *item)
+{
+    return hash_key(item->name.at, item->name.bytes, item->kind, item->hash);
+}
+
+static void item_drop(struct metadata_item *item)
+{
+    if (__atomic_sub_fetch(&item->refs, 1, __ATOMIC_ACQ_REL) == 0) mem_free(MEM_OTHER, item);
+}
+
+static struct metadata_item *item_new(unsigned kind, struct slice name, struct slice body)
+{
+    struct metadata_item *item =
+        mem_alloc(MEM_OTHER, sizeof *item + HEAD_BYTES + name.bytes + body.bytes);
+    const char head[HEAD_BYTES] = {METADATA_TAG, (char)kind, (char)name.bytes,
+                                   (char)(name.bytes >> 8)};
+
+    if (item == NULL) return NULL;
+    *item = (struct metadata_item){
+        .hash = hash_key(body.at, body.bytes, 0, 0), .refs = 1, .kind = (uint8_t)kind};
+    memcpy(item->section, head, sizeof head);
+    char *at = item->section + HEAD_BYTES;
+
+    item->name = slice_of(memcpy(at, name.at, name.bytes), name.bytes);
+    item->body = slice_of(memcpy(at + name.bytes, body.at, body.bytes), body.bytes);
+    return item;
+}
+
+/* ---- chains and queues ----------------------------------------------------------------------- */
+
+static size_t metadata_chain(struct slice name)
+{
+    return hash_key(name.at, name.bytes, 0, 0) % METADATA_CHAINS;
+}
+
+struct metadata_item *metadata_find(const struct metadata *c, enum metadata_kind kind,
+                                    struct slice name)
+{
+    for (struct metadata_item *at = c->chains[metadata_chain(name)]; at != NULL; at = at->chain)
+        if ((kind_is_script(kind) ? kind_is_script(at->kind) : at->kind == kind) &&
+            slice_equal(at->name, name))
+            return at;
+    return NULL;
+}
+
+static struct metadata_queue *metadata_queue(struct metadata *c, const struct metadata_item *item)
+{
+    return &c->queues[kind_is_script(item->kind) ? item->kind : METADATA_LIBRARY];
+}
+
+static void metadata_enqueue(struct metadata *c, struct metadata_item *item)
+{
+    struct metadata_queue *queue = metadata_queue(c, item);
+
+    item->older = queue->newest;
+    item->newer = NULL;
+    *(item->older != NULL ? &item->older->newer : &queue->oldest) = item;
+    queue->newest = item;
+}
+
+static void metadata_dequeue(struct metadata *c, const struct metadata_item *item)
+{
+    struct metadata_queue *queue = metadata_queue(c, item);
+
+    *(item->older != NULL ? &item->older->newer : &queue->oldest) = item->newer;
+    *(item->newer != NULL ? &item->newer->older : &queue->newest) = item->older;
+}
+
+static void metadata_count(struct metadata *c, const struct metadata_item *item, int64_t sign)
+{
+    uint64_t *bytes = kind_is_script(item->kind) ? &c->script_bytes : &c->library_bytes;
+
+    METRIC_ADD(c->n[item->kind], (uint64_t)sign);
+    METRIC_ADD(*bytes, (uint64_t)sign * item_bytes(item));
+    c->sum += (uint64_t)sign * item_fingerprint(item);
+}
+
+static void metadata_link(struct metadata *c, struct metadata_item *item)
+{
+    struct metadata_item **chain = &c->chains[metadata_chain(item->name)];
+
+    item->chain = *chain;
+    *chain = item;
+    metadata_enqueue(c, item);
+    metadata_count(c, item, 1);
+    if (item->kind == METADATA_FUNCTION)
+        item->library = item->older->kind == METADATA_LIBRARY ? item->older : item->older->library;
+}
+
+static void metadata_unlink(struct metadata *c, const struct metadata_item *item)
+{
+    struct metadata_item **at = &c->chains[metadata_chain(item->name)];
+
+    while (*at != item) at = &(*at)->chain;
+    *at = item->chain;
+    metadata_dequeue(c, item);
+    metadata_count(c, item, -1);
+}
+
+/* ---- writes ---------------------------------------------------------------------------------- */
+
+void metadata_touch(struct metadata *c, struct metadata_item *script)
+{
+    metadata_dequeue(c, script);
+    metadata_enqueue(c, script);
+}
+
+void metadata_remove(struct metadata *c, struct metadata_item *item)
+{
+    while (item != NULL) {
+        struct metadata_item *next = metadata_next_function(item);
+
+        metadata_unlink(c, item);
+        item_drop(item);
+        item = next;
+    }
+}
+
+/* metadata_can_fit() returns true if an item of this size can be added, evicting scripts if
+ * necessary. A script from EVAL may not evict scripts from SCRIPT LOAD. */
+static bool metadata_can_fit(const struct metadata *c, enum metadata_kind kind, uint64_t bytes)
+{
+    uint64_t used = kind_is_script(kind) ? 0 : c->library_bytes;
+
+    if (kind == METADATA_EVAL && c->script_bytes + bytes > METADATA_BYTES_MAX) {
+        used = c->script_bytes;
+        for (const struct metadata_item *at = c->queues[kind].oldest; at != NULL; at = at->newer)
+            used -= item_bytes(at);
+    }
+    return used + bytes <= METADATA_BYTES_MAX;
+}
+
+int metadata_add(struct metadata *c, enum metadata_kind kind, struct slice name, struct slice body)
+{
+    struct metadata_item *known = kind_is_script(kind) ? metadata_find(c, kind, name) : NULL;
+    uint64_t bytes = METADATA_ITEM_BYTES + name.bytes + body.bytes;
+
+    if (known != NULL && known->kind >= kind) {
+        metadata_touch(c, known);
+        return 0;
+    }
+    if (name.bytes > METADATA_NAME_MAX || !metadata_can_fit(c, kind, bytes)) return LOOM_E_LIMIT;
+    struct metadata_item *item = item_new(kind, name, body);
+
+    if (item == NULL) return LOOM_E_NOMEM;
+    metadata_remove(c, known);
+    while (kind_is_script(kind) && (c->script_bytes + bytes > METADATA_BYTES_MAX ||
+                                    (kind == METADATA_EVAL && c->n[kind] >= METADATA_EVALS_MAX))) {
+        metadata_remove(c,
+                        c->queues[c->n[METADATA_EVAL] > 0 ? METADATA_EVAL : METADATA_LOAD].oldest);
+        METRIC_ADD(c->n_evicted, 1);
+    }
+    metadata_link(c, item);
+    return 0;
+}
+
+static void metadata_clear_users(struct metadata *c)
+{
+    if (c->users == NULL) return;
+    c->sum -= item_fingerprint(c->users);
+    item_drop(c->users);
+    c->users = NULL;
+}
+
+int metadata_set_users(struct metadata *c, struct slice version, struct slice text)
+{
+    struct metadata_item *item = item_new(METADATA_USERS, version, text);
+
+    if (item == NULL) return LOOM_E_NOMEM;
+    metadata_clear_users(c);
+    c->users = item;
+    c->sum += item_fingerprint(item);
+    return 0;
+}
+
+static void metadata_clear_queue(struct metadata *c, enum metadata_kind kind)
+{
+    while (c->queues[kind].oldest != NULL) metadata_remove(c, c->queues[kind].oldest);
+}
+
+void metadata_clear_scripts(struct metadata *c)
+{
+    metadata_clear_queue(c, METADATA_EVAL);
+    metadata_clear_queue(c, METADATA_LOAD);
+}
+
+void metadata_clear_libraries(struct metadata *c) { metadata_clear_queue(c, METADATA_LIBRARY); }
+
+void metadata_clear(struct metadata *c)
+{
+    metadata_clear_scripts(c);
+    metadata_clear_libraries(c);
+    metadata_clear_users(c);
+    c->settled_us = 0;
+}
+
+uint64_t metadata_library_bytes(const struct metadata_item *library)
+{
+    uint64_t bytes = 0;
+
+    for (const struct metadata_item *at = library; at != NULL; at = metadata_next_function(at))
+        bytes += item_bytes(at);
+    return bytes;
+}
+
+void metadata_move_libraries(struct metadata *to, struct metadata *from)
+{
+    for (struct metadata_item *item; (item = from->queues[METADATA_LIBRARY].oldest) != NULL;) {
+        metadata_unlink(from, item);
+        metadata_link(to, item);
+    }
+}
+
+uint64_t metadata_digest(const struct metadata *c) { return c->sum + c->settled_us; }
+
+/* ---- snapshots ------------------------------------------------------------------------------- */
+
+int metadata_copy(const struct metadata *c, struct metadata_copy *ret)
+{
+    size_t n = c->users != NULL;
+
+    *ret = (struct metadata_copy){.settled = {METADATA_TAG, METADATA_KINDS}};
+    for (unsigned kind = 0; kind < METADATA_KINDS; kind++) n += c->n[kind];
+    if (n > 0 && (ret->items = mem_alloc(MEM_OTHER, n * sizeof(struct metadata_item *))) == NULL)
+        return LOOM_E_NOMEM;
+    for (unsigned kind = 0; n > 0 && kind < METADATA_FUNCTION; kind++)
+        for (struct metadata_item *at = c->queues[kind].oldest; at != NULL; at = at->newer) {
+            __atomic_fetch_add(&at->refs, 1, __ATOMIC_RELAXED);
+            ret->items[ret->n_items++] = at;
+        }
+    if (c->users != NULL) {
+        __atomic_fetch_add(&c->users->refs, 1, __ATOMIC_RELAXED);
+        ret->items[ret->n_items++] = c->users;
+    }
+    memcpy(ret->settled + 2, &c->settled_us, sizeof c->settled_us);
+    ret->n_sections = n + (c->settled_us != 0);
+    return 0;
+}
+
+struct slice metadata_copy_section(const struct metadata_copy *copy, size_t i)
+{
+    if (i == copy->n_items) return slice_of(copy->settled, sizeof copy->settled);
+    const struct metadata_item *item = copy->items[i];
+
+    return slice_of(item->section, HEAD_BYTES + item->name.bytes + item->body.bytes);
+}
+
+void metadata_copy_drop(struct metadata_copy *copy)
+{
+    for (size_t i = 0; i < copy->n_items; i++) item_drop(copy->items[i]);
+    mem_free(MEM_OTHER, copy->items);
+    *copy = (struct metadata_copy){0};
+}
+
+int metadata_load_section(struct metadata *c, struct slice section, struct error *error)
+{
+    const unsigned char *head = (const unsigned char *)section.at;
+    size_t name_bytes = section.bytes >= HEAD_BYTES ? head[2] | (size_t)head[3] << 8 : 0;
+    int rc = LOOM_E_CORRUPT;
+
+    if (section.bytes == METADATA_SETTLED_BYTES && head[1] == METADATA_KINDS) {
+        memcpy(&c->settled_us, head + 2, sizeof c->settled_us);
+        return 0;
+    }
+    if (name_bytes > 0 && HEAD_BYTES + name_bytes <= section.bytes) {
+        struct slice name = slice_of(head + HEAD_BYTES, name_bytes);
+        struct slice body = slice_of(name.at + name_bytes, section.bytes - HEAD_BYTES - name_bytes);
+
+        if (head[1] == METADATA_USERS && c->users == NULL) rc = metadata_set_users(c, name, body);
+        else if (head[1] < METADATA_KINDS && metadata_find(c, head[1], name) == NULL &&
+                 (head[1] != METADATA_FUNCTION || c->n[METADATA_LIBRARY] > 0))
+            rc = metadata_add(c, head[1], name, body);
+    }
+    if (rc == LOOM_E_NOMEM)
+        return error_set(error, rc,
+                         "cannot load scripts and functions from the snapshot: out of memory");
+    if (rc == 0) return 0;
+    return error_set(error, LOOM_E_CORRUPT,
+                     "invalid script or function in the snapshot: section of %zu bytes",
+                     section.bytes);
+}

@@ -1,0 +1,132 @@
+/* The replicated metadata is stored next to the keys. It consists of the script cache (by SHA-1),
+ * the function libraries and the ACL users.
+ *
+ *   EVAL      [least recently used] ... [newest]   at most METADATA_EVALS_MAX; evicted first
+ *   LOAD      [least recently used] ... [newest]   with EVAL, at most METADATA_BYTES_MAX
+ *   LIBRARY   library, its functions, library      another METADATA_BYTES_MAX; never evicted
+ *   USERS     one text, written and read by plugins/acl; in the first Raft group only
+ *
+ * An in-memory store has one instance. With a Raft log, each Raft group has its own, and its
+ * content and order depend only on that log. Snapshots contain the metadata, and replicas compare
+ * it (digest.h). Commands on keys do not see it, and it does not count against the memory limit.
+ * This code is independent of any scripting language. A zeroed struct metadata is empty.
+ *
+ * Thread: the caller holds the locks of all partitions that share the instance. Other threads may
+ * read the counters with METRIC_READ().
+ * Cost: O(1) plus one copy, unless stated otherwise. */
+#ifndef CORE_STORE_METADATA_H
+#define CORE_STORE_METADATA_H
+
+#include "core/base/bytes.h"
+#include "core/base/error.h"
+
+/* These limits affect the result of applying a Raft log entry, so all nodes must use the same
+ * values. */
+#define METADATA_BYTES_MAX (16u << 20)
+/* This overhead is charged per item in addition to its name and body. It bounds the number of
+ * items. */
+#define METADATA_ITEM_BYTES 256u
+#define METADATA_EVALS_MAX 500u /* Valkey uses the same limit. */
+#define METADATA_NAME_MAX 65535u
+
+#define METADATA_CHAINS 1024u
+
+/* Scripts from EVAL and from SCRIPT LOAD share one namespace. */
+enum metadata_kind {
+    METADATA_EVAL,
+    METADATA_LOAD,
+    METADATA_LIBRARY,
+    METADATA_FUNCTION,
+    METADATA_KINDS
+};
+/* This is the kind of the item that holds the ACL users. That item is in no queue and no hash
+ * chain. */
+#define METADATA_USERS (METADATA_KINDS + 1)
+
+struct metadata_item {
+    struct metadata_item *chain, *older, *newer;
+    struct metadata_item *library; /* For a function, the library that contains it. */
+    struct slice name, body;
+    uint64_t hash; /* Hash of the body. */
+    /* Atomic reference count. The metadata holds one reference, and so does each struct
+     * metadata_copy. */
+    uint32_t refs;
+    uint8_t kind;
+    /* The item in snapshot format: u8 METADATA_TAG | u8 kind | u16 name length | name | body. */
+    char section[];
+};
+
+struct metadata {
+    struct metadata_queue {
+        struct metadata_item *oldest, *newest;
+    } queues[METADATA_FUNCTION];
+    uint64_t n[METADATA_KINDS], script_bytes, library_bytes;
+    uint64_t sum; /* Sum of the hashes of all items, for the digest. */
+    /* Raft log time in microseconds by which eviction is assumed to have caught up with the data
+     * that scripts added. Scripts that write are refused while it is too far in the future. */
+    uint64_t settled_us;
+    struct metadata_item *users; /* The ACL users, or NULL. The item's name is its version. */
+    uint64_t n_evicted; /* Number of scripts that this node evicted. It is not replicated. */
+    struct metadata_item *chains[METADATA_CHAINS];
+};
+
+/* metadata_find() returns the item with this name, or NULL. The pointer is valid until the metadata
+ * changes. */
+struct metadata_item *metadata_find(const struct metadata *c, enum metadata_kind kind,
+                                    struct slice name);
+/* metadata_add() stores a copy of name and body. A script that is already cached becomes the most
+ * recently used. The name of a library or function must be new, and a function belongs to the
+ * library that was added last.
+ * Errors: LOOM_E_LIMIT if the item cannot fit, or LOOM_E_NOMEM. Nothing has changed in either
+ * case. */
+int metadata_add(struct metadata *c, enum metadata_kind kind, struct slice name, struct slice body);
+/* metadata_touch() makes a script the most recently used. */
+void metadata_touch(struct metadata *c, struct metadata_item *script);
+/* metadata_remove() removes a script, or a library together with its functions. */
+void metadata_remove(struct metadata *c, struct metadata_item *item);
+/* metadata_set_users() replaces the ACL users with a copy of version and text. On LOOM_E_NOMEM
+ * nothing has changed. */
+int metadata_set_users(struct metadata *c, struct slice version, struct slice text);
+void metadata_clear_scripts(struct metadata *c);
+void metadata_clear_libraries(struct metadata *c);
+/* metadata_clear() restores the initial state, as if no Raft log entry had been applied. */
+void metadata_clear(struct metadata *c);
+
+/* metadata_next_function() returns the function that follows item, which is a library or one of its
+ * functions. It returns NULL if the library has no more functions. */
+static inline struct metadata_item *metadata_next_function(const struct metadata_item *item)
+{
+    return item->newer != NULL && item->newer->kind == METADATA_FUNCTION ? item->newer : NULL;
+}
+/* metadata_library_bytes() returns the charged size of a library including its functions. */
+uint64_t metadata_library_bytes(const struct metadata_item *library);
+/* metadata_move_libraries() moves all libraries from one instance to another. The caller ensures
+ * that their names are new in `to` and that they fit. */
+void metadata_move_libraries(struct metadata *to, struct metadata *from);
+/* metadata_digest() returns a hash of the content. It is 0 in the initial state. */
+uint64_t metadata_digest(const struct metadata *c);
+
+/* ---- for snapshots: a section for each item, in the order of the queues ---------------------- */
+
+#define METADATA_TAG 'C'
+/* This is the size of the extra snapshot section that holds settled_us: u8 METADATA_TAG | u8
+ * METADATA_KINDS | u64. */
+#define METADATA_SETTLED_BYTES 10u
+
+/* A copy holds references to all items, for writing a snapshot. A zeroed copy is empty. Any one
+ * thread may read it and drop it. */
+struct metadata_copy {
+    struct metadata_item **items;
+    size_t n_items, n_sections;
+    char settled[METADATA_SETTLED_BYTES];
+};
+/* metadata_copy() fills *ret in O(items). It returns 0 or LOOM_E_NOMEM. */
+int metadata_copy(const struct metadata *c, struct metadata_copy *ret);
+/* metadata_copy_section() returns snapshot section i, which is borrowed from the copy. */
+struct slice metadata_copy_section(const struct metadata_copy *copy, size_t i);
+void metadata_copy_drop(struct metadata_copy *copy);
+/* metadata_load_section() adds the next section of a snapshot. It returns 0, LOOM_E_CORRUPT or
+ * LOOM_E_NOMEM. */
+int metadata_load_section(struct metadata *c, struct slice section, struct error *error);
+
+#endif

@@ -1,0 +1,338 @@
+/* This file decides where the requests of a group go. README.md describes forwarding sessions.
+ * - If this node is the leader, writes are proposed and reads wait for a ReadIndex round (reads.c).
+ * - If another node is the leader, local requests are forwarded in one message. A follower serves
+ *   most reads itself (follower.h).
+ * - If no leader is reachable, requests wait for up to cluster.wait.
+ *
+ * Only the first request of a session is ever examined, so requests are never reordered. */
+#include "plugins/wal/replica/forwarding/route.h"
+
+#include <stdio.h>
+
+#include "plugins/wal/replica/forwarding/forward.h"
+
+#define RETRY_MS 5u           /* Interval between retries of waiting requests. */
+#define CHECK_INTERVAL_MS 20u /* Interval between checks of the batches in flight. */
+/* These are the limits on the requests that form one log entry or one forwarded message. */
+#define STEP_REQUESTS_MAX 4096u
+#define STEP_BYTES_MAX (4u << 20)
+/* While the replies kept for a node exceed this size, its next message waits. */
+#define WINDOW_BYTES (32u << 20)
+
+/* route_target() returns the current destination of this node's commands. A leader that temporarily
+ * accepts no commands, as a new leader does, remains the target. It either lets the commands wait
+ * or returns them. The caller holds the group's lock. */
+static struct forward_target route_target(const struct group *group)
+{
+    const struct forward_sessions *all = &group->member->sessions;
+
+    if (member_leads(group))
+        return (struct forward_target){group->replica->self, raft_term(group->raft), 0};
+    struct leader_hint hint = leader_with_term(cluster_of(group), group->index);
+
+    if (hint.id == 0 && hint.term == all->target.term) hint.id = all->target.id;
+    const struct peer *peer = peer_of_id(cluster_of(group), hint.id);
+
+    if (!peer_reachable(peer) || (hint.id == all->refused.id && hint.term == all->refused.term))
+        return (struct forward_target){0};
+    return (struct forward_target){hint.id, hint.term, METRIC_READ(peer->epoch)};
+}
+
+/* ---- one request ----------------------------------------------------------------------------- */
+
+/* A step collects the requests that are proposed or forwarded together. */
+struct step {
+    struct submit_queue *queue;
+    struct group *group;
+    uint64_t boot_ms;
+    /* leads is true if this node is the leader. open is true if local requests have a usable
+     * target. */
+    bool leads, open;
+    const char *refusal; /* Error reply if this leader refuses writes, or NULL. */
+    bool has_kept;       /* True once this step has returned a kept reply. */
+    struct request_list taken;
+    uint32_t n;
+    size_t bytes;
+};
+
+enum route_decision {
+    DECISION_PROCEED,
+    DECISION_WAIT,
+    DECISION_KEPT_REPLY, /* The request has already been applied, or never will be. */
+    DECISION_RETURN,     /* The request is returned to the node that forwarded it. */
+    DECISION_FAIL        /* No leader was found in time, or the request cannot be sent again. */
+};
+
+/* leader_decision() decides how the leader handles a request that may be a duplicate. A leader has
+ * applied all entries of earlier terms. An unapplied command is therefore either in one of the
+ * leader's own entries or not in the log at all. */
+static enum route_decision leader_decision(struct group *group,
+                                           const struct forward_session *session,
+                                           const struct request *request)
+{
+    if (!request_is_numbered(request)) return DECISION_PROCEED;
+    const struct kept_session *kept = replies_of(&group->replies, request->session_id);
+
+    if (kept != NULL && request->number <= kept->applied) return DECISION_KEPT_REPLY;
+    if (request->repeated && request->number <= session->taken && group->applied < session->index)
+        return DECISION_WAIT;
+    /* The limit applies only between messages, because a message is replied to and acknowledged as
+     * a whole. */
+    if (request->first_in_message && kept != NULL && reply_waiting(&kept->bytes) > WINDOW_BYTES)
+        return DECISION_WAIT;
+    return DECISION_PROCEED;
+}
+
+static enum route_decision route_decision(const struct step *step,
+                                          const struct forward_session *session,
+                                          const struct request *request)
+{
+    if (request->repeated && request->once && request->session_id == 0) return DECISION_FAIL;
+    /* A forwarded request is addressed to the leader of one term, and a term has at most one
+     * leader. This node accepts all such requests until that term ends here. From then on it
+     * returns all of them. A session therefore has no gaps. */
+    if (request->from != FORWARD_SESSION_LOCAL) {
+        uint64_t term = raft_term(step->group->raft);
+
+        if (request->term < term ||
+            (request->term == term && raft_state(step->group->raft) == RAFT_FOLLOWER))
+            return DECISION_RETURN;
+    }
+    if (step->boot_ms > request->until_ms) return DECISION_FAIL;
+    if (request->from == FORWARD_SESSION_LOCAL && !step->open) return DECISION_WAIT;
+    if (request->from == FORWARD_SESSION_LOCAL && !step->leads) return DECISION_PROCEED;
+    if (step->boot_ms < step->group->member->sessions.retry_ms) return DECISION_WAIT;
+    if (!step->leads || request->term > raft_term(step->group->raft)) return DECISION_WAIT;
+    return leader_decision(step->group, session, request);
+}
+
+static void answer_lost(const struct step *step, struct request *request)
+{
+    char why[200];
+
+    if (!request->repeated || !request->once) {
+        snprintf(why, sizeof why,
+                 "CLUSTERDOWN no leader of group %u is reachable: a majority of its members is "
+                 "down or an election is still in progress",
+                 step->group->index);
+        request_fail(step->queue, request, why);
+    } else if (!request->logged) {
+        request_fail(step->queue, request,
+                     "TRYAGAIN the leader was lost before it replied to this read; later writes "
+                     "from this connection may have been executed");
+    } else if (request->command != NULL && (request->command->flags & COMMAND_WATCHES)) {
+        request_fail(step->queue, request,
+                     "TRYAGAIN the leader was lost before it replied to WATCH; the next EXEC will "
+                     "be aborted");
+    } else {
+        __atomic_fetch_add(&cluster_of(step->group)->n_uncertain, 1, __ATOMIC_RELAXED);
+        request_fail(step->queue, request,
+                     "UNCERTAIN the leader was lost before it replied: this command may or may not "
+                     "have been executed");
+    }
+}
+
+/* invalidate_all() invalidates all client-side caches before a kept reply is returned. The leader
+ * that applied the command may have died before it sent its invalidation messages, and the reply
+ * must not arrive before them (plugins/tracking/README.md). */
+static void invalidate_all(const struct step *step)
+{
+    struct partition *p =
+        store_partition(step->queue->replica->store, step->group->first_partition);
+
+    partition_lock(p, step->queue->now_ms);
+    observer_changed_all(p);
+    partition_unlock(p);
+}
+
+static void answer_kept(struct step *step, struct request *request)
+{
+    const struct kept_session *kept = replies_of(&step->group->replies, request->session_id);
+    struct reply *reply = &step->queue->reply;
+
+    if (!step->has_kept) invalidate_all(step);
+    step->has_kept = request->repeated = true;
+    reply_begin(reply, request->proto, 0);
+    if (replies_find(kept, request->number, reply)) {
+        __atomic_fetch_add(&cluster_of(step->group)->n_replies_repeated, 1, __ATOMIC_RELAXED);
+        request_keep_reply(request, reply);
+        request_deliver(step->queue, request);
+    } else if (request->number <= kept->forgotten) {
+        answer_lost(step, request);
+    } else {
+        request_fail(step->queue, request,
+                     "TRYAGAIN the command was not executed: the previous leader refused it and "
+                     "was lost before it sent the reason");
+    }
+}
+
+static void step_take(struct step *step, struct forward_session *session, struct request *request)
+{
+    if (step->refusal != NULL && request->logged) {
+        request_fail(step->queue, request, step->refusal);
+        return;
+    }
+    /* The write after this read is refused too, so the read does not need to be logged. */
+    if (step->refusal != NULL) request->once = false;
+    if (step->leads && request_is_numbered(request)) {
+        session->taken = request->number;
+        session->index = UINT64_MAX; /* step_propose() fills in the index of the entry. */
+    }
+    request_list_add(&step->taken, request);
+    step->n++;
+    step->bytes += request->bytes;
+}
+
+/* ---- requests that are proposed or forwarded together ---------------------------------------- */
+
+static bool step_is_full(const struct step *step)
+{
+    return step->n == STEP_REQUESTS_MAX || step->bytes > STEP_BYTES_MAX;
+}
+
+static void step_through(struct step *step, struct forward_session *session)
+{
+    while (session->first != NULL && !step_is_full(step)) {
+        enum route_decision decision = route_decision(step, session, session->first);
+
+        if (decision == DECISION_WAIT) return;
+        struct request *request = forward_sessions_pop(&step->group->member->sessions, session);
+
+        request->bounced = decision == DECISION_RETURN;
+        if (decision == DECISION_PROCEED) step_take(step, session, request);
+        else if (decision == DECISION_KEPT_REPLY) answer_kept(step, request);
+        else if (decision == DECISION_FAIL) answer_lost(step, request);
+        else request_deliver(step->queue, request);
+    }
+}
+
+/* step_propose() proposes the collected requests, or queues them as reads if none needs logging. It
+ * returns the requests that the log cannot accept now. */
+static struct request *step_propose(struct step *step, uint32_t n_sessions, uint64_t now_ms)
+{
+    struct group *group = step->group;
+    struct request *left = NULL;
+    bool has_writes = false, follows = false;
+
+    for (const struct request *t = step->taken.first; t != NULL; t = t->next) {
+        has_writes |= t->logged || request_is_numbered(t);
+        follows |= t->follows;
+    }
+    if (has_writes) left = group_propose(step->queue, group, step->taken.first, now_ms);
+    else reads_add(step->queue, group, step->taken.first, follows);
+    for (struct forward_session *s = group->member->sessions.of; n_sessions-- > 0; s++)
+        if (s->index == UINT64_MAX) s->index = group->last_index;
+    return left;
+}
+
+/* route_step() routes one batch of waiting requests. It returns true if more requests may be
+ * waiting. The caller holds the group's lock. */
+static bool route_step(struct submit_queue *queue, struct group *group, uint64_t now_ms,
+                       uint64_t boot_ms)
+{
+    struct forward_sessions *all = &group->member->sessions;
+    struct step step = {.queue = queue, .group = group, .boot_ms = boot_ms};
+    uint32_t n_sessions = 1 + cluster_n_peers(cluster_of(group));
+    char why[400];
+
+    step.taken.last = &step.taken.first;
+    step.leads = member_leads(group);
+    const struct forward_target target = route_target(group);
+
+    step.open =
+        forward_set_target(group, target, boot_ms) && target.id != 0 && boot_ms >= all->retry_ms;
+    if (step.leads) step.refusal = replica_refusal(queue->replica, why, sizeof why);
+    /* The first session varies, so that a busy session cannot starve the others. */
+    for (uint32_t i = 0; i < n_sessions; i++)
+        step_through(&step, &all->of[(all->last_order + i) % n_sessions]);
+    if (step.n == 0) return false;
+    struct request *left =
+        step.leads ? step_propose(&step, n_sessions, now_ms)
+                   : forward_send(group, follower_keep_reads(group, target.term, step.taken.first),
+                                  boot_ms);
+
+    forward_sessions_put_back(group, left, false);
+    if (left != NULL) all->retry_ms = boot_ms + RETRY_MS;
+    if (step.leads) member_advance(queue, group);
+    return left == NULL && step_is_full(&step);
+}
+
+static void route_and_unlock(struct submit_queue *queue, struct group *group, uint64_t now_ms,
+                             uint64_t boot_ms)
+{
+    while (route_step(queue, group, now_ms, boot_ms)) {
+        pthread_mutex_unlock(&group->lock);
+        stall_lock(&group->lock);
+    }
+    pthread_mutex_unlock(&group->lock);
+}
+
+/* ---- new and waiting requests ---------------------------------------------------------------- */
+
+/* pin_reads() marks each read that precedes a write of the same client to run only once, like the
+ * write. If such a read were sent again, it could see that write. Clients share slots in the table,
+ * so more reads than necessary may be marked. */
+static void pin_reads(struct request *requests)
+{
+    const struct request *last_write[256] = {NULL};
+
+    for (const struct request *t = requests; t != NULL; t = t->next)
+        if (t->logged && t->from == FORWARD_SESSION_LOCAL) last_write[t->client % 256] = t;
+    for (struct request *t = requests; t != NULL; t = t->next) {
+        const struct request **pending_write = &last_write[t->client % 256];
+
+        if (*pending_write == t) *pending_write = NULL;
+        t->once |= *pending_write != NULL && t->from == FORWARD_SESSION_LOCAL && !t->logged &&
+                   apply_takes_read(t->command);
+    }
+}
+
+void route(struct submit_queue *queue, struct group *group, struct request *requests,
+           uint64_t now_ms)
+{
+    struct cluster *c = cluster_of(group);
+    struct forward_sessions *all = &group->member->sessions;
+    uint64_t session_id = protocol_is_active(c, PROTOCOL_5) ? c->forward_session_id : 0;
+
+    if (queue->mixed) pin_reads(requests);
+    stall_lock(&group->lock);
+    uint64_t boot_ms = clock_boot_ms();
+
+    while (requests != NULL) {
+        struct request *request = request_pop(&requests);
+
+        request_in_group(request, group);
+        request->once |= request->logged;
+        request->until_ms = boot_ms + c->settings.wait_ms;
+        forward_sessions_add(all, request);
+        if (request->from != FORWARD_SESSION_LOCAL) continue;
+        request->session_id = session_id;
+        request->number = request->order;
+    }
+    route_and_unlock(queue, group, now_ms, boot_ms);
+    if (METRIC_READ(all->n_waiting) > 0) cluster_wake(c);
+}
+
+uint64_t route_poll(struct cluster *c, struct group *group, uint64_t boot_ms)
+{
+    struct forward_sessions *all = &group->member->sessions;
+    bool check_due = METRIC_READ(all->n_batches) > 0 && boot_ms >= all->check_ms;
+
+    /* After this interval, no command can be sent again, so its reply is no longer needed. */
+    if (boot_ms >= all->sweep_ms) {
+        all->sweep_ms = boot_ms + FORWARD_REPLY_TIMEOUT_MS + 2 * (uint64_t)c->settings.wait_ms;
+        stall_lock(&group->lock);
+        replies_sweep(&group->replies);
+        pthread_mutex_unlock(&group->lock);
+    }
+    if (check_due || METRIC_READ(all->n_waiting) > 0) {
+        stall_lock(&group->lock);
+        if (check_due) {
+            all->check_ms = boot_ms + CHECK_INTERVAL_MS;
+            forward_check_batches(group, boot_ms);
+        }
+        route_and_unlock(c->queue, group, c->queue->now_ms, clock_boot_ms());
+    }
+    if (METRIC_READ(all->n_waiting) > 0) return boot_ms + RETRY_MS;
+    return METRIC_READ(all->n_batches) > 0 ? all->check_ms : UINT64_MAX;
+}

@@ -1,0 +1,221 @@
+/* This file implements the submit queue, through which one I/O thread proposes its requests. */
+#include "plugins/wal/replica/forwarding/submit_queue.h"
+
+#include "core/base/mem.h"
+#include "plugins/wal/replica/forwarding/batch.h"
+#include "plugins/wal/replica/forwarding/scatter.h"
+#include "plugins/wal/replica/forwarding/upload.h"
+#include "plugins/wal/replica/group/group.h"
+#include "plugins/wal/replica/group/housekeeping.h"
+#include "plugins/wal/replica/snapshot/snapshotter.h"
+
+/* Above these limits on the requests in flight, the queue reports congestion. */
+#define QUEUE_REQUESTS_MAX 65536u
+#define QUEUE_BYTES_MAX (128ull << 20)
+/* ---- opening and closing --------------------------------------------------------------------- */
+
+static void list_clear(struct request_list *list)
+{
+    list->first = NULL;
+    list->last = &list->first;
+}
+
+struct submit_queue *submit_queue_open(struct replica *replica, struct executor *executor,
+                                       const struct submit_queue_hooks *hooks, struct error *error)
+{
+    struct submit_queue *queue = mem_zalloc(MEM_OTHER, sizeof *queue);
+
+    LOOM_ASSERT(replica->n_queues < REPLICA_QUEUES_MAX);
+    if (queue == NULL) {
+        error_set(error, LOOM_E_NOMEM,
+                  "cannot open the submit queue of an I/O thread: out of memory");
+        return NULL;
+    }
+    queue->replica = replica;
+    queue->executor = executor;
+    executor->epochs = &replica->epochs;
+    queue->hooks = *hooks;
+    session_init(&queue->session, 0);
+    queue->session.authenticated = true;
+    for (uint32_t i = 0; i < REPLICA_GROUPS_MAX; i++) list_clear(&queue->batches[i]);
+    list_clear(&queue->done);
+    list_clear(&queue->inbox);
+    pthread_mutex_init(&queue->inbox_lock, NULL);
+    queue->open = true;
+    queue->batch = 1;
+    queue->index = replica->n_queues;
+    replica->queues[queue->index] = queue;
+    __atomic_store_n(&replica->n_queues, queue->index + 1, __ATOMIC_RELEASE);
+    return queue;
+}
+
+static void free_all(struct request_list *list)
+{
+    request_free_all(list->first);
+    list_clear(list);
+}
+
+void submit_queue_close(struct submit_queue *queue)
+{
+    if (queue == NULL) return;
+    for (uint32_t i = 0; i < REPLICA_GROUPS_MAX; i++) free_all(&queue->batches[i]);
+    free_all(&queue->done);
+    submit_queue_mute(queue);
+    reply_free(&queue->reply);
+}
+
+void submit_queue_mute(struct submit_queue *queue)
+{
+    pthread_mutex_lock(&queue->inbox_lock);
+    queue->open = false;
+    free_all(&queue->inbox);
+    pthread_mutex_unlock(&queue->inbox_lock);
+}
+
+void submit_queue_free(struct submit_queue *queue)
+{
+    pthread_mutex_destroy(&queue->inbox_lock);
+    mem_free(MEM_OTHER, queue);
+}
+
+/* ---- taking commands ------------------------------------------------------------------------- */
+
+enum execute_action submit_queue_propose(struct submit_queue *queue, struct call *call,
+                                         const struct store_key *key, struct request **ret)
+{
+    struct call inner;
+    char why[400];
+
+    *ret = NULL;
+    if (call->session->waiting == SESSION_CLEAR) call->session->in_steps = false;
+    if (call->session->in_steps) return EXECUTE_HOLD;
+    if (dedup_is_command(call->command) && dedup_inner(call, &inner, why, sizeof why) != NULL)
+        return submit_queue_refuse(queue, call, why, ret);
+    return queue->replica->sequencer->propose(queue, call, key, ret);
+}
+
+/* ---- delivering ------------------------------------------------------------------------------ */
+
+/* deliver_done() passes finished requests to the done() hook once the WAL has their entries. With
+ * sync = interval or never, this means that they have been written to the kernel. While the disk is
+ * full the requests stay in the queue. The next tick, or newly freed space, triggers a retry. */
+static void deliver_done(struct submit_queue *queue)
+{
+    struct replica *r = queue->replica;
+
+    if (METRIC_READ(r->sync) != WAL_SYNC_ALWAYS && wal_write(r->log) != 0) return;
+    while (queue->done.first != NULL) {
+        struct request *requests = queue->done.first;
+
+        list_clear(&queue->done);
+        while (requests != NULL) {
+            struct request *request = request_pop(&requests);
+
+            request->done = true;
+            METRIC_SET(queue->n_in_flight, queue->n_in_flight - 1);
+            queue->bytes_in_flight -= request->bytes;
+            if (request->origin == REQUEST_OF_UPLOAD) {
+                upload_done(queue, request);
+                continue;
+            }
+            if (request->origin == REQUEST_OF_SCATTER) request = scatter_done(queue, request);
+            if (request != NULL) queue->hooks.done(queue->hooks.arg, request);
+        }
+    }
+}
+
+/* ---- the event-loop iteration ---------------------------------------------------------------- */
+
+/* advance_all() applies the entries that have become durable in all groups. */
+static void advance_all(struct submit_queue *queue)
+{
+    struct replica *r = queue->replica;
+    struct group_set waiting = {{0}};
+
+    for (uint32_t i = 0; i < r->n_groups; i++)
+        if (__atomic_load_n(&r->groups[i].waiting, __ATOMIC_ACQUIRE)) group_set_add(&waiting, i);
+    group_advance(queue, waiting);
+}
+
+/* sync_on_idle_thread() syncs the WAL on this thread if no other client would be delayed. Two
+ * thread switches cost about half as much as an fdatasync. It returns true if it synced. */
+static bool sync_on_idle_thread(struct submit_queue *queue)
+{
+    struct replica *r = queue->replica;
+
+    if (queue->hooks.idle_thread == NULL || !queue->hooks.idle_thread(queue->hooks.arg) ||
+        wal_sync_here(r->log) != 0)
+        return false;
+    advance_all(queue);
+    for (uint32_t i = 0; i < __atomic_load_n(&r->n_queues, __ATOMIC_ACQUIRE); i++)
+        if (r->queues[i] != queue) submit_queue_wake(r->queues[i]);
+    return true;
+}
+
+void submit_queue_set_time(struct submit_queue *queue, uint64_t now_ms) { queue->now_ms = now_ms; }
+
+void submit_queue_flush_all(struct submit_queue *queue, uint64_t now_ms)
+{
+    struct replica *r = queue->replica;
+    uint32_t n = r->n_groups, start = queue->next_share++ % n;
+
+    queue->now_ms = now_ms;
+    if (queue->n_in_flight == 0 && queue->done.first == NULL) return;
+    /* Submit queues begin at different groups, so that they seldom wait for each other. */
+    for (uint32_t k = 0; k < n; k++) {
+        uint32_t i = (start + k) % n;
+
+        if (group_set_has(&queue->dirty, i)) submit_queue_flush(queue, i, now_ms);
+    }
+    queue->mixed = false;
+    /* In a cluster, reads append nothing to the WAL, so a sync may not be needed. */
+    if (METRIC_READ(r->sync) == WAL_SYNC_ALWAYS &&
+        wal_position(r->log) != wal_durable_position(r->log) && !sync_on_idle_thread(queue))
+        wal_write(r->log);
+    deliver_done(queue);
+}
+
+void submit_queue_run(struct submit_queue *queue)
+{
+    advance_all(queue);
+    pthread_mutex_lock(&queue->inbox_lock);
+    struct request *inbox = queue->inbox.first;
+
+    list_clear(&queue->inbox);
+    pthread_mutex_unlock(&queue->inbox_lock);
+    while (inbox != NULL) request_list_add(&queue->done, request_pop(&inbox));
+    deliver_done(queue);
+}
+
+/* ---- housekeeping ---------------------------------------------------------------------------- */
+
+bool submit_queue_tick(struct submit_queue *queue, uint64_t now_ms, uint32_t budget_us)
+{
+    struct replica *r = queue->replica;
+    uint32_t n = METRIC_READ(r->n_queues), n_mine = (r->n_groups + n - 1) / n;
+    bool has_more = false;
+
+    if (!replica_ready(r)) return false;
+    queue->now_ms = now_ms;
+    for (uint32_t i = queue->index; i < r->n_groups; i += n) {
+        struct group *group = &r->groups[i];
+
+        if (r->sequencer->leads(group) && wal_accepts(r->log))
+            has_more |= housekeeping_step(queue, group, now_ms, (budget_us + n_mine - 1) / n_mine);
+    }
+    if (METRIC_READ(r->sync) == WAL_SYNC_ALWAYS) wal_write(r->log);
+    deliver_done(queue);
+    if (queue->index == 0) snapshotter_start_if_due(r);
+    return has_more;
+}
+
+bool submit_queue_applies(const struct submit_queue *queue, const struct partition *p)
+{
+    return queue->replica->sequencer->applies(group_of_partition(queue->replica, p->index));
+}
+
+bool submit_queue_congested(const struct submit_queue *queue)
+{
+    return queue->n_in_flight > QUEUE_REQUESTS_MAX || queue->bytes_in_flight > QUEUE_BYTES_MAX ||
+           checkpoint_full(queue->replica->store);
+}

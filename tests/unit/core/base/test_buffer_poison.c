@@ -1,0 +1,49 @@
+/* test_buffer_poison.c - in a build with tests a stale slice reads poison, whoever lent it. */
+#include <criterion/criterion.h>
+#include <string.h>
+
+#include "core/base/buffer_poison.h"
+#include "core/protocol/reply.h"
+#include "core/protocol/scratch.h"
+#include "plugins/wal/record.h"
+
+static bool poisoned(const char *at) { return (unsigned char)*at == BUFFER_POISON; }
+
+Test(loan, what_may_not_be_overwritten_is_lent_as_a_copy)
+{
+    const struct slice bytes = slice_of("lent", 4), lent = buffer_borrow(bytes);
+
+    cr_assert(lent.at != bytes.at && slice_equal(lent, bytes));
+    buffer_return(lent, bytes);
+}
+
+Test(loan, scratch_ends_with_its_reset)
+{
+    struct scratch scratch = {0};
+    const char *stale = memcpy(scratch_take(&scratch, 4), "lent", 4);
+
+    scratch_reset(&scratch, 4096);
+    cr_assert(poisoned(stale) && poisoned(stale + 3));
+    scratch_reset(&scratch, 0);
+}
+
+Test(loan, a_reply_ends_with_the_next)
+{
+    struct reply reply = {0};
+
+    reply_ok(&reply);
+    reply_begin(&reply, 2, 0);
+    cr_assert(poisoned(reply.at));
+    reply_free(&reply);
+}
+
+Test(loan, a_payload_ends_with_the_next)
+{
+    struct record_buffer buffer = {0};
+
+    record_begin(&buffer, 1);
+    record_part(&buffer, 1);
+    record_begin(&buffer, 2);
+    cr_assert(poisoned(buffer.at + RECORD_HEAD_BYTES));
+    record_free(&buffer);
+}

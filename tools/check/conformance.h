@@ -1,0 +1,37 @@
+/* A conformance check tests that a plugin follows the rules of its kind, using the node's real
+ * store and executor. Each check runs in its own process, so that a crash or an endless loop is
+ * reported as a failure. */
+#ifndef TOOLS_CHECK_CONFORMANCE_H
+#define TOOLS_CHECK_CONFORMANCE_H
+
+#include "core/store/store.h"
+
+#define CONFORMANCE_NOW_MS 1700000000000ull
+
+/* The plugin under test, with its options. */
+struct subject {
+    const struct plugin *plugin;
+    const struct option_setting *settings;
+    size_t n_settings;
+    uint64_t n_steps; /* Number of operations in a randomized check. */
+};
+
+struct conformance_check {
+    const char *title;
+    /* run() returns 0 if the check passes, and may then put a measurement into error. Otherwise
+     * error describes the failure. */
+    int (*run)(const struct subject *subject, struct error *error);
+    bool is_quick; /* True if a node runs this check before a plugin swap. */
+};
+
+/* Each array ends with a zeroed element. */
+extern const struct conformance_check eviction_checks[], command_checks[], instance_checks[];
+extern const struct conformance_check storage_checks[], node_wide_checks[];
+
+/* conformance_store_open() opens a store with one partition. The eviction policy is the bundled one
+ * named by policy. If policy is NULL, it is the plugin under test, or lru if that plugin is of
+ * another kind. The function returns NULL and sets error on failure. */
+struct store *conformance_store_open(const struct subject *subject, const char *policy,
+                                     uint64_t max_items, uint64_t seed, struct error *error);
+
+#endif
