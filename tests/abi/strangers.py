@@ -1,5 +1,8 @@
-"""strangers.py FOLDER - the end of examples/check: the installed loomcache serves with the plugins that were built
-in FOLDER, one of each kind."""
+"""Usage: strangers.py DIRECTORY
+
+This script is the last step of examples/check. It tests that the installed loomcache runs with the third-party plugins
+that were built in DIRECTORY, one of each kind.
+"""
 import json
 import pathlib
 import sys

@@ -1,10 +1,12 @@
 #!/usr/bin/env python3
-"""calls.py BUILD_DIR - inside plugins/wal/replica, calls go down the floors.
+"""Usage: calls.py BUILD_DIR
 
-Reads the symbol tables of the compiled objects.  An arrow is a pair of files of which the first
-uses a function or variable that the second defines; it runs up if the second stands later in FLOORS.
-Those that do are listed in UPWARD, which may only shrink: a new one fails, and so does one that is
-listed and gone.  Says each finding, then "N passed, N failed" in arrows.
+This test checks that the files of plugins/wal/replica call only into their own layer or a lower one.
+
+It reads the symbol tables of the compiled objects. A dependency is a pair of files in which the first uses a function
+or variable that the second defines. It points upward if the second file comes later in FLOORS. UPWARD lists the known
+upward dependencies and may only shrink: a new one fails the test, and so does a listed one that no longer exists. The
+test prints each finding, then "N passed, N failed", counted in dependencies.
 """
 import collections
 import json

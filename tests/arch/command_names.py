@@ -1,12 +1,14 @@
 #!/usr/bin/env python3
-"""command_names.py BUILD_DIR - core/ contains no name of a plugin's command.
+"""Usage: command_names.py BUILD_DIR
+
+This test checks that core/ does not contain the name of any plugin's command.
 
 The commands come from `loomcache --commands`. A string literal in core/ fails if it is the name of
 a command that the core does not register itself, or a list that consists mostly of such names.
 Comments and sentences may mention commands, because no behaviour can depend on them.
 
 HOMONYMS lists the words that only look like a command. The list may only shrink: an entry that no
-longer occurs fails too. Prints each finding, then "N passed, N failed" in files.
+longer occurs fails too. The test prints each finding, then "N passed, N failed", counted in files.
 """
 import pathlib
 import re

@@ -1,9 +1,11 @@
 #!/usr/bin/env python3
-"""dependencies.py BUILD_DIR - the size of core/ and the dependency rules of core/README.md.
+"""Usage: dependencies.py BUILD_DIR
+
+This test checks the size of core/ and the dependency rules of core/README.md.
 
 The rules are checked on the symbol tables of the built files, because an include check misses a call
 that is declared in a shared header.  Each function rule_*() below states one rule and yields its violations.
-Prints each violation, then "N passed, N failed" in rules.
+The test prints each violation, then "N passed, N failed", counted in rules.
 """
 import collections
 import functools

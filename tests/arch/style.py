@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
-"""style.py [ROOT] - what a reader should never meet: long lines and functions, tabs, forbidden
-words, public headers that do not stand alone. Looks at every file git knows or would add; says
-each finding as path:line, then "N passed, N failed" in files.
+"""Usage: style.py [ROOT]
+
+This test rejects long lines, functions and files, tabs, forbidden words, and public headers that do not compile on
+their own. It examines every file that git tracks or would add. It prints each finding as path:line, then "N passed, N
+failed", counted in files.
 """
 import os
 import pathlib

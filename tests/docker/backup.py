@@ -1,4 +1,4 @@
-"""backup.py - the data of a container, by tar into an archive and back into another one."""
+"""These tests archive a container's data with tar and restore the archive into another container."""
 import subprocess
 import sys
 import tempfile

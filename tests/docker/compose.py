@@ -1,4 +1,4 @@
-"""compose.py - the three nodes of compose.yaml: one cluster, whatever the engine does to it."""
+"""These tests check that the three nodes of compose.yaml remain one cluster when Docker disrupts their containers."""
 import subprocess
 import urllib.request
 

@@ -1,9 +1,8 @@
-"""engine.py - a Docker engine for tests: the one that answers, else one of our own (see daemon).
+"""This module provides a Docker engine for tests: the running one, or else a private one (see the script daemon).
 
-Our own runs beside everything else: its state, its socket, its bridges and addresses are its own, no
-rule of the packet filter is touched (published ports go through docker's proxy), and with close(), or
-the end of this process, all of it is gone. Without rules, containers reach nothing outside: builds
-use the host's network.
+A private engine has its own state, socket, bridges and addresses. It does not modify packet filter rules; published
+ports go through Docker's proxy. It is removed completely by close() or when this process exits. Without filter rules,
+containers cannot reach the outside, so builds use the host's network.
 """
 import os
 import pathlib

@@ -1,4 +1,4 @@
-"""guide.py - the commands that a document tells people to type, to be run as they stand there."""
+"""This module extracts the shell commands from a document, so that tests can run them exactly as written."""
 import re
 
 

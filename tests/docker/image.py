@@ -1,4 +1,4 @@
-"""image.py - the image and the quick start of docs/operations.md, as it stands there."""
+"""These tests check the Docker image and run the documented quick start exactly as written."""
 from engine import base_image
 from scene import ABOVE_BASE_MAX, CLOSED, PORTS, WAL, ask, docker, http, inspect, log_of, ready, shell
 from kit.until import until

@@ -1,4 +1,4 @@
-"""package.py - the Debian package: built, installed, served, upgraded, removed and purged."""
+"""These tests build the Debian package, then install, run, upgrade, remove and purge it."""
 import tempfile
 
 from scene import docker

@@ -1,4 +1,4 @@
-"""scene.py - what the tests of an image share: the engine's words, the guide's commands, its node."""
+"""This module provides the fixture of the image tests: it runs Docker commands, documented commands and a node."""
 import json
 import pathlib
 import re

@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
-"""The same random commands to a LoomCache and to a Valkey: the replies must be the same bytes.
+"""This script sends the same random commands to LoomCache and Valkey and checks that the replies are identical.
 
     compare_redis.py PORT VALKEY_PORT [--types lists,sets] [--commands N] [--seed S] [--resp 2|3]
 
-Both servers are flushed.  The commands come from generators/<type>.py, which also says in which
-replies the order means nothing.  Every so often each server restores what the other has dumped, and
-scans are walked to their end.  Ends with 1 and the commands that led there at the first difference.
+Both servers are flushed first. The commands come from generators/<type>.py, which also defines the replies whose order
+is unspecified. Periodically, each server restores the other's DUMP payloads, and scans are iterated to completion. At
+the first difference, the script prints the preceding commands and exits with code 1.
 """
 import argparse
 import importlib

@@ -1,9 +1,10 @@
 #!/usr/bin/env python3
-"""valkey_users.py BUILD VALKEY_CHECKOUT [--port N] [--durable] [UNIT ...] - Valkey's own tests of users.
+"""Usage: valkey_users.py BUILD VALKEY_CHECKOUT [--port N] [--durable] [UNIT ...]
 
-Those units start their servers themselves, as src/valkey-server with a file in Valkey's format. So they run in a
-copy of the checkout's tests, where that program is this one: it turns the file into settings, and becomes loomcache.
-Needs tcl. Exit code 0 when 95 % pass.
+This script runs Valkey's own ACL tests against LoomCache. Those tests start src/valkey-server themselves, with a
+configuration file in Valkey's format. They therefore run in a copy of the checkout's tests, in which this script
+replaces that program: it converts the file to settings and executes loomcache. It needs Tcl. The exit code is 0 if at
+least 95 % of the tests pass.
 """
 import argparse
 import os

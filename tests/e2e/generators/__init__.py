@@ -1,7 +1,8 @@
-"""Random commands, good and bad, for compare_redis.py: a file for each type, with a class Generator.
+"""This package generates random valid and invalid commands for compare_redis.py.
 
-A Generator is a Words with command(), and with whatever else of Words it overrides.  A reply is the
-bytes that came, or, of an array, map or set, (the first line, [replies]).
+Each data type has a module with a class Generator. A Generator is a subclass of Words that defines command() and may
+override other methods. A reply is represented by its raw bytes or, for an array, map or set, by the pair (first line,
+[replies]).
 """
 import random
 

@@ -1,4 +1,4 @@
-"""Places around a few towns: at the date line, at 0/0 and near a pole."""
+"""This module generates geospatial commands for points near a few towns, the date line, 0/0 and a pole."""
 from generators import Words
 
 TOWNS = [(13.4, 38.1), (179.9, -16.5), (-0.01, 0.01), (20, 84.5), (-70, -70)]

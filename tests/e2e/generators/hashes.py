@@ -1,4 +1,4 @@
-"""Hashes, packed and as trees."""
+"""This module generates commands for hashes in both the packed and the tree encoding."""
 from generators import Words, scanned, shape, unordered
 
 

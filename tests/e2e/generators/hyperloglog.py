@@ -1,4 +1,7 @@
-"""HyperLogLogs, sparse and dense.  Their bytes may differ; what each server counts in the other's may not."""
+"""This module generates commands for sparse and dense HyperLogLogs.
+
+The two servers may store different bytes, but each must compute the same count from the other's value.
+"""
 from generators import Words
 
 

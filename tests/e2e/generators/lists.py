@@ -1,4 +1,4 @@
-"""Lists, from a few elements to several leaves of them."""
+"""This module generates commands for lists that range from a few elements to several tree leaves."""
 from generators import Words
 
 

@@ -1,4 +1,4 @@
-"""Sets of integers, of names and of both, packed and as trees."""
+"""This module generates commands for sets of integers, strings or both, in the packed and the tree encoding."""
 from generators import Words, scanned, shape, unordered
 
 

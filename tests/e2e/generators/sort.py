@@ -1,4 +1,4 @@
-"""SORT of lists and sets.  Where Valkey leaves the order open, none is asked for."""
+"""This module generates SORT commands for lists and sets. It requires no order where Valkey specifies none."""
 from generators import Words
 
 

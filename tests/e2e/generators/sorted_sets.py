@@ -1,4 +1,7 @@
-"""Sorted sets, packed and as trees, with plain sets among their inputs.  No score is -0: only Valkey keeps it."""
+"""This module generates commands for sorted sets in the packed and the tree encoding, with plain sets as inputs too.
+
+It never uses the score -0, because only Valkey preserves the sign.
+"""
 import math
 import struct
 

@@ -1,4 +1,7 @@
-"""Streams and their groups.  Ids are given and times are left out, since the two servers' clocks differ."""
+"""This module generates commands for streams and consumer groups.
+
+It uses explicit entry IDs and ignores times in replies, because the clocks of the two servers differ.
+"""
 import re
 
 from generators import Words

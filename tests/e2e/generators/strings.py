@@ -1,4 +1,4 @@
-"""Strings, counters, bits, expiries and the keys' own commands."""
+"""This module generates commands for strings, counters, bitmaps and expiry, and the generic key commands."""
 from generators import Words
 
 SHORT = ["s1", "s2", "never"]  # for LCS, whose cost is the product of two lengths

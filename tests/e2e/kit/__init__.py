@@ -1,1 +1,1 @@
-"""What the suites share: servers, raw connections, waiting, running tests. Tests nothing itself."""
+"""This package provides the suites' shared helpers: servers, raw connections, polling and the test runner."""

@@ -1,4 +1,4 @@
-"""cluster.py - several nodes on this machine that are one cluster, and clients whose history is checked."""
+"""This module runs a cluster of local nodes, and clients whose history is checked for linearizability."""
 import contextlib
 import itertools
 import random
@@ -11,12 +11,13 @@ from kit import where
 from kit.until import until
 from kit.wire import Closed, Refused
 
-# Not done, and said so.  Anything else that is no answer may have been done.
+# These errors guarantee that the command was not executed. After any other failure, the outcome is unknown.
 NOT_DONE = ("CLUSTERDOWN", "TRYAGAIN", "MISCONF", "MOVED")
 
 
 class Cluster:
-    """n nodes, on loopback or on a network (kit/network.py) of their own; their data in folder."""
+    """A Cluster has n nodes, on loopback or on a private network (kit/network.py). Their data is stored under folder.
+    """
 
     def __init__(self, scene, n=3, folder=None, network=None, **options):
         self.scene, self.options, self.nodes = scene, options, [None] * n
@@ -26,7 +27,7 @@ class Cluster:
         self.place()
 
     def place(self):
-        """Ports for every node, other ones each time; peers' ports are the clients' and 10000."""
+        """Chooses new ports for all nodes. A node's peer port is its client port plus 10000."""
         self.ports = [self.scene.port_with_peer() for _ in self.nodes]
 
     def name(self, i):
@@ -60,14 +61,15 @@ class Cluster:
         return self.ready()
 
     def ready(self, limit_s=60):
-        """Until every node that runs says so: it belongs, and every group has a leader."""
+        """Waits until every running node is ready, which means that it is a member and every Raft group has a leader.
+        """
         for i, node in enumerate(self.nodes):
             if node is not None:
                 until(lambda node=node: self.is_ready(node), f"{self.name(i)} to be ready", limit_s)
         return self
 
     def calm(self, limit_s=30):
-        """Until nothing is under way: every leader is at home, nobody joins or leaves."""
+        """Waits until every Raft group has its preferred leader and no node is joining or leaving."""
         for i, node in enumerate(self.nodes):
             if node is not None:
                 with node.wire() as wire:
@@ -86,7 +88,8 @@ class Cluster:
             return False
 
     def status(self, i):
-        """What node i says of the groups: their leaders, terms and voters; and the nodes by name."""
+        """Returns node i's view of the cluster: the leader, term and voters of each Raft group, and the nodes by name.
+        """
         with self.nodes[i].wire(limit_s=30) as wire:
             said = status(wire)
         return {"leaders": [group["leader"] for group in said["groups"]],
@@ -96,8 +99,11 @@ class Cluster:
                 "progress": said["progress"]}
 
     def remove(self, i, limit_s=60):
-        """Until the first node knows it no more. OK means proposed, and an election loses proposals:
-        so it is asked again every few seconds."""
+        """Removes node i and waits until the first node no longer lists it.
+
+        The request is repeated every few seconds, because OK only means that the removal was proposed, and an election
+        can discard proposals.
+        """
         again = time.monotonic()
 
         def is_gone():
@@ -132,7 +138,7 @@ class Cluster:
 
 
 def lead(cluster, i):
-    """Until node i leads the first group."""
+    """Transfers leadership of the first Raft group to node i, and waits for the transfer to complete."""
     def leads():
         with cluster.nodes[0].wire() as wire:
             wire.ask("LOOM.CLUSTER", "TRANSFER", 0, cluster.name(i))
@@ -141,7 +147,7 @@ def lead(cluster, i):
 
 
 def kill_the_leader(cluster, go_on):
-    """The third node is made the leader, killed and started again; go_on() is called before and after its death."""
+    """Makes the third node the leader, kills it and restarts it. go_on() is called before and after the kill."""
     lead(cluster, 2)
     go_on()
     cluster.kill(2)
@@ -151,7 +157,7 @@ def kill_the_leader(cluster, go_on):
 
 
 def as_map(flat):
-    """A flat list of names and values, as RESP2 has them; texts are text."""
+    """Converts a flat RESP2 list of names and values to a dict, and decodes bytes to str."""
     def text(value):
         if isinstance(value, list):
             return [text(item) for item in value]
@@ -160,7 +166,7 @@ def as_map(flat):
 
 
 def status(wire):
-    """What LOOM.CLUSTER STATUS says: nodes, groups and what is under way."""
+    """Returns the reply of LOOM.CLUSTER STATUS as a dict with the nodes, groups and operations in progress."""
     flat = wire.ask("LOOM.CLUSTER", "STATUS")
     maps = {name: [as_map(item) for item in flat[flat.index(name.encode()) + 1]]
             for name in ("nodes", "groups")}
@@ -168,11 +174,11 @@ def status(wire):
 
 
 class Clients:
-    """Threads that read and write a few keys by whichever node answers, and note what they saw.
+    """Clients runs threads that read and write a few keys through any available node, and records their history.
 
-    They follow the protocol: they see whether a connection has ended before they ask, as every pool
-    does, and go to another node from one that refuses or is still loading. `moves`: how likely they
-    do so anyway, after any operation.
+    Like a connection pool, each thread checks that its connection is open before it sends a command. It moves to
+    another node if its node returns an error or is still loading. `moves` is the probability that it also moves after a
+    successful operation.
     """
 
     def __init__(self, cluster, n=4, n_keys=6, limit_s=8, moves=.002):
@@ -201,13 +207,13 @@ class Clients:
             self.n_refused += result == "fail"
 
     def wait(self, more, limit_s=60):
-        """Until so many more operations were answered."""
+        """Waits until `more` additional operations have completed."""
         enough = self.n_done + more
         until(lambda: self.n_done >= enough or self.problem, "clients to be answered", limit_s)
         assert self.problem is None, self.problem
 
     def pass_by(self, seconds):
-        """Time for them to suffer from what there is: a fault lasts, whether they are answered or not."""
+        """Lets the clients run for a fixed time, so that a fault persists whether or not they get replies."""
         self.over.wait(seconds)
 
     def run(self, client):
@@ -230,7 +236,7 @@ class Clients:
                 wire, at = None, at + 1
 
     def once(self, client, dice, wire):
-        """false: better somewhere else."""
+        """Runs and records one random operation. Returns False if the client should move to another node."""
         key, value = f"k{dice.randrange(self.n_keys)}", str(next(self.values))
         op, words = dice.choice((("read", ("GET", key)), ("read", ("GET", key)),
                                  (f"write {value}", ("SET", key, value)),
@@ -259,7 +265,7 @@ class Clients:
         return True
 
     def check(self):
-        """No write that was answered is lost, no read is stale: there is one order that explains all."""
+        """Asserts that the history is linearizable, so that no acknowledged write was lost and no read was stale."""
         assert self.problem is None, self.problem
         checker = where.build() / "tests" / "lincheck"
         done = subprocess.run([checker], input="\n".join(self.lines), capture_output=True, text=True,

@@ -1,9 +1,9 @@
-"""contents.py - everything that a node stores, as lines that can be compared with a fixture."""
+"""This module describes all data of a node as text lines that can be compared with a fixture."""
 import hashlib
 
 from kit.wire import Refused
 
-# The command that reads a whole value, by the value's type. The key is its first argument.
+# READ maps each data type to the command that reads a whole value. The key is the command's first argument.
 READ = {"string": ("GET",), "list": ("LRANGE", 0, -1), "set": ("SMEMBERS",), "hash": ("HKEYS",),
         "zset": ("ZRANGE", 0, -1, "WITHSCORES"), "stream": ("XRANGE", "-", "+")}
 LONG_BYTES = 400  # A longer description is replaced by its length and hash.
@@ -22,7 +22,7 @@ def text_of(value):
 
 
 def fields_of(flat, *names):
-    """The named values of a flat list of names and values. Later versions may add other names."""
+    """Returns the named values from a flat list of names and values. Later versions may add other names."""
     pairs = dict(zip(flat[::2], flat[1::2]))
     return [pairs[name.encode()] for name in names]
 
@@ -53,7 +53,7 @@ def key_line(wire, db, key):
 
 
 def contents(wire, scripts, n_databases):
-    """Sorted lines for the keys, the function libraries, the ACL users and the given scripts."""
+    """Returns sorted lines for the keys, the function libraries, the ACL users and the given scripts."""
     lines = []
     for db in reversed(range(n_databases)):
         ask(wire, "SELECT", db)

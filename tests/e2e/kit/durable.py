@@ -1,14 +1,14 @@
-"""durable.py - a node that keeps its data in a folder, over several lives."""
+"""This module runs a persistent node that can be restarted on the same data directory."""
 from kit.until import until
 from kit.wire import Closed, Refused, command
 
-BATCH = 200  # commands that ask_all() sends at once
+BATCH = 200  # Number of commands that ask_all() pipelines.
 SETTINGS = {"server__persistence_enabled": "true", "persistence__sync": "always",
             "persistence__segment_size": "1MiB"}
 
 
 class Durable:
-    """start() begins a life, kill() or stop() ends it; the folder stays."""
+    """Durable manages a persistent node. start() starts a process, and kill() or stop() ends it. The data remains."""
 
     def __init__(self, scene, folder=None, **options):
         self.scene, self.node = scene, None
@@ -22,7 +22,7 @@ class Durable:
         return self.node
 
     def serving(self, limit_s=30):
-        """Until it answers: while it recovers it says LOADING."""
+        """Waits until the node serves commands. During recovery it replies with LOADING."""
         until(self.answers, "the node to serve", limit_s)
         return self.node
 
@@ -37,7 +37,7 @@ class Durable:
             return False
 
     def kill(self):
-        """As a crash does: no warning, nothing flushed."""
+        """Kills the node with SIGKILL to simulate a crash, so that it cannot flush anything."""
         self.node.kill()
         self.node.check_log()
 
@@ -50,12 +50,12 @@ class Durable:
         return self.start(**more)
 
     def segments(self):
-        """The segment files, oldest first."""
+        """Returns the WAL segment files, oldest first."""
         return sorted(self.folder.glob("*.dat"))
 
 
 def ask_all(wire, commands):
-    """The replies of many commands, sent in pieces that no buffer is too small for."""
+    """Returns the replies to many commands, which are pipelined in batches small enough for the socket buffers."""
     replies = []
     for at in range(0, len(commands), BATCH):
         some = commands[at:at + BATCH]
@@ -65,7 +65,7 @@ def ask_all(wire, commands):
 
 
 def picture(wire):
-    """{key: (value, when it expires in unix ms, or -1)} of the database that is selected."""
+    """Returns {key: (value, expiry time in Unix ms or -1)} for the selected database."""
     keys = sorted(wire.ask("KEYS", "*"))
     replies = ask_all(wire, [words for key in keys for words in (("GET", key), ("PEXPIRETIME", key))])
     for reply in replies:

@@ -1,4 +1,4 @@
-"""kinds.py - the kinds of node, as a parameter of one test."""
+"""This module runs one test on several kinds of node: in-memory, persistent or clustered."""
 from kit.cluster import Cluster
 from kit.durable import Durable
 
@@ -16,8 +16,8 @@ def durable_in_groups(scene, **options):
 
 
 def clustered(scene, **options):
-    """The leader of three: it is the one that enforces the limits."""
-    # A busy machine must neither depose it nor have a command refused.
+    """Starts three nodes and returns the leader, because the leader enforces the limits."""
+    # The long timeouts prevent a busy machine from causing an election or a refused command.
     options = {"cluster__election_timeout": "2s", "cluster__wait": "15s", **options}
     cluster = Cluster(scene, **options).start_all().calm()
     leader = cluster.status(0)["leaders"][0]
@@ -25,12 +25,13 @@ def clustered(scene, **options):
 
 
 def on(*kinds, mark=lambda test: test):
-    """check(scene, start) becomes the tests test_CHECK_KIND of its suite."""
+    """Returns a decorator that turns check(scene, start) into one test per kind, named test_CHECK_KIND."""
     def define(check):
         for kind in kinds:
             def test(scene, kind=kind):
                 check(scene, lambda **options: kind(scene, **options))
             name = f"test_{check.__name__}_{kind.__name__}"
-            test.__module__, test.__qualname__ = check.__module__, name  # how a worker process finds it
+            # Worker processes find the test by these names.
+            test.__module__, test.__qualname__ = check.__module__, name
             check.__globals__[name] = mark(test)
     return define

@@ -1,6 +1,8 @@
-"""kubernetes.py - deploy/kubernetes, running: the rendered manifests with kit/statefulset, which does what
-Kubernetes would with network namespaces: names, DNS records, probes, new addresses, rolling updates,
-evictions. And clients that write meanwhile."""
+"""This module runs the manifests of deploy/kubernetes, and provides clients that write to the pods.
+
+kit/statefulset emulates Kubernetes with network namespaces. It provides pod names, DNS records, probes, new addresses,
+rolling updates and evictions.
+"""
 import json
 import os
 import shutil
@@ -19,11 +21,11 @@ from kit.until import until
 from kit.wire import Closed, Refused, Wire
 
 PORT = 7654
-PAUSE_MAX_S = 20  # that a client may have to try, whatever happens to pods, on a busy machine
+PAUSE_MAX_S = 20  # Longest time that a client may go without a successful write, even on a busy machine.
 
 
 def hurry(manifest):
-    """The same deployment with shorter waits: ready is seen sooner, not ready as late as before."""
+    """Shortens the waits in a manifest. Readiness is detected sooner, but the time to become unready is unchanged."""
     spec = manifest["spec"]
     box = spec["template"]["spec"]["containers"][0]
     spec["minReadySeconds"] = 1
@@ -34,8 +36,11 @@ def hurry(manifest):
 
 
 class Kubernetes:
-    """The StatefulSet of an overlay, or of a list of manifests. What is changed: the paths, so that nothing is made
-    outside the test's folder, and the command; with quick also how long is waited."""
+    """Kubernetes runs the StatefulSet of an overlay or of a list of manifests.
+
+    It replaces the container's command, and rewrites paths so that nothing is created outside the test's directory. If
+    quick is true, it also shortens the waits.
+    """
 
     def __init__(self, scene, overlay, subnet, quick=True):
         if os.geteuid() != 0:
@@ -90,34 +95,35 @@ class Kubernetes:
             self.process.wait()
 
     def finish(self):
-        """The orderly end; every pod that was ended has ended well, and said nothing alarming."""
+        """Shuts down, and asserts that every terminated pod exited with 0 and logged no sanitizer or assertion failure.
+        """
         self.down()
         ends = [line for line in self.lines() if " Deleted " in line]
         assert ends and all(" exit=0 " in line for line in ends), ends
         for log in self.state.glob("loomcache-*.log"):
             check_log(log.read_text(errors="replace"))
 
-    # --- what kubectl is asked for ---
+    # --- kubectl operations ---
 
     def ask(self, *words):
-        """delete, scale and so on: see the head of sts.py."""
+        """Sends a command such as delete or scale to the emulator. The docstring of sts.py lists the commands."""
         return sts.call(self.state, *words[:1], words[1:])
 
     def loomctl(self, *words, pod="loomcache-0"):
-        """kubectl exec POD -- loomctl ..."""
+        """Runs the equivalent of `kubectl exec POD -- loomctl ...` and returns the output."""
         code, said = self.ask("exec", pod, str(self.scene.folder / "bin" / "loomctl"), *map(str, words))
         assert code == 0, f"loomctl {words}: {said}"
         return said
 
     def evict(self, pod):
-        """Whether the disruption budget allowed it."""
+        """Tries to evict the pod, and returns True if the disruption budget allowed it."""
         try:
             return self.ask("evict", pod) == "ok"
         except sts.Refused as error:
             assert "disruption budget" in str(error), error
             return False
 
-    # --- what is to be seen ---
+    # --- inspection ---
 
     def pods(self):
         return {pod["name"]: pod for pod in self.ask("status")["pods"]}
@@ -129,7 +135,7 @@ class Kubernetes:
         return Wire(PORT, host=self.addresses()[pod])
 
     def ready(self, limit_s=120):
-        """As many pods as are wanted, all ready, all of the newest revision."""
+        """Waits until the requested number of pods exist, and all are ready and at the newest revision."""
         def all_ready():
             now = self.ask("status")
             return len(now["pods"]) == now["replicas"] and all(
@@ -141,21 +147,21 @@ class Kubernetes:
             raise AssertionError(f"{error}: {self.ask('status')} {self.events()[-15:]}") from error
 
     def settled(self, *names, limit_s=60):
-        """The cluster has these members and no others, and nothing of it is on its way."""
+        """Waits until the cluster has exactly these members and no operation is in progress."""
         def is_settled():
             now = json.loads(self.loomctl("--json", "cluster", "status"))
             return sorted(node["name"] for node in now["nodes"]) == sorted(names) and not now["progress"]
         until(is_settled, f"the cluster to consist of {names}", limit_s)
 
     def events(self):
-        """(what, pod) of all that has happened."""
+        """Returns an (event, pod) pair for every event so far."""
         return [(line.split() + [""])[1:3] for line in self.lines()]
 
     def lines(self):
         return (self.state / "events.log").read_text().splitlines()
 
     def flapped(self):
-        """Pods that ceased to be ready though nobody ended them."""
+        """Returns the pods that became unready without having been terminated."""
         ended, found = set(), []
         for what, pod in self.events():
             if what == "Terminating":
@@ -168,8 +174,10 @@ class Kubernetes:
 
 
 class Writer(threading.Thread):
-    """Writes one key after the other, some through each pod, and remembers what was answered. On the
-    next pod the last one must be there at once."""
+    """A Writer writes a sequence of keys through each pod in turn, and records the acknowledged writes.
+
+    When it moves to the next pod, the last acknowledged key must be readable there immediately.
+    """
 
     AT_ONE_POD = 300
 
@@ -190,7 +198,7 @@ class Writer(threading.Thread):
                 with Wire(PORT, host=address, limit_s=5) as wire:
                     self.write(pod, wire)
             except (Closed, OSError) as error:
-                self.heard += f" {pod}: {error!r}"  # it goes or comes: another one
+                self.heard += f" {pod}: {error!r}"  # The pod is stopping or starting, so try the next one.
 
     def write(self, pod, wire):
         if self.acknowledged:
@@ -209,7 +217,7 @@ class Writer(threading.Thread):
             self.note_pause()
 
     def note_pause(self):
-        """How long a client had to wait at worst, and what it heard meanwhile."""
+        """Records the longest time between successful writes, and the errors received during that time."""
         now_s = time.monotonic()
         if now_s - self.answered_s > self.pause_s:
             self.pause_s, self.worst = now_s - self.answered_s, self.heard
@@ -235,13 +243,13 @@ class Writers:
         return sum(len(writer.acknowledged) for writer in self.all)
 
     def wait(self, more=50):
-        """Until so many more writes were answered, by each."""
+        """Waits until each writer has had `more` additional writes acknowledged."""
         for writer in self.all:
             enough = len(writer.acknowledged) + more
             until(lambda w=writer, e=enough: len(w.acknowledged) >= e, "writes to be answered", 30)
 
     def check(self):
-        """Every write that was answered is there, whichever pod is asked."""
+        """Asserts that every acknowledged write is readable through every pod, and that no pause was too long."""
         names = {}
         for writer in self.all:
             assert not writer.is_alive() and writer.problem is None, writer.problem or "a writer hangs"
@@ -257,7 +265,7 @@ class Writers:
 
 
 def has_all(kubernetes, pod, names, at_once=500):
-    """Asked again while a group elects."""
+    """Asserts that the pod returns all the given keys and values. It retries while a Raft group elects a leader."""
     keys = list(names)
     with kubernetes.wire(pod) as wire:
         for i in range(0, len(keys), at_once):

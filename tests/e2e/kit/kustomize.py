@@ -1,7 +1,8 @@
-"""kustomize.py - renders deploy/kubernetes as `kubectl kustomize` does, so that its tests need neither.
+"""This module renders deploy/kubernetes like `kubectl kustomize`, so that the tests need neither program.
 
-Knows what those files use and refuses the rest: resources, components, JSON patches with a target,
-configMapGenerator with files, labels that leave selectors alone. Objects come in another order.
+It supports only the features that those files use: resources, components, JSON patches with a target,
+configMapGenerator with files, and labels that do not affect selectors. It rejects all others. The order of the objects
+differs from kustomize's.
 """
 import copy
 import hashlib
@@ -10,11 +11,11 @@ import json
 import yaml
 
 KNOWN = {"apiVersion", "kind", "resources", "components", "patches", "configMapGenerator", "labels"}
-LETTERS = str.maketrans("013ae", "ghkmt")  # so that a hash is no bad word
+LETTERS = str.maketrans("013ae", "ghkmt")  # kustomize replaces these so that a hash cannot spell a word.
 
 
 class Unknown(Exception):
-    """Something in a kustomization that this renderer does not do."""
+    """A kustomization uses a feature that this renderer does not support."""
 
 
 def know(place, found, known):
@@ -24,16 +25,16 @@ def know(place, found, known):
 
 
 def hash_of(data):
-    """What the name of a generated ConfigMap ends with; its own name counts as empty."""
+    """Returns the hash suffix of a generated ConfigMap's name. The hash is computed with an empty name."""
     text = json.dumps({"data": data, "kind": "ConfigMap", "name": ""}, sort_keys=True,
                       separators=(",", ":"), ensure_ascii=False)
-    for char in "&<>\u2028\u2029":  # as Go writes them
+    for char in "&<>\u2028\u2029":  # Go's JSON encoder escapes these characters.
         text = text.replace(char, f"\\u{ord(char):04x}")
     return hashlib.sha256(text.encode()).hexdigest()[:10].translate(LETTERS)
 
 
 def patch(place, target, changes):
-    """RFC 6902, without move, copy and test."""
+    """Applies a JSON patch (RFC 6902). The operations move, copy and test are not supported."""
     for change in changes:
         know(place, change, ("op", "path", "value"))
         *way, last = [step.replace("~1", "/").replace("~0", "~") for step in change["path"][1:].split("/")]
@@ -66,7 +67,7 @@ def config_maps(place, generators):
 
 
 def build(folder, found):
-    """Adds to the objects found so far those of a folder, and does to all what it says."""
+    """Adds the objects of a directory to `found`, and applies the directory's kustomization to all of them."""
     place = folder / "kustomization.yaml"
     rules = yaml.safe_load(place.read_text())
     know(place, rules, KNOWN)
@@ -97,7 +98,7 @@ def build(folder, found):
 
 
 def rename(at, names):
-    """The volumes of a ConfigMap follow its new name."""
+    """Updates the volumes that refer to a renamed ConfigMap."""
     if isinstance(at, dict):
         for key, value in at.items():
             if key == "configMap" and value.get("name") in names:
@@ -109,7 +110,7 @@ def rename(at, names):
 
 
 def render(folder):
-    """The objects that `kubectl apply -k folder` would make."""
+    """Returns the objects that `kubectl apply -k folder` would create."""
     found, names = build(folder, []), {}
     for one in found:
         if one.pop("generated", False):

@@ -1,10 +1,9 @@
-"""network.py - a network of our own for the nodes of a test: a namespace each, on one bridge.
+"""This module provides a private network for a test: one network namespace per node, connected by a bridge.
 
-The namespaces have no names, only descriptors of this process: they are gone with it, however it
-ends. Needs root and iproute2, no packet filter: every namespace's table of neighbours is complete
-from the start, and a cut is an entry that leads to a hardware address which nobody has. So packets
-are sent and lost on their way, in one direction alone if wanted, and no program is told. A link that
-is down is down for everybody behind it.
+The namespaces are unnamed and held only by this process's file descriptors, so they disappear however it exits. The
+module needs root and iproute2, but no packet filter. Each namespace has a complete static neighbor table, and a
+partition is an entry that points to an unused MAC address. Packets are therefore lost silently, in one direction only
+if desired. Taking a link down disconnects its node from all others.
 """
 import contextlib
 import ctypes
@@ -30,7 +29,10 @@ def _own():
 
 
 class Namespace:
-    """`with namespace:` what this thread opens or starts is inside; from any thread, and nested."""
+    """Inside `with namespace:`, the calling thread's new sockets and processes belong to this network namespace.
+
+    Any thread may use it, and uses may be nested.
+    """
 
     def __init__(self):
         self.local = threading.local()
@@ -55,7 +57,7 @@ class Namespace:
         os.close(home)
 
     def ip(self, *lines):
-        """What `ip` would be told, a line each."""
+        """Runs each line as an `ip` command inside the namespace."""
         with self:
             done = subprocess.run(["ip", "-batch", "-"], input="\n".join(lines), capture_output=True,
                                   text=True, timeout=30, check=False)
@@ -66,7 +68,7 @@ class Namespace:
 
 
 class Network:
-    """Places for n nodes; `host(i)` is where the others find one."""
+    """A Network has namespaces for n nodes. host(i) is the address at which the other nodes reach node i."""
 
     def __init__(self, scene, n):
         self.n, self.all = n, []
@@ -102,18 +104,18 @@ class Network:
         return f"neighbour replace {self.host(to)} lladdr {mac} nud permanent dev eth0"
 
     def lose(self, of, to):
-        """What node `of` sends to node `to` is lost; not what comes back."""
+        """Drops the packets from node `of` to node `to`. The opposite direction is not affected."""
         self.all[of].ip(self.way(to, NOBODY))
 
     def cut(self, i, others=None):
-        """Both directions between node i and the others, or all others."""
+        """Drops packets in both directions between node i and the given nodes (by default, all others)."""
         for k in range(self.n) if others is None else others:
             if k != i:
                 self.lose(i, k)
                 self.lose(k, i)
 
     def heal(self):
-        """Everybody reaches everybody."""
+        """Removes all partitions."""
         for i, place in enumerate(self.all):
             place.ip(*(self.way(k, self.mac(k)) for k in range(self.n) if k != i))
 

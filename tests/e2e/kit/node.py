@@ -1,4 +1,4 @@
-"""node.py - one running loomcache: start, wait, connect, stop, read what it said."""
+"""This module controls one loomcache process: it starts it, connects to it, stops it and reads its output."""
 import contextlib
 import os
 import signal
@@ -13,7 +13,7 @@ from kit.wire import Wire
 
 
 def _clean_environment(extra):
-    """The caller's LOOMCACHE_ variables would change what is tested."""
+    """Returns the environment for a node, without the caller's LOOMCACHE_ variables, which would affect the test."""
     kept = {k: v for k, v in os.environ.items() if not k.startswith("LOOMCACHE_")}
     if not where.has_log():
         kept["LOOMCACHE_PLUGINS_DISABLE"] = "wal, cluster"
@@ -22,7 +22,7 @@ def _clean_environment(extra):
 
 
 def check_log(log):
-    """No sanitizer's report and no broken assertion in what a node said."""
+    """Asserts that a node's log contains no sanitizer report and no failed assertion."""
     for word in ("ERROR: AddressSanitizer", "runtime error:", "ERROR: LeakSanitizer",
                  "WARNING: ThreadSanitizer", "assertion"):
         assert word not in log, log[max(0, log.find(word) - 200):][:4000]
@@ -47,8 +47,8 @@ class Node:
         self.out_path = scene.folder / f"out.{Node.n_started}"
         self.err_path = scene.folder / f"err.{Node.n_started}"
         self.code = None
-        self.tls = self.https = None  # the ssl contexts of wire() and of http()
-        self.place = contextlib.nullcontext()  # its network namespace, if it has one of its own
+        self.tls = self.https = None  # The SSL contexts that wire() and http() use.
+        self.place = contextlib.nullcontext()  # The node's network namespace, if it has its own.
         with open(self.out_path, "wb") as out, open(self.err_path, "wb") as err:
             self.process = subprocess.Popen(
                 [*prefix, str(program), *map(str, args), *sets], stdin=subprocess.DEVNULL,
@@ -69,10 +69,10 @@ class Node:
         until(lambda: words in self.log(), f"the log to say '{words}'")
 
     def ended(self, limit_s=20):
-        """Waits for the program's own end; its exit code."""
+        """Waits for the process to exit and returns its exit code."""
         return self.process.wait(limit_s)
 
-    # --- ends ---
+    # --- stopping ---
 
     def stop(self, expect=0):
         self.process.send_signal(signal.SIGTERM)
@@ -87,7 +87,7 @@ class Node:
     def check_log(self):
         check_log(self.log())
 
-    # --- what it says ---
+    # --- output and connections ---
 
     def log(self):
         return self.err_path.read_text(errors="replace")
@@ -100,7 +100,7 @@ class Node:
             return Wire(self.port, **{"tls": self.tls, **how})
 
     def http(self, path, port=None):
-        """(status, body) of a GET."""
+        """Sends an HTTP GET request and returns (status, body)."""
         url = f"http{'s' if self.https else ''}://127.0.0.1:{port or self.health_port}{path}"
         try:
             with self.place, urllib.request.urlopen(url, timeout=10, context=self.https) as answer:
@@ -109,7 +109,7 @@ class Node:
             return error.code, error.read().decode()
 
     def metrics(self):
-        """{'name{labels}': value} of the metrics page."""
+        """Returns the metrics page as {'name{labels}': value}."""
         _, page = self.http("/metrics", self.metrics_port)
         lines = [line for line in page.splitlines() if line and not line.startswith("#")]
         return {line.rsplit(" ", 1)[0]: float(line.rsplit(" ", 1)[1]) for line in lines}

@@ -1,41 +1,40 @@
-"""oracle.py - what one writer did, and whether what is there after a crash may be there.
+"""This module records a writer's operations and checks that the data found after a crash is consistent with them.
 
-A writer owns its keys.  It numbers its steps; a step is one command or one MULTI ... EXEC, and its
-effect on each key is known before it is sent.  After a crash
+Each writer has its own keys and numbers its steps. A step is one command or one MULTI ... EXEC, and its effect on each
+key is known before it is sent. After a crash, these rules must hold:
+- Each key has the state left by the last acknowledged step, or by a step sent after that.
+- A step that writes several keys is applied to all of them or to none.
+- If a step is applied, all earlier steps on its keys are applied too.
 
-- each key must be as some step left it: the last acknowledged one, or one sent after that;
-- a step that touches several keys is there for all of them or for none;
-- where a step is there, so are the earlier ones on its keys.
-
-Whatever else is found is a Violation: a lost write, a deleted key that is back, a torn value, half
-a transaction.  The module knows no server; suites/oracle.py shows that it can fail.
+Any other state raises Violation: a lost write, a deleted key that reappears, a torn value or a partial transaction. The
+module does not use a server. suites/oracle.py tests that it detects these errors.
 """
 import re
 import zlib
 from collections import namedtuple
 
-SLACK_MS = 200  # a node reads its clock once a turn
+SLACK_MS = 200  # A node reads its clock only once per event-loop iteration.
 PIECE = re.compile(rb"\[(\d+)\.(\d+)\.([a-z]*)\.([0-9a-f]{8})\]")
 
-# value: bytes, or None for no such key; expires: None, or the earliest and the latest moment it can
-# stand for, in unix ms.
+# In a State, value is bytes, or None if the key does not exist. expires is None, or the earliest and the latest
+# possible expiry time in Unix ms.
 State = namedtuple("State", "value expires", defaults=(None,))
 ABSENT = State(None)
-Seen = namedtuple("Seen", "value expires_ms", defaults=(None,))  # expires_ms: None for never
+Seen = namedtuple("Seen", "value expires_ms", defaults=(None,))  # expires_ms is None if the key has no expiry.
 
 
 class Violation(AssertionError):
-    """What is there cannot be there."""
+    """The data found is inconsistent with the recorded history."""
 
 
 def piece(writer, sequence, n_bytes=20):
-    """A value, or a part of one, that says who wrote it and proves that it is whole."""
+    """Returns a value, or a chunk of a value, that contains the writer, the sequence number and a checksum."""
     body = b"%d.%d.%s" % (writer, sequence, (b"%c" % (97 + sequence % 26)) * n_bytes)
     return b"[%s.%08x]" % (body, zlib.crc32(body))
 
 
 def pieces_of(value):
-    """[(writer, sequence)] of a value made of pieces; None when it is torn."""
+    """Returns [(writer, sequence)] for a value made of piece() chunks, or None if the value is torn."""
     found, at = [], 0
     while at < len(value):
         match = PIECE.match(value, at)
@@ -58,7 +57,7 @@ def show(value):
 
 
 def may_be(state, seen, asked_ms, answered_ms):
-    """Whether a key in that state may look like this to somebody who asked at that time."""
+    """Returns True if a read between asked_ms and answered_ms may return `seen` for a key in this state."""
     if state.value is None or state.expires is None:
         return seen == Seen(state.value)
     earliest, latest = state.expires
@@ -69,20 +68,20 @@ def may_be(state, seen, asked_ms, answered_ms):
 
 
 class Step:
-    """One command, or one transaction: its words, its effect on each key, what is to be answered."""
+    """A Step is one command or transaction, with its arguments, its effect on each key and its expected replies."""
 
     def __init__(self, sequence):
         self.sequence, self.commands, self.replies, self.effects = sequence, [], [], {}
 
 
 class History:
-    """The steps of one writer."""
+    """A History records the steps of one writer."""
 
     def __init__(self, writer):
         self.writer, self.sequence = writer, 0
-        self.settled = {}  # key: State after the last step that was acknowledged
-        self.pending = []  # steps that were sent and not acknowledged
-        self.view = {}     # key: State as if everything sent were done
+        self.settled = {}  # The State of each key after the last acknowledged step.
+        self.pending = []  # The steps that were sent but not acknowledged.
+        self.view = {}     # The State of each key if all sent steps are applied.
 
     def state(self, key):
         return self.view.get(key, ABSENT)
@@ -106,7 +105,7 @@ class History:
         return sorted(self.settled.keys() | {key for step in self.pending for key in step.effects})
 
     def check(self, seen, asked_ms, answered_ms):
-        """seen: {key: Seen} for all keys(). Raises Violation; else what is there is what was."""
+        """Checks `seen`, which is {key: Seen} for all keys(). Raises Violation, or adopts it as the current state."""
         allowed = {}
         for key in self.keys():
             chain = [self.settled.get(key, ABSENT)]
@@ -128,8 +127,11 @@ class History:
         self.settled, self.view, self.pending = exact, dict(exact), []
 
     def explained(self, allowed, depth, closed, at):
-        """Is there a choice of pending steps that were done which explains every key?  depth: steps
-        done so far on a key; closed: keys on which one was not done, so no later one either."""
+        """Returns True if applying some subset of the pending steps explains the state of every key.
+
+        depth counts the steps applied to each key so far. closed holds the keys on which a step was skipped, so that no
+        later step can apply to them.
+        """
         if at == len(self.pending):
             return all(depth.get(key, 0) in fits for key, fits in allowed.items())
         effects = self.pending[at].effects
@@ -158,7 +160,8 @@ class History:
 
 
 class Tally:
-    """A counter that several writers increase, each for itself: {writer: n} sent and answered."""
+    """A Tally tracks a counter that several writers increment. It counts sent and acknowledged increments per writer.
+    """
 
     def __init__(self):
         self.base, self.sent, self.answered, self.highest = 0, {}, {}, 0

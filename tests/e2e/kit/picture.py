@@ -1,15 +1,15 @@
-"""picture.py - what a node holds in all its databases, and as lines that a person can read."""
+"""This module reads the string keys of all databases of a node, and formats them as readable lines."""
 import hashlib
 import urllib.parse
 
 from kit.durable import picture
 
 DBS = 16
-LONG = 512  # of a value: instead of it stand its length and hash
+LONG = 512  # A longer key or value is replaced by its length and hash.
 
 
 def pictures(wire):
-    """{(database, key): (value, when it expires in unix ms, or -1)}; database 0 is selected then."""
+    """Returns {(database, key): (value, expiry time in Unix ms or -1)}, and leaves database 0 selected."""
     found = {}
     for db in range(DBS):
         assert wire.ask("SELECT", db) == "OK"
@@ -19,7 +19,7 @@ def pictures(wire):
 
 
 def lines_of(found):
-    """"database key expiry value" in order; bytes as in a URL, so that a line has three spaces."""
+    """Returns sorted lines "database key expiry value". Bytes are URL-encoded, so a line has exactly three spaces."""
     def text(part):
         if len(part) > LONG:
             return f"{len(part)}:sha256:{hashlib.sha256(part).hexdigest()}"

@@ -1,4 +1,4 @@
-"""pki.py - certificate authorities, good and bad certificates, revocation lists; and nodes that use them."""
+"""This module creates certificate authorities (CAs), valid and invalid certificates, revocation lists and TLS nodes."""
 import datetime
 import itertools
 import ipaddress
@@ -23,7 +23,7 @@ def _usage(of_authority):
 
 
 class Certificate:
-    """In a folder of its own, as cert-manager lays it out. issuer None: self-signed."""
+    """A Certificate is stored in its own directory, in cert-manager's layout. It is self-signed if issuer is None."""
 
     def __init__(self, scene, name, issuer=None, *, hosts=("localhost",), uses=("server", "client"), days=90,
                  from_days=-30, is_authority=False, rsa_bits=None):
@@ -77,9 +77,9 @@ class Authority(Certificate):
         return builder.sign(self.private, hashes.SHA256()).public_bytes(PEM)
 
     def client(self, showing=None, version=None):
-        """What a client that believes this authority connects with."""
+        """Returns the SSL context of a client that trusts this CA. `showing` is an optional client certificate."""
         context = ssl.create_default_context(cafile=self.ca)
-        context.set_ecdh_curve("prime256v1")  # whatever this machine prefers: P-384 is ten times as slow
+        context.set_ecdh_curve("prime256v1")  # The machine may prefer P-384, which is ten times slower.
         if showing:
             context.load_cert_chain(showing.crt, showing.key)
         if version:
@@ -87,7 +87,7 @@ class Authority(Certificate):
         return context
 
     def node(self, certificate=None, **options):
-        """A node whose clients' port has TLS; its wire() and http() speak what the ports do."""
+        """Starts a node with TLS on the client port. Its wire() and http() use TLS if the port requires it."""
         options = {"tls__clients": "on", **(certificate or self.issue()).options(), **options}
         node = self.scene.node(**options)
         node.tls = self.client()
@@ -96,6 +96,6 @@ class Authority(Certificate):
 
 
 def replace(path, data):
-    """At once, as a careful operator does."""
+    """Replaces the file atomically, as a careful operator would."""
     path.with_suffix(".new").write_bytes(data)
     path.with_suffix(".new").replace(path)

@@ -1,4 +1,4 @@
-"""preload.py - a node whose machine goes wrong: see native/preload.c."""
+"""This module injects system call failures and clock changes into a node, using native/preload.c."""
 import os
 import subprocess
 
@@ -6,10 +6,12 @@ from kit import where
 
 
 def preloaded(**settings):
-    """The environment of a node, for Durable or Scene.node: sync_fails=path, sync_hangs=path,
-    open_fails=path, unix_ms=number, clock_link=path."""
+    """Builds the preload library and returns the environment for Durable or Scene.node().
+
+    The settings are sync_fails=path, sync_hangs=path, open_fails=path, unix_ms=number and clock_link=path.
+    """
     library = where.work() / "preload.so"
-    new = library.with_suffix(f".{os.getpid()}")  # nodes of other suites load the library meanwhile
+    new = library.with_suffix(f".{os.getpid()}")  # Other suites may load the library during the build.
     built = subprocess.run(
         [os.environ.get("CC", "cc"), "-std=gnu11", "-Wall", "-Wextra", "-O1", "-shared", "-fPIC", "-o",
          new, where.E2E / "native" / "preload.c", "-ldl"],

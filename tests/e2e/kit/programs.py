@@ -1,4 +1,4 @@
-"""programs.py - finds the programs and packages that scripts/setup installs. A test never installs anything."""
+"""This module finds the programs and packages that scripts/setup installs. A test never installs anything."""
 from kit import where
 from kit.runner import Skip
 

@@ -1,7 +1,7 @@
-"""runner.py - finds test functions, runs them with a deadline each, counts.
+"""This module finds the test functions, runs each with a timeout, and counts the results.
 
-A test is a function test_*; it fails by raising. It takes a `Scene`, which starts servers and
-stops them when the test ends, however it ends. `@long` marks what only the long run does.
+A test is a function named test_*, which fails by raising an exception. Its argument is a Scene, which starts servers
+and always stops them when the test ends. `@long` marks a test that runs only with --long.
 """
 import multiprocessing
 import os
@@ -16,16 +16,16 @@ from kit.scene import Scene
 
 TEST_S = 60
 LONG_TEST_S = 600
-NOTHING_RAN = 77  # the exit code that ctest reports as "skipped"
-BRIEF = 500  # characters of a reason in the list at the end
+NOTHING_RAN = 77  # ctest reports this exit code as "skipped".
+BRIEF = 500  # Maximum length of a failure reason in the final summary.
 
 
 class Skip(Exception):
-    """Something outside the project is absent; the reason is printed at the end."""
+    """A test raises Skip if an external prerequisite is missing. The reason is printed at the end."""
 
 
 class TooLong(BaseException):
-    """The test's own deadline; not an Exception, so that no test swallows it."""
+    """The test timed out. This is not a subclass of Exception, so that a test cannot catch it by accident."""
 
 
 def long(test):
@@ -34,13 +34,16 @@ def long(test):
 
 
 def of_full_program(test):
-    """Not for a run without log and cluster.  A test whose node refuses to start there needs no mark."""
+    """Marks a test that is skipped when the wal and cluster plugins are disabled.
+
+    A test whose node refuses to start without them is skipped automatically and needs no mark.
+    """
     test.of_full_program = True
     return test
 
 
 def lasting(seconds):
-    """A test that is known to need more than the usual deadline."""
+    """Returns a decorator that gives a test a longer timeout than the default."""
     def mark(test):
         test.limit_s = seconds
         return test
@@ -60,7 +63,7 @@ def _alarm(_number, _frame):
 
 
 def _reason(error):
-    """The sentence, and the line of the suite at which it was raised."""
+    """Returns the error message and the line of the suite that raised the error."""
     for frame in reversed(traceback.extract_tb(error.__traceback__)):
         if "/suites/" in frame.filename:
             place = f"{frame.filename.rsplit('/', 1)[1]}:{frame.lineno}: {frame.line}"
@@ -71,13 +74,13 @@ def _reason(error):
 
 
 def brief(reason):
-    """One line of it: the end of the sentence is the line of the suite, which is worth most."""
+    """Shortens a failure reason to one line. It keeps the end, which names the failing line of the suite."""
     line = " ".join(reason.split("\n       |")[0].split())
     return line if len(line) <= BRIEF else f"{line[:BRIEF // 2]} ... {line[-BRIEF // 2:]}"
 
 
 def run_one(test):
-    """None, or what went wrong. Skip passes through."""
+    """Runs a test and returns None or the reason for its failure. Skip is propagated."""
     if getattr(test, "of_full_program", False) and not where.has_log():
         raise Skip("it is about the full program")
     limit_s = getattr(test, "limit_s", LONG_TEST_S if getattr(test, "is_long", False) else TEST_S)
@@ -105,7 +108,7 @@ def run_one(test):
 
 
 def run_suite(tests):
-    """What became of each test: (name, verdict, reason)."""
+    """Runs the tests and returns (name, verdict, reason) for each."""
     found = []
     for name, test in tests:
         at, cpu_s = time.monotonic(), sum(os.times()[:4])
@@ -116,21 +119,23 @@ def run_suite(tests):
             continue
         verdict = "ok" if reason is None else "FAILED"
         said = f"{verdict:6} {name} ({time.monotonic() - at:.1f} s, {sum(os.times()[:4]) - cpu_s:.1f} s of CPU)\n"
-        # In one piece: others write, too.
+        # A single write keeps the output of parallel workers from interleaving.
         os.write(1, (said if reason is None else f"{said}       {reason}\n").encode())
         found.append((name, verdict, reason))
     return found
 
 
 def _work(suites, results):
-    """One of several processes that take the next suite until there is none."""
+    """Runs suites from the queue until it is exhausted. This is the main function of a worker process."""
     for tests in iter(suites.get, None):
         results.put((tests[0][0], run_suite(tests)))
 
 
 def in_parallel(suites, jobs):
-    """Most of what a test does is to wait, so that several suites can share the machine. A process
-    that dies has the suite that it was at as its failure."""
+    """Runs the suites in parallel worker processes, which is worthwhile because tests mostly wait.
+
+    If a worker dies, the suite that it was running is reported as failed.
+    """
     queue, results = multiprocessing.SimpleQueue(), multiprocessing.Queue()
     for tests in suites + [None] * jobs:
         queue.put(tests)
@@ -157,7 +162,7 @@ def run_all(tests, with_long, jobs=1):
     started, suites = time.monotonic(), {}
     for name, test in tests:
         suites.setdefault(name.split(".")[0], []).append((name, test))
-    # Those with the longest deadlines first, so that none of them is alone in the end.
+    # The suites with the longest timeouts start first, so that none of them runs alone at the end.
     order = sorted(suites.values(), reverse=True,
                    key=lambda found: sum(getattr(test, "limit_s", TEST_S) for _, test in found))
     sys.stdout.flush()

@@ -1,4 +1,4 @@
-"""scene.py - the servers and files of one test, gone when the test is."""
+"""This module provides Scene, the fixture that owns the servers and files of one test and removes them afterward."""
 import errno
 import functools
 import pathlib
@@ -10,15 +10,18 @@ import tempfile
 from kit.node import Node
 
 
-PORTS = 10_000  # how many are chosen from
-SHARES = 8  # of them: so many processes can run tests side by side
+PORTS = 10_000  # Size of the port range that tests use.
+SHARES = 8  # Number of disjoint subsets of that range, and so of test processes that can run in parallel.
 _given = set()
-_random = random.Random()  # not the one that a suite may seed
+_random = random.Random()  # This is separate from the global generator, which a suite may seed.
 
 
 def _first_port():
-    """Ports that the kernel gives to nobody by itself: neither to a client, which would have it before
-    its user has, nor to one that asks for this very port, and so is connected with itself."""
+    """Returns the start of a port range outside the kernel's ephemeral ports.
+
+    An ephemeral port could be taken by a client before the server binds it. A client that connects to such a port could
+    also get it as its source port and connect to itself.
+    """
     try:
         with open("/proc/sys/net/ipv4/ip_local_port_range", encoding="ascii") as file:
             low, high = map(int, file.read().split())
@@ -40,8 +43,11 @@ def _is_free(port):
 
 @functools.cache
 def _share():
-    """Which ports are this process' own.  It holds them by an abstract socket, whose name is free again
-    when the process ends.  Where all are held, two processes take the small risk of sharing."""
+    """Returns the number of the port subset that this process owns.
+
+    The process reserves it with an abstract socket, whose name is released when the process exits. If all subsets are
+    reserved, it shares a random one and accepts the small risk of a collision.
+    """
     holder = socket.socket(socket.AF_UNIX)
     for number in range(SHARES):
         try:
@@ -54,11 +60,13 @@ def _share():
 
 
 def free_port():
-    """A TCP port that nobody has on either loopback; taken by its user soon after. Never the same
-    twice, so that the three of a node differ."""
+    """Returns a TCP port that is free on both loopback addresses. The caller should bind it soon.
+
+    Consecutive calls return different ports, so the three ports of a node are distinct.
+    """
     first = _first_port()
     for i in range(2 * PORTS):
-        if i == PORTS:  # a long run has had them all: those of its first tests are free again
+        if i == PORTS:  # A long run has used every port. The ports of its first tests are free again.
             _given.clear()
         port = _random.randrange(first + _share(), min(first + PORTS, 65536), SHARES)
         if port not in _given and _is_free(port):
@@ -67,17 +75,17 @@ def free_port():
     raise AssertionError(f"no free port from {first} on")
 
 
-PEER_OFFSET = 10_000  # a node's port for its peers, less its port for clients
+PEER_OFFSET = 10_000  # A node's peer port is its client port plus this offset.
 
 
 class Scene:
     def __init__(self):
         self.folder = pathlib.Path(tempfile.mkdtemp(prefix="loomcache-e2e-"))
         self.nodes = []
-        self.cleanups = []  # called when the test has ended, last one first
+        self.cleanups = []  # These functions are called in reverse order when the test ends.
 
     def node(self, *args, wait=True, **options):
-        """Starts a server. Options are written as storage__max_items=5; ports are chosen."""
+        """Starts a server on free ports. A setting is passed as section__key=value, such as storage__max_items=5."""
         for section in ("server", "health", "exporter.prometheus"):
             options.setdefault(section.replace(".", "_DOT_") + "__port", free_port())
         options.setdefault("server__threads", 2)
@@ -89,7 +97,7 @@ class Scene:
 
     @staticmethod
     def port_with_peer():
-        """A port whose partner, for the other nodes of a cluster, is free as well, and is given to nobody."""
+        """Returns a free client port whose corresponding peer port is also free, and reserves both."""
         while True:
             port = free_port() - PEER_OFFSET
             if port >= 1024 and port not in _given and _is_free(port):
@@ -111,7 +119,7 @@ class Scene:
         return path
 
     def close(self):
-        """The orderly end: every server that still runs must stop with exit code 0."""
+        """Stops every server that is still running, asserts exit code 0, and checks all logs."""
         for node in self.nodes:
             if node.process.poll() is None:
                 node.stop()
@@ -125,7 +133,7 @@ class Scene:
         shutil.rmtree(self.folder, ignore_errors=True)
 
     def last_words(self):
-        """The end of the last servers' logs, for a failure's reason."""
+        """Returns the last log lines of the most recent servers, for a failure report."""
         said = ""
         for node in self.nodes[-3:]:
             lines = node.log().splitlines()[-4:]

@@ -1,5 +1,6 @@
-"""small_disk.py - a small file system for one test: ext4 in a file, or where the machine has no loop
-devices a tmpfs of limited size.  Needs root.
+"""This module provides a small file system for one test, which needs root.
+
+It is ext4 in a file, or a size-limited tmpfs if the machine has no loop devices.
 """
 import os
 import subprocess
@@ -15,7 +16,7 @@ def quietly(*words):
 
 
 class SmallDisk:
-    """A file system of so many MiB, gone with the test; fill() and clear() take and give room."""
+    """A SmallDisk has `mib` MiB and is unmounted after the test. fill() uses up space, and clear() frees it."""
 
     def __init__(self, scene, mib=DISK_MIB):
         self.at = scene.folder / "disk"
@@ -39,14 +40,14 @@ class SmallDisk:
         return found.f_bavail * found.f_frsize
 
     def fill(self, leave):
-        """Takes all but that many bytes; really all of them with 0."""
+        """Fills the disk until `leave` bytes are free. With 0, it writes until a write fails."""
         with open(self.ballast, "ab", buffering=0) as file:
             try:
                 while self.free() > leave or leave == 0:
                     if file.write(b"\1" * max(4096, min(MIB, self.free() - leave))) == 0:
                         break
             except OSError:
-                pass  # no space is what is wanted
+                pass  # Running out of space is the goal.
             file.flush()
 
     def clear(self):

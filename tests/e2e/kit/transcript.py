@@ -1,4 +1,4 @@
-"""Runs the terminal transcripts of a Markdown page, and compares the output with the page.
+"""This module runs the terminal transcripts of a Markdown page, and compares the output with the page.
 
 docs/development/writing.md describes the format for authors. The commands of one page run in order
 in one Bash process. That process has a terminal, an empty working directory, and its own network,

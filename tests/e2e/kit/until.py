@@ -1,14 +1,14 @@
-"""until.py - waiting for a condition, never for a time."""
+"""This module polls for a condition, so that tests never sleep for a fixed time."""
 import time
 
 from kit import where
 
 PAUSE_S = 0.005
-PAUSE_MAX_S = 0.05  # a long wait asks less often: the nodes need the processor
+PAUSE_MAX_S = 0.05  # A long wait polls less often, to leave the processor to the nodes.
 
 
 def until(condition, what, limit_s=30):
-    """Asks `condition` until it says something true, and returns that; fails after limit_s."""
+    """Calls condition() until it returns a true value, and returns that value. Fails after limit_s seconds."""
     if where.sanitized():
         limit_s *= 3
     began = time.monotonic()

@@ -1,4 +1,4 @@
-"""valkey.py - a real Valkey to compare with, gone when the test is."""
+"""This module starts a real Valkey server for comparisons, and stops it when the test ends."""
 import os
 import socket
 import subprocess
@@ -10,7 +10,10 @@ from kit.until import until
 
 
 def start(scene):
-    """Returns its port.  valkey-check-rdb is the server under another name, and comes without a service."""
+    """Starts Valkey and returns its port.
+
+    valkey-check-rdb is the server binary under another name, and its package installs no service.
+    """
     program = os.environ.get("VALKEY_SERVER") or where.tool("valkey-server") or where.tool("valkey-check-rdb")
     if program is None:
         raise Skip("no valkey-server or valkey-check-rdb: scripts/setup test")

@@ -1,4 +1,4 @@
-"""where.py - the folders and programs that the tests use."""
+"""This module locates the directories and programs that the tests use."""
 import os
 import pathlib
 import shutil
@@ -22,32 +22,32 @@ def program():
 
 
 def has_log():
-    """False if LOOMCACHE_TEST_WITHOUT_LOG is set: every node then runs with the plugins wal and cluster disabled."""
+    """Returns False if LOOMCACHE_TEST_WITHOUT_LOG is set. Every node then has the wal and cluster plugins disabled."""
     return "LOOMCACHE_TEST_WITHOUT_LOG" not in os.environ
 
 
 def work():
-    """A folder in the build for what the tests build themselves."""
+    """Returns a directory inside the build directory for files that the tests compile."""
     path = _build / "tests" / "e2e"
     path.mkdir(parents=True, exist_ok=True)
     return path
 
 
 def tool(name):
-    """A program on PATH or unpacked by scripts/setup; None when there is none."""
+    """Returns the path of a program that is on PATH or was unpacked by scripts/setup, or None."""
     unpacked = SOURCE / "build" / "tools" / "usr" / "bin" / name
     found = shutil.which(name)
     return found or (str(unpacked) if unpacked.exists() else None)
 
 
 def traces():
-    """The folder of traces; it may be absent."""
+    """Returns the directory of the cache traces, which may not exist."""
     given = os.environ.get("LOOMCACHE_TRACES")
     return pathlib.Path(given) if given else SOURCE.parent / "shared" / "traces"
 
 
 def sanitized():
-    """The sanitizers that the program was built with, which make it several times slower; or ""."""
+    """Returns the sanitizers of the build, or an empty string. Sanitizers make the program several times slower."""
     cache = _build / "CMakeCache.txt"
     for line in cache.read_text().splitlines() if cache.exists() else []:
         if line.startswith("LOOM_SANITIZE:"):

@@ -1,14 +1,14 @@
-"""wire.py - a raw connection that speaks RESP, also badly, and reads replies plainly.
+"""This module provides a raw RESP connection, which can also send malformed input.
 
-Replies are: str for simple strings, bytes for bulk strings, int, None, list, dict (RESP3), and
-Refused for errors - returned, not raised, so that tests can look at their words.
+Replies are returned as str (simple strings), bytes (bulk strings), int, None, list or dict (RESP3). An error reply is
+returned as Refused and is not raised, so that tests can inspect its text.
 """
 import select
 import socket
 
 
 class Refused(str):
-    """An error reply, without its minus sign."""
+    """Refused is the text of an error reply, without the leading minus sign."""
 
 
 class Closed(Exception):
@@ -70,7 +70,7 @@ class Wire:
         if kind == b"+":
             return rest.decode()
         if kind == b"-":
-            return Refused(rest.decode(errors="replace"))  # it may quote an argument
+            return Refused(rest.decode(errors="replace"))  # The error may quote a binary argument.
         if kind == b":":
             return int(rest)
         if kind == b"$":
@@ -94,11 +94,11 @@ class Wire:
         return self.reply()
 
     def is_over(self):
-        """Whether the server has ended the connection, to be asked when no reply is owed."""
+        """Returns True if the server has closed the connection. Call it only when no reply is outstanding."""
         return bool(select.select([self.socket], [], [], 0)[0])
 
     def is_closed(self):
-        """Whether the server has closed; reads what is still there. Waits for the socket's limit."""
+        """Discards all input. Returns True if the server closes the connection before the socket times out."""
         try:
             while self.file.read(1 << 16):
                 pass

@@ -1,7 +1,7 @@
-"""writer.py - a client that writes without pause, and knows what must be there afterwards.
+"""This module provides a client that writes continuously and tracks the expected state of its keys.
 
-Each writer owns its keys (kit/oracle.py says why), works in a database of its own choosing, and
-keeps up to `depth` steps in flight.  run() ends when the server goes away, or stop is set.
+Each writer has its own keys (kit/oracle.py explains why), selects a database by its number, and keeps up to `depth`
+steps in flight. run() returns when the connection is lost or `stop` is set.
 """
 import random
 import threading
@@ -12,9 +12,9 @@ from kit.oracle import ABSENT, History, Seen, State, Violation, piece
 from kit.wire import Closed, Refused, Wire, command
 
 N_TEXTS, N_COUNTERS, N_BRIEF, N_ROW = 10, 4, 4, 300
-FAR_S = 10_000_000   # expiries that no test lives to see
+FAR_S = 10_000_000   # This time to live is longer than any test.
 EXPIRE_WINDOW_MS = 60_000
-BIG = (900, 20_000, 70_000, 300_000)  # within a page, beyond inline_max, beyond one block
+BIG = (900, 20_000, 70_000, 300_000)  # These sizes fit in a page, exceed inline_max, or exceed one block.
 KINDS = {"text": 14, "big": 1, "append": 6, "delete": 6, "expire_at": 4, "expire": 3, "persist": 2,
          "count": 10, "mset": 8, "transaction": 8, "rename": 3, "brief": 3, "row": 12, "shared": 6}
 
@@ -40,7 +40,7 @@ class Writer:
     def text_key(self):
         return self.key("t", N_TEXTS)
 
-    # --- what a step is made of; each adds a command, its reply, its effect ---
+    # --- step builders: each adds a command, its expected reply and its effect ---
 
     def put(self, step, key, n_bytes=20):
         value = piece(self.number, step.sequence, n_bytes)
@@ -124,7 +124,7 @@ class Writer:
         self.add(step, ("RENAME", key, to), "OK", {key: ABSENT, to: old})
 
     def brief(self, step):
-        """A key that expires while the test runs; nothing else is ever done to it but DEL."""
+        """Sets or deletes a key that expires during the test. No other command touches such a key."""
         key, value, ms = self.key("b", N_BRIEF), piece(self.number, step.sequence), 400
         if self.random.random() < 0.3:
             self.add(step, ("DEL", key), int, {key: ABSENT})
@@ -199,10 +199,10 @@ class Writer:
                 f"writer {self.number}, step {step.sequence}, {str(words)[:200]}: {str(got)[:200]!r}, "
                 f"expected {str(expected)[:200]!r}")
 
-    # --- afterwards ---
+    # --- verification ---
 
     def check(self, wire):
-        """Compares what is there with what was done, and goes on from it."""
+        """Checks the server's data against the history, and adopts it as the state for further writes."""
         assert wire.ask("SELECT", self.database) == "OK"
         keys, asked = self.history.keys(), now_ms()
         replies = ask_all(wire, [words for key in keys for words in
@@ -213,7 +213,7 @@ class Writer:
 
 
 class Saver:
-    """Has one snapshot follow the other, so that a crash or a copy meets them in every state."""
+    """A Saver requests snapshots continuously, so that a crash or a copy can occur in every phase of a snapshot."""
 
     def __init__(self):
         self.stop, self.n, self.problem, self.thread = threading.Event(), 0, None, None
@@ -243,7 +243,7 @@ class Saver:
 
 
 def check_all(wire, writers, tallies=()):
-    """Every writer's keys, the shared counters, and that there is no key that nobody wrote."""
+    """Checks the keys of every writer and the shared counters, and that no unexpected key exists."""
     for writer in writers:
         writer.check(wire)
     for database, tally in tallies:

@@ -1,6 +1,7 @@
-// work.mjs LIBRARY N PORT PORT PORT - N jobs by one library, with clients at every node of a cluster.
-// It prints "under way" after a third of them and waits for a line: by then the leader is dead.
-// Nothing here knows of that; what is tried again, the library's users are told to try again.
+// Usage: work.mjs LIBRARY N PORT PORT PORT
+// This program runs N jobs with one client library, using clients on every node of a cluster. After a third of the jobs
+// it prints "under way" and waits for a line of input, which the test sends once it has killed the leader. The program
+// has no special failover handling: it retries only where the library's users are advised to retry.
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer } from 'node:http';

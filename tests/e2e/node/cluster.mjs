@@ -1,7 +1,8 @@
-// cluster.mjs PACKAGE ROUTING PORT ... - a cluster client of node-redis or ioredis, against three nodes.
+// Usage: cluster.mjs PACKAGE ROUTING PORT ...
+// This program tests the cluster client of node-redis or ioredis against three nodes.
 //
-// The test says on standard input what has happened, a word per line: 'begin', 'transferred', 'killed'.
-// The checks of that word run, one line each; then 'did WORD', and the client waits for the next one.
+// The Python test writes one event per line to standard input: 'begin', 'transferred' or 'killed'. The program runs the
+// checks for that event and prints one line for each. It then prints 'did EVENT' and waits for the next event.
 import assert from 'node:assert/strict';
 import readline from 'node:readline';
 

@@ -1,4 +1,4 @@
-// common.mjs - what the two client programs share: a list of checks, each counted, none skipped.
+// This module provides the check runner of the Node.js client programs. It counts every check and skips none.
 import assert from 'node:assert/strict';
 
 const checks = [];

@@ -1,4 +1,5 @@
-// ioredis.mjs PACKAGE PORT LOCKED_PORT PASSWORD - the package ioredis against a server.
+// Usage: ioredis.mjs PACKAGE PORT LOCKED_PORT PASSWORD
+// This program tests the ioredis client against a server. The server on LOCKED_PORT requires PASSWORD.
 import { assert, bytes, check, lockedPort, packageName, password, port, runAll } from './common.mjs';
 
 const { Redis } = await import(packageName);

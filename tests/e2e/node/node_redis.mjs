@@ -1,4 +1,5 @@
-// node_redis.mjs PACKAGE PORT LOCKED_PORT PASSWORD - the package redis against a server.
+// Usage: node_redis.mjs PACKAGE PORT LOCKED_PORT PASSWORD
+// This program tests the node-redis client against a server. The server on LOCKED_PORT requires PASSWORD.
 import { assert, bytes, check, lockedPort, packageName, password, port, runAll } from './common.mjs';
 
 const { createClient, RESP_TYPES } = await import(packageName);

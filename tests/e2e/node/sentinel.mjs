@@ -1,4 +1,5 @@
-// sentinel.mjs PORT ... - ioredis, configured for Sentinel, finds the master and a replica.
+// Usage: sentinel.mjs PORT ...
+// This program tests that ioredis, configured for Sentinel, finds the master and a replica.
 import assert from "node:assert";
 import Redis from "ioredis-5";
 

@@ -1,4 +1,5 @@
-// tls.mjs PACKAGE PORT FOLDER - node-redis by TLS, with the certificate in FOLDER.
+// Usage: tls.mjs PACKAGE PORT DIRECTORY
+// This program tests node-redis over TLS, with the certificate in DIRECTORY.
 import { readFileSync } from 'node:fs';
 import { assert, bytes, check, packageName, port, runAll } from './common.mjs';
 

@@ -1,4 +1,5 @@
-// types.mjs PACKAGE PORT - every type through ioredis or node-redis, each by its own methods.
+// Usage: types.mjs PACKAGE PORT
+// This program tests every data type through the native methods of ioredis or node-redis.
 import { assert, packageName, port } from './common.mjs';
 
 const module = await import(packageName);

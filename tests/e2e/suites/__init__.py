@@ -1,1 +1,1 @@
-"""One file per suite; every function test_* in it is a test."""
+"""This package has one module per test suite. Every function named test_* in a module is a test."""

@@ -1,4 +1,4 @@
-"""audit.py - the audit record: what is in it, what is not, and that an edit is found."""
+"""This suite tests which events the audit log records and omits, and that tampering is detected."""
 import hashlib
 import json
 import re

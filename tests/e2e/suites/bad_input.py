@@ -1,4 +1,4 @@
-"""Malformed RESP, odd but legal RESP, inline commands, passwords, HTTP on the client port."""
+"""This suite tests malformed RESP, unusual but valid RESP, inline commands, passwords, and HTTP on the client port."""
 import socket
 
 from kit.until import until

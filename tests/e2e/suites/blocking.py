@@ -1,4 +1,4 @@
-"""Commands that wait: on one node, with a log, through any node of a cluster and through a failover."""
+"""This suite tests blocking commands in memory, with persistence, through any cluster node, and across a failover."""
 import collections
 import threading
 

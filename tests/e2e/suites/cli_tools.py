@@ -1,4 +1,4 @@
-"""The command-line programs of Redis and Valkey: redis-cli, redis-benchmark, valkey-benchmark."""
+"""This suite runs redis-cli, redis-benchmark and valkey-benchmark against a node."""
 import re
 import subprocess
 

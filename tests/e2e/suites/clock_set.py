@@ -1,4 +1,4 @@
-"""clock_set.py - the system's clock is set: unix times follow it, times to live do not."""
+"""This suite tests that Unix timestamps follow a change of the system clock, while times to live do not."""
 import time
 
 from kit.cluster import Cluster

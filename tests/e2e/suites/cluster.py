@@ -1,4 +1,4 @@
-"""Three real nodes as one cluster: formed, killed, paused, restarted; every history is linearizable."""
+"""This suite forms a three-node cluster and kills, pauses and restarts nodes. Every history must be linearizable."""
 import hashlib
 import re
 import subprocess

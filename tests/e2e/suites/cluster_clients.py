@@ -1,6 +1,8 @@
-"""Clients that know clusters against three real nodes: redis-py's RedisCluster, node-redis'
-createCluster, ioredis' Cluster, each in two majors, and redis-cli -c; with both kinds of routing.
-They stay connected while leaders change and while a node is killed."""
+"""This suite tests cluster-aware clients against three real nodes, with both routing modes.
+
+The clients are redis-py's RedisCluster, node-redis' createCluster and ioredis' Cluster (two major versions each), and
+redis-cli -c. They stay connected while leaders change and while a node is killed.
+"""
 import contextlib
 import io
 import logging

@@ -1,4 +1,4 @@
-"""Nodes that are told only their name and LOOMCACHE_NODES, as the pods of a plain StatefulSet are."""
+"""This suite tests nodes configured with only their name and LOOMCACHE_NODES, like the pods of a plain StatefulSet."""
 import json
 
 from kit.cluster import Cluster

@@ -1,4 +1,7 @@
-"""An optimistic lock by WATCH, from all nodes, while they are killed and paused: each round has one owner."""
+"""This suite tests an optimistic lock built on WATCH, which clients on all nodes compete for.
+
+Each round must have exactly one owner, even while nodes are killed and paused.
+"""
 import itertools
 import threading
 

@@ -1,4 +1,4 @@
-"""A cluster as it is by default, with one group: whichever node is asked, it is like one node."""
+"""This suite tests that a default cluster, which has one Raft group, behaves like a single server on every node."""
 import hashlib
 
 from kit.cluster import Cluster

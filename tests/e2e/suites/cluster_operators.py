@@ -1,4 +1,4 @@
-"""What operators see of a cluster and tell it: loomctl cluster ..., metrics, INFO; on live nodes."""
+"""This suite tests the administration and monitoring of a live cluster: loomctl cluster, metrics and INFO."""
 import json
 import os
 import re

@@ -1,4 +1,4 @@
-"""Clients that know nothing of clusters: five nodes, each with some of the groups, look like one."""
+"""This suite tests that five nodes, each with some of the Raft groups, appear as one server to non-cluster clients."""
 import json
 import time
 

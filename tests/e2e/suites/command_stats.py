@@ -1,4 +1,4 @@
-"""A node counts and shows what its own clients did, once, wherever it ran."""
+"""This suite tests that a node counts each command of its own clients exactly once, whichever node executed it."""
 import re
 
 from kit.cluster import Cluster

@@ -1,4 +1,4 @@
-"""Random commands of every type are answered as a real Valkey answers them (compare_redis.py)."""
+"""This suite tests that random commands for every data type get the same replies as from Valkey (compare_redis.py)."""
 import random
 
 from compare_redis import TYPES, Comparison

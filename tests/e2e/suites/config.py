@@ -1,4 +1,4 @@
-"""Configuration as a user meets it: files, environment, command line, reload, rewrite."""
+"""This suite tests configuration through files, the environment and the command line, and its reload and rewrite."""
 import json
 import re
 import runpy

@@ -1,13 +1,13 @@
-"""A folder copied with tar while the node runs and is written to starts plainly somewhere else.
+"""This suite tests that a data directory copied with tar under write load starts normally on another node.
 
-What the copy holds must be a moment of the original's past (a prefix of its log), and one not older
-than the beginning of the copying.  Scribes write what makes a prefix visible:
+The copy must contain a past state of the original (a prefix of its WAL) that is not older than the start of the copy.
+Writer threads use four patterns that reveal any other state:
 
-chain    number after number, each after the reply to the one before it, over many keys in different
-         slots and several connections: there is a last one, and all those directly below it
-pairs    keys in different slots, written by one transaction or one MSET: always equal
-counter  increased, and only then written down elsewhere: never behind
-tokens   a new one is made before the old one is deleted: one or two of them, never none
+chain    Consecutive numbers are written, each after the reply to the previous one, to many keys in different
+         slots over several connections. The numbers directly below the highest one must all exist.
+pairs    One transaction or MSET writes keys in different slots. Their values must be equal.
+counter  A counter is incremented and then copied to another key. The counter must not be less than its copy.
+tokens   A new token is created before the old one is deleted. One or two tokens must exist.
 """
 import os
 import subprocess

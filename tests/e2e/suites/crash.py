@@ -1,10 +1,9 @@
-"""kill -9 at random moments: no acknowledged write is lost, nothing is torn, nothing comes back.
+"""This suite kills a node at random moments. No acknowledged write may be lost, no value torn, no deleted key restored.
 
-Writers of every kind of command (kit/writer.py) are cut off by SIGKILL; the node starts again on
-the same folder, everything is compared (kit/oracle.py), and the writers go on from there.  Small
-segments, and in every other cycle one snapshot after the other, so that both change all the time.
-LOOMCACHE_CRASH_CYCLES says how often (60), LOOMCACHE_CRASH_SEED repeats a run as far as the
-scheduler allows.
+SIGKILL interrupts writers that use every kind of command (kit/writer.py). The node restarts on the same data directory,
+all keys are verified (kit/oracle.py), and the writers continue. WAL segments are small, and every second cycle takes
+snapshots continuously, so that both kinds of file change all the time. LOOMCACHE_CRASH_CYCLES sets the number of cycles
+(default 60). LOOMCACHE_CRASH_SEED reproduces a run as far as the scheduler allows.
 """
 import os
 import random

@@ -1,4 +1,4 @@
-"""What CONTRIBUTING.md tells a developer to run."""
+"""This suite runs the developer commands that CONTRIBUTING.md describes."""
 import subprocess
 
 import redis

@@ -1,5 +1,8 @@
-"""A disk that fails: the first fdatasync that goes wrong is the end. Nothing is answered after it, and
-what was answered before is there after a restart. Without a descriptor for a file it only waits."""
+"""This suite tests disk failures.
+
+The first failed fdatasync stops the node. Nothing is acknowledged after it, and all earlier acknowledged writes survive
+a restart. A node that has no free file descriptor only waits.
+"""
 import os
 
 from kit.durable import Durable, ask_all

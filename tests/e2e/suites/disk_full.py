@@ -1,6 +1,6 @@
-"""A full disk: writes are refused with a sentence, reads go on, and it ends when there is room again.
+"""This suite tests a full disk: writes fail with a clear error, reads continue, and writes resume once space is freed.
 
-On a small file system of its own, mounted for the test (which needs root).
+The tests mount a small file system, which needs root.
 """
 import os
 

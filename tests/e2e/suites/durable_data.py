@@ -1,4 +1,4 @@
-"""Expiry and eviction survive a restart: a replay gives the same keys, whatever time it is by then."""
+"""This suite tests that expiry and eviction survive a restart: WAL replay yields the same keys at any later time."""
 import time
 
 from kit import where

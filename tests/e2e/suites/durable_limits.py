@@ -1,4 +1,5 @@
-"""durable_limits.py - a durable node at its limits: large transactions, wide commands, slow answers."""
+"""This suite tests the limits of a persistent node: large transactions, commands with many arguments, and slow replies.
+"""
 import socket
 import threading
 

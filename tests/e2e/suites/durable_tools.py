@@ -1,4 +1,4 @@
-"""loomctl backup, restore and wal, against nodes that keep their data and are written to."""
+"""This suite tests loomctl backup, restore and wal against persistent nodes under write load."""
 import json
 import os
 import re

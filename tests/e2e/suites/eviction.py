@@ -1,9 +1,8 @@
-"""Eviction through the server: the limit holds, and traces miss exactly as often as they should.
+"""This suite tests that eviction enforces the limit, and that traces produce exactly the expected miss ratios.
 
-A trace is replayed as a look-aside cache is used: GET, and SET when that missed, in exact order on
-one connection; the GETs in between travel together, and what follows a miss is asked only after
-its SET. The expected ratios are the traces' own table (REFERENCE.csv), or a model in this file
-where the table has no row.
+A trace is replayed in order on one connection, as a look-aside cache is used: GET, then SET after a miss. The GETs
+between misses are pipelined, and the request that follows a miss is sent only after its SET. The expected ratios come
+from the traces' REFERENCE.csv, or from a model in this file if that table has no matching row.
 """
 import csv
 import gzip

@@ -1,4 +1,5 @@
-"""Clients of the surviving nodes see no error when the leader is killed, and nothing is done twice."""
+"""This suite tests that clients of the surviving nodes see no error when the leader is killed, and no write runs twice.
+"""
 import collections
 import itertools
 import random

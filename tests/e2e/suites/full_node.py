@@ -1,4 +1,5 @@
-"""full_node.py - at the memory limit: large values, commands that change nothing, debts."""
+"""This suite tests a node at its memory limit: large values, commands that change nothing, and usage above the limit.
+"""
 import time
 
 from kit.kinds import clustered, durable, durable_in_groups, on, volatile

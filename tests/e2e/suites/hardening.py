@@ -1,4 +1,5 @@
-"""hardening.py - what the program, the process and its files do so that a fault elsewhere does little harm."""
+"""This suite tests the hardening of the executable, the process and its files, which limits the damage of other bugs.
+"""
 import json
 import os
 import re

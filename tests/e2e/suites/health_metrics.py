@@ -1,4 +1,4 @@
-"""Health endpoints, the Prometheus page, the statsd exporter."""
+"""This suite tests the health endpoints, the Prometheus metrics page and the StatsD exporter."""
 import json
 import socket
 import subprocess

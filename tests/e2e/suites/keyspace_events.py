@@ -1,4 +1,4 @@
-"""Keyspace notifications: the same as Valkey's for random commands, and once at every node of a cluster."""
+"""This suite tests that keyspace notifications match Valkey's, and are delivered once on every node of a cluster."""
 import importlib
 
 from compare_redis import TYPES, as_bytes, show

@@ -1,5 +1,7 @@
-"""deploy/kubernetes, running (kit/kubernetes.py): what an operator does to it while clients write, as
-docs/operations.md says it. No answered write is lost, and no pod ceases to be ready that nobody ended."""
+"""This suite runs deploy/kubernetes in an emulator (kit/kubernetes.py) and performs the documented operator procedures.
+
+Clients write throughout. No acknowledged write may be lost, and no pod may become unready unless it was terminated.
+"""
 import os
 import re
 

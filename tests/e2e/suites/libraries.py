@@ -1,5 +1,8 @@
-"""What applications are made of: client libraries with every type; queues, locks, limiters and websockets
-against three nodes whose leader is killed. The long ones need `scripts/setup libraries`, which make test-long runs."""
+"""This suite tests client libraries with every data type, and application libraries across a leader failure.
+
+The application libraries (queues, locks, rate limiters and WebSockets) run against three nodes whose leader is killed.
+The long tests need `scripts/setup libraries`, which `make test-long` runs.
+"""
 import contextlib
 import itertools
 import os

@@ -1,4 +1,4 @@
-"""loomctl against real nodes, and the probe that loomcache has of itself."""
+"""This suite tests loomctl against real nodes, and the health probe that is built into loomcache."""
 import json
 import os
 import socket

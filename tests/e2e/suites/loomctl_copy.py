@@ -1,4 +1,4 @@
-"""loomctl copy: every key of one node or cluster to another."""
+"""This suite tests loomctl copy, which copies every key of one node or cluster to another."""
 import hashlib
 
 from kit.cluster import Cluster

@@ -1,4 +1,4 @@
-"""loomctl import and export, with a real Valkey at the other end."""
+"""This suite tests loomctl import and loomctl export against a real Valkey server."""
 import contextlib
 import hashlib
 import json

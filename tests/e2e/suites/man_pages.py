@@ -1,4 +1,4 @@
-"""The manual: docs/man is what the programs say of themselves, and every option is in it."""
+"""This suite tests that the man pages in docs/man match the programs' own help and cover every option."""
 import json
 import re
 import shlex

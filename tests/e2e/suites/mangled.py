@@ -1,6 +1,9 @@
-"""No command ends a node or makes its copies differ, however wrong it is: the commands of the generators and of
-COMMAND DOCS, with keys of other types and mangled arguments; plain, in MULTI, in scripts and in LOOM.ONCE; on values
-that a second key or a snapshot shares; while clients block and vanish."""
+"""This suite tests that no command, however invalid, crashes a node or makes its replicas diverge.
+
+The commands come from the generators and from COMMAND DOCS, with keys of the wrong type and corrupted arguments. They
+run directly, in MULTI, in scripts and in LOOM.ONCE. They also run on values shared with a second key or a snapshot, and
+while other clients block and disconnect.
+"""
 import importlib
 import os
 import random

@@ -1,5 +1,7 @@
-"""deploy/kubernetes and compose.yaml, without a cluster: names, ports and selectors that must
-meet each other do, and the node accepts its configuration."""
+"""This suite checks deploy/kubernetes and compose.yaml without running a cluster.
+
+Names, ports and selectors must be consistent, and the node must accept the configuration.
+"""
 import json
 import re
 import shutil

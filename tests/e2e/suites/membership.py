@@ -1,4 +1,4 @@
-"""A cluster that was lost, restored or grown: which data go on, and who may join."""
+"""This suite tests which data survives and which nodes may join after a cluster is lost, restored or enlarged."""
 import os
 import shutil
 import subprocess

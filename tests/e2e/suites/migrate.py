@@ -1,4 +1,4 @@
-"""MIGRATE: to a real Valkey and to another node; from a volatile node, a durable one and a cluster's follower."""
+"""This suite tests MIGRATE to Valkey and to another node, from in-memory nodes, persistent nodes and followers."""
 import socket
 
 from kit import valkey

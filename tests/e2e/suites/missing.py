@@ -1,4 +1,4 @@
-"""The last section of docs/commands.md lists the commands of Valkey that are unknown here: those, and no others."""
+"""This suite tests that the last section of docs/commands.md lists exactly the Valkey commands that LoomCache lacks."""
 import re
 import subprocess
 

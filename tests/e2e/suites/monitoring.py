@@ -1,5 +1,8 @@
-"""What deploy/ offers for Prometheus and Grafana: alerts that are tested, and no question about a
-metric that a node does not have. A real Prometheus scrapes a real node, on loopback."""
+"""This suite tests the Prometheus alerts and Grafana dashboards in deploy/.
+
+The alerts must pass their tests, and every query must use metrics that a node exports. A real Prometheus scrapes a real
+node on the loopback interface.
+"""
 import json
 import re
 import subprocess

@@ -1,4 +1,4 @@
-"""hiredis: native/hiredis.c, compiled here with the machine's compiler and library."""
+"""This suite tests hiredis: it compiles native/hiredis.c with the machine's compiler and library, and runs it."""
 import os
 import subprocess
 

@@ -1,5 +1,7 @@
-"""node-redis and ioredis: each is one Node program in node/, whose checks are told apart here.
-The majors before the current ones are tested, too: Debian 12's Node.js is too old for the new."""
+"""This suite tests node-redis and ioredis. Each has a program in node/, whose checks are reported here one by one.
+
+The previous major versions are tested too, because the Node.js of Debian 12 is too old for the current ones.
+"""
 import subprocess
 
 from kit import programs, where

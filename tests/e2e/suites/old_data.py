@@ -1,5 +1,7 @@
-"""Data directories, backups and configuration files of earlier builds (tests/fixtures/all-types-*) still open,
-with every data type, script, function library and ACL user that they held."""
+"""This suite tests that data directories, backups and configuration files of earlier builds still load.
+
+The fixtures are tests/fixtures/all-types-*. Every data type, script, function library and ACL user must be preserved.
+"""
 import subprocess
 
 from kit import where

@@ -1,5 +1,7 @@
-"""Folders that earlier releases wrote (tests/fixtures/log-*, those of whole clusters cluster-*) load with
-exactly what they held."""
+"""This suite tests that data directories written by earlier releases load with exactly their original contents.
+
+The fixtures are tests/fixtures/log-* for single nodes and tests/fixtures/cluster-* for clusters.
+"""
 import json
 import subprocess
 

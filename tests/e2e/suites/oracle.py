@@ -1,4 +1,5 @@
-"""The checker of the crash tests (kit/oracle.py) finds every kind of damage, and nothing else."""
+"""This suite tests that the crash test checker (kit/oracle.py) detects every kind of damage, with no false positives.
+"""
 from kit import oracle
 from kit.oracle import ABSENT, History, Seen, State, Tally, Violation, piece
 

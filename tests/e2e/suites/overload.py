@@ -1,4 +1,4 @@
-"""Overload: every limit is met with a clear answer, and other clients notice nothing."""
+"""This suite tests that exceeding any limit produces a clear error and does not affect other clients."""
 import contextlib
 import os
 import socket

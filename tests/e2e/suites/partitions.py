@@ -1,5 +1,6 @@
-"""Real nodes on a network that loses packets: cut off, in one direction or both, behind a link that
-flaps. Clients are on every node, the cut off one too: it must not answer what is not true any more.
+"""This suite tests real nodes under one-way and two-way network partitions, and with a flapping link.
+
+Every node has clients, including the isolated node, which must not return stale data.
 """
 import os
 import random

@@ -1,5 +1,7 @@
-"""What the operator sees of a node that keeps its data on disk: recovery, commands, INFO, metrics,
-live settings, a folder in use, a folder that cannot be read, the end."""
+"""This suite tests a persistent node from the operator's point of view.
+
+It covers recovery, commands, INFO, metrics, runtime settings, a locked or unreadable data directory, and shutdown.
+"""
 import json
 import os
 import pathlib

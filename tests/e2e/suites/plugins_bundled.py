@@ -1,4 +1,4 @@
-"""The bundled plugins: [plugins] disable, the checks of their files, and the data types as third-party plugins."""
+"""This suite tests the bundled plugins: [plugins] disable, file validation, and data types as third-party plugins."""
 import json
 import os
 import pathlib

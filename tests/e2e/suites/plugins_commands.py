@@ -1,4 +1,4 @@
-"""Commands and a type out of a shared object: on disk, in a cluster, and through an upgrade that adds to them."""
+"""This suite tests a plugin's commands and data type with persistence, in a cluster, and across a plugin upgrade."""
 from kit import where
 from kit.cluster import Cluster
 from kit.until import until

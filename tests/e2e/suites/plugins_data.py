@@ -1,4 +1,7 @@
-"""A directory that needs a disabled plugin is refused and left untouched; one that does not is served."""
+"""This suite tests that a data directory that needs a disabled plugin is refused and left unmodified.
+
+A data directory that does not need the disabled plugin must load normally.
+"""
 import hashlib
 
 from kit import where

@@ -1,4 +1,4 @@
-"""Plugins that were built against the frozen headers run, and so do those of a release whose structs have grown."""
+"""This suite tests that plugins run if built against the frozen ABI headers, or against headers with larger structs."""
 import json
 import re
 import shutil

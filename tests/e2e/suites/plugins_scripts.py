@@ -1,4 +1,7 @@
-"""A plugin's commands that call commands, and its language: bounded, held to rights, alike on replicas."""
+"""This suite tests plugin commands that call other commands, and a scripting language provided by a plugin.
+
+Both must respect resource limits and ACL permissions, and produce the same result on every replica.
+"""
 from kit import where
 from kit.cluster import Cluster
 from kit.until import until

@@ -1,4 +1,4 @@
-"""Plugins that misbehave are named, by the node and by loomcache-check; tests/abi/fixtures/wrong.c has them."""
+"""This suite tests that the node and loomcache-check identify misbehaving plugins (tests/abi/fixtures/wrong.c)."""
 import contextlib
 import re
 import signal

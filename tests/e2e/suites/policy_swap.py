@@ -1,4 +1,4 @@
-"""Plugins are swapped on a running node, options change, and Redis' names of policies mean what they do there."""
+"""This suite tests replacing plugins and changing their options at run time, and Redis' eviction policy names."""
 import subprocess
 
 from kit import where

@@ -1,4 +1,4 @@
-"""Messages: across threads and nodes, in order, with transactions, and to clients that do not read."""
+"""This suite tests pub/sub: delivery across threads and nodes, ordering, transactions, and clients that do not read."""
 import resource
 import socket
 import threading

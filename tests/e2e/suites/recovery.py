@@ -1,4 +1,4 @@
-"""What a start does with what it finds: loading, a torn tail, damage, a bad snapshot, another process."""
+"""This suite tests startup recovery: loading, a torn WAL tail, corruption, a bad snapshot, and a second process."""
 import hashlib
 import json
 import re

@@ -1,4 +1,4 @@
-"""redis-py as Debian ships it: what an application written against Redis does."""
+"""This suite tests typical Redis application code with the redis-py version that Debian ships."""
 import threading
 import time
 

@@ -1,11 +1,11 @@
-"""What a client reads is the same, byte for byte, whether or not its writes go through a log.
+"""This suite tests that a client receives the same bytes whether or not its writes go through the WAL.
 
-Random pipelines go to three nodes: a volatile one, which answers each command as it comes; and durable
-ones with sync = always and interval, where writes are answered later, reads may join them and
-everything else is held back. Each node gets the bytes in pieces of its own random sizes. Only commands
-whose replies say nothing of time, chance or this node alone take part.
+Random pipelines are sent to three nodes. The in-memory node replies to each command immediately. On the persistent
+nodes (sync = always and sync = interval), replies to writes are deferred, reads may be queued with the writes, and all
+other commands are held back. Each node receives the bytes in chunks of different random sizes. Commands whose replies
+depend on time, randomness or the individual node are excluded.
 
-A failure names its seed: LOOMCACHE_SEED=N runs that one alone, LOOMCACHE_PIPELINES how many.
+A failure prints its seed. LOOMCACHE_SEED=N runs only that seed, and LOOMCACHE_PIPELINES sets the number of pipelines.
 """
 import os
 import random

@@ -1,4 +1,4 @@
-"""Nodes that come, go, lose their disk or the room on it, while clients go on."""
+"""This suite tests nodes that join, leave, lose their disk or run out of disk space while clients keep working."""
 import contextlib
 import os
 import re

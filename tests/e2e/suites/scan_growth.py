@@ -1,4 +1,4 @@
-"""SCAN's guarantee while another client makes the tables grow and shrink."""
+"""This suite tests the guarantee of SCAN while another client makes the hash tables grow and shrink."""
 import threading
 
 from kit import where

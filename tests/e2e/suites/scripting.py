@@ -1,4 +1,4 @@
-"""Scripts: atomic across threads, and the same after a restart and on every replica."""
+"""This suite tests that scripts are atomic across threads, and have the same effect after a restart and on replicas."""
 import hashlib
 import itertools
 import select

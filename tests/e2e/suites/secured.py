@@ -1,5 +1,8 @@
-"""The secured examples of deploy/, running: the compose files and the drop-in as processes of this machine, with
-what they mount in the test's folder; the Kubernetes overlay with kit/kubernetes.py, and this suite as cert-manager."""
+"""This suite runs the secured deployment examples in deploy/.
+
+The Compose files and the systemd drop-in run as local processes, with their mounts in the test's directory. The
+Kubernetes overlay runs in kit/kubernetes.py, and this suite takes the role of cert-manager.
+"""
 import re
 import shutil
 import ssl

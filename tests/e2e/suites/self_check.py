@@ -1,4 +1,4 @@
-"""A byte is flipped in the memory of a live node: the cluster finds it, names it and heals itself."""
+"""This suite flips a byte in the memory of a live node. The cluster must detect, report and repair the corruption."""
 import os
 import re
 

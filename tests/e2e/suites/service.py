@@ -1,4 +1,4 @@
-"""A node as a service: what systemd hears, and the unit that is installed."""
+"""This suite tests a node as a systemd service: the notifications that it sends, and the installed unit file."""
 import os
 import re
 import socket

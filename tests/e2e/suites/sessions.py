@@ -1,4 +1,4 @@
-"""What else applications ask of a connection: CLIENT PAUSE and KILL, MONITOR, WAIT, SENTINEL."""
+"""This suite tests CLIENT PAUSE, CLIENT KILL, MONITOR, WAIT and SENTINEL."""
 import re
 import subprocess
 

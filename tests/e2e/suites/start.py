@@ -1,4 +1,4 @@
-"""Starting and stopping: what is refused, with which sentence and exit code, and a clean end."""
+"""This suite tests startup and shutdown: the message and exit code of each startup failure, and a clean exit."""
 import os
 import shutil
 import signal

@@ -1,4 +1,4 @@
-"""The eight phases of a shutdown: their order, their lines, their bounds, replies that are owed."""
+"""This suite tests the eight shutdown phases: their order, log lines and time limits, and outstanding replies."""
 import re
 import signal
 import threading

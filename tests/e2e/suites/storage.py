@@ -1,4 +1,7 @@
-"""A node with a storage backend holds more than its memory, and survives its disk; tests/abi/fixtures/moody.c fails."""
+"""This suite tests that a node with a storage backend holds more data than fits in memory, and survives backend errors.
+
+The plugin tests/abi/fixtures/moody.c is the backend that fails on demand.
+"""
 import hashlib
 import random
 import re

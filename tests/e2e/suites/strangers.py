@@ -1,4 +1,7 @@
-"""strangers.py - connections without the password, or without a whole request, cost little and keep nobody out."""
+"""This suite tests unauthenticated connections and connections that never complete a request.
+
+They must use few resources and must not lock out other clients.
+"""
 import contextlib
 import multiprocessing
 import re

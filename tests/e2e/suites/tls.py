@@ -1,4 +1,7 @@
-"""TLS for clients, health and metrics: real clients, bad certificates, downgrades, reloads, strangers."""
+"""This suite tests TLS on the client, health and metrics ports.
+
+It covers real clients, invalid certificates, downgrades, certificate reloads and unauthenticated connections.
+"""
 import contextlib
 import json
 import os

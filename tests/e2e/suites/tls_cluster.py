@@ -1,4 +1,4 @@
-"""TLS between nodes: who is let in, and how a running cluster gets there."""
+"""This suite tests TLS between nodes: which peers are accepted, and how a running cluster switches to TLS."""
 import contextlib
 import re
 import socket

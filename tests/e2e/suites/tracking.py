@@ -1,4 +1,4 @@
-"""Client-side caching: every mode, and histories in which no cache may be older than an answered write."""
+"""This suite tests every mode of client-side caching. No cached value may be older than an acknowledged write."""
 import select
 import threading
 import time

@@ -1,5 +1,8 @@
-"""Values of every type, packed and large, are what they were: after a crash, out of a snapshot that was taken while
-they changed, and on a member that gets a snapshot instead of the log."""
+"""This suite tests that packed and large values of every data type are preserved.
+
+The values are checked after a crash, after loading a snapshot that was taken while they changed, and on a cluster
+member that receives a snapshot instead of the Raft log.
+"""
 import random
 
 from kit.cluster import Cluster

@@ -1,4 +1,7 @@
-"""The types against the limits: under each eviction policy, and with commands that store far more than they say."""
+"""This suite tests the data types at the memory limits.
+
+It uses each eviction policy, and commands that store far more data than their arguments contain.
+"""
 import struct
 
 from kit import where

@@ -1,4 +1,4 @@
-"""A running cluster of the release before is upgraded node by node, under load."""
+"""This suite tests a rolling upgrade of a cluster from the previous release, under load."""
 import os
 import pathlib
 import subprocess

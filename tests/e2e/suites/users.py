@@ -1,4 +1,4 @@
-"""Users on one node: what they may do, where they come from, and what is never said of their passwords."""
+"""This suite tests ACL users on one node: their permissions, their sources, and that passwords are never disclosed."""
 import hashlib
 import signal
 import socket

@@ -1,4 +1,4 @@
-"""Users in a cluster: a change is in force at every node that serves when it is answered."""
+"""This suite tests that an ACL change is active on every serving node of a cluster by the time it is acknowledged."""
 import contextlib
 
 from kit.cluster import Cluster, status

@@ -1,5 +1,8 @@
-"""Every command, for a user of every category and for users of keys, channels and selectors: a real Valkey must say
-the same, by ACL CAT and ACL DRYRUN.  And what DRYRUN refuses, the command itself is refused."""
+"""This suite compares ACL CAT and ACL DRYRUN with a real Valkey server for every command.
+
+It uses one user per category, and users with key patterns, channel patterns and selectors. A command that DRYRUN
+refuses must also be refused when it is executed.
+"""
 import random
 
 from kit import valkey, where

@@ -1,4 +1,4 @@
-"""The ACL categories and the permissions that every command needs are the recorded ones.
+"""This suite tests that the ACL categories and required permissions of every command match the recorded values.
 
 Replicas authorize the commands of a script by these values, so they are part of the meaning of a log entry.
 Add the lines of a new command to tests/fixtures/acl-permissions.txt. Never change a recorded line.

@@ -1,13 +1,13 @@
 #!/usr/bin/env python3
-"""Tiny authoritative DNS for tests: the records CoreDNS' kubernetes plugin gives for a headless Service.
+"""This module is a small authoritative DNS server that returns CoreDNS' records for a headless Kubernetes Service.
 
-Serves A, AAAA, SRV, PTR, SOA, NS over UDP and TCP, from a Zone object or from a JSON file that is re-read on change:
+It serves A, AAAA, SRV, PTR, SOA and NS over UDP and TCP, from a Zone object or a JSON file that is re-read on change:
   {"domain":"cluster.local","ttl":5,"upstream":null,
    "services":[{"name":"loomcache-headless","namespace":"default","headless":true,"publish_not_ready":true,
      "ports":[{"name":"cache","protocol":"tcp","port":7654}],
      "endpoints":[{"hostname":"loomcache-0","ip":"10.0.0.2","ready":true}]}]}
 Standalone: k8sdns.py --listen 127.0.0.1:5353 --file zone.json (faults: "fault":"drop"|"servfail"|"truncate"|"delay:ms")
-Standard library only."""
+It needs only the standard library."""
 import argparse, ipaddress, json, os, random, socket, socketserver, struct, sys, threading, time
 
 A, NS, SOA, PTR, AAAA, SRV, OPT, ANY = 1, 2, 6, 12, 28, 33, 41, 255
