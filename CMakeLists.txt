@@ -1,5 +1,5 @@
-# LoomCache: the core as one executable, every feature as a shared object, and a few tools.
-# New .c files and new directories of plugins/ are found without a change here.
+# This file builds LoomCache: the core as one executable, every feature as a shared object, and the
+# tools. New .c files and new directories in plugins/ are found automatically.
 cmake_minimum_required(VERSION 3.25)
 project(LoomCache VERSION 1.0.0 LANGUAGES C
         DESCRIPTION "A cache that speaks the Redis protocol and is made of plugins")
@@ -11,11 +11,11 @@ set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
 set(CMAKE_RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
 
 option(LOOM_JEMALLOC "allocate with jemalloc (off under the sanitizers)" ON)
-option(LOOM_WERROR "warnings are errors; the environment may say so for a new build"
+option(LOOM_WERROR "treat warnings as errors (the default comes from the environment)"
        $ENV{LOOM_WERROR})
-option(LOOM_LTO "link-time optimisation, where the compiler can" OFF)
+option(LOOM_LTO "use link-time optimization if the compiler supports it" OFF)
 option(LOOM_FUZZ "build the libFuzzer programs (needs clang)" OFF)
-set(LOOM_SANITIZE "" CACHE STRING "sanitizers for everything, e.g. address,undefined")
+set(LOOM_SANITIZE "" CACHE STRING "sanitizers for all targets, e.g. address,undefined")
 
 include(GNUInstallDirs)
 include(CTest)
@@ -25,7 +25,7 @@ include(LoomDependencies)
 include(LoomCachePlugin)
 include(LoomBundled)
 
-# --- the core: a static library too, for the tools and the tests --------------------------------
+# --- the core, as a static library that the tools and tests link too ----------------------------
 file(GLOB_RECURSE core_sources CONFIGURE_DEPENDS core/*.c)
 list(REMOVE_ITEM core_sources ${PROJECT_SOURCE_DIR}/core/server/main.c)
 add_library(loom_core STATIC ${core_sources})
@@ -36,7 +36,8 @@ target_link_libraries(loom_core PUBLIC loom_flags loom_libraries loom_allocator
                       PRIVATE loom_hardening)
 set_target_properties(loom_core PROPERTIES INTERPROCEDURAL_OPTIMIZATION ${LOOM_LTO_USED})
 
-# loom_program(NAME SOURCE... LIBS STATIC_LIBRARY...) - an installed program, with the core.
+# loom_program(NAME SOURCE... LIBS STATIC_LIBRARY...) builds and installs a program that links the
+# core.
 function(loom_program name)
     cmake_parse_arguments(PARSE_ARGV 1 arg "" "" "LIBS")
     list(JOIN arg_LIBS , libraries)
@@ -51,7 +52,7 @@ loom_program(loomcache core/server/main.c LIBS loom_manifest)
 loom_link_with_options_file(loomcache ${generated}/core.exports)
 add_subdirectory(tools obj/tools)
 
-# --- what is measured in process, built when asked for: --target policy_cost ---------------------
+# --- in-process benchmarks, built only on request: --target policy_cost --------------------------
 foreach(name policy_cost policy_misses)
     if(EXISTS ${PROJECT_SOURCE_DIR}/tests/bench/${name}.c)
         add_executable(${name} EXCLUDE_FROM_ALL
@@ -60,7 +61,7 @@ foreach(name policy_cost policy_misses)
     endif()
 endforeach()
 
-# --- the plugins: each folder says what it is in one line ---------------------------------------
+# --- the plugins, each declared by its own CMakeLists.txt ---------------------------------------
 file(GLOB plugin_lists CONFIGURE_DEPENDS plugins/*/CMakeLists.txt)
 foreach(list IN LISTS plugin_lists)
     cmake_path(GET list PARENT_PATH folder)

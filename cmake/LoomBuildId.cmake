@@ -1,5 +1,5 @@
-# Run by the build, in the source directory: writes the header `output` with the build id.
-# The first line of the file `inputs` describes the compiler's options; the others name sources.
+# The build runs this script in the source directory to write the build id to the header `output`.
+# The first line of the file `inputs` describes the compiler options. The other lines name sources.
 cmake_minimum_required(VERSION 3.25)
 file(READ ${inputs} hashes)
 file(STRINGS ${inputs} sources)

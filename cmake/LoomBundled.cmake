@@ -1,26 +1,29 @@
-# The bundled plugins: the shared objects that are built with the executable and load by default.
-# plugins/README.md is the guide.  A plugin's CMakeLists.txt calls one of these two functions; its
-# sources are all .c files in and below its directory.
+# This file builds the bundled plugins, which are the shared objects that are built with the
+# executable and loaded by default. plugins/README.md is the guide. A plugin's CMakeLists.txt calls
+# one of these two functions. Its sources are all .c files in and below its directory.
 #
 #   loom_command_plugin(ORDER n [NEEDS ...] [LIBS ...])
-#       plugins/command_<name> uses the public ABI only.  Its plugin.c has the entry function.
-#   loom_internal_plugin(ORDER n ABOUT "sentence" [REQUIRED] [LOGGED] [NEEDS ...] [SETTINGS ...]
-#                        [LIBS ...])
-#       plugins/<name> defines `const struct module <name>_module`.  It may use the symbols of
-#       core/exports.txt, and those of the exports.txt of each plugin that it NEEDS.
+#       plugins/command_<name> uses only the public ABI. Its plugin.c has the entry function.
+#   loom_internal_plugin(ORDER n ABOUT "description" [REQUIRED] [LOGGED] [NEEDS ...]
+#                        [SETTINGS ...] [LIBS ...])
+#       plugins/<name> defines `const struct module <name>_module`. It may use the symbols in
+#       core/exports.txt and in the exports.txt of each plugin that it NEEDS.
 #
 #   ORDER     Plugins load and start in ascending order, and stop in reverse.
-#   NEEDS     These plugins cannot be disabled while it is enabled.
-#   REQUIRED  It cannot be disabled.
-#   LOGGED    A log, a snapshot, a script or a forwarded request may hold its commands or data.
-#             Set it on every plugin that has commands.  It is implied for command plugins.
-#   SETTINGS  These are refused while it is disabled: "section", "section.key", or
-#             "section.key=value" for a key of the core that must then have this value.
+#   NEEDS     The listed plugins cannot be disabled while this plugin is enabled.
+#   REQUIRED  The plugin cannot be disabled.
+#   LOGGED    The WAL, a snapshot, a script or a forwarded request may contain the plugin's
+#             commands or data. It is implied for command plugins. Set it on every internal
+#             plugin that has commands. The only exception is `cluster`, which has commands
+#             but is not LOGGED.
+#   SETTINGS  These settings are refused while the plugin is disabled: "section", "section.key",
+#             or "section.key=value" for a key of the core that must then have this value.
 #
 # Each plugin is also a static library, loom_<directory>, for the tools and the unit tests.
 set(generated ${PROJECT_BINARY_DIR}/generated)
 
-# loom_read_exports(FILE VARIABLE) - the symbols of an export list, which need not exist.
+# loom_read_exports(FILE VARIABLE) sets VARIABLE to the symbols in an export list. The file need not
+# exist.
 function(loom_read_exports file variable)
     set(symbols)
     if(EXISTS ${file})
@@ -30,7 +33,7 @@ function(loom_read_exports file variable)
     set(${variable} ${symbols} PARENT_SCOPE)
 endfunction()
 
-# loom_write_each(FILE PREFIX TEMPLATE SUFFIX WORD...) - write TEMPLATE once per word, with the word
+# loom_write_each(FILE PREFIX TEMPLATE SUFFIX WORD...) writes TEMPLATE once per word, with the word
 # in place of \1.
 function(loom_write_each file prefix template suffix)
     list(TRANSFORM ARGN REPLACE "^(.+)$" "${template}" OUTPUT_VARIABLE lines)
@@ -50,14 +53,15 @@ loom_write_each(${generated}/core.imports ""
                 "--wrap=\\1 --ignore-unresolved-symbol=__wrap_\\1\n" "" ${core_exports})
 
 function(loom_link_with_options_file target file)
-    # Not LINKER:, which gives Clang a separate word that its driver would expand itself.
+    # The LINKER: prefix would pass @file as a separate argument, which Clang's driver expands
+    # itself.
     target_link_options(${target} PRIVATE -Wl,@${file})
     set_property(TARGET ${target} APPEND PROPERTY LINK_DEPENDS ${file})
 endfunction()
 
 # --- the build id --------------------------------------------------------------------------------
-# It covers all that two shared objects of a build must agree on.  It leaves out the sources of the
-# plugins themselves, so that a change to one of them rebuilds no other.
+# The build id covers everything on which two shared objects of a build must agree. It excludes the
+# plugins' own sources, so that a change to one plugin does not rebuild the others.
 file(GLOB_RECURSE id_inputs CONFIGURE_DEPENDS RELATIVE ${PROJECT_SOURCE_DIR}
      core/*.c core/*.h core/exports.txt include/*.h plugins/*.h plugins/exports.txt)
 list(FILTER id_inputs EXCLUDE REGEX "^plugins/(command|discovery|eviction|exporter|storage)_")
@@ -77,7 +81,7 @@ add_dependencies(loom_stamp loom_build_id)
 target_link_libraries(loom_stamp PRIVATE loom_flags loom_hardening)
 
 # --- the plugins ---------------------------------------------------------------------------------
-# loom_plugin_library(TARGET SOURCE...) - position-independent code for shared objects.
+# loom_plugin_library(TARGET SOURCE...) builds a position-independent library for shared objects.
 function(loom_plugin_library target)
     add_library(${target} STATIC ${ARGN})
     target_link_libraries(${target} PUBLIC loom_flags PRIVATE loom_hardening)
@@ -109,7 +113,8 @@ function(loom_bundled_plugin directory entry)
                     loom_plugin_entry ${exports})
     set_property(TARGET ${directory} APPEND PROPERTY LINK_DEPENDS ${map})
     target_link_options(${directory} PRIVATE LINKER:--version-script=${map},-Bsymbolic,--as-needed)
-    if(NOT LOOM_SANITIZE) # A symbol that no export list has fails here, not in dlopen().
+    # A symbol that is in no export list then fails at link time, not in dlopen().
+    if(NOT LOOM_SANITIZE)
         target_link_options(${directory} PRIVATE LINKER:-z,defs)
     endif()
     add_custom_command(TARGET ${directory} POST_BUILD
@@ -146,14 +151,15 @@ function(loom_internal_plugin)
     configure_file(${PROJECT_SOURCE_DIR}/cmake/bundled_entry.c.in entry.c @ONLY)
     loom_bundled_plugin(${name} ${CMAKE_CURRENT_BINARY_DIR}/entry.c)
     loom_link_with_options_file(${name} ${generated}/core.imports)
-    if(arg_NEEDS) # The path is for ldd and packaging tools.  A node has loaded those files already.
+    # The RPATH is for ldd and packaging tools. A node has already loaded these dependencies.
+    if(arg_NEEDS)
         target_link_libraries(${name} PRIVATE ${arg_NEEDS})
         set_target_properties(${name} PROPERTIES INSTALL_RPATH $ORIGIN)
     endif()
 endfunction()
 
 # --- the manifest --------------------------------------------------------------------------------
-# loom_bundled_directories(VARIABLE) - all of them, in their ORDER.
+# loom_bundled_directories(VARIABLE) sets VARIABLE to all bundled plugins, sorted by ORDER.
 function(loom_bundled_directories variable)
     get_property(directories GLOBAL PROPERTY LOOM_BUNDLED)
     list(SORT directories COMPARE NATURAL)
@@ -161,8 +167,9 @@ function(loom_bundled_directories variable)
     set(${variable} ${directories} PARENT_SCOPE)
 endfunction()
 
-# loom_manifest(TARGET [LINKED DIRECTORY...]) - a static library with bundled_manifest[], after all
-# plugins have been declared.  A program with it contains the LINKED internal plugins itself.
+# loom_manifest(TARGET [LINKED DIRECTORY...]) builds a static library with bundled_manifest[]. Call
+# it after all plugins have been declared. A program that links the library contains the LINKED
+# internal plugins statically.
 function(loom_manifest target)
     cmake_parse_arguments(PARSE_ARGV 1 arg "" "" "LINKED")
     loom_bundled_directories(directories)

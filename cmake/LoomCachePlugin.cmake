@@ -1,14 +1,16 @@
 # loomcache_add_plugin(<name> <source>... [LIBS <library>...])
 #
-# Builds <name>.so, a LoomCache plugin: hidden visibility, no lib prefix, and nothing to include but
-# <loomcache/...> and what the LIBS bring. The same function serves the plugins of this tree and,
-# installed with find_package(LoomCache), everybody else's.
-#   in this tree   the file lies in <build>/plugins/ and is installed beside the other plugins
-#   elsewhere      it lies in the current binary directory; copy it to a folder on [plugins] path
+# This function builds the LoomCache plugin <name>.so, with hidden visibility and no lib prefix. The
+# include path contains only <loomcache/...> and the headers of LIBS. The function is used both in
+# the LoomCache source tree and, through find_package(LoomCache), by third-party plugins.
+#
+# In the source tree, the file is written to <build>/plugins/ and installed with the other plugins.
+# Elsewhere, it is written to the current binary directory. Copy it to a directory that is listed in
+# [plugins] path.
 function(loomcache_add_plugin name)
     cmake_parse_arguments(PARSE_ARGV 1 arg "" "" "LIBS")
     if(NOT arg_UNPARSED_ARGUMENTS)
-        message(FATAL_ERROR "loomcache_add_plugin(${name}): name at least one source file")
+        message(FATAL_ERROR "loomcache_add_plugin(${name}): at least one source file is required")
     endif()
     add_library(${name} MODULE ${arg_UNPARSED_ARGUMENTS})
     set_target_properties(${name} PROPERTIES
@@ -18,7 +20,7 @@ function(loomcache_add_plugin name)
         VISIBILITY_INLINES_HIDDEN ON)
     target_link_libraries(${name} PRIVATE LoomCache::headers ${arg_LIBS})
     if(NOT LOOM_SANITIZE)
-        # A missing symbol fails here, not at dlopen.
+        # A missing symbol then fails at link time, not in dlopen().
         target_link_options(${name} PRIVATE -Wl,-z,defs)
     endif()
     if(TARGET loom_core)

@@ -1,19 +1,19 @@
-# What every target of this tree is compiled with: the interface target loom_flags.
-# GCC and Clang only. x86-64 baseline: no -march, so a binary runs where it was not built.
+# The interface target loom_flags holds the compiler options of every target in this tree. Only GCC
+# and Clang are supported. No -march is set, so that a binary runs on any x86-64 machine.
 add_library(loom_flags INTERFACE)
 target_include_directories(loom_flags INTERFACE ${PROJECT_SOURCE_DIR} ${PROJECT_SOURCE_DIR}/include)
 target_compile_definitions(loom_flags INTERFACE _GNU_SOURCE)
 target_compile_options(loom_flags INTERFACE
     -Wall -Wextra -Wshadow -Wvla -fno-common -fno-omit-frame-pointer
-    -fmacro-prefix-map=${PROJECT_SOURCE_DIR}/=  # __FILE__ names core/..., wherever it was built
+    -fmacro-prefix-map=${PROJECT_SOURCE_DIR}/=  # __FILE__ is relative to the source root.
     $<$<COMPILE_LANGUAGE:C>:-Wstrict-prototypes -Wmissing-prototypes>)
-# Not among the code of sanitizers: there gcc forgets how large numbers can be, and warns of what
-# cannot happen.  The other builds compile the same.
+# Sanitizer builds do not use -Werror, because gcc loses track of value ranges there and gives false
+# warnings. The other builds compile the same code.
 if(LOOM_WERROR AND NOT LOOM_SANITIZE)
     target_compile_options(loom_flags INTERFACE -Werror)
 endif()
 
-# Position independent executables; -fPIE and not -fPIC, so that calls inside core can be inlined.
+# Executables are position independent. -fPIE, unlike -fPIC, lets calls inside the core be inlined.
 include(CheckPIESupported)
 check_pie_supported(LANGUAGES C)
 if(CMAKE_C_LINK_PIE_SUPPORTED)
@@ -24,8 +24,8 @@ if(CMAKE_C_LINK_PIE_SUPPORTED)
 endif()
 target_link_options(loom_flags INTERFACE -Wl,-z,relro,-z,now)
 
-# The compiler's protections, for all that is installed; scripts/check-hardening looks for them in
-# the files. Sanitizers have checks of their own in their place.
+# These hardening options apply to every installed binary, and scripts/check-hardening verifies
+# them. Sanitizer builds use their own checks instead.
 add_library(loom_hardening INTERFACE)
 target_link_options(loom_hardening INTERFACE -Wl,-z,relro,-z,now,-z,noexecstack)
 if(NOT LOOM_SANITIZE)
@@ -35,13 +35,13 @@ if(NOT LOOM_SANITIZE)
     elseif(CMAKE_SYSTEM_PROCESSOR MATCHES "aarch64|arm64")
         list(APPEND protections -mbranch-protection=standard)
     endif()
-    target_link_options(loom_hardening INTERFACE ${protections}) # link-time optimisation compiles
-    # It needs the optimiser; a distribution's own level stays.
+    target_link_options(loom_hardening INTERFACE ${protections}) # LTO compiles at link time.
+    # _FORTIFY_SOURCE needs optimization. A level that a distribution has set is kept.
     string(TOUPPER "${CMAKE_BUILD_TYPE}" type)
     set(given "${CMAKE_C_FLAGS} ${CMAKE_C_FLAGS_${type}}")
     if(given MATCHES "-O[1-3s]" AND NOT given MATCHES "_FORTIFY_SOURCE")
         list(APPEND protections -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=2)
-        # Else at -O1 each word that xxHash reads becomes a call of memcpy.
+        # Without this, each word that xxHash reads becomes a call to memcpy at -O1.
         list(APPEND protections -DXXH_FORCE_MEMORY_ACCESS=1)
     endif()
     target_compile_options(loom_hardening INTERFACE ${protections})
@@ -57,11 +57,11 @@ if(LOOM_LTO)
     include(CheckIPOSupported)
     check_ipo_supported(RESULT LOOM_LTO_USED OUTPUT why LANGUAGES C)
     if(NOT LOOM_LTO_USED)
-        message(WARNING "this compiler cannot optimise at link time, building without: ${why}")
+        message(WARNING "cannot use link-time optimization, building without it: ${why}")
     endif()
 endif()
 
-# What a plugin sees of us: the public headers and nothing else. Exported for plugin authors.
+# This target exposes only the public headers to a plugin. It is exported for plugin authors.
 add_library(loomcache_headers INTERFACE)
 add_library(LoomCache::headers ALIAS loomcache_headers)
 set_target_properties(loomcache_headers PROPERTIES EXPORT_NAME headers)

@@ -1,4 +1,5 @@
-# make install: programs and plugins are installed where they are declared; here is the rest.
+# This file installs everything except the programs and plugins, which are installed where they are
+# declared.
 include(CMakePackageConfigHelpers)
 
 install(DIRECTORY include/loomcache DESTINATION ${CMAKE_INSTALL_INCLUDEDIR}
@@ -22,12 +23,13 @@ string(REGEX REPLACE "/$" "" LOOM_PREFIX_FROM_PC "${LOOM_PREFIX_FROM_PC}")
 configure_file(include/cmake/loomcache.pc.in ${PROJECT_BINARY_DIR}/loomcache.pc @ONLY)
 install(FILES ${PROJECT_BINARY_DIR}/loomcache.pc DESTINATION ${CMAKE_INSTALL_LIBDIR}/pkgconfig)
 
-# The commented original goes to share/ every time; the administrator's own file is made from it
-# once.
+# The commented default configuration is always installed in share/. The administrator's own file is
+# copied from it only if it does not exist yet.
 file(GLOB configs CONFIGURE_DEPENDS config/*.ini)
 install(FILES ${configs} DESTINATION ${CMAKE_INSTALL_DATADIR}/loomcache)
 install(FILES LICENSE DESTINATION ${CMAKE_INSTALL_DATADIR}/doc/loomcache RENAME copyright)
-# The author's kit; `loomctl plugin new` copies the examples, in a build from beside itself.
+# `loomctl plugin new` copies these examples. In a build tree, it finds them through a symbolic link
+# next to the program.
 install(DIRECTORY examples DESTINATION ${CMAKE_INSTALL_DATADIR}/loomcache PATTERN check EXCLUDE)
 install(DIRECTORY docs/ DESTINATION ${CMAKE_INSTALL_DATADIR}/doc/loomcache PATTERN man EXCLUDE)
 install(FILES CHANGELOG.md DESTINATION ${CMAKE_INSTALL_DATADIR}/doc/loomcache)

@@ -1,13 +1,13 @@
-# Runs at install time, when the prefix is known: the unit of systemd, and the administrator's own
-# configuration, made from loom_original unless there is one already.
-# As the FHS has it, the configuration of what lies in /usr is in /etc.
+# This script runs at install time, when the prefix is known. It installs the systemd unit, and
+# copies loom_original to the administrator's configuration file unless that file exists. Following
+# the FHS, the configuration for the prefix /usr is in /etc.
 set(etc "${CMAKE_INSTALL_PREFIX}/etc")
 if(CMAKE_INSTALL_PREFIX STREQUAL "/usr")
     set(etc "/etc")
 endif()
 set(ini "$ENV{DESTDIR}${etc}/loomcache/loomcache.ini")
 if(EXISTS "${ini}")
-    message(STATUS "Kept as it is: ${ini}")
+    message(STATUS "Keeping existing file: ${ini}")
 elseif(EXISTS "${loom_original}")
     message(STATUS "Installing: ${ini}")
     configure_file("${loom_original}" "${ini}" COPYONLY)

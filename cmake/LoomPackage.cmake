@@ -1,15 +1,16 @@
-# make package: the Debian package, made of what make install would put into /usr.
+# This file defines the Debian package (make package). It contains the files that make install would
+# put into /usr.
 set(CPACK_GENERATOR DEB)
 set(CPACK_PACKAGE_NAME loomcache)
 set(CPACK_PACKAGE_VENDOR "LoomCache")
 set(CPACK_PACKAGE_CONTACT "LoomCache <loomcache@localhost>")
-set(CPACK_PACKAGE_DESCRIPTION_SUMMARY "cache that speaks the Redis protocol and is made of plugins")
+set(CPACK_PACKAGE_DESCRIPTION_SUMMARY "Redis-compatible cache that is built from plugins")
 set(CPACK_DEBIAN_PACKAGE_DESCRIPTION
-    "Serves clients of Redis from memory, and keeps the data on disk when told to. Where data live,
-what leaves first, who the peers are and where metrics go are plugins, chosen in an INI file.")
+    "LoomCache serves Redis clients from memory, with optional persistence. Storage, eviction,
+peer discovery and metrics export are plugins, which are selected in an INI file.")
 set(CPACK_RESOURCE_FILE_LICENSE ${PROJECT_SOURCE_DIR}/LICENSE)
 set(CPACK_PACKAGE_DIRECTORY ${PROJECT_BINARY_DIR}/package)
-# With DESTDIR, as the paths in the unit and of the configuration follow the prefix.
+# DESTDIR is used because the paths in the unit file and of the configuration depend on the prefix.
 set(CPACK_SET_DESTDIR ON)
 set(CPACK_INSTALL_PREFIX /usr)
 set(CPACK_STRIP_FILES ON)

@@ -1,5 +1,5 @@
-# apt.sh - sourced by the scripts that install or unpack Debian packages; does nothing by itself.
-# Never writes to /etc: a suite that the machine does not list is reached with temporary lists.
+# This file defines functions for the scripts that install or unpack Debian packages. It never
+# writes to /etc: it uses temporary package lists for a suite that the machine does not list.
 
 say() { printf '%s\n' "setup: $*" >&2; }
 fail() { say "$*"; exit 1; }
@@ -18,7 +18,8 @@ fi
 # Without a network, apt gives up on a file after two attempts of this length.
 apt_limits="-o Acquire::Retries=1 -o Acquire::http::Timeout=15 -o Acquire::https::Timeout=15"
 
-# apt_get ARGUMENTS... - as root, asks nothing, removes no package, waits for another apt to finish.
+# "apt_get ARGUMENTS..." runs apt-get as root without prompts. It never removes a package, and it
+# waits for another apt process to finish.
 apt_get()
 {
     if [ -n "$as_root" ] && ! command -v sudo >/dev/null; then
@@ -29,7 +30,8 @@ apt_get()
         -o DPkg::Lock::Timeout=300 $suite_options "$@" </dev/null >&2
 }
 
-# apt_install PACKAGES... - refreshes apt's lists only when they cannot serve the request.
+# "apt_install PACKAGES..." installs packages. It refreshes apt's lists only if the installation
+# fails without that.
 apt_install()
 {
     if apt-get -qq -s install --no-install-recommends "$@" >/dev/null 2>&1 &&
@@ -40,8 +42,8 @@ apt_install()
     apt_get update && apt_get install --no-install-recommends "$@"
 }
 
-# mirrors - prints the addresses from which this machine takes Debian's main component, as apt
-# itself understands its sources, whatever their format.
+# "mirrors" prints the URLs from which this machine gets Debian's main component. It queries apt, so
+# it works with every format of sources list.
 mirrors()
 {
     apt-get indextargets --format '$(REPO_URI) $(CODENAME) $(COMPONENT) $(ORIGIN)' \
@@ -50,9 +52,9 @@ mirrors()
         sort -u
 }
 
-# open_suite SUITE PACKAGE VERSION - finds a mirror that has PACKAGE at VERSION or later in SUITE
-# and sets suite_options, with which apt-get sees that suite and no other; all state in a temporary
-# folder that goes away when the script ends.
+# "open_suite SUITE PACKAGE VERSION" finds a mirror that has PACKAGE at VERSION or later in SUITE.
+# It sets suite_options, which restrict apt-get to that suite. All state is kept in a temporary
+# directory that is removed when the script exits.
 open_suite()
 {
     keyring=/usr/share/keyrings/debian-archive-keyring.gpg
@@ -79,7 +81,7 @@ open_suite()
     cannot_install "$2 $3 or later (no mirror in apt's sources offers it in the suite $1)"
 }
 
-# unpack PACKAGE... - puts the files of PACKAGEs under build/tools, installing and starting nothing.
+# "unpack PACKAGE..." extracts packages into build/tools without installing or starting anything.
 unpack()
 {
     mkdir -p "$tools"

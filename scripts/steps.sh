@@ -1,13 +1,14 @@
-# steps.sh - sourced by the scripts that run several test commands and add up what they counted.
-# After `step` has run, n_passed, n_failed and n_seconds tell about it; passed and failed about all.
-# `summary` comes last: whoever has only the end of the output finds every failure there.
+# This file defines functions for the scripts that run several test commands and total the results.
+# After `step` has run, n_passed, n_failed and n_seconds describe that step, and passed and failed
+# hold the totals. Call `summary` last, so that the end of the output lists every failure.
 passed=0 failed=0
 failures_shown=40
-step_log=build/steps/$$.log step_failures=build/steps/$$-failures.log # several may run at once
+# The names contain the process id because several scripts may run in parallel.
+step_log=build/steps/$$.log step_failures=build/steps/$$-failures.log
 mkdir -p build/steps
 : >$step_failures
 
-# Under ASan these take too long for .ci/run: scripts/test-long runs them.
+# These tests are too slow under ASan for .ci/run, so scripts/test-long runs them.
 asan_scenarios='kubernetes|scaling|membership|cluster_clients|cluster_operators|monitoring|service'
 asan_scenarios="$asan_scenarios|eviction|cli_tools|node_clients|scan_growth|copied_folder|full_node"
 asan_scenarios="$asan_scenarios|disk_full|persistence|recovery|durable_limits|cluster_one_group"
@@ -16,8 +17,8 @@ asan_scenarios="$asan_scenarios|failover"
 asan_programs='unit_(wal_replica|store|wal_journal|kit)'
 asan_models='*damage/every_*|*power/*|@(store|store_faults|logged_model|adapter_sim)/*'
 
-# failures_of LOG - the lines "FAILED: case: reason" that stand right before its last count. A step
-# that failed without any: the errors of a compiler, or its last words.
+# "failures_of LOG" prints the lines "FAILED: case: reason" that directly precede the last count in
+# LOG. If there are none, it prints the compiler errors, or else the last lines of LOG.
 failures_of()
 {
     awk '/^FAILED: / { list = list $0 "\n"; next }
@@ -29,8 +30,8 @@ failures_of()
     tail -n 6 "$1" | cut -c 1-500
 }
 
-# step NAME COMMAND... - shows its output; counts by the last line "N passed, N failed" in it; a
-# command that fails without a count is one failure.
+# "step NAME COMMAND..." runs COMMAND, shows its output, and adds its last "N passed, N failed" line
+# to the totals. A command that fails without such a line counts as one failure.
 step()
 {
     step_started=$(date +%s)
@@ -51,7 +52,7 @@ step()
     echo "== $name: $n_passed passed, $n_failed failed, $n_seconds s"
 }
 
-# summary - every failure in one line, and the count of all steps.
+# "summary" prints one line per failure, and the totals of all steps.
 summary()
 {
     head -n $failures_shown $step_failures

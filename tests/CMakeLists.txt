@@ -1,17 +1,17 @@
-# Tests find themselves: a file or folder in the right place is a test, nothing to edit here.
-#   unit/core/<name>/*.c        one Criterion program per directory        unit_<name>
-#   unit/plugins/<name>/*.c     likewise; and unit/tools/<name>/*.c        unit_<name>
-#   abi/*.c                     one Criterion program                      abi
-#   abi/fixtures/<name>.c[c]    <build>/tests/fixtures/<name>.so: odd plugins for those tests
-#   abi/v1.x/<name>.c           <build>/tests/fixtures/v1.x{,_grown}_<name>.so
-#   sim/*.c                     the simulated cluster, by seed: sim FROM TO     sim
-#   kit/*.c                     linked into all of the above
-#   tools/<name>.c              <build>/tests/<name>: a program that tests run, the kit linked in
-#   fuzz/fuzz_<x>.c             replays fuzz/corpus/<x>/ here, libFuzzer program in the fuzz preset;
-#                               the kit and the simulator are linked in
-#   ../examples/check           the examples, against an installed prefix   examples
-#   e2e/suites/<suite>.py       real clients and servers, by e2e/run        e2e_<suite>
-# Every test sees LOOM_BUILD_DIR (programs, plugins/) and LOOM_SOURCE_DIR in its environment.
+# Tests are discovered automatically, so adding one needs no change here. The last column is the ctest name.
+#   unit/core/<name>/*.c        One Criterion program per directory.                        unit_<name>
+#   unit/plugins/<name>/*.c     The same, and also for unit/tools/<name>/*.c.               unit_<name>
+#   abi/*.c                     One Criterion program.                                      abi
+#   abi/fixtures/<name>.c[c]    Test plugins, built as <build>/tests/fixtures/<name>.so.
+#   abi/v1.x/<name>.c           Built as <build>/tests/fixtures/v1.x{,_grown}_<name>.so.
+#   sim/*.c                     The cluster simulator. `sim FROM TO` runs a range of seeds. sim
+#   kit/*.c                     Helpers that are linked into the test programs above.
+#   tools/<name>.c              A helper program, built with the kit as <build>/tests/<name>.
+#   fuzz/fuzz_<x>.c             A libFuzzer program in the fuzz preset. Other presets replay
+#                               fuzz/corpus/<x>/. The kit and the simulator are linked in.
+#   ../examples/check           Builds the examples against an installed prefix.            examples
+#   e2e/suites/<suite>.py       Real clients and servers, run by e2e/run.                   e2e_<suite>
+# Every test has LOOM_BUILD_DIR (the programs and plugins/) and LOOM_SOURCE_DIR in its environment.
 set(CMAKE_RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/tests)
 
 file(CREATE_LINK ../plugins ${PROJECT_BINARY_DIR}/tests/plugins SYMBOLIC)
@@ -44,16 +44,16 @@ if(LOOM_FUZZ)
         cmake_path(GET source STEM name)
         add_executable(${name} ${source})
         target_link_libraries(${name} PRIVATE loom_sim)
-        target_link_options(${name} PRIVATE -fsanitize=fuzzer -rdynamic) # for the plugins' hooks
+        target_link_options(${name} PRIVATE -fsanitize=fuzzer -rdynamic) # Plugins need the fuzzer's hooks.
     endforeach()
     target_compile_options(loom_core PUBLIC -fsanitize=fuzzer-no-link)
     target_compile_options(loom_ctl PRIVATE -fsanitize=fuzzer-no-link)
     return()
 endif()
 
-# abort_on_error: Criterion sees a signal in a test's process, but not a leak's exit code.
+# abort_on_error is set because Criterion detects a signal in a test's process, but not the exit code of a leak.
 set(suppressions suppressions=${CMAKE_CURRENT_SOURCE_DIR}/tsan.supp)
-# max_uar_stack_size_log: tests start thousands of threads, and each would map 11 MiB of fake stack.
+# max_uar_stack_size_log is lowered because tests start thousands of threads, and each would map 11 MiB of fake stack.
 set(stack_checks detect_stack_use_after_return=1:max_uar_stack_size_log=16)
 set(test_environment
     LOOM_BUILD_DIR=${PROJECT_BINARY_DIR}
@@ -63,7 +63,7 @@ set(test_environment
     UBSAN_OPTIONS=print_stacktrace=1
     "TSAN_OPTIONS=halt_on_error=1:abort_on_error=1:second_deadlock_stack=1:${suppressions}")
 
-# TSan wants the addresses that a kernel with much randomisation does not give it.
+# TSan needs address ranges that are unavailable under strong address space randomization, so it is turned off.
 set(launcher)
 if(LOOM_SANITIZE MATCHES thread)
     execute_process(COMMAND setarch -R true RESULT_VARIABLE refused OUTPUT_QUIET ERROR_QUIET)
@@ -73,7 +73,7 @@ if(LOOM_SANITIZE MATCHES thread)
 endif()
 
 function(loom_test name timeout_s command)
-    if(LOOM_SANITIZE MATCHES thread) # it makes a program five to fifteen times slower
+    if(LOOM_SANITIZE MATCHES thread) # TSan makes a program five to fifteen times slower.
         math(EXPR timeout_s "${timeout_s} * 3")
     endif()
     if(TARGET ${command})
@@ -93,7 +93,7 @@ foreach(source IN LISTS tools)
     target_link_libraries(${name} PRIVATE loom_kit)
 endforeach()
 
-# loom_criterion(NAME DIRECTORY) - one test program of the .c files in and below DIRECTORY.
+# loom_criterion(NAME DIRECTORY) builds one test program from the .c files in and below DIRECTORY.
 function(loom_criterion name directory)
     file(GLOB_RECURSE sources CONFIGURE_DEPENDS ${directory}/*.c)
     list(FILTER sources EXCLUDE REGEX "/abi/(fixtures|v1[.][0-9]+)/")
@@ -107,7 +107,7 @@ function(loom_criterion name directory)
         target_link_libraries(${name} PRIVATE loom_${subject})
     endif()
     target_link_libraries(${name} PRIVATE loom_server_kit)
-    # Assertions expand to much code that runs once: optimising it costs more than it brings.
+    # Assertions expand to a lot of code that runs only once, so optimizing it takes more time than it saves.
     target_compile_options(${name} PRIVATE -O0 $<$<C_COMPILER_ID:GNU>:-Wno-format-truncation>)
     loom_test(${name} 900 ${name} --short-filename -j2)
 endfunction()
@@ -119,7 +119,7 @@ target_link_libraries(loom_server_kit PUBLIC loom_kit PkgConfig::CRITERION)
 
 file(GLOB directories CONFIGURE_DEPENDS LIST_DIRECTORIES true RELATIVE ${CMAKE_CURRENT_SOURCE_DIR}
      unit/kit unit/core/* unit/plugins/* unit/plugins/wal/* unit/tools/*)
-list(REMOVE_ITEM directories unit/plugins/wal) # each of its two large parts is a program
+list(REMOVE_ITEM directories unit/plugins/wal) # Each of its two large subdirectories is a separate program.
 foreach(directory IN LISTS directories)
     string(REGEX REPLACE "^unit/(core|plugins|tools)/" "unit/" name ${directory})
     string(REPLACE / _ name ${name})
@@ -140,8 +140,9 @@ foreach(source IN LISTS fixtures)
     target_link_libraries(fixture_${name} PRIVATE LoomCache::headers)
 endforeach()
 
-# A plugin of each kind against the headers as they were frozen, and as a later release may have them.
-# A minor release holds the headers that it changed, and stands before the earlier ones.
+# A plugin of each kind is built against the frozen headers, and against a copy with larger structs that simulates a
+# later release. A minor release contains only the headers that it changed, and precedes the earlier releases in the
+# include path.
 set(frozen_folders)
 set(grown_folders)
 foreach(minor 1.0 1.1 1.2 1.3)
@@ -177,17 +178,17 @@ foreach(source IN LISTS fuzzers)
               replay_${subject} ${CMAKE_CURRENT_SOURCE_DIR}/fuzz/corpus/${subject})
 endforeach()
 
-# The simulator of a whole cluster: so many seeds here, a hundred in .ci/run, thousands by scripts/test-long.
+# The cluster simulator runs a few seeds here, 100 in .ci/run, and thousands in scripts/test-long.
 add_executable(sim sim/main.c)
 target_link_libraries(sim PRIVATE loom_sim)
 set(n_seeds 10)
 if(LOOM_SANITIZE)
-    set(n_seeds 5) # one for each type
+    set(n_seeds 5) # This is one seed for each type.
 endif()
 loom_test(sim 600 ${CMAKE_CURRENT_SOURCE_DIR}/sim/seeds $<TARGET_FILE:sim> 1 ${n_seeds})
 
 find_package(Python3 REQUIRED COMPONENTS Interpreter)
-if(NOT LOOM_LTO_USED) # such objects have no symbol tables
+if(NOT LOOM_LTO_USED) # LTO objects have no symbol tables.
     loom_test(arch_calls 60 ${CMAKE_CURRENT_SOURCE_DIR}/arch/calls.py ${PROJECT_BINARY_DIR})
     if(NOT LOOM_SANITIZE)
         loom_test(arch_dependencies 600 ${CMAKE_CURRENT_SOURCE_DIR}/arch/dependencies.py
@@ -214,6 +215,6 @@ foreach(source IN LISTS suites)
     loom_test(e2e_${suite} 1500 ${CMAKE_CURRENT_SOURCE_DIR}/e2e/run ${PROJECT_BINARY_DIR} ${suite})
 endforeach()
 
-# The longest begin first, so that none of them runs alone in the end.
+# The longest tests start first, so that none of them runs alone at the end.
 set_tests_properties(unit_wal_replica e2e_self_check e2e_full_node e2e_kubernetes e2e_membership e2e_scaling
                      PROPERTIES COST 1000)

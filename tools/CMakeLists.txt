@@ -1,8 +1,8 @@
-# The programs beside the server.  They link the code that they share with it statically, and load
-# no internal plugin.
+# This file builds the command-line tools. They statically link the code that they share with the
+# server, and load no internal plugin.
 file(GLOB sources CONFIGURE_DEPENDS loomctl/*.c)
 list(FILTER sources EXCLUDE REGEX /main.c$)
-add_library(loom_ctl STATIC ${sources}) # a library too, for its tests
+add_library(loom_ctl STATIC ${sources}) # The unit tests link this library too.
 target_link_libraries(loom_ctl PUBLIC loom_flags loom_libraries
                       PRIVATE PkgConfig::HIREDIS loom_hardening)
 set_target_properties(loom_ctl PROPERTIES INTERPROCEDURAL_OPTIMIZATION ${LOOM_LTO_USED})
@@ -12,7 +12,8 @@ file(GLOB sources CONFIGURE_DEPENDS check/*.c)
 loom_program(loomcache-check ${sources}
              LIBS loom_keyspace loom_scripting loom_acl loom_wal loom_common loom_manifest)
 
-# The build runs this one, so it is built without sanitizers, some of which need a special start.
+# The build itself runs loomcache-stamp, so it is built without sanitizers. Some sanitizers need a
+# special launcher.
 set(sources plugin/elf.c base/crc32c.c base/disk.c base/error.c)
 list(TRANSFORM sources PREPEND ${PROJECT_SOURCE_DIR}/core/)
 add_executable(loomcache-stamp stamp/main.c ${sources})

@@ -1,5 +1,5 @@
-# Helpers without state.  Each bundled plugin links its own copy of those that it uses; the other
-# plugins name the files of this directory that they need among their sources.
+# This directory contains stateless helpers. Each bundled plugin links its own copy of the helpers
+# that it uses. Other plugins list the files that they need among their own sources.
 file(GLOB sources CONFIGURE_DEPENDS collection/*.c rdb*.c)
 loom_plugin_library(loom_common ${sources})
 target_link_libraries(loom_common PUBLIC loom_libraries)

@@ -52,11 +52,11 @@ class Zone:
                         c = json.load(f)
                     self.cfg, self.mtime = c, m
             except (OSError, ValueError):
-                pass  # keep the last good zone
+                pass  # Keep the last valid zone.
         return self.cfg
 
     def lookup(self, qname, qtype):
-        """-> (rcode, authoritative, answers, additional); a record is (name, type, ttl, rdata)"""
+        """Returns (rcode, authoritative, answers, additional). A record is (name, type, ttl, rdata)."""
         cfg = self.current()
         dom = cfg.get("domain", "cluster.local")
         ttl = int(cfg.get("ttl", 5))
@@ -95,7 +95,7 @@ class Zone:
             eps = [e for e in s["endpoints"] if e.get("ready", True) or s.get("publish_not_ready")]
             ips = lambda e: e.get("ips") or [e["ip"]]
             if q == base:
-                # CoreDNS: a headless service with no endpoint is NXDOMAIN-free (NODATA) while the Service exists
+                # As in CoreDNS, an existing headless Service without endpoints yields NODATA, not NXDOMAIN.
                 exists = True
                 for e in eps:
                     for ip in ips(e):
@@ -132,7 +132,7 @@ class Zone:
                                         )
                                     )
                                     add += [ip_rr(t, ip) for ip in ips(e)]
-        random.shuffle(ans)  # CoreDNS' loadbalance plugin: never rely on the order
+        random.shuffle(ans)  # CoreDNS' loadbalance plugin also shuffles the answers.
         return (0 if exists else 3), True, ans, add
 
     def answer(self, pkt, tcp=False):
