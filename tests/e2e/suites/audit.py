@@ -135,7 +135,7 @@ def test_users_their_changes_and_refusals(scene):
 
 
 def record(scene, **options):
-    """A record of several files and two lives, and its anchor."""
+    """Writes an audit log that spans several files and two runs of the node. Returns it with its anchor."""
     folder = scene.folder / "audit"
     for _ in range(2):
         node = scene.node(**{"audit__dir": folder, "audit__file_max": "4KiB", "audit__keep": 4, **options})
@@ -146,7 +146,7 @@ def record(scene, **options):
 
 
 def seal_anew(folder):
-    """What anybody can do who may write the files."""
+    """Recomputes the hash chain, as any attacker with write access to the files could."""
     prev = None
     for path in files(folder, "changes"):
         sealed = []
@@ -158,7 +158,7 @@ def seal_anew(folder):
 
 
 def edited(scene, folder, which, edit):
-    """A copy in which edit() has had the lines of one file of changes; None removes the file."""
+    """Returns a copy of the log in which edit() has rewritten one "changes" file. None removes the file."""
     copy = scene.folder / "copy"
     shutil.rmtree(copy, ignore_errors=True)
     path = files(shutil.copytree(folder, copy), "changes")[which]
@@ -225,7 +225,7 @@ def test_a_torn_line_and_a_second_node(scene):
 
 
 def limit_files(node, limit):
-    """As a full disk: a write stops within a line, and the next one fails."""
+    """Simulates a full disk with a file size limit: one write stops within a line, and the next one fails."""
     subprocess.run(["prlimit", "--pid", str(node.process.pid), f"--fsize={limit}:"], check=True)
 
 

@@ -32,7 +32,7 @@ def send_in_pieces(wire, data, step):
         for at in range(0, len(data), step):
             wire.send(data[at:at + step])
     except ConnectionError:
-        pass  # refused before the last piece; the answer can still be read
+        pass  # The server closed before the last chunk. Its reply can still be read.
 
 
 def test_malformed(scene):
@@ -128,7 +128,8 @@ def test_limits_before_auth(scene):
             answer = wire.reply()
             assert "Protocol error" in answer and words in answer, answer
             assert wire.is_closed()
-    with node.wire() as wire:  # the limits of what follows AUTH in one packet are the wide ones
+    # Commands that follow AUTH in the same packet get the higher limits of authenticated clients.
+    with node.wire() as wire:
         wire.send(command("AUTH", "secret") + command("SET", "k", b"x" * 20_000)
                   + command("MGET", *["k"] * 20))
         assert wire.reply() == "OK" == wire.reply()

@@ -9,7 +9,7 @@ from kit.runner import lasting
 from kit.until import until
 from kit.wire import Refused, command
 
-PATIENT = {"server__turn_max": "30s"}  # on a busy machine a turn can outlast the default
+PATIENT = {"server__turn_max": "30s"}  # On a busy machine, serving blocked clients can take longer than the default.
 CALM = {"cluster__election_timeout": "1s", "cluster__wait": "15s", **PATIENT}
 
 
@@ -20,7 +20,7 @@ def n_blocked(node, field="blocked_clients"):
 
 
 def blocked(node, *words, then=b""):
-    """A new connection that waits in this command."""
+    """Returns a new connection that is blocked in this command."""
     wire, before = node.wire(limit_s=60), n_blocked(node)
     wire.send(command(*words) + then)
     until(lambda: n_blocked(node) > before, f"{words} to block")
@@ -116,7 +116,7 @@ def it_follows_a_swap_to_another_type(node, pusher):
     wire = blocked(node, "BLPOP", "typed", 0)
     ask_all(pusher, [("SELECT", 3), ("SET", "typed", "a string"), ("SELECT", 0), ("SWAPDB", 0, 3)])
     with node.wire() as witness:
-        assert witness.ask("BLPOP", "nothing", 0.05) is None  # meanwhile it has met the string, as a rule
+        assert witness.ask("BLPOP", "nothing", 0.05) is None  # By now, the blocked client has usually seen the string.
     ask_all(pusher, [("DEL", "typed"), ("RPUSH", "typed", "x")])
     assert wire.reply() == [b"typed", b"x"]
 
@@ -135,12 +135,12 @@ def waits(scene, start):
         nor_by_way_of_another_key(node, pusher)
         everything(node, pusher)
     wire = blocked(node, "BLPOP", "never", 0)
-    node.stop()  # a client that waits for ever does not hold that up
+    node.stop()  # A client that blocks forever must not delay the shutdown.
     assert wire.is_closed()
 
 
 def test_a_wait_is_not_idleness(scene):
-    """Or server.idle_timeout would close a worker that has just been given its job."""
+    """Blocked time is not idle time. Otherwise server.idle_timeout would close a worker that just got a job."""
     node = scene.node()
     with node.wire() as worker, node.wire() as operator:
         number = worker.ask("CLIENT", "ID")
@@ -177,7 +177,8 @@ def test_at_a_follower_through_a_failover(scene):
 def test_one_order_over_all_nodes(scene):
     cluster = Cluster(scene, server__turn_grace="30s", **CALM).start_all().calm()
     leader = next(i for i in range(3) if cluster.name(i) == cluster.status(0)["leaders"][0])
-    first, second, third = (cluster.nodes[(leader + i) % 3] for i in (1, 2, 0))  # the leader's would be quickest
+    # A client of the leader would be the fastest.
+    first, second, third = (cluster.nodes[(leader + i) % 3] for i in (1, 2, 0))
     with third.wire() as pusher:
         until(lambda: pusher.ask("DELIFEQ", "q", "") == 0, "the newest protocol to be in force")
         for node in (first, second):
@@ -188,7 +189,7 @@ def test_one_order_over_all_nodes(scene):
         until(lambda: n_blocked(first) == 2, "the client that left to be forgotten")
         assert pusher.ask("RPUSH", "q", 0) == 1 and pusher.ask("RPUSH", "q", 1, 2, 3, 4, 5) >= 5
         assert [int(wire.reply()[1]) for wire in waiting] == list(range(6))
-        # The clients of a node that has died hold the line up once, and take nothing with them.
+        # The clients of a dead node delay the queue only once, and no element is lost to them.
         waiting = [blocked(node, "BLPOP", "q", 0) for node in (first, first, first, third)]
         cluster.kill((leader + 1) % 3)
         assert pusher.ask("CONFIG", "SET", "server.turn_grace", "200ms") == "OK"
@@ -198,7 +199,7 @@ def test_one_order_over_all_nodes(scene):
 
 @lasting(180)
 def test_each_job_is_done_once(scene):
-    """No wake-up is lost, although workers at three nodes come and go between the jobs."""
+    """No wake-up is lost, although workers on three nodes connect and disconnect between jobs."""
     cluster, done, n_jobs = Cluster(scene, **CALM).start_all().calm(), [], 600
 
     def work(node):

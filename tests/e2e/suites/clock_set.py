@@ -11,7 +11,7 @@ HOUR_S = 3600
 
 
 class Clock:
-    """The clock of the nodes that are started with its env."""
+    """A Clock controls the system time seen by the nodes that are started with its environment."""
 
     def __init__(self, scene, ahead_s):
         self.link = scene.folder / f"clock{ahead_s}"
@@ -85,7 +85,7 @@ def test_nodes_whose_clocks_differ_agree(scene):
     cluster.ready().calm()
 
     def time_of_data_s(i):
-        """How far it is ahead of the true one, at node i."""
+        """Returns how many seconds node i's data clock is ahead of the real time."""
         saved = cluster.folder_of(i) / "clock"
         return aheads_s[i] + (int(saved.read_text().split()[-1]) if saved.exists() else 0)
 

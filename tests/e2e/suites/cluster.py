@@ -9,11 +9,11 @@ from kit.durable import ask_all
 from kit.until import until
 from kit.wire import Refused
 
-ENOUGH = 150  # operations between one event and the next
+ENOUGH = 150  # Number of client operations between two fault events.
 
 
 def test_any_node_serves_every_key(scene):
-    # A busy machine must not make elections of what is to be looked at here.
+    # The long timeout prevents a busy machine from causing elections during this test.
     cluster = Cluster(scene, cluster__election_timeout="2s", cluster__groups=16).start_all()
     wires = [node.wire(limit_s=30) for node in cluster.nodes]
     for i in range(60):
@@ -40,7 +40,7 @@ def test_any_node_serves_every_key(scene):
 
 
 def test_the_groups_of_the_first_start_stay(scene):
-    """Without the setting: a node that has its folder, and an empty one that joins."""
+    """The number of Raft groups persists without the setting, on a restarted node and on an empty node that joins."""
     cluster = Cluster(scene, 2, cluster__expect=1)
     cluster.start(0, cluster__groups=16, discovery_DOT_static__nodes=f"node-1=localhost:{cluster.ports[0]}")
     with cluster.ready().nodes[0].wire(limit_s=30) as wire:
@@ -74,7 +74,7 @@ def test_a_paused_leader_serves_nothing_stale(scene):
         clients.wait(ENOUGH)
         for i in range(3):
             cluster.pause(i)
-            clients.wait(ENOUGH)  # by the others, who have elected each other
+            clients.wait(ENOUGH)  # The other two nodes serve the clients after electing new leaders.
             cluster.go_on(i)
             clients.wait(ENOUGH)
     clients.check()
@@ -83,7 +83,7 @@ def test_a_paused_leader_serves_nothing_stale(scene):
 
 
 def test_rolling_restart(scene):
-    """No request fails: whoever stops has handed over what it led, and ends connections with a reply."""
+    """No request fails: a stopping node transfers its leadership, and replies before it closes connections."""
     cluster = Cluster(scene, cluster__election_timeout="1s", shutdown__drain="2s").start_all().calm()
     with Clients(cluster, n=12, limit_s=30, moves=.1) as clients:
         for i in range(3):
@@ -111,7 +111,7 @@ def test_all_at_once_with_new_addresses(scene):
 
 
 def spoil_before_snapshot(folder):
-    """Sixteen bytes of the log, so much before the position at which a start begins to read."""
+    """Corrupts sixteen bytes of the WAL, shortly before the position at which recovery starts to read."""
     said = subprocess.run([str(where.build() / "loomctl"), "wal", "verify", str(folder)], timeout=60,
                           capture_output=True, text=True, check=True).stdout
     position = int(re.search(r"snapshot-.* position (\d+)", said)[1])
@@ -121,14 +121,14 @@ def spoil_before_snapshot(folder):
 
 
 def test_a_member_with_damage_before_its_snapshot(scene):
-    """It starts, and whoever lacks what the damaged part of its log said gets that all the same."""
+    """The member starts, and can still supply the data of its damaged WAL range to a node that lacks it."""
     cluster = Cluster(scene, snapshot__entries=0, cluster__groups=16).start_all()
     expected = {}
 
     def fill(name):
         some = {f"{name}{i}": hashlib.shake_128(b"%d" % i).digest(1000) for i in range(200)}
         changes = [("SET", key, value) for key, value in some.items()]
-        with cluster.nodes[0].wire(limit_s=30) as wire:  # somebody may just be being elected
+        with cluster.nodes[0].wire(limit_s=30) as wire:  # An election may be in progress.
             until(lambda: set(ask_all(wire, changes)) == {"OK"}, "every write to be acknowledged", 30)
         expected.update(some)
     fill("a")
@@ -143,7 +143,7 @@ def test_a_member_with_damage_before_its_snapshot(scene):
     cluster.ready()
     assert "no data is lost" in cluster.nodes[0].log(), cluster.nodes[0].log()
     cluster.kill(1)
-    cluster.start(2)  # it has "a" alone, and the damaged one is all there is to learn from
+    cluster.start(2)  # This node has only "a", and can catch up only from the damaged node.
     cluster.ready()
     for node in (cluster.nodes[0], cluster.nodes[2]):
         with node.wire(limit_s=30) as wire:

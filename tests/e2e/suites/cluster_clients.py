@@ -20,12 +20,12 @@ from kit.until import until
 from kit.wire import Closed, Refused
 from suites.node_clients import FOLDER, node_major, packages
 
-N_KEYS = 30  # redis-py asks for the whole map again for each tenth slot that has moved
+N_KEYS = 30  # redis-py reloads the whole slot map for every tenth moved slot.
 logging.getLogger("redis").addHandler(logging.NullHandler())
 
 
 class Program:
-    """A client in Node, which is told what happens and says what it saw; see node/cluster.mjs."""
+    """A Program is a Node.js client that receives events and reports its checks. See node/cluster.mjs."""
 
     def __init__(self, scene, node, package, routing, ports):
         self.package = package
@@ -55,7 +55,7 @@ class Program:
 
 
 class Python:
-    """redis-py: the same words."""
+    """This class handles the same events as Program, using redis-py."""
 
     def __init__(self, port):
         self.port, self.client, self.round = port, RedisCluster(host="127.0.0.1", port=port), 0
@@ -91,13 +91,13 @@ class Python:
         except redis.exceptions.RedisError:
             return False
         except redis.exceptions.RedisClusterException:
-            # Debian 12's redis-py 4.3 cannot ask for the map again when the last one had a node that is
-            # gone ("cannot pickle '_thread.lock' object"): an application begins anew.
+            # Debian 12's redis-py 4.3 cannot reload a slot map that contains a dead node ("cannot pickle '_thread.lock'
+            # object"). An application must create a new client.
             self.client = RedisCluster(host="127.0.0.1", port=self.port)
             return False
 
     def killed(self):
-        with contextlib.redirect_stderr(io.StringIO()):  # it talks about that
+        with contextlib.redirect_stderr(io.StringIO()):  # redis-py prints the connection errors.
             until(self.goes_on, "redis-py to go on without the lost node")
 
 
@@ -110,7 +110,7 @@ def cli(node, *args, say=None):
 
 
 def follow_by_cli(cluster, routing):
-    """redis-cli -c goes where it is sent; its --cluster commands read what the nodes say."""
+    """Checks that redis-cli -c follows redirections, and that its --cluster commands parse the nodes' replies."""
     asked = "".join(f"SET cli:{i} {i}\nGET cli:{i}\n" for i in range(50))
     lines = cli(cluster.nodes[1], "-c", say=asked).splitlines()
     sent = [line for line in lines if line.startswith("-> Redirected to slot")]
@@ -122,7 +122,7 @@ def follow_by_cli(cluster, routing):
 
 
 def forms_agree(cluster):
-    """SLOTS, SHARDS, NODES, MYID of every node: the same three masters, with every slot once."""
+    """Checks that CLUSTER SLOTS, SHARDS, NODES and MYID show the same three masters and each slot once on all nodes."""
     pictures = set()
     for node in cluster.nodes:
         with node.wire() as wire:
@@ -146,7 +146,7 @@ def forwarded(cluster):
 
 
 def transfer_all(cluster, to):
-    """The leadership of every group to one node."""
+    """Transfers the leadership of every Raft group to one node."""
     with cluster.nodes[0].wire() as wire:
         for group in range(16):
             reply = wire.ask("LOOM.CLUSTER", "TRANSFER", group, cluster.name(to))
@@ -156,7 +156,7 @@ def transfer_all(cluster, to):
 
 
 class MapWatcher(threading.Thread):
-    """Asks every node that lives for the map, all the time: it never has a hole, whoever leads."""
+    """This thread polls the slot map of every live node, and checks that it always covers all slots."""
 
     def __init__(self, cluster):
         super().__init__()
@@ -193,7 +193,7 @@ class MapWatcher(threading.Thread):
 def tour(scene, routing):
     node = packages()
     names = ["redis-5", "ioredis-5"] + (["redis", "ioredis"] if node_major(node) >= 20 else [])
-    # A busy machine must not make elections of what is to be looked at here.
+    # The long timeout prevents a busy machine from causing elections during this test.
     cluster = Cluster(scene, cluster__routing=routing, cluster__election_timeout="1s", cluster__groups=16)
     cluster.start_all().calm()
     programs = [Program(scene, node, name, routing, cluster.ports) for name in names]
@@ -210,7 +210,7 @@ def tour(scene, routing):
     before = forwarded(cluster)
     all_of_them("begin", python.begin)
     assert forwarded(cluster) == before, "a client did not go to the leaders by itself"
-    if routing == "redirect":  # each node answers for what it leads: the client adds that up
+    if routing == "redirect":  # Each node reports only the groups that it leads, so the client sums the replies.
         keys = list(python.client.scan_iter(count=100))
         sizes = [python.client.dbsize(target_nodes=node) for node in python.client.get_primaries()]
         assert len(keys) == len(set(keys)) == sum(sizes) > 200, (len(keys), sizes)

@@ -6,7 +6,7 @@ from kit.until import until
 
 
 def start_in_order(scene, cluster):
-    """Each node only when the one before is healthy."""
+    """Starts each node only after the previous one is healthy."""
     listed = ",".join(f"localhost:{port}" for port in cluster.ports)
     for i, port in enumerate(cluster.ports):
         node = cluster.nodes[i] = scene.node(
@@ -20,7 +20,7 @@ def start_in_order(scene, cluster):
 
 
 def answers(node, want, *words):
-    """Asks again while the leadership is still moving."""
+    """Repeats a command until it returns `want`, because leadership may still be moving."""
     with node.wire(limit_s=30) as wire:
         until(lambda: wire.ask(*words) == want, f"{words} to answer {want}", 60)
 
@@ -41,7 +41,7 @@ def test_a_pod_gives_the_host_under_which_it_is_listed(scene):
     node = scene.node(server__port=port, wait=False, env={
         "LOOMCACHE_NODE_ID": "pod-1", "LOOMCACHE_NODES": f"pod-10.localhost:{port},pod-1.localhost:{port}"})
     node.wait_log("node pod-1 at pod-1.localhost, peer port")
-    node.kill()  # an orderly stop would wait for the resolver
+    node.kill()  # A graceful shutdown would wait for the DNS resolver.
 
 
 def test_a_contradiction_is_refused(scene):

@@ -13,7 +13,7 @@ from kit.wire import Closed, Refused
 
 
 def contend(cluster, client, won, over):
-    """The lock holds the number of its round; who counts it up owns that round."""
+    """Competes for the lock, whose value is the round number. The client that increments it owns that round."""
     for at in itertools.count(client):
         node = cluster.nodes[at % 3]
         if over.wait(.02):

@@ -6,7 +6,7 @@ from kit.durable import ask_all
 
 
 def three(scene, **options):
-    """The cluster and a connection to each node, the leader's first. A busy machine makes no elections."""
+    """Returns a cluster and a connection to each node, the leader's first. Long timeouts prevent spurious elections."""
     cluster = Cluster(scene, cluster__election_timeout="2s", cluster__wait="15s", **options).start_all().calm()
     leader, = cluster.status(0)["leaders"]
     order = sorted(range(3), key=lambda i: cluster.name(i) != leader)

@@ -11,7 +11,7 @@ from suites.loomctl import ctl, rows
 
 
 def picture(node):
-    """{name: marks} of the picture of groups and nodes: '#' leads, 'o' follows, '.' nothing of it."""
+    """Returns {node name: marks} from loomctl's group table: '#' is leader, 'o' is follower, '.' is no replica."""
     lines = ctl(node, "cluster", "status")[0].split("\nGROUPS ")[1].split("\n\n")[0].splitlines()
     assert lines[0].split() == ["0", "8"], lines
     found = {line.split()[0]: "".join(line.split()[1:]) for line in lines[1:]}
@@ -39,14 +39,14 @@ def test_loomctl_cluster(scene):
 
 
 def plans(node):
-    """The lines under PLAN."""
+    """Returns the lines under PLAN in the output of loomctl cluster status."""
     return ctl(node, "cluster", "status")[0].partition("\nPLAN\n")[2].splitlines()
 
 
 def look(nodes):
     seen = picture(nodes[0])
     assert list(seen) == ["node-1", "node-2", "node-3"], seen
-    for group in zip(*seen.values()):  # three replicas on three nodes: one leads, two follow
+    for group in zip(*seen.values()):  # Each group has one leader and two followers.
         assert sorted(group) == ["#", "o", "o"], seen
     assert min(marks.count("#") for marks in seen.values()) >= 4, f"leaders are uneven: {seen}"
     until(lambda: all(picture(node) == dict(sorted(seen.items())) for node in nodes),
@@ -58,12 +58,13 @@ def look(nodes):
     assert members["node-1"]["state"] == "this node" and members["node-2"]["state"] == "up", members
     for i, node in enumerate(nodes):
         member = members[f"node-{i + 1}"]
-        assert (member["port"], member["groups"]) == (node.port, 17), member  # and the registry's
+        # The membership table's group is the 17th.
+        assert (member["port"], member["groups"]) == (node.port, 17), member
         assert member["leads"] == seen[f"node-{i + 1}"].count("#"), member
 
 
 def refuse(scene, node):
-    """Each mistake is named, with exit code 1; a wrong command line has 2."""
+    """Checks that each invalid request is explained and exits with 1, and that a usage error exits with 2."""
     for words, sentence in ((("remove", "nobody"), "no cluster member is named 'nobody'"),
                             (("drain", "nobody"), "no cluster member is named 'nobody'"),
                             (("transfer", 0, "nobody"), "no cluster member is named 'nobody'"),
@@ -99,7 +100,7 @@ def transfer_and_rebalance(nodes):
 
 
 def outgrow_the_log(nodes, wire):
-    """64 MiB of it are kept for newcomers; what came before they get as snapshots."""
+    """Writes more than the 64 MiB of Raft log that is retained, so that new members need snapshots."""
     big = os.urandom(3_000_000)
     for _ in range(24):
         until(lambda: wire.ask("SET", "big", big) == "OK", "a large value to be written")
@@ -130,7 +131,7 @@ def add(cluster):
     assert seen["node-4"].count(".") < 16 and "#" in seen["node-4"], seen
     for group in zip(*seen.values()):
         assert sorted(group) == ["#", ".", "o", "o"], seen
-    lacks = seen["node-4"].index(".")  # nobody leads what he has not
+    lacks = seen["node-4"].index(".")  # A node cannot lead a group of which it has no replica.
     _, err = ctl(first, "cluster", "transfer", lacks, "node-4", code=1)
     assert f"'node-4' is not a voter of group {lacks}" in err, err
     with cluster.nodes[3].wire() as wire:
@@ -166,7 +167,7 @@ def sick(node):
 
 
 def dead(node):
-    """One of three is no majority, though it leads some groups as far as it knows."""
+    """Checks the report of one surviving node of three, which has no majority but may still consider itself leader."""
     until(lambda: picture(node).get("stands") == "!" * 16, "all groups to stand still")
     report = ctl(node, "cluster", "doctor", code=1)[0]
     assert "bad   groups unavailable: 16 groups have no reachable leader or majority" in report, report
@@ -193,7 +194,7 @@ def test_metrics_of_a_cluster(scene):
 
 
 def agree(cluster, wires):
-    """Metrics, LOOM.CLUSTER STATUS, CLUSTER INFO and INFO replication tell the same."""
+    """Checks that the metrics, LOOM.CLUSTER STATUS, CLUSTER INFO and INFO replication agree."""
     led = [0] * 16
     for i, wire in enumerate(wires):
         def same(wire=wire, node=cluster.nodes[i]):
@@ -225,7 +226,7 @@ def total(node, name):
 
 
 def forwards_are_counted(cluster, wire):
-    """A plain client's commands go to the leaders: as many as there are keys led elsewhere."""
+    """Checks that one forwarded command is counted for each key whose leader is another node."""
     groups, n_away = status(wire)["groups"], 0
     before = total(cluster.nodes[0], "loomcache_forwards_total")
     for i in range(50):
@@ -237,11 +238,11 @@ def forwards_are_counted(cluster, wire):
 
 
 def lost_forwards_open_the_breaker(cluster, wire):
-    """Reads that were under way to a node that is killed are asked again, of others."""
+    """Checks that reads in flight to a killed node are retried on other nodes."""
     node = cluster.nodes[0]
     assert wire.ask("MSET", *(f"{word}{i}" for i in range(100) for word in "kv")) == "OK"
     cluster.pause(2)
-    for wave in range(2):  # one message for each group that node-3 leads, in each
+    for wave in range(2):  # Each wave sends one message per group that node-3 leads.
         before = total(node, "loomcache_forwards_total")
         wire.send(b"".join(command("GET", f"k{i}") for i in range(wave * 50, wave * 50 + 50)))
         until(lambda before=before: total(node, "loomcache_forwards_total") > before + 10,
@@ -256,7 +257,7 @@ def lost_forwards_open_the_breaker(cluster, wire):
 
 
 def a_silent_peer_shows(cluster, wire):
-    """SIGSTOP: suspected, behind, and others elect leaders in its place."""
+    """Checks that a peer stopped with SIGSTOP is reported as suspected and lagging, and is replaced as leader."""
     node, peer = cluster.nodes[0], '{peer="node-3"}'
 
     def elections():

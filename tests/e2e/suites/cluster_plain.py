@@ -23,7 +23,7 @@ def test_any_node_answers_for_all_groups(scene):
 
 
 def placed_alike(cluster, wires):
-    """Each group has three members, no node has all groups, and every node knows which is where."""
+    """Checks that each group has three members, that no node has all groups, and that all nodes agree on this."""
     def members(wire):
         return [sorted(group["voters"]) for group in status(wire)["groups"]]
     until(lambda: all(len(names) == 3 for wire in wires for names in members(wire)),
@@ -77,7 +77,7 @@ def healthy_at_the_client_port(cluster):
 
 
 def once_though_asked_twice(cluster, wires):
-    """A client that loses its node asks another one again, with the same tokens."""
+    """Checks that commands run once if a client loses its node and resends the same LOOM.ONCE tokens to another."""
     n, answered = 60, 20
     asked = [command("LOOM.ONCE", f"token{i}", "INCR", f"once{i}") for i in range(n)]
     wires[0].send(b"".join(asked))
@@ -99,7 +99,7 @@ def once_though_asked_twice(cluster, wires):
 
 
 def led_by(wire, name):
-    """A key of a group that this node leads."""
+    """Returns a key in a Raft group that the named node leads."""
     groups = status(wire)["groups"]
     for i in range(1000):
         slot = wire.ask("CLUSTER", "KEYSLOT", f"k{i}")
@@ -109,7 +109,7 @@ def led_by(wire, name):
 
 
 def test_followers_answer_readonly_clients(scene):
-    """With what they have, and only while it is fresh: with the others stopped nobody else can."""
+    """A follower serves reads from its own data, even with its peers stopped, but only within the staleness limit."""
     stale_s = 2
     cluster = Cluster(scene, cluster__max_staleness=f"{stale_s}s", cluster__wait="1s",
                       cluster__election_timeout="1s", cluster__groups=16)
@@ -117,7 +117,7 @@ def test_followers_answer_readonly_clients(scene):
     wire, other = cluster.nodes[0].wire(), cluster.nodes[1].wire()
     key = led_by(wire, "node-2")
     assert other.ask("SET", key, "old") == "OK"
-    assert wire.ask("GET", key) == b"old"  # forwarded
+    assert wire.ask("GET", key) == b"old"  # This read is forwarded to the leader.
     assert wire.ask("READONLY") == "OK"
     until(lambda: wire.ask("GET", key) == b"old", "the follower to have it")
     assert str(wire.ask("SET", key, "new")).startswith("MOVED ")

@@ -5,13 +5,13 @@ from kit.cluster import Cluster
 from kit.until import until
 from kit.wire import command
 
-LARGE = b"-" * 40_000  # is sent from where it lies, and looks like an error
+LARGE = b"-" * 40_000  # This value is sent without copying, and its first byte looks like an error reply.
 SCRIPT = [("SET", "{a}k", LARGE), ("GET", "{a}k"), ("INCR", "{a}k"), ("GET",), ("MGET", "a", "b", "c"),
           ("MULTI",), ("GET", "{a}k"), ("ECHO", "-"), ("MGET", "{a}k", "{a}n"), ("INCR", "{a}k"),
           ("SET", "{a}n", 1), ("EXEC",),
           ("MULTI",), ("SET", "never", 1), ("NOSUCH",), ("EXEC",),
           ("WATCH", "{a}n"), ("DEL", "{a}n"), ("MULTI",), ("SET", "{a}never", 1), ("EXEC",)]
-# calls, rejected, failed
+# The values are the expected numbers of calls, rejected calls and failed calls.
 COUNTS = {"set": (2, 0, 0), "get": (2, 1, 0), "incr": (2, 0, 2), "mget": (2, 0, 0), "echo": (1, 0, 0),
           "del": (1, 0, 0), "watch": (1, 0, 0), "multi": (3, 0, 0), "exec": (3, 0, 1)}
 LOOKING = ("config", "info", "slowlog", "client", "latency")

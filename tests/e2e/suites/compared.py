@@ -18,7 +18,7 @@ def volatile(scene, n, seed):
 
 
 def durable(scene, n, seed):
-    """What was compared is there again: out of the log, and out of a snapshot."""
+    """Compares a persistent node with Valkey, and checks its data after recovery from the WAL and from a snapshot."""
     life, peer = Durable(scene, persistence__sync="never"), valkey.start(scene)
     life.start()
     for name in TYPES:
@@ -32,7 +32,7 @@ def durable(scene, n, seed):
 
 
 def clustered(scene, n, seed):
-    """Through a node that does not lead, which forwards; and each of the three has the same."""
+    """Compares a follower, which forwards commands, with Valkey, and checks that all three nodes have the same data."""
     cluster = Cluster(scene, persistence__sync="never", cluster__election_timeout="2s", cluster__wait="15s")
     leader, peer = cluster.start_all().calm().status(0)["leaders"][0], valkey.start(scene)
     follower = next(node for i, node in enumerate(cluster.nodes) if cluster.name(i) != leader)
@@ -61,7 +61,7 @@ def test_clustered(scene):
     clustered(scene, 500, 20)
 
 
-# For each of nine generators: 2.7 million commands in all.
+# The long test runs each of the nine generators, with 2.7 million commands in total.
 
 
 @long

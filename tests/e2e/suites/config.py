@@ -13,7 +13,7 @@ QUIET = ("--set", "health.port=0", "--set", "exporter.prometheus.port=0")
 
 
 def said(scene, *args, env=None, limit_s=20):
-    """(exit code, what it said) of a run that ends by itself."""
+    """Runs loomcache until it exits, and returns (exit code, output)."""
     node = scene.bare(*args, env=env)
     return node.ended(limit_s), node.out() + node.log()
 
@@ -130,7 +130,7 @@ def test_reload(scene):
         path.write_text("[server]\nmax_clients = 60\nbacklog = 77\n")
         node.process.send_signal(signal.SIGHUP)
         until(lambda: clients() == b"60", "SIGHUP to change max_clients")
-        node.wait_log("backlog")  # said: changes only at the next start
+        node.wait_log("backlog")  # The log reports that this setting needs a restart.
         path.write_text("[server]\nmax_clients = none at all\n")
         node.process.send_signal(signal.SIGHUP)
         node.wait_log("Nothing was changed")
@@ -190,7 +190,7 @@ def test_log_json_and_file(scene):
 
 
 def test_starts_within_two_seconds(scene):
-    """The quickest of a few: what is slow now and then is the machine."""
+    """The fastest of several starts counts, because an occasional slow start is caused by the machine."""
     limit_s, took_s = 8 if where.sanitized() else 2, []
     while not took_s or (min(took_s) >= limit_s and len(took_s) < 5):
         began = time.monotonic()

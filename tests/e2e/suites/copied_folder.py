@@ -24,7 +24,7 @@ N_COPIES, LONG_COPIES, N_CHAIN = 20, 200, 64
 
 
 def text(n):
-    """A value of some size that carries a number."""
+    """Returns a medium-sized value that encodes the number n."""
     return (b"%d " % n) * 40
 
 
@@ -36,7 +36,7 @@ def number(value):
 
 
 class Scribe(threading.Thread):
-    """Writes until it is told to stop; n is the last number of which every reply has come."""
+    """A Scribe writes numbered values until it is stopped. n is the last number that was fully acknowledged."""
 
     n_wires = 1
 
@@ -69,7 +69,7 @@ class Scribe(threading.Thread):
         raise NotImplementedError
 
     def last(self, values):
-        """The last number in {key: value}, all of which must belong to one prefix."""
+        """Returns the last number in {key: value}, and asserts that all values belong to one prefix of the WAL."""
         raise NotImplementedError
 
 
@@ -128,9 +128,9 @@ class Tokens(Scribe):
 
 
 def copy(durable, to):
-    """tar of the folder as it is, unpacked elsewhere."""
+    """Archives the live data directory with tar and unpacks it at `to`."""
     archive = to.with_suffix(".tar.gz")
-    # 1: a file changed or went away meanwhile, which is what this is about
+    # tar exits with 1 if a file changed or was removed during the copy, which is expected here.
     done = subprocess.run(["tar", "-I", "gzip -1", "-cf", archive, "-C", durable.folder, "."], capture_output=True,
                           text=True, timeout=60, check=False)
     assert done.returncode in (0, 1), done.stderr
@@ -199,7 +199,7 @@ def test_tar_long(scene):
 
 
 def test_no_prefix_is_noticed(scene):
-    """The scribes' rules can fail: they are shown what no prefix of a log can hold."""
+    """The checks of the writer threads must reject states that no prefix of a WAL can produce."""
     del scene
     good = {Chain: {b"chain:%d" % (i % N_CHAIN): text(i) for i in range(37, 101)},
             Pairs: {b"pair:%d:%s" % (i % 5, x): text(i) for i in range(6, 11) for x in (b"a", b"b")},

@@ -17,7 +17,7 @@ from kit.writer import Saver, Writer, check_all
 
 N_WRITERS = 6
 LONG_CYCLES, LONG_S = 500, 3000
-SYNCS = ("always", "always", "interval", "always", "never")  # kill -9 loses nothing in any of them
+SYNCS = ("always", "always", "interval", "always", "never")  # kill -9 loses no data in any sync mode.
 
 
 def wanted(cycles):
@@ -60,7 +60,7 @@ class Crashes:
             writer.join()
         if number % 2:
             self.saver.join()
-        if number % 6 == 5:  # and once more while it recovers
+        if number % 6 == 5:  # Kill the node once more during recovery.
             node = self.durable.start(wait=False)
             said = self.random.choice(("serving", "loaded", "recovered"))
             until(lambda: said in node.log() or "ready:" in node.log(), "the recovery to get on")
@@ -74,7 +74,7 @@ class Crashes:
         self.durable.start()
         self.check()
         self.durable.stop()
-        self.durable.start()  # an orderly end keeps everything, too
+        self.durable.start()  # A graceful shutdown must preserve everything too.
         self.check()
         self.durable.stop()
 
@@ -100,7 +100,7 @@ def test_kill_long(scene):
 
 
 def test_the_test_can_fail(scene):
-    """A node that keeps nothing does not pass."""
+    """A node without persistence must fail the crash test."""
     crashes = Crashes(scene, 1, server__persistence_enabled="false")
     try:
         crashes.run(2)

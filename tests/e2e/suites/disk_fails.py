@@ -12,8 +12,10 @@ from kit.wire import Closed, Refused
 
 
 def written_until_it_ends(wire, trigger):
-    """The keys that were answered; the disk fails after 500 of them. In the moment before it ends, the
-    node may still refuse."""
+    """Writes until the node exits, and returns the acknowledged keys. The disk fails after 500 writes.
+
+    The node may refuse writes just before it exits.
+    """
     kept, refused = [], None
     try:
         for i in range(100_000):
@@ -40,7 +42,7 @@ def ends_and_comes_back(scene, name, **options):
         kept = written_until_it_ends(wire, trigger)
         assert other.is_closed(), "somebody is still served"
     assert node.ended() == 3, node.process.returncode
-    # Of the segment that is being written, or of the next one, which is being prepared.
+    # The failing file is either the current WAL segment or the next one, which is being preallocated.
     assert ": Input/output error. The node exits immediately" in node.log(), node.log()
     said = [line for line in node.log().splitlines() if "Input/output error" in line and "snapshot" not in line]
     assert len(said) == 2, "once in the log, once for whoever started it"
@@ -52,24 +54,24 @@ def ends_and_comes_back(scene, name, **options):
 
 
 def test_sync_always(scene):
-    """Not one more answer: what it would promise may not be on the disk."""
+    """No write is acknowledged after the failure, because it might not be on disk."""
     assert len(ends_and_comes_back(scene, "always")) == 501
 
 
 def test_sync_interval(scene):
-    """Answers go on until the next fdatasync, which is the last."""
+    """Writes are acknowledged until the next fdatasync, which fails and stops the node."""
     assert len(ends_and_comes_back(scene, "interval", persistence__sync="interval",
                                    persistence__interval="50ms")) >= 501
 
 
 def prepared(durable):
-    """Whether the next segment is filled. Whoever writes once more knows that it is synced as well."""
+    """Returns True if the next WAL segment is preallocated. After one more write, it is also known to be synced."""
     file = durable.folder / "prepared.tmp"
     return file.exists() and file.stat().st_blocks * 512 >= 1 << 20
 
 
 def test_while_nobody_writes(scene):
-    """A snapshot's files are synced too: that fails, the node stays."""
+    """If syncing the files of a snapshot fails, the snapshot fails but the node keeps running."""
     trigger = scene.folder / "fails"
     durable = Durable(scene, env=preloaded(sync_fails=trigger), snapshot__entries=0)
     with durable.start().wire() as wire:
@@ -84,12 +86,12 @@ def test_while_nobody_writes(scene):
 
 
 def test_no_descriptor_for_the_log(scene):
-    """Changes are refused before it matters, and accepted again by themselves; nothing is lost."""
+    """Writes are refused before the WAL needs a new file, and resume automatically. No data is lost."""
     trigger, kept = scene.folder / "fails", {}
     durable = Durable(scene, env=preloaded(open_fails=trigger), snapshot__entries=0)
     with durable.start().wire() as wire:
         trigger.write_text("")
-        for i in range(200):  # of 64 KiB, into segments of 1 MiB
+        for i in range(200):  # Each value has 64 KiB, and a segment has 1 MiB.
             kept[f"k{i}"] = os.urandom(1 << 16)
             said = wire.ask("SET", f"k{i}", kept[f"k{i}"])
             if isinstance(said, Refused):

@@ -15,16 +15,16 @@ RESERVE_MIB = 8
 
 
 class Filler:
-    """Writes values until it is refused, and remembers what was accepted."""
+    """A Filler writes values until the node refuses them, and records the accepted writes."""
 
     def __init__(self):
         self.accepted, self.n = {}, 0
 
     def write(self, wire):
-        """Whether it was accepted."""
+        """Writes one value and returns True if it was accepted."""
         self.n += 1
         key = b"k%d" % (self.n % 3000)
-        value = os.urandom(2000).hex().encode()  # nothing that compresses away
+        value = os.urandom(2000).hex().encode()  # Random data does not compress away.
         said = wire.ask("SET", key, value)
         if said == "OK":
             self.accepted[key] = value
@@ -53,7 +53,7 @@ def small(scene, **options):
 
 
 def refusing(scene, **options):
-    """A node whose disk has just become full."""
+    """Starts a node and fills its disk until it refuses writes."""
     disk, durable = small(scene, **options)
     node, filler = durable.start(), Filler()
     with node.wire() as wire:
@@ -83,11 +83,11 @@ def test_full_and_free_again(scene):
         other.ask("SET", "k1", "lost")
         said = other.ask("EXEC")
         assert isinstance(said, Refused) and said.startswith(("MISCONF ", "EXECABORT ")), said
-        filler.check(wire)  # reads go on
+        filler.check(wire)  # Reads still work.
         assert wire.ask("PING") == "PONG" and node.http("/livez")[0] == 200
         assert "space" in node.http("/health")[1].lower(), node.http("/health")[1]
         assert "CHANGES ARE REFUSED" in ctl(node, "status")[0], ctl(node, "status")[0]
-        disk.fill(leave=0)  # somebody else takes the rest, the reserve too
+        disk.fill(leave=0)  # Another program uses up the remaining space, including the reserve.
         assert not filler.write(wire)
         filler.check(wire)
     disk.clear()
@@ -107,7 +107,7 @@ def test_killed_while_full(scene):
 
 
 def test_snapshot_while_full(scene):
-    """It fails with a sentence; the node goes on, and the next one succeeds."""
+    """The snapshot fails with an error message. The node keeps running, and the next snapshot succeeds."""
     disk, durable, filler = refusing(scene)
     node = durable.node
     disk.fill(leave=0)
@@ -123,11 +123,11 @@ def test_snapshot_while_full(scene):
 
 
 def test_old_snapshots_make_room(scene):
-    """Those that stay for whoever copies the folder leave when the next one, or the log, needs their place."""
+    """Snapshots retained for directory copies are deleted when a new snapshot or the WAL needs the space."""
     disk, durable = small(scene, persistence__retain="1h", snapshot__entries=1000000)
     node, filler = durable.start(), Filler()
     with node.wire() as wire:
-        for _ in range(1000):  # 4 MB, of which LZ4 leaves more than half
+        for _ in range(1000):  # This writes 4 MB, and LZ4 saves less than half.
             assert filler.write(wire)
         for i in range(20):
             assert wire.ask("SAVE") == "OK", f"snapshot {i + 1}: {node.log()[-500:]}"
@@ -140,7 +140,7 @@ def test_old_snapshots_make_room(scene):
 
 @lasting(120)
 def test_full_by_its_own_log(scene):
-    """Without another's ballast: what is overwritten stays in the log until a snapshot frees it."""
+    """The WAL alone can fill the disk, because overwritten values stay in it until the next snapshot."""
     _, durable = small(scene)
     node, filler = durable.start(), Filler()
     with node.wire() as wire:

@@ -12,8 +12,10 @@ def now_ms():
 
 
 def settled(wire, limit):
-    """A picture once the limit holds and nothing is being evicted any more: victims leave by entries
-    of the log, some after the write that was too much."""
+    """Returns the node's keys once the limit is met and eviction has stopped.
+
+    Evictions are WAL entries, and some of them follow the write that exceeded the limit.
+    """
     last, n_same = None, 0
 
     def still():
@@ -26,7 +28,7 @@ def settled(wire, limit):
 
 
 def same_after_restarts(durable, before, limit=None):
-    """From the log; then from a snapshot; then from a snapshot and some log after it."""
+    """Checks the data after recovery from the WAL, from a snapshot, and from a snapshot plus later WAL entries."""
     for how in ("log", "snapshot", "log after it"):
         durable.restart()
         with durable.node.wire() as wire:
@@ -60,7 +62,7 @@ def test_expiry_is_kept(scene):
 
 
 def test_expiry_in_the_past(scene):
-    """A deletion, then and at every replay."""
+    """An expiry time in the past deletes the key, both when it is set and at every replay."""
     durable = Durable(scene)
     with durable.start().wire() as wire:
         ask_all(wire, [("SET", key, 1) for key in "abcdef"])
@@ -73,7 +75,7 @@ def test_expiry_in_the_past(scene):
 
 
 def test_replay_does_not_look_at_the_clock(scene):
-    """What a command found while a key lived, or after it had expired, it finds at the replay too."""
+    """During replay, a command sees a key as live or expired exactly as it did originally."""
     durable = Durable(scene)
     with durable.start().wire() as wire:
         until_ms = now_ms() + 2500
@@ -95,7 +97,7 @@ def test_replay_does_not_look_at_the_clock(scene):
 
 
 def test_expired_stay_away(scene):
-    """Keys that expire before, during and after the restart; and without anybody asking for them."""
+    """Keys that expire before, during or after a restart are removed, even if no client accesses them."""
     durable = Durable(scene)
     with durable.start().wire() as wire:
         ask_all(wire, [("SET", f"gone{i}", 1, "PX", 1 + i % 50) for i in range(200)])
@@ -126,7 +128,7 @@ def eviction(scene, policy, **limits):
 
 
 def test_eviction(scene):
-    """Every policy, though reads decide too, and are in no log: the victims are."""
+    """Eviction survives a restart with every policy. Reads influence it and are not logged, but the victims are."""
     for file in sorted((where.build() / "plugins").glob("eviction_*.so")):
         policy = file.stem.split("_", 1)[1]
         if policy != "none":
@@ -138,7 +140,7 @@ def test_eviction_by_memory(scene):
 
 
 def test_lower_limit_after_restart(scene):
-    """A limit that has become smaller holds after the start; what it evicts stays away."""
+    """A lowered limit is enforced after a restart, and the keys that it evicts do not reappear."""
     durable = Durable(scene)
     with durable.start().wire() as wire:
         ask_all(wire, [("SET", f"k{i}", i) for i in range(2000)])
@@ -151,7 +153,7 @@ def test_lower_limit_after_restart(scene):
 
 
 def test_transactions_and_watch(scene):
-    """What EXEC did not do because a watched key had changed, the replay does not do either."""
+    """A transaction that was aborted by WATCH is not applied during replay either."""
     durable = Durable(scene)
     node = durable.start()
     with node.wire() as wire, node.wire() as other:

@@ -11,7 +11,7 @@ MIB = 1 << 20
 
 
 def raw(node, sent):
-    """Everything the node says to these bytes, until it closes."""
+    """Sends these bytes and returns everything that the node sends until it closes the connection."""
     with socket.create_connection(("127.0.0.1", node.port), timeout=20) as sock:
         sock.sendall(sent)
         said = b""
@@ -21,7 +21,7 @@ def raw(node, sent):
 
 
 def test_large_transaction(scene):
-    """What a client may queue, a restart can read: large arguments are no more than they were."""
+    """Recovery can read every transaction that a client may queue, because large arguments do not grow in the WAL."""
     durable = Durable(scene, persistence__segment_size="64MiB")
     value = "x" * (30 * MIB)
     with durable.start().wire(limit_s=300) as wire:
@@ -34,7 +34,7 @@ def test_large_transaction(scene):
 
 
 def test_wide_command(scene):
-    """As many arguments as server.args_max may allow."""
+    """A command with a very large number of arguments, within server.args_max, survives a restart."""
     durable = Durable(scene, persistence__segment_size="64MiB", server__args_max=4000000)
     n = 600000
     with durable.start().wire(limit_s=300) as wire:
@@ -44,7 +44,7 @@ def test_wide_command(scene):
 
 
 def test_error_keeps_its_place(scene):
-    """A protocol error comes after the answers of what was sent before it, and that is all done."""
+    """A protocol error is sent after the replies to the preceding commands, and those commands are all executed."""
     node = Durable(scene).start()
     for before, said in ((b"SET a 1\r\n", b"+OK\r\n"),
                          (b"SET a 1\r\nPING\r\n", b"+OK\r\n+PONG\r\n"),
@@ -56,7 +56,7 @@ def test_error_keeps_its_place(scene):
 
 
 def test_refused_exec_ends_multi(scene):
-    """Also when it is refused because the disk is full, EXEC ends the transaction."""
+    """EXEC ends the transaction even if it is refused because the disk is full."""
     durable = Durable(scene, persistence__reserve="1TiB")
     with durable.start().wire() as wire:
         until(lambda: isinstance(wire.ask("SET", "k", "v"), Refused), "changes to be refused")
@@ -67,10 +67,10 @@ def test_refused_exec_ends_multi(scene):
 
 
 def test_pipelines_beyond_the_limits(scene):
-    """Far more than a connection may have under way: it is read as it goes, nothing is lost."""
+    """A pipeline far beyond the limit of in-flight commands is read incrementally, and nothing is lost."""
     durable = Durable(scene)
     n = 50000
-    with durable.start().wire(limit_s=300) as wire:  # it is also the limit for all of the sending
+    with durable.start().wire(limit_s=300) as wire:  # This timeout also covers sending the whole pipeline.
         sent = b"".join(command("SET", f"k{i % 1000}", "v" * 1000) for i in range(n))
         writer = threading.Thread(target=wire.send, args=(sent,))
         writer.start()

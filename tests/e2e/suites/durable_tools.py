@@ -14,7 +14,7 @@ from kit.wire import Refused, command
 
 
 def tool(*args, code=0, port=None, **how):
-    """(standard output, standard error) of one loomctl."""
+    """Runs loomctl and returns (standard output, standard error)."""
     kept = {k: v for k, v in os.environ.items() if not k.startswith("LOOMC")}
     host = [] if port is None else ["-p", str(port)]
     done = subprocess.run([str(where.build() / "loomctl"), *host, *map(str, args)], env=kept,
@@ -25,13 +25,13 @@ def tool(*args, code=0, port=None, **how):
 
 
 def keeper(scene, name="data", **options):
-    """A node that keeps its data in a folder of the scene."""
+    """Starts a persistent node with its data in a subdirectory of the test's directory."""
     options.setdefault("persistence__segment_size", "1MiB")
     return scene.node(server__persistence_enabled="true", persistence__dir=str(scene.folder / name), **options)
 
 
 class Writer(threading.Thread):
-    """Writes n = 1, 2, ... to two keys at once, as one command, until told to stop."""
+    """This thread writes n = 1, 2, ... to two keys with a single command, until it is stopped."""
 
     def __init__(self, node, name):
         super().__init__(daemon=True)
@@ -56,7 +56,7 @@ class Writer(threading.Thread):
 
 
 def check_restored(node, before, writers):
-    """Everything that was acknowledged before the backup, nothing that was never sent, no halves."""
+    """Checks that the node has all writes acknowledged before the backup, no unsent write, and no partial write."""
     wire = node.wire()
     for writer, least in zip(writers, before):
         a, b = (int(wire.ask("GET", f"{writer.name}-{key}")) for key in "ab")
@@ -69,7 +69,7 @@ def check_restored(node, before, writers):
 
 @lasting(180)
 def test_backup_live(scene):
-    """Several backups of a node under writes; each starts by itself and is one moment's picture."""
+    """Each of several backups taken under write load starts on its own and contains a point-in-time state."""
     node = keeper(scene)
     writers = [Writer(node, f"w{i}") for i in range(4)]
     for writer in writers:
@@ -89,7 +89,7 @@ def test_backup_live(scene):
         copy = keeper(scene, f"restored{i}")
         check_restored(copy, before, writers)
         copy.wire().ask("SET", "new", "write")
-        copy.kill()  # and it is a node like any other
+        copy.kill()  # The restored node must survive a crash like any other.
         again = keeper(scene, f"restored{i}")
         check_restored(again, before, writers)
         assert again.wire().ask("GET", "new") == b"write"
@@ -114,7 +114,7 @@ def test_backup_refused(scene):
 
 
 def begun(wire):
-    """What BEGIN says once the snapshot is there, else None."""
+    """Returns the reply to LOOM.BACKUP BEGIN if the snapshot is ready, or None."""
     said = wire.ask("LOOM.BACKUP", "BEGIN")
     assert not isinstance(said, Refused), said
     said = dict(zip(said[::2], said[1::2]))
@@ -122,7 +122,7 @@ def begun(wire):
 
 
 def test_backup_protocol(scene):
-    """LOOM.BACKUP itself: only the pinned files, only after BEGIN, only on this connection."""
+    """LOOM.BACKUP serves only the pinned files, only after BEGIN, and only on the same connection."""
     node = keeper(scene, persistence__retain="0")
     wire = node.wire()
     wire.ask("SET", "k", "v")
@@ -144,7 +144,7 @@ def test_backup_protocol(scene):
         assert isinstance(wire.ask("LOOM.BACKUP", "READ", name, 0, 5), Refused), name
     assert isinstance(wire.ask("LOOM.BACKUP", "READ", names[0], -1, 5), Refused)
     assert "run LOOM.BACKUP BEGIN first" in node.wire().ask("LOOM.BACKUP", "READ", names[0], 0, 5)
-    for _ in range(3):  # newer snapshots do not take it away
+    for _ in range(3):  # Newer snapshots must not delete the pinned one.
         wire.ask("SET", "k", "w")
         assert wire.ask("SAVE") == "OK"
     assert len(wire.ask("LOOM.BACKUP", "READ", names[0], 0, 10)) == 10
@@ -155,7 +155,7 @@ def test_backup_protocol(scene):
     until(lambda: not (scene.folder / "data" / names[-1].decode()).exists(), "the old snapshot to be deleted")
     wire.ask("MULTI")
     assert isinstance(wire.ask("LOOM.BACKUP", "BEGIN"), Refused)
-    wires = [node.wire() for _ in range(5)]  # four at once
+    wires = [node.wire() for _ in range(5)]  # At most four backups may run concurrently.
     said = [w.ask("LOOM.BACKUP", "BEGIN") for w in wires]
     assert [isinstance(s, Refused) for s in said] == [False] * 4 + [True] and "too many backups" in said[4], said
     wires[0].close()
@@ -199,10 +199,10 @@ def flip(path, at):
 
 
 def test_wal_verify_repair(scene):
-    """A flipped bit in the middle: found, refused by a start, cut by the command that is printed."""
+    """A flipped bit in the WAL is detected and prevents startup. The suggested command truncates the WAL there."""
     node = keeper(scene, snapshot__entries=0)
     wire, folder = node.wire(), scene.folder / "data"
-    for i in range(1500):  # one after the other: the log has them in this order
+    for i in range(1500):  # Sequential writes appear in the WAL in this order.
         assert wire.ask("SET", f"k{i}", os.urandom(2000)) == "OK"
     _, said = tool("wal", "repair", folder, "--truncate-at", "1:4096", "--yes", code=1)
     assert str(node.process.pid) in said, said
@@ -254,7 +254,7 @@ def test_wal_show(scene):
 
 
 def test_backup_client_gone(scene):
-    """A backup whose client dies is let go: its snapshot does not stay for ever."""
+    """If the client of a backup disconnects, its snapshot is released."""
     node = keeper(scene, persistence__retain="0")
     wire, other = node.wire(), node.wire()
     wire.ask("SET", "k", "v")
@@ -269,7 +269,7 @@ def test_backup_client_gone(scene):
 
 
 def test_backup_interrupted(scene):
-    """A control-C, and a node that goes away: a sentence, and nothing left behind."""
+    """After Ctrl-C or the loss of the node, loomctl backup prints an error and leaves no file behind."""
     node = keeper(scene, snapshot__rate="1MiB", snapshot__entries=0, storage__partitions=1, cluster__groups=1)
     wire = node.wire()
     wire.send(b"".join(command("SET", f"k{i}", os.urandom(100_000)) for i in range(100)))

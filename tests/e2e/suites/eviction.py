@@ -28,7 +28,7 @@ def keys_of(trace, limit=None):
 
 
 def expected(trace, fraction):
-    """(cache size, {policy: miss ratio}) of the table."""
+    """Returns (cache size, {policy: miss ratio}) from REFERENCE.csv."""
     with open(where.traces() / "REFERENCE.csv", encoding="ascii") as table:
         rows = [row for row in csv.DictReader(table)
                 if row["trace"] == trace and row["fraction_of_unique"] == fraction]
@@ -39,10 +39,10 @@ def expected(trace, fraction):
 
 
 class Replayer:
-    """GET every key; on a miss SET it before anything later is asked.
+    """A Replayer sends GET for every key, and after a miss sends SET before any later request.
 
-    Whether a GET hits decides what comes next, so the exact order allows only so much in one
-    packet: the SET of a miss and the GET after it.
+    The result of a GET decides the next request. To keep the exact order, a packet can therefore contain only the SET
+    for a miss and the following GET.
     """
 
     def __init__(self, wire):
@@ -90,7 +90,7 @@ def compare(scene, trace, fraction, policies=tuple(POLICIES)):
     wrong = []
     for policy in policies:
         got = miss_ratio(scene, policy, size, keys)
-        if abs(got - ratios[policy]) >= 0.0005 + 0.00005:  # the table itself has four decimals
+        if abs(got - ratios[policy]) >= 0.0005 + 0.00005:  # The table is rounded to four decimals.
             wrong.append(f"{policy} on {trace} with {size} items: {got:.4f}, expected {ratios[policy]}")
     assert not wrong, "; ".join(wrong)
 
@@ -121,7 +121,7 @@ def test_corda_10_percent(scene):
     compare(scene, "corda", "0.1")
 
 
-# --- models, for the beginning of oltp, which the table does not know ---
+# --- reference models for the start of the oltp trace, which REFERENCE.csv does not cover ---
 
 def model_lru(size, keys):
     kept, misses = OrderedDict(), 0
@@ -148,7 +148,7 @@ def model_fifo(size, keys):
 
 
 def model_sieve(size, keys):
-    """A list by age (a dict of neighbours), one bit, one hand: Zhang et al., NSDI 2024."""
+    """Models SIEVE (Zhang et al., NSDI 2024) with a linked list by age, a visited bit per key, and a hand."""
     bit, newer, older, head, tail, hand, misses = {}, {}, {}, None, None, None, 0
     for key in keys:
         if key in bit:
@@ -178,7 +178,7 @@ def model_sieve(size, keys):
 
 
 def model_s3fifo(size, keys):
-    """Small queue a tenth, ghosts nine tenths, two hits to move: Yang et al., SOSP 2023."""
+    """Models S3-FIFO (Yang et al., SOSP 2023): a 10 % small queue, a 90 % ghost queue, promotion after two hits."""
     n_small, n_ghost = size // 10, size * 9 // 10
     n_main = size - n_small
     small, main, ghost, hits, misses = deque(), deque(), OrderedDict(), {}, 0
@@ -234,7 +234,7 @@ def against_models(scene, size, keys, policies=tuple(MODELS)):
 
 
 def test_models_agree_with_the_table(scene):
-    """So that the models may stand in for the table."""
+    """The models must match REFERENCE.csv, so that they can replace it where it has no row."""
     del scene
     for trace in ("web07", "corda"):
         keys = keys_of(trace)
@@ -261,7 +261,7 @@ def test_oltp_300000_large(scene):
 
 
 def test_every_policy_holds_the_limit(scene):
-    """However many partitions; and what is read is what was written."""
+    """Every policy enforces the limit with any number of partitions, and reads return the values written."""
     for file in sorted((where.build() / "plugins").glob("eviction_*.so")):
         policy = file.stem.split("_", 1)[1]
         if policy == "none":

@@ -14,7 +14,7 @@ from kit.wire import Refused
 
 ADD = "return redis.call('INCRBY', KEYS[1], 1)"
 LOOK = "return redis.call('GET', KEYS[1])"
-PATIENT = {"cluster__wait": "20s"}  # an election on a busy machine may take longer than the default
+PATIENT = {"cluster__wait": "20s"}  # On a busy machine, an election may take longer than the default.
 
 
 def ask_well(wire, *commands):
@@ -26,7 +26,7 @@ def ask_well(wire, *commands):
 
 
 class Survivors(Clients):
-    """Each thread stays at the first or second node and calls its function until it is over."""
+    """Each thread of Survivors stays on the first or second node, and calls its function until it is stopped."""
 
     def __init__(self, cluster, works):
         super().__init__(cluster, n=len(works))
@@ -43,7 +43,7 @@ class Survivors(Clients):
 
 
 def some_operation(clients, dice):
-    """Its key, its name in the history, its commands, and what is recorded of the last one's reply."""
+    """Returns a random operation: its key, its name in the history, its commands, and the result to record."""
     key, counter, value = f"k{dice.randrange(8)}", f"c{dice.randrange(8)}", next(clients.values)
 
     def seen(reply):
@@ -62,7 +62,7 @@ def some_operation(clients, dice):
 
 
 def pipeline(clients, client, dice, wire):
-    """Operations for the history, between two reads of a counter that only this client counts up."""
+    """Pipelines random operations between two reads of a counter that only this client increments."""
     own = f"own{client}"
     operations = [some_operation(clients, dice) for _ in range(dice.choice((1, 1, 4)))]
     began = time.monotonic_ns()

@@ -9,7 +9,7 @@ from kit.wire import command
 
 MIB = 1 << 20
 LIMIT = 4 * MIB
-B = "{a}b"  # in the partition of "a", which is the harder case
+B = "{a}b"  # This key is in the same partition as "a", which is the harder case.
 
 
 def figure(wire, name):
@@ -35,7 +35,7 @@ def fill(wire):
 
 @on(volatile, durable, durable_in_groups, clustered)
 def large_values_are_kept_or_refused(_, start):
-    """Under lfu, to which a new entry is the best victim."""
+    """This test uses the lfu policy, for which a new entry is the preferred victim."""
     part = b"x" * (MIB - 100)
     with start(storage__max_memory=LIMIT, eviction__policy="lfu").wire() as wire:
         wire.ask("SET", "a", part * 2)
@@ -101,7 +101,7 @@ def what_changes_nothing_is_not_refused(_, start):
 
 @on(volatile, durable, durable_in_groups, clustered)
 def debts_are_paid_while_idle(_, start):
-    """With a fixed amount per tick, ticks so rare would take minutes."""
+    """An idle node catches up on expiry and eviction. A fixed amount per tick would take minutes at this interval."""
     with start(storage__expire_interval="500ms").wire() as wire:
         write(wire, 30_000, "v")
         write(wire, 30_000, "v", "PX", 300, prefix="e")
@@ -112,7 +112,7 @@ def debts_are_paid_while_idle(_, start):
 
 @on(volatile, durable, clustered, mark=long)
 def expiry_keeps_up(_, start):
-    """50,000 a second: no more are there than two seconds bring."""
+    """At 50,000 expiring keys per second, the node never holds more than two seconds' worth."""
     with start(persistence__segment_size="64MiB").wire() as wire:
         for second in range(20):
             began = time.monotonic()

@@ -18,7 +18,7 @@ from kit.wire import Wire
 from suites.loomctl import ctl
 from suites.plugins_wrong import fixture
 
-STRANGER = 54321  # a user and a group that are nobody's
+STRANGER = 54321  # No user or group has this id.
 
 
 def refusal(scene, code=2, **options):
@@ -83,7 +83,7 @@ def test_secrets_come_from_files(scene):
         assert words in (log := refusal(scene, cluster__secret_file=password)) and "hush" not in log, log
     assert "No such file" in refusal(scene, server__requirepass_file="absent")
     assert "unknown key" in refusal(scene, server__bind_file=password)
-    password.write_text("!hush")  # which the plugin refuses: so it has got it
+    password.write_text("!hush")  # The plugin refuses this value, which proves that it was read.
     plugin = {"plugins__load": fixture("wrong"), "eviction__policy": "wrong", "eviction_DOT_wrong__how": "nothing"}
     for how in ({"eviction_DOT_wrong__secret_file": password},
                 {"env": {"LOOMCACHE_EVICTION_WRONG_SECRET_FILE": str(password)}}):
@@ -126,7 +126,8 @@ def test_the_admin_socket(scene):
         for words in (["CONFIG", "GET", "*"], ["SHUTDOWN"], ["DEBUG", "SLEEP", 0], ["MONITOR"]):
             assert "allowed only on server.admin_socket" in wire.ask(*words), words
         ctl(node, "-h", path, "ping", code=1)
-        ctl(node, "-h", path, "-a", "secret", "config", "set", "timeout", 99)  # though the node is full
+        # This works although the node has reached its client limit.
+        ctl(node, "-h", path, "-a", "secret", "config", "set", "timeout", 99)
         assert f"unix/uid={os.geteuid()}/pid=" in node.log()
     with socket.socket(socket.AF_UNIX) as local:
         local.connect(str(path))
@@ -156,7 +157,7 @@ def test_a_stranger_has_its_time(scene):
 
 
 def test_a_stranger_cannot_have_one_node_answer_for_another(scene):
-    """It connects to two nodes that have not met, and hands each what the other says."""
+    """An attacker connects to two nodes that have never met and relays their handshakes. This must fail."""
     apart = [Cluster(scene, 1, scene.folder / name, cluster__secret="hush", node__id=name) for name in "ab"]
     for cluster in apart:
         cluster.folder.mkdir()

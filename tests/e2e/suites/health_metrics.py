@@ -79,7 +79,7 @@ def test_counters(scene):
 
 
 def test_what_did_not_run_is_no_call(scene):
-    """A rejected command is counted as rejected only; one in MULTI when EXEC runs it."""
+    """A rejected command is counted only as rejected. A command in MULTI is counted when EXEC runs it."""
     node = scene.node()
     with node.wire() as wire:
         wire.send(command("GET") + command("GET", "a", "b") + command("GET", "k") + command("GET"))

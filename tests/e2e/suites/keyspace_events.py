@@ -15,13 +15,13 @@ def listen(wire, pattern="__keyevent@*"):
 
 
 def events_until(listener, last):
-    """As "event key", before the one about this key."""
+    """Returns the notifications, as "event key", that precede the SET notification for the key `last`."""
     heard = iter(lambda: listener.reply()[2:], [b"__keyevent@0__:set", last.encode()])
     return [f"{channel.decode().split(':', 1)[1]} {key.decode()}" for channel, key in heard]
 
 
 def events_of(port, commands):
-    """For each command its own."""
+    """Returns the notifications that each command produces."""
     with Wire(port) as wire, listen(Wire(port)) as listener:
         wire.ask("FLUSHALL")
         assert wire.ask("CONFIG", "SET", "notify-keyspace-events", "EA") == "OK"
@@ -90,7 +90,7 @@ def has_setting(node, letters):
 
 @lasting(120)
 def test_once_at_every_node(scene):
-    """The fourth has no replica."""
+    """Every node delivers each notification once, including the fourth node, which has no replica."""
     cluster = Cluster(scene, n=4, server__threads=1, cluster__wait="15s", cluster__election_timeout="2s")
     nodes = cluster.start_all().calm().nodes
     until(lambda: len(cluster.status(0)["voters"][0]) == 3 and not cluster.status(0)["progress"], "three voters")
@@ -112,7 +112,7 @@ def test_once_at_every_node(scene):
     leader = [cluster.name(i) for i in range(4)].index(status["leaders"][0])
     members = [i for i in range(4) if i != leader and cluster.name(i) in status["voters"][0]]
     wire = nodes[members[0]].wire()
-    wire.ask("INCR", "n")  # the others may not know yet that it is committed
+    wire.ask("INCR", "n")  # The other nodes may not have learned of the commit yet.
     cluster.kill(leader)
     until(lambda: wire.ask("SET", "end", 1) == "OK", "a new leader")
     assert [events_until(listeners[i], "end") for i in members] == [["incrby n"]] * 2

@@ -14,7 +14,7 @@ FIRST = ("loomcache-0", "loomcache-1", "loomcache-2")
 
 
 def subnet(first):
-    """One of a hundred, so that several runs on one machine seldom meet."""
+    """Returns one of 100 subnets, so that concurrent runs on one machine rarely collide."""
     return f"10.213.{first + os.getpid() % 100}"
 
 
@@ -24,7 +24,7 @@ def update(kubernetes):
 
 
 def drain(kubernetes):
-    """Two pods stand on the machine that is drained: the budget lets them go one after the other."""
+    """Simulates draining a machine with two pods. The disruption budget allows only one eviction at a time."""
     before = kubernetes.addresses()
     assert kubernetes.evict("loomcache-0")
     assert not kubernetes.evict("loomcache-1"), "two of three were evicted at once"
@@ -74,7 +74,7 @@ def test_the_same_with_the_waits_as_they_are(scene):
 @lasting(200)
 @of_full_program
 def test_a_crash_a_lost_disk_and_one_that_was_removed(scene):
-    """The list in the environment names three nodes, and a fourth finds its way all the same."""
+    """The environment lists only three nodes, but a fourth node can still join."""
     kubernetes = Kubernetes(scene, "env", subnet(131))
     kubernetes.ready()
     with Writers(kubernetes) as writers:
@@ -93,7 +93,7 @@ def test_a_crash_a_lost_disk_and_one_that_was_removed(scene):
         kubernetes.settled(*FIRST)
         kubernetes.ask("scale", "3")
         kubernetes.ready()
-        kubernetes.ask("delete-pvc", "loomcache-3")  # without this it is not let in again
+        kubernetes.ask("delete-pvc", "loomcache-3")  # A removed node cannot rejoin with its old volume.
         kubernetes.ask("scale", "4")
         kubernetes.ready()
         writers.wait()
@@ -102,7 +102,7 @@ def test_a_crash_a_lost_disk_and_one_that_was_removed(scene):
 
 
 def plain_manifests():
-    """What is typed without reading any document: pods in order, and DNS records only for those that are ready."""
+    """Returns naive manifests, with ordered pod startup and DNS records only for ready pods."""
     labels, probe = {"app": "loomcache"}, {"httpGet": {"path": "/health", "port": 8080}, "periodSeconds": 2}
     env = dict(re.findall(r"^(?:ENV)? +(LOOMCACHE_\w+)=(\S+)", (where.SOURCE / "Dockerfile").read_text(), re.M),
                LOOMCACHE_NODES=",".join(f"{pod}.loomcache-headless:7654" for pod in FIRST))

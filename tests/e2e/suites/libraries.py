@@ -79,7 +79,7 @@ def test_jedis(scene):
     says_done(program("java"), "-cp", f"{jars}/*", FOLDER / "Types.java", scene.node().port)
 
 
-# ---- through the death of a leader ----
+# ---- across a leader failure ----
 
 def three_nodes(scene):
     cluster = Cluster(scene, server__threads=1, eviction__policy="none", cluster__election_timeout="1s",
@@ -90,7 +90,7 @@ def three_nodes(scene):
 
 
 def kill_leader(cluster):
-    """Returns which node it was, once the others have a new one."""
+    """Kills the leader, waits until the other nodes have elected a new one, and returns the killed node's index."""
     leader = [cluster.name(i) for i in range(3)].index(cluster.status(0)["leaders"][0])
     cluster.kill(leader)
     until(lambda: isinstance(cluster.nodes[leader - 1].wire().ask("INCR", "probe"), int), "another leader")
@@ -143,7 +143,8 @@ def test_bullmq_at_surviving_nodes(scene):
                  stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:
         def go_on():
             while (line := process.stdout.readline()) != "under way\n":
-                assert line.startswith("IMPORTANT"), line + process.communicate(timeout=20)[0]  # of the policy
+                # The library warns about the eviction policy.
+                assert line.startswith("IMPORTANT"), line + process.communicate(timeout=20)[0]
 
         for _ in range(8):
             kill_the_leader(cluster, go_on)
@@ -173,7 +174,7 @@ def test_rate_limiter(scene):
 @long
 @lasting(400)
 def test_sidekiq(scene):
-    """Sidekiq takes a job by BRPOP, and loses it if that answer is lost: at most one for each of its threads."""
+    """Sidekiq fetches a job with BRPOP and loses it if the reply is lost. Each thread may lose at most one job."""
     cluster, n_threads, jobs = three_nodes(scene), 4, FOLDER / "jobs.rb"
     at = [os.environ | {"REDIS_URL": f"redis://127.0.0.1:{node.port}/0"} for node in cluster.nodes]
 
@@ -198,6 +199,6 @@ def test_sidekiq(scene):
         for worker in workers[:dead] + workers[dead + 1:]:
             worker.terminate()
             assert worker.wait(60) == 0
-        enqueue(dead, -99, 0)  # for the one whose own node had died
+        enqueue(dead, -99, 0)  # These jobs are for the worker whose node was killed.
         until(lambda: all(cluster.nodes[dead].wire().ask("SMISMEMBER", "done", *range(-99, 0))), "its jobs", 120)
     end(cluster)

@@ -12,7 +12,7 @@ SECRET = "correct-horse-battery"
 
 
 def ctl(node, *args, code=0, env=None):
-    """(standard output, standard error) of one loomctl."""
+    """Runs loomctl and returns (standard output, standard error)."""
     port = node if isinstance(node, int) else node.port
     kept = {k: v for k, v in os.environ.items() if not k.startswith("LOOMC")}
     done = subprocess.run([str(where.build() / "loomctl"), "-p", str(port), *map(str, args)],
@@ -27,7 +27,7 @@ def ctl(node, *args, code=0, env=None):
 
 
 def rows(node, *args, **how):
-    """What loomctl --json prints: a value per line."""
+    """Runs loomctl --json and returns the parsed values, one per line of output."""
     return [json.loads(line) for line in ctl(node, "--json", *args, **how)[0].splitlines()]
 
 
@@ -57,7 +57,7 @@ def test_ctl_status(scene):
 
 
 def test_ctl_status_full(scene):
-    """The bar fills as memory does, and evictions are counted."""
+    """The memory bar of loomctl status follows memory usage, and evictions are counted."""
     node = scene.node(storage__max_memory="8MiB", storage__partitions=4)
     wire = node.wire()
     for i in range(1500):
@@ -127,7 +127,7 @@ def test_ctl_password(scene):
 
 
 def test_ctl_password_hidden(scene):
-    """Not in the list of processes either, once it runs."""
+    """Once loomctl is running, the password is not visible in the process list."""
     node = scene.node(server__requirepass=SECRET)
     with subprocess.Popen([str(where.build() / "loomctl"), "-p", str(node.port), "-a", SECRET,
                            "watch", "60", "--json"], stdout=subprocess.PIPE) as process:
@@ -182,7 +182,7 @@ def probe(scene, code, **options):
 
 
 def test_healthcheck_without_monitoring(scene):
-    """The probe falls back on PING, which a node with a password answers with NOAUTH."""
+    """The probe falls back to PING, and accepts the NOAUTH reply of a node that has a password."""
     off = {"plugins__disable": "monitoring"}
     for password in ("", "secret"):
         node = scene.node(**off, health__port=None, exporter_DOT_prometheus__port=None, server__requirepass=password)
@@ -194,7 +194,7 @@ def test_healthcheck_without_monitoring(scene):
 
 
 def test_healthcheck(scene):
-    """loomcache --healthcheck: what an image probes itself with."""
+    """This test covers loomcache --healthcheck, which is the health check of the Docker image."""
     node = scene.node()
     assert probe(scene, 0, health__port=node.health_port) == ""
     assert "404" in probe(scene, 1, health__port=node.metrics_port)

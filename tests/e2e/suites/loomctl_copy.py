@@ -21,7 +21,7 @@ def check_same(source, target):
 
 
 def test_sixteen_groups_become_one(scene):
-    # A busy machine must not make elections: a SCAN that meets one returns some keys twice.
+    # The long timeout prevents spurious elections. A SCAN that spans an election returns some keys twice.
     old = Cluster(scene, cluster__groups=16, cluster__election_timeout="2s", cluster__wait="15s")
     new = Cluster(scene, 1, folder=scene.folder / "new", cluster__expect=1, cluster__wait="15s")
     new.folder.mkdir()

@@ -27,7 +27,7 @@ def do(wire, *commands):
 
 
 def fill(wire):
-    """Each type in its small and its large encoding, in three databases; more than one batch."""
+    """Writes every data type in its small and large encoding to three databases, with more keys than one batch."""
     for db, n in ((15, 3), (7, 700), (0, 20)):
         words = [f"word{i}" * (1 + i % 3) for i in range(n)]
         do(wire, ("SELECT", db), *(("SET", b"key\0\r\n%d" % i, "v" * i) for i in range(n)),
@@ -80,7 +80,7 @@ def saved(scene, wire):
 
 
 def start(scene, port, *args):
-    """A loomctl that runs on, and the file that has its standard error."""
+    """Starts loomctl in the background. Returns the process and the file that receives its standard error."""
     said = scene.folder / "loomctl.log"
     with open(said, "wb") as errors:
         process = subprocess.Popen([where.build() / "loomctl", "--json", "-p", str(port), *map(str, args)],
@@ -161,7 +161,7 @@ def test_what_cannot_be_held_is_named(scene):
     assert [each.wire().ask("FCALL", "f", 0) for each in (node, again, copied)] == [1] * 3
     do(source, ("DEL", "long" * 20000))
     check_same(source, node.wire())
-    file.write_bytes(b"REDIS0003\x0b\x03bad\x03abc\x00\x04good\x01v\xff")  # an intset that is none
+    file.write_bytes(b"REDIS0003\x0b\x03bad\x03abc\x00\x04good\x01v\xff")  # The file contains an invalid intset.
     assert 'offset 9, database 0, key "bad"' in ctl(node, "import", file, code=1)[1]
     assert rows(node, "import", file, "--partial") == [{"keys": 1, "left_out": 1}]
 
@@ -229,7 +229,10 @@ def test_following_ends_with_a_reason(scene):
 
 
 def pretend(scene, answer):
-    """The port of a node that says answer(words), or else what an empty one would; and all that it has heard."""
+    """Starts a fake node that replies with answer(words), or else like an empty node.
+
+    Returns its port and the list of commands that it receives.
+    """
     listener, heard = socket.create_server(("127.0.0.1", 0)), []
     scene.cleanups.append(listener.close)
 
@@ -248,7 +251,7 @@ def test_a_key_that_scan_brings_twice_is_exported_once(scene):
     dump, keys = node.wire().ask("DUMP", "key"), [*range(1000), *range(1000)]
     answers = {b"SCAN": b"*2\r\n$1\r\n0\r\n" + command(*keys), b"PEXPIRETIME": b":-1\r\n",
                b"DUMP": b"$%d\r\n%s\r\n" % (len(dump), dump)}
-    once = iter([b":1\r\n"] * 2)  # two databases have the same keys
+    once = iter([b":1\r\n"] * 2)  # Two databases have the same keys.
     port = pretend(scene, lambda words: next(once, None) if words[0] == b"DBSIZE" else answers.get(words[0]))[0]
     assert rows(port, "export", scene.folder / "out.rdb")[0]["keys"] == 2000
     assert rows(node, "import", scene.folder / "out.rdb")[0]["keys"] == 2000
@@ -266,7 +269,7 @@ def test_a_command_is_repeated_only_where_that_is_safe(scene):
             process, said = follow(scene, port, source_port)
             do(source, ("SET", "online", 1))
             until(lambda heard=heard: heard[-1][0] == b"SET", "the first command")
-            do(source, ("INCR", "a"), ("INCR", "b"))  # one read of the source, so one write to its replica
+            do(source, ("INCR", "a"), ("INCR", "b"))  # The source reads both together and sends them in one write.
             if not words:
                 process.send_signal(signal.SIGINT)
             assert process.wait(30) == bool(words) and words in said.read_text(), said.read_text()

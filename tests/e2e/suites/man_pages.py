@@ -16,7 +16,7 @@ def said(program, *words):
 
 
 def words_of(page):
-    """The page without roff's escapes."""
+    """Returns the text of a man page without roff escapes."""
     return (MAN / page).read_text().replace("\\-", "-").replace("\\(aq", "'").replace("\\&", "")
 
 
@@ -53,8 +53,7 @@ def test_every_flag_and_command_has_its_place(_scene):
 
 
 def test_the_guides_show_commands_that_exist(scene):
-    """Each line with loomctl in the documentation, sent to a port where nobody listens: whatever comes
-    of it, the command line is acceptable."""
+    """Every loomctl command line in the documentation is accepted. It is run against a closed port."""
     guides = [where.SOURCE / "README.md", *where.SOURCE.glob("docs/*.md"), *where.SOURCE.glob("deploy/*.md")]
     found = set()
     for guide in guides:

@@ -44,7 +44,7 @@ CRC = [crc_of_byte(byte) for byte in range(256)]
 
 
 def damaged(dice, dumped):
-    """What DUMP said with a few other bytes, and a checksum that fits."""
+    """Returns a DUMP payload with a few bytes changed and a valid checksum."""
     body, crc = bytearray(dumped[:-8]), 0
     for _ in range(dice.choice((0, 1, 1, 1, 2, 3))):
         at = dice.randrange(len(body) - 2)
@@ -89,7 +89,7 @@ class Mangler:
         return name.split(b"|") + [word for flat in doc.get(b"arguments", []) for word in self.argument(flat)]
 
     def grown(self):
-        """A key becomes a tree, or shares one."""
+        """Grows a key into the tree encoding, or makes it share a tree with another key."""
         dice, generator = self.dice, self.dice.choice([g for g in self.generators if g.KEYS])
         key, names = generator.key(), [f"m{dice.randrange(2000)}" for _ in range(200)]
         pairs = [word for name in names for word in (dice.randrange(50), name)]
@@ -132,7 +132,7 @@ class Mangler:
 
 def mangle(nodes, n, seed, saves):
     seed += int(os.environ.get("LOOMCACHE_TEST_SEED", 0))
-    waiting, damage = [], random.Random(seed)  # dumps hold times: they have no say in the other commands
+    waiting, damage = [], random.Random(seed)  # Dumps contain times, so they get a separate generator.
     with nodes[0].wire(limit_s=60) as two, nodes[-1].wire(limit_s=60) as three:
         mangler = Mangler(two, seed)
         dice = mangler.dice
@@ -164,7 +164,7 @@ def digest(node):
 
 
 def persist(node):
-    """Nothing is to expire between two digests."""
+    """Removes all expiry times, so that no key expires between two digests."""
     with node.wire(limit_s=60) as wire:
         for db in range(16):
             wire.ask("SELECT", db)

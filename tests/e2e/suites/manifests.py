@@ -38,7 +38,7 @@ def environment(all_):
 
 
 def accepted(scene, ini, variables):
-    """--check-config, with the image's environment too."""
+    """Asserts that --check-config accepts the configuration, together with the image's environment variables."""
     path = scene.file("loomcache.ini", ini)
     image = re.search(r"^ENV ((?:.*\\\n)*.*)$", (where.SOURCE / "Dockerfile").read_text(), re.M)[1]
     image = dict(word.split("=", 1) for word in image.replace("\\\n", " ").split())
@@ -46,7 +46,7 @@ def accepted(scene, ini, variables):
                           env={"PATH": "/usr/bin:/bin", **image, **variables}, timeout=60,
                           check=False)
     assert done.returncode == 0, done.stderr
-    expected = ("no password", "secret is empty")  # components/password sets both
+    expected = ("no password", "secret is empty")  # components/password sets both values.
     warnings = [line for line in done.stderr.splitlines()
                 if not any(words in line for words in expected)]
     assert not warnings, warnings
@@ -66,7 +66,7 @@ def test_every_file_is_yaml(_scene):
 
 
 def compare(folder):
-    """What render() makes of it is what kubectl does, where there is one."""
+    """Checks that render() produces the same objects as kubectl, if kubectl is installed."""
     if shutil.which("kubectl"):
         said = subprocess.run(["kubectl", "kustomize", folder], capture_output=True, text=True,
                               timeout=60, check=True).stdout
@@ -75,7 +75,7 @@ def compare(folder):
 
 
 def test_rendered_as_kubectl_does(_scene):
-    """The hashes are kustomize's own examples."""
+    """The expected hashes come from kustomize's own examples."""
     assert hash_of({"one": ""}) == "9g67k2htb6"
     assert hash_of({"two": "2", "one": "", "three": "3"}) == "f5h7t85m9b"
     for overlay in OVERLAYS:
@@ -83,7 +83,7 @@ def test_rendered_as_kubectl_does(_scene):
 
 
 def test_the_overlays_differ_in_one_value(_scene):
-    """To change how nodes find each other is to change one line."""
+    """Switching the discovery method requires changing only one line."""
     env, dns = (render(KUBERNETES / "overlays" / overlay) for overlay in ("env", "dns"))
     variable = environment(env)["LOOMCACHE_DISCOVERY_PLUGIN"]
     assert variable["value"] == "env" and env != dns
@@ -180,7 +180,7 @@ def test_a_pod_may_do_little_and_lives_without_a_quorum(_scene):
         assert box["livenessProbe"]["httpGet"]["path"] == "/livez"
         assert box["readinessProbe"]["httpGet"]["path"] == "/readyz"
         wait = int(box["lifecycle"]["preStop"]["exec"]["command"][1])
-        # 200 ms, 3, 11, 10, 10, 3 and 10 s: the bounds in docs/operations.md.
+        # The documented time limits of the shutdown phases are 200 ms, 3, 11, 10, 10, 3 and 10 s.
         assert pod["terminationGracePeriodSeconds"] >= wait + 48
         assert one(all_, "PodDisruptionBudget")["spec"]["maxUnavailable"] == 1
 

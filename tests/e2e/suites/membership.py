@@ -20,7 +20,7 @@ def run(*args, port=None):
 
 
 def tool(*args, port=None, code=0):
-    """Standard output and error of one loomctl."""
+    """Runs loomctl and returns its standard output and standard error together."""
     done = run(*args, port=port)
     assert done.returncode == code, f"loomctl {args}: exit code {done.returncode}: {done.stdout}{done.stderr}"
     return done.stdout + done.stderr
@@ -40,22 +40,22 @@ def check(node, n=KEYS):
 
 
 def members(node):
-    """Its cluster's members, by the name of the state that the node sees them in."""
+    """Returns (name, state, number of groups) for each cluster member, as this node sees it."""
     with node.wire(limit_s=30) as wire:
         found = [dict(zip(row[::2], row[1::2])) for row in wire.ask("LOOM.CLUSTER", "MEMBERS")]
     return sorted((row[b"name"].decode(), row[b"state"].decode(), row[b"groups"]) for row in found)
 
 
 def settled(node, n=3):
-    """All n are there, and each has every group: data groups and the registry's."""
+    """Returns True if all n members are up, and each has both the data group and the membership table's group."""
     now = members(node)
     return len(now) == n and all(state in ("up", "this node") and groups == 2 for _, state, groups in now)
 
 
 def check_whole(cluster, n=KEYS):
-    """Three members, of which any one may go."""
+    """Checks that the cluster has three complete members, so that it tolerates the loss of any one."""
     until(lambda: settled(cluster.nodes[0]), "all groups to be on all nodes", 60)
-    cluster.calm(60)  # and to vote there
+    cluster.calm(60)  # Wait until all members are voters too.
     for node in cluster.nodes:
         check(node, n)
     cluster.kill(0)
@@ -63,7 +63,7 @@ def check_whole(cluster, n=KEYS):
 
 
 def recovers(port):
-    """What loomctl says when the node goes on alone; None: ask again."""
+    """Forces a new single-node cluster and returns loomctl's output, or None if the command must be retried."""
     done = run("cluster", "recover", "--unsafe", "--yes", port=port)
     assert done.returncode == 0 or "Try again in a few seconds" in done.stderr, done.stderr
     return done.stdout if done.returncode == 0 else None
@@ -75,7 +75,7 @@ def test_the_last_survivor_goes_on(scene):
     fill(cluster.nodes[0])
     said = tool("cluster", "recover", "--unsafe", "--yes", port=cluster.ports[0], code=1)
     assert "every group has a leader" in said, said
-    # The other two are a majority: what only they have is lost with them.
+    # The other two nodes form a majority, so writes that only they have would be lost with them.
     until(lambda: cluster.nodes[0].metrics()["loomcache_items"] == KEYS, "the first to have all of it")
     for i in (1, 2):
         cluster.kill(i)
@@ -102,7 +102,7 @@ def test_the_last_survivor_goes_on(scene):
 
 
 def restored(scene, file, name):
-    """A backup in a new folder, a node that starts with it, and two empty ones."""
+    """Restores a backup into a new directory, and starts one node from it and two empty nodes."""
     (scene.folder / name).mkdir()
     tool("restore", file, scene.folder / name / "node-1")
     new = Cluster(scene, cluster__expect=1)
@@ -121,7 +121,7 @@ def restored(scene, file, name):
 def test_a_backup_of_a_member_founds_a_new_cluster(scene):
     cluster = Cluster(scene).start_all()
     until(lambda: settled(cluster.nodes[0]), "all groups to be on all nodes", 60)
-    cluster.calm(60)  # and to vote there
+    cluster.calm(60)  # Wait until all members are voters too.
     fill(cluster.nodes[2])
     file = scene.folder / "member.loom"
     tool("backup", file, port=cluster.ports[1])
@@ -148,7 +148,7 @@ def test_a_single_node_grows_into_a_cluster(scene):
     folder = scene.folder / "node-1"
     single = scene.node(server__persistence_enabled="true", persistence__dir=folder, node__id="node-1")
     with single.wire() as wire:
-        for i in range(KEYS):  # what comes later in one group stays, whatever stands in another's log
+        for i in range(KEYS):  # Later writes in one group must persist, regardless of another group's Raft log.
             assert wire.ask("MSET", *(word for k in range(i, i + 20) for word in (f"key{k}", "old"))) == "OK"
             assert wire.ask("SET", f"key{i}", f"value{i}") == "OK"
     single.kill()
@@ -156,7 +156,7 @@ def test_a_single_node_grows_into_a_cluster(scene):
     cluster.start(0)
     cluster.ready()
     check(cluster.nodes[0])
-    cluster.kill(0)  # before there is a snapshot
+    cluster.kill(0)  # No snapshot exists yet.
     cluster.start_all()
     check_whole(cluster)
     cluster.stop_all()
@@ -174,14 +174,14 @@ def test_a_backup_is_of_the_whole_cluster(scene):
 
 
 def backup_said(wire):
-    """What BEGIN comes to; None: it is under way."""
+    """Returns the final reply to LOOM.BACKUP BEGIN, or None while the snapshot is pending."""
     said = wire.ask("LOOM.BACKUP", "BEGIN")
     return None if not isinstance(said, Refused) and b"pending" in said else said
 
 
 @lasting(120)
 def test_no_backup_without_the_groups_that_have_moved_away(scene):
-    """It held all when the backup began, and does not when the snapshot is taken."""
+    """A backup fails if the node held all groups at its start but no longer does when the snapshot is taken."""
     cluster = Cluster(scene, 5, cluster__groups=16)
     for i in range(3):
         cluster.start(i)

@@ -53,7 +53,7 @@ def test_with_passwords(scene):
 
 
 def answer(target, name):
-    """As the target: reads one command, which has this name, and returns its bytes without having answered."""
+    """Acts as the MIGRATE target: reads one command with this name and returns its bytes without replying."""
     heard = b""
     while not heard or heard.count(b"\r\n") < 1 + 2 * int(heard[1:2] or 9):
         heard += target.recv(4096)
@@ -84,4 +84,4 @@ def test_others_go_on_and_no_write_is_lost(scene):
         assert other.ask("EXISTS", "k") == 1
         here.send(command(*words, 600000))
         with listener.accept()[0], listener.accept()[0]:
-            node.stop()  # a migration does not hold that up
+            node.stop()  # A migration in progress must not delay the shutdown.

@@ -8,7 +8,7 @@ from kit.runner import of_full_program
 
 
 def known_and_listed():
-    """Names as COMMAND LIST has them: "acl|log"."""
+    """Returns the implemented and the documented missing commands, named as in COMMAND LIST (such as "acl|log")."""
     said = subprocess.run([where.build() / "loomcache", "--commands"], capture_output=True, text=True, check=True,
                           timeout=60).stdout
     rows, missing = said.replace("\\", "").lower().split("\n## what is missing\n")

@@ -24,8 +24,8 @@ RULES = DEPLOY / "prometheus" / "rules.yml"
 RULES_TEST = DEPLOY / "prometheus" / "rules.test.yml"
 DASHBOARD = DEPLOY / "grafana" / "loomcache.json"
 
-# Known to a cluster only. A line leaves when a single node shows the metric too, and when nobody
-# asks for it any more: the test below says so.
+# Only a cluster exports these metrics. Remove an entry if a single node exports it too, or if no query uses it any
+# more. The test below checks both.
 NEEDS_A_CLUSTER = {
     "loomcache_check_divergences_total",
     "loomcache_check_divergent_groups",
@@ -41,7 +41,8 @@ NEEDS_A_CLUSTER = {
     "loomcache_snapshot_transfers_total",
     "loomcache_uncertain_total",
 }
-NEEDS_TLS = {"loomcache_tls_expiry_timestamp_seconds", "loomcache_tls_files_refused"}  # suites/tls.py shows them
+# suites/tls.py tests these metrics.
+NEEDS_TLS = {"loomcache_tls_expiry_timestamp_seconds", "loomcache_tls_files_refused"}
 
 
 def promtool(*words):
@@ -56,7 +57,7 @@ def alerts():
 
 
 def panels():
-    """{title: [query]} of the dashboard, its variables given values."""
+    """Returns {panel title: [query]} for the dashboard, with values substituted for its variables."""
     found = {}
     for panel in json.loads(DASHBOARD.read_text())["panels"]:
         for target in panel.get("targets", []):
@@ -144,7 +145,7 @@ def at(node):
 
 
 def work(node):
-    """A little of everything that the dashboard shows."""
+    """Generates some activity for every panel of the dashboard."""
     with node.wire() as wire:
         ask_all(wire, [("SET", f"k{i}", "v" * 100, "EX", 1000) for i in range(300)])
         ask_all(wire, [("GET", f"k{i}") for i in range(400)])
@@ -189,11 +190,11 @@ def test_every_question_has_an_answer(scene):
 
 
 def forward_in_vain(cluster):
-    """Commands on their way to a node that does not answer, and then is gone."""
+    """Makes forwarded commands fail, by sending them to a node that is paused and then killed."""
     cluster.calm()
     wires = [cluster.nodes[0].wire() for _ in range(8)]
     cluster.pause(2)
-    for wire in wires:  # each in a turn of its own: commands that come together go in one message
+    for wire in wires:  # Each is sent separately, because commands of one event-loop iteration share a message.
         wire.send(command("PING") + b"".join(command("SET", f"k{i}", "v") for i in range(64)))
         assert wire.reply() == "PONG"
     cluster.kill(2)
@@ -203,7 +204,7 @@ def forward_in_vain(cluster):
 
 @lasting(180)
 def test_a_cluster_answers_the_rest(scene):
-    # Slow heartbeats: forward_in_vain() has the time until a few of them are missed.
+    # Slow heartbeats give forward_in_vain() more time before the paused node is suspected.
     cluster = Cluster(scene, cluster__election_timeout="2s", cluster__heartbeat="500ms", cluster__groups=16).start_all()
     prometheus = Prometheus(scene, *map(at, cluster.nodes))
     until(lambda: prometheus.query("count(loomcache_cluster_quorum == 1) == 3"),
@@ -223,7 +224,7 @@ def test_a_cluster_answers_the_rest(scene):
 
 
 def check_alerts(cluster, prometheus):
-    """Silent while all is well; what a lost node, and then a lost majority, must raise."""
+    """Checks that no alert fires in a healthy cluster, and which alerts fire after losing a node and the majority."""
     asked = {name: expr for name, expr in alerts().items() if names(expr) & NEEDS_A_CLUSTER}
     asked["LoomcacheReplicationLag"] = asked["LoomcacheReplicationLag"].replace("> 10000", "> 10")
     until(lambda: not any(map(prometheus.query, asked.values())), "the alerts to be silent", 30)

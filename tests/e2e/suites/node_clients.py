@@ -17,7 +17,7 @@ def packages(folder=FOLDER):
 
 
 def node_major(node):
-    """Node.js' own major; the new clients want 20."""
+    """Returns the major version of Node.js. The current clients need version 20."""
     version = subprocess.run([node, "--version"], capture_output=True, text=True, check=True).stdout
     return int(version.strip().lstrip("v").split(".")[0])
 

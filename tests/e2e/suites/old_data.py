@@ -11,7 +11,7 @@ from kit.durable import Durable
 from kit.runner import lasting, of_full_program
 from kit.wire import Refused
 
-# A busy machine must neither depose a leader nor have a command refused.
+# The long timeouts prevent a busy machine from causing an election or a refused command.
 TIMEOUTS = {"cluster__election_timeout": "2s", "cluster__wait": "15s"}
 
 

@@ -16,7 +16,7 @@ FIXTURES = where.SOURCE / "tests" / "fixtures"
 
 
 def unpacked(scene, name):
-    """(a copy of the fixture's folder, the lines that it must show)"""
+    """Returns a copy of the fixture's data directory and the lines that describe its expected contents."""
     folder = scene.folder / name
     folder.mkdir()
     subprocess.run(["tar", "xzf", FIXTURES / name / "folder.tar.gz", "-C", folder], timeout=60, check=True)
@@ -39,7 +39,7 @@ def each(scene):
 
 
 def test_load(scene):
-    """As it is; once more from what this start wrote; and after a new change and a snapshot."""
+    """Each fixture loads unchanged, again after a restart, and again after a new write and a snapshot."""
     for name, durable, expected in each(scene):
         durable.start()
         compare(durable, expected, name)
@@ -57,7 +57,7 @@ def test_load(scene):
 
 
 def test_without_the_newer_snapshot(scene):
-    """The older one and the log after it say the same."""
+    """The older snapshot plus the WAL after it yields the same data."""
     for name, durable, expected in each(scene):
         manifests = sorted(durable.folder.glob("snapshot-*.manifest"))
         assert len(manifests) == 2, manifests
@@ -70,7 +70,7 @@ def test_without_the_newer_snapshot(scene):
 
 
 def test_verify(scene):
-    """loomctl finds nothing wrong with them."""
+    """loomctl wal verify accepts every fixture."""
     for name, durable, _ in each(scene):
         done = subprocess.run([where.build() / "loomctl", "wal", "verify", durable.folder], timeout=60,
                               capture_output=True, text=True, check=False)
@@ -78,7 +78,7 @@ def test_verify(scene):
 
 
 def test_a_changed_line_is_noticed(scene):
-    """The comparison can fail."""
+    """The comparison must detect a missing, an extra and a changed line."""
     _, durable, expected = next(iter(each(scene)))
     durable.start()
     for wrong in (expected[1:], expected + ["0 zzz -1 1"], [expected[0] + "x", *expected[1:]]):
@@ -92,20 +92,20 @@ def test_a_changed_line_is_noticed(scene):
 
 
 def soon_after(name, seconds=1):
-    """(what was said to LOOM.ONCE, the environment of a node that starts so much later)"""
+    """Returns the recorded LOOM.ONCE replies, and the environment of a node that starts `seconds` after them."""
     once = json.loads((FIXTURES / name / "once.json").read_text())
     return once["said"], preloaded(unix_ms=once["unix_ms"] + seconds * 1000)
 
 
 def ask_again(wire, said):
-    """Nothing is done twice: that shows in what is said, and in the keys."""
+    """Resends the LOOM.ONCE commands and expects the recorded replies, which shows that none runs twice."""
     for words, reply in said:
         again = wire.ask(*words)
         assert (again.decode() if isinstance(again, bytes) else again) == reply, (words, again)
 
 
 def test_once(scene):
-    """Tokens in a snapshot and in the log after it are known, for as long as they are to be."""
+    """LOOM.ONCE tokens from a snapshot and from the WAL after it are remembered until they expire."""
     names = [path.parent.name for path in FIXTURES.glob("log-*/once.json")]
     assert names
     for name in names:
@@ -115,13 +115,13 @@ def test_once(scene):
         with durable.start().wire() as wire:
             ask_again(wire, said)
         compare(durable, expected, f"{name}, asked again")
-        with durable.restart(env=soon_after(name, 120)[1]).wire() as wire:  # they are forgotten
+        with durable.restart(env=soon_after(name, 120)[1]).wire() as wire:  # The tokens have expired.
             assert wire.ask(*said[0][0]) != said[0][1]
         durable.stop()
 
 
 def test_clusters(scene):
-    """All members come back as one cluster, at other addresses."""
+    """All members of a cluster fixture restart as one cluster, at different addresses."""
     names = sorted(path.parent.name for path in FIXTURES.glob("cluster-*/folder.tar.gz"))
     assert names and names[0] == "cluster-1", names
     for name in names:

@@ -7,7 +7,7 @@ NOW = 1_700_000_000_000
 
 
 def history(*steps, n_acknowledged=None):
-    """Each step is {key: value or State}; the first n_acknowledged (all) were answered."""
+    """Builds a History from steps of the form {key: value or State}. By default, all steps are acknowledged."""
     made = History(7)
     for effects in steps:
         step = made.new_step()
@@ -40,7 +40,7 @@ def test_lost_write(scene):
     violates("lost", history({"k": one}, {"k": two}), k=one)
     violates("lost", history({"k": one}, {"k": two}), k=None)
     violates("lost", history({"k": b"4"}, {"k": b"5"}), k=b"4")
-    for seen in (one, two, three):  # what was not acknowledged may be there or not
+    for seen in (one, two, three):  # An unacknowledged write may or may not be present.
         check(history({"k": one}, {"k": two}, {"k": three}, n_acknowledged=1), k=seen)
     violates("lost", history({"k": one}, {"k": two}, n_acknowledged=1), k=None)
     violates("never written", history({"k": one}), k=two)
@@ -78,14 +78,14 @@ def test_half_a_step(scene):
     for seen in ((a, b), (b, a)):
         violates("part of a step", history(both, {"p": b, "q": b}, n_acknowledged=1), p=seen[0], q=seen[1])
         violates("lost", history(both, {"p": b, "q": b}), p=seen[0], q=seen[1])
-    # a later step on one of the keys hides the earlier one only there
+    # A later step on one key hides the earlier step only on that key.
     steps = (both, {"p": b, "q": b}, {"p": c})
     check(history(*steps, n_acknowledged=1), p=c, q=b)
     violates("part of a step", history(*steps, n_acknowledged=1), p=c, q=a)
-    # a step whose earlier neighbour is missing on another key
+    # A step cannot be applied if an earlier step on another of its keys is missing.
     steps = (both, {"q": b}, {"p": c, "q": c})
     violates("part of a step", history(*steps, n_acknowledged=1), p=c, q=b)
-    # the same value twice: either explanation will do
+    # If the same value is written twice, either step explains it.
     steps = (both, {"p": a}, {"p": b, "q": b})
     check(history(*steps, n_acknowledged=1), p=a, q=a)
 
@@ -106,7 +106,7 @@ def test_expiry(scene):
 
 
 def test_what_is_found_is_settled(scene):
-    """After a crash the writer goes on from what is there; the next one cannot take it back."""
+    """After a crash, the state that was found becomes the baseline. A later crash must not undo it."""
     del scene
     made = history({"k": piece(7, 1)}, {"k": piece(7, 2)}, n_acknowledged=1)
     check(made, k=piece(7, 2))

@@ -18,7 +18,7 @@ def healthy(wire):
 
 
 def last_words(wire, words):
-    """The server says `words` and closes."""
+    """Asserts that the server replies with an error that contains `words` and closes the connection."""
     try:
         answer = wire.reply()
     except Closed:
@@ -49,7 +49,7 @@ def test_max_clients(scene):
 
 
 def test_fewer_descriptors_than_clients(scene):
-    """The limit leaves room for the node itself; who is told of it can do something about it."""
+    """The client limit is lowered to reserve descriptors for the node itself, and the log explains this."""
     node = scene.node(prefix=("prlimit", "--nofile=64:64"))
     assert "the limit on open files is 64, which allows 32 clients instead of 10000" in node.log(), node.log()
     wires = [node.wire() for _ in range(32)]
@@ -65,13 +65,15 @@ def test_fewer_descriptors_than_clients(scene):
 
 
 def takes_all_descriptors(node):
-    """Clients as many as are let in, and half requests to the health port, which count for nothing
-    else, until a client is told that there is no descriptor."""
+    """Exhausts the node's file descriptors, until a client gets an error that reports this.
+
+    It opens clients, and incomplete requests to the health port, which do not count toward the client limit.
+    """
     wires, others = [], []
     for _ in range(200):
         others.append(socket.create_connection(("127.0.0.1", node.health_port), 20))
         with contextlib.suppress(ConnectionError):
-            others[-1].sendall(b"GET /livez HTTP/1.1\r\nHost: x")  # a silent one stays with the kernel
+            others[-1].sendall(b"GET /livez HTTP/1.1\r\nHost: x")  # The kernel defers a silent connection.
         wire = node.wire()
         try:
             answer = wire.ask("PING")
@@ -85,13 +87,13 @@ def takes_all_descriptors(node):
 
 
 def run_out_of_descriptors(node, write):
-    """write(wires) is what clients do meanwhile."""
+    """Exhausts the node's file descriptors. write(wires) performs the clients' work during that time."""
     wires, others = takes_all_descriptors(node)
     assert len(wires) > 10, len(wires)
     began = cpu_seconds(node)
     for _ in range(20):
         try:
-            node.wire().ask("PING")  # it may be let in: half requests end after some seconds
+            node.wire().ask("PING")  # This may succeed, because incomplete requests time out after a few seconds.
         except (Closed, ConnectionError):
             pass
     assert cpu_seconds(node) - began < 1, "it spins"
@@ -117,12 +119,12 @@ def test_out_of_descriptors(scene):
 
 @lasting(60)
 def test_out_of_descriptors_with_a_log(scene):
-    """The log wants a new file now and then: changes may have to wait for that, the node goes on."""
+    """Writes may have to wait when the WAL needs a new file and no descriptor is free, but the node keeps running."""
     durable = Durable(scene, prefix=("prlimit", "--nofile=64:64"), snapshot__entries=0)
     node, kept = durable.start(), {}
 
     def write(wires):
-        for i in range(12 * 16):  # twelve segments
+        for i in range(12 * 16):  # This fills twelve segments.
             key, value = f"k{i}", bytes([i]) * 100 + os.urandom(1 << 16)
             said = wires[i % len(wires)].ask("SET", key, value)
             if said == "OK":
@@ -160,9 +162,9 @@ def test_argument_limits(scene):
                 for i in range(10):
                     wire.send(b"$%d\r\n%s\r\n" % (500_000, b"x" * 500_000))
             except ConnectionError:
-                pass  # cut while it still sends: the answer may be lost with the rest
+                pass  # The server closed while the client was sending, so the reply may be lost.
             assert wire.is_closed(), "the query buffer grew beyond its limit"
-        with node.wire() as wire:  # the same, but the client stops at the line that is too much
+        with node.wire() as wire:  # Repeat the test, but stop sending at the line that exceeds the limit.
             wire.send(b"*1000\r\n$4\r\nMSET\r\n" + (b"$500000\r\n%s\r\n" % (b"x" * 500_000)) * 4)
             wire.send(b"$500000\r\n")
             last_words(wire, "Protocol error: too big command")
@@ -183,7 +185,7 @@ def test_inline_limit(scene):
 def test_slow_reader(scene):
     node = scene.node(server__output_buffer_max="4MiB", server__threads=1, storage__inline_max="1KiB")
     with node.wire() as other, node.wire(receive_bytes=4096) as slow:
-        for size in (500_000, 900):  # borrowed from the store; copied
+        for size in (500_000, 900):  # The large value is borrowed from the store, and the small one is copied.
             assert other.ask("SET", "big", b"x" * size) == "OK"
             before = node.metrics()["loomcache_output_overruns_total"]
             with node.wire(receive_bytes=4096) as slow:
@@ -208,7 +210,7 @@ def test_slow_reader(scene):
 
 
 def test_fast_reader_is_not_cut(scene):
-    """Replies beyond the limit in total are fine for one who reads them."""
+    """The total size of the replies may exceed the output buffer limit if the client keeps reading."""
     node = scene.node(server__output_buffer_max="4MiB")
     with node.wire() as wire:
         assert wire.ask("SET", "big", b"x" * MIB) == "OK"
@@ -217,7 +219,7 @@ def test_fast_reader_is_not_cut(scene):
 
 
 def test_idle_timeout(scene):
-    node = scene.node(server__idle_timeout="1s")  # as long as this test may be without a processor
+    node = scene.node(server__idle_timeout="1s")  # The test process may be descheduled for almost this long.
     with node.wire() as idle, node.wire() as busy:
         began = time.monotonic()
         assert idle.ask("PING") == "PONG"
@@ -237,7 +239,7 @@ def test_idle_timeout(scene):
 
 
 def test_half_open_http(scene):
-    """Half a request on the health port is answered 408 and closed; others are served meanwhile."""
+    """An incomplete request on the health port gets status 408 and is closed. Other requests are served meanwhile."""
     node = scene.node()
     with socket.create_connection(("127.0.0.1", node.health_port), 20) as half:
         half.sendall(b"GET /health HT")

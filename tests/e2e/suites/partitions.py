@@ -10,9 +10,9 @@ from kit.network import Network
 from kit.runner import lasting, long
 from kit.until import until
 
-ENOUGH = 100  # operations between one event and the next
+ENOUGH = 100  # Number of client operations between two fault events.
 GROUPS = 16
-LEADERLESS_S = 15  # no group is without a leader for longer, even on a busy machine
+LEADERLESS_S = 15  # No Raft group may be without a leader for longer, even on a busy machine.
 
 
 def start(scene, **options):
@@ -30,7 +30,7 @@ def key_of_each_group(wire):
 
 
 def every_group_is_led(cluster, by, without=None):
-    """Soon, as node `by` sees it, and not by the one that was cut off; then each takes a write."""
+    """Waits until node `by` sees a leader other than node `without` for every group, then writes to each group."""
     until(lambda: not {cluster.name(without) if without is not None else "", ""}
           & set(cluster.status(by)["leaders"]), "every group to have a leader", LEADERLESS_S)
     with cluster.nodes[by].wire(limit_s=30) as wire:
@@ -40,7 +40,7 @@ def every_group_is_led(cluster, by, without=None):
 
 
 def lead_everything(cluster, i):
-    """The others are asked to lead nothing."""
+    """Makes node i the leader of every Raft group, by draining the other nodes."""
     with cluster.nodes[i].wire(limit_s=30) as wire:
         for k in range(len(cluster.nodes)):
             words = ("LOOM.CLUSTER", "DRAIN", cluster.name(k), "OFF" if k == i else "ON")
@@ -50,7 +50,7 @@ def lead_everything(cluster, i):
 
 
 def test_leader_cut_off(scene):
-    """It leads every group; the others elect, and what it is asked meanwhile it does not answer."""
+    """If the leader of all groups is isolated, the others elect new leaders, and the old one serves no requests."""
     network, cluster = start(scene)
     with Clients(cluster) as clients:
         for i in range(2):
@@ -68,7 +68,7 @@ def test_leader_cut_off(scene):
 
 @lasting(120)
 def test_follower_cut_off(scene):
-    """It leads nothing; its absence and its return depose nobody."""
+    """Isolating and reconnecting a node that leads no group does not cause an election."""
     network, cluster = start(scene, cluster__election_timeout="2s")
     cluster.calm()
     with Clients(cluster) as clients:
@@ -86,7 +86,7 @@ def test_follower_cut_off(scene):
 
 
 def test_one_direction(scene):
-    """What a leader says is lost; then what it is told; then between two nodes alone."""
+    """The test drops a leader's outgoing packets, then its incoming packets, then packets between just two nodes."""
     network, cluster = start(scene)
     with Clients(cluster) as clients:
         for leader, lost in ((0, ((0, 1), (0, 2))), (1, ((0, 1), (2, 1))), (2, ((2, 0),))):
@@ -119,7 +119,7 @@ def test_flapping_link(scene):
 
 
 class Storm:
-    """One fault after the other, of one node or of several: chosen by a seed."""
+    """A Storm injects a sequence of faults into one or several nodes. A seed determines the sequence."""
 
     def __init__(self, network, cluster, seed):
         self.network, self.cluster, self.dice = network, cluster, random.Random(seed)
@@ -154,7 +154,7 @@ class Storm:
             self.cluster.pause(i)
 
     def strike(self):
-        """One to three faults at once; the next one may come before the last is over."""
+        """Injects one to three faults together. A new fault may start before the previous one has ended."""
         for _ in range(self.dice.choice((1, 1, 2, 3))):
             what = self.dice.choice(("isolate", "part", "mute", "deafen", "flap", "kill", "pause"))
             i = self.dice.randrange(3)
@@ -174,7 +174,7 @@ class Storm:
 
 @long
 def test_storm(scene):
-    """Whatever happens, in calm weather the cluster serves again, and nobody was told anything false."""
+    """After any sequence of faults the cluster recovers, and the history is linearizable."""
     seed = int(os.environ.get("LOOMCACHE_TEST_SEED", "0")) or random.randrange(1, 1 << 30)
     network, cluster = start(scene)
     storm = Storm(network, cluster, seed)

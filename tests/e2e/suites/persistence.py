@@ -40,7 +40,7 @@ def info(wire):
 
 
 def fill(wire, n, value=b"x" * 20):
-    """n writes, each acknowledged; keys repeat, so that the log is long and the data small."""
+    """Performs n acknowledged writes. Keys repeat, so that the WAL is long and the data set is small."""
     at = 0
     while at < n:
         batch = min(10_000, n - at)
@@ -87,7 +87,7 @@ def test_commands(scene):
         assert "start the node again" in wire.ask("DEBUG", "RELOAD")
         assert wire.ask("MULTI") == "OK" and "not allowed" in wire.ask("SAVE")
         assert wire.ask("EXEC").startswith("EXECABORT")
-        # Two at once: one of them saves, the other is refused; both are answered.
+        # Of two concurrent requests, one saves and the other is refused. Both get a reply.
         wire.send(command("SAVE"))
         other.send(command("SAVE"))
         replies = sorted([wire.reply(), other.reply()])
@@ -95,7 +95,7 @@ def test_commands(scene):
 
 
 def test_save_keeps_the_order(scene):
-    """What comes with SAVE in one packet is answered before and after it; others do not wait."""
+    """Commands that are pipelined with SAVE get their replies in order, and other clients do not wait."""
     node = durable(scene)
     with node.wire() as wire:
         wire.send(command("SET", "a", 1) + command("GET", "a") + command("SAVE")
@@ -106,7 +106,7 @@ def test_save_keeps_the_order(scene):
     with node.wire() as wire:
         wire.send(command("CLIENT", "REPLY", "SKIP") + command("SAVE") + command("ECHO", "y"))
         assert wire.reply() == b"y"
-        wire.send(command("SAVE"))  # and leaves
+        wire.send(command("SAVE"))  # The client then disconnects.
     with node.wire() as wire:
         until(lambda: info(wire)["rdb_saves"] == "3", "the snapshot nobody waits for")
         assert wire.ask("PING") == "PONG"
@@ -148,7 +148,7 @@ def test_info_and_metrics(scene):
 
 
 def test_info_inside_exec_does_not_wait_for_config_set(scene):
-    """EXEC holds partitions, and a new limit waits for them with the configuration locked."""
+    """This could deadlock: EXEC holds partitions, and CONFIG SET waits for them while it holds the config lock."""
     node = durable(scene, server__threads=2)
     transaction = [("MULTI",), ("GET", "k"), *[("INFO", "persistence")] * 50, ("EXEC",)]
     with node.wire() as reader, node.wire() as setter:
@@ -174,7 +174,7 @@ def test_live_settings(scene):
         assert wire.ask("WAITAOF", 1, 0, 0) == [1, 0]
         assert wire.ask("CONFIG", "SET", "snapshot.entries", 50) == "OK"
         assert wire.ask("CONFIG", "GET", "save")[1] == b"1 50"
-        for i in range(200):  # one by one: each is an entry of its own
+        for i in range(200):  # Sequential writes produce one WAL entry each.
             assert wire.ask("SET", "k", i) == "OK"
         until(lambda: info(wire)["rdb_saves"] != "0", "a snapshot that is due")
         assert isinstance(wire.ask("CONFIG", "SET", "persistence.dir", "/tmp"), Refused)
@@ -214,13 +214,13 @@ def test_shutdown_save(scene):
 
 
 def fill_noise(wire, megabytes):
-    """Writes that the log cannot make smaller."""
+    """Writes random values, which the WAL cannot compress."""
     for i in range(megabytes * 16):
         assert wire.ask("SET", f"noise{i % 16}", os.urandom(64 << 10)) == "OK"
 
 
 def long_log(scene, n=400_000):
-    """A folder whose log takes a while to read."""
+    """Creates a data directory whose WAL takes a while to replay."""
     node = durable(scene, persistence__sync="never", snapshot__entries=0)
     with node.wire() as wire:
         fill(wire, n)
@@ -228,7 +228,7 @@ def long_log(scene, n=400_000):
 
 
 def is_loading(node):
-    """While it recovers: does it say so?  None: it is not up yet, or already done."""
+    """Returns True if the node replies with LOADING, False if it serves, and None if it cannot be reached."""
     try:
         with node.wire() as wire:
             return wire.ask("GET", "k1") == LOADING
@@ -237,7 +237,7 @@ def is_loading(node):
 
 
 def while_recovering(scene, look):
-    """A node, and what look(node) saw before the recovery ended; who comes too late starts it again."""
+    """Returns a node and the result of look(node) during recovery. It retries if recovery finishes too early."""
     for _ in range(5):
         node = durable(scene, wait=False, snapshot__entries=0)
         until(lambda node=node: is_loading(node) is not None, "the port to answer")
@@ -272,7 +272,7 @@ def test_recovery_is_visible(scene):
 
 
 def test_stop_while_recovering(scene):
-    """Given up soon, with all phases and exit code 0; nothing is lost by it."""
+    """SIGTERM aborts recovery promptly, with all shutdown phases and exit code 0. No data is lost."""
     long_log(scene)
     node, health = while_recovering(scene, lambda node: json.loads(node.http("/health")[1]))
     node.process.send_signal(signal.SIGTERM)
@@ -305,7 +305,7 @@ def damage(path):
 
 
 def test_damage_stops_the_start(scene):
-    """One sentence with file and offset, exit code 1, and nothing has been changed."""
+    """Corruption stops startup with exit code 1 and one message that names the file and offset. No file changes."""
     node = durable(scene, snapshot__entries=0, persistence__segment_size="1MiB")
     with node.wire() as wire:
         fill_noise(wire, 4)
@@ -332,7 +332,7 @@ def test_folder_that_cannot_be_made(scene):
 
 
 def test_writers_while_stopping(scene):
-    """Every write that was acknowledged before the end is there after it."""
+    """Every write that was acknowledged during shutdown is present after a restart."""
     node = durable(scene, shutdown__drain="2s")
     acknowledged = 0
     with node.wire() as wire:
@@ -355,7 +355,7 @@ def test_writers_while_stopping(scene):
 
 
 def in_small_disk(scene):
-    """Runs a node in a mount namespace of its own, where `disk` is a file system of 24 MB."""
+    """Runs a node in its own mount namespace, in which `disk` is a 24 MB file system."""
     disk = scene.folder / "disk"
     disk.mkdir()
     done = subprocess.run(["unshare", "-rm", "mount", "-t", "tmpfs", "x", str(disk)], timeout=20,
@@ -370,7 +370,7 @@ def in_small_disk(scene):
 
 
 def test_full_disk(scene):
-    """Writes are refused with a sentence, reads are served, and it is over when there is room."""
+    """On a full disk, writes fail with an error message and reads are served. Writes resume once space is freed."""
     node, disk = in_small_disk(scene)
     with node.wire() as wire:
         assert wire.ask("SET", "first", "v") == "OK"

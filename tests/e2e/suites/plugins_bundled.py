@@ -40,7 +40,7 @@ def mapped(node):
 
 
 def refusal(scene, *args, **options):
-    """The one line with which a start is refused."""
+    """Asserts that startup fails with exit code 2, and returns the single line of the log."""
     node = scene.node(*args, wait=False, **WITHOUT_MONITORING, **options)
     assert node.ended() == 2, node.log()
     assert len(node.log().splitlines()) == 1, node.log()
@@ -48,7 +48,7 @@ def refusal(scene, *args, **options):
 
 
 def installed_copy(scene):
-    """A copy of the programs and their plugins that a test may damage."""
+    """Returns a copy of the programs and their plugins that a test may damage."""
     directory = scene.folder / "installed"
     shutil.copytree(where.build() / "plugins", directory / "plugins")
     for program in ("loomcache", "loomcache-check"):
@@ -117,7 +117,7 @@ def test_wrong_names_are_refused(scene):
 
 @lasting(180)
 def test_settings_of_a_disabled_plugin_are_refused(scene):
-    """The plugins' tables say which settings they have, so this also checks SETTINGS in their CMakeLists.txt."""
+    """The settings are taken from the plugins' own tables, so this also checks SETTINGS in their CMakeLists.txt."""
     def settings(disabled):
         lines = subprocess.check_output([where.program(), "--describe", "--json", "--set",
                                          f"plugins.disable={disabled}"], text=True).splitlines()
@@ -156,7 +156,7 @@ def test_settings_of_a_disabled_plugin_at_run_time(scene):
 
 
 def with_other_build_id(scene, data):
-    """A whole file, as another build would have made it."""
+    """Returns a plugin file with a valid checksum but a different build id."""
     at = re.search(rb"LoomCache\0{3}[0-9a-f]{16}", data).end()
     file = scene.file("other.so", data[:at - 16] + b"0123456789abcdef" + data[at:])
     subprocess.check_call([where.build() / "loomcache-stamp", file])
@@ -228,7 +228,7 @@ def test_files_may_be_replaced_under_a_running_node(scene):
 
 @lasting(300)
 def test_command_plugins_load_as_third_party(scene):
-    """Every table and every call is checked then.  Each alone, and all together, answer as Valkey does."""
+    """As third-party plugins, all their tables and calls are validated. Alone and together, they must match Valkey."""
     peer = valkey.start(scene)
     for names, n_commands in [([name], 40) for name in COMMAND_PLUGINS] + [(COMMAND_PLUGINS, 500)]:
         node = scene.node(plugins__commands=",".join(names))
@@ -239,5 +239,5 @@ def test_command_plugins_load_as_third_party(scene):
             assert wire.ask("EVAL", "return redis.call('ZADD', KEYS[1], 1, 'a')", 1, "from a script") == 1
             for name in names:
                 info = pairs(wire.ask("PLUGIN", "INFO", f"command.{name}"))
-                assert (info["instances"], info["faults"]) == (1, 0), info  # A bundled one has no instance.
+                assert (info["instances"], info["faults"]) == (1, 0), info  # A bundled plugin has no instance.
         node.stop()

@@ -10,7 +10,7 @@ def stack(build="stack"):
 
 
 def answer(node, *words):
-    """What it says once it does not ask to try again."""
+    """Repeats a command until the reply is not an error, and returns that reply."""
     with node.wire() as wire:
         return until(lambda: not isinstance(said := wire.ask(*words), Refused) and [said], f"{words} to work")[0]
 

@@ -23,7 +23,7 @@ LIBRARY = "#!lua name=library\nredis.register_function('one', function() return 
 
 
 def fingerprint(directory, ignored=()):
-    """{path: (size, modification time, hash of the content)} of a directory and everything in it."""
+    """Returns {path: (size, modification time, content hash)} for a directory and everything in it."""
     return {path: (path.stat().st_size, path.stat().st_mtime_ns,
                    hashlib.sha256(path.read_bytes()).digest() if path.is_file() else None)
             for path in (directory, *directory.rglob("*")) if path.name not in ignored}
@@ -47,14 +47,14 @@ def assert_refused(life, *words, **options):
 def run(life, commands, **options):
     """Starts the node, returns the replies to the commands, and kills the node."""
     with life.start(**options).wire() as wire:
-        # One at a time: in a pipeline, the writes behind a SAVE may get into its snapshot.
+        # The commands are not pipelined, because the writes after a SAVE could then get into its snapshot.
         replies = [ask_all(wire, [command])[0] for command in commands]
     life.kill()
     return replies
 
 
 def written(scene, name, commands, **options):
-    """A node that has crashed after these commands."""
+    """Returns a persistent node that was killed after running these commands."""
     life = Durable(scene, scene.folder / name, **options)
     replies = run(life, commands)
     assert not any(isinstance(reply, Refused) for reply in replies), replies
@@ -67,7 +67,7 @@ def hash_payload(scene):
 
 
 def hash_writes(scene):
-    """{name: commands} for every way in which a log can hold a hash."""
+    """Returns {name: commands} for every way in which the WAL can contain a hash."""
     restore = ("RESTORE", "h", 0, hash_payload(scene))
     return {"command": [("HSET", "h", "f", "v")],
             "transaction": [("WATCH", "s"), ("MULTI",), ("SET", "s", 1), ("HSET", "h", "f", "v"), ("EXEC",)],

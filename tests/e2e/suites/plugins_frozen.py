@@ -80,12 +80,12 @@ def test_with_structs_that_have_grown(scene):
 @long
 @lasting(1800)
 def test_on_a_host_whose_structs_have_grown(scene):
-    """The node is built anew, with three more fields at the end of each public struct that may have them."""
+    """The node is rebuilt with three more fields at the end of every extensible public struct."""
     source, build, own = scene.folder / "source", scene.folder / "source" / "build", where.build()
     shutil.copytree(where.SOURCE, source, ignore=shutil.ignore_patterns("build", ".git", "tests"))
     for header in (source / "include" / "loomcache").glob("*.h"):
         header.write_text(re.sub(r"/\* --- 1\.\d --- \*/(?=\n})", "uint64_t later[3];", header.read_text()))
-    door = source / "core" / "command" / "door.h"  # it asks whoever adds a field to set it
+    door = source / "core" / "command" / "door.h"  # This header requires every new field to be set.
     door.write_text(door.read_text().replace("sizeof *c == ", "sizeof *c >= "))
     for words in (["-S", source, "-B", build, "-G", "Ninja", "-DBUILD_TESTING=OFF", "-DLOOM_WERROR=OFF"],
                   ["--build", build]):

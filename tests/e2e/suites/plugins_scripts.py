@@ -85,7 +85,7 @@ def test_what_misbehaves_is_refused_or_ended(scene):
         assert "can only contain letters" in wire.ask("FUNCTION", "LOAD", "#!mute name=m\n")
         assert wire.ask("DBSIZE") == 0 and other.ask("PING") == "PONG"
         wire.send(command("UNRULY.SLOW", "k"))
-        node.wait_log("the slow one has begun")  # what is read together with it waits for its end
+        node.wait_log("the slow one has begun")  # A command that is read together with it would wait for it.
         until(lambda: isinstance(other.ask("PING"), Refused), "-BUSY")
         assert other.ask("SCRIPT", "KILL") == "OK" and "killed by user" in wire.reply()
 

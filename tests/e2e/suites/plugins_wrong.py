@@ -66,14 +66,15 @@ def test_slow_calls_are_counted_and_named(scene):
         return node.metrics().get(f'loomcache_plugin_slow_total{{kind="{kind}",plugin="{name}"}}')
 
     with node.wire() as wire:
-        wire.send(command("WRONG.BRISK", "k") * 500)  # a long turn of the loop, but of short calls
+        wire.send(command("WRONG.BRISK", "k") * 500)  # This is one long event-loop iteration of short calls.
         assert {wire.reply() for _ in range(500)} == {"OK"}
-        n_stolen = n_slow("command", "slow")  # a virtual machine takes stolen time for its own
+        n_stolen = n_slow("command", "slow")  # A virtual machine counts steal time as CPU time.
         assert n_stolen <= 2
         assert all(wire.ask("WRONG.SLOW", "k") == "OK" for _ in range(3)) and n_slow("command", "slow") == n_stolen + 3
         assert set(fill(wire, 14)) == {"OK"}
         n_evictions = n_slow("eviction", "wrong")
-        assert 3 <= n_evictions <= 5, n_evictions  # of four: on a busy machine the timer is late, or time is stolen
+        # Four are expected, but timers can be late and time can be stolen on a busy machine.
+        assert 3 <= n_evictions <= 5, n_evictions
         assert wire.ask("CONFIG", "SET", "exporter.plugins", "prometheus, slow") == "OK"
         node.wait_log("a callback of exporter slow (dawdling.so+0x")
         assert n_slow("exporter", "slow") == 1
@@ -117,14 +118,14 @@ def test_a_refused_newcomer_serves_its_transaction(scene):
     with wrong_node(scene, "refuse").wire() as wire:
         assert set(fill(wire, 50)) == {"OK"} and wire.ask("EXISTS", *range(10)) == wire.ask("DBSIZE") == 10
         assert wire.ask("INCR", "new") == 1 and wire.ask("GET", "new") is None
-        assert wire.ask("CONFIG", "SET", "eviction.wrong.how", "nothing") == "OK"  # a live option
+        assert wire.ask("CONFIG", "SET", "eviction.wrong.how", "nothing") == "OK"  # This option can change at run time.
         assert wire.ask("INCR", "new") == 1 and wire.ask("GET", "new") == b"1"
 
 
 def test_a_swap_to_what_fails_its_trial_leaves_the_old_one(scene):
     without_sanitizer()
     node = scene.node(plugins__load=fixture("wrong"), storage__max_items=100)
-    with node.wire(limit_s=120) as wire:  # the one that loops is given processor time, not the clock's
+    with node.wire(limit_s=120) as wire:  # The limit for a looping plugin is in CPU time, not wall-clock time.
         fill(wire, 100)
         for how, why in (("crash", "SIGSEGV; on the stack: evict()"), ("loop", "does not end"),
                          ("nonsense", "not its own"),
@@ -133,7 +134,7 @@ def test_a_swap_to_what_fails_its_trial_leaves_the_old_one(scene):
         assert "missing required setting [eviction.wrong] how" in wire.ask("CONFIG", "SET", "eviction.policy", "wrong")
         assert wire.ask("CONFIG", "GET", "eviction.policy")[1] == b"wtinylfu" and set(fill(wire, 200)) == {"OK"}
         assert "SIGSEGV; on the stack: init() of exporter" in wire.ask("PLUGIN", "SWAP", "exporter", "dying")
-        assert wire.ask("PLUGIN", "SWAP", "exporter", "wrong") == "OK"  # only its init() refuses
+        assert wire.ask("PLUGIN", "SWAP", "exporter", "wrong") == "OK"  # Only its init() fails.
         until(lambda: wire.ask("CONFIG", "GET", "exporter.plugins")[1] == b"prometheus", "the swap to be taken back")
         assert "it does not like it here" in node.log() and node.metrics()
 

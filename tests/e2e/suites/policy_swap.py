@@ -38,7 +38,7 @@ def test_through_every_policy_under_writes(scene):
     assert len(names) >= 16
     with scene.node(storage__partitions=4).wire() as wire:
         fill(wire, range(5000))
-        for i, name in enumerate(names):  # without waiting: one follows the other
+        for i, name in enumerate(names):  # The swaps follow each other without a pause.
             assert wire.ask("CONFIG", "SET", "eviction.policy", name) == "OK"
             fill(wire, range(i * 100, i * 100 + 300), "EX", 1000)
         swap(wire, "s3fifo", "small_ratio", "0.2")
@@ -139,7 +139,7 @@ def test_a_cluster_node_after_node(scene):
     with cluster.calm().nodes[0].wire() as wire:
         assert set(fill(wire, range(1000))) == {"OK"}
         first = as_map(wire.ask("LOOM.CLUSTER", "MEMBERS")[0])["port"]
-        for node in (node for node in cluster.nodes if node.port != first):  # these would take it
+        for node in (node for node in cluster.nodes if node.port != first):  # These nodes would accept the change.
             with node.wire() as other:
                 assert other.ask("CONFIG", "SET", "eviction.wrong.how", "nothing") == "OK"
         done = swap_all(cluster, "eviction", "wrong")

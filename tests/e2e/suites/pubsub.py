@@ -21,7 +21,7 @@ def subscribed(node, *channels, **how):
 
 
 def heard_until(wire, last):
-    """The texts that come before this one."""
+    """Returns the messages that arrive before the message `last`."""
     return list(iter(lambda: wire.reply()[2], last))
 
 
@@ -35,7 +35,7 @@ def fact(wire, name):
 
 
 def in_order(listeners, publishers, n):
-    """Every listener hears all of every publisher, small and large, in that one's order."""
+    """Checks that every subscriber receives all small and large messages of each publisher, in order."""
     def publish(k, wire):
         wire.send(b"".join(command("PUBLISH", "c", f"{k} {i} " + "x" * (70_000 if i % 100 == 7 else 0))
                            for i in range(n)))
@@ -53,7 +53,7 @@ def in_order(listeners, publishers, n):
 
 
 def with_transactions(writer, other, listeners, readers):
-    """Once, only if it ran, and not before its data."""
+    """Checks that a message in a transaction is delivered once, only if EXEC ran, and not before its writes."""
     for i in range(10):
         writer.send(command("MULTI") + command("PUBLISH", "c", i) + command("SETEX", "k", 100, i) + command("EXEC"))
         for listener, reader in zip(listeners, readers):
@@ -74,13 +74,13 @@ def test_across_threads(scene):
     publishers = [node.wire() for _ in range(3)]
     in_order(listeners, publishers, 500)
     with_transactions(publishers[0], publishers[1], listeners, [publishers[2]] * 3)
-    for i in range(100):  # what was published comes before the answer to what is asked after it
+    for i in range(100):  # A published message must arrive before the reply to a later command.
         assert publishers[0].ask("PUBLISH", "c", i) == 3
         assert listeners[1].ask("PING")[2] == b"%d" % i and listeners[1].reply() == [b"pong", b""]
 
 
 def test_what_the_publishers_thread_cannot_write_comes_first(scene):
-    """It borrows the socket of an idle subscriber, which takes only a part."""
+    """The publisher's thread writes directly to an idle subscriber's socket, which accepts only part of the data."""
     node = scene.node()
     listener, publisher = subscribed(node, "c", receive_bytes=4096), node.wire()
     for size in 10, 3000, 8_000_000, 10, 10, 3000:
@@ -173,7 +173,7 @@ def test_redis_py(scene):
 
 
 def all_hear_each_other(wires):
-    """Links come up one after the other, and nodes learn one after the other that all speak version 2."""
+    """Waits until messages flow between all nodes. Connections and protocol version 2 are established gradually."""
     for wire in wires:
         for k in range(len(wires)):
             def is_heard(wire=wire, k=k):
@@ -203,7 +203,7 @@ def test_subscribers_are_counted_at_all_nodes(scene):
     wires, listeners = listening(cluster, range(3))
     assert listeners[0].ask("PSUBSCRIBE", "c*") and listeners[1].ask("PSUBSCRIBE", "c*")
     assert listeners[1].ask("SSUBSCRIBE", "shard")
-    names = [f"many:{i}" for i in range(10_000)]  # more than is told again in one step
+    names = [f"many:{i}" for i in range(10_000)]  # These are more than one resynchronization step sends.
     listeners[1].send(command("SUBSCRIBE", *names, "last"))
     assert [listeners[1].reply() for _ in range(10_001)][-1][1] == b"last"
     assert listeners[0].ask("SUBSCRIBE", "first")
@@ -212,7 +212,7 @@ def test_subscribers_are_counted_at_all_nodes(scene):
     assert wires[2].ask("PUBSUB", "NUMPAT") == 1 and wires[2].ask("PUBSUB", "SHARDCHANNELS") == [b"shard"]
     cluster.kill(2)
     all_count(wires[:2], c=2)
-    cluster.start(2)  # it has missed every change, and asks
+    cluster.start(2)  # This node has missed every change and must request them.
     wires[2] = cluster.ready().nodes[2].wire()
     all_count(wires, c=2, first=1, last=1)
     until(lambda: len(wires[2].ask("PUBSUB", "CHANNELS", "many:*")) == len(names), "all channels to be known")
@@ -233,13 +233,13 @@ def test_a_cluster_with_a_killed_leader(scene):
     cluster.kill(leader)
     for each in wires, listeners, readers:
         del each[leader]
-    in_order(listeners, wires, 20)  # while there is no leader
+    in_order(listeners, wires, 20)  # The cluster has no leader at this point.
     for wire in wires:
         until(lambda wire=wire: wire.ask("SET", "k", 1) == "OK", "a new leader")
     with_transactions(wires[0], wires[1], listeners, readers)
     cluster.start(leader)
     cluster.ready()
-    _, (returned,) = listening(cluster, [leader])  # it applies what it has missed, and sends none of it
+    _, (returned,) = listening(cluster, [leader])  # It applies the missed entries without delivering them.
     assert cluster.nodes[leader].wire().ask("GET", "k") is None
     cluster.nodes[leader].wire().ask("PUBLISH", "c", "end")
     assert heard_until(returned, b"end") == []

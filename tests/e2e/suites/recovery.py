@@ -14,7 +14,7 @@ MIB = 1 << 20
 
 
 def fill(wire, n, n_bytes=500, name="k"):
-    """n keys with values that do not compress: what is expected then."""
+    """Writes n keys with incompressible values, and returns them as a dict."""
     expected = {key: hashlib.shake_128(key).digest(n_bytes)
                 for key in (b"%s:%d" % (name.encode(), i) for i in range(n))}
     assert set(ask_all(wire, [("SET", key, value) for key, value in expected.items()])) == {"OK"}
@@ -28,7 +28,7 @@ def holds(wire, expected):
 
 
 def flip(path, at):
-    """Changes one byte; a second time changes it back."""
+    """Corrupts one byte of a file. A second call restores it."""
     with open(path, "r+b") as file:
         file.seek(at)
         byte = file.read(1)[0]
@@ -37,7 +37,7 @@ def flip(path, at):
 
 
 def data_end(path):
-    """Where the zeros of a segment that is still being filled begin."""
+    """Returns the offset at which the trailing zeros of a partly filled WAL segment begin."""
     return len(path.read_bytes().rstrip(b"\0"))
 
 
@@ -47,7 +47,7 @@ def tool(*words):
 
 
 def refuses(durable, *words, code=None):
-    """It does not start, and says why."""
+    """Asserts that the node fails to start, and that its log contains the given words."""
     node = durable.start(wait=False)
     got = node.ended(60)
     assert got != 0 and got < 128 and (code is None or got == code), f"exit code {got}: {node.log()}"
@@ -58,7 +58,7 @@ def refuses(durable, *words, code=None):
 
 
 def load_much(durable, mib):
-    """Some hundred MiB of log, quickly: the same large MSETs again and again."""
+    """Quickly writes `mib` MiB of WAL by repeating the same large MSET commands."""
     node = durable.start(persistence__sync="never", persistence__segment_size="16MiB")
     value = b"v" * 300
     batches = [command("MSET", *(word for i in range(1000) for word in (b"%d:%d" % (batch, i), value)))
@@ -71,7 +71,7 @@ def load_much(durable, mib):
 
 
 def test_loading(scene):
-    """While it recovers, clients hear LOADING, /readyz is 503 and /health tells how far it is."""
+    """During recovery, clients get LOADING, /readyz returns 503, and /health reports the progress."""
     durable = Durable(scene, snapshot__entries=0)
     n_keys = load_much(durable, 40 if where.sanitized() else 300)
     durable.kill()
@@ -88,7 +88,7 @@ def test_loading(scene):
             said["ready"].append(node.http("/readyz")[0])
             said["health"].append(node.http("/health"))
         except (Closed, OSError):
-            return False  # not listening yet
+            return False  # The node is not listening yet.
         return said["get"][-1] == b"v" * 300 and said["ready"][-1] == 200
     until(watch, "the recovery to end", limit_s=60)
     loading = [reply for reply in said["get"] if isinstance(reply, Refused)]
@@ -107,7 +107,7 @@ def test_loading(scene):
 
 
 def test_stop_while_loading(scene):
-    """SIGTERM ends a recovery; the next one is as good as ever."""
+    """SIGTERM aborts recovery, and the next recovery still succeeds."""
     durable = Durable(scene, snapshot__entries=0)
     n_keys = load_much(durable, 40 if where.sanitized() else 200)
     durable.kill()
@@ -126,7 +126,7 @@ def test_stop_while_loading(scene):
 
 
 def test_damage_in_the_middle(scene):
-    """A flipped byte in a sealed segment: no start, but file and offset; the data is not touched."""
+    """A flipped byte in a sealed segment stops startup, with the file and offset in the error. No data is modified."""
     durable = Durable(scene, cluster__groups=16, snapshot__entries=0)
     with durable.start().wire() as wire:
         expected = fill(wire, 8000)
@@ -147,8 +147,11 @@ def test_damage_in_the_middle(scene):
 
 
 def test_damage_before_the_snapshot(scene):
-    """A flipped byte in what the newest snapshot holds: the start warns and goes on, `wal verify` advises no cut;
-    the start that needs the older snapshot is refused, until a new one is taken."""
+    """Corruption in the part of the WAL that the newest snapshot covers only causes a warning at startup.
+
+    `wal verify` does not advise truncation. A startup that needs the older snapshot fails, until a new snapshot is
+    taken.
+    """
     durable = Durable(scene, snapshot__entries=0)
     with durable.start().wire() as wire:
         expected = fill(wire, 500, name="a")
@@ -159,7 +162,7 @@ def test_damage_before_the_snapshot(scene):
         expected.update(fill(wire, 500, name="c"))
     durable.kill()
     path, newest = durable.segments()[-1], snapshots(durable)[-1]
-    for byte in (at, at + 8):  # one of them is no padding
+    for byte in (at, at + 8):  # At least one of the two bytes is not padding.
         flip(path, byte)
     for _ in range(3):
         found = tool("wal", "verify", durable.folder)
@@ -173,14 +176,14 @@ def test_damage_before_the_snapshot(scene):
             assert wire.ask("SET", "more", "1") == "OK"
             expected[b"more"] = b"1"
         durable.kill()
-    flip(newest, 100)  # the older snapshot needs what is damaged
+    flip(newest, 100)  # The older snapshot needs the damaged part of the WAL.
     assert "--truncate-at" in refuses(durable, path.name, "offset")
     assert "--truncate-at" in tool("wal", "verify", durable.folder).stderr
     flip(newest, 100)
     with durable.start().wire() as wire:
         assert wire.ask("SAVE") == "OK"
     durable.kill()
-    flip(snapshots(durable)[-1], 100)  # now the older one is of after the damage
+    flip(snapshots(durable)[-1], 100)  # Now the older snapshot is also newer than the damage.
     with durable.start().wire() as wire:
         holds(wire, expected)
 
@@ -200,7 +203,7 @@ def test_missing_segment(scene):
 
 
 def test_repair(scene):
-    """The cut that the message proposes: what lies before it is there, nothing after it."""
+    """The truncation that the error message proposes keeps all earlier writes and removes all later writes."""
     durable = Durable(scene, snapshot__entries=0)
     with durable.start().wire() as wire:
         expected = fill(wire, 8000)
@@ -218,7 +221,7 @@ def test_repair(scene):
     with durable.start().wire() as wire:
         values = {key: value for key, (value, _) in picture(wire).items()}
         assert all(value == expected[key] for key, value in values.items())
-        # fill() sends BATCH commands at once; those may stand in the log in any order
+        # fill() pipelines BATCH commands, which may appear in the WAL in any order.
         whole = len(values) // BATCH * BATCH
         keys = list(expected)
         assert 0 < whole < len(keys), len(values)
@@ -226,7 +229,7 @@ def test_repair(scene):
 
 
 def torn(scene, tear):
-    """100 single writes, then MSET as the last frame; tear() damages the log's end."""
+    """Writes 100 single keys, then an MSET as the last frame. tear() then damages the end of the WAL."""
     durable = Durable(scene, cluster__groups=16, snapshot__entries=0)
     with durable.start().wire() as wire:
         for i in range(100):
@@ -246,7 +249,7 @@ def torn(scene, tear):
 
 
 def test_torn_tail_zeros(scene):
-    """The last write reached the disk in part: its end is still zeros."""
+    """The last write reached the disk only partly, so that its end is still zeros."""
     def tear(path, end):
         with open(path, "r+b") as file:
             file.seek(end - 700)
@@ -266,7 +269,7 @@ def test_torn_tail_short_file(scene):
 
 
 def snapshots(durable):
-    """Manifests, oldest first."""
+    """Returns the snapshot manifests, oldest first."""
     return sorted(durable.folder.glob("snapshot-*.manifest"))
 
 
@@ -299,7 +302,7 @@ def test_snapshot_and_log(scene):
 
 
 def test_bad_newest_snapshot(scene):
-    """It is passed over with a warning; the previous one and the log after it have everything."""
+    """A damaged snapshot is skipped with a warning. The previous snapshot and the WAL restore all data."""
     durable, expected = with_two_snapshots(scene)
     newest = snapshots(durable)[-1]
     part = max(durable.folder.glob(newest.stem + "-g*.snap"), key=lambda path: path.stat().st_size)
@@ -310,7 +313,7 @@ def test_bad_newest_snapshot(scene):
         assert (durable.folder / "quarantine" / part.name).exists() and newest not in snapshots(durable)
         assert wire.ask("SAVE") == "OK"
     durable.kill()
-    flip(snapshots(durable)[-1], 100)  # the good older one was kept, and the log behind it
+    flip(snapshots(durable)[-1], 100)  # The valid older snapshot and the WAL after it were kept.
     with durable.start().wire() as wire:
         holds(wire, expected)
 
@@ -323,7 +326,7 @@ def test_bad_manifest(scene):
 
 
 def restored(scene):
-    """A folder as `loomctl restore` makes one, of a node with 16 groups; and what it holds."""
+    """Restores the backup of a node with 16 groups. Returns the restored node and its expected contents."""
     origin = Durable(scene, folder=scene.folder / "origin", cluster__groups=16, storage__partitions=16)
     backup = Durable(scene, folder=scene.folder / "restored")
     file = scene.folder / "backup.loom"
@@ -341,7 +344,7 @@ def restored(scene):
 
 
 def test_damaged_backup(scene):
-    """A byte of a restored folder is flipped: it does not start as an empty node, but says which file."""
+    """With a flipped byte in a restored directory, the node names the damaged file instead of starting empty."""
     durable, expected = restored(scene)
     for path in (snapshots(durable)[0], max(durable.folder.glob("*.snap"), key=lambda path: path.stat().st_size)):
         flip(path, path.stat().st_size // 2)
@@ -354,7 +357,7 @@ def test_damaged_backup(scene):
 
 
 def test_backup_of_more_groups(scene):
-    """It says what storage.partitions must be, and has written nothing."""
+    """With too few partitions for a backup, the node reports the required storage.partitions and writes nothing."""
     durable, expected = restored(scene)
     before = {path.name for path in durable.folder.iterdir()}
     refuses(Durable(scene, folder=durable.folder, storage__partitions=8, cluster__groups=8),
@@ -365,8 +368,10 @@ def test_backup_of_more_groups(scene):
 
 
 def test_copied_in_two_passes(scene):
-    """Segments that were copied before a snapshot that finished later: refused, as the manual says, by
-    verify as well; what both print brings back the snapshot."""
+    """A copy whose WAL segments are older than its snapshot is refused by the node and by `wal verify`.
+
+    The remedy that both print restores the state of the snapshot.
+    """
     durable = Durable(scene, snapshot__entries=0)
     with durable.start().wire() as wire:
         expected = fill(wire, 2000, name="a")
@@ -393,7 +398,7 @@ def test_copied_in_two_passes(scene):
 
 
 def test_owner_missing(scene):
-    """Without the file `node` a log is nobody's: said so, and nothing is changed that would keep it from starting."""
+    """Without the identity file `node`, startup fails with an explanation, and the directory remains usable."""
     durable, expected = with_two_snapshots(scene)
     owner = (durable.folder / "node").read_bytes()
     (durable.folder / "node").unlink()
@@ -407,7 +412,7 @@ def test_owner_missing(scene):
 
 
 def test_folder_above(scene):
-    """persistence.dir one level too high: it begins without data, and says where there are some."""
+    """If persistence.dir is one level too high, the node starts empty and logs where it found data."""
     above = scene.folder / "above"
     above.mkdir()
     below = Durable(scene, folder=above / "wal")
@@ -418,7 +423,7 @@ def test_folder_above(scene):
 
 
 def test_leftovers(scene):
-    """What an interrupted snapshot left behind is swept away."""
+    """Files left by an interrupted snapshot are deleted."""
     durable, expected = with_two_snapshots(scene)
     sequence = int(re.search(r"\d+", snapshots(durable)[-1].name)[0])
     width = len(re.search(r"\d+", snapshots(durable)[-1].name)[0])
@@ -439,7 +444,7 @@ def test_second_process(scene):
 
 
 def test_flush_stays_flushed(scene):
-    """FLUSHALL, FLUSHDB and SWAPDB are in the log like anything else."""
+    """FLUSHALL, FLUSHDB and SWAPDB are written to the WAL like any other write."""
     durable = Durable(scene)
     with durable.start().wire() as wire:
         fill(wire, 200)
@@ -457,7 +462,7 @@ def test_flush_stays_flushed(scene):
 
 
 def test_other_settings(scene):
-    """Threads and policy may change from start to start; the data does not mind."""
+    """The number of threads and the eviction policy may change between restarts without affecting the data."""
     durable = Durable(scene)
     with durable.start().wire() as wire:
         expected = fill(wire, 2000, n_bytes=100)

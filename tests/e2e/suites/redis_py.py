@@ -231,7 +231,7 @@ def test_client_kill_and_reconnect(scene):
     try:
         other.get("k")
     except redis.ConnectionError:
-        pass  # this redis-py tells the caller, and connects again the next time
+        pass  # This redis-py version raises an error, and reconnects on the next command.
     assert other.get("k") == b"v" and other.client_id() != victim
     raises("No such client", r.client_kill, "127.0.0.1:1")
     node.stop()
@@ -249,7 +249,7 @@ def test_password_in_client(scene):
 
 
 def test_resp3(scene):
-    """redis-py 5 speaks RESP3 itself; the one of Debian 12 does not, there the raw wire asks."""
+    """redis-py 5 supports RESP3. Debian 12's version does not, so there the test uses a raw connection."""
     node = scene.node()
     if int(redis.__version__.split(".")[0]) >= 5:
         r = client(node, protocol=3)

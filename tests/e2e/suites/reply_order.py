@@ -26,12 +26,12 @@ BIG = 1 << 20
 
 
 class Script:
-    """The bytes that one client sends, and how it ends."""
+    """A Script holds the bytes that one client sends, and the way in which its connection ends."""
 
     def __init__(self, seed, name="", alone=True):
         self.random = random.Random(seed)
         self.name, self.alone, self.depth, self.n_big = name, alone, 0, 0
-        self.said = []  # for a failure's words
+        self.said = []  # The commands are kept for failure messages.
         self.pieces = []
         if name:
             self.add("SELECT", self.random.randrange(2))
@@ -48,7 +48,7 @@ class Script:
         self.said.append(repr(data[:60]))
         self.pieces.append(data)
 
-    # --- what may be said ---
+    # --- command generators ---
 
     def key(self):
         return f"{self.name}k{self.random.randrange(8)}"
@@ -107,7 +107,7 @@ class Script:
         ))()
 
     def whole(self):
-        """What other clients of the node would see."""
+        """Returns a command that reads or changes a whole database, and so would interfere with other clients."""
         return self.random.choice((("DBSIZE",), ("FLUSHDB",), ("SWAPDB", 0, 1), ("FLUSHALL",), ("DBSIZE",)))
 
     def transaction(self):
@@ -141,13 +141,13 @@ class Script:
         elif kind < 0.97:
             self.transaction()
         elif kind < 0.98:
-            self.add("CLIENT", "REPLY", "SKIP")  # HELLO's reply says who answers
+            self.add("CLIENT", "REPLY", "SKIP")  # The reply to HELLO differs between nodes.
             self.add("HELLO", self.random.choice((2, 3)))
         else:
             self.add("CLIENT", "REPLY", "ON")
 
     def end(self):
-        """true: the client closes its half."""
+        """Chooses how the connection ends. Returns True if the client shuts down its sending side."""
         how = self.random.random()
         if how < 0.4:
             return True
@@ -162,7 +162,7 @@ class Script:
 
 
 def talk(port, script, chunks):
-    """Sends, and reads meanwhile or only then; all that comes until the node closes."""
+    """Sends the script and reads during or after sending. Returns all bytes received until the node closes."""
     with socket.create_connection(("127.0.0.1", port), 20) as sock:
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         problem = []
@@ -177,7 +177,7 @@ def talk(port, script, chunks):
                     at += size
                 if script.half_close:
                     sock.shutdown(socket.SHUT_WR)
-            except OSError as error:  # what follows QUIT need not be taken
+            except OSError as error:  # The node need not accept the bytes after QUIT.
                 problem.append(error)
         thread = threading.Thread(target=send, daemon=True)
         thread.start()
@@ -197,7 +197,7 @@ def talk(port, script, chunks):
 
 
 def at_once(jobs):
-    """The results of all functions, each on a thread of its own."""
+    """Runs each function on its own thread and returns the results."""
     results = [None] * len(jobs)
 
     def run(i):
@@ -251,7 +251,7 @@ def one_after_the_other(scene, n):
 
 
 def several_at_a_time(scene, n):
-    """Clients that share the node, its threads and its log, but no keys."""
+    """Runs concurrent clients that share the node, its threads and its WAL, but no keys."""
     nodes = open_nodes(scene)
     ports = [node.port for node in nodes.values()]
     for seed in seeds(n // N_CLIENTS):
@@ -284,7 +284,7 @@ def test_several_clients_long(scene):
 
 @lasting(120)
 def test_deep_pipeline(scene):
-    """More than a connection may have under way, and more bytes: the node reads on when it can."""
+    """A pipeline exceeds the limits on in-flight commands and bytes. The node resumes reading when it can."""
     nodes = open_nodes(scene)
     for commands in ([("SET", f"k{i}", i) if i % 3 else ("GET", f"k{i - 1}") for i in range(30000)],
                      [("SET", f"big{i % 40}", f"{i}".encode() * (BIG // 8)) for i in range(100)] + [("PING",)],
@@ -297,7 +297,7 @@ def test_deep_pipeline(scene):
 
 
 def test_full_node(scene):
-    """An error that is known at once still waits for the replies before it."""
+    """An error that is detected immediately is still sent after the preceding replies."""
     durable = Durable(scene, eviction__policy="none", storage__max_memory="2MiB")
     with durable.start().wire() as wire:
         for i in range(1000):
@@ -315,7 +315,7 @@ def test_full_node(scene):
 
 
 def read_on(wire, more):
-    """Everything to the end, `more` being sent after each piece for as long as somebody takes it."""
+    """Reads until the connection closes, and sends `more` after each chunk for as long as sending succeeds."""
     got, quiet = bytearray(), not more
     while piece := wire.socket.recv(1 << 14):
         got += piece
@@ -328,7 +328,7 @@ def read_on(wire, more):
 
 
 def test_the_end_is_delivered(scene):
-    """A connection that the node ends: the peer receives all that was said, whatever it still sends."""
+    """When the node closes a connection, the client receives all replies, even if it keeps sending."""
     n_bytes = 3 << 20
     whole = b"$%d\r\n" % n_bytes + b"x" * n_bytes + b"\r\n"
     nodes = scene.node(), Durable(scene).start()
@@ -346,25 +346,25 @@ def test_the_end_is_delivered(scene):
 
 
 def vanish(port, script, chances):
-    """Sends some of it, reads some replies or none, and is gone, often without a word (RST)."""
+    """Sends part of the script, may read some replies, and disconnects, often abruptly (RST)."""
     with socket.create_connection(("127.0.0.1", port), 20) as sock:
         if chances.random() < 0.5:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         try:
             sock.sendall(script.bytes[:chances.randrange(len(script.bytes)) + 1])
             if chances.random() < 0.5:
-                sock.settimeout(0.05)  # there may be nothing to read
+                sock.settimeout(0.05)  # There may be nothing to read.
                 sock.recv(chances.randrange(1, 4000))
         except OSError:
             pass
 
 
 def settled(wire):
-    """A picture after the last command of clients that are gone: theirs may still be on their way."""
+    """Returns the node's keys once the in-flight commands of disconnected clients have completed."""
     found = [None, pictures(wire)]
 
     def same():
-        assert wire.ask("SWAPDB", 14, 15) == "OK"  # comes after what every group has under way
+        assert wire.ask("SWAPDB", 14, 15) == "OK"  # This runs after the in-flight commands of every group.
         found.append(pictures(wire))
         return found[-1] == found[-2]
     until(same, "nothing to change any more")
@@ -373,7 +373,7 @@ def settled(wire):
 
 @lasting(120)
 def test_clients_vanish(scene):
-    """Connections that end with commands under way: the node goes on, and a restart shows what it had."""
+    """Clients disconnect with commands in flight. The node keeps running, and has the same data after a restart."""
     n = seeds(N_PIPELINES * 4)[-1]
     for sync in ("always", "interval"):
         durable = Durable(scene, folder=scene.folder / sync, persistence__sync=sync,

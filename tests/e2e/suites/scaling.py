@@ -11,19 +11,19 @@ from kit.runner import lasting, long
 from kit.small_disk import MIB, SmallDisk
 from kit.until import until
 
-ENOUGH = 100  # operations between one event and the next
+ENOUGH = 100  # Number of client operations between two fault events.
 GROUPS = 16
 
 
 def ring(names):
-    """The members' names of each group, as the ring has it."""
+    """Returns the member names of each Raft group, as the hash ring assigns them."""
     done = subprocess.run([where.build() / "tests" / "ringplace", str(GROUPS), "3", *names],
                           capture_output=True, text=True, timeout=20, check=True)
     return [sorted(line.split()) for line in done.stdout.splitlines()]
 
 
 def placement(cluster):
-    """The same, as each group's leader has it; None where nobody says that it leads."""
+    """Returns the member names of each Raft group as its leader reports them, or None for a group without a leader."""
     found = [None] * GROUPS
     for i, node in enumerate(cluster.nodes):
         if node is None or not cluster.is_ready(node):
@@ -36,18 +36,18 @@ def placement(cluster):
 
 
 def moved(before, after):
-    """How many copies of a group were made elsewhere."""
+    """Returns the number of group replicas that moved to another node."""
     return sum(len(set(new) - set(old)) for old, new in zip(before, after))
 
 
 def copies(cluster):
-    """How many nodes have joined a group of data, by what its leaders say."""
+    """Returns how many times a node has joined a data group, according to the leaders' logs."""
     return sum(int(group) < GROUPS for node in cluster.scene.nodes
                for group in re.findall(r"group (\d+) adds a standby", node.log()))
 
 
 def is_whole(cluster, lost):
-    """Another node has the place of the one that was lost, in every group, and nothing is under way."""
+    """Returns True if a new node has replaced the lost one in every group, and no operation is in progress."""
     said = cluster.status(0)
     node = said["nodes"].get("node-2", {"id": lost})
     return (node["id"] != lost and node["state"] == "up" and node["groups"] == GROUPS + 1
@@ -56,9 +56,7 @@ def is_whole(cluster, lost):
 
 @contextlib.contextmanager
 def resized(cluster, n, clients):
-    """After what happens inside the groups are where the ring of the first n nodes wants them, and no
-    copy was made in vain.
-    """
+    """After the `with` block, checks that the groups match the ring of the first n nodes, with no needless copy."""
     want = ring([cluster.name(i) for i in range(n)])
     before = until(lambda: None not in (found := placement(cluster)) and found, "every group to be led")
     had = copies(cluster)
@@ -89,7 +87,7 @@ def test_three_five_three(scene):
 
 
 def test_wiped_disk(scene):
-    """It comes back as a new member; then it is needed: with another one lost, the two have all."""
+    """A node with a wiped disk rejoins as a new member. After another node is lost, the remaining two have all data."""
     cluster = Cluster(scene, cluster__groups=GROUPS).start_all()
     with Clients(cluster) as clients:
         clients.wait(ENOUGH)
@@ -109,7 +107,7 @@ def test_wiped_disk(scene):
 
 
 def test_removed_while_down(scene):
-    """It comes back with its old disk, is told, and is quiet from then on; so are the others about it."""
+    """A removed node that restarts with its old disk learns of its removal. After that, no node keeps logging it."""
     cluster = Cluster(scene, 4, cluster__groups=GROUPS).start_all()
     until(lambda: "node-4" in cluster.status(0)["nodes"], "it to be a member")
     cluster.kill(3)
@@ -129,7 +127,7 @@ def test_removed_while_down(scene):
 
 
 def with_small_disk(scene, mib):
-    """Three nodes, the first on a disk of its own."""
+    """Starts three nodes, the first of them on a small separate disk."""
     disk, cluster = SmallDisk(scene, mib), Cluster(scene, cluster__groups=GROUPS)
     cluster.start(0, persistence__dir=disk.at / "data", persistence__reserve="8MiB")
     cluster.start(1)
@@ -138,7 +136,7 @@ def with_small_disk(scene, mib):
 
 
 def write_much(cluster, n):
-    """So many values of 128 KiB, which do not compress, by the first node."""
+    """Writes n incompressible values of 128 KiB through the first node."""
     with cluster.nodes[0].wire(limit_s=30) as wire:
         for i in range(n):
             until(lambda i=i: wire.ask("SET", f"key{i % 40}", os.urandom(MIB // 16).hex()) == "OK",
@@ -146,20 +144,20 @@ def write_much(cluster, n):
 
 
 def test_disk_full_on_one_node(scene):
-    """Whatever it led is led by others; when there is room again it is a member like any other."""
+    """Other nodes take over the groups of a node with a full disk. It works normally again once space is freed."""
     disk, cluster = with_small_disk(scene, 48)
     with Clients(cluster) as clients:
         clients.wait(ENOUGH)
         disk.fill(leave=0)
         until(lambda: cluster.name(0) not in cluster.status(1)["leaders"], "others to lead", 30)
-        # What it is asked goes to them. They send it all that it lacks again every few seconds, which under
-        # the thread sanitizer takes longer than an election timeout if it is megabytes.
+        # The node forwards its requests to the others. They resend all its missing entries every few seconds. Under
+        # ThreadSanitizer, resending megabytes takes longer than an election timeout.
         write_much(cluster, 5 if "thread" in where.sanitized() else 100)
         clients.wait(ENOUGH)
         disk.clear()
         until(lambda: cluster.name(0) in cluster.status(1)["leaders"], "it to lead again", 30)
         cluster.ready()
-        cluster.kill(1)  # now it is needed
+        cluster.kill(1)  # Now the first node is needed for a majority.
         clients.wait(ENOUGH)
     clients.check()
     cluster.start(1)
@@ -174,10 +172,10 @@ def resident_mib(node):
 
 @long
 def test_disk_full_for_long(scene):
-    """What the others write meanwhile does not pile up in the memory of the one without room."""
+    """The writes of the other nodes do not accumulate in the memory of the node whose disk is full."""
     disk, cluster = with_small_disk(scene, 400)
     disk.fill(leave=0)
-    with cluster.nodes[0].wire(limit_s=30) as wire:  # a node that writes nothing does not look at its disk
+    with cluster.nodes[0].wire(limit_s=30) as wire:  # A node checks its disk only when it writes.
         until(lambda: wire.ask("SET", "key", "value") and cluster.name(0) not in cluster.status(1)["leaders"],
               "others to lead", 30)
     write_much(cluster, 1200)  # 150 MiB

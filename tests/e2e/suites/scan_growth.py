@@ -18,7 +18,7 @@ def pipelined(wire, commands):
 
 
 def churn(node, stop, rounds, errors):
-    """Inserts 100,000 keys and deletes them again, over and over: tables grow by a factor of six."""
+    """Repeatedly inserts and deletes 100,000 keys, which makes the tables grow by a factor of six."""
     try:
         with node.wire() as wire:
             while not stop.is_set():
@@ -71,7 +71,7 @@ def test_scan_while_tables_grow(scene):
 
 
 def test_scan_small_steps(scene):
-    """COUNT 1, keys added between every two calls."""
+    """SCAN runs with COUNT 1, and keys are added between all calls."""
     with scene.node(storage__partitions=1).wire() as wire:
         stable = {b"stable:%d" % i for i in range(500)}
         pipelined(wire, [command("SET", key, "v") for key in stable])

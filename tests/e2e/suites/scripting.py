@@ -12,7 +12,7 @@ from kit.runner import lasting, long
 from kit.until import until
 from kit.wire import Refused, command
 
-# Writes down all that could differ between two runs, under a key that it has not declared.
+# This script stores every value that could differ between two runs, under a key that it has not declared.
 CHANCY = """
 local t, seen = {}, {math.random(1e9), tostring({}), collectgarbage('count'), os.clock(), redis.call('time')[2]}
 for i = 1, 30 do t[{}] = i end
@@ -33,7 +33,7 @@ redis.register_function{function_name='peek', flags={'no-writes'}, callback=func
 
 
 def write_chancy(wire, tag, n=10):
-    """By EVALSHA, alone and in MULTI; {key: value} as it was answered."""
+    """Runs CHANCY with EVALSHA, directly and in MULTI. Returns {key: value} according to the replies."""
     sha, written = wire.ask("SCRIPT", "LOAD", CHANCY), {}
     wire.send(b"".join(command("EVALSHA", sha, 0, f"{tag}{i}") for i in range(n)))
     for i in range(n):
@@ -71,7 +71,7 @@ def atomic(node):
 
 
 def wakes(waiter, other):
-    """A script does not block, and what it pushes ends the wait of a client that does."""
+    """Checks that BLPOP does not block in a script, and that a script's push wakes a blocked client."""
     waiter.send(command("BLPOP", "jobs", 0))
     assert other.ask("EVAL", "return redis.call('blpop', 'jobs', 0) or redis.call('rpush', 'jobs', 'one')", 0) == 1
     assert waiter.reply() == [b"jobs", b"one"]
@@ -174,7 +174,7 @@ def test_a_script_stays_in_its_group(scene):
     cluster = Cluster(scene, server__threads=1, cluster__groups=2, cluster__election_timeout="2s",
                       cluster__wait="15s").start_all().calm()
     bump, read = "return redis.call('incr', ARGV[1])", "return redis.call('get', ARGV[1])"
-    for i, node in enumerate(cluster.nodes):  # b lies in the first group; a and d in the second
+    for i, node in enumerate(cluster.nodes):  # Key b is in the first group, and a and d are in the second.
         wire = takes_scripts(node)
         assert wire.ask("EVAL", bump, 1, "a", "d") == 2 * i + 1 and wire.ask("EVAL", bump, 0, "b") == i + 1
         wire.send(command("MULTI") + command("EVAL", bump, 1, "a", "d") + command("EVAL", bump, 0, "b")
@@ -209,7 +209,7 @@ def test_a_long_script_is_killed_or_not_and_others_are_told(scene):
         assert other.ask("SCRIPT", "KILL").startswith("NOTBUSY")
 
         def caught(script, kill, runner=runner, other=other):
-            """(what KILL says, what the script says), if that came while the script ran."""
+            """Returns the replies to the kill command and to the script, if the kill arrived while the script ran."""
             runner.send(command("EVAL", script, 0))
             busy = False
             while not busy and not select.select([runner.socket], [], [], 0.002)[0]:
@@ -258,7 +258,7 @@ def test_a_pipeline_of_scripts_cannot_outrun_the_memory_limit(scene):
 @long
 @lasting(300)
 def test_a_cluster_keeps_its_leader_through_scripts_that_do_not_end(scene):
-    """Each stops every member for longer than an election timeout."""
+    """Each script stalls every member for longer than an election timeout."""
     cluster = Cluster(scene, server__threads=1, cluster__wait="60s").start_all().calm()
     wires = [takes_scripts(node) for node in cluster.nodes]
     for i in range(100):

@@ -30,7 +30,7 @@ def prepared(scene):
 
 
 def start(scene, variables, port):
-    """On loopback and on free ports; all else is the example's."""
+    """Starts a node with the example's settings, except that it uses loopback and free ports."""
     ports = {"SERVER_PORT": port, "HEALTH_PORT": free_port(), "EXPORTER_PROMETHEUS_PORT": free_port()}
     variables = {"PATH": "/usr/bin:/bin", **variables, **{f"LOOMCACHE_{k}": str(v) for k, v in ports.items()},
                  "LOOMCACHE_SERVER_BIND": "localhost", "LOOMCACHE_SERVER_THREADS": "1"}
@@ -88,7 +88,7 @@ def test_the_drop_in_for_systemd(scene):
     text, secrets = (SECURED / "systemd.conf").read_text(), prepared(scene)
     credentials = scene.folder / "credentials"
     credentials.mkdir()
-    text = re.sub(r"^#(?=LoadCredential|Environment)", "", text, flags=re.M)  # those of a cluster too
+    text = re.sub(r"^#(?=LoadCredential|Environment)", "", text, flags=re.M)  # Also enable the lines for a cluster.
     for name, path in re.findall(r"^LoadCredential=(.*):(.*)$", text, re.M):
         shutil.copy(path.replace("/etc/loomcache", str(secrets)), credentials / name)
     text = text.replace("%d", str(credentials)).replace("/etc/loomcache/tls", str(secrets / "loomcache"))

@@ -12,7 +12,7 @@ DIVERGENT = 'loomcache_check_divergent_groups{state="%s"}'
 
 
 def start(scene, scrub_interval):
-    """Three nodes that keep their data each in another way."""
+    """Starts three nodes, each with a different storage configuration."""
     cluster = Cluster(scene, cluster__scrub_interval=scrub_interval, cluster__election_timeout="1s",
                       cluster__wait="15s")
     cluster.start(0)
@@ -38,7 +38,7 @@ def flip(node, offset=0):
 
 
 def copies(cluster):
-    """A digest of what each node itself holds."""
+    """Returns a digest of each node's local data."""
     found = []
     for node in cluster.nodes:
         with node.wire() as wire:
@@ -51,7 +51,7 @@ def counted(node, what):
 
 
 def await_reinstall(node, before=0):
-    """Returns the evidence."""
+    """Waits until the quarantined node has been reinstalled, and returns the output of loomctl cluster check."""
     until(lambda: counted(node, "reinstalls") > before and node.metrics()[DIVERGENT % "quarantined"] == 0,
           "the node to be reinstalled", 60)
     return ctl(node, "cluster", "check")[0]
@@ -75,7 +75,7 @@ def test_a_follower_and_then_a_leader_are_healed_under_load(scene):
     clients.check()
     said = "\n".join(line for node in cluster.nodes for line in node.log().splitlines() if " check: " in line)
     assert said.count("quarantined:") == 2, said
-    n_disputes = said.count("disputed (no majority of members")  # while the third vote is late, on a slow machine
+    n_disputes = said.count("disputed (no majority of members")  # This happens if the third checksum is late.
     assert sum(counted(node, "divergences") for node in cluster.nodes) == 2 + n_disputes, said
     assert all(counted(node, "entries") > 0 for node in cluster.nodes)
     cluster.stop_all()
@@ -116,7 +116,7 @@ def test_without_a_majority_nothing_is_overwritten_until_an_operator_chooses(sce
     assert "no cluster member is named" in ctl(first, "cluster", "reinstall", 0, "nobody", code=1)[1]
     ctl(first, "cluster", "reinstall", 0, "node-1")
     await_reinstall(first)
-    await_reinstall(second)  # by itself: now there is a majority
+    await_reinstall(second)  # This is automatic, because a majority now agrees.
     until(lambda: good.metrics()[DIVERGENT % "disputed"] == 0, "the dispute to end", 60)
     assert copies(cluster) == [before[0]] * 3
     cluster.stop_all()

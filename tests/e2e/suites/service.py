@@ -13,7 +13,7 @@ UNIT = where.SOURCE / "deploy" / "systemd" / "loomcache.service.in"
 
 
 class Manager:
-    """systemd's side of NOTIFY_SOCKET."""
+    """A Manager acts as systemd and receives the notifications on NOTIFY_SOCKET."""
 
     def __init__(self, scene):
         self.path = scene.folder / "notify"
@@ -89,13 +89,13 @@ def test_the_unit_closes_doors(_scene):
         assert unit[door] == "yes", door
     assert unit["ProtectSystem"] == "strict" and unit["CapabilityBoundingSet"] == ""
     assert re.findall(r"^SystemCallFilter=(.*)", UNIT.read_text(), re.M) == ["@system-service seccomp", "~@privileged"]
-    # The phases' bounds in docs/operations.md: 200 ms, 3, 11, 10, 10 and 10 s.
+    # The documented time limits of the shutdown phases are 200 ms, 3, 11, 10, 10 and 10 s.
     assert int(unit["TimeoutStopSec"].rstrip("s")) >= 60
 
 
 @of_full_program
 def test_the_package_has_what_a_service_needs(scene):
-    """What dpkg would do with it: tests/docker/run installs it."""
+    """This test only inspects the package's contents. tests/docker/run installs it."""
     done = subprocess.run(["cpack", "--config", "CPackConfig.cmake", "-B", scene.folder],
                           cwd=where.build(), capture_output=True, text=True, check=False, timeout=300)
     assert done.returncode == 0, done.stdout[-2000:] + done.stderr[-2000:]
@@ -114,7 +114,7 @@ def test_the_package_has_what_a_service_needs(scene):
     for line in asked("--contents", deb).splitlines():
         mode, owner, _, _, _, path = line.split(None, 5)
         files[path[1:].split(" -> ")[0]] = mode
-        assert owner == "root/root" and mode[8] == "-", line  # nobody else may write it
+        assert owner == "root/root" and mode[8] == "-", line  # Other users must not have write permission.
     for program in ("/usr/bin/loomcache", "/usr/bin/loomctl"):
         assert files[program] == "-rwxr-xr-x", files[program]
     plugins = {path.name for path in (where.build() / "plugins").glob("*.so")}

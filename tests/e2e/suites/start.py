@@ -36,10 +36,10 @@ def test_port_in_use(scene):
 
 
 def test_listeners_off(scene):
-    """Port 0 and LOOMCACHE_SERVER_ENABLED=false: no client port, health still answers."""
+    """With port 0 or LOOMCACHE_SERVER_ENABLED=false, there is no client port, but the health endpoint works."""
     for how in ({"server__port": 0}, {"server__enabled": "false"},
                 {"env": {"LOOMCACHE_SERVER_ENABLED": "false"}}):
-        with socket.socket() as taken:  # a node that listened there could not start
+        with socket.socket() as taken:  # The node would fail to start if it tried to bind this port.
             taken.bind(("127.0.0.1", 0))
             taken.listen()
             how.setdefault("server__port", taken.getsockname()[1])
@@ -54,7 +54,7 @@ def test_listeners_off(scene):
 
 
 def has_six():
-    """Whether this machine has ::1; it may have no IPv6 at all, or none on the loopback."""
+    """Returns True if this machine has ::1. It may lack IPv6 entirely, or only on the loopback interface."""
     try:
         with socket.socket(socket.AF_INET6) as probe:
             probe.bind(("::1", 0))
@@ -123,7 +123,7 @@ def test_every_policy_starts(scene):
 
 
 def test_stop_delivers_what_is_owed(scene):
-    """A reply that the client has not taken yet still arrives after SIGTERM, then a clean end."""
+    """A reply that the client has not read yet is still delivered after SIGTERM, and the node exits cleanly."""
     node = scene.node(shutdown__drain="20s")
     value = os.urandom(1 << 20) * 8
     with node.wire(receive_bytes=8192) as wire:
@@ -158,7 +158,7 @@ def test_shutdown_command(scene):
 
 
 def test_second_signal(scene):
-    """The first waits for a client that does not read, the second ends at once."""
+    """After the first signal, the node waits for a client that does not read. A second signal ends it immediately."""
     node = scene.node(shutdown__drain="10min")
     with node.wire(receive_bytes=4096) as wire:
         assert wire.ask("SET", "big", b"x" * (16 << 20)) == "OK"

@@ -11,26 +11,26 @@ from kit.wire import Closed, command
 PHASES = ("stop accepting", "drain in-flight requests", "transfer leadership",
           "flush pending log entries", "close client connections", "stop Raft replication",
           "close peer connections", "final cleanup")
-OF_THE_CORE = (1, 2, 5, 8)  # all that a program without log and cluster has
-ASK_S = 0.09  # a little less than a node that stops gives its clients to ask once more
+OF_THE_CORE = (1, 2, 5, 8)  # Only these phases exist without the wal and cluster plugins.
+ASK_S = 0.09  # This is slightly less than the time that a stopping node allows for one more request.
 LINE = re.compile(r"shutdown (\d)/([48]) ([^:]+): (\d+) ms(?:, (.*))?$")
 
 
 def said(node):
-    """[(number, of how many, name, ms, outcome)] of the log."""
+    """Returns (number, total, name, ms, outcome) for each shutdown phase in the log."""
     found = [LINE.search(line) for line in node.log().splitlines() if "shutdown " in line]
     return [(int(m[1]), int(m[2]), m[3], int(m[4]), m[5] or "") for m in found if m]
 
 
 def check_phases(node):
-    """{number among the eight: (ms, outcome)}"""
+    """Checks the order of the logged phases, and returns {phase number from 1 to 8: (ms, outcome)}."""
     lines, numbers = said(node), range(1, 9) if where.has_log() else OF_THE_CORE
     assert [line[:3] for line in lines] == [(i, len(numbers), PHASES[n - 1]) for i, n in enumerate(numbers, 1)], lines
     return {n: line[3:] for n, line in zip(numbers, lines)}
 
 
 def owe(wire, bytes_=16 << 20):
-    """A reply that this client does not take."""
+    """Requests a large reply and leaves it unread."""
     assert wire.ask("SET", "big", b"x" * bytes_) == "OK"
     wire.send(command("GET", "big"))
     assert wire.line() == b"$%d" % bytes_
@@ -49,7 +49,7 @@ def test_eight_lines(scene):
         if where.has_log():
             assert all(lines[n][1] == "this node is the only voter" for n in (3, 6, 7)), lines
             assert lines[4][1] == "skipped, persistence is off", lines
-        # The shortest of the bounds is 2 s; a busy machine needs some of that for no reason at all.
+        # The shortest time limit is 2 s. A busy machine may use part of that without any real wait.
         assert all(ms < 1500 for ms, _ in lines.values()), f"nothing was owed, so nothing waits: {lines}"
 
 
@@ -70,7 +70,7 @@ def test_command(scene):
 
 
 def test_drain_is_bounded(scene):
-    """A client that does not read: cut off after shutdown.drain, and a little."""
+    """A client that does not read is disconnected shortly after shutdown.drain."""
     node = scene.node(shutdown__drain="300ms")
     with node.wire(receive_bytes=4096) as wire:
         owe(wire)
@@ -84,7 +84,7 @@ def test_drain_is_bounded(scene):
 
 
 def test_drain_ends_when_replies_are_out(scene):
-    """The whole of a large reply, and the end as soon as it has been read."""
+    """A large reply is delivered completely, and the node exits as soon as it has been read."""
     node = scene.node(shutdown__drain="1min")
     with node.wire(receive_bytes=8192) as wire:
         owe(wire, 8 << 20)
@@ -97,7 +97,7 @@ def test_drain_ends_when_replies_are_out(scene):
 
 
 def test_nothing_answered_is_lost(scene):
-    """Clients that never stop asking: each has the whole of every reply, and then a clean end."""
+    """Clients that send requests continuously receive only complete replies, and then a clean close."""
     node = scene.node(shutdown__drain="2s")
     broken, counts = [], [0] * 8
 
@@ -126,7 +126,7 @@ def test_nothing_answered_is_lost(scene):
 
 
 def ask_through_a_stop(node):
-    """How many of 64 clients asked in vain, and how long after the signal the last one was done."""
+    """Returns how many of 64 clients had a request go unanswered, and the time from the signal until all finished."""
     wires, rounds, in_vain = [node.wire() for _ in range(64)], 0, 0
     while wires:
         rounds += 1
@@ -149,14 +149,15 @@ def ask_through_a_stop(node):
 
 
 def test_nobody_asks_in_vain(scene):
-    """Clients that look before they ask whether the connection has ended: each has every reply, also
-    to what is on its way when the node is told to stop.
+    """A client that checks for a closed connection before each request gets every reply during a shutdown.
+
+    This includes requests that are in flight when the signal arrives.
     """
     for _ in range(5):
         node = scene.node(shutdown__drain="2s")
         in_vain, took_s = ask_through_a_stop(node)
         assert node.ended() == 0, node.log()
-        if in_vain == 0 or took_s < ASK_S:  # otherwise the machine held the clients up for too long
+        if in_vain == 0 or took_s < ASK_S:  # Otherwise the machine delayed the clients for too long.
             break
     assert in_vain == 0, f"{in_vain} of 64 clients, in {took_s:.3f} s"
     assert check_phases(node)[2][1] == "all replies were sent"

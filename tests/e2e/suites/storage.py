@@ -50,7 +50,7 @@ def fill(wire, keys, size=4000):
 
 
 def present(wire, keys, size=4000):
-    """Those that are there; none has another value."""
+    """Returns the keys that exist, and asserts that each has the expected value."""
     found = dict(zip(keys, ask_all(wire, [("GET", i) for i in keys])))
     for i, said in found.items():
         assert said is None or said == value(i, size), f"{i}: {said[:100]}"
@@ -71,7 +71,7 @@ def holds_ten_times(scene, backend, policy):
         fill(wire, keys)
         assert len(present(wire, random.sample(keys, len(keys)))) == len(keys)
         assert info(wire, "evicted_keys") == 0
-        n_locked = info(wire, "storage_locked_reads")  # a value may leave between the look at it and its command
+        n_locked = info(wire, "storage_locked_reads")  # A value may move to disk between the check and its command.
         assert n_locked < len(keys) // 100, n_locked
         until(lambda: info(wire, "used_memory_dataset") <= MEMORY, "the limit to hold")
         assert info(wire, "storage_writes") <= len(keys), "what was read has been written again"
@@ -103,12 +103,12 @@ def test_only_readers_touch_the_disk(scene):
 
 @lasting(180)
 def test_every_type_as_valkey(scene):
-    """A list fills the memory, so that every other value leaves it as soon as it can."""
+    """A list fills the memory, so that every other value moves to the storage backend as soon as possible."""
     node, peer = scene.node(**Moody(scene, eviction__policy="none", storage__max_memory=0).options), valkey.start(scene)
     with node.wire() as wire:
         ask_all(wire, [("SELECT", 9)] + [("RPUSH", "ballast", bytes(MIB))] * 30)
         wire.ask("CONFIG", "SET", "maxmemory", info(wire, "used_memory_dataset") + 3 * MIB // 2)
-        for seed in range(40, 100):  # the quicker the machine, the fewer values have left before their next command
+        for seed in range(40, 100):  # On a faster machine, fewer values move to the backend before their next command.
             for name in TYPES:
                 with Comparison(node.port, peer, name, seed) as comparison:
                     comparison.both([["FLUSHDB"]])
@@ -158,7 +158,8 @@ def test_writes_that_fail_or_hang(scene):
         with node.wire() as wire:
             wire.ask("FLUSHALL")
             fill(wire, range(2000))
-            stored = [i for i in range(500) if wire.ask("EXISTS", i)]  # all, unless a busy machine seemed to hang
+            # All keys exist, unless a busy machine made the backend time out.
+            stored = [i for i in range(500) if wire.ask("EXISTS", i)]
             moody.become(mood)
             fill(wire, range(2000, 5000))
             assert words in warnings(node) and node.metrics()["loomcache_storage_failing"] == 1
@@ -209,7 +210,8 @@ def test_unreadable_value_under_a_log(scene):
         until(lambda: wire.ask("SAVE") == "OK", "a snapshot")
         assert present(wire, range(2000)) == list(range(2000))
         moody.become("get_lies")
-        wire.send(command("EVAL", "return redis.call('RENAME', '0', 'to')", 0))  # not fetched: it is in the log
+        # A logged command does not prefetch its values.
+        wire.send(command("EVAL", "return redis.call('RENAME', '0', 'to')", 0))
         assert life.node.ended() == 3 and "has lost a value that the log needs" in life.node.log()
     moody.calm()
     with life.start().wire() as wire:
@@ -217,7 +219,7 @@ def test_unreadable_value_under_a_log(scene):
 
 
 def test_large_reads_hold_no_lock(scene):
-    """A value as large as many partitions' shares, and more keys than fetches may wait."""
+    """The test reads a value larger than many partitions' memory, and more keys than the fetch queue can hold."""
     with scene.node(**Moody(scene, storage__max_memory="16MiB").options).wire() as wire:
         large, keys = value(0, 2 * MIB), range(1, 7001)
         assert wire.ask("SET", "large", large) == "OK"
@@ -260,7 +262,7 @@ def test_warm_start(scene):
 
 @lasting(120)
 def test_under_a_log(scene):
-    """Out of a snapshot and out of the log, each larger than the memory."""
+    """The node recovers from a snapshot and from a WAL that are each larger than its memory."""
     life = Durable(scene, persistence__sync="never", **on_disk(scene.folder / "values", BACKENDS[-1]))
     with life.start().wire() as wire:
         fill(wire, range(4000))
@@ -275,7 +277,7 @@ def test_under_a_log(scene):
 
 @lasting(180)
 def test_cluster(scene):
-    """Each member has other values in memory, one of them all; one is installed from a snapshot."""
+    """Each member keeps different values in memory, and one keeps all. One member is installed from a snapshot."""
     cluster = Cluster(scene, persistence__sync="never", persistence__retain=0, cluster__election_timeout="2s",
                       cluster__wait="15s", eviction__policy="none")
     own = [on_disk(scene.folder / "values-0"), on_disk(scene.folder / "values-1", BACKENDS[-1]), {}]
@@ -292,7 +294,7 @@ def test_cluster(scene):
             for node in cluster.nodes[1:]:
                 with node.wire() as other:
                     assert other.ask("SAVE") == "OK"
-    cluster.stop_all()  # a leader that has just started has no entries from before its snapshot
+    cluster.stop_all()  # A restarted leader has no log entries from before its snapshot.
     for i in range(3):
         cluster.start(i, **own[i])
     cluster.ready()

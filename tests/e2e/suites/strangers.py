@@ -21,7 +21,7 @@ from suites.tls import client_hello
 
 
 def crowd(scene, port, n, sent):
-    """n connections that have sent these bytes, as far as the node took them."""
+    """Opens n connections, and sends as much of these bytes on each as the node accepts."""
     socks = []
     for _ in range(n):
         socks.append(socket.create_connection(("127.0.0.1", port), 20))
@@ -87,7 +87,7 @@ def test_a_probe_is_answered_within_100_ms(scene):
 
 PASSWORD = "correct-horse-battery"
 TLS_HELLO = client_hello(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
-MISDEEDS = (  # what it sends first, and what in every round; none of them ever reads
+MISDEEDS = (  # Each attack has initial bytes and bytes to send in every round. No attacker ever reads.
     (b"", b""),
     (b"*2\r\n$4\r\nAUTH\r\n$16000\r\n", b"x"),
     (b"*2147483647\r\n$536870912\r\n", b"x" * 1000),
@@ -99,12 +99,12 @@ MISDEEDS = (  # what it sends first, and what in every round; none of them ever 
     (b"GET /metrics HTTP/1.1\r\n\r\n", b""),
     (TLS_HELLO[:100], b"\0"),
     (TLS_HELLO, b""),
-    (b"\x00\x08\x00\x00", b"\0"),  # a frame of the peers
+    (b"\x00\x08\x00\x00", b"\0"),  # This starts a cluster bus frame.
 )
 
 
 class Mob:
-    """So many connections to each port, from many addresses; each that the node ends comes again."""
+    """A Mob keeps many connections to each port from many addresses, and reopens each one that the node closes."""
 
     def __init__(self, scene, counts):
         self.ports = [port for port, n in counts.items() for _ in range(n)]
@@ -123,7 +123,7 @@ class Mob:
                     self.socks[i] = socket.socket()
                     self.socks[i].setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1024)
                     self.socks[i].setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-                    self.socks[i].settimeout(.2)  # where the backlog is full it waits for the next round
+                    self.socks[i].settimeout(.2)  # If the backlog is full, the next round retries.
                     self.socks[i].bind((f"127.0.2.{1 + i % 200}", 0))
                     self.socks[i].connect(("127.0.0.1", port))
                     self.socks[i].setblocking(False)
@@ -138,7 +138,7 @@ class Mob:
 
 
 def keep_asking(port, began, over, results):
-    """In a process of its own, so that the mob's work is not in its times."""
+    """Measures a legitimate client's latency. It runs in its own process, so that the attackers' work is excluded."""
     took_s = {False: [], True: []}
     with Wire(port) as wire:
         assert wire.ask("AUTH", PASSWORD) == "OK" and wire.ask("SET", "k", "v") == "OK"
@@ -157,14 +157,18 @@ def peak_bytes(node):
 
 
 def besiege(scene, n, n_rounds):
-    """n strangers at the clients' port and a tenth as many at each other; returns the known client's times."""
+    """Attacks the client port with n unauthenticated connections, and each other port with n / 10.
+
+    Returns the latencies of a legitimate client.
+    """
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if hard < 1.3 * n + 1000:
         raise Skip(f"the limit on open files is {hard}")
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     scene.cleanups.append(lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard)))
     tls = Authority(scene).issue().options()
-    tls.update(dict.fromkeys(("tls__clients", "tls__peers", "tls__http"), "optional"))  # so every misdeed goes far
+    # With optional TLS, every kind of attack gets past the first bytes.
+    tls.update(dict.fromkeys(("tls__clients", "tls__peers", "tls__http"), "optional"))
     node = Cluster(scene, 1, **tls, cluster__expect=1, cluster__replicas=1, cluster__secret=PASSWORD,
                    server__requirepass=PASSWORD, server__max_clients=n, server__backlog=4096,
                    audit__dir=scene.folder / "audit").start_all().nodes[0]
@@ -192,7 +196,7 @@ def besiege(scene, n, n_rounds):
           f"+{grown >> 20} MiB; GET in ms (median, 99 %, most): "
           + " -> ".join(" ".join(f"{all_[int(q * (len(all_) - 1))] * 1000:.2f}" for q in (.5, .99, 1))
                         for all_ in (calm_s, besieged_s)))
-    # Most of it is 1024 + 256 sessions of TLS, whatever n is.
+    # Most of the growth is from 1024 + 256 TLS sessions, regardless of n.
     assert where.sanitized() or grown < min(16 + n // 8, 128) << 20, grown
     assert n // 4 < most <= n + 16, most
     return besieged_s

@@ -43,7 +43,7 @@ def is_served(node, tls, **how):
 
 
 def shown(node):
-    """The certificate that a new connection sees."""
+    """Returns the serial number of the certificate that a new connection receives."""
     with node.wire() as wire:
         return int(wire.socket.getpeercert()["serialNumber"], 16)
 
@@ -91,7 +91,7 @@ def test_node_redis(scene):
 
 
 def test_every_size_arrives_whole(scene):
-    """Around the sizes of a record, a read and a sealed piece; to a reader that is slow; on a node with a log."""
+    """Values near the sizes of a TLS record, a read and an encrypted chunk reach a slow reader intact, with a WAL."""
     ca, dice = Authority(scene), random.Random(1)
     sizes = [0, 1, 900, 1024, 16383, 16384, 16385, 48128, 65535, 65536, 65537, 300_000, 5_000_000]
     values = [dice.randbytes(size) for size in sizes]
@@ -107,7 +107,7 @@ def test_every_size_arrives_whole(scene):
 
 
 def test_records_cut_anywhere(scene):
-    """The handshake's last flight, commands and the end in one stream, in pieces of any size."""
+    """The last handshake messages, the commands and the close arrive as one stream, split into chunks of any size."""
     ca, dice = Authority(scene), random.Random(2)
     node = ca.node()
     for most in 1, 7, 3000, 1 << 20:
@@ -139,7 +139,7 @@ def test_records_cut_anywhere(scene):
 def test_what_is_pushed_is_encrypted_too(scene):
     ca = Authority(scene)
     node = ca.node()
-    listeners = [node.wire() for _ in range(2)]  # one on each thread
+    listeners = [node.wire() for _ in range(2)]  # Each thread gets one subscriber.
     with node.wire() as writer, node.wire() as tracked, node.wire() as blocked:
         for wire in listeners:
             wire.ask("SUBSCRIBE", "news")
@@ -161,11 +161,13 @@ def test_a_script_that_keeps_the_thread_can_be_killed(scene):
         assert killer.ask("CONFIG", "SET", "busy-reply-threshold", 10) == "OK"
 
         def is_killed():
-            """The script may reach its limit of steps first, with the PING waiting behind it."""
+            """Returns True if the script was killed. It may instead reach its step limit first, while the PING waits.
+            """
             runner.send(command("EVAL", "while true do end", 0))
             while not select.select([runner.socket], [], [], 0.002)[0] and not killer.ask("PING").startswith("BUSY"):
                 pass
-            killer.send(command("SCRIPT", "KILL") + b"*2\r\n$4\r\nECHO\r\n$4\r\nha")  # the rest is the loop's to read
+            # The event loop must read the rest of this command.
+            killer.send(command("SCRIPT", "KILL") + b"*2\r\n$4\r\nECHO\r\n$4\r\nha")
             said = killer.reply()
             assert isinstance(runner.reply(), Refused)
             killer.send(b"lf\r\n")
@@ -192,7 +194,7 @@ def test_ports_take_what_they_are_told(scene):
                 ("closed", False, False):
             assert operator.ask("CONFIG", "SET", "tls.clients", mode) == "OK"
             assert is_served(node, None) == plain, mode
-            with contextlib.suppress(*[TimeoutError] * (not tls)):  # a plain port may wait for the end of the line
+            with contextlib.suppress(*[TimeoutError] * (not tls)):  # A plaintext port may wait for the end of the line.
                 assert is_served(node, ca.client(), limit_s=20 if tls else .2) == tls, mode
     with Wire(own_port) as plain:
         plain.send(command("PING"))
@@ -355,7 +357,7 @@ def test_what_does_not_fit_is_refused_at_the_start(scene):
 def test_reload(scene):
     ca = Authority(scene)
     first, second, third = ca.issue(), ca.issue(), ca.issue()
-    link = scene.folder / "current"  # as Kubernetes changes a Secret
+    link = scene.folder / "current"  # Kubernetes updates a Secret by swapping a symbolic link.
     link.symlink_to(first.folder)
 
     def configure(folder):
@@ -442,16 +444,18 @@ def test_one_command_to_try_it(scene):
     assert folder.stat().st_mode & 0o077 == 0
 
 
-# --- strangers ---
+# --- unauthenticated connections ---
 
 def flood(scene, n, every):
-    """Handshakes that are begun and never ended, and worse; a known client is served in between. Of every so
-    many one is a whole ClientHello, which is dear."""
+    """Opens n unfinished or malformed handshakes, and checks that a legitimate client is still served.
+
+    One in `every` connections sends a complete ClientHello, which is expensive to process.
+    """
     ca = Authority(scene)
     node = ca.node(server__threads=1, server__requirepass="secret", server__backlog=4096)
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     hello, dice, strangers, worst_s = client_hello(ca.client()), random.Random(4), [], 0
-    endless = b"\x16\x03\x01\x00\x04\x01\x02\x00\x00"  # announces a ClientHello of 128 KiB
+    endless = b"\x16\x03\x01\x00\x04\x01\x02\x00\x00"  # This announces a ClientHello of 128 KiB.
     with node.wire() as known:
         assert known.ask("AUTH", "secret") == "OK"
         for i in range(n):
@@ -471,7 +475,7 @@ def flood(scene, n, every):
 
 
 def test_a_second_client_hello_is_bounded_too(scene):
-    """A first one without a key share is answered by a HelloRetryRequest."""
+    """A ClientHello without a key share causes a HelloRetryRequest. The second ClientHello's size is limited too."""
     def sized(n, data):
         return len(data).to_bytes(n, "big") + data
     extensions = (43, b"\x02\x03\x04"), (10, b"\x00\x02\x00\x17"), (13, b"\x00\x02\x04\x03"), (51, b"\x00\x00")
@@ -496,7 +500,7 @@ def test_strangers_are_bounded(scene):
 @long
 def test_ten_thousand_strangers_are_gone_in_time(scene):
     node, strangers = flood(scene, 9900, 2)
-    strangers.append(socket.create_connection(("127.0.0.1", node.port), 20))  # it says nothing
+    strangers.append(socket.create_connection(("127.0.0.1", node.port), 20))  # This connection sends nothing.
     for stranger in strangers:
         with stranger, contextlib.suppress(ConnectionResetError):
             while stranger.recv(65536):

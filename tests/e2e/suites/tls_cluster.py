@@ -13,7 +13,7 @@ from kit.wire import Refused
 
 
 def ask(node, *words):
-    """Again while a group has no leader."""
+    """Sends a command, and retries while a Raft group has no leader."""
     with node.wire() as wire:
         return until(lambda: [said for said in [wire.ask(*words)] if not isinstance(said, Refused)], words[0])[0]
 
@@ -69,7 +69,7 @@ def test_only_an_enrolled_node_with_its_own_certificate_is_let_in(scene):
 
 @lasting(120)
 def test_a_running_cluster_moves_to_tls(scene):
-    """As docs/tls.md says it, node by node, without a restart, while clients write."""
+    """The documented procedure enables TLS node by node, without a restart, while clients write."""
     ca = Authority(scene)
     cluster = Cluster(scene, cluster__groups=2, server__threads=1).start_all()
     with Clients(cluster, n=2) as clients:
@@ -93,7 +93,7 @@ def test_a_running_cluster_moves_to_tls(scene):
 
 
 def test_optional_links_with_a_node_that_has_none(scene):
-    """It is the one with TLS that dials: the other does not know it."""
+    """The node with TLS initiates the connection, because the other node does not have its address."""
     cluster = Cluster(scene, 2, cluster__expect=1, cluster__replicas=1, cluster__groups=1, server__threads=1)
     plain = cluster.start(0, discovery_DOT_static__nodes=f"node-1=localhost:{cluster.ports[0]}")
     cluster.ready()

@@ -18,7 +18,7 @@ def fact(wire, name):
 
 
 class Reader:
-    """A client of RESP3 with a cache, as libraries keep one."""
+    """A Reader is a RESP3 client with a local cache, like those of client libraries."""
 
     def __init__(self, node, *options):
         self.wire, self.cache, self.heard = node.wire(), {}, []
@@ -43,7 +43,7 @@ class Reader:
                 self.cache[key] = int(value or 0)
 
     def news(self):
-        """The keys that were invalidated since the last time; None is everything."""
+        """Returns the keys that were invalidated since the last call. None stands for all keys."""
         assert self.ask("PING") == "PONG"
         heard, self.heard = self.heard, []
         return heard
@@ -101,7 +101,7 @@ def test_the_table_is_bounded(scene):
 
 
 def comes_before_the_ok(reader, writer, n):
-    """Written is not quite received: a busy kernel may put off one packet on loopback behind another."""
+    """Checks that invalidations precede the writer's reply. A busy kernel may reorder a few packets on loopback."""
     n_late = 0
     for i in range(n):
         reader.ask("GET", "k")
@@ -120,8 +120,10 @@ def test_the_invalidation_is_there_before_the_ok(scene):
 
 
 class History:
-    """Counters are increased at some nodes and cached at others.  What was answered before a PING was sent must
-    be in the cache when the PONG has come, or the key must not be."""
+    """A History increments counters on some nodes and caches them on others.
+
+    When a PONG arrives, each cached key must reflect every write that was acknowledged before the PING was sent.
+    """
     KEYS = [b"k%d" % i for i in range(3)]
 
     def __init__(self, writers, readers):
@@ -146,9 +148,9 @@ class History:
         try:
             while not self.is_over:
                 run(*args)
-                time.sleep(.001)  # a pace, not a wait
+                time.sleep(.001)  # This limits the rate and does not wait for anything.
         except (Closed, ConnectionError):
-            pass  # its node was killed
+            pass  # The client's node was killed.
         except Exception as error:  # pylint: disable=broad-except
             self.wrong.append(repr(error))
 
@@ -159,7 +161,7 @@ class History:
             self.n_writes += 1
 
     def read(self, reader, writes_too):
-        if writes_too:  # its reads are answered behind a reply that waits for other readers
+        if writes_too:  # Its reads are then queued after a write whose reply waits for other readers.
             reader.wire.send(command("INCR", "other"))
             missing = [key for key in [b"other", *self.KEYS] if key not in reader.cache]
             reader.wire.send(b"".join(command("GET", key) for key in missing))
@@ -214,11 +216,11 @@ def troubled(scene, n_nodes, n_rounds):
             history.goes_on(50)
             leader = leader_of(cluster)
             follower = (leader + 1) % n_nodes
-            cluster.pause(follower)  # writes go on without it, after a while
+            cluster.pause(follower)  # Writes continue without it after a delay.
             history.goes_on(50)
             cluster.go_on(follower)
             history.goes_on(50)
-            network.cut(leader)  # its readers have heard of no change when another node leads
+            network.cut(leader)  # Its readers must not keep stale values under a new leader.
             history.goes_on(50)
             network.heal()
             cluster.ready()

@@ -15,7 +15,7 @@ SCRUBS = "loomcache_check_scrubs_total"
 
 
 def changes(dice, n):
-    """Keys 0 and 1 get most of them and become trees; what is drawn at random has to be drawn alike everywhere."""
+    """Yields n random writes. Keys 0 and 1 get most of them and become trees. Random picks must match on all nodes."""
     for _ in range(n):
         key, name = dice.choice((0, 0, 0, 1, dice.randrange(2, 60))), f"m{dice.randrange(5000)}"
         value = "v" * dice.choice((1, 8, 30, 30, 300, 5000 if dice.random() < .05 else 0))
@@ -72,7 +72,7 @@ def test_on_a_member_that_lags(scene):
             with each.wire() as wire:
                 ask_all(wire, [("SET", "filler", "x" * 100000)] * 6)
                 until(lambda wire=wire: wire.ask("SAVE") == "OK", "a snapshot")
-    cluster.stop_all()  # a leader that has just started has no entries from before its snapshot
+    cluster.stop_all()  # A restarted leader has no log entries from before its snapshot.
     cluster.start_all()
     change(cluster.nodes[away], dice, 2000)
     until(lambda: len({digest(node) for node in cluster.nodes}) == 1, "equal data", 60)

@@ -28,7 +28,8 @@ def is_oom(said):
 
 
 def fill_beyond_the_limit(wire, name, evicts):
-    """Packed values and trees.  What was refused has changed nothing; what stays is whole."""
+    """Writes packed values and trees beyond the limit. Refused writes change nothing, and remaining values are intact.
+    """
     wire.ask("CONFIG", "RESETSTAT")
     writes = [(f"{name}{key}", i) for key in range(500) for i in range(1 if key % 2 else 8)]
     said = ask_all(wire, [ADDS[name](key, i, "x" * 900) for key, i in writes])
@@ -67,7 +68,7 @@ def sealed(body):
 
 
 def inflating_list(n_elements):
-    """Each element is 264,001 bytes, and 3,002 of LZF."""
+    """Returns a DUMP payload of a list whose elements each expand from 3,002 bytes of LZF to 264,001 bytes."""
     packed = b"\x00x" + b"\xe0\xff\x00" * 1000
     element = b"\xc3\x80" + struct.pack(">I", len(packed)) + b"\x80" + struct.pack(">I", 264001) + packed
     return sealed(b"\x01\x80" + struct.pack(">I", n_elements) + element * n_elements)
@@ -90,7 +91,7 @@ def nothing_is_built_beyond_the_limit(scene, start):
 
 @on(durable, durable_in_groups, clustered)
 def what_is_filled_and_multiplied_at_once_is_bounded(scene, start):
-    """The leader cannot weigh these beforehand: their source is empty then."""
+    """The leader cannot estimate the memory of these commands in advance, because their source is still empty."""
     members = [f"{k:01000}" for k in range(300)]
     node = start(storage__max_memory=LIMIT)
     with node.wire(limit_s=60) as wire:

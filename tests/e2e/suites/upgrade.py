@@ -19,14 +19,15 @@ def previous_commit():
 
 
 def previous_program():
-    """LOOMCACHE_PREVIOUS, or built from this repository's history."""
+    """Returns the previous release's program: LOOMCACHE_PREVIOUS, or else a build from the repository's history."""
     if "LOOMCACHE_PREVIOUS" in os.environ:
         return pathlib.Path(os.environ["LOOMCACHE_PREVIOUS"])
     commit = previous_commit()
     if subprocess.run(["git", "cat-file", "-e", commit], cwd=where.SOURCE, capture_output=True, check=False).returncode:
         raise Skip(f"this checkout lacks commit {commit}, which {PREVIOUS_RELEASE.name} names: fetch the whole "
                    "history, or name the previous release's program in LOOMCACHE_PREVIOUS")
-    source = where.work() / f"previous-{commit[:12]}"  # the build would find the files of another commit, too
+    # Each commit needs its own directory, because the build globs for sources.
+    source = where.work() / f"previous-{commit[:12]}"
     source.mkdir(exist_ok=True)
     archive = subprocess.check_output(["git", "archive", commit], cwd=where.SOURCE)
     subprocess.run(["tar", "x"], input=archive, cwd=source, check=True)
@@ -48,12 +49,13 @@ def test_node_by_node(scene):
         assert wire.ask("ZADD", "ranks", 1, "a") == wire.ask("SADD", "set", "a") == 1
         wire.ask("XADD", "stream", "1-1", "a", 1)
     with Clients(cluster) as clients:
-        for i, program in ((0, None), (0, previous), (0, None), (1, None), (2, None)):  # once rolled back
+        # The first node is rolled back once.
+        for i, program in ((0, None), (0, previous), (0, None), (1, None), (2, None)):
             cluster.stop(i)
             cluster.start(i, program=program or where.program(), cluster__scrub_interval=None if program else "1s")
             cluster.ready()
             clients.wait(500)
-            if i < 2:  # a leader of either release dies among members of both
+            if i < 2:  # Kill a leader of each release while the cluster has members of both.
                 for victim, its_program in ((0, program or where.program()), (2, previous)):
                     lead(cluster, victim)
                     clients.wait(100)
@@ -70,7 +72,7 @@ def test_node_by_node(scene):
         assert wire.ask("ACL", "SETUSER", "app", "on", "nopass", "~kept", "+@all") == "OK"
     with cluster.nodes[2].wire() as wire:
         assert wire.ask("AUTH", "app", "x") == "OK" and wire.ask("FCALL", "size", 1, "kept") == 2
-    with Survivors(cluster, [pipeline] * 2) as clients:  # a change outlives its leader
+    with Survivors(cluster, [pipeline] * 2) as clients:  # An ACL change must survive the loss of its leader.
         kill_the_leader(cluster, lambda: clients.wait(100))
     assert not any("quarantin" in node.log() for node in cluster.nodes)
     cluster.stop_all()

@@ -39,7 +39,7 @@ def test_commands_keys_and_databases(scene):
         setuser(admin, "app", "on >x ~app:* %R~shared:* db=0,2 +@all -@dangerous +sort (+set ~log:* db=0)")
         app = login(node, "app")
         assert app.ask("ACL", "WHOAMI") == b"app" and b" user=app " in admin.ask("CLIENT", "LIST", "USER", "app")
-        # Refusals keep their places among replies that come through the log.
+        # Permission errors stay in order among the replies to commands that go through the WAL.
         app.send(command("SET", "app:1", 1) + command("SET", "shared:1", 1) + command("INCR", "app:1")
                  + command("GET", "log:1") + command("SET", "log:1", 1) + command("GET", "shared:1"))
         assert [app.reply() for _ in range(6)] == ["OK", NO_KEY, 2, NO_KEY, "OK", None]
@@ -108,7 +108,7 @@ def test_requirepass_is_the_password_of_the_default_user(scene):
     assert "NOPERM" in login(node, "default", "two").ask("KEYS", "*")
     assert admin.ask("CONFIG", "SET", "requirepass", "a\0b") == "OK" and node.wire().ask("AUTH", "a") == WRONG
     assert admin.ask("CONFIG", "GET", "requirepass")[1].decode() == "sha256:" + hashlib.sha256(b"a\0b").hexdigest()
-    setuser(admin, "default", ">two")  # a CONFIG SET that is taken back takes no password with it
+    setuser(admin, "default", ">two")  # A CONFIG SET that is rolled back must not remove a password.
     assert "failed" in admin.ask("CONFIG", "SET", "requirepass", "", "log.file", scene.folder / "no" / "such")
     assert [node.wire().ask("AUTH", each) for each in ("two", "a\0b", "")] == ["OK", "OK", WRONG]
     setuser(admin, "default", "off")
@@ -195,7 +195,8 @@ def test_failed_logins_wait_and_no_others(scene):
     admin, guesser = node.wire(), node.wire()
     assert [guesser.ask("AUTH", "app", i) for i in range(16)] == [WRONG] * 16 and info(admin, "acl_login_waits") == 0
     waiting = node.wire()
-    waiting.send(command("AUTH", "app", "x") + command("PING"))  # even the right one: else the wait would tell
+    # Even the correct password is delayed, or the delay would reveal whether a guess is right.
+    waiting.send(command("AUTH", "app", "x") + command("PING"))
     until(lambda: info(admin, "acl_login_waits") > 1, "the attempt to be put off")
     assert [admin.ask("MULTI"), admin.ask("AUTH", "app", "x")] == ["OK", "QUEUED"]
     assert admin.ask("EXEC")[0].startswith("TRYAGAIN")

@@ -17,7 +17,7 @@ UNSURE = "CLUSTERDOWN this node cannot confirm its users"
 
 
 def answered(wire, *words):
-    """What it says once no election is in the way."""
+    """Sends a command, retries while an election is in progress, and returns the reply."""
     return until(lambda: not str(said := wire.ask(*words)).startswith(NOT_NOW) and [said], f"{words} to work")[0]
 
 
@@ -33,7 +33,7 @@ def enter(node, name):
 
 @lasting(120)
 def test_in_force_everywhere_and_kept(scene):
-    """Four nodes and three replicas: one has none of the first group, which keeps the users."""
+    """With four nodes and three replicas, one node has no replica of the first group, which stores the users."""
     cluster = Cluster(scene, 4, cluster__groups=2, **ROOT)
     for i in range(3):
         cluster.start(i)
@@ -44,7 +44,7 @@ def test_in_force_everywhere_and_kept(scene):
         setuser(roots[i % 3], "app", f"resetkeys ~k{i}")
         for app in apps:
             assert answered(app, "GET", f"k{i - 1}") == NO_KEY and answered(app, "GET", f"k{i}") is None
-    for i, root in enumerate(roots):  # at the same time: none is lost
+    for i, root in enumerate(roots):  # None of these concurrent changes may be lost.
         root.send(command("ACL", "SETUSER", "app", f"~of{i}"))
     said = [root.reply() for root in roots]
     for i, app in enumerate(apps):
@@ -60,14 +60,14 @@ def test_in_force_everywhere_and_kept(scene):
     setuser(roots[1], "late", "on >x +ping")
     users = answered(roots[0], "ACL", "LIST")
 
-    cluster.start(3)  # a new member is never open to the default user once it serves
+    cluster.start(3)  # A new member must never serve with an unrestricted default user.
     until(cluster.nodes[3].listens, "the port to open")
     early = cluster.nodes[3].wire()
     assert answered(early, "GET", "k5").startswith("NOAUTH")
     assert answered(enter(cluster.nodes[3], "app"), "GET", "k5") == b"table"
     for i in range(4):
         cluster.kill(i)
-    alone = cluster.start(1).wait_ready().wire()  # it does not go by its files while it cannot ask
+    alone = cluster.start(1).wait_ready().wire()  # Without a majority, it must not fall back to the users in its files.
     assert alone.ask("CONFIG", "GET", "port").startswith(("NOAUTH", UNSURE))
     for i in (0, 2, 3):
         cluster.start(i)
@@ -82,7 +82,7 @@ def test_a_node_that_is_cut_off_or_stands_still(scene):
     cluster = Cluster(scene, network=network, cluster__wait="500ms", cluster__max_staleness="60s", **ROOT).start_all()
     roots = [login(node, "root") for node in cluster.nodes]
     assert answered(roots[0], "SET", "k", 1) == "OK"
-    network.cut(2)  # it would never ask, so there can be no first change without it
+    network.cut(2)  # This node would never fetch the users, so the first change must wait for it.
     assert roots[0].ask("ACL", "SETUSER", "default", "off").startswith(("TRYAGAIN", "CLUSTERDOWN", "UNCERTAIN"))
     network.heal()
     for name in ("cut", "still"):
@@ -101,7 +101,7 @@ def test_a_node_that_is_cut_off_or_stands_still(scene):
     assert answered(cluster.nodes[2].wire(), "AUTH", "cut", "x") == WRONG
 
     assert answered(still, "PING") == "PONG"
-    cluster.pause(1)  # the name is another user's when it goes on
+    cluster.pause(1)  # By the time this node resumes, the name belongs to a different user.
     assert answered(roots[0], "ACL", "DELUSER", "still") in (0, 1)
     setuser(roots[0], "still", "on >other ~* &* +@all")
     still.send(command("PING"))
@@ -130,7 +130,7 @@ def test_a_failover_is_waited_for_and_a_subscriber_is_not_left_behind(scene):
     assert answered(app, "PUBLISH", "c", 1) == 1 and listener.reply()[2] == b"1"
     cluster.go_on(old)
 
-    # This one hears the messages of b, but not the leader, who alone could tell it the users.
+    # This node receives messages from b, but not from the leader, which is the only source of the users.
     with cluster.nodes[b].wire() as wire:
         until(lambda: wire.ask("LOOM.CLUSTER", "DRAIN", cluster.name(a), "ON") ==
               wire.ask("LOOM.CLUSTER", "DRAIN", cluster.name(b), "ON") == "OK", "the others to lead nothing")

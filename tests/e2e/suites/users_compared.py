@@ -8,14 +8,14 @@ import random
 from kit import valkey, where
 from kit.wire import Refused, Wire, command
 
-# Stricter here, on purpose: docs/users.md.
+# LoomCache is deliberately stricter for these commands. See docs/users.md.
 OTHER_KEYS = {"hgetex", "debug|object", "debug|digest-value"}
 OTHER_DATABASES = OTHER_KEYS | {"move", "copy"}
-# Valkey finds no key at all in these without a source, or without a number of them: SHAPES has them.
+# Valkey finds no keys in these commands without a source or a key count, so SHAPES provides their calls.
 NEED_SHAPES = {"pfmerge", "zdiffstore", "zinterstore", "zunionstore"}
-# Categories that Valkey itself has changed since 8.0.
+# Valkey has changed the categories of these commands since 8.0.
 CHANGED_SINCE_8 = {"wait", "waitaof"}
-# Where the keys are depends on words or numbers.
+# In these calls, the key positions depend on keywords or counts.
 SHAPES = [
     "SET r v GET", "SET w v GET", "SET w v", "BITFIELD r GET u8 0", "BITFIELD r SET u8 0 1",
     "BITFIELD w INCRBY u8 0 1", "BITOP OR w r r", "BITOP OR r w", "SORT r STORE w", "SORT r STORE r",
@@ -32,7 +32,7 @@ DATABASE_USERS = ["+@all ~* &* db=1", "+@read ~* db=0,2 (+@write ~w db=1)", "+@a
 
 
 def rows(wire):
-    """{name: (arity, categories)} of all commands and subcommands."""
+    """Returns {name: (arity, categories)} for all commands and subcommands."""
     found, rest = {}, wire.ask("COMMAND")
     while rest:
         row = rest.pop()
@@ -93,7 +93,7 @@ def test_every_command_category_and_user(scene):
 
 
 def test_what_a_dry_run_refuses_is_refused(scene):
-    """Of all commands, the project's own too, for a user of each category."""
+    """The test covers all commands, including LoomCache's own, with one user per category."""
     node = scene.node()
     admin, wire = node.wire(), node.wire()
     own = rows(admin)
@@ -123,5 +123,5 @@ def test_rules_are_written_back_as_valkey_does(scene):
     for each, a, b in zip(asked, ask_all(ours, asked), ask_all(theirs, asked)):
         for part in [a, *a[b"selectors"]] if isinstance(a, dict) and not has_databases else []:
             del part[b"databases"]
-        # Which of several faults is told differs, and here a password is hidden.
+        # The servers differ in which of several errors they report, and LoomCache hides passwords.
         assert a == b or (isinstance(a, Refused) and isinstance(b, Refused) and "(+get" in each), f"{each}\n{a}\n{b}"

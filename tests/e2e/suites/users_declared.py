@@ -10,7 +10,7 @@ from kit.runner import lasting
 
 RECORD = where.SOURCE / "tests" / "fixtures" / "acl-permissions.txt"
 
-# Calls whose options change the permissions. Numbers serve as names of keys, channels and databases alike.
+# The options of these calls change the permissions. Numbers serve as the names of keys, channels and databases.
 CALLS_WITH_OPTIONS = {
     "set": ["3 4 get", "3 4 nx GET", "3 get"],
     "bitfield": ["3 get u8 4", "3 set u8 4 5", "3 get u8 4 INCRBY u8 5 6", "set get u8 4"],
@@ -32,7 +32,7 @@ def pairs(flat):
 
 
 def plain_call(name, arity, key_specs):
-    """A call with distinct arguments, and with two keys wherever a count or a keyword introduces them."""
+    """Returns a call with distinct arguments, and with two keys wherever a count or a keyword introduces them."""
     words = name.split("|")
     words += [str(i + 2) for i in range(len(words), arity if arity > 0 else 2 - arity)]
     for spec in map(pairs, key_specs):
@@ -45,7 +45,7 @@ def plain_call(name, arity, key_specs):
 
 
 def permissions(wire, call):
-    """For each argument that needs a permission: 'argument=permission'."""
+    """Returns 'argument=permission' for each argument that needs a permission."""
     def verdict(*rules):
         assert wire.ask("ACL", "SETUSER", "probe", "reset", "on", "+@all", *rules) == "OK"
         return text(wire.ask("ACL", "DRYRUN", "probe", *call))
