@@ -17,7 +17,7 @@ import sys
 
 REPLICA = pathlib.Path(__file__).resolve().parents[2] / "plugins/wal/replica"
 
-FLOORS = [  # from the bottom up: (room, its files from the bottom up)
+FLOORS = [  # Each entry is (directory, files). Both the entries and the files are ordered from the lowest layer up.
     ("raft", "adapter_config valid engine_log engine_state engine_replication engine_election engine_membership "
              "engine"),
     ("codec", "message"),
@@ -36,7 +36,7 @@ FLOORS = [  # from the bottom up: (room, its files from the bottom up)
     ("recovery", "remains identity history recover"),
     (".", "replica cluster"),
 ]
-UPWARD = {  # caller: callees
+UPWARD = {  # This maps each caller to its callees.
     "members_code": "members",
     "request": "forward_in scatter upload",
     "member_post": "install_send",
@@ -51,7 +51,7 @@ UPWARD = {  # caller: callees
 
 
 def objects_of(build):
-    """{source: object} of the files under plugins/wal/replica."""
+    """Returns {source file: object file} for plugins/wal/replica."""
     objects = {}
     for entry in json.loads((build / "compile_commands.json").read_text()):
         source, words = pathlib.Path(entry["file"]).resolve(), shlex.split(entry["command"])
@@ -61,7 +61,7 @@ def objects_of(build):
 
 
 def arrows_of(objects):
-    """{(caller, callee): symbols}, by the files' stems."""
+    """Returns {(caller, callee): symbols}. Files are identified by their stems."""
     home, uses, arrows = {}, [], collections.defaultdict(list)
     stems = {str(path): source.stem for source, path in objects.items()}
     for line in subprocess.check_output(["nm", "-gPA", *stems], text=True).splitlines():

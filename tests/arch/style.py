@@ -12,22 +12,22 @@ import subprocess
 import sys
 
 COLUMNS, FUNCTION_LINES, FILE_LINES = 100, 70, 600
-TEST_COLUMNS, TEST_FILE_LINES = 120, 800  # tables of cases are read by the row
+TEST_COLUMNS, TEST_FILE_LINES = 120, 800  # Tests have tables with one case per line.
 C_SUFFIXES = (".c", ".h", ".cc", ".cpp")
 TEXT_SUFFIXES = C_SUFFIXES + (".py", ".js", ".mjs", ".sh", ".cmake", ".ini", ".txt", "")
 TABS_ALLOWED = ("Makefile", ".gitmodules", ".csv", ".tsv")
 
-FORBIDDEN = [  # (what matches nowhere, why); split, so that this table is not found itself
+FORBIDDEN = [  # Each entry is (pattern, reason). The patterns are split so that they do not match this file.
     (r"/ro" r"ot/|/wo" r"rk/|/ho" r"me/[a-z]", "a path of one machine"),
     (r"registry\.(npm" r"js|yarn" r"pkg)|deb\.deb" r"ian\.org|py" r"pi\.org|"
      r"pythonhosted\.o" r"rg|crates\.i" r"o\b|proxy\.golang\.o" r"rg|snapshot\.deb" r"ian",
      "the host of a package registry"),
-    (r"\b(TO" r"DO|FIX" r"ME|XX" r"X|HA" r"CK)\b", "unfinished: do it, or say what is not there"),
+    (r"\b(TO" r"DO|FIX" r"ME|XX" r"X|HA" r"CK)\b", "a marker of unfinished work: finish it, or document the limitation"),
     (r"farm-" r"studio", "a word about the workplace"),
     (r"-----BEGIN [A-Z ]*PRIVATE K" r"EY", "a secret"),
-    (r"^(<<<<<<<|>>>>>>>) ", "a merge left half done"),
+    (r"^(<<<<<<<|>>>>>>>) ", "a merge conflict marker"),
 ]
-HEADER_CHECKS = [  # each public header alone
+HEADER_CHECKS = [  # Each public header is compiled on its own with these commands.
     ["gcc", "-std=c11", "-pedantic-errors", "-x", "c"],
     ["g++", "-std=c++17", "-pedantic-errors", "-x", "c++"],
     ["clang", "-std=c11", "-pedantic-errors", "-x", "c"],
@@ -36,7 +36,7 @@ HEADER_CHECKS = [  # each public header alone
 
 
 def functions(lines):
-    """(first line, length) of each function: its body lies between { and } in column one."""
+    """Yields (first line, length) for each function. A body lies between { and } in the first column."""
     start = None
     for number, line in enumerate(lines, 1):
         if line == "{":
@@ -47,7 +47,7 @@ def functions(lines):
 
 
 def findings(path, text):
-    """Every (line, sentence) about one file."""
+    """Yields (line, message) for every finding in one file."""
     lines = text.splitlines()
     columns = TEST_COLUMNS if "tests" in path.parts else COLUMNS
     file_lines = TEST_FILE_LINES if "tests" in path.parts else FILE_LINES
@@ -59,20 +59,20 @@ def findings(path, text):
         if "\t" in line and is_code and not path.name.endswith(TABS_ALLOWED):
             yield number, "a tab"
         if line != line.rstrip() and is_code:
-            yield number, "blanks at the end of the line"
+            yield number, "trailing whitespace"
         for pattern, why in FORBIDDEN:
             if re.search(pattern, line):
                 yield number, f"{why}: {re.search(pattern, line)[0]}"
     if path.suffix in C_SUFFIXES:
         if len(lines) > file_lines:
-            yield file_lines, f"{len(lines)} lines, at most {file_lines}: one noun per file"
+            yield file_lines, f"{len(lines)} lines, at most {file_lines}: split the file"
         for start, length in functions(lines):
             if length > FUNCTION_LINES:
                 yield start, f"a function of {length} lines, at most {FUNCTION_LINES}"
 
 
 def stands_alone(root, header):
-    """Every sentence of the compilers about a public header compiled by itself."""
+    """Yields (line, message) for every compiler that rejects a public header on its own."""
     for command in HEADER_CHECKS:
         run = subprocess.run(
             command + ["-fsyntax-only", "-Wall", "-Wextra", "-Werror", "-I", root / "include", "-"],
@@ -80,7 +80,7 @@ def stands_alone(root, header):
                   f"<{header.relative_to(root / 'include')}>\nint loom_header_stands_alone;\n",
             capture_output=True, text=True, check=False)
         if run.returncode:
-            yield 1, f"does not stand alone ({' '.join(command[:2])}): {run.stderr.strip()}"
+            yield 1, f"does not compile on its own ({' '.join(command[:2])}): {run.stderr.strip()}"
 
 
 def main(root):
@@ -90,7 +90,7 @@ def main(root):
     for name in sorted(n for n in names if n and (root / n).is_file()):
         data = (root / name).read_bytes()
         if b"\0" in data:
-            continue  # a corpus or another binary file
+            continue  # Skip binary files, such as fuzzer inputs.
         path = root / name
         if name.startswith(("tests/fuzz/corpus/", "tests/fixtures/log-1/expected")):
             continue

@@ -18,8 +18,10 @@ with Wire(int(sys.argv[2])) as wire:
 
 
 def test_backup_by_tar_and_back(scene):
-    """While clients write: what was acknowledged before tar began is in the copy, and what is in it
-    is the log up to one moment: if the writer's n-th key is there, so are all before it."""
+    """A tar archive taken under write load contains every write that was acknowledged before tar started.
+
+    It also contains a prefix of the WAL: if the writer's n-th key exists, so do all earlier keys.
+    """
     backup, *restore = commands(GUIDE, "With tar, from a Docker volume and back")
     scene.quick_start()
     for i in range(500):
@@ -33,7 +35,7 @@ def test_backup_by_tar_and_back(scene):
         finally:
             writer.terminate()
             writer.wait()
-        assert code in (0, 1), words  # 1: "file changed as we read it"
+        assert code in (0, 1), words  # tar exits with 1 for "file changed as we read it".
         docker("rm", "-fv", "loomcache-node")
         for command in restore:
             code, words = shell(command, folder)

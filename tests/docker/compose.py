@@ -13,7 +13,7 @@ FILE = "compose.yaml"
 
 
 class Node:
-    """What kit.cluster.Clients asks of a node."""
+    """This class provides the node interface that kit.cluster.Clients needs."""
 
     def __init__(self, i):
         self.name, self.port, self.health = COMPOSED[i], 7654 + i, 8080 + i
@@ -26,7 +26,7 @@ class Node:
 
 
 class Composed:
-    """The cluster, as the guide starts it; where ports are taken, from a copy of the file with others."""
+    """This is the cluster of compose.yaml. If its ports are in use, it runs from a copy with other ports."""
 
     def __init__(self, folder):
         self.nodes = [Node(i) for i in range(3)]
@@ -49,12 +49,12 @@ class Composed:
 
 
 def test_compose_cluster(scene):
-    """Killed, paused, cut off: each time the other two go on, and no answer given was wrong."""
+    """When one node is killed, paused or disconnected, the other two keep serving, and the history is linearizable."""
     up, asked, status, _, cut_off, connect = commands(GUIDE, "Compose")
     assert up == "docker compose up -d --build", up
     cluster = Composed(scene.folder)
     cluster.run("--profile", "monitoring", "config", "--quiet")
-    cluster.run("up", "-d")  # the image is there
+    cluster.run("up", "-d")  # The image is already built.
     cluster.ready()
     code, words = shell(asked.replace("curl", "curl -sS --fail"))
     assert code == 0 and '"node":"loomcache-node1"' in words, words

@@ -18,7 +18,7 @@ START_S = 40
 
 
 class NoEngine(Exception):
-    """Why there is none to be had."""
+    """No Docker engine is available. The message gives the reason."""
 
 
 def _quiet(*command):
@@ -27,7 +27,7 @@ def _quiet(*command):
 
 
 def _libraries():
-    """What was only unpacked has its libraries there too; iptables asks for the folder of its own."""
+    """Returns the variables with which unpacked tools find their libraries. iptables needs its own directory."""
     named = {}
     for path in (TOOLS / "usr" / "lib").glob("*/xtables"):
         named = {"LD_LIBRARY_PATH": str(path.parent), "XTABLES_LIBDIR": str(path)}
@@ -35,7 +35,7 @@ def _libraries():
 
 
 class Engine:
-    """After init: `docker` works in the environment of this process."""
+    """Once an Engine is constructed, `docker` works in the environment of this process."""
 
     def __init__(self):
         self.process = self.folder = self.log = None
@@ -46,7 +46,7 @@ class Engine:
             except BaseException:
                 self.close()
                 raise
-        given = os.environ.get("LOOMCACHE_DOCKER_BUILD")  # what it takes on the engine of others
+        given = os.environ.get("LOOMCACHE_DOCKER_BUILD")  # An existing engine may need these build options.
         self.build_options = ["--network", "host"] if self.is_own else (given or "").split()
 
     def _start(self):
@@ -71,7 +71,7 @@ class Engine:
         self._try_out()
 
     def _try_out(self):
-        """A sandbox may let an engine start, but no container: then there is none for us."""
+        """Checks that a container can run, because a sandbox may allow the engine to start but not its containers."""
         program = self.folder / "true"
         (self.folder / "true.c").write_text("int main(void) { return 0; }\n")
         for command in (["cc", "-static", "-o", program, f"{program}.c"],
@@ -93,11 +93,11 @@ class Engine:
 
     def close(self):
         if self.process is not None:
-            self.process.stdin.close()  # how it is told to end
+            self.process.stdin.close()  # This makes the daemon script exit.
             try:
                 self.process.wait(60)
             except subprocess.TimeoutExpired:
-                os.killpg(self.process.pid, signal.SIGKILL)  # the kernel ends what it started
+                os.killpg(self.process.pid, signal.SIGKILL)  # The kernel then ends its children.
                 self.process.wait()
             self.process = None
         if self.folder is not None:
@@ -118,8 +118,7 @@ def find_tool(name):
 
 
 def compose():
-    """(words, environment) of the program that understands compose.yaml: the one of the client
-    that is installed, else Debian's."""
+    """Returns (command, environment) for Compose: the installed client's plugin, or else Debian's docker-compose."""
     if _quiet("docker", "compose", "version"):
         return ["docker", "compose"], dict(os.environ)
     assert find_tool("docker-compose"), "docker-compose is not installed. Run: scripts/setup docker"
@@ -128,7 +127,7 @@ def compose():
 
 
 def base_image(suite):
-    """debian:<suite>-slim: there, pulled, or bootstrapped."""
+    """Ensures that debian:<suite>-slim exists, by pulling or bootstrapping it if necessary."""
     tag = f"debian:{suite}-slim"
     if _quiet("docker", "image", "inspect", tag):
         return

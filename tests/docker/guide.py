@@ -3,8 +3,10 @@ import re
 
 
 def commands(text, heading):
-    """Those under `### heading`, as far as the next heading: indented lines; a line that ends with a
-    backslash goes on. Comments behind two blanks and a # are left to the shell."""
+    """Returns the commands (indented lines) between the given heading and the next one.
+
+    A trailing backslash continues a line. Trailing comments are left for the shell to ignore.
+    """
     part = re.search(rf"^#+ {re.escape(heading)}$\n(.*?)(?=^#+ |\Z)", text, re.M | re.S)
     if part is None:
         raise AssertionError(f"the document has no heading '{heading}'")

@@ -122,7 +122,8 @@ def test_a_password_is_asked_for(scene):
     scene.start("-e", "LOOMCACHE_SERVER_REQUIREPASS=let-me-in")
     assert str(ask("GET", "a")).startswith("NOAUTH")
     assert "WARN" not in log_of("loomcache-node"), log_of("loomcache-node")
-    status = docker("exec", "loomcache-node", "cat", "/proc/1/status")  # though Docker was asked for none of it
+    # The node applies these restrictions itself, although Docker was given no such options.
+    status = docker("exec", "loomcache-node", "cat", "/proc/1/status")
     for line in "CapEff:\t0000000000000000", "NoNewPrivs:\t1", "Seccomp:\t2":
         assert line in status, status
     with Wire(PORTS.at[7654]) as wire:

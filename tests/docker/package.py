@@ -6,7 +6,7 @@ from kit.until import until
 
 
 def test_the_package(scene):
-    """make package; then without systemd: installed, removed, purged (package.Dockerfile)."""
+    """Runs make package, then installs, removes and purges the package without systemd (package.Dockerfile)."""
     scene.build("docker build --target build -t loomcache-build .")
     with tempfile.TemporaryDirectory() as folder:
         docker("run", "--rm", *scene.engine.build_options, "-v", f"{folder}:/out",
@@ -17,7 +17,7 @@ def test_the_package(scene):
 
 
 def test_the_package_under_systemd(scene):
-    """Starts when it is installed, waits for READY=1, reloads, restarts with an upgrade, stops."""
+    """The service starts on installation, signals READY=1, reloads, restarts on upgrade, and stops."""
     docker("run", "-d", "--name", "loomcache-systemd", "--cap-add", "SYS_ADMIN", "--security-opt",
            "seccomp=unconfined", "--cgroupns=private", "--tmpfs", "/run", "--tmpfs", "/tmp",
            "loomcache-systemd")
@@ -27,7 +27,7 @@ def test_the_package_under_systemd(scene):
 
     until(lambda: inside("systemctl", "is-system-running", ok=False).stdout.strip() in
           ("running", "degraded"), "systemd to run in a container")
-    # The one door of the unit that a container without all rights cannot close.
+    # This is the only restriction of the unit that an unprivileged container cannot apply.
     inside("sh", "-c", "mkdir -p /run/systemd/system/loomcache.service.d && printf '[Service]\\n"
            "PrivateUsers=no\\n' >/run/systemd/system/loomcache.service.d/container.conf")
     inside("dpkg", "-i", "/loomcache.deb")
@@ -37,7 +37,7 @@ def test_the_package_under_systemd(scene):
     assert inside("loomctl", "ping") == "PONG"
     inside("systemctl", "reload", "loomcache")
     pid = inside("systemctl", "show", "-P", "MainPID", "loomcache")
-    inside("dpkg", "-i", "/loomcache.deb")  # an upgrade
+    inside("dpkg", "-i", "/loomcache.deb")  # Reinstalling acts as an upgrade.
     assert inside("systemctl", "show", "-P", "MainPID", "loomcache") not in (pid, "0")
     assert inside("loomctl", "ping") == "PONG"
     inside("systemctl", "stop", "loomcache")

@@ -16,10 +16,10 @@ SOURCE = pathlib.Path(__file__).resolve().parents[2]
 GUIDE = (SOURCE / "docs" / "operations.md").read_text()
 ABOVE_BASE_MAX = 25_000_000
 WAL = "/var/lib/loomcache/wal"
-# What the guide calls its things; nobody else's are touched (see claim()).
+# These are the names that the guide uses. The tests touch no other containers (see claim()).
 COMPOSED = ["loomcache-node1", "loomcache-node2", "loomcache-node3"]
 CONTAINERS = ["loomcache-node", "loomcache-restored", "loomcache-systemd", *COMPOSED]
-PROJECT = "loomtest"  # of compose, which names its volumes after it
+PROJECT = "loomtest"  # Compose names its volumes after the project.
 VOLUMES = ["loomcache-wal", "loomcache-wal-restored", *(f"{PROJECT}_wal{i}" for i in (1, 2, 3))]
 CLOSED = ["--read-only", "--cap-drop", "ALL", "--security-opt", "no-new-privileges"]
 
@@ -41,7 +41,7 @@ def is_free(port):
 
 
 class Ports:
-    """The ports of the guide and the files on this machine, or others where those are taken."""
+    """Ports maps the documented ports to ports of this machine. A port is changed only if it is in use."""
     KNOWN = [first + i for first in (7654, 8080, 9090) for i in range(3)]
 
     def __init__(self):
@@ -55,7 +55,7 @@ class Ports:
             probe.close()
 
     def in_words(self, text):
-        """Published ports and addresses, on a command line and in a file for compose."""
+        """Returns a command line or a Compose file with its published ports and addresses remapped."""
         return re.sub(r'(-p |localhost:|")(\d+)(?=[:/ ]|$)',
                       lambda m: f"{m[1]}{self.at.get(int(m[2]), m[2])}", text, flags=re.M)
 
@@ -96,14 +96,14 @@ def inspect(name, what):
 
 
 def shell(command, folder=SOURCE, limit_s=1200):
-    """One command of the guide."""
+    """Runs one command of the guide."""
     said = subprocess.run(["sh", "-c", PORTS.in_words(command)], cwd=folder, text=True, check=False,
                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=limit_s)
     return said.returncode, said.stdout
 
 
 class Scene:
-    """What the tests share: images, the guide's node, and what must go away at the end."""
+    """A Scene holds the state that the tests share: the images, the guide's node, and the objects to clean up."""
 
     def __init__(self, engine):
         self.engine = engine
@@ -120,7 +120,7 @@ class Scene:
         self.place.cleanup()
 
     def step(self, begin):
-        """The guide's one command that begins like this."""
+        """Returns the only command of the guide that starts with `begin`."""
         found = [c for c in self.guide if c.startswith(begin)]
         assert len(found) == 1, f"the guide has {len(found)} commands that begin with '{begin}'"
         return found[0]
@@ -149,11 +149,11 @@ class Scene:
             docker("rm", "-fv", name, ok=False)
         for name in VOLUMES:
             docker("volume", "rm", "-f", name)
-        docker("network", "rm", "loomcache_default", ok=False)  # left by a test of compose that failed
+        docker("network", "rm", "loomcache_default", ok=False)  # A failed Compose test can leave this network.
 
     @staticmethod
     def claim():
-        """On an engine that others use too: are the names free?"""
+        """Checks that the tests' names are not in use, because the engine may be shared with other users."""
         taken = [name for name in CONTAINERS
                  if docker("container", "inspect", name, ok=False).returncode == 0]
         taken += [name for name in VOLUMES

@@ -40,7 +40,7 @@ def show(command):
 
 
 class Client:
-    """A blocking socket.  generators/__init__.py says what a reply is."""
+    """A Client uses a blocking socket. generators/__init__.py describes how replies are represented."""
 
     def __init__(self, port, resp):
         self.socket = socket.create_connection(("127.0.0.1", port), timeout=60)
@@ -73,7 +73,7 @@ class Client:
 
 
 class Comparison:
-    """Of one type, in one protocol.  Its methods raise Differs."""
+    """A Comparison covers one data type in one protocol version. Its methods raise Differs."""
 
     def __init__(self, port, peer_port, name, seed, resp=2):
         self.ours, self.theirs = Client(port, resp), Client(peer_port, resp)
@@ -128,7 +128,7 @@ class Comparison:
             self.both([self.words.contents("restored"), ["DEL", "restored"]])
 
     def scan(self, client, key):
-        """An element may come twice."""
+        """Scans a key to completion. Duplicates are ignored, because a scan may return an element twice."""
         (name, per), cursor, found = self.words.SCAN, b"0", set()
         while True:
             reply = client.ask(name, key, cursor, "COUNT", 100)

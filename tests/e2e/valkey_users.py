@@ -32,7 +32,7 @@ def be_server(path):
     name, _, rules = said.get("user", "").partition(" ")
     pathlib.Path("loomcache.ini").write_text(f"[users]\n{name} = {rules}\n" if name else "", "utf-8")
     pid = os.getpid()
-    if os.fork() == 0:  # says the words that the tests wait for
+    if os.fork() == 0:  # The child prints the log lines that Valkey's tests wait for.
         for _ in range(400):
             with socket.socket() as probe:
                 if probe.connect_ex(("127.0.0.1", int(said["port"]))) == 0:

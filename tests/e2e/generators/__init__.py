@@ -8,7 +8,7 @@ import random
 
 
 def unordered(reply, per=1):
-    """With its elements sorted, so many together."""
+    """Returns the reply with its elements sorted, in groups of `per`."""
     if isinstance(reply, bytes):
         return reply
     head, items = reply
@@ -16,47 +16,47 @@ def unordered(reply, per=1):
 
 
 def shape(reply):
-    """Without the texts of its strings: of what is drawn at random."""
+    """Returns the reply without the contents of its strings, for commands with random results."""
     if isinstance(reply, bytes):
         return b"$" if reply[:1] == b"$" and reply != b"$-1\r\n" else reply
     return reply[0], [shape(item) for item in reply[1]]
 
 
 def scanned(reply, per=1):
-    """Of a scan that was done in one step."""
+    """Returns the cursor and the sorted elements of a scan that completed in one call."""
     return reply if isinstance(reply, bytes) else (reply[1][0], unordered(reply[1][1], per))
 
 
 class Words:
-    """Arguments drawn at random; most are good, some are not."""
+    """Words generates random arguments, most of which are valid."""
 
-    KEYS = []  # these are also dumped by each server and restored by the other
-    SCAN = None  # ("HSCAN", 2): walks a key in steps, with so many replies for an element
+    KEYS = []  # Each server also dumps these keys, and the other restores them.
+    SCAN = None  # The scan command and its number of reply items per element, such as ("HSCAN", 2).
 
     def __init__(self, seed, version):
         self.random = random.Random(seed)
-        self.version = version  # of the Valkey that is compared with: (8, 0)
+        self.version = version  # The version of the Valkey server, such as (8, 0).
 
     def command(self):
-        """A list of str and bytes; or a tuple of such lists, which are sent one after the other."""
+        """Returns a command as a list of str and bytes, or a tuple of commands that are sent in sequence."""
         raise NotImplementedError
 
     def contents(self, key):
-        """The command that reads all of a key."""
+        """Returns the command that reads the whole value of a key."""
         raise NotImplementedError
 
     def canonical(self, command, reply):
-        """What of the reply must be the same; command[0] is in capitals, all are bytes."""
+        """Returns the part of the reply that must match. All arguments are bytes, and command[0] is uppercase."""
         del command
         return reply
 
     def is_mended_since(self, reply):
-        """Valkey's reply to a read is a fault of this version, which later ones do not have."""
+        """Returns True if Valkey's reply to a read is caused by a bug that later versions have fixed."""
         del reply
         return False
 
     def element(self, *replies):
-        """What must be the same of one element of a scan."""
+        """Returns the part of one scanned element that must match."""
         return replies
 
     def one(self, *choices):
@@ -103,23 +103,23 @@ class Words:
         return [word() for _ in range(self.random.randint(1, most))]
 
     def options(self, *options, chance=0.3):
-        """Each word or list of words with that chance, in any order."""
+        """Returns a random selection of the options in random order. Each is included with probability `chance`."""
         chosen = [option for option in options if self.random.random() < chance]
         self.random.shuffle(chosen)
         return [word for option in chosen for word in (option if isinstance(option, list) else [option])]
 
     def spoiled(self, command):
-        """Now and then with an argument less, or one more."""
+        """Returns the command, occasionally with one argument removed or added."""
         chance = self.random.random()
         return command if chance < 0.97 else command[:-1] if chance < 0.985 else command + ["x"]
 
     def unstalled(self, command):
-        """Valkey 9.1 does not go on with a pipeline after a timeout; in a transaction it does not wait."""
+        """Wraps a blocking command in MULTI for Valkey 9, because 9.1 does not resume a pipeline after a timeout."""
         waits = command[0].startswith("BZ") or "BLOCK" in command
         return (["MULTI"], command, ["EXEC"]) if waits and self.version >= (9, 0) else command
 
     def on_keys(self):
-        """What may happen to a key of any type."""
+        """Returns a random command that applies to a key of any type."""
         return self.one(["DEL", self.key()], ["TYPE", self.key()], ["EXISTS", self.key()],
                         ["RENAME", self.key(), self.key()], ["COPY", self.key(), self.key(), "REPLACE"],
                         ["EXPIREAT", self.key(), "9999999990"], ["EXPIRETIME", self.key()],

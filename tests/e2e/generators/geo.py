@@ -16,7 +16,7 @@ class Generator(Words):
         return ["ZRANGE", key, 0, -1, "WITHSCORES"]
 
     def canonical(self, command, reply):
-        if isinstance(reply, bytes) and self.version < (9, 0):  # the newer one names the member
+        if isinstance(reply, bytes) and self.version < (9, 0):  # Valkey 9 names the member in its error.
             return b"no member" if reply.startswith((b"-ERR could not decode", b"-ERR member ")) else reply
         return reply
 
@@ -35,7 +35,7 @@ class Generator(Words):
         return [repr((x + 180) % 360 - 180), repr(max(-85, min(85, y)))]
 
     def placed(self):
-        """A cell has one member for ever: in which order those at one distance come, Redis leaves to its qsort."""
+        """Returns a point and its member. A cell always has the same member, because Redis orders ties arbitrarily."""
         x, y = self.place()
         cell = (x, y) if "x" in (x, y) or y == "nan" else (
             (float(x) + 180) / 360 * 2**26 // 1, (float(y) + LATITUDE_MAX) / (2 * LATITUDE_MAX) * 2**26 // 1)

@@ -34,7 +34,7 @@ class Generator(Words):
         return ["HGETDEL", self.key(), "FIELDS", self.one(*[len(fields)] * 4, self.any_integer()), *fields]
 
     def timed(self):
-        """Times are long past or far away, and only those that were given as unix times are asked for."""
+        """Returns a field expiry command. Times are far in the past or future, and only absolute times are queried."""
         r, key, fields = self.random, self.key(), self.some(self.field)
         count = ["FIELDS", self.one(*[len(fields)] * 20, self.any_integer())]
         at_s = self.one(*[r.randint(9999999990, 9999999999)] * 6, 0, 1, -1, "x", 2**63 - 1)

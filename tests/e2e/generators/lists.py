@@ -29,7 +29,7 @@ class Generator(Words):
                 *self.maybe("COUNT", self.one(self.any_integer(), 2, 3)), *self.one(*[[]] * 9, ["COUNT", 1])]
 
     def waiting(self):
-        """With something to take, or in a transaction: nothing waits."""
+        """Returns a blocking command that never blocks, because it has data to pop or runs in a transaction."""
         key, timeout = super().key(), self.one("0", "0.01", "5", "0x10", self.bad_timeout())
         pop = self.one([self.one("BLPOP", "BRPOP"), self.key(), key, timeout], ["BLMPOP", timeout, *self.mpop()])
         move = self.one(["BRPOPLPUSH", key, self.key(), timeout],
@@ -51,7 +51,7 @@ class Generator(Words):
             lambda: self.one(["RPOPLPUSH", key(), key()], ["LMOVE", key(), key(), self.end(), self.end()]),
             lambda: self.one(["LLEN", key()], ["LINDEX", key(), index()]),
             lambda: ["LRANGE", key(), index(), index()],
-            # Valkey cuts this index to 32 bits.
+            # Valkey truncates this index to 32 bits.
             lambda: ["LSET", key(), self.one(self.random.randint(-9, 9), self.random.randint(-600, 600), "x"),
                      element()],
             lambda: ["LINSERT", key(), self.one("BEFORE", "after", "AFTER", "x"), element(), element()],

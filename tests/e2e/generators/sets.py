@@ -34,7 +34,7 @@ class Generator(Words):
         return self.one(self.random.randint(0, 5), self.random.randint(-9, 150), 2**63 - 1, -2**63, "x")
 
     def pop(self):
-        """From a copy, since the servers take different members."""
+        """Pops from a copy of the set, because the two servers pick different members."""
         return (["COPY", self.key(), "popped"], self.spoiled(["SPOP", "popped", *self.one([], [self.count()])]),
                 ["SCARD", "popped"], ["DEL", "popped"])
 

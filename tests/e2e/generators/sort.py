@@ -12,7 +12,7 @@ class Generator(Words):
         return self.one(*[str(self.random.randrange(-3, 30))] * 60, "1.5", "1e1", "inf", "x")
 
     def sort(self):
-        # What is stored may be empty, which is a number only before Valkey 9.
+        # A stored element may be empty, which counts as a number only before Valkey 9.
         key = self.one("list", "list", "set", "stored" if self.version >= (9, 1) else "set", "w1", "none")
         options = self.one([], [["ALPHA"]], [["BY", self.one("w*", "h*->f", "h*", "w*->f")]],
                            [] if key == "set" else [["BY", "nosort"]])

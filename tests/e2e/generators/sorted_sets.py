@@ -7,7 +7,7 @@ import struct
 
 from generators import Words, scanned, shape
 
-LEX_KEYS = ["lex0", "lex1"]  # all scores are 0: only then are ranges of names defined
+LEX_KEYS = ["lex0", "lex1"]  # All scores are 0, because lexicographic ranges are defined only for equal scores.
 PLAIN_KEYS = ["names", "numbers"]
 
 
@@ -19,7 +19,7 @@ class Generator(Words):
         return ["ZRANGE", key, 0, -1, "WITHSCORES"]
 
     def element(self, *replies):
-        """Valkey scans a large set with 17 digits, where it otherwise gives the shortest."""
+        """Compares scores as numbers, because Valkey prints 17 digits when it scans a large set."""
         return replies[0], *(float(score.split()[1]) for score in replies[1:])
 
     def canonical(self, command, reply):

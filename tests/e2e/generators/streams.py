@@ -12,7 +12,7 @@ TIME = re.compile(rb":\d{13}\r\n")
 
 
 def masked(reply, labels):
-    """Without unix times, and without what follows one of the labels."""
+    """Returns the reply with Unix times, and the values that follow the given labels, masked out."""
     if isinstance(reply, bytes):
         return b"a time" if TIME.fullmatch(reply) else reply
     head, items = reply
@@ -20,13 +20,13 @@ def masked(reply, labels):
 
 
 class Generator(Words):
-    KEYS = ["x0", "x1", "x2"]  # the last one is seldom trimmed
+    KEYS = ["x0", "x1", "x2"]  # The last key is rarely trimmed.
 
     def __init__(self, seed, version):
         super().__init__(seed, version)
         self.ms = 10
         labels = [b"radix-tree-keys", b"radix-tree-nodes", b"idle", b"inactive"]
-        if version < (9, 0):  # these were miscounted behind deleted entries
+        if version < (9, 0):  # Older versions miscount these after deleted entries.
             labels += [b"entries-read", b"lag"]
         self.labels = [b"$%d\r\n%s\r\n" % (len(label), label) for label in labels]
 
@@ -39,7 +39,8 @@ class Generator(Words):
         return masked(reply, self.labels) if command[0] == b"XINFO" else reply
 
     def is_mended_since(self, reply):
-        # XREAD with "+" of a stream that never had an entry: 8.0 refuses, 9.1 finds nothing, as we do.
+        # For XREAD with "+" on a stream that never had an entry, 8.0 returns an error. 9.1 and LoomCache return
+        # nothing.
         return self.version < (9, 1) and reply == b"-ERR the stream last element ID is 0-0\r\n"
 
     def key(self):
@@ -77,7 +78,7 @@ class Generator(Words):
                 *(word for name in self.one("f", "f", "fg", ["", "7", "f"]) for word in (name, self.one(*values)))]
 
     def burst(self):
-        """Enough for several chunks, and for more pending entries than a packed stream holds."""
+        """Adds enough entries for several chunks, and for more pending entries than a packed stream holds."""
         self.ms += 1
         return tuple(["XADD", "x2", f"{self.ms}-*", "f", i] for i in range(150))
 

@@ -1,7 +1,7 @@
 """This module generates commands for strings, counters, bitmaps and expiry, and the generic key commands."""
 from generators import Words
 
-SHORT = ["s1", "s2", "never"]  # for LCS, whose cost is the product of two lengths
+SHORT = ["s1", "s2", "never"]  # LCS uses these keys, because its cost is the product of two lengths.
 
 
 class Generator(Words):
@@ -32,7 +32,7 @@ class Generator(Words):
         ops = []
         for _ in range(self.random.randint(0, 4)):
             where = [self.type(), self.one("#", "") + self.offset()]
-            # Not near -2**63: Redis 7.0 overflows in its check, and saturates to the wrong end.
+            # Avoid values near -2**63, where Redis 7.0 overflows in its check and saturates to the wrong limit.
             number = self.one(str(self.random.randint(-300, 300)), "x",
                               str(self.random.randint(-2**61, 2**61)))
             ops += self.one(["GET"] + where, ["SET"] + where + [number],

@@ -17,7 +17,7 @@ function client(i) {
     return redis.on('error', () => {});
 }
 
-// The others go on while the leader is killed, but the last third is done after it.
+// Jobs continue while the leader is killed, but the last third runs only afterward.
 async function progress(done) {
     if (done >= n / 3 && !killed) {
         console.log('under way');
@@ -88,13 +88,13 @@ async function redlock() {
                 holders = holders.filter(other => other !== lock);
                 done += 1;
             }
-            await lock.unlock().catch(() => {}); // it expires then
+            await lock.unlock().catch(() => {}); // If this fails, the lock expires.
             await progress(done);
         }
     });
 }
 
-// A request whose answer was lost may have used a point: so fewer may pass, but never more.
+// A request whose reply was lost may have used a point, so fewer requests may pass, but never more.
 async function limiter() {
     const { RateLimiterRedis } = await import('rate-limiter-flexible');
     const users = 10, points = Math.floor(n / users * 0.8), passed = new Array(users).fill(0);
@@ -115,7 +115,7 @@ async function limiter() {
     assert.ok(passed.every(count => count <= points && count >= points - 12), `${passed} of ${points}`);
 }
 
-// Messages are at most once, as in Redis: one that has not reached every client is sent again.
+// Delivery is at most once, as in Redis, so a message that did not reach every client is sent again.
 async function socketio() {
     const { Server } = await import('socket.io');
     const { io } = await import('socket.io-client');
@@ -123,7 +123,7 @@ async function socketio() {
     const heard = ports.map(() => new Set());
     let repeated = 0;
 
-    // The adapter does not wait for the answer to PUBLISH.
+    // The adapter does not wait for the reply to PUBLISH.
     process.on('unhandledRejection', error => assert.ok(passing(error), error));
     const servers = await each(ports.length, async i => {
         const http = createServer().listen(0, '127.0.0.1');
@@ -136,7 +136,7 @@ async function socketio() {
         await once(browser.on('job', k => heard[i].add(k)), 'connect');
         return server;
     });
-    // It counts the servers by PUBSUB NUMSUB, and waits for that many answers.
+    // The adapter counts the servers with PUBSUB NUMSUB, and waits for that many replies.
     while (await servers[0].of('/').adapter.serverCount() < servers.length) await pause(5);
     assert.equal((await servers[0].fetchSockets()).length, servers.length);
     for (let first = 0; first < n; first += 50) {
@@ -153,7 +153,7 @@ async function socketio() {
     assert.ok(repeated < n / 2, `${repeated} were sent again`);
 }
 
-// For clients whose own nodes stay: no error is expected, nothing is tried again, no job runs twice.
+// These clients' nodes stay up, so no error is expected, nothing is retried, and no job runs twice.
 async function bullmq_once() {
     const { Queue, Worker } = await import('bullmq');
     const queue = new Queue('mail', { connection: client(0) }), done = new Set();

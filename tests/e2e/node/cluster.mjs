@@ -10,13 +10,13 @@ const [packageName, routing, ...ports] = process.argv.slice(2);
 const library = await import(packageName);
 const N_KEYS = 100;
 const keys = Array.from({ length: N_KEYS }, (_, i) => `${packageName}:${i}`);
-const said = []; // what the client itself complained about
+const said = []; // Errors that the client library reported.
 
-// The same few words for both libraries.
+// This gives both libraries the same small interface.
 async function nodeRedis() {
     const cluster = library.createCluster({
         rootNodes: ports.map((port) => ({ url: `redis://127.0.0.1:${port}` })),
-        topologyRefreshOnReconnectionAttemptStrategy: 200, // ms after a node is lost; 5 s if not said
+        topologyRefreshOnReconnectionAttemptStrategy: 200, // In ms after a node is lost. The default is 5 s.
     });
     cluster.on('error', (error) => said.push(error.message));
     await cluster.connect();
@@ -55,7 +55,7 @@ const connect = packageName.startsWith('io') ? ioredis : nodeRedis;
 let client = await connect();
 let round = 0;
 
-// Every key is written and read, all of them at once: the library sends them as pipelines.
+// All keys are written and read concurrently, so the library sends them as pipelines.
 async function writeAndRead() {
     round += 1;
     await Promise.all(keys.map((key, i) => client.set(key, `${round}.${i}`)));
@@ -71,7 +71,7 @@ function vain(ms) {
     return pause(ms).then(() => { throw new Error('it waits in vain'); });
 }
 
-// What was under way when a node was killed may fail; what comes then must not for long.
+// Commands in flight when a node is killed may fail. Later commands must succeed again soon.
 async function eventually(run) {
     for (const end = Date.now() + 20000; ; await pause(20)) {
         try {
@@ -105,8 +105,8 @@ const checks = {
     ],
     transferred: [['nothing fails when leaders change', writeAndRead]],
     killed: [['goes on without the lost node', async () => {
-        // node-redis 5 waits for a node that is gone as long as it lives: an application begins anew.
-        // So does its connect(), if the map that it gets is from before the election.
+        // node-redis 5 waits forever for a dead node, so an application must create a new client. Its connect() hangs
+        // too if the slot map that it receives predates the election.
         if (packageName === 'redis-5') {
             client.close();
             await eventually(async () => { client = await Promise.race([connect(), vain(1500)]); });

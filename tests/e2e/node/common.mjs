@@ -7,7 +7,7 @@ export function check(name, run) {
     checks.push([name, run]);
 }
 
-// Runs the checks one after another and prints one line each; exit code 1 when any failed.
+// The checks run in sequence and print one line each. The exit code is 1 if any check failed.
 export async function runAll() {
     let failed = 0;
     for (const [name, run] of checks) {

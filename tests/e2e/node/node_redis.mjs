@@ -6,7 +6,7 @@ const { createClient, RESP_TYPES } = await import(packageName);
 
 async function connected(options) {
     const client = createClient({ socket: { port, host: '127.0.0.1' }, ...options });
-    client.on('error', () => {}); // what a command needs to know, it rejects with
+    client.on('error', () => {}); // Each command reports its own error by rejecting.
     await client.connect();
     return client;
 }

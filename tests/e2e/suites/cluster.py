@@ -111,7 +111,7 @@ def test_all_at_once_with_new_addresses(scene):
 
 
 def spoil_before_snapshot(folder):
-    """Corrupts sixteen bytes of the WAL, shortly before the position at which recovery starts to read."""
+    """Corrupts sixteen bytes of the WAL, 20,000 bytes before the position at which recovery starts to read."""
     said = subprocess.run([str(where.build() / "loomctl"), "wal", "verify", str(folder)], timeout=60,
                           capture_output=True, text=True, check=True).stdout
     position = int(re.search(r"snapshot-.* position (\d+)", said)[1])

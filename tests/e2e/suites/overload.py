@@ -73,7 +73,7 @@ def takes_all_descriptors(node):
     for _ in range(200):
         others.append(socket.create_connection(("127.0.0.1", node.health_port), 20))
         with contextlib.suppress(ConnectionError):
-            others[-1].sendall(b"GET /livez HTTP/1.1\r\nHost: x")  # The kernel defers a silent connection.
+            others[-1].sendall(b"GET /livez HTTP/1.1\r\nHost: x")  # A silent one is not accepted.
         wire = node.wire()
         try:
             answer = wire.ask("PING")
