@@ -22,7 +22,7 @@ FORBIDDEN = [  # Each entry is (pattern, reason). The patterns are split so that
     (r"registry\.(npm" r"js|yarn" r"pkg)|deb\.deb" r"ian\.org|py" r"pi\.org|"
      r"pythonhosted\.o" r"rg|crates\.i" r"o\b|proxy\.golang\.o" r"rg|snapshot\.deb" r"ian",
      "the host of a package registry"),
-    (r"\b(TO" r"DO|FIX" r"ME|XX" r"X|HA" r"CK)\b", "a marker of unfinished work: finish it, or document the limitation"),
+    (r"\b(TO" r"DO|FIX" r"ME|XX" r"X|HA" r"CK)\b", "unfinished work: finish it, or document the limitation"),
     (r"farm-" r"studio", "a word about the workplace"),
     (r"-----BEGIN [A-Z ]*PRIVATE K" r"EY", "a secret"),
     (r"^(<<<<<<<|>>>>>>>) ", "a merge conflict marker"),
