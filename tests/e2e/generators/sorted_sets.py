@@ -1,10 +1,13 @@
-"""Sorted sets, packed and as trees, with plain sets among their inputs.  No score is -0: only Valkey keeps it."""
+"""This module generates commands for sorted sets in the packed and the tree encoding, with plain sets as inputs too.
+
+It never uses the score -0, because only Valkey preserves the sign.
+"""
 import math
 import struct
 
 from generators import Words, scanned, shape
 
-LEX_KEYS = ["lex0", "lex1"]  # all scores are 0: only then are ranges of names defined
+LEX_KEYS = ["lex0", "lex1"]  # All scores are 0, because lexicographic ranges are defined only for equal scores.
 PLAIN_KEYS = ["names", "numbers"]
 
 
@@ -16,7 +19,7 @@ class Generator(Words):
         return ["ZRANGE", key, 0, -1, "WITHSCORES"]
 
     def element(self, *replies):
-        """Valkey scans a large set with 17 digits, where it otherwise gives the shortest."""
+        """Compares scores as numbers, because Valkey prints 17 digits when it scans a large set."""
         return replies[0], *(float(score.split()[1]) for score in replies[1:])
 
     def canonical(self, command, reply):

@@ -1,5 +1,7 @@
-"""Data directories, backups and configuration files of earlier builds (tests/fixtures/all-types-*) still open,
-with every data type, script, function library and ACL user that they held."""
+"""This suite tests that data directories, backups and configuration files of earlier builds still load.
+
+The fixtures are tests/fixtures/all-types-*. Every data type, script, function library and ACL user must be preserved.
+"""
 import subprocess
 
 from kit import where
@@ -9,7 +11,7 @@ from kit.durable import Durable
 from kit.runner import lasting, of_full_program
 from kit.wire import Refused
 
-# A busy machine must neither depose a leader nor have a command refused.
+# The long timeouts prevent a busy machine from causing an election or a refused command.
 TIMEOUTS = {"cluster__election_timeout": "2s", "cluster__wait": "15s"}
 
 

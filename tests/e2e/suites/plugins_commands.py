@@ -1,4 +1,4 @@
-"""Commands and a type out of a shared object: on disk, in a cluster, and through an upgrade that adds to them."""
+"""This suite tests a plugin's commands and data type with persistence, in a cluster, and across a plugin upgrade."""
 from kit import where
 from kit.cluster import Cluster
 from kit.until import until
@@ -10,7 +10,7 @@ def stack(build="stack"):
 
 
 def answer(node, *words):
-    """What it says once it does not ask to try again."""
+    """Repeats a command until the reply is not an error, and returns that reply."""
     with node.wire() as wire:
         return until(lambda: not isinstance(said := wire.ask(*words), Refused) and [said], f"{words} to work")[0]
 

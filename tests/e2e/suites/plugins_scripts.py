@@ -1,4 +1,7 @@
-"""A plugin's commands that call commands, and its language: bounded, held to rights, alike on replicas."""
+"""This suite tests plugin commands that call other commands, and a scripting language provided by a plugin.
+
+Both must respect resource limits and ACL permissions, and produce the same result on every replica.
+"""
 from kit import where
 from kit.cluster import Cluster
 from kit.until import until
@@ -82,7 +85,7 @@ def test_what_misbehaves_is_refused_or_ended(scene):
         assert "can only contain letters" in wire.ask("FUNCTION", "LOAD", "#!mute name=m\n")
         assert wire.ask("DBSIZE") == 0 and other.ask("PING") == "PONG"
         wire.send(command("UNRULY.SLOW", "k"))
-        node.wait_log("the slow one has begun")  # what is read together with it waits for its end
+        node.wait_log("the slow one has begun")  # A command that is read together with it would wait for it.
         until(lambda: isinstance(other.ask("PING"), Refused), "-BUSY")
         assert other.ask("SCRIPT", "KILL") == "OK" and "killed by user" in wire.reply()
 
