@@ -15,7 +15,7 @@ asan_scenarios="$asan_scenarios|disk_full|persistence|recovery|durable_limits|cl
 asan_scenarios="$asan_scenarios|types_limits|plugins_frozen|plugins_wrong|durable_data|partitions"
 asan_scenarios="$asan_scenarios|failover"
 asan_programs='unit_(wal_replica|store|wal_files|kit)'
-asan_models='*damage/every_*|*power/*|@(store|store_faults|logged_model|adapter_sim)/*'
+asan_models='*damage/every_*|*power/*|@(store|store_faults|logged_model|raft_sim)/*'
 
 # "failures_of LOG" prints the lines "FAILED: case: reason" that directly precede the last count in
 # LOG. If there are none, it prints the compiler errors, or else the last lines of LOG.

@@ -198,7 +198,7 @@ endif()
 
 loom_test(arch_command_names 60 ${CMAKE_CURRENT_SOURCE_DIR}/arch/command_names.py ${PROJECT_BINARY_DIR})
 
-loom_test(mutation_table 60 ${CMAKE_CURRENT_SOURCE_DIR}/mutation/adapter --table)
+loom_test(mutation_table 60 ${CMAKE_CURRENT_SOURCE_DIR}/mutation/raft --table)
 
 if(TARGET loomcache)
     loom_test(docs 60 ${CMAKE_CURRENT_SOURCE_DIR}/arch/docs ${PROJECT_BINARY_DIR})

@@ -47,7 +47,7 @@ struct broadcast_ops {
      * the payload is valid only during the call. If it returns an error, the link is closed. Call
      * listen() only during startup. */
     void (*listen)(struct cluster *cluster, enum broadcast_topic topic,
-                   int (*heard)(void *arg, struct slice payload), void *arg);
+                   int (*on_message)(void *arg, struct slice payload), void *arg);
     /* to_all() sends one message, which is the concatenation of `parts`, to all other nodes. It
      * returns the number of nodes for which the message was dropped. A link drops messages when its
      * send buffer is above the watermark, because the remaining space is reserved for Raft. */

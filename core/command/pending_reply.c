@@ -21,7 +21,7 @@ void pending_reply_store(struct pending_reply *pending, struct reply *reply)
 
     if (pending->silent && bytes == 0) return;
     if (bytes <= REQUEST_INLINE_REPLY_BYTES && reply->n_blobs == 0 && !reply->failed) {
-        memcpy(pending->said, reply->at + reply->start, bytes);
+        memcpy(pending->inline_reply, reply->at + reply->start, bytes);
         pending->inline_reply_bytes = (uint8_t)bytes;
         reply_begin(reply, reply->proto, reply->limit);
         return;
@@ -35,7 +35,7 @@ void pending_reply_store(struct pending_reply *pending, struct reply *reply)
 struct reply pending_reply_peek(struct pending_reply *pending)
 {
     if (pending->long_reply != NULL) return *pending->long_reply;
-    return (struct reply){.at = pending->said, .bytes = pending->inline_reply_bytes};
+    return (struct reply){.at = pending->inline_reply, .bytes = pending->inline_reply_bytes};
 }
 
 bool pending_reply_starts_with(struct pending_reply *pending, const char *prefix)
@@ -51,7 +51,7 @@ void pending_reply_append_to(struct pending_reply *pending, struct reply *to)
     if (pending->silent) return;
     if (pending->long_reply != NULL) reply_move_rest(to, pending->long_reply, 0);
     else if (pending->inline_reply_bytes != 0)
-        reply_raw(to, pending->said, pending->inline_reply_bytes);
+        reply_raw(to, pending->inline_reply, pending->inline_reply_bytes);
     else reply_error(to, "OOM out of system memory while storing the reply");
 }
 

@@ -18,23 +18,23 @@
 /* These members are a macro so that a request can begin with the same members and access them
  * directly. */
 #define PENDING_REPLY_FIELDS                                                                       \
-    struct pending_reply *after; /* The next reply of the connection. */                           \
+    struct pending_reply *conn_next; /* The next reply of the connection. */                       \
     void *owner;                                                                                   \
-    void (*then)(void *owner,                                                                      \
-                 struct pending_reply *promise); /* Set if the owner is not a client. */           \
-    struct submit_queue *queue;                  /* NULL for a standalone reply. */                \
+    void (*on_done)(void *owner,                                                                   \
+                    struct pending_reply *pending); /* Set if the owner is not a client. */        \
+    struct submit_queue *queue;                     /* NULL for a standalone reply. */             \
     const struct command *command;                                                                 \
     struct transaction *transaction; /* Set for EXEC. */                                           \
     struct slice *argv;              /* Copies, stored after the request. */                       \
     size_t bytes;                    /* The memory that it uses. */                                \
     uint64_t took_ns;                /* The run time, on any node. */                              \
     uint64_t client_wait_id;         /* In a cluster: call.wait_id. */                             \
-    uint64_t ticket;                 /* The fence to wait for (fence_holds()). */                  \
+    uint64_t fence_seq;              /* The fence to wait for (fence_holds()). */                  \
     uint32_t argc;                                                                                 \
     bool done, silent;                                                                             \
     uint8_t db, inline_reply_bytes;                                                                \
     struct reply *long_reply; /* Holds a reply that is too large to be inline. */                  \
-    char said[REQUEST_INLINE_REPLY_BYTES];
+    char inline_reply[REQUEST_INLINE_REPLY_BYTES];
 
 struct pending_reply {
     PENDING_REPLY_FIELDS
@@ -45,16 +45,16 @@ struct pending_reply {
  * NULL if memory is exhausted. */
 struct pending_reply *pending_reply_new_done(struct reply *reply, bool silent);
 /* pending_reply_store() moves the contents of *reply into the pending reply. */
-void pending_reply_store(struct pending_reply *promise, struct reply *reply);
+void pending_reply_store(struct pending_reply *pending, struct reply *reply);
 /* pending_reply_peek() returns the stored reply, even if it is silent. The result is borrowed and
  * read-only. */
-struct reply pending_reply_peek(struct pending_reply *promise);
+struct reply pending_reply_peek(struct pending_reply *pending);
 /* pending_reply_starts_with() returns true if the stored reply begins with `prefix`. */
-bool pending_reply_starts_with(struct pending_reply *promise, const char *prefix);
+bool pending_reply_starts_with(struct pending_reply *pending, const char *prefix);
 /* pending_reply_append_to() appends the stored reply to `to`, unless it is silent. */
-void pending_reply_append_to(struct pending_reply *promise, struct reply *to);
+void pending_reply_append_to(struct pending_reply *pending, struct reply *to);
 /* pending_reply_clear() discards the stored reply, so that a new one can be stored. */
-void pending_reply_clear(struct pending_reply *promise);
-void pending_reply_free(struct pending_reply *promise);
+void pending_reply_clear(struct pending_reply *pending);
+void pending_reply_free(struct pending_reply *pending);
 
 #endif

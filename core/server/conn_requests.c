@@ -95,9 +95,9 @@ void requests_mark_ready(struct conn *conn) { make_ready(conn->requests); }
 void requests_append(struct conn_requests *t, struct pending_reply *request)
 {
     request->owner = t;
-    request->after = NULL;
+    request->conn_next = NULL;
     *t->last = request;
-    t->last = &request->after;
+    t->last = &request->conn_next;
     t->n++;
     t->bytes += request->bytes;
     if (t->conn->session.waiting == SESSION_CLEAR) t->conn->session.waiting = SESSION_REQUESTS;
@@ -222,8 +222,8 @@ static void release_request(const struct loop *loop, struct pending_reply *reque
 
 void requests_done(struct loop *loop, struct pending_reply *request)
 {
-    if (request->then != NULL) {
-        request->then(request->owner, request);
+    if (request->on_done != NULL) {
+        request->on_done(request->owner, request);
         release_request(loop, request);
         return;
     }
@@ -232,7 +232,7 @@ void requests_done(struct loop *loop, struct pending_reply *request)
              !(request->client_wait_id & BLOCKING_RETRY))
         blocked_unwait(loop, request->client_wait_id, request->db, request->argc, request->argv);
     if (request->command != NULL && !(request->command->flags & COMMAND_READ))
-        request->ticket = fence_wait_id(store_fence(loop->server->store));
+        request->fence_seq = fence_wait_id(store_fence(loop->server->store));
     if (request->owner != NULL) make_ready(request->owner);
     else release_request(loop, request);
 }
@@ -256,7 +256,7 @@ void requests_after_serve(struct conn *conn, bool had_requests)
         return;
     }
     queued->owner = t;
-    queued->after = t->first;
+    queued->conn_next = t->first;
     t->first = queued;
     t->n++;
     t->bytes += queued->bytes;
@@ -309,7 +309,7 @@ static bool send_completed(struct conn_requests *t, struct reply *reply)
     while (t->first != NULL && t->first->done && !suspend_if_fenced(t, t->first)) {
         struct pending_reply *request = t->first;
 
-        t->first = request->after;
+        t->first = request->conn_next;
         if (t->first == NULL) t->last = &t->first;
         t->n--;
         t->bytes -= request->bytes;
@@ -531,7 +531,7 @@ int requests_submit(struct loop *loop, uint32_t argc, const struct slice *argv,
     struct pending_reply *request = propose_internal(loop, 0, argc, argv);
 
     if (request == NULL) return LOOM_E_NOMEM;
-    request->then = then;
+    request->on_done = then;
     request->owner = arg;
     if (request->done) requests_done(loop, request);
     requests_process(loop);
@@ -566,7 +566,7 @@ void requests_drop(struct conn *conn)
     priority_client_end(conn);
     unlink_from_loop(t);
     for (struct pending_reply *request = t->first, *next; request != NULL; request = next) {
-        next = request->after;
+        next = request->conn_next;
         if (request->done) release_request(conn->loop, request);
         else request->owner = NULL;
     }

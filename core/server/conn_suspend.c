@@ -111,11 +111,11 @@ bool requests_postpone(struct call *call)
  * missed if the fence advances in between. */
 bool suspend_if_fenced(struct conn_requests *t, const struct pending_reply *request)
 {
-    if (request->ticket == 0) return false;
+    if (request->fence_seq == 0) return false;
     const struct fence *fence = store_fence(t->conn->loop->server->store);
 
-    if (fence_holds(fence, request->ticket)) suspend(t);
-    return fence_holds(fence, request->ticket);
+    if (fence_holds(fence, request->fence_seq)) suspend(t);
+    return fence_holds(fence, request->fence_seq);
 }
 
 void requests_fence(struct conn *conn)
@@ -138,7 +138,7 @@ void requests_fence(struct conn *conn)
         conn_close(conn, "out of memory for delayed replies");
         return;
     }
-    delayed->ticket = sequence;
+    delayed->fence_seq = sequence;
     requests_append(t, delayed);
     conn->session.waiting = SESSION_HELD;
     /* The fence has already advanced, so wake the loop to call requests_retry(). */

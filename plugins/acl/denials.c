@@ -93,7 +93,7 @@ void denials_add(struct denials *denials, const struct denial *denial)
     pthread_mutex_unlock(&denials->lock);
 }
 
-static void entry_reply(const struct denial_entry *entry, uint64_t now_ms, struct reply *reply)
+static void denial_reply(const struct denial_entry *entry, uint64_t now_ms, struct reply *reply)
 {
     reply_map(reply, 10);
     reply_pair_int(reply, "count", (int64_t)entry->count);
@@ -122,7 +122,7 @@ void denials_reply(struct denials *denials, int64_t n_max, struct reply *reply)
     reply_array(reply, n);
     for (const struct denial_entry *at = TAILQ_FIRST(&denials->entries); n-- > 0;
          at = TAILQ_NEXT(at, link))
-        entry_reply(at, now_ms, reply);
+        denial_reply(at, now_ms, reply);
     pthread_mutex_unlock(&denials->lock);
 }
 

@@ -170,5 +170,5 @@ void discovery_close(struct server *server)
     host_services_close(&c->discoveries[1].services);
     host_services_close(&c->discoveries[0].services);
     c->active = NULL;
-    peers_free(&c->peers);
+    cluster_peers_free(&c->peers);
 }

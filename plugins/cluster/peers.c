@@ -12,7 +12,7 @@
 #define PEER_BYTES_1_0 24u
 #define LOGGED_CHANGES_MAX 16 /* Maximum number of changes that are logged individually. */
 
-void peers_free(struct peers *peers)
+void cluster_peers_free(struct peers *peers)
 {
     mem_free(MEM_OTHER, peers->all);
     *peers = (struct peers){0};
@@ -174,7 +174,7 @@ int peers_set(struct peers *peers, const struct loom_peer *all, size_t n)
     if (changes.n_added + changes.n_removed + changes.n_moved > 0)
         LOG_INFO("discovery", "peer list changed: %zu peers (%zu added, %zu removed, %zu moved)",
                  new.n, changes.n_added, changes.n_removed, changes.n_moved);
-    peers_free(peers);
+    cluster_peers_free(peers);
     *peers = new;
     return 0;
 }

@@ -17,6 +17,6 @@ struct peers { /* A zeroed struct is an empty list. */
  * duplicates, peers beyond PEERS_MAX, and peers with a missing or overlong name or host, and logs
  * their number. If it returns LOOM_E_NOMEM, the old list is unchanged. */
 int peers_set(struct peers *peers, const struct loom_peer *all, size_t n);
-void peers_free(struct peers *peers);
+void cluster_peers_free(struct peers *peers);
 
 #endif

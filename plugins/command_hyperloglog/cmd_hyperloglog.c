@@ -70,7 +70,7 @@ static void run_pfcount(struct loom_call *call)
         if (merge_keys(call, registers, &dense) == 0)
             loom_reply_int(call, (int64_t)sketch_count_registers(registers));
     } else if (get_sketch(call, 0, &sketch) == 0) {
-        if (sketch_count(sketch, &count)) loom_reply_int(call, (int64_t)count);
+        if (hll_count(sketch, &count)) loom_reply_int(call, (int64_t)count);
         else reply_corrupt(call);
     }
 }

@@ -301,7 +301,7 @@ uint64_t sketch_count_registers(const uint8_t registers[SKETCH_REGISTERS])
     return estimate(histogram);
 }
 
-bool sketch_count(struct loom_span sketch, uint64_t *ret)
+bool hll_count(struct loom_span sketch, uint64_t *ret)
 {
     uint32_t histogram[64] = {0};
     struct run run = {0};

@@ -49,9 +49,9 @@ bool sketch_merge(struct loom_span sketch, uint8_t registers[SKETCH_REGISTERS]);
 void sketch_write(const uint8_t registers[SKETCH_REGISTERS], bool may_be_sparse,
                   struct sketch *ret);
 
-/* sketch_count() stores the estimated cardinality in *ret. It uses the sketch's cached count unless
+/* hll_count() stores the estimated cardinality in *ret. It uses the sketch's cached count unless
  * that is stale. */
-bool sketch_count(struct loom_span sketch, uint64_t *ret);
+bool hll_count(struct loom_span sketch, uint64_t *ret);
 uint64_t sketch_count_registers(const uint8_t registers[SKETCH_REGISTERS]);
 
 #endif

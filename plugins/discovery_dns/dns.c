@@ -77,9 +77,9 @@ static bool arm(struct dns *dns, uint32_t ms)
     return true;
 }
 
-/* random_below() supplies the jitter that keeps nodes that failed together from retrying together.
+/* jitter_below() supplies the jitter that keeps nodes that failed together from retrying together.
  * The generator is xorshift64 (Marsaglia, 2003). */
-static uint32_t random_below(struct dns *dns, uint32_t n)
+static uint32_t jitter_below(struct dns *dns, uint32_t n)
 {
     dns->random ^= dns->random << 13;
     dns->random ^= dns->random >> 7;
@@ -97,7 +97,7 @@ static uint32_t back_off_ms(struct dns *dns)
 
     if (wait > dns->max_refresh_ms) wait = dns->max_refresh_ms;
     half = (uint32_t)wait / 2;
-    wait = half + random_below(dns, half + 1);
+    wait = half + jitter_below(dns, half + 1);
     return wait > dns->min_refresh_ms ? (uint32_t)wait : dns->min_refresh_ms;
 }
 

@@ -15,7 +15,7 @@ static size_t directory_bytes(uint32_t n_lines)
     return (n_lines + BLOCK_LINES - 1) / BLOCK_LINES * sizeof(uint64_t *);
 }
 
-static size_t block_bytes(const struct sketch *s, uint32_t block)
+static size_t sketch_block_bytes(const struct sketch *s, uint32_t block)
 {
     uint32_t n_lines = s->n_lines - block * BLOCK_LINES;
 
@@ -25,7 +25,7 @@ static size_t block_bytes(const struct sketch *s, uint32_t block)
 void sketch_clear(struct sketch *s)
 {
     for (uint32_t i = 0; i < s->n_blocks; i++)
-        s->host->free(s->host, s->blocks[i], block_bytes(s, i));
+        s->host->free(s->host, s->blocks[i], sketch_block_bytes(s, i));
     if (s->blocks != NULL) s->host->free(s->host, s->blocks, directory_bytes(s->n_lines));
     *s = (struct sketch){.host = s->host};
 }
@@ -43,7 +43,7 @@ void sketch_fit(struct sketch *s, uint64_t n_entries)
     }
     s->period = USES_PER_ENTRY * n_entries;
     if (s->n_blocks * BLOCK_LINES >= s->n_lines) return;
-    s->blocks[s->n_blocks] = s->host->alloc(s->host, block_bytes(s, s->n_blocks));
+    s->blocks[s->n_blocks] = s->host->alloc(s->host, sketch_block_bytes(s, s->n_blocks));
     s->n_blocks += s->blocks[s->n_blocks] != NULL;
 }
 

@@ -50,9 +50,9 @@ struct subscription {
     struct subscriber *subscriber;
 };
 
-/* Write access to a subscriber's socket. OWNED: only its own I/O thread may write. LENT: another
+/* Write access to a subscriber's socket. OWNED: only its own I/O thread may write. BORROWABLE: another
  * thread may borrow the socket. BORROWED: another thread is writing to it. See outbox.h. */
-enum socket_access { SOCKET_OWNED, SOCKET_LENT, SOCKET_BORROWED };
+enum socket_access { SOCKET_OWNED, SOCKET_BORROWABLE, SOCKET_BORROWED };
 
 struct subscriber {
     struct conn *conn;

@@ -77,7 +77,8 @@ void outbox_reclaim(struct conn *conn)
 static void outbox_lend(struct conn *conn)
 {
     if (conn->closing == CONN_OPEN && conn->output == NULL && !conn_has_requests(conn))
-        __atomic_store_n(&conn->session.subscriber->socket_access, SOCKET_LENT, __ATOMIC_RELEASE);
+        __atomic_store_n(&conn->session.subscriber->socket_access, SOCKET_BORROWABLE,
+                         __ATOMIC_RELEASE);
 }
 
 /* outbox_send_next() sends the outbox of the next subscriber in `sending`, and returns false if
@@ -171,7 +172,7 @@ static bool may_borrow(const struct mailbox *mailbox)
 
     LIST_FOREACH (s, &mailbox->ready, ready)
         if (++n > BORROWED_MAX ||
-            __atomic_load_n(&s->socket_access, __ATOMIC_ACQUIRE) != SOCKET_LENT ||
+            __atomic_load_n(&s->socket_access, __ATOMIC_ACQUIRE) != SOCKET_BORROWABLE ||
             s->unsent != NULL || s->outbox.failed != REPLY_NO_FAILURE ||
             METRIC_READ(s->conn->tracker) != NULL || s->conn->filter != NULL)
             return false;
@@ -200,7 +201,7 @@ static void borrow_and_write(struct broker *b, struct subscriber *s, struct loop
         reply_cut(pushes, (size_t)n);
     }
     pthread_mutex_lock(&b->lock);
-    METRIC_SET(s->socket_access, SOCKET_LENT);
+    METRIC_SET(s->socket_access, SOCKET_BORROWABLE);
     if (reply_waiting(pushes) > 0) {
         /* Leave the rest to the owning thread. If the write failed, that thread gets the same
          * error. */

@@ -32,9 +32,10 @@ static int open_head(struct value_log *log, struct head *head)
     struct segment *segment = segment_add(log, slot, log->last_id + 1);
 
     if (segment == NULL) return LOOM_E_NOMEM;
-    int rc = segment_open(log, segment, O_RDWR | O_CREAT);
+    int rc = value_log_segment_open(log, segment, O_RDWR | O_CREAT);
 
-    if (rc == 0) rc = disk_open(log, segment_name(segment->id, LABELS, name), O_WRONLY | O_CREAT);
+    if (rc == 0)
+        rc = disk_open(log, value_log_segment_name(segment->id, LABELS, name), O_WRONLY | O_CREAT);
     if (rc < 0) {
         segment_reap(log, segment);
         return rc;
@@ -89,7 +90,8 @@ static int flush_values(struct value_log *log, struct output *out)
 
     memset(log->values_out + out->bytes, 0, whole - out->bytes);
     if (disk_write(out->segment->values_fd, log->values_out, whole, out->at) != 0)
-        return disk_failed(log, "write", segment_name(out->segment->id, VALUES, name));
+        return value_log_disk_failed(log, "write",
+                                     value_log_segment_name(out->segment->id, VALUES, name));
     loom_count(log->n_written, whole);
     return 0;
 }
@@ -151,7 +153,8 @@ static int write_labels(struct value_log *log, const struct head *head, struct l
         bytes += whole;
     }
     if (disk_write(head->labels_fd, log->labels_out, bytes, segment->end.labels_at) != 0)
-        return disk_failed(log, "write", segment_name(segment->id, LABELS, name));
+        return value_log_disk_failed(log, "write",
+                                     value_log_segment_name(segment->id, LABELS, name));
     loom_count(log->n_written, bytes);
     return 0;
 }

@@ -56,7 +56,7 @@ struct step {
 static int read_step(struct value_log *log, const struct segment *victim, struct step *step)
 {
     char name[NAME_BYTES];
-    int fd = disk_open(log, segment_name(victim->id, LABELS, name), O_RDONLY);
+    int fd = disk_open(log, value_log_segment_name(victim->id, LABELS, name), O_RDONLY);
     uint64_t from = 0, bytes = 0;
 
     if (fd < 0) return fd;

@@ -19,7 +19,7 @@ static void report_error(const struct value_log *log, const char *verb, const ch
     log->host->log(log->host, LOOM_LOG_WARN, "cannot %s %s/%s: %s", verb, log->dir, name, why);
 }
 
-int disk_failed(const struct value_log *log, const char *verb, const char *name)
+int value_log_disk_failed(const struct value_log *log, const char *verb, const char *name)
 {
     int number = errno;
 
@@ -39,7 +39,7 @@ int disk_open(const struct value_log *log, const char *name, int flags)
     int fd = storage_dir_open_file(log->dir_fd, name,
                                    flags | O_CLOEXEC | O_NOFOLLOW | (flags & O_CREAT ? O_EXCL : 0));
 
-    if (fd < 0) return disk_failed(log, "open", name);
+    if (fd < 0) return value_log_disk_failed(log, "open", name);
     return fd;
 }
 
@@ -70,7 +70,7 @@ int disk_write(int fd, const void *from, size_t bytes, uint64_t at)
 int disk_remove(const struct value_log *log, const char *name)
 {
     if (unlinkat(log->dir_fd, name, 0) == 0 || errno == ENOENT) return 0;
-    return disk_failed(log, "remove", name);
+    return value_log_disk_failed(log, "remove", name);
 }
 
 static bool is_stray(const struct value_log *log, const char *name)
@@ -82,8 +82,8 @@ static bool is_stray(const struct value_log *log, const char *name)
 
     for (uint32_t slot = 1; slot < log->slots_end; slot++)
         if (log->slots[slot] != NULL && log->slots[slot]->id == id) return false;
-    return strcmp(name, segment_name(id, VALUES, own)) == 0 ||
-           strcmp(name, segment_name(id, LABELS, own)) == 0;
+    return strcmp(name, value_log_segment_name(id, VALUES, own)) == 0 ||
+           strcmp(name, value_log_segment_name(id, LABELS, own)) == 0;
 }
 
 int disk_sweep(const struct value_log *log)
@@ -94,7 +94,7 @@ int disk_sweep(const struct value_log *log)
     DIR *listing = fdopendir(fd);
 
     if (listing == NULL) {
-        rc = disk_failed(log, "list", ".");
+        rc = value_log_disk_failed(log, "list", ".");
         close(fd);
         return rc;
     }
@@ -104,7 +104,7 @@ int disk_sweep(const struct value_log *log)
         const struct dirent *file = readdir(listing);
 
         if (file == NULL && errno == 0) break;
-        if (file == NULL) rc = disk_failed(log, "list", ".");
+        if (file == NULL) rc = value_log_disk_failed(log, "list", ".");
         else if (is_stray(log, file->d_name)) rc = disk_remove(log, file->d_name);
     }
     closedir(listing);

@@ -77,11 +77,11 @@ static bool tick(void *self)
     return compact_step(log, headroom_bytes(log) + log->segment_bytes, UINT64_MAX);
 }
 
-static int sync_log(void *self) { return manifest_write(self); }
+static int sync_log(void *self) { return value_log_manifest_write(self); }
 
 static int recover(void *self, int (*found)(void *to, const struct loom_io *io), void *to)
 {
-    return manifest_read(self, found, to);
+    return value_log_manifest_read(self, found, to);
 }
 
 static size_t buffers_bytes(const struct value_log *log)
@@ -122,7 +122,7 @@ static int begin_empty(struct value_log *log)
 {
     int rc = disk_remove(log, MANIFEST);
 
-    if (rc == 0 && fsync(log->dir_fd) != 0) rc = disk_failed(log, "sync", ".");
+    if (rc == 0 && fsync(log->dir_fd) != 0) rc = value_log_disk_failed(log, "sync", ".");
     return rc != 0 ? rc : disk_sweep(log);
 }
 

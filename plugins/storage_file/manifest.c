@@ -65,14 +65,14 @@ static int sync_segment(struct value_log *log, struct segment *segment)
     char values[NAME_BYTES], labels[NAME_BYTES];
     int rc = 0;
 
-    segment_name(segment->id, VALUES, values);
+    value_log_segment_name(segment->id, VALUES, values);
     if (segment->is_unsafe) return disk_damaged(log, values, "an earlier sync failed");
     if (!segment->is_dirty) return 0;
-    int fd = disk_open(log, segment_name(segment->id, LABELS, labels), O_WRONLY);
+    int fd = disk_open(log, value_log_segment_name(segment->id, LABELS, labels), O_WRONLY);
 
     if (fd < 0) return fd;
-    if (fdatasync(fd) != 0) rc = disk_failed(log, "sync", labels);
-    else if (fdatasync(segment->values_fd) != 0) rc = disk_failed(log, "sync", values);
+    if (fdatasync(fd) != 0) rc = value_log_disk_failed(log, "sync", labels);
+    else if (fdatasync(segment->values_fd) != 0) rc = value_log_disk_failed(log, "sync", values);
     close(fd);
     segment->is_dirty = false;
     segment->is_unsafe = rc != 0;
@@ -104,7 +104,7 @@ static int write_entries(const struct value_log *log, int fd, uint32_t n_segment
     return disk_write(fd, &head, sizeof head, 0);
 }
 
-int manifest_write(struct value_log *log)
+int value_log_manifest_write(struct value_log *log)
 {
     uint32_t n_segments = 0;
     int rc, fd;
@@ -117,7 +117,7 @@ int manifest_write(struct value_log *log)
     }
     if ((fd = disk_open(log, MANIFEST, O_WRONLY | O_CREAT)) < 0) return fd;
     if (write_entries(log, fd, n_segments) != 0 || fdatasync(fd) != 0 || fsync(log->dir_fd) != 0) {
-        rc = disk_failed(log, "write", MANIFEST);
+        rc = value_log_disk_failed(log, "write", MANIFEST);
         disk_remove(log, MANIFEST);
     }
     close(fd);
@@ -143,7 +143,8 @@ static int read_segment(struct value_log *log, int fd, uint64_t *at, uint32_t i,
     char name[NAME_BYTES];
     int rc;
 
-    if (disk_read(fd, &entry, sizeof entry, *at) != 0) return disk_failed(log, "read", MANIFEST);
+    if (disk_read(fd, &entry, sizeof entry, *at) != 0)
+        return value_log_disk_failed(log, "read", MANIFEST);
     if (entry.check != entry_check(&entry, i, n_segments) || !is_plausible(log, &entry))
         return disk_damaged(log, MANIFEST, "a segment entry is corrupt");
     struct segment *segment = *ret = segment_add(log, entry.slot, entry.id);
@@ -151,15 +152,15 @@ static int read_segment(struct value_log *log, int fd, uint64_t *at, uint32_t i,
 
     if (segment == NULL || segment_grow(log, segment, entry.n_records) != 0) return LOOM_E_NOMEM;
     if (disk_read(fd, segment->live, bytes, *at + sizeof entry) != 0)
-        return disk_failed(log, "read", MANIFEST);
+        return value_log_disk_failed(log, "read", MANIFEST);
     if (entry.live_check != disk_check(segment->live, bytes, entry.id))
         return disk_damaged(log, MANIFEST, "the checksum of a bitmap does not match");
     *at += sizeof entry + bytes;
     segment->end = (struct cursor){entry.labels_bytes, entry.values_bytes, entry.n_records};
     segment_account(log, segment, &segment->end);
-    if ((rc = segment_open(log, segment, O_RDONLY)) != 0) return rc;
-    segment_name(entry.id, VALUES, name);
-    if (fstat(segment->values_fd, &status) != 0) return disk_failed(log, "read", name);
+    if ((rc = value_log_segment_open(log, segment, O_RDONLY)) != 0) return rc;
+    value_log_segment_name(entry.id, VALUES, name);
+    if (fstat(segment->values_fd, &status) != 0) return value_log_disk_failed(log, "read", name);
     if ((uint64_t)status.st_size < round_up(entry.values_bytes, BLOCK_BYTES))
         return disk_damaged(log, name, "the file is truncated");
     return 0;
@@ -171,7 +172,7 @@ static int report_records(struct value_log *log, struct segment *segment,
     struct loom_io records[RECORDS_AT_ONCE];
     struct cursor cursor = {0};
     char name[NAME_BYTES];
-    int fd = disk_open(log, segment_name(segment->id, LABELS, name), O_RDONLY), rc = 0;
+    int fd = disk_open(log, value_log_segment_name(segment->id, LABELS, name), O_RDONLY), rc = 0;
 
     if (fd < 0) return fd;
     while (rc == 0 && cursor.record < segment->end.record) {
@@ -196,7 +197,7 @@ static int read_entries(struct value_log *log, int fd,
     uint64_t at = sizeof head;
 
     if (fstat(fd, &status) != 0 || disk_read(fd, &head, sizeof head, 0) != 0)
-        return disk_failed(log, "read", MANIFEST);
+        return value_log_disk_failed(log, "read", MANIFEST);
     if (memcmp(head.magic, MAGIC, sizeof head.magic) != 0)
         return disk_damaged(log, MANIFEST, "the file is not a manifest");
     if (head.version != VERSION) return disk_damaged(log, MANIFEST, "unsupported format version");
@@ -211,11 +212,12 @@ static int read_entries(struct value_log *log, int fd,
                : disk_damaged(log, MANIFEST, "unexpected data after the last entry");
 }
 
-int manifest_read(struct value_log *log, int (*found)(void *to, const struct loom_io *io), void *to)
+int value_log_manifest_read(struct value_log *log, int (*found)(void *to, const struct loom_io *io),
+                            void *to)
 {
     int fd = openat(log->dir_fd, MANIFEST, O_RDONLY | O_CLOEXEC | O_NOFOLLOW), rc = 0;
 
-    if (fd < 0 && errno != ENOENT) return disk_failed(log, "open", MANIFEST);
+    if (fd < 0 && errno != ENOENT) return value_log_disk_failed(log, "open", MANIFEST);
     if (fd >= 0) {
         rc = read_entries(log, fd, found, to);
         close(fd);

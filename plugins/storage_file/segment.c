@@ -14,7 +14,7 @@
 #define BOUNCE_HEAP_BYTES (2u << 20)
 #define LABELS_READ_BYTES (32u << 10)
 
-const char *segment_name(uint64_t id, enum part part, char ret[NAME_BYTES])
+const char *value_log_segment_name(uint64_t id, enum part part, char ret[NAME_BYTES])
 {
     snprintf(ret, NAME_BYTES, "loom-%016" PRIx64 ".%s", id, part == VALUES ? "values" : "labels");
     return ret;
@@ -33,10 +33,10 @@ struct segment *segment_add(struct value_log *log, uint32_t slot, uint64_t id)
     return segment;
 }
 
-int segment_open(struct value_log *log, struct segment *segment, int flags)
+int value_log_segment_open(struct value_log *log, struct segment *segment, int flags)
 {
     char name[NAME_BYTES];
-    int fd = disk_open(log, segment_name(segment->id, VALUES, name), flags);
+    int fd = disk_open(log, value_log_segment_name(segment->id, VALUES, name), flags);
 
     if (fd < 0) return fd;
     segment->values_fd = fd;
@@ -94,8 +94,8 @@ void segment_reap(struct value_log *log, struct segment *segment)
     char name[NAME_BYTES];
 
     if (segment->live_bytes == 0 && !segment->is_head &&
-        disk_remove(log, segment_name(segment->id, VALUES, name)) == 0 &&
-        disk_remove(log, segment_name(segment->id, LABELS, name)) == 0)
+        disk_remove(log, value_log_segment_name(segment->id, VALUES, name)) == 0 &&
+        disk_remove(log, value_log_segment_name(segment->id, LABELS, name)) == 0)
         segment_forget(log, segment);
 }
 
@@ -138,7 +138,9 @@ int segment_read(const struct value_log *log, const struct segment *segment, cha
     int rc = segment->is_direct ? read_blocks(segment->values_fd, to, bytes, at)
                                 : disk_read(segment->values_fd, to, bytes, at);
 
-    return rc == 0 ? 0 : disk_failed(log, "read", segment_name(segment->id, VALUES, name));
+    return rc == 0 ? 0
+                   : value_log_disk_failed(log, "read",
+                                           value_log_segment_name(segment->id, VALUES, name));
 }
 
 /* parse_labels() parses the complete records in the first bytes bytes of labels_in. It returns
@@ -175,12 +177,12 @@ int segment_labels(struct value_log *log, const struct segment *segment, int lab
     static const size_t tries[] = {LABELS_READ_BYTES, LABELS_BUFFER_BYTES};
     char name[NAME_BYTES];
 
-    segment_name(segment->id, LABELS, name);
+    value_log_segment_name(segment->id, LABELS, name);
     for (size_t i = 0; i < sizeof tries / sizeof *tries; i++) {
         size_t bytes = MIN(tries[i], segment->end.labels_at - from.labels_at);
 
         if (disk_read(labels_fd, log->labels_in, bytes, from.labels_at) != 0)
-            return disk_failed(log, "read", name);
+            return value_log_disk_failed(log, "read", name);
         int n = parse_labels(log, segment, from, bytes, ret);
 
         if (n > 0) return n;

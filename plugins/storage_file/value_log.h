@@ -135,9 +135,9 @@ static inline uint64_t reserve_bytes(const struct value_log *log) { return 2 * l
 
 /* ---- disk.c: files in the backend's directory ------------------------------------------------ */
 
-/* disk_failed() logs and counts the error in errno, and returns the matching LOOM_E_* code.
+/* value_log_disk_failed() logs and counts the error in errno, and returns the matching LOOM_E_* code.
  * Thread: any. */
-int disk_failed(const struct value_log *log, const char *verb, const char *name);
+int value_log_disk_failed(const struct value_log *log, const char *verb, const char *name);
 /* disk_damaged() logs and counts a corrupt file, and returns LOOM_E_CORRUPT. */
 int disk_damaged(const struct value_log *log, const char *name, const char *how);
 /* disk_open() opens a file in the directory and returns its descriptor or a LOOM_E_* code. With
@@ -156,11 +156,11 @@ uint32_t disk_check(const void *at, size_t bytes, uint64_t seed);
 /* ---- segment.c ------------------------------------------------------------------------------- */
 
 enum part { VALUES, LABELS };
-const char *segment_name(uint64_t id, enum part part, char ret[NAME_BYTES]);
+const char *value_log_segment_name(uint64_t id, enum part part, char ret[NAME_BYTES]);
 /* segment_add() creates a segment without files in a free slot. It returns NULL if memory is
  * exhausted. */
 struct segment *segment_add(struct value_log *log, uint32_t slot, uint64_t id);
-int segment_open(struct value_log *log, struct segment *segment, int flags);
+int value_log_segment_open(struct value_log *log, struct segment *segment, int flags);
 /* segment_grow() enlarges the segment's bitmap to hold n_records bits. */
 int segment_grow(struct value_log *log, struct segment *segment, uint32_t n_records);
 /* segment_account() updates the disk usage for files that extend to the position end. */
@@ -204,9 +204,9 @@ bool compact_step(struct value_log *log, uint64_t wanted_bytes, uint64_t below_i
 
 /* ---- manifest.c: sync() and recover() -------------------------------------------------------- */
 
-int manifest_write(struct value_log *log);
-int manifest_read(struct value_log *log, int (*found)(void *to, const struct loom_io *io),
-                  void *to);
+int value_log_manifest_write(struct value_log *log);
+int value_log_manifest_read(struct value_log *log, int (*found)(void *to, const struct loom_io *io),
+                            void *to);
 /* manifest_retire() deletes the manifest. It must be called before any write, so that a start after
  * a crash cannot use stale data. */
 void manifest_retire(struct value_log *log);

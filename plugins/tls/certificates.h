@@ -55,6 +55,6 @@ void certificates_refused(struct certificates *certs, enum tls_use use, const ch
 
 /* certificates_statistics() reports expiry times, reload and handshake counters, and related health
  * warnings. */
-void certificates_statistics(struct statistics_reader *facts);
+void certificates_statistics(struct statistics_reader *reader);
 
 #endif

@@ -21,23 +21,23 @@ FLOORS = [  # Each entry is (directory, files). Both the entries and the files a
     ("raft", "raft_config valid engine_log engine_state engine_replication engine_election engine_membership "
              "engine"),
     ("codec", "message"),
-    ("placement", "ring plan members_code members"),
+    ("placement", "ring plan members_codec members"),
     ("state", "dedup dedup_command stage replies node request delivery apply"),
-    ("transport", "link link_in detector breaker vetted peer"),
-    ("group", "cache metadata entry admission streams member_post reads member_ready follower member_advance "
+    ("transport", "link link_in detector breaker peer_check peer"),
+    ("group", "cache membership_table entry admission forward_sessions member_post reads member_ready follower member_advance "
               "member group housekeeping"),
-    ("check", "check_voters check_evidence check_quarantine check_ballot check_scrub check_report check"),
+    ("check", "check_voters check_evidence check_quarantine check_vote check_scrub check_report check"),
     ("snapshot", "pins retry capture prune snapshotter install_frame install_send install_receive install_load "
                  "install trailing"),
-    ("stream", "gather forward route batch upload scatter forward_in submit_queue"),
+    ("forwarding", "gather forward route batch upload scatter forward_in submit_queue"),
     ("sequencer", "multi_group standalone replicated"),
-    ("membership", "agreement folder view targets cluster_time log_loss registry join bootstrap gossip hello "
-                   "barrier membership_change force_new_cluster reconciler operate"),
-    ("recovery", "remains identity history recover"),
+    ("membership", "agreement cluster_file view targets cluster_time log_loss table_changes join bootstrap gossip hello "
+                   "barrier membership_change force_new_cluster reconciler admin"),
+    ("recovery", "unusable_snapshots identity history recover"),
     (".", "replica cluster"),
 ]
 UPWARD = {  # This maps each caller to its callees.
-    "members_code": "members",
+    "members_codec": "members",
     "request": "forward_in scatter upload",
     "member_post": "install_send",
     "reads": "follower",

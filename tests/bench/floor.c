@@ -167,7 +167,7 @@ static void *loop(void *arg)
     return NULL;
 }
 
-static int listen_on(int port)
+static int open_listener(int port)
 {
     struct sockaddr_in address = {
         .sin_family = AF_INET, .sin_port = htons((uint16_t)port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
@@ -198,7 +198,7 @@ int main(int argc, char **argv)
     memset(bulk + bulk_bytes, 'x', (size_t)value_bytes);
     memcpy(bulk + bulk_bytes + value_bytes, "\r\n", 2);
     bulk_bytes += value_bytes + 2;
-    if (listen_on(atoi(argv[1])) != 0) {
+    if (open_listener(atoi(argv[1])) != 0) {
         perror("floor: cannot listen");
         return 1;
     }

@@ -51,7 +51,7 @@ static double now_ns(void)
     return (double)t.tv_sec * 1e9 + (double)t.tv_nsec;
 }
 
-static uint64_t random_next(struct bench *b)
+static uint64_t next_random(struct bench *b)
 {
     b->random ^= b->random << 13;
     b->random ^= b->random >> 7;
@@ -102,7 +102,7 @@ static void inserts(struct bench *b)
     for (unsigned i = 0; i < BATCH; i++) {
         loom_entry *e =
             b->ops->evict(b->self, &(struct loom_room){.struct_size = sizeof(struct loom_room), .items = 1});
-        uint64_t hash = random_next(b);
+        uint64_t hash = next_random(b);
         b->ops->removed(b->self, e, hash, LOOM_EVICTED);
         e->word.all = 0;
         ++*b->clock;
@@ -154,19 +154,19 @@ static void fill(struct bench *b, const char *path, size_t n)
         b->order[i] = loom_ref_of(b->space, policy_kit_find(b->kit, 3 * i + 1));
     }
     for (size_t i = n - 1; i > 0; i--) {
-        size_t k = random_next(b) % (i + 1);
+        size_t k = next_random(b) % (i + 1);
         loom_ref swap = b->order[i];
         b->order[i] = b->order[k];
         b->order[k] = swap;
     }
     for (size_t i = 0; i < n; i++) {
         loom_entry *e = loom_at(b->space, b->order[i]);
-        b->ops->removed(b->self, e, random_next(b), LOOM_DELETED);
+        b->ops->removed(b->self, e, next_random(b), LOOM_DELETED);
         e->word.all = 0;
-        b->ops->inserted(b->self, e, random_next(b));
+        b->ops->inserted(b->self, e, next_random(b));
     }
     for (size_t i = n - 1; i > 0; i--) { /* and another order for the hits */
-        size_t k = random_next(b) % (i + 1);
+        size_t k = next_random(b) % (i + 1);
         loom_ref swap = b->order[i];
         b->order[i] = b->order[k];
         b->order[k] = swap;

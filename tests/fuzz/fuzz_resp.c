@@ -9,7 +9,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/random.h"
-#include "tests/kit/resp_said.h"
+#include "tests/kit/resp_text.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -91,7 +91,7 @@ static void loop_cancel(const struct loom_host *host, uint64_t id)
         if (h->watches[i].id == id) h->watches[i].id = 0;
 }
 
-static int loop_post(const struct loom_host *host, void (*run)(void *arg), void *arg)
+static int node_loop_post_fn(const struct loom_host *host, void (*run)(void *arg), void *arg)
 {
     struct node_host *h = node_host_of(host);
 
@@ -102,7 +102,7 @@ static int loop_post(const struct loom_host *host, void (*run)(void *arg), void 
     return 0;
 }
 
-const struct loom_loop node_loop = {sizeof node_loop, loop_timer, loop_watch, loop_cancel, loop_post};
+const struct loom_loop node_loop = {sizeof node_loop, loop_timer, loop_watch, loop_cancel, node_loop_post_fn};
 
 static void run_posts(struct node_host *h)
 {

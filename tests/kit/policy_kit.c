@@ -1,5 +1,5 @@
 /* policy_kit.c - the kit's partition: entries in their space, the table, the limit. */
-#include "policy_kit_inside.h"
+#include "policy_kit_private.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -55,7 +55,7 @@ static loom_entry *entry_alloc(struct policy_kit *kit, size_t bytes)
     return (loom_entry *)(void *)at;
 }
 
-static void entry_free(struct policy_kit *kit, loom_entry *e)
+static void kit_entry_free(struct policy_kit *kit, loom_entry *e)
 {
     size_t class = class_of(loom_entry_bytes(e));
     memset(e, GONE, sizeof *e);
@@ -132,7 +132,7 @@ static void table_insert(struct policy_kit *kit, const loom_entry *e)
 }
 
 /* Empty the slot and pull up those behind it that had to step aside. */
-static void table_remove(struct policy_kit *kit, uint64_t key)
+static void kit_table_remove(struct policy_kit *kit, uint64_t key)
 {
     size_t mask = kit->n_slots - 1, hole = (size_t)(slot_of(kit, key) - kit->table);
     for (size_t at = (hole + 1) & mask; kit->table[at].ref != 0; at = (at + 1) & mask) {
@@ -172,11 +172,11 @@ void policy_kit_hit(struct policy_kit *kit, loom_entry *e)
 static void depart(struct policy_kit *kit, loom_entry *e, enum loom_removal why)
 {
     uint64_t key = policy_kit_key(e), hash = policy_kit_hash(kit, key);
-    table_remove(kit, key);
+    kit_table_remove(kit, key);
     kit->ops->removed(kit->self, e, hash, why);
     if ((e->size_flags & LOOM_ENTRY_MARK) != mark_of(key))
         policy_kit_blame(kit, "the core's mark of key %llu was changed", (unsigned long long)key);
-    entry_free(kit, e);
+    kit_entry_free(kit, e);
     if (kit->setup.left != NULL) kit->setup.left(kit->setup.arg, key, why);
 }
 
@@ -270,7 +270,7 @@ static loom_entry *relocate(struct policy_kit *kit, loom_entry *old, uint32_t va
     e->touch = old->touch;
     e->word = old->word;
     slot_of(kit, key)->ref = loom_ref_of(&kit->env.space, e);
-    entry_free(kit, old);
+    kit_entry_free(kit, old);
     if (LOOM_HAS(kit->ops, moved)) kit->ops->moved(kit->self, from, e);
     return e;
 }
@@ -333,8 +333,8 @@ void policy_kit_clear(struct policy_kit *kit)
                 policy_kit_remove(kit, key, LOOM_CLEARED);
                 continue;
             }
-            table_remove(kit, key);
-            entry_free(kit, e);
+            kit_table_remove(kit, key);
+            kit_entry_free(kit, e);
             if (kit->setup.left != NULL) kit->setup.left(kit->setup.arg, key, LOOM_CLEARED);
         }
     }

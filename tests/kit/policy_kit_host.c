@@ -1,5 +1,5 @@
 /* policy_kit_host.c - the kit's host: services, options, loading a policy. */
-#include "policy_kit_inside.h"
+#include "policy_kit_private.h"
 
 #include <dlfcn.h>
 #include <stdarg.h>
@@ -71,7 +71,7 @@ static const void *host_extension(const struct loom_host *host, const char *id)
 
 /* SplitMix64 (Steele, Lea, Flood, 2014).  Its steps are not those of the keys' hashes: else it
  * would draw keys 1, 2, 3 in their order. */
-static uint64_t random_next(struct policy_kit *kit)
+static uint64_t next_random(struct policy_kit *kit)
 {
     kit->random += 0x9e3779b97f4a7c15u;
     return policy_kit_mix(kit->random);
@@ -84,7 +84,7 @@ static size_t host_sample(const struct loom_host *host, loom_entry **ret, size_t
     size_t found = 0;
     if (kit->n_items == kit->n_claimed) return 0;
     for (size_t tries = 64 * n; found < n && tries > 0; tries--) {
-        loom_ref ref = kit->table[random_next(kit) & (kit->n_slots - 1)].ref;
+        loom_ref ref = kit->table[next_random(kit) & (kit->n_slots - 1)].ref;
         if (ref != 0 && !is_claimed(loom_at(&kit->env.space, ref))) ret[found++] = loom_at(&kit->env.space, ref);
     }
     for (size_t i = 0; found == 0; i++)
@@ -131,7 +131,7 @@ const struct loom_eviction_ops *policy_kit_load(const char *path, const char **r
 }
 
 /* One value into its field.  Units are of no use here: plain numbers, true and false. */
-static int option_store(const struct loom_option *option, char *field, const char *text)
+static int kit_option_store(const struct loom_option *option, char *field, const char *text)
 {
     char *end = NULL;
     double number = strtod(text, &end);
@@ -157,7 +157,7 @@ static int options_store(struct policy_kit *kit)
     const struct loom_option *all = kit->ops->options != NULL ? kit->ops->options : &none, *o;
     for (o = all; o->key != NULL; o++) {
         if (o->offset >= kit->ops->instance_size || o->help == NULL ||
-            option_store(o, (char *)kit->self + o->offset, o->preset) < 0)
+            kit_option_store(o, (char *)kit->self + o->offset, o->preset) < 0)
             return kit->host.fail(&kit->host, LOOM_E_CONFIG, NULL, "the preset of %s is not one", o->key);
     }
     char *rest = kit->texts;
@@ -165,7 +165,7 @@ static int options_store(struct policy_kit *kit)
         char *value = strchr(word, '=');
         if (value != NULL) *value++ = '\0';
         for (o = all; o->key != NULL && strcmp(o->key, word) != 0;) o++;
-        if (value == NULL || o->key == NULL || option_store(o, (char *)kit->self + o->offset, value) < 0)
+        if (value == NULL || o->key == NULL || kit_option_store(o, (char *)kit->self + o->offset, value) < 0)
             return kit->host.fail(&kit->host, LOOM_E_CONFIG, NULL, "no such option or value: %s", word);
     }
     return 0;

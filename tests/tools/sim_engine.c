@@ -1,17 +1,17 @@
-/* sim_engine FROM [TO] - the consensus engine alone (tests/kit/adapter_sim.h), a minute of faults for each seed.
+/* sim_engine FROM [TO] - the consensus engine alone (tests/kit/raft_sim.h), a minute of faults for each seed.
  * Speaks as tests/sim does, so tests/sim/seeds runs it too.  Seconds count only
  * while there are faults, and only of seeds that passed. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "tests/kit/adapter_sim.h"
+#include "tests/kit/raft_sim.h"
 
 #define SECONDS 60
 
 int main(int argc, char **argv)
 {
-    struct adapter_sim_result sum = {0}, one;
+    struct raft_sim_result sum = {0}, one;
     uint64_t n_passed = 0, n_failed = 0;
 
     if (argc < 2 || argc > 3) {
@@ -19,8 +19,8 @@ int main(int argc, char **argv)
         return 2;
     }
     for (uint64_t seed = strtoull(argv[1], NULL, 10); seed <= strtoull(argv[argc - 1], NULL, 10); seed++) {
-        adapter_sim_run(seed, SECONDS * 1000, &one);
-        adapter_sim_add(&sum, &one);
+        raft_sim_run(seed, SECONDS * 1000, &one);
+        raft_sim_add(&sum, &one);
         if (one.wrong[0] == 0) printf("ok     seed %" PRIu64 "\n", seed), n_passed++;
         else printf("not ok seed %" PRIu64 "\n       %s\n", seed, one.wrong), n_failed++;
         fflush(stdout);

@@ -264,7 +264,7 @@ static int try_replicas(const struct subject *s, struct error *error)
     return close_pair(&pair, before, error);
 }
 
-static int try_allocation_failures(const struct subject *s, struct error *error)
+static int try_failing_calls(const struct subject *s, struct error *error)
 {
     static struct pair pair = {.now_ms = CONFORMANCE_NOW_MS};
     uint64_t before = mem_used(MEM_BLOB), hash;
@@ -287,6 +287,6 @@ static int try_allocation_failures(const struct subject *s, struct error *error)
 
 const struct conformance_check command_checks[] = {
     {"keeps two replicas equal under random calls", try_replicas, true},
-    {"leaves valid values when allocations fail", try_allocation_failures, false},
+    {"leaves valid values when allocations fail", try_failing_calls, false},
     {0},
 };

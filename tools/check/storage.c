@@ -218,7 +218,7 @@ static bool run_with_failure(struct backend *b, uint64_t k, bool is_warm, bool *
     return b->error->code == 0;
 }
 
-static int try_allocation_failures(const struct subject *subject, struct error *error)
+static int try_failing_backend(const struct subject *subject, struct error *error)
 {
     struct backend *b = backend_create(subject, SMALL_CAPACITY_BYTES, error);
 
@@ -260,7 +260,7 @@ const struct conformance_check storage_checks[] = {
     {"has capacity for everything that charge() allows", try_capacity, false},
     {"recovers its values after a warm start, and is empty after a cold start", try_restarts,
      false},
-    {"keeps working or returns an error when any allocation fails", try_allocation_failures, false},
+    {"keeps working or returns an error when any allocation fails", try_failing_backend, false},
     {"performance", time_values, false},
     {0},
 };

@@ -96,8 +96,8 @@ struct verify {
     bool has_snapshot;
 };
 
-/* print_finding() prints a line of the form "file: text", as it is or as JSON. */
-static void print_finding(struct verify *verify, const char *line)
+/* print_file_line() prints a line of the form "file: text", as it is or as JSON. */
+static void print_file_line(struct verify *verify, const char *line)
 {
     const char *colon = strstr(line, ": ");
 
@@ -123,18 +123,18 @@ static void damaged(struct verify *verify, enum damage_severity severity, const 
  * error. */
 static void report_fault(struct verify *verify, const struct error *why)
 {
-    print_finding(verify, why->text);
+    print_file_line(verify, why->text);
     damaged(verify, SEVERITY_SNAPSHOT, why);
 }
 
-static void on_line(void *arg, const char *line) { print_finding(arg, line); }
+static void on_line(void *arg, const char *line) { print_file_line(arg, line); }
 
 static void on_bad_manifest(void *arg, const char *message)
 {
     struct error error = {0};
 
     error_set(&error, LOOM_E_CORRUPT, "%s; recovery will use an older snapshot", message);
-    print_finding(arg, message);
+    print_file_line(arg, message);
     damaged(arg, SEVERITY_SNAPSHOT, &error);
 }
 
@@ -159,7 +159,7 @@ static int verify_snapshot(struct verify *verify, const struct snapshot_found *f
              found->cut.position);
     if (!verify->has_snapshot) verify->snapshot_position = found->cut.position;
     verify->has_snapshot = true;
-    print_finding(verify, line);
+    print_file_line(verify, line);
     return 0;
 }
 
@@ -286,7 +286,7 @@ static int verify_backup(struct verify *verify, struct error *error)
              verify->dir, found.totals.n_records, found.cut.n_groups,
              print_bytes(found.totals.disk_bytes).text, print_time(found.taken_ms).text);
     snapshot_found_free(&found);
-    print_finding(verify, line);
+    print_file_line(verify, line);
     return report_result(verify, error);
 }
 

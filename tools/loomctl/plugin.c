@@ -24,7 +24,7 @@ static const struct example {
     {"command", "command_tally/tally.c", "tally", "plugins.commands"},
     {"discovery", "discovery_file/listfile.c", "listfile", "discovery.plugin"},
     {"exporter", "exporter_json/jsonpage.c", "jsonpage", "exporter.plugins"},
-    {"storage", "storage_folder/folder.c", "folder", "storage.backend"},
+    {"storage", "storage_perfile/perfile.c", "perfile", "storage.backend"},
 };
 
 /* read_example() reads an example's source, from beside the program in a build directory, or else

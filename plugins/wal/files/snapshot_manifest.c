@@ -28,7 +28,7 @@ struct text {
     size_t bytes, room;
 };
 
-static void LOOM_PRINTF(2, 3) text_add(struct text *text, const char *format, ...)
+static void LOOM_PRINTF(2, 3) manifest_append(struct text *text, const char *format, ...)
 {
     va_list args;
 
@@ -41,20 +41,21 @@ static void LOOM_PRINTF(2, 3) text_add(struct text *text, const char *format, ..
 
 static void text_hex(struct text *text, const void *from, size_t bytes)
 {
-    for (size_t i = 0; i < bytes; i++) text_add(text, "%02x", ((const uint8_t *)from)[i]);
+    for (size_t i = 0; i < bytes; i++) manifest_append(text, "%02x", ((const uint8_t *)from)[i]);
 }
 
 static void add_group(struct text *text, const struct snapshot_group *g,
                       const struct snapshot_file *file)
 {
-    text_add(text,
-             "group %u index %" PRIu64 " term %" PRIu64 " current_term %" PRIu64 " vote %" PRIu64
-             " records %" PRIu64 " raw_bytes %" PRIu64 " file_bytes %" PRIu64 " file_crc %08" PRIx32
-             " config_index %" PRIu64 " config ",
-             g->group, g->index, g->term, g->current_term, g->vote, file->n_records,
-             file->raw_bytes, file->file_bytes, file->crc, g->config_index);
+    manifest_append(text,
+                    "group %u index %" PRIu64 " term %" PRIu64 " current_term %" PRIu64
+                    " vote %" PRIu64 " records %" PRIu64 " raw_bytes %" PRIu64
+                    " file_bytes %" PRIu64 " file_crc %08" PRIx32 " config_index %" PRIu64
+                    " config ",
+                    g->group, g->index, g->term, g->current_term, g->vote, file->n_records,
+                    file->raw_bytes, file->file_bytes, file->crc, g->config_index);
     text_hex(text, g->config.at, g->config.bytes);
-    text_add(text, g->config.bytes > 0 ? "\n" : "-\n");
+    manifest_append(text, g->config.bytes > 0 ? "\n" : "-\n");
 }
 
 int snapshot_manifest_encode(const struct snapshot_cut *cut, const struct snapshot_file *files,
@@ -67,21 +68,22 @@ int snapshot_manifest_encode(const struct snapshot_cut *cut, const struct snapsh
         text.room += TEXT_BYTES + 2 * cut->groups[i].config.bytes;
     text.at = mem_alloc(MEM_OTHER, text.room);
     if (text.at == NULL) return LOOM_E_NOMEM;
-    text_add(&text, "%ssequence %" PRIu64 "\nnode ", first_line, cut->sequence);
+    manifest_append(&text, "%ssequence %" PRIu64 "\nnode ", first_line, cut->sequence);
     text_hex(&text, cut->node_uuid, sizeof cut->node_uuid);
-    text_add(&text,
-             "\nposition %" PRIu64 "\nstamp_ms %" PRIu64 "\ntaken_ms %" PRIu64 "\ngroups %" PRIu32
-             "\n",
-             cut->position, cut->timestamp_ms, taken_ms, cut->n_groups);
+    manifest_append(&text,
+                    "\nposition %" PRIu64 "\nstamp_ms %" PRIu64 "\ntaken_ms %" PRIu64
+                    "\ngroups %" PRIu32 "\n",
+                    cut->position, cut->timestamp_ms, taken_ms, cut->n_groups);
     for (uint32_t i = 0; i < cut->n_groups; i++) {
         add_group(&text, &cut->groups[i], &files[i]);
         totals.n_records += files[i].n_records;
         totals.raw_bytes += files[i].raw_bytes;
         totals.disk_bytes += files[i].file_bytes;
     }
-    text_add(&text, "totals records %" PRIu64 " raw_bytes %" PRIu64 " disk_bytes %" PRIu64 "\n",
-             totals.n_records, totals.raw_bytes, totals.disk_bytes);
-    text_add(&text, "crc32c %08" PRIx32 "\n", crc32c(0, text.at, text.bytes));
+    manifest_append(&text,
+                    "totals records %" PRIu64 " raw_bytes %" PRIu64 " disk_bytes %" PRIu64 "\n",
+                    totals.n_records, totals.raw_bytes, totals.disk_bytes);
+    manifest_append(&text, "crc32c %08" PRIx32 "\n", crc32c(0, text.at, text.bytes));
     *ret = slice_of(text.at, text.bytes);
     return 0;
 }

@@ -41,7 +41,7 @@ struct cluster {
     bool removed; /* True if the membership table lists this node as removed (atomic). */
     struct cluster_target *discovered;
     size_t n_discovered;
-    /* The cluster identity file (`cluster`, see folder.c), followed by copies of its contents that
+    /* The cluster identity file (`cluster`, see cluster_file.c), followed by copies of its contents that
      * other threads may read. */
     struct cluster_file *identity_file;
     enum bootstrap_state formed; /* Atomic. Read it with bootstrap_state(). */

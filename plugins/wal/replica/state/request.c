@@ -112,8 +112,9 @@ void request_conclude(struct request *request, struct session *session)
         return;
     }
     if (request->inline_reply_bytes > 3 && request_reply_starts_with(request, ":") &&
-        bytes_to_u64(slice_of(request->said + 1, request->inline_reply_bytes - 3u), &version)) {
-        memcpy(request->said, ok, sizeof ok);
+        bytes_to_u64(slice_of(request->inline_reply + 1, request->inline_reply_bytes - 3u),
+                     &version)) {
+        memcpy(request->inline_reply, ok, sizeof ok);
         request->inline_reply_bytes = sizeof ok - 1;
     }
     transaction_watch_complete(session, version);

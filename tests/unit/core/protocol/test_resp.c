@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "core/base/mem.h"
-#include "tests/kit/resp_said.h"
+#include "tests/kit/resp_text.h"
 
 #define STREAM(text) {text, sizeof(text) - 1}
 

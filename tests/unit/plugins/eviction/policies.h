@@ -31,7 +31,7 @@ static inline const struct loom_eviction_ops *policy_load(const char *name)
     return ops;
 }
 
-static inline struct policy_kit *policy_open(const struct loom_eviction_ops *ops, const struct policy_kit_setup *setup)
+static inline struct policy_kit *open_policy(const struct loom_eviction_ops *ops, const struct policy_kit_setup *setup)
 {
     const char *why = "";
     struct policy_kit *kit = policy_kit_open(ops, setup, &why);
@@ -39,14 +39,14 @@ static inline struct policy_kit *policy_open(const struct loom_eviction_ops *ops
     return kit;
 }
 
-static inline void policy_close(struct policy_kit *kit)
+static inline void close_policy(struct policy_kit *kit)
 {
     const char *fault = policy_kit_close(kit);
     cr_assert(fault == NULL, "%s", fault);
 }
 
 /* SplitMix64 (Steele, Lea, Flood, 2014). */
-static inline uint64_t random_next(uint64_t *state)
+static inline uint64_t next_random(uint64_t *state)
 {
     uint64_t x = *state += 0x9e3779b97f4a7c15u;
     x = (x ^ (x >> 30)) * 0xbf58476d1ce4e5b9u;

@@ -28,7 +28,7 @@ static void left(void *arg, uint64_t key, enum loom_removal why)
     m->n_left[why]++;
 }
 
-static uint64_t below(struct model *m, uint64_t n) { return random_next(&m->random) % n; }
+static uint64_t below(struct model *m, uint64_t n) { return next_random(&m->random) % n; }
 
 /* Half of the draws fall on a sixteenth of the keys. */
 static uint64_t some_key(struct model *m) { return below(m, 2) ? below(m, KEYS / 16) : below(m, KEYS); }
@@ -121,7 +121,7 @@ static void run(struct model *m, const struct loom_eviction_ops *ops, struct pol
     m->random = setup->seed;
     m->evicts = LOOM_HAS(ops, evict);
     m->max_items = setup->capacity_items;
-    m->kit = policy_open(ops, setup);
+    m->kit = open_policy(ops, setup);
     for (uint64_t i = 0; i < steps; i++) {
         step(m);
         cr_assert_eq(policy_kit_items(m->kit), m->n_present);
@@ -149,7 +149,7 @@ ParameterizedTest(struct policy_name *name, eviction_model, random_operations, .
     }
     cr_assert(m.n_left[LOOM_DELETED] > 1000 && m.n_left[LOOM_EXPIRED] > 1000);
     cr_assert(m.n_left[LOOM_CLEARED] > 0 && m.n_refused > 0);
-    policy_close(m.kit);
+    close_policy(m.kit);
 }
 
 /* A policy that needs memory must do without when there is none: the k-th allocation fails, alone
@@ -175,7 +175,7 @@ ParameterizedTest(struct policy_name *name, eviction_model, failing_allocations,
             memset(&m, 0, sizeof m);
             run(&m, ops, &setup, 12000);
             reached = policy_kit_allocs(m.kit) >= k;
-            policy_close(m.kit);
+            close_policy(m.kit);
         }
     }
 }
@@ -204,7 +204,7 @@ ParameterizedTest(struct policy_name *name, eviction_model, takes_over_from_ever
             if (m.present[key]) cr_assert_eq(policy_kit_find(m.kit, key)->touch & LOOM_TOUCH_COUNT_MASK, 0);
         for (int n = 0; n < 20000; n++) step(&m);
         compare(&m);
-        policy_close(m.kit);
+        close_policy(m.kit);
     }
 }
 
@@ -222,7 +222,7 @@ ParameterizedTest(struct policy_name *name, eviction_model, one_eviction_is_boun
     static loom_entry before[N];
     const struct loom_eviction_ops *ops = policy_load(name->text);
     struct policy_kit_setup setup = {.capacity_items = N};
-    struct policy_kit *kit = policy_open(ops, &setup);
+    struct policy_kit *kit = open_policy(ops, &setup);
     for (uint64_t key = 0; key < N; key++) policy_kit_set(kit, key, 8);
     for (int hits = 0; hits < 3; hits++)
         for (uint64_t key = 0; key < N; key++) cr_assert(policy_kit_get(kit, key));
@@ -236,5 +236,5 @@ ParameterizedTest(struct policy_name *name, eviction_model, one_eviction_is_boun
         cr_assert_lt(n_changed, BOUND + 0u);
         policy_kit_settle(kit, e, false);
     }
-    policy_close(kit);
+    close_policy(kit);
 }

@@ -184,9 +184,9 @@ static void compare(const struct oracle *o, int entries, uint64_t n_keys, uint64
                                      .left = left,
                                      .arg = (void *)(uintptr_t)o,
                                      .space_bytes = (size_t)16 << 20};
-    struct policy_kit *kit = policy_open(policy_load(o->name), &setup);
+    struct policy_kit *kit = open_policy(policy_load(o->name), &setup);
     for (int i = 0; i < 60000; i++) {
-        uint64_t what = random_next(&seed) % 100, key = random_next(&seed) % n_keys;
+        uint64_t what = next_random(&seed) % 100, key = next_random(&seed) % n_keys;
         if (what < 40) key %= n_keys / 3 + 1; /* some are more popular */
         if (what < 90) access_key(kit, o, key);
         else if (what < 94) policy_kit_move(kit, key);
@@ -194,7 +194,7 @@ static void compare(const struct oracle *o, int entries, uint64_t n_keys, uint64
         else if (what >= 97 && policy_kit_remove(kit, key, LOOM_DELETED)) o->remove(key);
     }
     policy_kit_verify(kit);
-    policy_close(kit);
+    close_policy(kit);
 }
 
 ParameterizedTestParameters(eviction_order, as_the_paper_says)

@@ -38,7 +38,7 @@ static bool array_take(uint64_t hash)
 }
 
 /* Hashes that are told apart by their upper half, as fingerprints are. */
-static uint64_t some_hash(uint64_t *random) { return (random_next(random) % (3 * LIMIT)) * 0x9e3779b97f4a7c15u; }
+static uint64_t some_hash(uint64_t *random) { return (next_random(random) % (3 * LIMIT)) * 0x9e3779b97f4a7c15u; }
 
 static void compare_with_array(struct ghost *g, uint64_t seed)
 {
@@ -48,7 +48,7 @@ static void compare_with_array(struct ghost *g, uint64_t seed)
         uint64_t hash = some_hash(&seed);
         cr_assert_eq(ghost_take(g, hash), array_take(hash));
         if (i % 4 == 0) continue;
-        if (i % 9000 == 1) limit = (uint32_t)(1 + random_next(&seed) % LIMIT);
+        if (i % 9000 == 1) limit = (uint32_t)(1 + next_random(&seed) % LIMIT);
         hash = some_hash(&seed);
         while (ghost_take(g, hash)) cr_assert(array_take(hash)); /* once each */
         ghost_remember(g, hash);
@@ -120,23 +120,23 @@ static void fill(struct policy_kit *kit, uint64_t first, uint64_t n)
 Test(eviction_s3fifo, holds_no_memory_before_the_first_eviction)
 {
     struct policy_kit_setup setup = {.capacity_items = 50000};
-    struct policy_kit *kit = policy_open(policy_load("s3fifo"), &setup);
+    struct policy_kit *kit = open_policy(policy_load("s3fifo"), &setup);
     fill(kit, 0, 50000);
     cr_assert_eq(policy_kit_allocs(kit), 0);
     fill(kit, 50000, 1);
     cr_assert_gt(policy_kit_held_bytes(kit), 0u);
     cr_assert_lt(policy_kit_held_bytes(kit), 8192u);
-    policy_close(kit);
+    close_policy(kit);
 }
 
 /* However long it runs, the ghost stays in proportion to the residents. */
 Test(eviction_s3fifo, ghost_is_bounded)
 {
     struct policy_kit_setup setup = {.capacity_items = 10000};
-    struct policy_kit *kit = policy_open(policy_load("s3fifo"), &setup);
+    struct policy_kit *kit = open_policy(policy_load("s3fifo"), &setup);
     uint64_t most = 0, seed = 5;
     for (int i = 0; i < 400000; i++) {
-        uint64_t key = random_next(&seed) % 25000;
+        uint64_t key = next_random(&seed) % 25000;
         fill(kit, key, 1);
         if (policy_kit_held_bytes(kit) > most) most = policy_kit_held_bytes(kit);
     }
@@ -144,7 +144,7 @@ Test(eviction_s3fifo, ghost_is_bounded)
     cr_assert_lt(most, 10000u * 36);
     policy_kit_clear(kit);
     cr_assert_eq(policy_kit_held_bytes(kit), 0);
-    policy_close(kit);
+    close_policy(kit);
 }
 
 /* With entries of one size, a limit in bytes is a limit in entries: the same hits, one by one. */
@@ -152,11 +152,11 @@ Test(eviction_s3fifo, a_limit_in_bytes_gives_the_same_victims)
 {
     struct policy_kit_setup by_items = {.capacity_items = 2000, .seed = 7};
     struct policy_kit_setup by_bytes = {.capacity_bytes = 2000 * 32, .seed = 7};
-    struct policy_kit *one = policy_open(policy_load("s3fifo"), &by_items);
-    struct policy_kit *two = policy_open(policy_load("s3fifo"), &by_bytes);
+    struct policy_kit *one = open_policy(policy_load("s3fifo"), &by_items);
+    struct policy_kit *two = open_policy(policy_load("s3fifo"), &by_bytes);
     uint64_t seed = 6, n_hits = 0;
     for (int i = 0; i < 300000; i++) {
-        uint64_t key = random_next(&seed) % (random_next(&seed) % 2 ? 1500 : 6000);
+        uint64_t key = next_random(&seed) % (next_random(&seed) % 2 ? 1500 : 6000);
         bool hit = policy_kit_get(one, key);
         cr_assert_eq(policy_kit_get(two, key), hit);
         n_hits += hit;
@@ -166,8 +166,8 @@ Test(eviction_s3fifo, a_limit_in_bytes_gives_the_same_victims)
     cr_assert_eq(policy_kit_items(one), 2000u);
     cr_assert_eq(policy_kit_items(two), 2000u);
     cr_assert(n_hits > 100000);
-    policy_close(one);
-    policy_close(two);
+    close_policy(one);
+    close_policy(two);
 }
 
 Test(eviction_s3fifo, options)
@@ -184,11 +184,11 @@ Test(eviction_s3fifo, options)
     for (int threshold = 1; threshold <= 2; threshold++) {
         struct policy_kit_setup setup = {.capacity_items = 10};
         setup.options = threshold == 1 ? "move_threshold=1" : "move_threshold=2";
-        struct policy_kit *kit = policy_open(ops, &setup);
+        struct policy_kit *kit = open_policy(ops, &setup);
         fill(kit, 0, 10);
         policy_kit_get(kit, 0);
         fill(kit, 10, 5);
         cr_assert_eq(policy_kit_find(kit, 0) != NULL, threshold == 1);
-        policy_close(kit);
+        close_policy(kit);
     }
 }

@@ -13,7 +13,7 @@ static void left(void *arg, uint64_t key, enum loom_removal why)
 static struct policy_kit *small_kit(const char *name, const char *options, uint64_t n)
 {
     struct policy_kit_setup setup = {.capacity_items = n, .options = options, .left = left, .seed = 11};
-    struct policy_kit *kit = policy_open(policy_load(name), &setup);
+    struct policy_kit *kit = open_policy(policy_load(name), &setup);
     for (uint64_t key = 0; key < n; key++) policy_kit_set(kit, key, 8);
     return kit;
 }
@@ -36,7 +36,7 @@ Test(eviction_sampled, random_is_uniform)
     double chi2 = 0, mean = DRAWS / N;
     for (int i = 0; i < N; i++) chi2 += (n[i] - mean) * (n[i] - mean) / mean;
     cr_assert_lt(chi2, 44.3, "chi-square %.1f with 15 degrees of freedom", chi2); /* p = 0.0001 */
-    policy_close(kit);
+    close_policy(kit);
 }
 
 Test(eviction_sampled, lru_takes_the_longest_unused)
@@ -54,7 +54,7 @@ Test(eviction_sampled, lru_takes_the_longest_unused)
         policy_kit_verify(kit);
         /* The residents are now round + 1 to round + 8. */
     }
-    policy_close(kit);
+    close_policy(kit);
 }
 
 /* An entry that waits in the pool and is then used is not evicted. */
@@ -66,7 +66,7 @@ Test(eviction_sampled, lru_forgives_who_was_used_since)
     for (uint64_t key = 1; key < 15; key++) hit(kit, key, 1);
     policy_kit_set(kit, 17, 8);
     cr_assert_eq(evicted_key, 15);
-    policy_close(kit);
+    close_policy(kit);
 }
 
 Test(eviction_sampled, lfu_takes_the_least_used)
@@ -80,7 +80,7 @@ Test(eviction_sampled, lfu_takes_the_least_used)
     hit(kit, 4, 5);
     policy_kit_set(kit, 5, 8);
     cr_assert_eq(evicted_key, 1);
-    policy_close(kit);
+    close_policy(kit);
 }
 
 /* What was popular long ago gives way to what is used a little now: counts halve with accesses. */
@@ -96,7 +96,7 @@ Test(eviction_sampled, lfu_forgets)
             if (key != gone) hit(kit, key, 1);
     policy_kit_set(kit, 5, 8);
     cr_assert_eq(evicted_key, 0);
-    policy_close(kit);
+    close_policy(kit);
 }
 
 /* Counts neither overflow nor wrap: used a million times, it is still the most used. */
@@ -107,5 +107,5 @@ Test(eviction_sampled, lfu_saturates)
     for (uint64_t key = 1; key < 4; key++) hit(kit, key, 1000);
     policy_kit_set(kit, 4, 8);
     cr_assert_neq(evicted_key, 0);
-    policy_close(kit);
+    close_policy(kit);
 }

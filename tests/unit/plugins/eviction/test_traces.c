@@ -109,9 +109,9 @@ static void trace_load(struct trace *t, const char *name)
 static double replay(const struct loom_eviction_ops *ops, const struct trace *t, uint64_t capacity)
 {
     struct policy_kit_setup setup = {.capacity_items = capacity, .seed = 1, .space_bytes = (size_t)64 << 20};
-    struct policy_kit *kit = policy_open(ops, &setup);
+    struct policy_kit *kit = open_policy(ops, &setup);
     double ratio = policy_kit_replay(kit, t->key, t->n);
-    policy_close(kit);
+    close_policy(kit);
     return ratio;
 }
 

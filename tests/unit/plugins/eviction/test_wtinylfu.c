@@ -5,7 +5,7 @@
 
 static struct policy_kit *open_with(const char *options)
 {
-    return policy_open(policy_load("wtinylfu"),
+    return open_policy(policy_load("wtinylfu"),
                        &(struct policy_kit_setup){.capacity_items = CAPACITY, .options = options});
 }
 
@@ -44,7 +44,7 @@ Test(eviction_wtinylfu, of_keys_that_are_only_written_the_oldest_leave)
     write_unasked(kit, 0, 5 * CAPACITY);
     cr_assert_eq(n_there(kit, 4 * CAPACITY, CAPACITY), CAPACITY);
     cr_assert_eq(policy_kit_allocs(kit), 0);
-    policy_close(kit);
+    close_policy(kit);
 }
 
 Test(eviction_wtinylfu, a_load_is_there_to_be_read_and_spares_the_favourites)
@@ -54,7 +54,7 @@ Test(eviction_wtinylfu, a_load_is_there_to_be_read_and_spares_the_favourites)
     write_unasked(kit, 2 * CAPACITY, 3 * CAPACITY);
     cr_assert_eq(n_there(kit, 5 * CAPACITY - CAPACITY / 4, CAPACITY / 4), CAPACITY / 4);
     cr_assert_geq(n_there(kit, 0, 2 * CAPACITY), CAPACITY * 6 / 10);
-    policy_close(kit);
+    close_policy(kit);
 }
 
 Test(eviction_wtinylfu, a_scan_has_the_window_and_little_more)
@@ -66,7 +66,7 @@ Test(eviction_wtinylfu, a_scan_has_the_window_and_little_more)
         ask_for(kit, 2 * CAPACITY, CAPACITY);
         cr_assert_eq(n_there(kit, 3 * CAPACITY - window, window), window);
         cr_assert_lt(n_there(kit, 2 * CAPACITY, CAPACITY), window + CAPACITY / 10);
-        policy_close(kit);
+        close_policy(kit);
     }
 }
 
@@ -79,7 +79,7 @@ Test(eviction_wtinylfu, victims_that_are_claimed_together_are_judged_one_by_one)
     ask_for(kit, 2 * CAPACITY, CAPACITY / 2);
     for (int i = 0; i < 500; i++) n_scanned += policy_kit_key(policy_kit_claim(kit)) >= 2 * CAPACITY;
     cr_assert_gt(n_scanned, 450);
-    policy_close(kit);
+    close_policy(kit);
 }
 
 Test(eviction_wtinylfu, the_sketch_comes_block_by_block_once_it_evicts)
@@ -92,5 +92,5 @@ Test(eviction_wtinylfu, the_sketch_comes_block_by_block_once_it_evicts)
     cr_assert_lt(policy_kit_held_bytes(kit), 8192u);
     ask_for(kit, 2 * CAPACITY, CAPACITY);
     cr_assert_eq(policy_kit_held_bytes(kit) / CAPACITY, 8);
-    policy_close(kit);
+    close_policy(kit);
 }

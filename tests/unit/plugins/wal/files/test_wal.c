@@ -5,9 +5,9 @@
 #include <string.h>
 
 #include "core/base/mem.h"
-#include "journal_kit.h"
 #include "plugins/wal/files/segment.h"
 #include "tests/kit/scratch.h"
+#include "wal_kit.h"
 
 TestSuite(log, .init = scratch_open, .fini = scratch_close, .timeout = 120);
 

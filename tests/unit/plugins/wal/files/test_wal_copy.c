@@ -7,8 +7,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "journal_kit.h"
 #include "tests/kit/scratch.h"
+#include "wal_kit.h"
 
 TestSuite(log_copy, .init = scratch_open, .fini = scratch_close, .timeout = 200);
 

@@ -5,9 +5,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "journal_kit.h"
 #include "plugins/wal/files/segment.h"
 #include "tests/kit/disk_sim.h"
+#include "wal_kit.h"
 
 TestSuite(log_damage, .timeout = 250);
 

@@ -5,8 +5,8 @@
 #include <errno.h>
 #include <string.h>
 
-#include "journal_kit.h"
 #include "tests/kit/disk_sim.h"
+#include "wal_kit.h"
 
 TestSuite(log_faults, .timeout = 280);
 

@@ -5,10 +5,10 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "journal_kit.h"
 #include "plugins/wal/files/wal_private.h"
 #include "tests/kit/disk_sim.h"
 #include "tests/kit/scratch.h"
+#include "wal_kit.h"
 
 #define EACH 2000u
 #define THREADS 2u

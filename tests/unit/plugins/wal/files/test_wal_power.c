@@ -4,8 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "journal_kit.h"
 #include "tests/kit/disk_sim.h"
+#include "wal_kit.h"
 
 TestSuite(log_power, .timeout = 280);
 

@@ -7,11 +7,11 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include "journal_kit.h"
 #include "plugins/wal/files/segment.h"
 #include "plugins/wal/files/wal_private.h"
 #include "tests/kit/disk_sim.h"
 #include "tests/kit/scratch.h"
+#include "wal_kit.h"
 
 TestSuite(log_space, .timeout = 100);
 

@@ -4,9 +4,9 @@
 #include <stdlib.h>
 
 #include "core/base/mem.h"
-#include "journal_kit.h"
 #include "plugins/wal/files/wal_private.h"
 #include "tests/kit/disk_sim.h"
+#include "wal_kit.h"
 
 TestSuite(wal_thread, .timeout = 60);
 

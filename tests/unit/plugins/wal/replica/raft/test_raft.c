@@ -1,4 +1,4 @@
-/* The adapter of a node that is alone in its group: bootstrapped, restarted, with and without a
+/* The raft of a node that is alone in its group: bootstrapped, restarted, with and without a
  * snapshot; what is proposed, made durable and committed, in this order and never back. */
 #include <criterion/criterion.h>
 #include <string.h>
@@ -18,30 +18,30 @@ static struct slice alone(void)
     return slice_of(config_bytes, raft_config_encode(&config, config_bytes, sizeof config_bytes));
 }
 
-static struct raft *open_adapter(void)
+static struct raft *open_raft(void)
 {
-    struct raft *adapter = NULL;
+    struct raft *raft = NULL;
 
-    cr_assert_eq(raft_open(&settings, &adapter, &error), 0, "%s", error.text);
-    return adapter;
+    cr_assert_eq(raft_open(&settings, &raft, &error), 0, "%s", error.text);
+    return raft;
 }
 
-static struct raft *start_adapter(const struct raft_boot *boot, struct raft_update *ret)
+static struct raft *start_raft(const struct raft_boot *boot, struct raft_update *ret)
 {
-    struct raft *adapter = open_adapter();
+    struct raft *raft = open_raft();
 
-    cr_assert_eq(raft_start(adapter, boot, 1000, ret, &error), 0, "%s", error.text);
-    return adapter;
+    cr_assert_eq(raft_start(raft, boot, 1000, ret, &error), 0, "%s", error.text);
+    return raft;
 }
 
 static struct raft *bootstrap(struct raft_update *ret)
 {
     struct raft_entry first = {1, 1, RAFT_CONFIG, alone()};
 
-    return start_adapter(&(struct raft_boot){.current_term = 1, .n_entries = 1, .entries = &first}, ret);
+    return start_raft(&(struct raft_boot){.current_term = 1, .n_entries = 1, .entries = &first}, ret);
 }
 
-static void submit(struct raft *adapter, size_t n, struct raft_update *ret)
+static void submit(struct raft *raft, size_t n, struct raft_update *ret)
 {
     struct raft_entry entries[16] = {{0}};
 
@@ -49,41 +49,41 @@ static void submit(struct raft *adapter, size_t n, struct raft_update *ret)
         entries[i].type = RAFT_COMMAND;
         entries[i].payload = slice_of("payload", 7);
     }
-    cr_assert_eq(raft_submit(adapter, entries, n, 1010, ret, &error), 0, "%s", error.text);
+    cr_assert_eq(raft_submit(raft, entries, n, 1010, ret, &error), 0, "%s", error.text);
 }
 
 static void refused(const struct raft_boot *boot, const char *word)
 {
     struct raft_update update = {.commit = 4711};
-    struct raft *adapter = open_adapter();
+    struct raft *raft = open_raft();
 
-    cr_assert_eq(raft_start(adapter, boot, 1000, &update, &error), LOOM_E_CORRUPT, "%s", word);
+    cr_assert_eq(raft_start(raft, boot, 1000, &update, &error), LOOM_E_CORRUPT, "%s", word);
     cr_assert_not_null(strstr(error.text, word), "'%s' says nothing of '%s'", error.text, word);
     cr_assert_eq(update.commit, 4711, "untouched on failure");
-    raft_close(adapter);
+    raft_close(raft);
 }
 
-Test(adapter, a_sole_voter_leads_at_once_and_is_ready_when_bootstrapped)
+Test(raft, a_sole_voter_leads_at_once_and_is_ready_when_bootstrapped)
 {
     struct raft_update update;
-    struct raft *adapter = bootstrap(&update);
+    struct raft *raft = bootstrap(&update);
 
-    cr_assert_eq(raft_state(adapter), RAFT_LEADER);
+    cr_assert_eq(raft_state(raft), RAFT_LEADER);
     cr_assert(update.state);
     cr_assert_eq(update.term, 1);
     cr_assert_eq(update.commit, 1);
     cr_assert_eq(update.n_entries, 0);
     cr_assert_eq(update.deadline_ms, UINT64_MAX, "nothing to wait for");
-    cr_assert(raft_ready(adapter));
-    raft_close(adapter);
+    cr_assert(raft_ready(raft));
+    raft_close(raft);
 }
 
-Test(adapter, entries_are_numbered_and_committed_when_durable)
+Test(raft, entries_are_numbered_and_committed_when_durable)
 {
     struct raft_update update;
-    struct raft *adapter = bootstrap(&update);
+    struct raft *raft = bootstrap(&update);
 
-    submit(adapter, 3, &update);
+    submit(raft, 3, &update);
     cr_assert_eq(update.n_entries, 3);
     for (size_t i = 0; i < 3; i++) {
         cr_assert_eq(update.entries[i].index, 2 + i);
@@ -92,78 +92,77 @@ Test(adapter, entries_are_numbered_and_committed_when_durable)
         cr_assert(slice_equal(update.entries[i].payload, slice_of("payload", 7)));
     }
     cr_assert_eq(update.commit, 1, "not yet durable");
-    submit(adapter, 2, &update);
+    submit(raft, 2, &update);
     cr_assert_eq(update.entries[0].index, 5);
-    cr_assert_eq(raft_last_index(adapter), 6);
-    cr_assert_eq(raft_persisted(adapter, 3, 1011, &update, &error), 0);
+    cr_assert_eq(raft_last_index(raft), 6);
+    cr_assert_eq(raft_persisted(raft, 3, 1011, &update, &error), 0);
     cr_assert_eq(update.commit, 3);
     cr_assert_eq(update.n_entries, 0);
-    cr_assert_eq(raft_persisted(adapter, 6, 1011, &update, &error), 0);
+    cr_assert_eq(raft_persisted(raft, 6, 1011, &update, &error), 0);
     cr_assert_eq(update.commit, 6);
-    cr_assert_eq(raft_commit_index(adapter), 6);
-    raft_close(adapter);
+    cr_assert_eq(raft_commit_index(raft), 6);
+    raft_close(raft);
 }
 
-Test(adapter, durability_reports_that_say_nothing_new_change_nothing)
+Test(raft, durability_reports_that_say_nothing_new_change_nothing)
 {
     struct raft_update update;
-    struct raft *adapter = bootstrap(&update);
+    struct raft *raft = bootstrap(&update);
 
-    submit(adapter, 2, &update);
-    cr_assert_eq(raft_persisted(adapter, 2, 1011, &update, &error), 0);
-    cr_assert_eq(raft_persisted(adapter, 2, 1011, &update, &error), 0);
-    cr_assert_eq(raft_persisted(adapter, 1, 1011, &update, &error), 0);
+    submit(raft, 2, &update);
+    cr_assert_eq(raft_persisted(raft, 2, 1011, &update, &error), 0);
+    cr_assert_eq(raft_persisted(raft, 2, 1011, &update, &error), 0);
+    cr_assert_eq(raft_persisted(raft, 1, 1011, &update, &error), 0);
     cr_assert_eq(update.commit, 2);
-    cr_assert_eq(raft_persisted_index(adapter), 2, "and takes nothing back");
-    cr_assert_eq(raft_persisted(adapter, 50, 1011, &update, &error), 0);
+    cr_assert_eq(raft_persisted_index(raft), 2, "and takes nothing back");
+    cr_assert_eq(raft_persisted(raft, 50, 1011, &update, &error), 0);
     cr_assert_eq(update.commit, 2, "beyond the log: not believed");
-    cr_assert_eq(raft_persisted(adapter, 3, 1011, &update, &error), 0);
+    cr_assert_eq(raft_persisted(raft, 3, 1011, &update, &error), 0);
     cr_assert_eq(update.commit, 3);
-    raft_close(adapter);
+    raft_close(raft);
 }
 
-Test(adapter, a_restart_leads_in_the_raised_term_and_is_ready_after_its_barrier)
+Test(raft, a_restart_leads_in_the_raised_term_and_is_ready_after_its_barrier)
 {
     struct raft_entry log[3] = {
         {1, 1, RAFT_CONFIG, alone()}, {2, 1, RAFT_COMMAND, {NULL, 0}}, {3, 1, RAFT_COMMAND, {NULL, 0}}};
     struct raft_update update;
-    struct raft *adapter =
-        start_adapter(&(struct raft_boot){.current_term = 2, .n_entries = 3, .entries = log}, &update);
+    struct raft *raft = start_raft(&(struct raft_boot){.current_term = 2, .n_entries = 3, .entries = log}, &update);
 
-    cr_assert_eq(raft_state(adapter), RAFT_LEADER);
+    cr_assert_eq(raft_state(raft), RAFT_LEADER);
     cr_assert_eq(update.commit, 3, "what a sole voter has on disk is committed");
     cr_assert_eq(update.n_entries, 1);
     cr_assert_eq(update.entries[0].index, 4);
     cr_assert_eq(update.entries[0].term, 2);
     cr_assert_eq(update.entries[0].type, RAFT_BARRIER);
-    cr_assert_not(raft_ready(adapter));
-    submit(adapter, 1, &update);
+    cr_assert_not(raft_ready(raft));
+    submit(raft, 1, &update);
     cr_assert_eq(update.entries[0].index, 5);
-    cr_assert_eq(raft_persisted(adapter, 4, 1011, &update, &error), 0);
-    cr_assert(raft_ready(adapter));
-    raft_close(adapter);
+    cr_assert_eq(raft_persisted(raft, 4, 1011, &update, &error), 0);
+    cr_assert(raft_ready(raft));
+    raft_close(raft);
 }
 
-Test(adapter, starts_from_a_snapshot_without_a_log)
+Test(raft, starts_from_a_snapshot_without_a_log)
 {
     struct raft_update update;
-    struct raft *adapter = start_adapter(
+    struct raft *raft = start_raft(
         &(struct raft_boot){
             .current_term = 6, .snapshot_index = 100, .snapshot_term = 5, .config = alone(), .config_index = 1},
         &update);
 
-    cr_assert_eq(raft_state(adapter), RAFT_LEADER);
+    cr_assert_eq(raft_state(raft), RAFT_LEADER);
     cr_assert_eq(update.commit, 100);
     cr_assert_eq(update.entries[0].index, 101);
     cr_assert_eq(update.entries[0].type, RAFT_BARRIER);
-    submit(adapter, 1, &update);
-    cr_assert_eq(raft_persisted(adapter, 102, 1011, &update, &error), 0);
+    submit(raft, 1, &update);
+    cr_assert_eq(raft_persisted(raft, 102, 1011, &update, &error), 0);
     cr_assert_eq(update.commit, 102);
-    cr_assert(raft_ready(adapter));
-    raft_close(adapter);
+    cr_assert(raft_ready(raft));
+    raft_close(raft);
 }
 
-Test(adapter, starts_from_a_snapshot_and_the_log_after_it)
+Test(raft, starts_from_a_snapshot_and_the_log_after_it)
 {
     struct raft_entry log[2] = {{101, 5, RAFT_COMMAND, {NULL, 0}}, {102, 6, RAFT_COMMAND, {NULL, 0}}};
     struct raft_boot boot = {.current_term = 7,
@@ -174,14 +173,14 @@ Test(adapter, starts_from_a_snapshot_and_the_log_after_it)
                              .n_entries = 2,
                              .entries = log};
     struct raft_update update;
-    struct raft *adapter = start_adapter(&boot, &update);
+    struct raft *raft = start_raft(&boot, &update);
 
     cr_assert_eq(update.commit, 102);
     cr_assert_eq(update.entries[0].index, 103);
-    raft_close(adapter);
+    raft_close(raft);
 }
 
-Test(adapter, g07_the_sole_voter_must_have_raised_its_term)
+Test(raft, g07_the_sole_voter_must_have_raised_its_term)
 {
     struct raft_entry log[2] = {{1, 1, RAFT_CONFIG, alone()}, {2, 4, RAFT_COMMAND, {NULL, 0}}};
 
@@ -192,7 +191,7 @@ Test(adapter, g07_the_sole_voter_must_have_raised_its_term)
         "raise its term");
 }
 
-Test(adapter, a_log_that_cannot_be_is_refused)
+Test(raft, a_log_that_cannot_be_is_refused)
 {
     struct slice config = alone(), bad = slice_of("\1\3\0\0\0\0\0\0\0\0\0\0", 12);
     struct raft_entry log[3] = {
@@ -237,58 +236,58 @@ Test(adapter, a_log_that_cannot_be_is_refused)
     refused(&other, "snapshot with an invalid configuration");
 }
 
-Test(adapter, an_empty_node_waits_to_be_asked)
+Test(raft, an_empty_node_waits_to_be_asked)
 {
     struct raft_update update;
-    struct raft *adapter = start_adapter(&(struct raft_boot){.current_term = 0}, &update);
+    struct raft *raft = start_raft(&(struct raft_boot){.current_term = 0}, &update);
     struct raft_entry entry = {.type = RAFT_COMMAND};
 
-    cr_assert_eq(raft_state(adapter), RAFT_FOLLOWER);
-    cr_assert_eq(raft_submit(adapter, &entry, 1, 1000, &update, &error), LOOM_E_STATE);
+    cr_assert_eq(raft_state(raft), RAFT_FOLLOWER);
+    cr_assert_eq(raft_submit(raft, &entry, 1, 1000, &update, &error), LOOM_E_STATE);
     for (uint64_t now = 1000; now < 10000; now = update.deadline_ms)
-        cr_assert_eq(raft_tick(adapter, now, &update, &error), 0);
-    cr_assert_eq(raft_state(adapter), RAFT_FOLLOWER);
-    cr_assert_eq(raft_term(adapter), 0);
-    raft_close(adapter);
+        cr_assert_eq(raft_tick(raft, now, &update, &error), 0);
+    cr_assert_eq(raft_state(raft), RAFT_FOLLOWER);
+    cr_assert_eq(raft_term(raft), 0);
+    raft_close(raft);
 }
 
-static void take(struct raft *adapter, uint64_t index, uint64_t term, bool discarded, const char *why)
+static void take(struct raft *raft, uint64_t index, uint64_t term, bool discarded, const char *why)
 {
     struct raft_update update;
 
-    cr_assert_eq(raft_snapshot_taken(adapter, index, term, 2, alone(), 1, 1012, &update, &error), 0, "%s", error.text);
+    cr_assert_eq(raft_snapshot_taken(raft, index, term, 2, alone(), 1, 1012, &update, &error), 0, "%s", error.text);
     cr_assert_eq(update.discarded, discarded, "%s", why);
 }
 
-Test(adapter, g14_snapshots_let_the_log_go_and_late_ones_are_discarded)
+Test(raft, g14_snapshots_let_the_log_go_and_late_ones_are_discarded)
 {
     struct raft_update update;
-    struct raft *adapter = bootstrap(&update);
+    struct raft *raft = bootstrap(&update);
 
-    submit(adapter, 10, &update);
-    cr_assert_eq(raft_persisted(adapter, 9, 1011, &update, &error), 0);
-    take(adapter, 8, 1, false, "the first");
-    cr_assert_eq(raft_first_index(adapter), 7);
-    take(adapter, 8, 1, true, "again");
-    take(adapter, 7, 1, true, "older");
-    take(adapter, 9, 2, true, "of another entry");
-    take(adapter, 10, 1, true, "of what is not durable");
-    take(adapter, 99, 1, true, "of what is not there");
-    cr_assert_eq(raft_snapshot_taken(adapter, 9, 1, 2, alone(), 2, 1012, &update, &error), LOOM_E_INVALID);
-    take(adapter, 9, 1, false, "the next");
-    cr_assert_eq(raft_last_index(adapter), 11);
-    submit(adapter, 2, &update);
+    submit(raft, 10, &update);
+    cr_assert_eq(raft_persisted(raft, 9, 1011, &update, &error), 0);
+    take(raft, 8, 1, false, "the first");
+    cr_assert_eq(raft_first_index(raft), 7);
+    take(raft, 8, 1, true, "again");
+    take(raft, 7, 1, true, "older");
+    take(raft, 9, 2, true, "of another entry");
+    take(raft, 10, 1, true, "of what is not durable");
+    take(raft, 99, 1, true, "of what is not there");
+    cr_assert_eq(raft_snapshot_taken(raft, 9, 1, 2, alone(), 2, 1012, &update, &error), LOOM_E_INVALID);
+    take(raft, 9, 1, false, "the next");
+    cr_assert_eq(raft_last_index(raft), 11);
+    submit(raft, 2, &update);
     cr_assert_eq(update.entries[0].index, 12);
-    cr_assert_eq(raft_persisted(adapter, 13, 1011, &update, &error), 0);
+    cr_assert_eq(raft_persisted(raft, 13, 1011, &update, &error), 0);
     cr_assert_eq(update.commit, 13);
-    raft_close(adapter);
+    raft_close(raft);
 }
 
-Test(adapter, proposing_costs_well_under_a_microsecond)
+Test(raft, proposing_costs_well_under_a_microsecond)
 {
     enum { N = 16, CALLS = 20000 };
     struct raft_update update;
-    struct raft *adapter = bootstrap(&update);
+    struct raft *raft = bootstrap(&update);
     struct raft_entry entries[N];
 
     for (size_t i = 0; i < N; i++) entries[i] = (struct raft_entry){.type = RAFT_COMMAND, .payload = slice_of("x", 1)};
@@ -298,8 +297,8 @@ Test(adapter, proposing_costs_well_under_a_microsecond)
         uint64_t before = clock_thread_ns();
 
         for (int i = 0; i < CALLS; i++) {
-            cr_assert_eq(raft_submit(adapter, entries, N, 1010, &update, &error), 0);
-            cr_assert_eq(raft_persisted(adapter, raft_last_index(adapter), 1010, &update, &error), 0);
+            cr_assert_eq(raft_submit(raft, entries, N, 1010, &update, &error), 0);
+            cr_assert_eq(raft_persisted(raft, raft_last_index(raft), 1010, &update, &error), 0);
         }
         uint64_t took = (clock_thread_ns() - before) / (N * CALLS);
 
@@ -307,5 +306,5 @@ Test(adapter, proposing_costs_well_under_a_microsecond)
     }
     cr_log_info("submit and persist: %llu ns an entry", (unsigned long long)best);
     cr_assert_lt(best, 1000);
-    raft_close(adapter);
+    raft_close(raft);
 }

@@ -1,6 +1,6 @@
 /* The engine stays correct when messages are late, repeated or forged.  Each test covers a mistake that we
  * found in another implementation of Raft; the numbers in the names come from that study. */
-#include "tests/unit/plugins/wal/replica/raft/adapter_one.h"
+#include "tests/unit/plugins/wal/replica/raft/single_engine.h"
 
 static const struct slice nothing = {NULL, 0};
 
@@ -22,10 +22,10 @@ static struct raft_message snapshot_of(uint64_t term, uint64_t index, uint64_t l
 
 static int install(struct one *one, struct raft_message message)
 {
-    return one->rc = raft_install(one->adapter, &message, one->now, &one->update, &one->error);
+    return one->rc = raft_install(one->raft, &message, one->now, &one->update, &one->error);
 }
 
-Test(adapter_guards, g01_replies_to_an_old_term_carry_no_index)
+Test(raft_guards, g01_replies_to_an_old_term_carry_no_index)
 {
     const struct raft_message *reply;
     struct one one;
@@ -43,10 +43,10 @@ Test(adapter_guards, g01_replies_to_an_old_term_carry_no_index)
     reply = one_said(&one, RAFT_APPEND_RESULT, 1);
     cr_assert_not_null(reply);
     cr_assert_eq(reply->append_result.last_index, 0);
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }
 
-Test(adapter_guards, g02_an_append_from_before_the_snapshot_changes_nothing)
+Test(raft_guards, g02_an_append_from_before_the_snapshot_changes_nothing)
 {
     const struct raft_message *reply;
     struct one one;
@@ -54,14 +54,14 @@ Test(adapter_guards, g02_an_append_from_before_the_snapshot_changes_nothing)
     one_of_three(&one, 2, 1);
     one_append(&one, 1, 1, 1, 41, 40, 0, nothing);
     one_persist(&one);
-    cr_assert_eq(raft_snapshot_taken(one.adapter, 40, 1, 5, one_config(3, 0), 1, one.now, &one.update, &one.error), 0);
+    cr_assert_eq(raft_snapshot_taken(one.raft, 40, 1, 5, one_config(3, 0), 1, one.now, &one.update, &one.error), 0);
     cr_assert_not(one.update.discarded);
-    cr_assert_eq(raft_first_index(one.adapter), 36);
+    cr_assert_eq(raft_first_index(one.raft), 36);
     struct slice config = one_config(3, 0);
 
     cr_assert_eq(one_append(&one, 1, 0, 0, 0, 3, 1, config), 0);
     cr_assert_eq(one.update.n_entries, 0);
-    cr_assert_eq(raft_last_index(one.adapter), 41);
+    cr_assert_eq(raft_last_index(one.raft), 41);
     reply = one_said(&one, RAFT_APPEND_RESULT, 1);
     cr_assert_not_null(reply);
     cr_assert_eq(reply->append_result.rejected, 0);
@@ -69,11 +69,11 @@ Test(adapter_guards, g02_an_append_from_before_the_snapshot_changes_nothing)
     /* And one that reaches over the snapshot and beyond our end. */
     cr_assert_eq(one_append(&one, 1, 30, 1, 41, 14, 0, nothing), 0);
     cr_assert_eq(one.update.n_entries, 3);
-    cr_assert_eq(raft_last_index(one.adapter), 44);
-    raft_close(one.adapter);
+    cr_assert_eq(raft_last_index(one.raft), 44);
+    raft_close(one.raft);
 }
 
-Test(adapter_guards, g03_the_commit_index_never_goes_back)
+Test(raft_guards, g03_the_commit_index_never_goes_back)
 {
     struct one one;
 
@@ -85,10 +85,10 @@ Test(adapter_guards, g03_the_commit_index_never_goes_back)
     cr_assert_eq(one.update.commit, 15);
     one_append(&one, 1, 21, 1, 18, 0, 0, nothing);
     cr_assert_eq(one.update.commit, 18);
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }
 
-Test(adapter_guards, g03_nothing_commits_while_a_snapshot_is_installed)
+Test(raft_guards, g03_nothing_commits_while_a_snapshot_is_installed)
 {
     const struct raft_message *reply;
     struct slice config;
@@ -101,22 +101,22 @@ Test(adapter_guards, g03_nothing_commits_while_a_snapshot_is_installed)
     cr_assert_eq(one.update.commit, 1);
     one_append(&one, 1, 100, 1, 120, 0, 0, nothing);
     cr_assert_eq(one.update.commit, 1);
-    one.rc = raft_installed(one.adapter, one.now, &one.update, &one.error);
+    one.rc = raft_installed(one.raft, one.now, &one.update, &one.error);
     cr_assert_eq(one.rc, 0);
     cr_assert_eq(one.update.commit, 100);
     cr_assert(one.update.config);
-    cr_assert_eq(raft_config_committed(one.adapter, UINT64_MAX, &config), 1);
-    cr_assert_eq(raft_first_index(one.adapter), 101);
+    cr_assert_eq(raft_config_committed(one.raft, UINT64_MAX, &config), 1);
+    cr_assert_eq(raft_first_index(one.raft), 101);
     reply = one_said(&one, RAFT_APPEND_RESULT, 1);
     cr_assert_not_null(reply);
     cr_assert_eq(reply->append_result.last_index, 100);
     one_append(&one, 1, 100, 1, 120, 2, 0, nothing);
     cr_assert_eq(one.update.n_entries, 2);
     cr_assert_eq(one.update.commit, 102);
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }
 
-Test(adapter_guards, g03_a_second_snapshot_meanwhile_is_discarded_and_nothing_leaks)
+Test(raft_guards, g03_a_second_snapshot_meanwhile_is_discarded_and_nothing_leaks)
 {
     struct one one;
 
@@ -125,14 +125,14 @@ Test(adapter_guards, g03_a_second_snapshot_meanwhile_is_discarded_and_nothing_le
     cr_assert_eq(install(&one, snapshot_of(1, 200, 1)), 0);
     cr_assert(one.update.discarded);
     cr_assert_not(one.update.install);
-    cr_assert_eq(raft_persisted(one.adapter, 100, one.now, &one.update, &one.error), 0, "not believed now");
-    cr_assert_eq(raft_snapshot_taken(one.adapter, 100, 1, 0, one_config(3, 0), 1, one.now, &one.update, &one.error), 0);
+    cr_assert_eq(raft_persisted(one.raft, 100, one.now, &one.update, &one.error), 0, "not believed now");
+    cr_assert_eq(raft_snapshot_taken(one.raft, 100, 1, 0, one_config(3, 0), 1, one.now, &one.update, &one.error), 0);
     cr_assert(one.update.discarded);
-    raft_close(one.adapter); /* in the middle of it */
+    raft_close(one.raft); /* in the middle of it */
 }
 
 /* A configuration in the middle of an append; committed; then this node leads and changes it again. */
-Test(adapter_guards, g04_a_configuration_in_the_middle_is_committed_where_it_stands)
+Test(raft_guards, g04_a_configuration_in_the_middle_is_committed_where_it_stands)
 {
     struct slice config;
     struct one one;
@@ -147,20 +147,20 @@ Test(adapter_guards, g04_a_configuration_in_the_middle_is_committed_where_it_sta
     cr_assert_eq(one_receive(&one, message), 0);
     cr_assert_eq(one.update.n_entries, 5, "in pieces for the engine, in one for the log");
     for (uint64_t i = 0; i < 5; i++) cr_assert_eq(one.update.entries[i].index, 2 + i);
-    cr_assert_eq(raft_config_committed(one.adapter, UINT64_MAX, &config), 1, "not yet");
+    cr_assert_eq(raft_config_committed(one.raft, UINT64_MAX, &config), 1, "not yet");
     one_persist(&one);
     message.append = (struct raft_append){6, 1, 6, 0, NULL};
     one_receive(&one, message);
     cr_assert(one.update.config);
-    cr_assert_eq(raft_config_committed(one.adapter, UINT64_MAX, &config), 5);
-    cr_assert_eq(raft_config_committed(one.adapter, 4, &config), 1, "what a snapshot up to 4 needs");
+    cr_assert_eq(raft_config_committed(one.raft, UINT64_MAX, &config), 5);
+    cr_assert_eq(raft_config_committed(one.raft, 4, &config), 1, "what a snapshot up to 4 needs");
     one_elect(&one);
     one_commit_all(&one);
     cr_assert_eq(one_change(&one, RAFT_ADD, 9), 0, "%s", one.error.text);
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }
 
-Test(adapter_guards, g04_two_configurations_in_one_append_roll_back_to_the_right_one)
+Test(raft_guards, g04_two_configurations_in_one_append_roll_back_to_the_right_one)
 {
     struct raft_config config;
     struct raft_entry entries[2];
@@ -173,7 +173,7 @@ Test(adapter_guards, g04_two_configurations_in_one_append_roll_back_to_the_right
     entries[1] = (struct raft_entry){3, 1, RAFT_CONFIG, one_config(3, 2)};
     message.append = (struct raft_append){1, 1, 2, 2, entries};
     cr_assert_eq(one_receive(&one, message), 0);
-    raft_config_latest(one.adapter, &config);
+    raft_config_latest(one.raft, &config);
     cr_assert_eq(config.n, 5);
     /* A new leader has something else at 3. */
     message.peer = 3, message.term = 2;
@@ -181,16 +181,16 @@ Test(adapter_guards, g04_two_configurations_in_one_append_roll_back_to_the_right
     message.append = (struct raft_append){2, 1, 2, 1, entries + 1};
     cr_assert_eq(one_receive(&one, message), 0);
     cr_assert_eq(one.update.entries[0].index, 3);
-    raft_config_latest(one.adapter, &config);
+    raft_config_latest(one.raft, &config);
     cr_assert_eq(config.n, 4);
     message.append = (struct raft_append){3, 2, 3, 0, NULL};
     cr_assert_eq(one_receive(&one, message), 0);
     cr_assert_eq(one.update.commit, 3);
-    cr_assert_eq(raft_config_committed(one.adapter, UINT64_MAX, &payload), 2, "the one at 3 is gone");
-    raft_close(one.adapter);
+    cr_assert_eq(raft_config_committed(one.raft, UINT64_MAX, &payload), 2, "the one at 3 is gone");
+    raft_close(one.raft);
 }
 
-Test(adapter_guards, g06_a_leader_of_a_committed_log_first_writes_an_entry_of_its_own)
+Test(raft_guards, g06_a_leader_of_a_committed_log_first_writes_an_entry_of_its_own)
 {
     struct one one;
 
@@ -199,18 +199,18 @@ Test(adapter_guards, g06_a_leader_of_a_committed_log_first_writes_an_entry_of_it
     cr_assert_eq(one.update.n_entries, 1);
     cr_assert_eq(one.update.entries[0].type, RAFT_BARRIER);
     cr_assert_eq(one.update.entries[0].term, 2);
-    cr_assert_not(raft_ready(one.adapter));
+    cr_assert_not(raft_ready(one.raft));
     cr_assert_eq(one_change(&one, RAFT_ADD, 4), LOOM_E_BUSY);
     cr_assert_not_null(strstr(one.error.text, "only just been elected"));
     one_persist(&one);
-    cr_assert_not(raft_ready(one.adapter), "durable is not committed");
+    cr_assert_not(raft_ready(one.raft), "durable is not committed");
     one_ack(&one, 3, 2);
-    cr_assert(raft_ready(one.adapter));
+    cr_assert(raft_ready(one.raft));
     cr_assert_eq(one_change(&one, RAFT_ADD, 4), 0);
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }
 
-Test(adapter_guards, g06_a_leader_of_an_uncommitted_log_gets_the_barrier_of_the_engine)
+Test(raft_guards, g06_a_leader_of_an_uncommitted_log_gets_the_barrier_of_the_engine)
 {
     struct one one;
 
@@ -225,11 +225,11 @@ Test(adapter_guards, g06_a_leader_of_an_uncommitted_log_gets_the_barrier_of_the_
     one_ack(&one, 3, 4);
     cr_assert_eq(one.update.commit, 1, "entries of an older term do not commit by themselves");
     one_commit_all(&one);
-    cr_assert(raft_ready(one.adapter));
-    raft_close(one.adapter);
+    cr_assert(raft_ready(one.raft));
+    raft_close(one.raft);
 }
 
-Test(adapter_guards, g08_a_late_vote_result_does_not_raise_the_term_of_a_follower)
+Test(raft_guards, g08_a_late_vote_result_does_not_raise_the_term_of_a_follower)
 {
     struct raft_message message = {.kind = RAFT_VOTE_RESULT, .peer = 3, .term = 6};
     struct one one;
@@ -238,12 +238,12 @@ Test(adapter_guards, g08_a_late_vote_result_does_not_raise_the_term_of_a_followe
     one_append(&one, 5, 1, 1, 1, 0, 0, nothing);
     message.vote_result.pre_vote = 1;
     cr_assert_eq(one_receive(&one, message), 0);
-    cr_assert_eq(raft_term(one.adapter), 5);
+    cr_assert_eq(raft_term(one.raft), 5);
     cr_assert_not(one.update.meta);
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }
 
-Test(adapter_guards, g08_a_replayed_pre_vote_is_no_vote)
+Test(raft_guards, g08_a_replayed_pre_vote_is_no_vote)
 {
     struct one one;
 
@@ -251,20 +251,20 @@ Test(adapter_guards, g08_a_replayed_pre_vote_is_no_vote)
     one.now += 3 * ONE_ELECTION_MS;
     one_tick(&one);
     cr_assert_eq(one_said(&one, RAFT_VOTE, 3)->vote.pre_vote, 1);
-    cr_assert_eq(raft_term(one.adapter), 1, "a pre-vote does not raise the term");
+    cr_assert_eq(raft_term(one.raft), 1, "a pre-vote does not raise the term");
     one_grant(&one, 3, 2, 1);
-    cr_assert_eq(raft_term(one.adapter), 2);
+    cr_assert_eq(raft_term(one.raft), 2);
     cr_assert(one.update.meta);
     cr_assert_eq(one.update.vote, 1);
     cr_assert_eq(one_said(&one, RAFT_VOTE, 3)->vote.pre_vote, 0);
     one_grant(&one, 3, 2, 1);
-    cr_assert_eq(raft_state(one.adapter), RAFT_CANDIDATE);
+    cr_assert_eq(raft_state(one.raft), RAFT_CANDIDATE);
     one_grant(&one, 3, 2, 0);
-    cr_assert_eq(raft_state(one.adapter), RAFT_LEADER);
-    raft_close(one.adapter);
+    cr_assert_eq(raft_state(one.raft), RAFT_LEADER);
+    raft_close(one.raft);
 }
 
-Test(adapter_guards, g09_no_deadline_lies_in_the_past)
+Test(raft_guards, g09_no_deadline_lies_in_the_past)
 {
     struct one one;
 
@@ -275,33 +275,33 @@ Test(adapter_guards, g09_no_deadline_lies_in_the_past)
     one_tick(&one); /* The engine asks for the tick that is overdue, and then for none. */
     cr_assert_gt(one.update.deadline_ms, one.now + ONE_HEARTBEAT_MS / 4);
     cr_assert_leq(one.update.deadline_ms, one.now + ONE_HEARTBEAT_MS);
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }
 
 /* Member 3 is gone: what is sent to it has times of its own, and there are more ticks than heartbeats. */
-Test(adapter_guards, a_member_that_had_nothing_to_answer_gets_the_next_entry_at_once)
+Test(raft_guards, a_member_that_had_nothing_to_answer_gets_the_next_entry_at_once)
 {
     const struct raft_message *sent;
     struct one one;
 
     one_of_three(&one, 1, 1);
     one_elect(&one);
-    one_ack(&one, 2, raft_last_index(one.adapter));
+    one_ack(&one, 2, raft_last_index(one.raft));
     for (int i = 0; i < 40; i++) {
         one.now = i % 3 == 2 ? one.now + ONE_HEARTBEAT_MS / 3 : one.update.deadline_ms;
         cr_assert_eq(one_tick(&one), 0);
-        cr_assert_eq(raft_state(one.adapter), RAFT_LEADER);
-        if (one_said(&one, RAFT_APPEND, 2) != NULL) one_ack(&one, 2, raft_last_index(one.adapter));
+        cr_assert_eq(raft_state(one.raft), RAFT_LEADER);
+        if (one_said(&one, RAFT_APPEND, 2) != NULL) one_ack(&one, 2, raft_last_index(one.raft));
         if (i % 4 != 3) continue;
         cr_assert_eq(one_submit(&one, 1), 0);
         sent = one_said(&one, RAFT_APPEND, 2);
         cr_assert(sent != NULL && sent->append.n > 0, "tick %d", i);
-        one_ack(&one, 2, raft_last_index(one.adapter));
+        one_ack(&one, 2, raft_last_index(one.raft));
     }
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }
 
-Test(adapter_guards, g10_a_stale_rejection_does_not_wedge_a_follower)
+Test(raft_guards, g10_a_stale_rejection_does_not_wedge_a_follower)
 {
     struct raft_message stale = {.kind = RAFT_APPEND_RESULT, .peer = 3, .term = 2};
     struct one one;
@@ -332,11 +332,11 @@ Test(adapter_guards, g10_a_stale_rejection_does_not_wedge_a_follower)
         one_ack(&one, 3, to->append.prev_index + to->append.n);
     }
     cr_assert_gt(n_entries, 0, "nothing but empty heartbeats");
-    cr_assert_eq(raft_match_index(one.adapter, 3), 13);
-    raft_close(one.adapter);
+    cr_assert_eq(raft_match_index(one.raft, 3), 13);
+    raft_close(one.raft);
 }
 
-Test(adapter_guards, g10_not_even_one_that_contradicts_itself)
+Test(raft_guards, g10_not_even_one_that_contradicts_itself)
 {
     struct raft_message stale = {.kind = RAFT_APPEND_RESULT, .peer = 3, .term = 2};
     struct one one;
@@ -348,10 +348,10 @@ Test(adapter_guards, g10_not_even_one_that_contradicts_itself)
     cr_assert_eq(one_receive(&one, stale), 0);
     one_submit(&one, 1);
     cr_assert_eq(one_said(&one, RAFT_APPEND, 3)->append.n, 1);
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }
 
-Test(adapter_guards, g11_the_permission_to_disturb_lasts_one_round)
+Test(raft_guards, g11_the_permission_to_disturb_lasts_one_round)
 {
     struct raft_message message = {.kind = RAFT_TIMEOUT_NOW, .peer = 1, .term = 1};
     struct one one;
@@ -360,7 +360,7 @@ Test(adapter_guards, g11_the_permission_to_disturb_lasts_one_round)
     one_append(&one, 1, 1, 1, 1, 0, 0, nothing);
     message.timeout_now = (struct raft_timeout_now){1, 1};
     cr_assert_eq(one_receive(&one, message), 0);
-    cr_assert_eq(raft_state(one.adapter), RAFT_CANDIDATE);
+    cr_assert_eq(raft_state(one.raft), RAFT_CANDIDATE);
     cr_assert_eq(one_said(&one, RAFT_VOTE, 3)->vote.disrupt, 1);
     for (int i = 0; i < 3; i++) {
         one.now += 3 * ONE_ELECTION_MS;
@@ -368,10 +368,10 @@ Test(adapter_guards, g11_the_permission_to_disturb_lasts_one_round)
         cr_assert_not_null(one_said(&one, RAFT_VOTE, 3));
         cr_assert_eq(one_said(&one, RAFT_VOTE, 3)->vote.disrupt, 0);
     }
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }
 
-Test(adapter_guards, g12_handing_over_waits_until_the_other_one_has_everything)
+Test(raft_guards, g12_handing_over_waits_until_the_other_one_has_everything)
 {
     const struct raft_message *now;
     struct one one;
@@ -380,7 +380,7 @@ Test(adapter_guards, g12_handing_over_waits_until_the_other_one_has_everything)
     one_elect(&one);
     one_commit_all(&one);
     one_submit(&one, 3);
-    one.rc = raft_transfer(one.adapter, 3, one.now, &one.update, &one.error);
+    one.rc = raft_transfer(one.raft, 3, one.now, &one.update, &one.error);
     cr_assert_eq(one.rc, 0, "%s", one.error.text);
     cr_assert_null(one_said(&one, RAFT_TIMEOUT_NOW, 0));
     cr_assert_eq(one_submit(&one, 1), LOOM_E_BUSY);
@@ -393,10 +393,10 @@ Test(adapter_guards, g12_handing_over_waits_until_the_other_one_has_everything)
     cr_assert_not_null(now);
     cr_assert_eq(now->timeout_now.last_index, 5);
     cr_assert_eq(one_submit(&one, 1), LOOM_E_BUSY);
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }
 
-Test(adapter_guards, g12_handing_over_is_given_up_in_time)
+Test(raft_guards, g12_handing_over_is_given_up_in_time)
 {
     struct one one;
 
@@ -404,43 +404,43 @@ Test(adapter_guards, g12_handing_over_is_given_up_in_time)
         one_of_three(&one, 1, 1);
         one_elect(&one);
         one_ack(&one, 3, begun ? 2 : 1);
-        cr_assert_eq(raft_transfer(one.adapter, 3, one.now, &one.update, &one.error), 0);
+        cr_assert_eq(raft_transfer(one.raft, 3, one.now, &one.update, &one.error), 0);
         cr_assert_eq(one_said(&one, RAFT_TIMEOUT_NOW, 3) != NULL, begun);
-        cr_assert_eq(raft_transfer(one.adapter, 3, one.now, &one.update, &one.error), LOOM_E_BUSY);
+        cr_assert_eq(raft_transfer(one.raft, 3, one.now, &one.update, &one.error), LOOM_E_BUSY);
         for (int i = 0; i < 12; i++) {
             one.now += ONE_HEARTBEAT_MS;
             one_ack(&one, 2, 1);
             one_tick(&one);
         }
-        cr_assert_not(raft_transferring(one.adapter));
+        cr_assert_not(raft_transferring(one.raft));
         cr_assert_eq(one_submit(&one, 1), 0);
-        raft_close(one.adapter);
+        raft_close(one.raft);
     }
 }
 
-Test(adapter_guards, g12_handing_over_ends_with_leading)
+Test(raft_guards, g12_handing_over_ends_with_leading)
 {
     struct raft_message message = {.kind = RAFT_APPEND, .peer = 2, .term = 9};
     struct one one;
 
     one_of_three(&one, 1, 1);
     one_elect(&one);
-    cr_assert_eq(raft_transfer(one.adapter, 3, one.now, &one.update, &one.error), 0);
-    cr_assert(raft_transferring(one.adapter));
+    cr_assert_eq(raft_transfer(one.raft, 3, one.now, &one.update, &one.error), 0);
+    cr_assert(raft_transferring(one.raft));
     message.append = (struct raft_append){1, 1, 1, 0, NULL};
     one_receive(&one, message);
-    cr_assert_not(raft_transferring(one.adapter));
-    raft_close(one.adapter);
+    cr_assert_not(raft_transferring(one.raft));
+    raft_close(one.raft);
 }
 
 static bool snapshot_taken(struct one *one, uint64_t index)
 {
-    one->rc = raft_snapshot_taken(one->adapter, index, 1, 0, one_config(3, 0), 1, one->now, &one->update, &one->error);
+    one->rc = raft_snapshot_taken(one->raft, index, 1, 0, one_config(3, 0), 1, one->now, &one->update, &one->error);
     cr_assert_eq(one->rc, 0, "%s", one->error.text);
     return !one->update.discarded;
 }
 
-Test(adapter_guards, g14_a_snapshot_is_of_what_is_durable_and_committed)
+Test(raft_guards, g14_a_snapshot_is_of_what_is_durable_and_committed)
 {
     struct one one;
 
@@ -452,11 +452,11 @@ Test(adapter_guards, g14_a_snapshot_is_of_what_is_durable_and_committed)
     one_persist(&one);
     cr_assert_not(snapshot_taken(&one, 12));
     cr_assert(snapshot_taken(&one, 11));
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }
 
 /* Whoever starts from it, or is sent it, knows the log's last entry by that term. */
-Test(adapter_guards, g15_a_snapshot_has_the_term_of_its_last_entry_not_the_current_one)
+Test(raft_guards, g15_a_snapshot_has_the_term_of_its_last_entry_not_the_current_one)
 {
     const struct raft_message *reply;
     struct one one;
@@ -465,7 +465,7 @@ Test(adapter_guards, g15_a_snapshot_has_the_term_of_its_last_entry_not_the_curre
     one_append(&one, 1, 1, 1, 11, 10, 0, nothing);
     one_persist(&one);
     cr_assert_eq(one_append(&one, 4, 11, 1, 11, 0, 0, nothing), 0);
-    one.rc = raft_snapshot_taken(one.adapter, 11, raft_term(one.adapter), 0, one_config(3, 0), 1, one.now, &one.update,
+    one.rc = raft_snapshot_taken(one.raft, 11, raft_term(one.raft), 0, one_config(3, 0), 1, one.now, &one.update,
                                  &one.error);
     cr_assert_eq(one.rc, 0, "%s", one.error.text);
     cr_assert(one.update.discarded, "the entry is of term 1");
@@ -477,10 +477,10 @@ Test(adapter_guards, g15_a_snapshot_has_the_term_of_its_last_entry_not_the_curre
     cr_assert_not_null(reply);
     cr_assert_eq(reply->append_result.rejected, 0);
     cr_assert_eq(reply->append_result.last_index, 12);
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }
 
-Test(adapter_guards, g17_what_is_in_flight_is_bounded)
+Test(raft_guards, g17_what_is_in_flight_is_bounded)
 {
     struct one one;
 
@@ -490,23 +490,23 @@ Test(adapter_guards, g17_what_is_in_flight_is_bounded)
     cr_assert_eq(one_submit(&one, 1), LOOM_E_BUSY);
     one_commit_all(&one);
     cr_assert_eq(one_submit(&one, RAFT_ENTRIES_MAX), 0);
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }
 
-Test(adapter_guards, g18_a_slow_disk_shows)
+Test(raft_guards, g18_a_slow_disk_shows)
 {
     struct one one;
 
     one_of_three(&one, 2, 1);
     one_append(&one, 1, 1, 1, 1, 5, 0, nothing);
-    cr_assert_eq(raft_last_index(one.adapter) - raft_persisted_index(one.adapter), 5);
+    cr_assert_eq(raft_last_index(one.raft) - raft_persisted_index(one.raft), 5);
     one_persist(&one);
-    cr_assert_eq(raft_last_index(one.adapter), raft_persisted_index(one.adapter));
-    raft_close(one.adapter);
+    cr_assert_eq(raft_last_index(one.raft), raft_persisted_index(one.raft));
+    raft_close(one.raft);
 }
 
 /* The one with the longer log is two terms behind. */
-Test(adapter_guards, who_is_refused_a_pre_vote_learns_of_a_newer_term)
+Test(raft_guards, who_is_refused_a_pre_vote_learns_of_a_newer_term)
 {
     struct raft_message vote = {.kind = RAFT_VOTE, .peer = 3, .term = 2, .vote = {9, 1, 0, 1}};
     const struct raft_message *result;
@@ -518,7 +518,7 @@ Test(adapter_guards, who_is_refused_a_pre_vote_learns_of_a_newer_term)
     cr_assert_eq(one_receive(&one, vote), 0);
     result = one_said(&one, RAFT_VOTE_RESULT, 3);
     cr_assert(result != NULL && !result->vote_result.granted && result->term == 3);
-    raft_close(one.adapter);
+    raft_close(one.raft);
 
     one_of_three(&one, 3, 1);
     one.now += 3 * ONE_ELECTION_MS;
@@ -527,11 +527,11 @@ Test(adapter_guards, who_is_refused_a_pre_vote_learns_of_a_newer_term)
     cr_assert_eq(
         one_receive(&one, (struct raft_message){.kind = RAFT_VOTE_RESULT, .peer = 1, .term = 3, .vote_result = {0, 1}}),
         0);
-    cr_assert_eq(raft_term(one.adapter), 3);
-    raft_close(one.adapter);
+    cr_assert_eq(raft_term(one.raft), 3);
+    raft_close(one.raft);
 }
 
-Test(adapter_guards, a_clock_that_went_back_does_not_unseat_a_leader)
+Test(raft_guards, a_clock_that_went_back_does_not_unseat_a_leader)
 {
     struct one one;
 
@@ -539,11 +539,11 @@ Test(adapter_guards, a_clock_that_went_back_does_not_unseat_a_leader)
     one_elect(&one);
     one.now -= 2 * ONE_HEARTBEAT_MS;
     one_tick(&one);
-    cr_assert_eq(raft_state(one.adapter), RAFT_LEADER);
-    raft_close(one.adapter);
+    cr_assert_eq(raft_state(one.raft), RAFT_LEADER);
+    raft_close(one.raft);
 }
 
-Test(adapter_guards, a_second_leader_of_the_term_is_not_heard)
+Test(raft_guards, a_second_leader_of_the_term_is_not_heard)
 {
     struct raft_message message = {.kind = RAFT_APPEND, .peer = 2, .term = 2};
     struct one one;
@@ -558,12 +558,12 @@ Test(adapter_guards, a_second_leader_of_the_term_is_not_heard)
     snapshot.peer = 2;
     cr_assert_eq(install(&one, snapshot), 0);
     cr_assert(one.update.discarded);
-    cr_assert_eq(raft_state(one.adapter), RAFT_LEADER);
+    cr_assert_eq(raft_state(one.raft), RAFT_LEADER);
     one_commit_all(&one);
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }
 
-Test(adapter_guards, a_committed_entry_that_differs_stops_the_group_for_good)
+Test(raft_guards, a_committed_entry_that_differs_stops_the_group_for_good)
 {
     struct one one;
 
@@ -573,10 +573,10 @@ Test(adapter_guards, a_committed_entry_that_differs_stops_the_group_for_good)
     cr_assert_not_null(strstr(one.error.text, "committed entry differs"));
     cr_assert_eq(one_tick(&one), LOOM_E_CORRUPT);
     cr_assert_not_null(strstr(one.error.text, "committed entry differs"));
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }
 
-Test(adapter_guards, g03_what_is_committed_is_not_voided_though_the_engine_forgot)
+Test(raft_guards, g03_what_is_committed_is_not_voided_though_the_engine_forgot)
 {
     struct one one;
 
@@ -586,11 +586,11 @@ Test(adapter_guards, g03_what_is_committed_is_not_voided_though_the_engine_forgo
     one_append(&one, 1, 5, 1, 18, 0, 0, nothing); /* the engine's commit index is 5 now */
     cr_assert_eq(one_append(&one, 2, 9, 1, 15, 1, 0, nothing), LOOM_E_CORRUPT);
     cr_assert_not_null(strstr(one.error.text, "lacks committed entries"));
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }
 
 /* The engine, with its assertions: "configuration_committed_index > 0", when it is to be rolled back. */
-Test(adapter_guards, the_first_entry_of_a_log_is_committed_wherever_it_is)
+Test(raft_guards, the_first_entry_of_a_log_is_committed_wherever_it_is)
 {
     struct slice config;
     struct one one;
@@ -598,23 +598,23 @@ Test(adapter_guards, the_first_entry_of_a_log_is_committed_wherever_it_is)
     one_start(&one, 4, &(struct raft_boot){0});
     cr_assert_eq(one_append(&one, 1, 0, 0, 0, 1, 1, one_config(3, 1)), 0);
     cr_assert_eq(one.update.commit, 1);
-    cr_assert_eq(raft_config_committed(one.adapter, UINT64_MAX, &config), 1);
+    cr_assert_eq(raft_config_committed(one.raft, UINT64_MAX, &config), 1);
     cr_assert_eq(one_append(&one, 2, 0, 0, 0, 1, 1, one_config(3, 0)), LOOM_E_CORRUPT, "another group's");
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }
 
 /* ---- what no member says -------------------------------------------------------------------- */
 
 static void never(struct one *one, struct raft_message message, const char *word)
 {
-    uint64_t last = raft_last_index(one->adapter), term = raft_term(one->adapter);
+    uint64_t last = raft_last_index(one->raft), term = raft_term(one->raft);
 
     if (message.kind == RAFT_INSTALL) install(one, message);
     else one_receive(one, message);
     cr_assert_eq(one->rc, LOOM_E_INVALID, "%s", word);
     cr_assert_not_null(strstr(one->error.text, word), "'%s' says nothing of '%s'", one->error.text, word);
-    cr_assert_eq(raft_last_index(one->adapter), last);
-    cr_assert_eq(raft_term(one->adapter), term);
+    cr_assert_eq(raft_last_index(one->raft), last);
+    cr_assert_eq(raft_term(one->raft), term);
 }
 
 static struct raft_message append_of(uint64_t prev, uint64_t prev_term, struct raft_entry *entries, uint32_t n)
@@ -625,7 +625,7 @@ static struct raft_message append_of(uint64_t prev, uint64_t prev_term, struct r
     return message;
 }
 
-Test(adapter_guards, messages_that_cannot_be_are_refused_and_change_nothing)
+Test(raft_guards, messages_that_cannot_be_are_refused_and_change_nothing)
 {
     struct raft_entry e[2] = {{2, 5, RAFT_COMMAND, {NULL, 0}}, {3, 5, RAFT_COMMAND, {NULL, 0}}};
     struct raft_message good = append_of(1, 1, e, 2), m = good;
@@ -664,10 +664,10 @@ Test(adapter_guards, messages_that_cannot_be_are_refused_and_change_nothing)
     never(&one, m, "flag");
     m.vote_result = (struct raft_vote_result){0, 3}, never(&one, m, "flag");
     m.term = 7, m.vote_result = (struct raft_vote_result){1, 1}, never(&one, m, "not requested");
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }
 
-Test(adapter_guards, snapshots_that_cannot_be_are_refused_and_change_nothing)
+Test(raft_guards, snapshots_that_cannot_be_are_refused_and_change_nothing)
 {
     struct raft_message good = snapshot_of(5, 9, 4), m = good;
     struct one one;
@@ -686,10 +686,10 @@ Test(adapter_guards, snapshots_that_cannot_be_are_refused_and_change_nothing)
     cr_assert_eq(one.rc, LOOM_E_INVALID, "only with its file, by raft_install()");
     cr_assert_eq(install(&one, good), 0);
     cr_assert(one.update.install);
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }
 
-Test(adapter_guards, terms_do_not_fall_behind_a_snapshot)
+Test(raft_guards, terms_do_not_fall_behind_a_snapshot)
 {
     struct raft_entry entries[2] = {{50, 1, RAFT_COMMAND, {NULL, 0}}, {51, 1, RAFT_COMMAND, {NULL, 0}}};
     struct raft_message message = append_of(49, 1, entries, 2);
@@ -697,11 +697,11 @@ Test(adapter_guards, terms_do_not_fall_behind_a_snapshot)
 
     one_of_three(&one, 2, 1);
     cr_assert_eq(install(&one, snapshot_of(5, 50, 2)), 0);
-    cr_assert_eq(raft_installed(one.adapter, one.now, &one.update, &one.error), 0);
-    cr_assert_eq(raft_receive(one.adapter, &message, one.now, &one.update, &one.error), LOOM_E_INVALID);
-    cr_assert_eq(raft_last_index(one.adapter), 50);
+    cr_assert_eq(raft_installed(one.raft, one.now, &one.update, &one.error), 0);
+    cr_assert_eq(raft_receive(one.raft, &message, one.now, &one.update, &one.error), LOOM_E_INVALID);
+    cr_assert_eq(raft_last_index(one.raft), 50);
     entries[0].term = entries[1].term = 2;
-    cr_assert_eq(raft_receive(one.adapter, &message, one.now, &one.update, &one.error), 0);
-    cr_assert_eq(raft_last_index(one.adapter), 51);
-    raft_close(one.adapter);
+    cr_assert_eq(raft_receive(one.raft, &message, one.now, &one.update, &one.error), 0);
+    cr_assert_eq(raft_last_index(one.raft), 51);
+    raft_close(one.raft);
 }

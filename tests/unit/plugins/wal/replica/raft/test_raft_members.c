@@ -2,7 +2,7 @@
 #include <stdlib.h>
 
 #include "core/base/random.h"
-#include "tests/unit/plugins/wal/replica/raft/adapter_one.h"
+#include "tests/unit/plugins/wal/replica/raft/single_engine.h"
 
 /* In a block of exactly its size: the sanitizer sees a read beyond it. */
 static int decode(const void *at, size_t bytes, struct raft_config *ret)
@@ -142,7 +142,7 @@ static void leader_of_three(struct one *one)
     one_commit_all(one);
 }
 
-Test(adapter_members, one_joins_catches_up_and_becomes_a_voter)
+Test(raft_members, one_joins_catches_up_and_becomes_a_voter)
 {
     struct raft_config config;
     struct one one;
@@ -154,7 +154,7 @@ Test(adapter_members, one_joins_catches_up_and_becomes_a_voter)
     cr_assert_eq(config.n, 4);
     for (uint32_t i = 0; i < 4; i++) cr_assert_eq(config.members[i].id, i + 1, "the order stays");
     cr_assert_eq(config.members[3].role, RAFT_STANDBY);
-    cr_assert_eq(raft_match_index(one.adapter, 4), 0, "nobody's progress is inherited");
+    cr_assert_eq(raft_match_index(one.raft, 4), 0, "nobody's progress is inherited");
     cr_assert_eq(one_change(&one, RAFT_ADD, 5), LOOM_E_BUSY, "one at a time");
     one_commit_all(&one);
     cr_assert(one.update.config);
@@ -162,40 +162,40 @@ Test(adapter_members, one_joins_catches_up_and_becomes_a_voter)
     one_submit(&one, 5);
     one_commit_all(&one);
     cr_assert_eq(one_change(&one, RAFT_CATCH_UP, 4), 0);
-    cr_assert_eq(raft_catch_up(one.adapter, 4), RAFT_CATCH_UP_RUNNING);
+    cr_assert_eq(raft_catch_up(one.raft, 4), RAFT_CATCH_UP_RUNNING);
     cr_assert_eq(one_change(&one, RAFT_CATCH_UP, 4), LOOM_E_BUSY);
     cr_assert_eq(one_change(&one, RAFT_REMOVE, 3), LOOM_E_BUSY);
-    one_ack(&one, 4, raft_last_index(one.adapter));
-    cr_assert_eq(raft_catch_up(one.adapter, 4), RAFT_CATCH_UP_FINISHED);
+    one_ack(&one, 4, raft_last_index(one.raft));
+    cr_assert_eq(raft_catch_up(one.raft, 4), RAFT_CATCH_UP_FINISHED);
     cr_assert_eq(one_change(&one, RAFT_PROMOTE, 4), 0, "%s", one.error.text);
     one_persist(&one);
-    one_ack(&one, 3, raft_last_index(one.adapter));
-    cr_assert_lt(raft_commit_index(one.adapter), raft_last_index(one.adapter), "two of four are no majority");
-    one_ack(&one, 4, raft_last_index(one.adapter));
-    cr_assert_eq(raft_commit_index(one.adapter), raft_last_index(one.adapter));
+    one_ack(&one, 3, raft_last_index(one.raft));
+    cr_assert_lt(raft_commit_index(one.raft), raft_last_index(one.raft), "two of four are no majority");
+    one_ack(&one, 4, raft_last_index(one.raft));
+    cr_assert_eq(raft_commit_index(one.raft), raft_last_index(one.raft));
     cr_assert_eq(one_change(&one, RAFT_REMOVE, 2), 0, "%s", one.error.text);
-    raft_config_latest(one.adapter, &config);
+    raft_config_latest(one.raft, &config);
     cr_assert_eq(config.n, 3);
     cr_assert_eq(config.members[1].id, 3);
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }
 
-Test(adapter_members, a_standby_that_has_everything_has_caught_up) /* nobody writes */
+Test(raft_members, a_standby_that_has_everything_has_caught_up) /* nobody writes */
 {
     struct one one;
 
     leader_of_three(&one);
     one_change(&one, RAFT_ADD, 4);
     one_commit_all(&one);
-    one_ack(&one, 4, raft_last_index(one.adapter));
-    cr_assert_eq(raft_catch_up(one.adapter, 4), RAFT_CATCH_UP_NONE);
+    one_ack(&one, 4, raft_last_index(one.raft));
+    cr_assert_eq(raft_catch_up(one.raft, 4), RAFT_CATCH_UP_NONE);
     cr_assert_eq(one_change(&one, RAFT_CATCH_UP, 4), 0);
-    cr_assert_eq(raft_catch_up(one.adapter, 4), RAFT_CATCH_UP_FINISHED);
+    cr_assert_eq(raft_catch_up(one.raft, 4), RAFT_CATCH_UP_FINISHED);
     cr_assert_eq(one_change(&one, RAFT_PROMOTE, 4), 0);
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }
 
-Test(adapter_members, who_is_removed_does_not_catch_up_any_more) /* its disk is gone, it never answers */
+Test(raft_members, who_is_removed_does_not_catch_up_any_more) /* its disk is gone, it never answers */
 {
     struct one one;
 
@@ -207,12 +207,12 @@ Test(adapter_members, who_is_removed_does_not_catch_up_any_more) /* its disk is 
     cr_assert_eq(one_change(&one, RAFT_REMOVE, 4), 0, "%s", one.error.text);
     one_commit_all(&one);
     cr_assert_eq(one_change(&one, RAFT_ADD, 5), 0, "%s", one.error.text);
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }
 
 /* To the engine, a configuration of the same length has the same members: whoever has the place of
  * another has what that one has acknowledged, too. */
-Test(adapter_members, g05_nobody_takes_the_place_and_the_progress_of_another)
+Test(raft_members, g05_nobody_takes_the_place_and_the_progress_of_another)
 {
     struct raft_config config;
     struct one one;
@@ -221,35 +221,35 @@ Test(adapter_members, g05_nobody_takes_the_place_and_the_progress_of_another)
     for (uint64_t id = 4; id <= 5; id++) {
         cr_assert_eq(one_change(&one, RAFT_ADD, id), 0, "%s", one.error.text);
         one_commit_all(&one);
-        cr_assert_eq(raft_match_index(one.adapter, id), 0, "%d has acknowledged nothing yet", (int)id);
-        one_ack(&one, id, raft_last_index(one.adapter));
+        cr_assert_eq(raft_match_index(one.raft, id), 0, "%d has acknowledged nothing yet", (int)id);
+        one_ack(&one, id, raft_last_index(one.raft));
     }
-    raft_config_latest(one.adapter, &config);
+    raft_config_latest(one.raft, &config);
     cr_assert_eq(config.n, 5);
     cr_assert_eq(one_change(&one, RAFT_REMOVE, 4), 0, "%s", one.error.text);
     one_commit_all(&one);
-    cr_assert_eq(raft_match_index(one.adapter, 4), 0, "it has left");
-    cr_assert_gt(raft_match_index(one.adapter, 5), 0, "and took nothing of others with it");
+    cr_assert_eq(raft_match_index(one.raft, 4), 0, "it has left");
+    cr_assert_gt(raft_match_index(one.raft, 5), 0, "and took nothing of others with it");
     cr_assert_eq(one_change(&one, RAFT_ADD, 6), 0, "%s", one.error.text);
-    cr_assert_eq(raft_match_index(one.adapter, 6), 0);
-    raft_close(one.adapter);
+    cr_assert_eq(raft_match_index(one.raft, 6), 0);
+    raft_close(one.raft);
 }
 
-Test(adapter_members, g13_catching_up_is_for_standbys_of_the_one_who_leads)
+Test(raft_members, g13_catching_up_is_for_standbys_of_the_one_who_leads)
 {
     struct one one;
 
     one_of_three(&one, 2, 1);
     cr_assert_eq(one_change(&one, RAFT_CATCH_UP, 3), LOOM_E_STATE);
-    raft_close(one.adapter);
+    raft_close(one.raft);
     leader_of_three(&one);
     cr_assert_eq(one_change(&one, RAFT_CATCH_UP, 77), LOOM_E_INVALID);
     cr_assert_eq(one_change(&one, RAFT_CATCH_UP, 3), LOOM_E_INVALID);
-    cr_assert_eq(raft_catch_up(one.adapter, 77), RAFT_CATCH_UP_NONE);
-    raft_close(one.adapter);
+    cr_assert_eq(raft_catch_up(one.raft, 77), RAFT_CATCH_UP_NONE);
+    raft_close(one.raft);
 }
 
-Test(adapter_members, g16_a_leader_does_not_leave_and_a_group_does_not_shrink_below_three)
+Test(raft_members, g16_a_leader_does_not_leave_and_a_group_does_not_shrink_below_three)
 {
     struct one one;
 
@@ -261,10 +261,10 @@ Test(adapter_members, g16_a_leader_does_not_leave_and_a_group_does_not_shrink_be
     cr_assert_eq(one_change(&one, RAFT_REMOVE, 9), LOOM_E_INVALID);
     cr_assert_eq(one_change(&one, RAFT_ADD, 3), LOOM_E_INVALID);
     cr_assert_eq(one_change(&one, RAFT_PROMOTE, 3), LOOM_E_INVALID);
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }
 
-Test(adapter_members, one_grows_to_three)
+Test(raft_members, one_grows_to_three)
 {
     struct raft_entry first = {1, 1, RAFT_CONFIG, one_config(1, 0)};
     struct one one;
@@ -274,39 +274,39 @@ Test(adapter_members, one_grows_to_three)
         cr_assert_eq(one_change(&one, RAFT_ADD, id), 0, "%s", one.error.text);
         cr_assert_neq(one.update.deadline_ms, UINT64_MAX, "there is somebody to talk to");
         one_persist(&one);
-        for (uint64_t peer = 2; peer <= id; peer++) one_ack(&one, peer, raft_last_index(one.adapter));
+        for (uint64_t peer = 2; peer <= id; peer++) one_ack(&one, peer, raft_last_index(one.raft));
         cr_assert_eq(one_change(&one, RAFT_CATCH_UP, id), 0, "%s", one.error.text);
         cr_assert_eq(one_change(&one, RAFT_PROMOTE, id), 0, "%s", one.error.text);
         one_persist(&one);
-        for (uint64_t peer = 2; peer <= id; peer++) one_ack(&one, peer, raft_last_index(one.adapter));
-        cr_assert_eq(raft_commit_index(one.adapter), raft_last_index(one.adapter));
+        for (uint64_t peer = 2; peer <= id; peer++) one_ack(&one, peer, raft_last_index(one.raft));
+        cr_assert_eq(raft_commit_index(one.raft), raft_last_index(one.raft));
     }
-    cr_assert_eq(raft_transfer(one.adapter, 0, one.now, &one.update, &one.error), 0);
+    cr_assert_eq(raft_transfer(one.raft, 0, one.now, &one.update, &one.error), 0);
     cr_assert_not_null(one_said(&one, RAFT_TIMEOUT_NOW, 0));
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }
 
-Test(adapter_members, a_standby_that_has_fallen_behind_is_not_promoted)
+Test(raft_members, a_standby_that_has_fallen_behind_is_not_promoted)
 {
     struct one one;
 
     leader_of_three(&one);
     one_change(&one, RAFT_ADD, 4);
     one_commit_all(&one);
-    one_ack(&one, 4, raft_last_index(one.adapter));
+    one_ack(&one, 4, raft_last_index(one.raft));
     cr_assert_eq(one_change(&one, RAFT_CATCH_UP, 4), 0);
     one_submit(&one, 300);
     one_commit_all(&one);
-    cr_assert_eq(raft_catch_up(one.adapter, 4), RAFT_CATCH_UP_FINISHED);
+    cr_assert_eq(raft_catch_up(one.raft, 4), RAFT_CATCH_UP_FINISHED);
     cr_assert_eq(one_change(&one, RAFT_PROMOTE, 4), LOOM_E_STATE);
     cr_assert_not_null(strstr(one.error.text, "fallen behind"));
-    one_ack(&one, 4, raft_last_index(one.adapter) - 10);
+    one_ack(&one, 4, raft_last_index(one.raft) - 10);
     cr_assert_eq(one_change(&one, RAFT_PROMOTE, 4), 0);
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }
 
 /* Voters that do not know that they are voters do not vote. */
-Test(adapter_members, the_next_change_waits_until_a_majority_has_the_last_one)
+Test(raft_members, the_next_change_waits_until_a_majority_has_the_last_one)
 {
     struct raft_entry first = {1, 1, RAFT_CONFIG, one_config(5, 0)};
     struct one one;
@@ -316,23 +316,23 @@ Test(adapter_members, the_next_change_waits_until_a_majority_has_the_last_one)
     one_tick(&one);
     for (uint8_t pre_vote = 1; pre_vote < 2; pre_vote--)
         for (uint64_t peer = 2; peer <= 3; peer++) one_grant(&one, peer, 2, pre_vote);
-    cr_assert_eq(raft_state(one.adapter), RAFT_LEADER);
+    cr_assert_eq(raft_state(one.raft), RAFT_LEADER);
     for (int i = 0; i < 2; i++) {
         one_persist(&one);
-        for (uint64_t peer = 2; peer <= 3; peer++) one_ack(&one, peer, raft_last_index(one.adapter));
-        cr_assert_eq(raft_commit_index(one.adapter), raft_last_index(one.adapter));
+        for (uint64_t peer = 2; peer <= 3; peer++) one_ack(&one, peer, raft_last_index(one.raft));
+        cr_assert_eq(raft_commit_index(one.raft), raft_last_index(one.raft));
         if (i == 0) cr_assert_eq(one_change(&one, RAFT_ADD, 6), 0, "%s", one.error.text);
     }
     cr_assert_eq(one_change(&one, RAFT_REMOVE, 2), LOOM_E_BUSY, "1 and 3 of 1, 3, 4, 5");
     cr_assert_not_null(strstr(one.error.text, "too few voters have"));
-    one_ack(&one, 4, raft_last_index(one.adapter));
+    one_ack(&one, 4, raft_last_index(one.raft));
     cr_assert_eq(one_change(&one, RAFT_REMOVE, 2), 0, "%s", one.error.text);
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }
 
 /* Of four voters one is lost, and the entry that made the fourth one has not come to it: without its vote
  * the two others would be candidates for ever. */
-Test(adapter_members, a_standby_votes_for_who_counts_on_it)
+Test(raft_members, a_standby_votes_for_who_counts_on_it)
 {
     struct raft_entry first = {1, 1, RAFT_CONFIG, one_config(3, 1)};
     struct raft_message ask = {.kind = RAFT_VOTE, .peer = 2, .term = 2};
@@ -355,7 +355,7 @@ Test(adapter_members, a_standby_votes_for_who_counts_on_it)
     cr_assert_eq(one_receive(&one, ask), 0, "%s", one.error.text);
     said = one_said(&one, RAFT_VOTE_RESULT, 3);
     cr_assert(said != NULL && !said->vote_result.granted, "once in a term");
-    raft_config_latest(one.adapter, &config);
+    raft_config_latest(one.raft, &config);
     cr_assert_eq(config.members[3].role, RAFT_STANDBY);
     one_append(&one, 3, 1, 1, 1, 1, 0, (struct slice){0}); /* there is a leader */
     ask.term = 4;
@@ -366,22 +366,22 @@ Test(adapter_members, a_standby_votes_for_who_counts_on_it)
     one.now++;
     cr_assert_eq(one_receive(&one, ask), 0, "%s", one.error.text);
     cr_assert(one_said(&one, RAFT_VOTE_RESULT, 3)->vote_result.granted);
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }
 
-Test(adapter_members, leadership_goes_to_voters_only)
+Test(raft_members, leadership_goes_to_voters_only)
 {
     struct one one;
 
     leader_of_three(&one);
     one_change(&one, RAFT_ADD, 4);
     one_commit_all(&one);
-    cr_assert_eq(raft_transfer(one.adapter, 4, one.now, &one.update, &one.error), LOOM_E_STATE);
-    cr_assert_eq(raft_transfer(one.adapter, 1, one.now, &one.update, &one.error), LOOM_E_STATE);
-    cr_assert_eq(raft_transfer(one.adapter, 99, one.now, &one.update, &one.error), LOOM_E_STATE);
-    cr_assert_not(raft_transferring(one.adapter));
-    cr_assert_eq(raft_transfer(one.adapter, 0, one.now, &one.update, &one.error), 0);
-    raft_close(one.adapter);
+    cr_assert_eq(raft_transfer(one.raft, 4, one.now, &one.update, &one.error), LOOM_E_STATE);
+    cr_assert_eq(raft_transfer(one.raft, 1, one.now, &one.update, &one.error), LOOM_E_STATE);
+    cr_assert_eq(raft_transfer(one.raft, 99, one.now, &one.update, &one.error), LOOM_E_STATE);
+    cr_assert_not(raft_transferring(one.raft));
+    cr_assert_eq(raft_transfer(one.raft, 0, one.now, &one.update, &one.error), 0);
+    raft_close(one.raft);
 }
 
 /* needs_install - 2 has nothing after 1, and says so to each heartbeat.  NULL: it is not told within ms that
@@ -393,7 +393,7 @@ static const struct raft_message *needs_install(struct one *one, uint64_t snapsh
     far.append_result.rejected = snapshot, far.append_result.last_index = 1;
     for (uint64_t end = one->now + ms; one->now < end;) {
         one->now += ONE_HEARTBEAT_MS;
-        one_ack(one, 3, raft_last_index(one->adapter));
+        one_ack(one, 3, raft_last_index(one->raft));
         one_tick(one);
         if (one_said(one, RAFT_INSTALL, 2) == NULL) one_receive(one, far);
         if (one_said(one, RAFT_INSTALL, 2) != NULL) break;
@@ -402,7 +402,7 @@ static const struct raft_message *needs_install(struct one *one, uint64_t snapsh
 }
 
 /* The leader takes another one while the first is on its way: who needs it must not be forgotten. */
-Test(adapter_members, a_snapshot_is_wanted_as_long_as_it_is_needed)
+Test(raft_members, a_snapshot_is_wanted_as_long_as_it_is_needed)
 {
     const struct raft_message *install;
     struct slice config = one_config(3, 0);
@@ -412,16 +412,16 @@ Test(adapter_members, a_snapshot_is_wanted_as_long_as_it_is_needed)
     for (uint64_t index = 9; index < 12; index++) {
         one_submit(&one, index == 9 ? 7 : 1);
         one_commit_all(&one);
-        cr_assert_eq(raft_last_index(one.adapter), index);
-        cr_assert_eq(raft_snapshot_taken(one.adapter, index, 2, 0, config, 1, one.now, &one.update, &one.error), 0);
+        cr_assert_eq(raft_last_index(one.raft), index);
+        cr_assert_eq(raft_snapshot_taken(one.raft, index, 2, 0, config, 1, one.now, &one.update, &one.error), 0);
         install = needs_install(&one, index, 10000); /* install_send.c gives up after 30 s */
         cr_assert_not_null(install, "snapshot %lu", index);
         cr_assert_eq(install->install.last_index, index);
     }
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }
 
-Test(adapter_members, a_snapshot_keeps_the_configuration_of_its_index)
+Test(raft_members, a_snapshot_keeps_the_configuration_of_its_index)
 {
     struct slice config;
     struct one one;
@@ -430,20 +430,20 @@ Test(adapter_members, a_snapshot_keeps_the_configuration_of_its_index)
     one_submit(&one, 5);           /* 3 to 7 */
     one_change(&one, RAFT_ADD, 4); /* 8 */
     one_commit_all(&one);
-    cr_assert_eq(raft_config_committed(one.adapter, 7, &config), 1);
-    cr_assert_eq(raft_snapshot_taken(one.adapter, 7, 2, 0, config, 1, one.now, &one.update, &one.error), 0);
+    cr_assert_eq(raft_config_committed(one.raft, 7, &config), 1);
+    cr_assert_eq(raft_snapshot_taken(one.raft, 7, 2, 0, config, 1, one.now, &one.update, &one.error), 0);
     cr_assert_not(one.update.discarded);
-    cr_assert_eq(raft_config_committed(one.adapter, 8, &config), 8);
+    cr_assert_eq(raft_config_committed(one.raft, 8, &config), 8);
     one_submit(&one, 1);
     one_commit_all(&one);
-    cr_assert_eq(raft_snapshot_taken(one.adapter, 9, 2, 0, config, 8, one.now, &one.update, &one.error), 0);
-    cr_assert_eq(raft_config_committed(one.adapter, 7, &config), 0, "forgotten");
+    cr_assert_eq(raft_snapshot_taken(one.raft, 9, 2, 0, config, 8, one.now, &one.update, &one.error), 0);
+    cr_assert_eq(raft_config_committed(one.raft, 7, &config), 0, "forgotten");
     const struct raft_message *install = needs_install(&one, 9, 1500);
 
     cr_assert_not_null(install);
     cr_assert_eq(install->install.last_index, 9);
     cr_assert_eq(install->install.config_index, 8);
-    raft_config_committed(one.adapter, 9, &config);
+    raft_config_committed(one.raft, 9, &config);
     cr_assert(slice_equal(install->install.config, config));
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }

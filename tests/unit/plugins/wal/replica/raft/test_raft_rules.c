@@ -1,6 +1,6 @@
-/* Rules of Raft, one at a time, that the other tests of the adapter reach only by luck. */
+/* Rules of Raft, one at a time, that the other tests of the raft reach only by luck. */
 #include "core/base/mem.h"
-#include "tests/unit/plugins/wal/replica/raft/adapter_one.h"
+#include "tests/unit/plugins/wal/replica/raft/single_engine.h"
 
 static const struct slice nothing = {NULL, 0};
 
@@ -18,21 +18,21 @@ static bool grants(struct one *one, uint64_t peer, uint64_t term, struct raft_vo
     return one_said(one, RAFT_VOTE_RESULT, peer)->vote_result.granted;
 }
 
-Test(adapter_rules, a_leader_that_hears_no_majority_steps_down_unless_it_is_excused)
+Test(raft_rules, a_leader_that_hears_no_majority_steps_down_unless_it_is_excused)
 {
     struct one one;
 
     lead_three(&one);
     for (int i = 0; i < 32; i++) {
-        cr_assert_eq(raft_state(one.adapter) == RAFT_LEADER, i <= 29, "tick %d", i);
+        cr_assert_eq(raft_state(one.raft) == RAFT_LEADER, i <= 29, "tick %d", i);
         one.now += ONE_HEARTBEAT_MS;
-        if (i < 20) raft_postpone(one.adapter, one.now);
+        if (i < 20) raft_postpone(one.raft, one.now);
         one_tick(&one);
     }
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }
 
-Test(adapter_rules, a_vote_is_kept_over_a_restart)
+Test(raft_rules, a_vote_is_kept_over_a_restart)
 {
     struct raft_entry first = {1, 1, RAFT_CONFIG, one_config(3, 0)};
     struct one one;
@@ -43,20 +43,20 @@ Test(adapter_rules, a_vote_is_kept_over_a_restart)
     grants(&one, 3, 5, (struct raft_vote){0, 0, 0, 0});
     cr_assert(grants(&one, 2, 5, (struct raft_vote){1, 1, 0, 0}));
     cr_assert(one.update.meta && one.update.vote == 2, "written down, though the term is not new");
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }
 
 /* It may have dropped a log that others count on. */
-Test(adapter_rules, who_is_no_member_by_its_own_log_does_not_vote)
+Test(raft_rules, who_is_no_member_by_its_own_log_does_not_vote)
 {
     struct one one;
 
     one_start(&one, 3, &(struct raft_boot){.current_term = 4});
     cr_assert_not(grants(&one, 2, 5, (struct raft_vote){9, 4, 0, 0}));
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }
 
-Test(adapter_rules, who_lags_with_its_disk_does_not_stand)
+Test(raft_rules, who_lags_with_its_disk_does_not_stand)
 {
     struct one one;
 
@@ -64,14 +64,14 @@ Test(adapter_rules, who_lags_with_its_disk_does_not_stand)
     one_append(&one, 1, 1, 1, 1, 1, 0, nothing);
     one.now += 3 * ONE_ELECTION_MS;
     one_tick(&one);
-    cr_assert_eq(raft_state(one.adapter), RAFT_FOLLOWER);
+    cr_assert_eq(raft_state(one.raft), RAFT_FOLLOWER);
     one_persist(&one);
     one_elect(&one);
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }
 
 /* Entries 2 to 6 are of the leader before; of the new one's log only entry 1 is known. */
-Test(adapter_rules, only_what_is_known_to_be_the_leaders_is_acknowledged_or_committed)
+Test(raft_rules, only_what_is_known_to_be_the_leaders_is_acknowledged_or_committed)
 {
     struct one one;
 
@@ -81,10 +81,10 @@ Test(adapter_rules, only_what_is_known_to_be_the_leaders_is_acknowledged_or_comm
     cr_assert_eq(one.update.commit, 1);
     one_persist(&one);
     cr_assert_eq(one_said(&one, RAFT_APPEND_RESULT, 1)->append_result.last_index, 1);
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }
 
-Test(adapter_rules, a_pre_vote_for_the_next_term_is_no_vote_in_this_one)
+Test(raft_rules, a_pre_vote_for_the_next_term_is_no_vote_in_this_one)
 {
     struct one one;
 
@@ -92,14 +92,14 @@ Test(adapter_rules, a_pre_vote_for_the_next_term_is_no_vote_in_this_one)
     one.now += 3 * ONE_ELECTION_MS;
     one_tick(&one);
     one_grant(&one, 3, 1, 0);
-    cr_assert_eq(raft_term(one.adapter), 1, "nor the other way round");
+    cr_assert_eq(raft_term(one.raft), 1, "nor the other way round");
     one_grant(&one, 3, 2, 1);
     one_grant(&one, 3, 3, 1);
-    cr_assert_eq(raft_state(one.adapter), RAFT_CANDIDATE);
-    raft_close(one.adapter);
+    cr_assert_eq(raft_state(one.raft), RAFT_CANDIDATE);
+    raft_close(one.raft);
 }
 
-Test(adapter_rules, an_answer_of_an_earlier_term_counts_for_nothing)
+Test(raft_rules, an_answer_of_an_earlier_term_counts_for_nothing)
 {
     struct one one;
 
@@ -108,10 +108,10 @@ Test(adapter_rules, an_answer_of_an_earlier_term_counts_for_nothing)
     one_persist(&one);
     one_receive(&one, (struct raft_message){.kind = RAFT_APPEND_RESULT, .peer = 2, .term = 1, .append_result = {0, 2}});
     cr_assert_eq(one.update.commit, 1);
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }
 
-Test(adapter_rules, a_snapshot_of_what_is_here_takes_no_entries_away)
+Test(raft_rules, a_snapshot_of_what_is_here_takes_no_entries_away)
 {
     struct raft_message install = {.kind = RAFT_INSTALL, .peer = 1, .term = 1};
     struct one one;
@@ -120,13 +120,13 @@ Test(adapter_rules, a_snapshot_of_what_is_here_takes_no_entries_away)
     one_append(&one, 1, 1, 1, 1, 9, 0, nothing);
     one_persist(&one);
     install.install = (struct raft_snapshot){5, 1, 1, one_config(3, 0)};
-    cr_assert_eq(raft_install(one.adapter, &install, one.now, &one.update, &one.error), 0);
+    cr_assert_eq(raft_install(one.raft, &install, one.now, &one.update, &one.error), 0);
     cr_assert(one.update.discarded);
-    cr_assert_eq(raft_last_index(one.adapter), 10);
-    raft_close(one.adapter);
+    cr_assert_eq(raft_last_index(one.raft), 10);
+    raft_close(one.raft);
 }
 
-Test(adapter_rules, a_voided_configuration_counts_no_more)
+Test(raft_rules, a_voided_configuration_counts_no_more)
 {
     struct one one;
 
@@ -135,11 +135,11 @@ Test(adapter_rules, a_voided_configuration_counts_no_more)
     one_append(&one, 2, 1, 1, 1, 1, 0, nothing);
     one_persist(&one);
     one_elect(&one); /* by two of three */
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }
 
 /* 1 and 2 have it: half of the four voters that it names, and a majority of what would follow. */
-Test(adapter_rules, a_change_waits_until_the_last_one_is_committed)
+Test(raft_rules, a_change_waits_until_the_last_one_is_committed)
 {
     struct one one;
 
@@ -152,10 +152,10 @@ Test(adapter_rules, a_change_waits_until_the_last_one_is_committed)
     one_persist(&one);
     one_ack(&one, 2, 4);
     cr_assert_eq(one_change(&one, RAFT_REMOVE, 3), LOOM_E_BUSY);
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }
 
-Test(adapter_rules, appends_do_not_wait_for_answers_but_for_room_in_the_window)
+Test(raft_rules, appends_do_not_wait_for_answers_but_for_room_in_the_window)
 {
     uint64_t n_sent = 0;
     struct one one;
@@ -171,11 +171,11 @@ Test(adapter_rules, appends_do_not_wait_for_answers_but_for_room_in_the_window)
     cr_assert_eq(n_sent, RAFT_ENTRIES_MAX);
     one_ack(&one, 2, 102);
     cr_assert_eq(one_said(&one, RAFT_APPEND, 2)->append.n, 100);
-    raft_close(one.adapter);
+    raft_close(one.raft);
 }
 
 /* 4 is silent; or it answers, but each round takes longer than an election timeout. */
-Test(adapter_rules, a_standby_that_does_not_catch_up_is_given_up)
+Test(raft_rules, a_standby_that_does_not_catch_up_is_given_up)
 {
     struct one one;
 
@@ -185,7 +185,7 @@ Test(adapter_rules, a_standby_that_does_not_catch_up_is_given_up)
         one_commit_all(&one);
         cr_assert_eq(one_change(&one, RAFT_CATCH_UP, 4), 0);
         for (int i = 0; i < (answers ? 12 : 32); i++) {
-            uint64_t last = raft_last_index(one.adapter);
+            uint64_t last = raft_last_index(one.raft);
 
             one.now += 2 * ONE_ELECTION_MS;
             one_submit(&one, 1);
@@ -193,13 +193,13 @@ Test(adapter_rules, a_standby_that_does_not_catch_up_is_given_up)
             one_tick(&one);
             if (answers) one_ack(&one, 4, last);
         }
-        cr_assert_eq(raft_catch_up(one.adapter, 4), RAFT_CATCH_UP_ABORTED);
+        cr_assert_eq(raft_catch_up(one.raft, 4), RAFT_CATCH_UP_ABORTED);
         cr_assert_eq(one_change(&one, RAFT_ADD, 5), 0, "%s", one.error.text);
-        raft_close(one.adapter);
+        raft_close(one.raft);
     }
 }
 
-Test(adapter_rules, replication_takes_no_memory)
+Test(raft_rules, replication_takes_no_memory)
 {
     struct one leader, follower;
 
@@ -213,11 +213,11 @@ Test(adapter_rules, replication_takes_no_memory)
         one_persist(&follower);
     }
     cr_assert_eq(mem_count(), 0);
-    raft_close(leader.adapter);
-    raft_close(follower.adapter);
+    raft_close(leader.raft);
+    raft_close(follower.raft);
 }
 
-Test(adapter_rules, want_of_memory_stops_the_group_for_good_and_nothing_leaks)
+Test(raft_rules, want_of_memory_stops_the_group_for_good_and_nothing_leaks)
 {
     uint64_t used = mem_used(MEM_OTHER), k = 1;
     struct one one;
@@ -231,7 +231,7 @@ Test(adapter_rules, want_of_memory_stops_the_group_for_good_and_nothing_leaks)
         mem_fail_at(0);
         cr_assert(rc == 0 || rc == LOOM_E_NOMEM, "%s", one.error.text);
         cr_assert_eq(one_tick(&one), rc);
-        raft_close(one.adapter);
+        raft_close(one.raft);
         cr_assert_eq(mem_used(MEM_OTHER), used);
     }
     cr_assert_gt(k, 8);

@@ -1,26 +1,26 @@
 /* Some hundred groups, each with its own bad luck: nothing committed is ever lost or different, and
  * once the faults are over, there is progress again.  tests/tools/sim_engine.c runs more of them. */
-#include "tests/kit/adapter_sim.h"
-#include "tests/unit/plugins/wal/replica/raft/adapter_one.h"
+#include "tests/kit/raft_sim.h"
+#include "tests/unit/plugins/wal/replica/raft/single_engine.h"
 
 #define SEEDS 240
 #define PARTS 4 /* so that they run side by side */
 
 static void run(uint64_t part)
 {
-    struct adapter_sim_result sum = {0}, one;
+    struct raft_sim_result sum = {0}, one;
 
     for (uint64_t seed = 1 + part; seed <= SEEDS; seed += PARTS) {
-        adapter_sim_run(seed, 20000, &one);
+        raft_sim_run(seed, 20000, &one);
         cr_assert_str_empty(one.wrong, "seed %llu: %s", (unsigned long long)seed, one.wrong);
-        adapter_sim_add(&sum, &one);
+        raft_sim_add(&sum, &one);
     }
     /* It proves nothing if nothing happened. */
     cr_assert(sum.elections && sum.crashes && sum.snapshots && sum.installs && sum.changes && sum.promotions &&
               sum.transfers && sum.truncated && sum.pauses && sum.stalls && sum.lost_disks);
 }
 
-Test(adapter_sim, first_quarter) { run(0); }
-Test(adapter_sim, second_quarter) { run(1); }
-Test(adapter_sim, third_quarter) { run(2); }
-Test(adapter_sim, fourth_quarter) { run(3); }
+Test(raft_sim, first_quarter) { run(0); }
+Test(raft_sim, second_quarter) { run(1); }
+Test(raft_sim, third_quarter) { run(2); }
+Test(raft_sim, fourth_quarter) { run(3); }

@@ -116,7 +116,7 @@ static size_t n_good(const char *said)
             const struct request *request = kit.queues[0].sent[n].request;
 
             if (request == NULL || request->long_reply != NULL ||
-                (request->said[0] == '-' && memcmp(request->said, "-ERR", 4)))
+                (request->inline_reply[0] == '-' && memcmp(request->inline_reply, "-ERR", 4)))
                 break;
         }
         return n;

@@ -1,6 +1,6 @@
-/* adapter_sim_rules.c - Raft's safety properties (figure 3.2 of Ongaro's dissertation), and the rules that
+/* raft_sim_rules.c - Raft's safety properties (figure 3.2 of Ongaro's dissertation), and the rules that
  * they rest on: a broken rule shows long before the rare run in which it costs an entry. */
-#include "tests/kit/adapter_sim_private.h"
+#include "tests/kit/raft_sim_private.h"
 
 /* Election Safety; Leader Completeness: it has the last entry that was committed in an earlier term. */
 void rules_elected(struct sim *sim, struct node *node)
@@ -45,14 +45,13 @@ static void check_first_commit(struct sim *sim, struct node *node)
     struct raft_config config;
     int margin = 0;
 
-    raft_config_latest(node->adapter, &config);
+    raft_config_latest(node->raft, &config);
     for (uint32_t i = 0; i < config.n; i++)
         if (config.members[i].role == RAFT_VOTER)
             margin += is_on_disk(sim, config.members[i].id, node->commit, term) ? 1 : -1;
-    if (raft_state(node->adapter) != RAFT_LEADER)
-        engine_sim_wrong(sim, "node %d commits without leading", (int)node->id);
+    if (raft_state(node->raft) != RAFT_LEADER) engine_sim_wrong(sim, "node %d commits without leading", (int)node->id);
     if (margin <= 0) engine_sim_wrong(sim, "node %d commits what no majority has on disk", (int)node->id);
-    if (term != raft_term(node->adapter) && !raft_is_sole_voter(&config, node->id))
+    if (term != raft_term(node->raft) && !raft_is_sole_voter(&config, node->id))
         engine_sim_wrong(sim, "node %d commits an entry of an earlier term by counting", (int)node->id);
 }
 
@@ -76,7 +75,7 @@ void rules_committed(struct sim *sim, struct node *node)
             sim->n_commits = index;
             sim->commits[index].term = entry->term;
             sim->commits[index].hash = node->hash;
-            sim->commits[index].in_term = raft_term(node->adapter);
+            sim->commits[index].in_term = raft_term(node->raft);
             if (entry->type == RAFT_CONFIG) raft_config_decode(entry->payload, &sim->members, NULL);
         } else if (sim->commits[index].term != entry->term || sim->commits[index].hash != node->hash)
             engine_sim_wrong(sim, "node %d commits something else at %llu", (int)node->id, (unsigned long long)index);
@@ -104,9 +103,9 @@ void rules_sent(struct sim *sim, struct node *node, const struct letter *letter)
 
 bool rules_has_leader(struct sim *sim, struct node *node)
 {
-    enum raft_state state = raft_state(node->adapter);
+    enum raft_state state = raft_state(node->raft);
 
-    return state == RAFT_LEADER || (state == RAFT_FOLLOWER && node->heard_term == raft_term(node->adapter) &&
+    return state == RAFT_LEADER || (state == RAFT_FOLLOWER && node->heard_term == raft_term(node->raft) &&
                                     clock_of(sim, node) < node->heard_ms + ELECTION_MS);
 }
 

@@ -1,6 +1,6 @@
-/* policy_kit_inside.h - what the kit's two files share: the host's half, the partition's half. */
-#ifndef TESTS_KIT_POLICY_KIT_INSIDE_H
-#define TESTS_KIT_POLICY_KIT_INSIDE_H
+/* policy_kit_private.h - what the kit's two files share: the host's half, the partition's half. */
+#ifndef TESTS_KIT_POLICY_KIT_PRIVATE_H
+#define TESTS_KIT_POLICY_KIT_PRIVATE_H
 
 #include "policy_kit.h"
 

@@ -1,11 +1,11 @@
-/* adapter_sim_private.h - what the files of the engine's simulation share.
+/* raft_sim_private.h - what the files of the engine's simulation share.
  *
- *   adapter_sim.c         nodes, network and disks
- *   adapter_sim_rules.c   what must hold
- *   adapter_sim_faults.c  a run: clients, operators and faults
+ *   raft_sim.c         nodes, network and disks
+ *   raft_sim_rules.c   what must hold
+ *   raft_sim_faults.c  a run: clients, operators and faults
  */
-#ifndef TESTS_KIT_ADAPTER_SIM_PRIVATE_H
-#define TESTS_KIT_ADAPTER_SIM_PRIVATE_H
+#ifndef TESTS_KIT_RAFT_SIM_PRIVATE_H
+#define TESTS_KIT_RAFT_SIM_PRIVATE_H
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -13,7 +13,7 @@
 #include <string.h>
 
 #include "core/base/random.h"
-#include "tests/kit/adapter_sim.h"
+#include "tests/kit/raft_sim.h"
 
 #define NODES 5
 #define ELECTION_MS 150
@@ -57,7 +57,7 @@ struct node {
     bool up;
     uint64_t life; /* counts starts */
     double drift;
-    struct raft *adapter;
+    struct raft *raft;
     uint64_t granted_term, granted_to; /* the last vote that left it */
     /* on disk */
     uint64_t term, vote;
@@ -108,7 +108,7 @@ struct sim {
         struct blob *next;
         char bytes[];
     } *blobs;
-    struct adapter_sim_result *result;
+    struct raft_sim_result *result;
 };
 
 static inline uint64_t below(struct sim *sim, uint64_t n) { return random_below(&sim->random, n); }

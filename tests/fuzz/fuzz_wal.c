@@ -1,4 +1,4 @@
-/* fuzz_log.c - any bytes are a segment of a log, or a sentence.  The input is a header's worth of
+/* fuzz_wal.c - any bytes are a segment of a log, or a sentence.  The input is a header's worth of
  * choices and then the bytes behind the header; where the input asks for it, checksums are put right,
  * so that what lies behind them is reached.  What opens can be opened again, with the same frames, and
  * goes on; looking at it offline says the same.

@@ -1,5 +1,5 @@
-/* journal_kit.c - see journal_kit.h. */
-#include "journal_kit.h"
+/* wal_kit.c - see wal_kit.h. */
+#include "wal_kit.h"
 
 #include <criterion/criterion.h>
 #include <sched.h>

@@ -145,4 +145,4 @@ static const struct loom_storage_ops ops = {
 };
 
 LOOM_PLUGIN("You", "1.0", "Apache-2.0",
-            LOOM_OFFER_STORAGE("folder", "Stores each value in a file.", &ops))
+            LOOM_OFFER_STORAGE("perfile", "Stores each value in a file.", &ops))

@@ -1,5 +1,5 @@
-/* adapter_sim_faults.c - a run: clients write, operators change members, and everything fails. */
-#include "tests/kit/adapter_sim_private.h"
+/* raft_sim_faults.c - a run: clients write, operators change members, and everything fails. */
+#include "tests/kit/raft_sim_private.h"
 
 #define QUIET_MS 20000 /* after the faults, until every member must have caught up */
 
@@ -7,7 +7,7 @@ static bool runs(const struct sim *sim, const struct node *node) { return node->
 
 static bool leads(const struct sim *sim, const struct node *node)
 {
-    return runs(sim, node) && raft_state(node->adapter) == RAFT_LEADER;
+    return runs(sim, node) && raft_state(node->raft) == RAFT_LEADER;
 }
 
 /* ---- who wants what ------------------------------------------------------------------------- */
@@ -26,7 +26,7 @@ static void write_commands(struct sim *sim, struct node *node)
 
     for (size_t i = 0; i < n; i++)
         entries[i] = (struct raft_entry){.type = RAFT_COMMAND, .payload = slice_of(kept + 8 * i, 8)};
-    engine_sim_settle(sim, node, raft_submit(node->adapter, entries, n, clock_of(sim, node), &update, &error), &update,
+    engine_sim_settle(sim, node, raft_submit(node->raft, entries, n, clock_of(sim, node), &update, &error), &update,
                       &error);
 }
 
@@ -37,10 +37,10 @@ static void take_snapshot(struct sim *sim, struct node *node)
     struct snapshot snapshot = {.index = index, .hash = node->hash};
     struct slice config;
 
-    if (node->installing || node->taking || entry == NULL || index > raft_persisted_index(node->adapter)) return;
+    if (node->installing || node->taking || entry == NULL || index > raft_persisted_index(node->raft)) return;
     if (index < node->disk_snapshot.index + 15) return;
     snapshot.term = entry->term;
-    snapshot.config_index = raft_config_committed(node->adapter, index, &config);
+    snapshot.config_index = raft_config_committed(node->raft, index, &config);
     snapshot.config = engine_sim_keep(sim, config.at, config.bytes);
     node->taking = true;
     engine_sim_to_disk(sim, node, OP_TAKE)->snapshot = snapshot;
@@ -64,10 +64,10 @@ static void change_members(struct sim *sim, struct node *node)
     struct error error;
     int rc;
 
-    if (raft_catch_up(node->adapter, member.id) == RAFT_CATCH_UP_FINISHED) change = RAFT_PROMOTE;
+    if (raft_catch_up(node->raft, member.id) == RAFT_CATCH_UP_FINISHED) change = RAFT_PROMOTE;
     if (lost_member(sim) != 0 && below(sim, 4) == 0) member.id = lost_member(sim), change = RAFT_REMOVE;
     snprintf(member.address, sizeof member.address, "node-%d", (int)member.id);
-    rc = raft_change(node->adapter, change, &member, clock_of(sim, node), &update, &error);
+    rc = raft_change(node->raft, change, &member, clock_of(sim, node), &update, &error);
     if (rc == LOOM_E_INVALID) return;
     if (rc == 0 && change != RAFT_CATCH_UP) {
         sim->result->changes++;
@@ -88,7 +88,7 @@ static void control(struct sim *sim, struct node *node)
     if (below(sim, 2)) change_members(sim, node);
     if (below(sim, 25) == 0) {
         uint64_t to = below(sim, 2) ? sim->nodes[below(sim, NODES)].id : 0;
-        int rc = raft_transfer(node->adapter, to, clock_of(sim, node), &update, &error);
+        int rc = raft_transfer(node->raft, to, clock_of(sim, node), &update, &error);
 
         sim->result->transfers += rc == 0;
         engine_sim_settle(sim, node, rc, &update, &error);
@@ -267,11 +267,11 @@ static void finish(struct sim *sim)
     free(sim);
 }
 
-void adapter_sim_run(uint64_t seed, uint64_t ms, struct adapter_sim_result *ret)
+void raft_sim_run(uint64_t seed, uint64_t ms, struct raft_sim_result *ret)
 {
     struct sim *sim = calloc(1, sizeof *sim);
 
-    *ret = (struct adapter_sim_result){0};
+    *ret = (struct raft_sim_result){0};
     sim->result = ret;
     sim->drop = 100;
     sim->commits = calloc(COMMITS_MAX, sizeof *sim->commits);
@@ -293,7 +293,7 @@ void adapter_sim_run(uint64_t seed, uint64_t ms, struct adapter_sim_result *ret)
     finish(sim);
 }
 
-void adapter_sim_add(struct adapter_sim_result *sum, const struct adapter_sim_result *one)
+void raft_sim_add(struct raft_sim_result *sum, const struct raft_sim_result *one)
 {
     sum->committed += one->committed, sum->elections += one->elections, sum->crashes += one->crashes;
     sum->snapshots += one->snapshots, sum->installs += one->installs, sum->changes += one->changes;

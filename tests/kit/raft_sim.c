@@ -1,5 +1,5 @@
-/* adapter_sim.c - the group, its network and its disks. */
-#include "tests/kit/adapter_sim_private.h"
+/* raft_sim.c - the group, its network and its disks. */
+#include "tests/kit/raft_sim_private.h"
 
 /* ---- small things --------------------------------------------------------------------------- */
 
@@ -242,7 +242,7 @@ static void append(struct sim *sim, struct node *node, const struct raft_update 
     if (first <= last_of(&node->log)) {
         sim->result->truncated++;
         if (first <= node->commit) engine_sim_wrong(sim, "node %d voids committed entries", (int)node->id);
-        if (raft_state(node->adapter) == RAFT_LEADER) engine_sim_wrong(sim, "leader %d voids entries", (int)node->id);
+        if (raft_state(node->raft) == RAFT_LEADER) engine_sim_wrong(sim, "leader %d voids entries", (int)node->id);
         cut_tail(&node->log, first);
         clip(node, first);
     }
@@ -277,8 +277,8 @@ static void appended(struct sim *sim, struct node *node, struct op *op)
 
     write_entries(sim, node, op);
     if (op->report < op->entries.first || node->installing) return;
-    engine_sim_settle(sim, node, raft_persisted(node->adapter, op->report, clock_of(sim, node), &update, &error),
-                      &update, &error);
+    engine_sim_settle(sim, node, raft_persisted(node->raft, op->report, clock_of(sim, node), &update, &error), &update,
+                      &error);
 }
 
 static void installed(struct sim *sim, struct node *node, struct op *op)
@@ -295,7 +295,7 @@ static void installed(struct sim *sim, struct node *node, struct op *op)
     if (op->snapshot.index <= sim->n_commits && sim->commits[op->snapshot.index].hash != op->snapshot.hash)
         engine_sim_wrong(sim, "node %d installs a snapshot of something else", (int)node->id);
     node->installing = false;
-    engine_sim_settle(sim, node, raft_installed(node->adapter, clock_of(sim, node), &update, &error), &update, &error);
+    engine_sim_settle(sim, node, raft_installed(node->raft, clock_of(sim, node), &update, &error), &update, &error);
 }
 
 static void taken(struct sim *sim, struct node *node, struct op *op)
@@ -305,13 +305,13 @@ static void taken(struct sim *sim, struct node *node, struct op *op)
     int rc;
 
     node->taking = false;
-    rc = raft_snapshot_taken(node->adapter, op->snapshot.index, op->snapshot.term, below(sim, 3) ? 20 : 200,
+    rc = raft_snapshot_taken(node->raft, op->snapshot.index, op->snapshot.term, below(sim, 3) ? 20 : 200,
                              op->snapshot.config, op->snapshot.config_index, clock_of(sim, node), &update, &error);
     if (rc == 0 && !update.discarded) {
         sim->result->snapshots++;
         node->disk_snapshot = op->snapshot;
-        cut_head(&node->log, raft_first_index(node->adapter));
-        cut_head(&node->disk, raft_first_index(node->adapter));
+        cut_head(&node->log, raft_first_index(node->raft));
+        cut_head(&node->disk, raft_first_index(node->raft));
     }
     engine_sim_settle(sim, node, rc, &update, &error);
 }
@@ -334,7 +334,7 @@ static void on_disk(struct sim *sim, struct node *node)
     op_free(op);
 }
 
-/* ---- what an adapter says ----------------------------------------------------------------------- */
+/* ---- what an raft says ----------------------------------------------------------------------- */
 
 static void arm(struct sim *sim, struct node *node, uint64_t at)
 {
@@ -360,7 +360,7 @@ void engine_sim_settle(struct sim *sim, struct node *node, int rc, const struct 
         op->vote = update->vote;
         node->op_meta = op->id;
     }
-    if (raft_state(node->adapter) == RAFT_LEADER && node->led_term != update->term) {
+    if (raft_state(node->raft) == RAFT_LEADER && node->led_term != update->term) {
         node->led_term = update->term;
         memset(node->sent_snapshot, 0, sizeof node->sent_snapshot);
         rules_elected(sim, node);
@@ -393,8 +393,8 @@ static void on_timer(struct sim *sim, struct node *node)
         if (node->timer != UINT64_MAX) arm(sim, node, sim->now < node->timer ? node->timer : node->paused_until);
         return;
     }
-    if (!sim->quiet && below(sim, 50) == 0) raft_postpone(node->adapter, now_ms);
-    rc = raft_tick(node->adapter, now_ms, &update, &error);
+    if (!sim->quiet && below(sim, 50) == 0) raft_postpone(node->raft, now_ms);
+    rc = raft_tick(node->raft, now_ms, &update, &error);
     if (rc == 0 && update.deadline_ms <= now_ms) engine_sim_wrong(sim, "node %d wants tick after tick", (int)node->id);
     engine_sim_settle(sim, node, rc, &update, &error);
 }
@@ -411,12 +411,12 @@ static void receive(struct sim *sim, struct node *node, struct letter *letter)
     if (message->kind != RAFT_INSTALL) {
         bool has_leader = rules_has_leader(sim, node);
 
-        rc = raft_receive(node->adapter, message, clock_of(sim, node), &update, &error);
+        rc = raft_receive(node->raft, message, clock_of(sim, node), &update, &error);
         if (rc == 0) rules_received(sim, node, message, has_leader, &update);
         engine_sim_settle(sim, node, rc, &update, &error);
         return;
     }
-    rc = raft_install(node->adapter, message, clock_of(sim, node), &update, &error);
+    rc = raft_install(node->raft, message, clock_of(sim, node), &update, &error);
     if (rc == 0 && update.install) {
         node->installing = true;
         node->log.n = 0;
@@ -490,12 +490,11 @@ void engine_sim_start(struct sim *sim, struct node *node)
         boot.current_term = ++node->term;
         boot.vote = node->vote = node->id;
     }
-    if (raft_open(&settings, &node->adapter, &error) != 0) {
+    if (raft_open(&settings, &node->raft, &error) != 0) {
         fprintf(stderr, "%s\n", error.text);
         exit(2);
     }
-    engine_sim_settle(sim, node, raft_start(node->adapter, &boot, clock_of(sim, node), &update, &error), &update,
-                      &error);
+    engine_sim_settle(sim, node, raft_start(node->raft, &boot, clock_of(sim, node), &update, &error), &update, &error);
     free(entries);
 }
 
@@ -522,7 +521,7 @@ void engine_sim_crash(struct sim *sim, struct node *node)
     if (below(sim, 2)) write_some(sim, node);
     /* The only voter leads before its term is durable, unheard. */
     if (node->led_term > node->term && node->led_term < TERMS_MAX) sim->reigns[node->led_term].leader = 0;
-    raft_close(node->adapter);
+    raft_close(node->raft);
     while (node->ops_from != node->ops_to) op_free(node->ops[node->ops_from++ % 4096]);
     while (node->n_held > 0) engine_sim_letter_free(node->held[--node->n_held]);
 }

@@ -1,12 +1,12 @@
-/* resp_said.h - what a client said, as text: the same stream, cut in different ways, must give the
+/* resp_text.h - what a client said, as text: the same stream, cut in different ways, must give the
  * same text.  For the unit tests and the fuzzer.
  *
  * Reads are as the server does them: each into a buffer that is gone after the read (so that the
  * address sanitizer sees who still points into it), all commands of a read parsed before the first
  * is looked at, and large arguments into the place that the parser names.
  */
-#ifndef TESTS_KIT_RESP_SAID_H
-#define TESTS_KIT_RESP_SAID_H
+#ifndef TESTS_KIT_RESP_TEXT_H
+#define TESTS_KIT_RESP_TEXT_H
 
 #include <stdarg.h>
 #include <stdio.h>

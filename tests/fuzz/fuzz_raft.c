@@ -1,8 +1,8 @@
-/* fuzz_adapter.c - any message in any state: no crash, no leak, and the adapter's promises hold.
+/* fuzz_raft.c - any message in any state: no crash, no leak, and the raft's promises hold.
  *
  *   byte 0   who we are: low 3 bits choose the beginning (alone, one of three, standby, nothing yet,
  *            from a snapshot, with a log), bit 3 the seed
- *   rest     calls, each an opcode and its numbers.  Numbers lie near what the adapter has now (its
+ *   rest     calls, each an opcode and its numbers.  Numbers lie near what the raft has now (its
  *            term, its last index), so that most of them get far; one code takes 8 raw bytes
  * The caller is an honest one: it reports what the updates said.  The other members are not.
  */
@@ -20,7 +20,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 struct run {
     const uint8_t *at, *end;
-    struct raft *adapter;
+    struct raft *raft;
     struct raft_update update;
     struct error error;
     uint64_t now, commit;
@@ -77,7 +77,7 @@ static struct slice config_of(struct run *run, size_t slot)
 
 static void append_of(struct run *run, struct raft_message *message)
 {
-    uint64_t prev = near(run, raft_last_index(run->adapter)), term;
+    uint64_t prev = near(run, raft_last_index(run->raft)), term;
     uint32_t n = byte(run) % ENTRIES;
 
     message->append.prev_index = prev;
@@ -106,16 +106,16 @@ static int receive(struct run *run)
 {
     struct raft_message message = {.kind = (enum raft_message_kind)(byte(run) % 8), .peer = byte(run) % 6};
 
-    message.term = near(run, raft_term(run->adapter));
+    message.term = near(run, raft_term(run->raft));
     switch (message.kind) {
     case RAFT_APPEND: append_of(run, &message); break;
     case RAFT_APPEND_RESULT:
-        message.append_result.rejected = byte(run) % 2 ? near(run, raft_last_index(run->adapter)) : 0;
-        message.append_result.last_index = near(run, raft_last_index(run->adapter));
+        message.append_result.rejected = byte(run) % 2 ? near(run, raft_last_index(run->raft)) : 0;
+        message.append_result.last_index = near(run, raft_last_index(run->raft));
         break;
     case RAFT_VOTE:
-        message.vote.last_index = near(run, raft_last_index(run->adapter));
-        message.vote.last_term = near(run, raft_term(run->adapter));
+        message.vote.last_index = near(run, raft_last_index(run->raft));
+        message.vote.last_term = near(run, raft_term(run->raft));
         message.vote.disrupt = byte(run) % 3;
         message.vote.pre_vote = byte(run) % 3;
         break;
@@ -124,30 +124,30 @@ static int receive(struct run *run)
         message.vote_result.pre_vote = byte(run) % 3;
         break;
     case RAFT_INSTALL:
-        message.install.last_index = near(run, raft_last_index(run->adapter) + 5);
+        message.install.last_index = near(run, raft_last_index(run->raft) + 5);
         message.install.last_term = near(run, message.term);
         message.install.config_index = byte(run) % 4 ? 1 : near(run, message.install.last_index);
         message.install.config = config_of(run, ENTRIES);
-        return raft_install(run->adapter, &message, run->now, &run->update, &run->error);
+        return raft_install(run->raft, &message, run->now, &run->update, &run->error);
     case RAFT_TIMEOUT_NOW:
-        message.timeout_now.last_index = near(run, raft_last_index(run->adapter));
-        message.timeout_now.last_term = near(run, raft_term(run->adapter));
+        message.timeout_now.last_index = near(run, raft_last_index(run->raft));
+        message.timeout_now.last_term = near(run, raft_term(run->raft));
         break;
     }
-    return raft_receive(run->adapter, &message, run->now, &run->update, &run->error);
+    return raft_receive(run->raft, &message, run->now, &run->update, &run->error);
 }
 
 static int snapshot(struct run *run)
 {
-    uint64_t index = near(run, raft_commit_index(run->adapter)), term = near(run, raft_term(run->adapter));
+    uint64_t index = near(run, raft_commit_index(run->raft)), term = near(run, raft_term(run->raft));
     struct slice config = {NULL, 0};
-    uint64_t config_index = raft_config_committed(run->adapter, index, &config);
+    uint64_t config_index = raft_config_committed(run->raft, index, &config);
     int rc;
 
     if (byte(run) % 8 == 0) config = config_of(run, ENTRIES);
-    rc = raft_snapshot_taken(run->adapter, index, term, byte(run) % 32, config, config_index, run->now, &run->update,
+    rc = raft_snapshot_taken(run->raft, index, term, byte(run) % 32, config, config_index, run->now, &run->update,
                              &run->error);
-    if (rc == 0) must(run->update.discarded || raft_first_index(run->adapter) <= index + 1, "the log is cut too far");
+    if (rc == 0) must(run->update.discarded || raft_first_index(run->raft) <= index + 1, "the log is cut too far");
     return rc;
 }
 
@@ -157,7 +157,7 @@ static int change(struct run *run)
     enum raft_change what = (enum raft_change)(byte(run) % 4);
 
     snprintf(member.address, sizeof member.address, "node-%u", byte(run) % 8);
-    return raft_change(run->adapter, what, &member, run->now, &run->update, &run->error);
+    return raft_change(run->raft, what, &member, run->now, &run->update, &run->error);
 }
 
 static int call(struct run *run)
@@ -166,19 +166,18 @@ static int call(struct run *run)
         {.type = RAFT_COMMAND}, {.type = RAFT_BARRIER}, {.type = RAFT_COMMAND}, {.type = RAFT_COMMAND}};
 
     switch (byte(run) % 12) {
-    case 0: run->now += 10u * byte(run); return raft_tick(run->adapter, run->now, &run->update, &run->error);
-    case 1: run->now -= byte(run); return raft_tick(run->adapter, run->now, &run->update, &run->error);
-    case 2: return raft_submit(run->adapter, some, 1 + byte(run) % 4, run->now, &run->update, &run->error);
+    case 0: run->now += 10u * byte(run); return raft_tick(run->raft, run->now, &run->update, &run->error);
+    case 1: run->now -= byte(run); return raft_tick(run->raft, run->now, &run->update, &run->error);
+    case 2: return raft_submit(run->raft, some, 1 + byte(run) % 4, run->now, &run->update, &run->error);
     case 3:
-        return raft_persisted(run->adapter, near(run, raft_last_index(run->adapter)), run->now, &run->update,
-                              &run->error);
+        return raft_persisted(run->raft, near(run, raft_last_index(run->raft)), run->now, &run->update, &run->error);
     case 4: return snapshot(run);
     case 5: return change(run);
-    case 6: return raft_transfer(run->adapter, byte(run) % 6, run->now, &run->update, &run->error);
+    case 6: return raft_transfer(run->raft, byte(run) % 6, run->now, &run->update, &run->error);
     case 7:
         if (!run->installing) return LOOM_E_STATE;
         run->installing = false;
-        return raft_installed(run->adapter, run->now, &run->update, &run->error);
+        return raft_installed(run->raft, run->now, &run->update, &run->error);
     default: return receive(run);
     }
 }
@@ -190,23 +189,22 @@ static void check(struct run *run, bool was_installing)
 
     must(u->commit >= run->commit, "the commit index went back");
     must(!was_installing || u->commit == run->commit, "the commit index moved during an installation");
-    must(u->commit == raft_commit_index(run->adapter) && u->term == raft_term(run->adapter),
-         "update and gate disagree");
+    must(u->commit == raft_commit_index(run->raft) && u->term == raft_term(run->raft), "update and gate disagree");
     for (size_t i = 0; i < u->n_entries; i++) {
         must(u->entries[i].index == u->entries[0].index + i, "a gap");
         must(u->entries[i].index > run->commit, "a committed entry is voided");
     }
-    if (u->n_entries > 0) must(u->entries[u->n_entries - 1].index == raft_last_index(run->adapter), "entries are lost");
+    if (u->n_entries > 0) must(u->entries[u->n_entries - 1].index == raft_last_index(run->raft), "entries are lost");
     for (size_t i = 0; i < u->n_messages; i++) {
         const struct raft_message *m = &u->messages[i];
 
         must(m->kind >= RAFT_APPEND && m->kind <= RAFT_TIMEOUT_NOW && m->term > 0, "a message of no kind");
         if (m->kind == RAFT_APPEND && m->append.n > 0)
-            must(m->append.prev_index + 1 >= raft_first_index(run->adapter) &&
-                     m->append.prev_index + m->append.n <= raft_last_index(run->adapter),
+            must(m->append.prev_index + 1 >= raft_first_index(run->raft) &&
+                     m->append.prev_index + m->append.n <= raft_last_index(run->raft),
                  "entries are asked for that are not there");
     }
-    must(!raft_ready(run->adapter) || raft_state(run->adapter) == RAFT_LEADER, "ready without leading");
+    must(!raft_ready(run->raft) || raft_state(run->raft) == RAFT_LEADER, "ready without leading");
     run->commit = u->commit;
     if (u->install) run->installing = true;
 }
@@ -219,7 +217,7 @@ static struct raft *begin(struct run *run, uint8_t how)
     struct slice config = config_of(&source, 0);
     struct raft_entry log[6] = {{1, 1, RAFT_CONFIG, config}};
     struct raft_boot boot = {.current_term = 3, .n_entries = 1, .entries = log};
-    struct raft *adapter = NULL;
+    struct raft *raft = NULL;
 
     for (uint64_t i = 1; i < 6; i++) log[i] = (struct raft_entry){1 + i, 1 + i / 3, RAFT_COMMAND, {NULL, 0}};
     settings.seed = how >> 3 & 1;
@@ -230,12 +228,12 @@ static struct raft *begin(struct run *run, uint8_t how)
     if ((how & 7) == 6)
         boot = (struct raft_boot){
             .current_term = 3, .snapshot_index = 50, .snapshot_term = 2, .config = config, .config_index = 7};
-    if (raft_open(&settings, &adapter, &run->error) != 0) abort();
-    if (raft_start(adapter, &boot, run->now, &run->update, &run->error) != 0) abort();
-    run->adapter = adapter;
+    if (raft_open(&settings, &raft, &run->error) != 0) abort();
+    if (raft_start(raft, &boot, run->now, &run->update, &run->error) != 0) abort();
+    run->raft = raft;
     run->commit = run->update.commit;
     free(source.payloads[0]);
-    return adapter;
+    return raft;
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
@@ -251,7 +249,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         if (rc == 0) check(&run, was_installing && run.installing);
         else if (rc == LOOM_E_CORRUPT || rc == LOOM_E_NOMEM) break; /* the group is stopped */
     }
-    raft_close(run.adapter);
+    raft_close(run.raft);
     for (size_t i = 0; i <= ENTRIES; i++) free(run.payloads[i]);
     must(mem_used(MEM_OTHER) == 0, "everything is given back");
     return 0;

@@ -1,6 +1,6 @@
-/* adapter_one.h - one adapter of a group; the test plays the other members, message by message. */
-#ifndef TESTS_UNIT_PLUGINS_WAL_REPLICA_RAFT_ADAPTER_ONE_H
-#define TESTS_UNIT_PLUGINS_WAL_REPLICA_RAFT_ADAPTER_ONE_H
+/* single_engine.h - one raft of a group; the test plays the other members, message by message. */
+#ifndef TESTS_UNIT_PLUGINS_WAL_REPLICA_RAFT_SINGLE_ENGINE_H
+#define TESTS_UNIT_PLUGINS_WAL_REPLICA_RAFT_SINGLE_ENGINE_H
 
 #include <criterion/criterion.h>
 #include <stdio.h>
@@ -13,7 +13,7 @@
 #define ONE_HEARTBEAT_MS 100
 
 struct one {
-    struct raft *adapter;
+    struct raft *raft;
     uint64_t now;
     struct raft_update update; /* of the last call */
     struct error error;
@@ -43,8 +43,8 @@ static inline void one_start(struct one *one, uint64_t id, const struct raft_boo
 
     *one = (struct one){.now = 10000};
     snprintf(settings.address, sizeof settings.address, "node-%u", (unsigned)id);
-    cr_assert_eq(raft_open(&settings, &one->adapter, &one->error), 0);
-    one->rc = raft_start(one->adapter, boot, one->now, &one->update, &one->error);
+    cr_assert_eq(raft_open(&settings, &one->raft, &one->error), 0);
+    one->rc = raft_start(one->raft, boot, one->now, &one->update, &one->error);
     cr_assert_eq(one->rc, 0, "%s", one->error.text);
 }
 
@@ -58,7 +58,7 @@ static inline void one_of_three(struct one *one, uint64_t id, uint64_t term)
 
 static inline int one_receive(struct one *one, struct raft_message message)
 {
-    one->rc = raft_receive(one->adapter, &message, one->now, &one->update, &one->error);
+    one->rc = raft_receive(one->raft, &message, one->now, &one->update, &one->error);
     return one->rc;
 }
 
@@ -81,12 +81,12 @@ static inline int one_append(struct one *one, uint64_t term, uint64_t prev, uint
 
 static inline int one_persist(struct one *one)
 {
-    return one->rc = raft_persisted(one->adapter, raft_last_index(one->adapter), one->now, &one->update, &one->error);
+    return one->rc = raft_persisted(one->raft, raft_last_index(one->raft), one->now, &one->update, &one->error);
 }
 
 static inline int one_tick(struct one *one)
 {
-    return one->rc = raft_tick(one->adapter, one->now, &one->update, &one->error);
+    return one->rc = raft_tick(one->raft, one->now, &one->update, &one->error);
 }
 
 static inline int one_submit(struct one *one, size_t n)
@@ -94,12 +94,12 @@ static inline int one_submit(struct one *one, size_t n)
     static struct raft_entry entries[RAFT_ENTRIES_MAX];
 
     for (size_t i = 0; i < n; i++) entries[i] = (struct raft_entry){.type = RAFT_COMMAND, .payload = slice_of("x", 1)};
-    return one->rc = raft_submit(one->adapter, entries, n, one->now, &one->update, &one->error);
+    return one->rc = raft_submit(one->raft, entries, n, one->now, &one->update, &one->error);
 }
 
 static inline int one_ack(struct one *one, uint64_t peer, uint64_t index)
 {
-    struct raft_message message = {.kind = RAFT_APPEND_RESULT, .peer = peer, .term = raft_term(one->adapter)};
+    struct raft_message message = {.kind = RAFT_APPEND_RESULT, .peer = peer, .term = raft_term(one->raft)};
 
     message.append_result.last_index = index;
     return one_receive(one, message);
@@ -110,7 +110,7 @@ static inline int one_change(struct one *one, enum raft_change change, uint64_t 
     struct raft_member member = {.id = id};
 
     snprintf(member.address, sizeof member.address, "node-%u", (unsigned)id);
-    return one->rc = raft_change(one->adapter, change, &member, one->now, &one->update, &one->error);
+    return one->rc = raft_change(one->raft, change, &member, one->now, &one->update, &one->error);
 }
 
 /* The first message of a kind to a peer (0: any) in the last update. */
@@ -135,18 +135,18 @@ static inline void one_elect(struct one *one)
 {
     one->now += 3 * ONE_ELECTION_MS;
     one_tick(one);
-    cr_assert_eq(raft_state(one->adapter), RAFT_CANDIDATE);
-    one_grant(one, 3, raft_term(one->adapter) + 1, 1);
-    one_grant(one, 3, raft_term(one->adapter), 0);
-    cr_assert_eq(raft_state(one->adapter), RAFT_LEADER);
+    cr_assert_eq(raft_state(one->raft), RAFT_CANDIDATE);
+    one_grant(one, 3, raft_term(one->raft) + 1, 1);
+    one_grant(one, 3, raft_term(one->raft), 0);
+    cr_assert_eq(raft_state(one->raft), RAFT_LEADER);
 }
 
 /* Everything is durable here and at 3, hence committed. */
 static inline void one_commit_all(struct one *one)
 {
     one_persist(one);
-    one_ack(one, 3, raft_last_index(one->adapter));
-    cr_assert_eq(raft_commit_index(one->adapter), raft_last_index(one->adapter));
+    one_ack(one, 3, raft_last_index(one->raft));
+    cr_assert_eq(raft_commit_index(one->raft), raft_last_index(one->raft));
 }
 
 #endif

@@ -1,8 +1,8 @@
-/* journal_kit.h - a log under test: opened with small segments, its frames checked against what was
+/* wal_kit.h - a log under test: opened with small segments, its frames checked against what was
  * appended.  Every frame's payload can be computed from its index, so that nothing has to be kept.
  */
-#ifndef TESTS_UNIT_PLUGINS_WAL_FILES_JOURNAL_KIT_H
-#define TESTS_UNIT_PLUGINS_WAL_FILES_JOURNAL_KIT_H
+#ifndef TESTS_UNIT_PLUGINS_WAL_FILES_WAL_KIT_H
+#define TESTS_UNIT_PLUGINS_WAL_FILES_WAL_KIT_H
 
 #include "plugins/wal/files/wal.h"
 
