@@ -30,7 +30,8 @@ file(GLOB_RECURSE core_sources CONFIGURE_DEPENDS core/*.c)
 list(REMOVE_ITEM core_sources ${PROJECT_SOURCE_DIR}/core/server/main.c)
 add_library(loom_core STATIC ${core_sources})
 if(BUILD_TESTING OR LOOM_FUZZ)
-    set_source_files_properties(core/base/buffer_poison.c PROPERTIES COMPILE_DEFINITIONS LOOM_POISON_BUFFERS=1)
+    set_source_files_properties(core/base/buffer_poison.c
+        PROPERTIES COMPILE_DEFINITIONS LOOM_POISON_BUFFERS=1)
 endif()
 target_link_libraries(loom_core PUBLIC loom_flags loom_libraries loom_allocator
                       PRIVATE loom_hardening)

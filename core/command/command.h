@@ -10,9 +10,9 @@
  * only on the store, the arguments and call->now_ms, so that a log of commands can be replayed on
  * another node.
  *
- * Ownership (see base/buffer_poison.h): the arguments and keys of a call are valid until run() returns. A
- * decoded log record is valid as long as its payload. A transaction owns copies of all its
- * arguments (arguments.h). */
+ * Ownership (see base/buffer_poison.h): the arguments and keys of a call are valid until run()
+ * returns. A decoded log record is valid as long as its payload. A transaction owns copies of all
+ * its arguments (arguments.h). */
 #ifndef CORE_COMMAND_COMMAND_H
 #define CORE_COMMAND_COMMAND_H
 

@@ -72,7 +72,7 @@ static int reload_apply(struct reload *r, size_t first, size_t n, struct error *
     if (config_is_live(r->config, changes->key)) {
         int rc = config_commit(r->config, changes, n, r->origins[first], &at, &why);
         level = rc == 0 ? LOOM_LOG_INFO : LOOM_LOG_ERROR;
-        outcome = rc == 0 ? "was applied" : "cannot be applied:";
+        outcome = rc == 0 ? "was applied" : "cannot be applied: ";
     }
     for (size_t i = 0; i < n; i++) {
         struct config_key *key = changes[i].key;

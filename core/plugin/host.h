@@ -17,9 +17,9 @@
  * loomcache/plugin.h specifies the threads of the host functions. Memory accounting uses one atomic
  * addition per call, so metrics can read it at any time.
  *
- * Ownership (see base/buffer_poison.h): data that a plugin passes to the host are valid until that call
- * returns, and the host copies any that it keeps. The headers in include/loomcache/ specify which
- * of the host's pointers a plugin may keep longer. */
+ * Ownership (see base/buffer_poison.h): data that a plugin passes to the host are valid until that
+ * call returns, and the host copies any that it keeps. The headers in include/loomcache/ specify
+ * which of the host's pointers a plugin may keep longer. */
 #ifndef CORE_PLUGIN_HOST_H
 #define CORE_PLUGIN_HOST_H
 

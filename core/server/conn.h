@@ -6,8 +6,8 @@
  * find the connection from its session.
  *
  * Ownership: input is in the loop's shared read buffer, and is valid only until the connection has
- * been served (base/buffer_poison.h). Incomplete commands, held commands, pending requests and the slow log
- * keep copies.
+ * been served (base/buffer_poison.h). Incomplete commands, held commands, pending requests and the
+ * slow log keep copies.
  * Thread: the connection's loop, unless stated otherwise. */
 #ifndef CORE_SERVER_CONN_H
 #define CORE_SERVER_CONN_H

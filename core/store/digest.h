@@ -32,9 +32,9 @@
  * Thread: call it during initialization. */
 uint64_t *digest_track_changes(struct store *store, uint32_t first, uint32_t n);
 
-/* digest_add_metadata() updates the checksum after the replicated metadata (membership_table.h) of p may
- * have changed. The caller holds the lock. The digest includes the metadata in the partition's
- * first range. */
+/* digest_add_metadata() updates the checksum after the replicated metadata (membership_table.h) of
+ * p may have changed. The caller holds the lock. The digest includes the metadata in the
+ * partition's first range. */
 void digest_add_metadata(struct partition *p);
 
 struct digest_range {

@@ -148,7 +148,7 @@ static void run_status(struct call *call)
     reply_text(reply, "groups");
     reply_array(reply, t->n_groups);
     for (uint32_t i = 0; i < t->n_groups; i++) reply_group(t, &t->groups[i], reply);
-    /* This is the metadata group. It is an array of one, so that it has the same shape as
+    /* This is the membership group. It is an array of one, so that it has the same shape as
      * "groups". */
     reply_text(reply, "registry");
     reply_array(reply, 1);

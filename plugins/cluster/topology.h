@@ -26,7 +26,7 @@ struct topology {
     struct cluster_node nodes[CLUSTER_NODES_MAX];
     uint32_t n_groups; /* Number of data groups. */
     struct cluster_group groups[REPLICA_GROUPS_MAX];
-    /* The metadata group, which holds the membership table and no keys. */
+    /* The membership group, which holds the membership table and no keys. */
     struct cluster_group membership_group;
     /* For each group, the id of the node reported to clients: the leader or its substitute. */
     uint64_t serving[REPLICA_GROUPS_MAX];

@@ -168,7 +168,10 @@ static void count_range(struct loom_call *call, enum range_kind kind, bool remov
 }
 
 /* clang-format off */
-static void run_zrange(struct loom_call *c) { reply_range(c, RANGE_UNSPECIFIED, DIRECTION_UNSPECIFIED); }
+static void run_zrange(struct loom_call *c)
+{
+    reply_range(c, RANGE_UNSPECIFIED, DIRECTION_UNSPECIFIED);
+}
 static void run_zrevrange(struct loom_call *c) { reply_range(c, RANGE_RANKS, DIRECTION_DOWN); }
 static void run_byscore(struct loom_call *c) { reply_range(c, RANGE_SCORES, DIRECTION_UP); }
 static void run_revbyscore(struct loom_call *c) { reply_range(c, RANGE_SCORES, DIRECTION_DOWN); }

@@ -34,7 +34,8 @@ struct resp_client_reply {
     char line[RESP_CLIENT_LINE_BYTES]; /* The first line without its type byte. */
 };
 
-/* resp_client_connect() returns false on failure. It sets error only if the TLS handshake failed. */
+/* resp_client_connect() returns false on failure. It sets error only if the TLS handshake
+ * failed. */
 bool resp_client_connect(struct resp_client *d, const char *host, const char *port,
                          struct error *error);
 void resp_client_send(struct resp_client *d, uint32_t argc, const struct slice *argv);

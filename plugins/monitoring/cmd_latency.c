@@ -172,8 +172,7 @@ const struct command cmd_defs_latency[] = {
     SUBCOMMAND("latest", run_latest, 2, "2.8.13", "",
                "Returns the time and duration of the latest spike, and the longest duration, for "
                "each event."),
-    SUBCOMMAND("reset", run_reset, -2, "2.8.13",
-               "Deletes the recorded latency spikes of the given events, or of all events.",
-               "Forgets spikes."),
+    SUBCOMMAND("reset", run_reset, -2, "2.8.13", "[event [event ...]]",
+               "Deletes the recorded latency spikes of the given events, or of all events."),
     CMD_END,
 };

@@ -51,7 +51,8 @@ struct httpd_client {
     /* True while the ClientHello waits for the handshake budget of the next sweep. */
     bool is_paused;
     bool
-        has_encrypted_chunk; /* True while the next chunk of out is encrypted but not completely sent. */
+        /* True while the next chunk of out is encrypted but not completely sent. */
+        has_encrypted_chunk;
     struct reply out;
     /* The extra byte makes it possible to detect an oversized request. */
     char in[HTTP_REQUEST_BYTES + 1];

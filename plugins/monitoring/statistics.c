@@ -302,6 +302,22 @@ static void keyspace_statistics(struct statistics_reader *f)
     GAUGE("loomcache_arena_bytes", "Memory for entries: the bytes that they use (used), and the "  \
                                    "bytes allocated from the system to hold them (span).")
 
+static void compression_statistics(struct statistics_reader *f, const struct partition_stats *s)
+{
+    STATISTIC(f, "compressed_raw_bytes", s->raw_bytes,
+              GAUGE("loomcache_compressed_raw_bytes",
+                    "Original size of the values that are stored compressed."));
+    STATISTIC(f, "compressed_packed_bytes", s->packed_bytes,
+              GAUGE("loomcache_compressed_packed_bytes",
+                    "Compressed size of the values that are stored compressed."));
+    STATISTIC(
+        f, "compression_ratio", s->packed_bytes ? info_ratio(s->raw_bytes, s->packed_bytes) : 1,
+        .unit = STATISTIC_RATIO,
+        GAUGE("loomcache_compression_ratio",
+              "Original size divided by compressed size of the values that are stored compressed, "
+              "or 1 if there are none."));
+}
+
 static void loomcache_statistics(struct statistics_reader *f)
 {
     const struct server *server = f->server;
@@ -337,18 +353,7 @@ static void loomcache_statistics(struct statistics_reader *f)
     STATISTIC(f, "arena_span_bytes", m.arena_spans, ARENA_BYTES, LABELS("state", "span"));
     STATISTIC(f, "arena_fragmentation_ratio",
               m.arena_used ? info_ratio(m.arena_spans, m.arena_used) : 1, .unit = STATISTIC_RATIO);
-    STATISTIC(f, "compressed_raw_bytes", s->raw_bytes,
-              GAUGE("loomcache_compressed_raw_bytes",
-                    "Original size of the values that are stored compressed."));
-    STATISTIC(f, "compressed_packed_bytes", s->packed_bytes,
-              GAUGE("loomcache_compressed_packed_bytes",
-                    "Compressed size of the values that are stored compressed."));
-    STATISTIC(
-        f, "compression_ratio", s->packed_bytes ? info_ratio(s->raw_bytes, s->packed_bytes) : 1,
-        .unit = STATISTIC_RATIO,
-        GAUGE("loomcache_compression_ratio",
-              "Original size divided by compressed size of the values that are stored compressed, "
-              "or 1 if there are none."));
+    compression_statistics(f, s);
     STATISTIC(
         f, "evict_fallbacks", s->evict_fallbacks,
         COUNTER("loomcache_evict_fallback_total",

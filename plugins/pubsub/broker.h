@@ -50,8 +50,8 @@ struct subscription {
     struct subscriber *subscriber;
 };
 
-/* Write access to a subscriber's socket. OWNED: only its own I/O thread may write. BORROWABLE: another
- * thread may borrow the socket. BORROWED: another thread is writing to it. See outbox.h. */
+/* Write access to a subscriber's socket. OWNED: only its own I/O thread may write. BORROWABLE:
+ * another thread may borrow the socket. BORROWED: another thread is writing to it. See outbox.h. */
 enum socket_access { SOCKET_OWNED, SOCKET_BORROWABLE, SOCKET_BORROWED };
 
 struct subscriber {

@@ -7,7 +7,8 @@
  * resynchronization round. The sender then broadcasts all its counts again, a limited number per
  * tick (anti-entropy; Demers et al., 1987). The counts of a node that stops sending are discarded.
  *
- *   BROADCAST_SUBSCRIBER_COUNTS   u8 enum counts_frame | u64 id of the sender | payload for that frame type
+ *   BROADCAST_SUBSCRIBER_COUNTS   u8 enum counts_frame | u64 id of the sender | payload for that
+ *   frame type
  *
  * Thread: any. The broker's lock protects all state, and each function takes it itself. */
 #ifndef PLUGINS_PUBSUB_SUBSCRIBER_COUNTS_H

@@ -36,7 +36,8 @@ struct script_buffers {
     struct script_reply {
         struct reply result, text; /* The command's reply, and a contiguous or sorted copy of it. */
     } replies[2];
-    /* Number of runs, and the steps of short runs since the last call of stall_report_progress(). */
+    /* Number of runs, and the steps of short runs since the last call of
+     * stall_report_progress(). */
     uint64_t n_runs, n_steps;
 };
 

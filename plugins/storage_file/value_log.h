@@ -135,7 +135,8 @@ static inline uint64_t reserve_bytes(const struct value_log *log) { return 2 * l
 
 /* ---- disk.c: files in the backend's directory ------------------------------------------------ */
 
-/* value_log_disk_failed() logs and counts the error in errno, and returns the matching LOOM_E_* code.
+/* value_log_disk_failed() logs and counts the error in errno, and returns the matching LOOM_E_*
+ * code.
  * Thread: any. */
 int value_log_disk_failed(const struct value_log *log, const char *verb, const char *name);
 /* disk_damaged() logs and counts a corrupt file, and returns LOOM_E_CORRUPT. */

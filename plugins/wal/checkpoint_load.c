@@ -52,7 +52,7 @@ static int load_corrupt(const struct load *l, uint64_t i, size_t offset, const c
 static int load_failed(const struct load *l, const struct loaded *one, uint64_t i, int rc)
 {
     if (rc != LOOM_E_NOMEM)
-        return load_corrupt(l, i, one->offset, "the value is invalid for its type");
+        return load_corrupt(l, i, one->offset, "the value is not valid for its data type");
     return error_set(l->error, rc,
                      "cannot load snapshot record %llu of %llu: out of memory (key of %u bytes, "
                      "value of %llu bytes)",

@@ -65,7 +65,7 @@ static const struct {
     {"bad_old_entry.so", "its struct_size is 8 bytes"},
     {"bad_no_offers.so", "its list of offers is empty"},
     {"bad_endless_offers.so", "invalid offer: define it with LOOM_OFFER()"},
-    {"bad_draft.so", "rebuild the plugin with the headers of this release"},
+    {"bad_draft.so", "rebuild it with the headers of this release"},
     {"bad_needs.so", "needs features (0x4) that this version of LoomCache does not support"},
     {"bad_empty_offer.so", "its kind, name or function table is NULL"},
     {"bad_name.so", "invalid plugin name \"../Toy\""},

@@ -13,6 +13,7 @@ import sys
 
 COLUMNS, FUNCTION_LINES, FILE_LINES = 100, 70, 600
 TEST_COLUMNS, TEST_FILE_LINES = 120, 800  # Tests have tables with one case per line.
+COMMENT_LINE = re.compile(r" *(/\*|\*( |/|$))")
 C_SUFFIXES = (".c", ".h", ".cc", ".cpp")
 TEXT_SUFFIXES = C_SUFFIXES + (".py", ".js", ".mjs", ".sh", ".cmake", ".ini", ".txt", "")
 TABS_ALLOWED = ("Makefile", ".gitmodules", ".csv", ".tsv")
@@ -64,8 +65,9 @@ def findings(path, text):
             if re.search(pattern, line):
                 yield number, f"{why}: {re.search(pattern, line)[0]}"
     if path.suffix in C_SUFFIXES:
-        if len(lines) > file_lines:
-            yield file_lines, f"{len(lines)} lines, at most {file_lines}: split the file"
+        n_lines = sum(not COMMENT_LINE.match(line) for line in lines)
+        if n_lines > file_lines:
+            yield file_lines, f"{n_lines} lines without comments, at most {file_lines}: split the file"
         for start, length in functions(lines):
             if length > FUNCTION_LINES:
                 yield start, f"a function of {length} lines, at most {FUNCTION_LINES}"

@@ -14,6 +14,7 @@ docs/development/writing.md has the rules. This script enforces the mechanical p
 It prints each finding as path:line, and then "N passed, N failed".
 """
 import collections
+import functools
 import pathlib
 import re
 import subprocess
@@ -53,15 +54,18 @@ PRONOUNS = re.compile(r"\b(what|who|whose|those|ones)\b", re.IGNORECASE)
 PRONOUNS_PER_1000 = 3
 
 COMMENT_OR_LITERAL = re.compile(r"""/\*.*?\*/|//[^\n]*|"(?:\\.|[^"\\\n])*"|'(?:\\.|[^'\\\n])*'""", re.DOTALL)
-DEFINITION = re.compile(r"^(?=[a-zA-Z_])([^;={}#]*?)\b(?!__attribute__)([a-z_][a-z0-9_]*)\([^;{}]*\)\s*\{", re.M)
+DEFINITION = re.compile(r"^(?=[a-zA-Z_])((?:[^;={}#\n]*\n)??[^;={}#\n]*?)\b(?!__attribute__|target\()"
+                        r"([a-z_][a-z0-9_]*)\([^;{}]*\)\s*\{", re.M)
+STATIC = re.compile(r"\bstatic\b|INLINE\b")
 FRAGMENT = re.compile(r"/\* [\w./]+(?:, \w+)* - ")
 IDENTIFIER = re.compile(r"\b[A-Za-z_]\w*")
 
 
 def blank(text):
-    return re.sub(r"[^\n]", " ", text)
+    return "\n".join(" " * len(line) for line in text.split("\n"))
 
 
+@functools.cache
 def split(text):
     """Returns the code, the comments and the literals of a C file, each with the original offsets."""
     code, comments, literals, end = [], [], [], 0
@@ -76,8 +80,9 @@ def split(text):
 def retired(text, words):
     """Yields (offset, message) for each use of one of the words."""
     text = EXEMPT.sub(lambda match: blank(match[0]), text).lower()
-    for match in re.finditer(rf"(?<![a-z])(?:{'|'.join(f'({word})' for word in words)})(?![a-z])", text):
-        yield match.start(), f'instead of "{match[0]}", write: {list(words.values())[match.lastindex - 1]}'
+    for match in re.finditer(rf"(?<![a-z])(?=[a-z])(?:{'|'.join(words)})(?![a-z])", text):
+        term = next(term for pattern, term in words.items() if re.fullmatch(pattern, match[0]))
+        yield match.start(), f'instead of "{match[0]}", write: {term}'
 
 
 def without(names, text):
@@ -93,9 +98,10 @@ def source_findings(name, text, public_names):
         yield from ((0, "write the comment as a sentence") for _ in FRAGMENT.finditer(text, 0, 100))
         return
     yield from ((match.start(), "write the comment as a sentence") for match in FRAGMENT.finditer(comments))
-    yield from retired(without({word for word in public_names if "_" in word}, comments), RETIRED)
+    is_public = name.startswith("include/")  # The public identifiers and strings are frozen.
+    yield from retired(without({"room"}, comments) if is_public else comments, RETIRED)
     yield from retired(without(public_names, code), RETIRED | RETIRED_NAMES)
-    if not name.startswith("include/"):  # The public headers are frozen, including their strings.
+    if not is_public:
         yield from retired(literals, RETIRED)
 
 
@@ -105,7 +111,7 @@ def duplicate_functions(sources):
     for name, text in sources.items():
         for match in DEFINITION.finditer(split(text)[0]):
             if match[2] != "main" and not match[2].startswith(("__", "loom_plugin_entry")):
-                by_name[match[2]].append((name, match.start(2), "static" in match[1].split()))
+                by_name[match[2]].append((name, match.start(2), bool(STATIC.search(match[1]))))
     for function, definitions in by_name.items():
         for name, offset, _ in definitions:
             for other, _, is_static in definitions:

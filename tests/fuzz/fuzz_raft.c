@@ -1,6 +1,6 @@
 /* fuzz_raft.c - any message in any state: no crash, no leak, and the raft's promises hold.
  *
- *   byte 0   who we are: low 3 bits choose the beginning (alone, one of three, standby, nothing yet,
+ *   byte 0   who we are: low 3 bits choose the beginning (alone, one of three, learner, nothing yet,
  *            from a snapshot, with a log), bit 3 the seed
  *   rest     calls, each an opcode and its numbers.  Numbers lie near what the raft has now (its
  *            term, its last index), so that most of them get far; one code takes 8 raw bytes
@@ -63,7 +63,7 @@ static struct slice config_of(struct run *run, size_t slot)
     config.n = 1 + shape % 5;
     for (uint32_t i = 0; i < config.n; i++) {
         config.members[i].id = i + 1;
-        config.members[i].role = shape >> 3 & 1 && i + 1 == config.n ? RAFT_STANDBY : RAFT_VOTER;
+        config.members[i].role = shape >> 3 & 1 && i + 1 == config.n ? RAFT_LEARNER : RAFT_VOTER;
         snprintf(config.members[i].address, RAFT_ADDRESS_BYTES, "node-%u", i + 1);
     }
     size = raft_config_encode(&config, bytes, sizeof bytes);

@@ -7,8 +7,8 @@
 
 /* backup_check() verifies the archive in the regular file fd, and shows its progress. It checks the
  * archive's CRCs, that the archive holds exactly one snapshot, and every block of that snapshot. On
- * success *ret describes the snapshot, and the caller passes it to snapshot_found_free(). name appears
- * in error messages.
+ * success *ret describes the snapshot, and the caller passes it to snapshot_found_free(). name
+ * appears in error messages.
  * Errors: LOOM_E_CORRUPT, LOOM_E_IO, LOOM_E_NOMEM, LOOM_E_CANCELLED (see interrupt.h). */
 int backup_check(int fd, const char *name, struct snapshot_found *ret, struct error *error);
 /* backup_get() is archive_fd_get(), except that it fails after Ctrl-C. */

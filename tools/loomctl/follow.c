@@ -35,7 +35,7 @@ struct follow {
     struct feed feed;
     struct progress_bar progress;
     struct error *error;
-    bool streaming, ending, ended;
+    bool has_sync_started, streaming, ending, ended;
     uint64_t reported_ns, n_keys, n_commands;
     /* These are replication offsets. shift converts the input's offset to the source's. taken is
      * the end of the last complete command or transaction. The target has executed everything up to
@@ -122,6 +122,8 @@ static int run_periodic(struct follow *f, uint64_t now_ns)
     if (rc != 0 || now_ns - f->reported_ns < REPORT_NS) return rc;
     f->reported_ns = now_ns;
     /* An empty line keeps the connection alive. */
+    /* Redis delays a diskless sync until the replica has been idle, so nothing is sent before. */
+    if (!f->has_sync_started) return 0;
     return f->streaming ? report_lag(f) : send_to_source(f, "\n");
 }
 
@@ -200,6 +202,7 @@ static int request_full_sync(struct follow *f)
     if (strncmp(line, "+FULLRESYNC ", 12) != 0 ||
         !bytes_to_u64(slice_of_text(strrchr(line, ' ') + 1), &f->taken))
         return error_set(f->error, LOOM_E_INVALID, "the source refused replication: %s", line);
+    f->has_sync_started = true;
     return 0;
 }
 

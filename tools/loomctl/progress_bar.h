@@ -17,8 +17,8 @@ struct progress_bar {
 };
 
 void progress_bar_begin(struct progress_bar *progress, const char *label);
-/* progress_bar_show() reports that `done` of `all` bytes are done. It is cheap to call often. If the total
- * is unknown, all is 0. */
+/* progress_bar_show() reports that `done` of `all` bytes are done. It is cheap to call often. If
+ * the total is unknown, all is 0. */
 void progress_bar_show(struct progress_bar *progress, uint64_t done, uint64_t all);
 /* progress_bar_callback() is progress_bar_show() with the signature of a callback. */
 void progress_bar_callback(void *progress, uint64_t done, uint64_t all);
@@ -28,8 +28,8 @@ void progress_bar_percent(struct progress_bar *progress, unsigned percent);
 void progress_bar_show_line(struct progress_bar *progress, const char *line);
 /* progress_bar_clear() erases the bar. Call it before printing a line, and when the job ends. */
 void progress_bar_clear(struct progress_bar *progress);
-/* progress_bar_line() writes the text that progress_bar_show() would print into at, as a C string, and returns
- * at. If took_ns is 0, the text has no transfer rate. */
+/* progress_bar_line() writes the text that progress_bar_show() would print into at, as a C string,
+ * and returns at. If took_ns is 0, the text has no transfer rate. */
 char *progress_bar_line(char *at, size_t capacity, const char *label, uint64_t done, uint64_t all,
                         uint64_t took_ns);
 

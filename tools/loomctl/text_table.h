@@ -40,16 +40,16 @@ struct text_table {
 };
 #define TEXT_TABLE_OF(all) {.columns = (all), .n_columns = sizeof(all) / sizeof *(all)}
 
-/* text_table_add() appends a row, and copies one cell for each column. text_table_add_map() appends a row from
- * the fields of a map reply. Both can fail with LOOM_E_NOMEM. */
+/* text_table_add() appends a row, and copies one cell for each column. text_table_add_map() appends
+ * a row from the fields of a map reply. Both can fail with LOOM_E_NOMEM. */
 int text_table_add(struct text_table *table, const struct text_table_cell *row,
                    struct error *error);
 int text_table_add_map(struct text_table *table, const redisReply *map, struct error *error);
 /* text_table_end() prints the table if rc is 0, frees it, and returns rc. */
 int text_table_end(struct text_table *table, int rc, bool json);
 
-/* text_table_cell_of() converts a reply, which may be NULL, to a cell. In a column of another type the
- * cell is an empty string or 0. */
+/* text_table_cell_of() converts a reply, which may be NULL, to a cell. In a column of another type
+ * the cell is an empty string or 0. */
 struct text_table_cell text_table_cell_of(const redisReply *reply);
 
 #endif

@@ -226,8 +226,8 @@ static int push(struct snapshot_writer *w, struct part *part)
     return part_sync(w, most);
 }
 
-/* check_free_space() fails if writing bytes would leave too little free disk space. It runs for every
- * block, because the check takes microseconds and writing a block takes hundreds of them. */
+/* check_free_space() fails if writing bytes would leave too little free disk space. It runs for
+ * every block, because the check takes microseconds and writing a block takes hundreds of them. */
 static int check_free_space(struct snapshot_writer *w, size_t bytes)
 {
     int64_t n_free = w->reserve_bytes != 0 ? w->disk->ops->free_bytes(w->disk, w->dir) : -1;

@@ -29,8 +29,8 @@
  * wal_write() returns LOOM_E_NOSPACE.
  *
  * Ownership: Appending copies a frame's payload. Data that is read back (a frame or a snapshot
- * block) is a borrowed buffer (base/buffer_poison.h). It is valid until the callback returns or until the
- * next read. */
+ * block) is a borrowed buffer (base/buffer_poison.h). It is valid until the callback returns or
+ * until the next read. */
 #ifndef PLUGINS_WAL_FILES_WAL_H
 #define PLUGINS_WAL_FILES_WAL_H
 
@@ -39,7 +39,7 @@
 #include "core/base/error.h"
 #include "core/base/metric.h"
 
-#define WAL_GROUPS_MAX 257u        /* Up to 256 data groups plus the metadata group. */
+#define WAL_GROUPS_MAX 257u        /* Up to 256 data groups plus the membership group. */
 #define WAL_PAYLOAD_MAX (1u << 30) /* Largest payload of one frame, in bytes. */
 #define WAL_SEGMENT_BYTES_MIN (1ull << 20)
 

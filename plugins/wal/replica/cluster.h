@@ -276,7 +276,7 @@ struct cluster_install {
 size_t cluster_installs(struct cluster *cluster, struct cluster_install *ret, size_t capacity);
 /* cluster_recover_unsafe() recovers from the permanent loss of a majority. This node continues
  * alone with its own data as a new cluster, and writes that only the other nodes had are lost. If
- * the metadata group still has a leader, the cluster is kept, and only the groups that can no
+ * the membership group still has a leader, the cluster is kept, and only the groups that can no
  * longer elect a leader are recovered in this way. The node exits, and the recovery takes place at
  * its next start.
  *

@@ -13,7 +13,7 @@
 #include "plugins/wal/replica/placement/members.h"
 #include "plugins/wal/replica/transport/peer.h"
 
-#define CLUSTER_GROUPS_MAX (REPLICA_GROUPS_MAX + 1) /* The data groups plus the metadata group. */
+#define CLUSTER_GROUPS_MAX (REPLICA_GROUPS_MAX + 1) /* The data groups plus the membership group. */
 
 /* In BOOTSTRAP_NONE the node belongs to no cluster. In BOOTSTRAP_ACCEPTED it has voted for a
  * cluster, or belongs to a cluster that does not serve clients yet. In BOOTSTRAP_FORMED the cluster
@@ -27,22 +27,22 @@ struct cluster {
     struct submit_queue *queue; /* Submit queue of the cluster thread. */
     struct message_in in; /* The Raft message being parsed. Only the cluster thread uses it. */
     bool started;
-    uint32_t n_all; /* Number of groups, including the metadata group. */
+    uint32_t n_all; /* Number of groups, including the membership group. */
     pthread_mutex_t lock;
     struct peer peers[CLUSTER_NODES_MAX];
     uint32_t n_peers; /* Number of slots of peers[] in use (atomic). */
     /* Last known leader of each group. Protected by lock. */
     struct leader_hint leaders[CLUSTER_GROUPS_MAX];
-    /* The newest membership table known to this node. If the node is a member of the metadata
+    /* The newest membership table known to this node. If the node is a member of the membership
      * group, the table is applied from that group's Raft log. Protected by lock. */
     struct members *members;
-    /* The membership table as applied from the metadata group's Raft log. Protected by lock. */
+    /* The membership table as applied from the membership group's Raft log. Protected by lock. */
     struct members *applied_members;
     bool removed; /* True if the membership table lists this node as removed (atomic). */
     struct cluster_target *discovered;
     size_t n_discovered;
-    /* The cluster identity file (`cluster`, see cluster_file.c), followed by copies of its contents that
-     * other threads may read. */
+    /* The cluster identity file (`cluster`, see cluster_file.c), followed by copies of its contents
+     * that other threads may read. */
     struct cluster_file *identity_file;
     enum bootstrap_state formed; /* Atomic. Read it with bootstrap_state(). */
     bool belongs;                /* Atomic. Read it with cluster_belongs(). */
@@ -84,7 +84,7 @@ struct cluster {
          * atomic). */
         uint64_t leaderless_ms;
         uint64_t
-            membership_leaderless_ms; /* Like leaderless_ms, but for the metadata group only. */
+            membership_leaderless_ms; /* Like leaderless_ms, but for the membership group only. */
     } force;
     /* Non-zero if this node is shutting down and must not lead any group (atomic). */
     uint32_t stopping;

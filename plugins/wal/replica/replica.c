@@ -16,7 +16,7 @@ static int open_groups(struct replica *r, struct error *error)
 {
     uint32_t n_partitions = store_n_partitions(r->store), each = n_partitions / r->n_groups;
 
-    /* The extra group is a cluster's metadata group, which has no partitions. */
+    /* The extra group is a cluster's membership group, which has no partitions. */
     r->groups = mem_zalloc(MEM_OTHER, (r->n_groups + 1) * sizeof *r->groups);
     if (r->groups == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot allocate %u Raft groups: out of memory",

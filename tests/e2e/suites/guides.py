@@ -32,7 +32,9 @@ def page_test(page):
 for _page in [where.SOURCE / "README.md", *sorted(where.SOURCE.glob("docs/**/*.md"))]:
     if "\n```console\n" in _page.read_text():
         _name = str(_page.relative_to(where.SOURCE).with_suffix("")).removeprefix("docs/")
-        globals()["test_" + re.sub(r"\W", "_", _name).lower()] = page_test(_page)
+        _test = page_test(_page)
+        _test.__qualname__ = "test_" + re.sub(r"\W", "_", _name).lower()  # The runner pickles tests by name.
+        globals()[_test.__qualname__] = _test
 
 
 def test_the_installed_documentation_has_no_dead_links(scene):

@@ -71,7 +71,8 @@ def test_secrets_come_from_files(scene):
         with node.wire() as wire:
             assert wire.ask("PING").startswith("NOAUTH") and wire.ask("AUTH", "hush-1") == "OK"
             assert wire.ask("CONFIG", "SET", "server.requirepass_file", "/etc/hostname").startswith("ERR")
-            for text, words in (("hush-2", "requirepass = *** was applied"), ("", "the file is empty. Nothing was changed")):
+            for text, words in (("hush-2", "requirepass = *** was applied"),
+                                ("", "the file is empty. Nothing was changed")):
                 password.write_text(text)
                 node.process.send_signal(signal.SIGHUP)
                 node.wait_log(words)

@@ -193,7 +193,8 @@ def change(source):
 
 def follow_and_switch(scene, node, diskless):
     port, source = filled_valkey(scene)
-    do(source, ("CONFIG", "SET", "repl-diskless-sync", diskless))
+    # With a delay, the source starts the transfer only after the replica has been idle for that long.
+    do(source, ("CONFIG", "SET", "repl-diskless-sync", diskless, "repl-diskless-sync-delay", 2))
     process, said = follow(scene, node.port, port)
     change(source)
     assert source.ask("WAIT", 1, 15000) == 1, said.read_text()

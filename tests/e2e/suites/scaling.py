@@ -43,7 +43,7 @@ def moved(before, after):
 def copies(cluster):
     """Returns how many times a node has joined a data group, according to the leaders' logs."""
     return sum(int(group) < GROUPS for node in cluster.scene.nodes
-               for group in re.findall(r"group (\d+) adds a standby", node.log()))
+               for group in re.findall(r"group (\d+) adds a learner", node.log()))
 
 
 def is_whole(cluster, lost):

@@ -9,7 +9,7 @@
 #define RING_ENTRIES 32768u
 #define RING_ENTRIES_MIN 512u
 
-/* check_of() returns the check state of a group, or NULL for the metadata group. */
+/* check_of() returns the check state of a group, or NULL for the membership group. */
 static struct check *check_of(const struct group *group)
 {
     const struct replica *r = group->replica;

@@ -69,8 +69,8 @@ int check_report_receive(struct cluster *c, const struct peer *peer, struct unpa
  * may call it. */
 bool check_is_quarantined(const struct group *group);
 
-/* The caller of the following functions holds the group's lock. The metadata group always counts as
- * consistent. */
+/* The caller of the following functions holds the group's lock. The membership group always counts
+ * as consistent. */
 /* check_applying() and check_applied() are called before and after each log entry is applied. */
 void check_applying(struct group *group);
 void check_applied(struct group *group, uint64_t index);

@@ -92,7 +92,8 @@ struct member {
     struct forward_sessions sessions;
     enum member_data data; /* Other threads read this atomically. */
     bool
-        is_membership_group; /* True for the metadata group, which has no partitions (membership_table.h). */
+        /* True for the membership group, which has no partitions (membership_table.h). */
+        is_membership_group;
     /* member_advance.c maintains the following members. */
     struct applier *applier; /* Applies entries for which no local request waits. */
     uint64_t leads;          /* Atomic. Read it with member_leads(). */

@@ -1,4 +1,4 @@
-/* This file applies, loads and saves the membership table of the metadata group. */
+/* This file applies, loads and saves the membership table of the membership group. */
 #include "plugins/wal/replica/group/membership_table.h"
 
 #include <inttypes.h>
@@ -19,8 +19,8 @@ bool cluster_is_removed(const struct cluster *c)
     return __atomic_load_n(&c->removed, __ATOMIC_ACQUIRE) && bootstrap_state(c) == BOOTSTRAP_FORMED;
 }
 
-/* membership_table_adopt() makes the applied table the newest known table, unless a peer has sent a newer
- * table. The caller holds c->lock. */
+/* membership_table_adopt() makes the applied table the newest known table, unless a peer has sent a
+ * newer table. The caller holds c->lock. */
 static void membership_table_adopt(struct cluster *c)
 {
     if (c->applied_members->epoch < c->members->epoch || c->applied_members->epoch == 0) return;
@@ -62,7 +62,7 @@ int membership_table_apply(struct cluster *c, uint64_t index, struct slice paylo
     pthread_mutex_unlock(&c->lock);
     if (rc == LOOM_E_CORRUPT || rc == LOOM_E_NOMEM)
         return error_set(error, rc,
-                         "cannot apply Raft log entry: metadata group, entry %" PRIu64 ": %s",
+                         "cannot apply Raft log entry: membership group, entry %" PRIu64 ": %s",
                          index, why.text);
     if (rc != 0) LOG_INFO("cluster", "membership change refused: %s", why.text);
     if (!__atomic_load_n(&c->started, __ATOMIC_ACQUIRE)) return 0;

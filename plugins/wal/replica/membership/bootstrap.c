@@ -23,7 +23,7 @@
  * No node is therefore counted for two clusters, and split votes converge.
  *
  * The cluster opens to clients when the expected nodes have joined and the groups have moved to
- * them, or to enough of them. The leader of the metadata group decides this, and the others learn
+ * them, or to enough of them. The leader of the membership group decides this, and the others learn
  * it by gossip.
  *
  *   LINK_BOOTSTRAP  u8 BOOTSTRAP_MSG_RELEASE_VOTE | id[16] */

@@ -3,11 +3,11 @@
  *
  * - The data directory was restored from a backup. It has no file `cluster`, and its groups list
  *   other members. The node forms a new cluster.
- * - The metadata group has lost its majority. An operator runs the recovery on the most up-to-date
- *   survivor, which forms a cluster with a new id.
+ * - The membership group has lost its majority. An operator runs the recovery on the most
+ *   up-to-date survivor, which forms a cluster with a new id.
  * - Only some data groups have lost their majority. An operator runs the recovery on a survivor of
- *   each. The cluster id stays, because a majority of the metadata group has recorded that the lost
- *   nodes can never return.
+ *   each. The cluster id stays, because a majority of the membership group has recorded that the
+ *   lost nodes can never return.
  *
  * The decision is first saved in the file `cluster`. At the next start, one atomic batch in the WAL
  * makes this node the only member of the groups, in a new term. With a new cluster id, the batch
@@ -349,18 +349,18 @@ static int check_self(struct cluster *c, struct error *error)
     return 0;
 }
 
-/* check_membership_group() returns 0 if the metadata group has lost its majority. Only then is a new
- * cluster needed. */
+/* check_membership_group() returns 0 if the membership group has lost its majority. Only then is a
+ * new cluster needed. */
 static int check_membership_group(struct cluster *c, struct error *error)
 {
-    struct cluster_group metadata;
+    struct cluster_group membership;
     char missing[256] = "";
     uint32_t n_present = 0;
 
-    cluster_group(c, c->replica->n_groups, &metadata);
+    cluster_group(c, c->replica->n_groups, &membership);
     pthread_mutex_lock(&c->lock);
-    for (uint32_t i = 0; i < metadata.n_voters && i < metadata.n_members; i++) {
-        uint64_t id = metadata.members[i];
+    for (uint32_t i = 0; i < membership.n_voters && i < membership.n_members; i++) {
+        uint64_t id = membership.members[i];
         const struct members_node *node = members_find(c->members, id);
         size_t n = strlen(missing);
 
@@ -371,11 +371,11 @@ static int check_membership_group(struct cluster *c, struct error *error)
                      node != NULL ? node->name : "(removed node)");
     }
     pthread_mutex_unlock(&c->lock);
-    if (2 * n_present <= metadata.n_voters &&
+    if (2 * n_present <= membership.n_voters &&
         election_wait_elapsed(c, METRIC_READ(c->force.membership_leaderless_ms)))
         return 0;
     return error_set(error, LOOM_E_BUSY,
-                     "unsafe recovery refused: the metadata group has no leader but may still "
+                     "unsafe recovery refused: the membership group has no leader but may still "
                      "elect one%s. Try again in a few seconds",
                      missing);
 }

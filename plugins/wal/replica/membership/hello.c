@@ -16,8 +16,9 @@
  * 9798-4. The response, called the proof, is an HMAC-SHA-256 keyed with the secret over the
  * sender's id, the receiver's id and the nonce of the receiver's hello. Each nonce is accepted
  * once, so a captured proof cannot be replayed. No other message is sent or accepted before
- * authentication. The node that opened the connection sends its proof first (cluster_validate_hello()).
- * Otherwise an attacker could make one node answer the nonce of another.
+ * authentication. The node that opened the connection sends its proof first
+ * (cluster_validate_hello()). Otherwise an attacker could make one node answer the nonce of
+ * another.
  *
  * Without TLS, later messages are neither encrypted nor authenticated. The secret keeps out
  * unauthorized nodes, but not an attacker on the network path. */

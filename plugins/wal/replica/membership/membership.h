@@ -82,7 +82,7 @@ int force_new_cluster(struct cluster *c, struct error *error);
 bool force_is_new_cluster(const struct cluster *c);
 bool force_is_sole_voter(const struct cluster *c, uint32_t group);
 int force_done(struct cluster *c, struct error *error);
-/* force_command() encodes the MEMBERS_DETACH command for the log of the metadata group. `at` must
+/* force_command() encodes the MEMBERS_DETACH command for the log of the membership group. `at` must
  * hold MEMBERS_COMMAND_BYTES. It returns the number of bytes, or a negative error code. */
 int force_command(struct cluster *c, char *at, struct error *error);
 /* force_tick() tracks leaderless groups and carries out a granted unsafe recovery. */

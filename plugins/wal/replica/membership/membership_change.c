@@ -46,7 +46,7 @@ static void view_node(const struct group *group, uint64_t id, enum plan_role rol
     struct plan_node *node = &view->plan.nodes[view->plan.n++];
 
     *node = (struct plan_node){.id = id, .role = role, .lost = is_lost(c, id)};
-    if (role == PLAN_STANDBY) node->catching = raft_catch_up(group->raft, id);
+    if (role == PLAN_LEARNER) node->catching = raft_catch_up(group->raft, id);
     if (!peer_is_present(peer)) return;
     node->linked = true;
     if (role == PLAN_OUTSIDE) return;
@@ -93,7 +93,7 @@ static bool view_group(struct group *group, const struct plan_desired *desired, 
         for (uint32_t i = 0; i < ret->config.n; i++) {
             const struct raft_member *at = &ret->config.members[i];
 
-            view_node(group, at->id, at->role == RAFT_VOTER ? PLAN_VOTER : PLAN_STANDBY, now_ms,
+            view_node(group, at->id, at->role == RAFT_VOTER ? PLAN_VOTER : PLAN_LEARNER, now_ms,
                       ret);
         }
         for (uint32_t i = 0; i < desired->n; i++)

@@ -2,7 +2,7 @@
  * This header is shared by reconciler.c, membership_table.c, membership_change.c and admin.c.
  *
  *   LINK_RECONCILE  u8 kind, then:
- *     PROPOSE       a membership command (members.h), for the leader of the metadata group
+ *     PROPOSE       a membership command (members.h), for the leader of the membership group
  *     REPORT        u64 epoch | u16 n | n x (u16 group | u64 term | u8 done | u8 n | n x u64 id)
  *                   | n x (u8 step | u64 id | u8 voters)     see plan.h; older releases omit it
  *                   A leader sends the status of its groups to all peers every second and
@@ -91,7 +91,7 @@ struct reconciler {
     bool checked; /* True once the file `members` has been checked against the cluster id. */
     uint64_t next_ms, next_report_ms, next_save_ms, next_proposal_ms, next_removed_ms;
     uint64_t saved_epoch, proposed_epoch;
-    /* Time since which this node has led the metadata group without any node joining. */
+    /* Time since which this node has led the membership group without any node joining. */
     uint64_t watched_ms;
     uint64_t watched_n_joined;
     bool proposed;
@@ -114,7 +114,7 @@ bool report_has_member(const struct report *report, uint64_t id);
 bool cluster_is_led(struct cluster *c, uint32_t group);
 
 /* membership_table_tick() proposes the next pending change of the membership table, if this node
- * leads the metadata group. */
+ * leads the membership group. */
 void membership_table_tick(struct cluster *c, uint64_t now_ms);
 /* membership_table_load() and membership_table_save() read and write the file `members`, which
  * caches the membership table across restarts. */
@@ -158,7 +158,7 @@ bool reconciler_drained(const struct cluster *c);
  * the caller must still set the text. */
 struct members_command membership_table_command(const struct cluster *c, enum members_kind kind,
                                                 const struct peer *peer);
-/* membership_table_propose() submits a command to the leader of the metadata group, which may be
+/* membership_table_propose() submits a command to the leader of the membership group, which may be
  * another node. A result of 0 means that the command was submitted, not that it is committed.
  * Errors: LOOM_E_STATE if it cannot be submitted now, and LOOM_E_INVALID if the command is
  * invalid. */

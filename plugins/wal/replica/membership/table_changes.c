@@ -1,6 +1,6 @@
-/* This file proposes changes to the membership table (membership_table.h) on the leader of the metadata
- * group. It also maintains the file `members`, from which a restarted node learns which nodes to
- * connect to.
+/* This file proposes changes to the membership table (membership_table.h) on the leader of the
+ * membership group. It also maintains the file `members`, from which a restarted node learns which
+ * nodes to connect to.
  *
  *   LINK_MEMBERS  the membership table, as members_encode() writes it */
 #include "plugins/wal/replica/membership/reconciler.h"
@@ -142,7 +142,7 @@ struct members_command membership_table_command(const struct cluster *c, enum me
     return command;
 }
 
-/* propose_here() appends the command to the log of the metadata group. It returns LOOM_E_STATE if
+/* propose_here() appends the command to the log of the membership group. It returns LOOM_E_STATE if
  * this node is not the leader. */
 static int propose_here(struct cluster *c, struct slice command)
 {
@@ -194,7 +194,7 @@ int membership_table_propose(struct cluster *c, const struct members_command *co
     }
     if (sent) return 0;
     return error_set(error, LOOM_E_STATE,
-                     "cannot change the membership: the metadata group has no reachable leader. "
+                     "cannot change the membership: the membership group has no reachable leader. "
                      "Try again, or use another node");
 }
 
@@ -262,7 +262,7 @@ static bool find_due(struct cluster *c, uint64_t now_ms, struct members_command 
     return false;
 }
 
-/* is_quiet() returns true if this node leads the metadata group and has applied all of its
+/* is_quiet() returns true if this node leads the membership group and has applied all of its
  * entries. */
 static bool is_quiet(struct group *group)
 {

@@ -92,7 +92,7 @@ static void describe_members(const struct group *group, struct cluster_group *re
 
 /* describe_reported() adds the plan from the leader's latest report. If this node is not in the
  * group, it also takes the members from that report. This includes a former member, which does not
- * always learn of its removal. The report does not distinguish standbys from voters, so during a
+ * always learn of its removal. The report does not distinguish learners from voters, so during a
  * membership change one voter too many may be shown. */
 static void describe_reported(struct cluster *c, uint32_t index, struct cluster_group *ret)
 {

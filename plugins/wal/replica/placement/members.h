@@ -1,4 +1,4 @@
-/* The membership table lists the nodes of the cluster. It is the state machine of the metadata
+/* The membership table lists the nodes of the cluster. It is the state machine of the membership
  * group, the Raft group that holds no keys.
  *
  * Only Raft log entries change the table, so every node arrives at the same table. A refused
@@ -17,7 +17,7 @@
  * A command may be proposed twice. If its effect is already in the table, it succeeds and changes
  * nothing.
  *
- * Thread: [owner]. The caller holds the mutex of the metadata group.
+ * Thread: [owner]. The caller holds the mutex of the membership group.
  * Cost: Each function scans up to 64 members. members_ring() takes a few milliseconds, so cache its
  * result until the epoch changes. */
 #ifndef PLUGINS_WAL_REPLICA_PLACEMENT_MEMBERS_H
@@ -61,7 +61,7 @@ struct members_audit {
  * on the stack. */
 struct members {
     uint8_t cluster[MEMBERS_UUID_BYTES];
-    /* Number of data groups, and of members per group. The metadata group has index n_groups. */
+    /* Number of data groups, and of members per group. The membership group has index n_groups. */
     uint32_t n_groups, replicas;
     uint64_t epoch;    /* Version of the table, increased by each change. 0 means no cluster. */
     uint64_t n_joined; /* Number of nodes that have ever joined. */

@@ -1,5 +1,5 @@
 /* This file serializes the membership table (members.h). Commands are encoded for the Raft log. The
- * whole table is encoded for snapshots and for nodes outside the metadata group.
+ * whole table is encoded for snapshots and for nodes outside the membership group.
  *
  * The numbers below are field sizes in bytes. Integers are little-endian. A string is a two-byte
  * length followed by its bytes.

@@ -1,7 +1,7 @@
 /* This file implements the planner for membership changes and leadership transfers (plan.h). */
 #include "plugins/wal/replica/placement/plan.h"
 
-/* A standby may lack at most this many entries when it is promoted to voter. */
+/* A learner may lack at most this many entries when it is promoted to voter. */
 #define PROMOTE_LAG 256u
 /* The preferred leader may lack at most this many entries when leadership moves to it only for
  * balance. */
@@ -11,14 +11,14 @@ const char *plan_text(enum plan_step step)
 {
     static const char *const texts[PLAN_STEPS] = {
         [PLAN_DONE] = "",
-        [PLAN_ADD] = "adds a standby",
-        [PLAN_CATCH_UP] = "replicates to a standby",
-        [PLAN_PROMOTE] = "promotes a standby to voter",
+        [PLAN_ADD] = "adds a learner",
+        [PLAN_CATCH_UP] = "replicates to a learner",
+        [PLAN_PROMOTE] = "promotes a learner to voter",
         [PLAN_REMOVE] = "removes a member",
         [PLAN_TRANSFER] = "transfers leadership",
         [PLAN_WAIT_COMMIT] = "waits for the last membership change to commit",
         [PLAN_WAIT_TRANSFER] = "waits for the leadership transfer to complete",
-        [PLAN_WAIT_CATCH_UP] = "waits for a standby to catch up",
+        [PLAN_WAIT_CATCH_UP] = "waits for a learner to catch up",
         [PLAN_WAIT_OTHER_GROUPS] = "waits for other groups to finish moving",
         [PLAN_WAIT_STEADY] = "waits for the preferred leader to be stable",
         [PLAN_WAIT_MEMBERSHIP] = "waits for the latest membership table",
@@ -84,7 +84,7 @@ static struct plan safe_change(const struct plan_view *view, enum plan_step step
 enum need {
     NEED_END_CATCH_UP, /* The Raft engine accepts no other change until the catch-up ends. */
     NEED_REMOVE_LOST,
-    NEED_REMOVE_STANDBY,
+    NEED_REMOVE_LEARNER,
     NEED_VOTE,
     NEED_ADD,
     /* The node is disconnected. No voter that may return is removed before its replacement is a
@@ -103,8 +103,8 @@ static enum need need_of(const struct plan_view *view, const struct plan_node *n
         return wanted ? NEED_NOTHING : is_live(view, node) ? NEED_REMOVE : NEED_REMOVE_UNREACHABLE;
     }
     if (node->catching == RAFT_CATCH_UP_RUNNING) return NEED_END_CATCH_UP;
-    if (!wanted) return NEED_REMOVE_STANDBY;
-    return !node->linked ? NEED_RETURN : node->role == PLAN_STANDBY ? NEED_VOTE : NEED_ADD;
+    if (!wanted) return NEED_REMOVE_LEARNER;
+    return !node->linked ? NEED_RETURN : node->role == PLAN_LEARNER ? NEED_VOTE : NEED_ADD;
 }
 
 /* plan_members() returns the next membership change. It returns PLAN_DONE if no node other than the

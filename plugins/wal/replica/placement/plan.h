@@ -1,14 +1,14 @@
 /* The planner chooses the next step that moves one Raft group towards its desired members and
- * leader. Its inputs are the leader's view of the group and the desired state. A standby is a
+ * leader. Its inputs are the leader's view of the group and the desired state. A learner is a
  * non-voting member.
  *
  * The first rule that applies determines the step:
  *
  *   an operator or a shutdown displaces the leader   transfer leadership
  *   a voter's disk is permanently lost               remove it: it only enlarges the majority
- *   a standby is not desired                         remove it
- *   a standby is desired                             let it catch up, then promote it to voter
- *   a desired node is missing                        add it as a standby (in few groups at a time,
+ *   a learner is not desired                         remove it
+ *   a learner is desired                             let it catch up, then promote it to voter
+ *   a desired node is missing                        add it as a learner (in few groups at a time,
  *                                                    because the group's data must be copied)
  *   all desired nodes are voters                     remove another voter; if that is the leader,
  *                                                    transfer leadership first
@@ -26,7 +26,7 @@
 #include "plugins/wal/replica/placement/ring.h"
 #include "plugins/wal/replica/raft/raft.h"
 
-enum plan_role { PLAN_OUTSIDE, PLAN_STANDBY, PLAN_VOTER };
+enum plan_role { PLAN_OUTSIDE, PLAN_LEARNER, PLAN_VOTER };
 
 struct plan_node {
     uint64_t id;

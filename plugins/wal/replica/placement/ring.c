@@ -10,7 +10,7 @@
 /* Never change these constants. A node with other values would compute a different placement. */
 #define NODE_SEED UINT64_C(0x6c6f6f6d2d6e6f64)  /* ASCII for "loom-nod". */
 #define GROUP_SEED UINT64_C(0x6c6f6f6d2d677270) /* ASCII for "loom-grp". */
-/* A fixed key keeps the point of the metadata group independent of the number of data groups. */
+/* A fixed key keeps the point of the membership group independent of the number of data groups. */
 #define METADATA_KEY UINT64_MAX
 
 /* A pair records the distance on the ring from a group's point to the next point of a node. */

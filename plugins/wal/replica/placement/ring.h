@@ -39,8 +39,8 @@ struct ring_settings {
 };
 struct ring { /* The computed placement. It contains no pointers and can be copied. */
     uint32_t n_groups, n_members;
-    /* Node ids for each group. The metadata group follows the data groups, and the load bound does
-     * not apply to it. */
+    /* Node ids for each group. The membership group follows the data groups, and the load bound
+     * does not apply to it. */
     uint64_t members[RING_GROUPS_MAX + 1][RING_REPLICAS_MAX];
 };
 

@@ -73,7 +73,7 @@ struct raft {
         uint64_t heartbeat_ms; /* Time of the next heartbeat. */
         uint64_t transfer_to, transfer_until_ms;
         struct round {
-            /* The standby that is catching up (0 if none), and the number, target index and start
+            /* The learner that is catching up (0 if none), and the number, target index and start
              * time of its current round. */
             uint64_t id, number, index, since_ms;
         } round;

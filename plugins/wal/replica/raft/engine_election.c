@@ -104,7 +104,7 @@ static bool is_up_to_date(const struct raft *raft, const struct raft_vote *vote)
                                         : vote->last_index >= raft->log.last;
 }
 
-/* would_elect() returns true if this node can vote for the sender. A standby votes too, because it
+/* would_elect() returns true if this node can vote for the sender. A learner votes too, because it
  * may be a voter in a configuration that it has not received yet (4.1). Unlike in 4.1, a server
  * that is not a member according to its own log does not vote. It may have dropped the log that it
  * had as a member, and could then elect a candidate that lacks entries that it had acknowledged. */

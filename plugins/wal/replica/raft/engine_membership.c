@@ -8,7 +8,7 @@
 #define VOTERS_MIN 3u
 #define ROUNDS_MAX 10u
 #define ROUND_MAX_MS 60000u
-/* Maximum number of entries by which a standby may lag when it becomes a voter. */
+/* Maximum number of entries by which a learner may lag when it becomes a voter. */
 #define PROMOTE_LAG 256u
 #define CONFIG_BYTES (16u + RAFT_MEMBERS_MAX * (RAFT_ADDRESS_BYTES + 9u))
 
@@ -20,15 +20,15 @@ static void end_rounds(struct raft *raft, enum raft_catch_up outcome)
     raft->lead.round = (struct round){0};
 }
 
-/* advance_rounds() tracks a standby that is catching up. A round ends when the standby has all
+/* advance_rounds() tracks a learner that is catching up. A round ends when the learner has all
  * entries that the log held when the round began. If a round takes less than an election timeout,
- * the standby is fast enough not to delay commits as a voter. */
-static void advance_rounds(struct raft *raft, const struct progress *standby)
+ * the learner is fast enough not to delay commits as a voter. */
+static void advance_rounds(struct raft *raft, const struct progress *learner)
 {
     struct round *round = &raft->lead.round;
 
-    if (standby->match_index < round->index) return;
-    if (standby->match_index == raft->log.last ||
+    if (learner->match_index < round->index) return;
+    if (learner->match_index == raft->log.last ||
         raft->now_ms - round->since_ms < raft->settings.election_ms)
         end_rounds(raft, RAFT_CATCH_UP_FINISHED);
     else if (round->number == ROUNDS_MAX) end_rounds(raft, RAFT_CATCH_UP_ABORTED);
@@ -46,7 +46,7 @@ static const char *why_busy(const struct raft *raft, enum raft_change change, ui
     if (marks_at(&raft->log.configs, UINT64_MAX)->index > raft->commit_index)
         return "the previous membership change is not committed yet";
     if (catching != 0 && (change != RAFT_REMOVE || id != catching))
-        return "a standby is still catching up";
+        return "a learner is still catching up";
     return NULL;
 }
 
@@ -66,18 +66,18 @@ static int add_member(const struct raft *raft, const struct raft_member *member,
             return engine_refuse(raft, LOOM_E_INVALID, error,
                                  "a member with this id or address already exists");
     config->members[config->n] = *member;
-    config->members[config->n++].role = RAFT_STANDBY;
+    config->members[config->n++].role = RAFT_LEARNER;
     return 0;
 }
 
-static int promote_member(const struct raft *raft, const struct progress *standby,
+static int promote_member(const struct raft *raft, const struct progress *learner,
                           struct raft_config *config, struct error *error)
 {
-    if (standby->catch_up != RAFT_CATCH_UP_FINISHED)
-        return engine_refuse(raft, LOOM_E_STATE, error, "the standby has not caught up");
-    if (raft->log.last - standby->match_index > PROMOTE_LAG)
-        return engine_refuse(raft, LOOM_E_STATE, error, "the standby has fallen behind again");
-    config->members[standby - raft->servers].role = RAFT_VOTER;
+    if (learner->catch_up != RAFT_CATCH_UP_FINISHED)
+        return engine_refuse(raft, LOOM_E_STATE, error, "the learner has not caught up");
+    if (raft->log.last - learner->match_index > PROMOTE_LAG)
+        return engine_refuse(raft, LOOM_E_STATE, error, "the learner has fallen behind again");
+    config->members[learner - raft->servers].role = RAFT_VOTER;
     return 0;
 }
 
@@ -155,7 +155,7 @@ int raft_change(struct raft *raft, enum raft_change change, const struct raft_me
     if (change != RAFT_ADD && server == NULL)
         return engine_refuse(raft, LOOM_E_INVALID, error, "no member has this id");
     if ((change == RAFT_CATCH_UP || change == RAFT_PROMOTE) && server->voter)
-        return engine_refuse(raft, LOOM_E_INVALID, error, "no standby has this id");
+        return engine_refuse(raft, LOOM_E_INVALID, error, "no learner has this id");
     if (change == RAFT_CATCH_UP) {
         server->catch_up = RAFT_CATCH_UP_RUNNING;
         raft->lead.round = (struct round){server->id, 1, raft->log.last, raft->now_ms};

@@ -30,9 +30,9 @@
 #define RAFT_MEMBERS_MAX 32
 #define RAFT_ENTRIES_MAX 4096u /* Maximum number of entries in one call or message. */
 
-/* A standby is a non-voting member: it receives the Raft log but does not count towards a
+/* A learner is a non-voting member: it receives the Raft log but does not count towards a
  * majority. */
-enum raft_role { RAFT_STANDBY, RAFT_VOTER };
+enum raft_role { RAFT_LEARNER, RAFT_VOTER };
 enum raft_state { RAFT_FOLLOWER, RAFT_CANDIDATE, RAFT_LEADER };
 /* These are the types of log entries. The values are stored in the WAL. A barrier is an entry that
  * changes no data (a no-op). */
@@ -238,10 +238,10 @@ bool raft_installing(const struct raft *raft);
 
 /* raft_change() performs one step of a membership change for one member. Only the leader may call
  * it.
- * - RAFT_ADD adds (id, address) as a standby, which receives the log but has no vote.
- * - RAFT_CATCH_UP starts to measure how fast a standby catches up. raft_catch_up() returns the
+ * - RAFT_ADD adds (id, address) as a learner, which receives the log but has no vote.
+ * - RAFT_CATCH_UP starts to measure how fast a learner catches up. raft_catch_up() returns the
  *   result.
- * - RAFT_PROMOTE makes a standby that has caught up a voter.
+ * - RAFT_PROMOTE makes a learner that has caught up a voter.
  * - RAFT_REMOVE removes another member. A leader must call raft_transfer() before it can be
  *   removed. The engine does not notify the removed member, so the caller must.
  * Errors: LOOM_E_STATE, LOOM_E_BUSY, LOOM_E_INVALID or LOOM_E_LIMIT, each with a message. */

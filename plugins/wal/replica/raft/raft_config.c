@@ -3,7 +3,7 @@
  *
  *   1  format version, always 1
  *   8  number of members, little endian
- *   per member: 8 id, little endian; address, ending in NUL; 1 role (0 standby, 1 voter)
+ *   per member: 8 id, little endian; address, ending in NUL; 1 role (0 learner, 1 voter)
  *   zero padding to a multiple of 8 */
 #include <string.h>
 
@@ -73,7 +73,7 @@ static const char *get_member(const char **at, const char *end, struct raft_memb
     *at += length + 1;
     if (*at == end) return "ends before a member's role";
     switch (*(*at)++) {
-    case RAFT_STANDBY: ret->role = RAFT_STANDBY; break;
+    case RAFT_LEARNER: ret->role = RAFT_LEARNER; break;
     case RAFT_VOTER: ret->role = RAFT_VOTER; break;
     default: return "has a member with an unknown role";
     }

@@ -68,7 +68,7 @@ static const char *bad_log(const struct raft_boot *boot)
 
 /* bad_sole_voter() checks that a sole voter, which leads without an election, has incremented its
  * term. If it reused the term in which it led before a crash, it could write new entries with the
- * same index and term as entries that a standby already holds. */
+ * same index and term as entries that a learner already holds. */
 static const char *bad_sole_voter(const struct raft_boot *boot, uint64_t self)
 {
     uint64_t n = boot->n_entries, term = n > 0 ? boot->entries[n - 1].term : boot->snapshot_term;

@@ -324,7 +324,7 @@ static int start_member(struct history *h, uint32_t i, struct error *error)
     int rc = raft_boot_config(&boot.boot, &config, error);
 
     /* A sole voter must start a new term. Otherwise it would lead again in the term from before the
-     * crash, and could write new entries with the same index and term as entries that a standby
+     * crash, and could write new entries with the same index and term as entries that a learner
      * already has. */
     if (rc == 0 && raft_is_sole_voter(&config, h->r->self)) {
         struct wal_frame meta = {.kind = WAL_META, .group = (uint16_t)i};
@@ -380,7 +380,7 @@ static size_t build_detach_frames(struct history *h, uint32_t i, struct wal_fram
 }
 
 /* append_detach_command() appends the entry that removes all other nodes from the membership table.
- * The last frame in `frames` must be the configuration entry of the metadata group. */
+ * The last frame in `frames` must be the configuration entry of the membership group. */
 static int append_detach_command(struct history *h, struct wal_frame *frames, size_t *n,
                                  char *command, struct error *error)
 {

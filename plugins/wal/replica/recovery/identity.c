@@ -89,7 +89,7 @@ static int read_membership_table(void *arg, uint16_t group, struct slice records
 }
 
 /* is_membership_group() returns true if the second group of a two-group snapshot is a cluster's
- * metadata group. If that group is empty, the configured number of groups decides. */
+ * membership group. If that group is empty, the configured number of groups decides. */
 static bool is_membership_group(const struct replica *r, const struct snapshot_found *found)
 {
     const struct snapshot_file *file = snapshot_manifest_file(found, 1);
@@ -105,7 +105,7 @@ static bool is_membership_group(const struct replica *r, const struct snapshot_f
 }
 
 /* data_groups() returns the number of data groups in a snapshot. The snapshot of a cluster node has
- * one more group, the metadata group. */
+ * one more group, the membership group. */
 static uint32_t data_groups(const struct replica *r, const struct snapshot_found *found)
 {
     uint32_t n = found->cut.n_groups;

@@ -175,10 +175,11 @@ static int check_groups(const struct replica *r, const struct snapshot_found *fo
     uint32_t n = found->cut.n_groups;
     /* A standalone node may start from a backup of a cluster member, but not from its data
      * directory. */
-    bool metadata = (r->cluster != NULL || is_from_other_node(r, found)) && n == r->n_groups + 1;
+    bool has_membership =
+        (r->cluster != NULL || is_from_other_node(r, found)) && n == r->n_groups + 1;
 
     /* The groups are in ascending order, so if the last one has the right number, all do. */
-    if ((n == r->n_groups || metadata) && found->cut.groups[n - 1].group == n - 1) return 0;
+    if ((n == r->n_groups || has_membership) && found->cut.groups[n - 1].group == n - 1) return 0;
     return error_set(
         error, LOOM_E_CORRUPT,
         "snapshot group count mismatch: %s/%s has %u groups, but this data directory has %u",

@@ -2,7 +2,7 @@
  * the checkpoint, and notifies the groups once the snapshot is durable. snapshotter.c decides when
  * to take a snapshot and writes it.
  *
- * A cluster node has one additional group, the metadata group. Its only record is the membership
+ * A cluster node has one additional group, the membership group. Its only record is the membership
  * table (members.h), which is not part of the store's checkpoint (checkpoint.h). */
 #ifndef PLUGINS_WAL_REPLICA_SNAPSHOT_CAPTURE_H
 #define PLUGINS_WAL_REPLICA_SNAPSHOT_CAPTURE_H
@@ -17,7 +17,7 @@ struct capture {
     /* For each group, the entries since the previous snapshot, counted at the checkpoint. */
     uint64_t n_entries[REPLICA_GROUPS_MAX + 1];
     char *configs;                        /* Copies of the Raft configurations of the groups. */
-    struct checkpoint_records membership; /* State of the metadata group. */
+    struct checkpoint_records membership; /* State of the membership group. */
     struct dedup_copy dedup[REPLICA_GROUPS_MAX];
     struct stage stages[REPLICA_GROUPS_MAX];
     struct metadata_copy catalogs[REPLICA_GROUPS_MAX];

@@ -62,8 +62,9 @@ enum install_kind {
 enum install_refusal { /* The reasons for refusing a snapshot. */
                        /* The receiver is busy, for example with another snapshot. */
                        INSTALL_LATER = 1,
-                       INSTALL_NOT_NEEDED, /* The receiver already has all entries of the snapshot. */
-                       INSTALL_STALE,      /* The receiver has a newer term. */
+                       /* The receiver already has all entries of the snapshot. */
+                       INSTALL_NOT_NEEDED,
+                       INSTALL_STALE, /* The receiver has a newer term. */
                        INSTALL_NO_SPACE,
                        /* The received data does not match the announced file. The transfer must
                     * restart. */

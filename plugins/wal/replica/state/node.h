@@ -104,11 +104,11 @@ struct replica {
     pthread_mutex_t status_lock;
     uint32_t cancelled, stopping, phase; /* These flags and the phase are atomic. */
     struct snapshotter *snapshotter, *snapshotter_ended;
-    /* Atomic flag for snapshotter_start_if_due(). It is set when the disk becomes full or has free space
-     * again. */
+    /* Atomic flag for snapshotter_start_if_due(). It is set when the disk becomes full or has free
+     * space again. */
     uint32_t disk_space_changed;
     const struct sequencer *sequencer;
-    /* NULL on a standalone node. In a cluster, groups[n_groups] is the metadata group. */
+    /* NULL on a standalone node. In a cluster, groups[n_groups] is the membership group. */
     struct cluster *cluster;
     /* Index of the last entry that writes a key, by group and key hash (admission.c). The group's
      * lock protects its slots. */

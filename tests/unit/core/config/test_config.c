@@ -210,7 +210,7 @@ static const struct {
     {"[server]\nzzzzzzzzzzz = 1\n",
      "%s:2: [server] zzzzzzzzzzz = 1: unknown key; `loomcache --describe` lists all keys"},
     {"[serve]\nport = 1\n", "%s:2: unknown section [serve]; did you mean [server]?"},
-    {"[qqqqqqqqq]\nport = 1\n", "%s:2: unknown section [qqqqqqqqq]; a plugin's is "
+    {"[qqqqqqqqq]\nport = 1\n", "%s:2: unknown section [qqqqqqqqq]. A plugin's section must be named "
                                 "[eviction.<name>], [storage.<name>], [discovery.<name>], "
                                 "[exporter.<name>] or [command.<name>]"},
     {"[storage]\nmax_memory = 64x\n", "%s:2: [storage] max_memory = 64x: expected a size from 0 to "
@@ -261,7 +261,7 @@ static const struct {
     {"[cluster]\nheartbeat = 9ms\n",
      "%s:2: [cluster] heartbeat = 9ms: expected a time from 10ms to 1min, such as 100ms"},
     {"[cluster]\nrouting = guess\n", "%s:2: [cluster] routing = guess: expected forward or redirect"},
-    {"[cluster]\nhost = a b\n", "%s:2: [cluster] host = a b: expected one name or address, without a port"},
+    {"[cluster]\nhost = a b\n", "%s:2: [cluster] host = a b: expected one host name or IP address, without a port"},
     {"[node]\nid = a b\n", "%s:2: [node] id = a b: expected only letters, digits, dots, dashes and underscores"},
     {"[server]\nbind = example.org\n",
      "%s:2: [server] bind = example.org: expected numeric addresses, localhost or *, separated by "
@@ -431,7 +431,7 @@ Test(config, addresses)
     cr_expect(config_addresses("127.1", a, 4, &error) == LOOM_E_CONFIG);
     cr_expect(config_addresses("[::1", a, 4, &error) == LOOM_E_CONFIG);
     cr_expect(config_addresses("127.0.0.1,localhost", a, 4, &error) == LOOM_E_CONFIG);
-    cr_expect(eq(str, error.text, "expected each address once, 127.0.0.1 is there twice"));
+    cr_expect(eq(str, error.text, "expected each address once, but 127.0.0.1 is listed twice"));
     cr_expect(config_addresses("::1,0::1", a, 4, &error) == LOOM_E_CONFIG);
     cr_expect(config_addresses("1.1.1.1,1.1.1.2,1.1.1.3,1.1.1.4,1.1.1.5", a, 4, &error) == LOOM_E_CONFIG);
 }
@@ -557,7 +557,7 @@ Test(config, describe_names_everything)
     cr_expect(strstr(said, "\"accepts\":\"none or lz4\"") != NULL);
     cr_expect(strstr(said, "\"accepts\":\"a power of two from 1 to 256\"") != NULL);
     cr_expect(strstr(said, "{\"type\":\"metric\",\"name\":\"loomcache_raft_term\",\"kind\":\"gauge\","
-                           "\"labels\":\"group\",\"help\":\"Term of each Raft group.\"}\n") != NULL);
+                           "\"labels\":\"group\",\"help\":\"Current term of each Raft group.\"}\n") != NULL);
     cr_expect(strstr(said, "\"section\":\"eviction.toy\",\"key\":\"small_ratio\"") != NULL);
     cr_expect(strstr(said, "loomcache_plugin_toy_hits_total") != NULL);
 }
@@ -602,7 +602,8 @@ Test(config, what_is_odd_of_a_cluster_is_said)
         {"expect = 1\n", "[cluster] expect = 1 is less than replicas = 3"},
         {"expect = 4\n", "[cluster] expect = 4 is even, so the new cluster cannot tolerate"},
         {"replicas = 2\n", "[cluster] replicas = 2 is even, so a group cannot tolerate more failures than with 1"},
-        {"bind = *\n", "[cluster] secret is empty and bind = *. Anyone who can reach port 17654"},
+        {"bind = *\n",
+         "unprotected peer port: [cluster] secret is empty and bind = *. Anyone who can reach port 17654"},
     };
 
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {

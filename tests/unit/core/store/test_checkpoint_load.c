@@ -40,7 +40,7 @@ static void refused(const void *at, size_t bytes, uint64_t n, const char *why)
 
     cr_assert_eq(load(at, bytes, n, &error), LOOM_E_CORRUPT, "accepted, should be: %s", why);
     cr_assert_not_null(strstr(error.text, why), "\"%s\" does not say: %s", error.text, why);
-    cr_assert_eq(strncmp(error.text, "record ", 7), 0, "%s", error.text);
+    cr_assert_eq(strncmp(error.text, "invalid snapshot record ", 24), 0, "%s", error.text);
 }
 
 #define REFUSED(bytes, n, why) refused(bytes, sizeof(bytes) - 1, n, why)

@@ -96,14 +96,15 @@ Test(cmd_debug, switches_and_patterns)
     cr_expect_eq(kit.server.expire_paused, 1);
     CMD_STEPS(&kit, {"DEBUG SET-ACTIVE-EXPIRE 1", OK});
     cr_expect_eq(kit.server.expire_paused, 0);
-    CMD_STEPS(&kit, {"DEBUG STRINGMATCH-LEN 10 a*", ":1\r\n"},
-              {"DEBUG STRINGMATCH-LEN 100000 a*a*a*a*a*a*a*a*a*a*a*b", ":0\r\n"},
-              {"DEBUG STRINGMATCH-LEN 99999999 a", "-ERR DEBUG STRINGMATCH-LEN takes a length of at most 16777216\r\n"},
-              {"DEBUG STRINGMATCH-LEN 0 *", ":1\r\n"}, {"DEBUG ERROR \"FOO bar\"", "-FOO bar\r\n"},
-              {"DEBUG ERROR \"a\\r\\nb\"", "-a  b\r\n"},
-              {"DEBUG RELOAD", "-ERR DEBUG RELOAD is not supported: persistence is off in this "
-                               "configuration, there is nothing to load from\r\n"},
-              {"DEBUG SEGFAULT", "-ERR unknown subcommand 'SEGFAULT'. Try DEBUG HELP.\r\n"});
+    CMD_STEPS(
+        &kit, {"DEBUG STRINGMATCH-LEN 10 a*", ":1\r\n"},
+        {"DEBUG STRINGMATCH-LEN 100000 a*a*a*a*a*a*a*a*a*a*a*b", ":0\r\n"},
+        {"DEBUG STRINGMATCH-LEN 99999999 a",
+         "-ERR invalid length for DEBUG STRINGMATCH-LEN: expected at most 16777216\r\n"},
+        {"DEBUG STRINGMATCH-LEN 0 *", ":1\r\n"}, {"DEBUG ERROR \"FOO bar\"", "-FOO bar\r\n"},
+        {"DEBUG ERROR \"a\\r\\nb\"", "-a  b\r\n"},
+        {"DEBUG RELOAD", "-ERR DEBUG RELOAD is not supported: persistence is off, so there is no data to load\r\n"},
+        {"DEBUG SEGFAULT", "-ERR unknown subcommand 'SEGFAULT'. Try DEBUG HELP.\r\n"});
     cmd_kit_close(&kit);
 }
 
@@ -118,9 +119,10 @@ Test(cmd_debug, sleep)
     cr_expect_geq(clock_monotonic_ns() - start_ns, 60000000u);
     kit.server.stopping = 1;
     start_ns = clock_monotonic_ns();
-    CMD_STEPS(&kit, {"DEBUG SLEEP 30", OK}, {"DEBUG SLEEP 61", "-ERR DEBUG SLEEP takes seconds, 0 to 60\r\n"},
-              {"DEBUG SLEEP x", "-ERR DEBUG SLEEP takes seconds, 0 to 60\r\n"},
-              {"DEBUG SLEEP -1", "-ERR DEBUG SLEEP takes seconds, 0 to 60\r\n"});
+    CMD_STEPS(&kit, {"DEBUG SLEEP 30", OK},
+              {"DEBUG SLEEP 61", "-ERR invalid duration for DEBUG SLEEP: expected 0 to 60 seconds\r\n"},
+              {"DEBUG SLEEP x", "-ERR invalid duration for DEBUG SLEEP: expected 0 to 60 seconds\r\n"},
+              {"DEBUG SLEEP -1", "-ERR invalid duration for DEBUG SLEEP: expected 0 to 60 seconds\r\n"});
     cr_expect_lt(clock_monotonic_ns() - start_ns, 10000000000u, "a shutdown ends it");
     cmd_kit_close(&kit);
 }

@@ -98,7 +98,7 @@ Test(cmd_server, no_replicas_no_disk_no_cluster)
                                 "is disabled.\r\n"},
               {"WAITAOF 2 0 0", "-ERR value is out of range, value must between 0 and 1\r\n"}, {"REPLICAOF NO ONE", OK},
               {"SLAVEOF no one", OK},
-              {"REPLICAOF host 6379", "-ERR REPLICAOF is not supported: this node is always a master\r\n"},
+              {"REPLICAOF host 6379", "-ERR REPLICAOF is not supported: a standalone node is always a master\r\n"},
               {"SAVE", NO_SAVE}, {"BGSAVE", NO_SAVE}, {"BGREWRITEAOF", NO_SAVE}, {"LOOM.BACKUP BEGIN", NO_BACKUP},
               {"LOOM.BACKUP READ x 0 1", NO_BACKUP}, {"LOOM.BACKUP END", NO_BACKUP}, {"BGSAVE SCHEDULE", NO_SAVE},
               {"BGSAVE now", SYNTAX}, {"BGSAVE SCHEDULE now", SYNTAX}, {"CLUSTER INFO", NO_CLUSTER},
@@ -183,7 +183,7 @@ Test(cmd_server, shutdown_refused)
     cmd_kit_open(&kit, NULL);
     CMD_STEPS(&kit, {"SHUTDOWN foo", SYNTAX}, {"SHUTDOWN SAVE NOSAVE", SYNTAX}, {"SHUTDOWN ABORT NOW", SYNTAX},
               {"SHUTDOWN ABORT", "-ERR No shutdown in progress.\r\n"},
-              {"SHUTDOWN SAVE", "-ERR SHUTDOWN SAVE is not possible: persistence is off "
+              {"SHUTDOWN SAVE", "-ERR SHUTDOWN SAVE failed: persistence is off "
                                 "(server.persistence_enabled)\r\n"});
     cr_expect_eq(kit.server.stopping, 0);
     cr_expect(!kit.conn.session.close_after_reply);

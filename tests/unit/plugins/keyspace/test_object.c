@@ -60,7 +60,7 @@ Test(object, subcommands)
         {"OBJECT FREQ no", NIL}, {"SET k v", OK}, {"OBJECT REFCOUNT k", INT("1")},
         {"OBJECT IDLETIME k",
          ERROR("ERR An LFU maxmemory policy is selected, idle time not tracked. Start LoomCache with "
-               "storage.track_access = true to have it.")},
+               "storage.track_access = true to track it.")},
         {"OBJECT FREQ k", INT("0")}, {"TOUCH k", INT("1")}, {"OBJECT FREQ k", INT("1")});
     cr_assert_eq(strncmp(fixture_say(&f, "OBJECT HELP"), "*11\r\n+OBJECT ", 13), 0);
 }

@@ -71,11 +71,11 @@ Test(args, cluster_commands)
 Test(args, refused)
 {
     static const char *const lines[][2] = {
-        {"wal", "no such command: wal"},
-        {"wal nonsense", "no such command: wal"},
-        {"cluster", "no such command: cluster"},
+        {"wal", "unknown command: wal"},
+        {"wal nonsense", "unknown command: wal"},
+        {"cluster", "unknown command: cluster"},
         {"cluster remove", "expected loomctl cluster remove NAME"},
-        {"cluster remove a --unsafe", "--unsafe is for loomctl cluster recover"},
+        {"cluster remove a --unsafe", "--unsafe applies to loomctl cluster recover"},
         {"wal verify a b", "expected loomctl wal verify [DIR | FILE]"},
         {"wal repair", "expected loomctl wal repair DIR --truncate-at"},
         {"backup", "expected loomctl backup FILE"},
@@ -83,15 +83,15 @@ Test(args, refused)
         {"restore a", "expected loomctl restore FILE DIR"},
         {"wal repair d --truncate-at", "--truncate-at needs a value"},
         {"wal repair d --yes=1", "--yes takes no value"},
-        {"wal verify d --yes", "--yes is for loomctl wal repair, not for loomctl wal verify"},
-        {"restore a b --partial", "--partial is for loomctl backup, not for loomctl restore"},
-        {"wal verify d --truncate-at 1:1", "is for loomctl wal repair"},
-        {"wal repair d --limit 5", "is for loomctl wal show"},
-        {"status --count 5", "--count is for loomctl watch"},
+        {"wal verify d --yes", "--yes applies to loomctl wal repair, not to loomctl wal verify"},
+        {"restore a b --partial", "--partial applies to loomctl backup, not to loomctl restore"},
+        {"wal verify d --truncate-at 1:1", "applies to loomctl wal repair"},
+        {"wal repair d --limit 5", "applies to loomctl wal show"},
+        {"status --count 5", "--count applies to loomctl watch"},
         {"wal show --limit 0", "from 1 to 1000000"},
         {"wal show --limit 1000001", "from 1 to 1000000"},
         {"wal show --group 65536", "from 0 to 65535"},
-        {"wal show --from x", "expected a whole number"},
+        {"wal show --from x", "expected an integer"},
     };
     struct ctl_args args;
     struct error error;

@@ -137,10 +137,10 @@ Test(backup_check, not_one_snapshot)
     make_snapshot(dir, 4);
     cr_expect_eq(check(make_backup(dir, "-g002"), &error), LOOM_E_CORRUPT, "a group is missing");
     cr_expect_eq(check(make_backup(dir, ".manifest"), &error), LOOM_E_CORRUPT, "no manifest");
-    cr_expect(strstr(error.text, "holds 0 snapshots") != NULL, "%s", error.text);
+    cr_expect(strstr(error.text, "contains 0 snapshots") != NULL, "%s", error.text);
     make_snapshot(dir, 5);
     cr_expect_eq(check(make_backup(dir, NULL), &error), LOOM_E_CORRUPT, "two");
-    cr_expect(strstr(error.text, "holds 2 snapshots") != NULL, "%s", error.text);
+    cr_expect(strstr(error.text, "contains 2 snapshots") != NULL, "%s", error.text);
     cr_expect_eq(check(open(scratch_text("empty", ""), O_RDONLY), &error), LOOM_E_CORRUPT);
     cr_expect(strstr(error.text, "it") != NULL, "%s", error.text);
 }

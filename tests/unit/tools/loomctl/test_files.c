@@ -196,7 +196,7 @@ Test(files, sound, .init = cr_redirect_stdout)
     make_snapshot(dir, 7, positions[100]);
     cr_assert_eq(verify(dir, &error), 0, "%s", error.text);
     text = said();
-    cr_assert(strstr(text, "snapshot-00000007.manifest: 1 groups, 1 items") != NULL, "%s", text);
+    cr_assert(strstr(text, "snapshot-00000007.manifest: 1 groups, 1 keys") != NULL, "%s", text);
     cr_assert(strstr(text, "0000000000000001.dat") != NULL, "%s", text);
     cr_assert(strstr(text, "0000000000000002.dat") != NULL, "%s", text);
     cr_assert(strstr(text, ": sound\n") != NULL, "%s", text);
@@ -279,7 +279,7 @@ Test(files, not_a_folder, .init = cr_redirect_stdout)
     const char *empty = scratch_path("empty");
 
     cr_assert_eq(verify(scratch_path("absent"), &error), LOOM_E_IO);
-    cr_assert(strstr(error.text, "no such folder") != NULL, "%s", error.text);
+    cr_assert(strstr(error.text, "no such file or directory") != NULL, "%s", error.text);
     cr_assert_eq(mkdir(empty, 0700), 0);
     cr_assert_eq(verify(empty, &error), LOOM_E_INVALID);
     cr_assert(strstr(error.text, "neither segments nor snapshots") != NULL, "%s", error.text);
@@ -300,8 +300,8 @@ Test(files, repair_cuts, .init = cr_redirect_stdout)
     said();
     cr_assert_eq(repair(dir, place, true, &error), 0, "%s", error.text);
     text = said();
-    cr_assert(strstr(text, "frames that can be read") != NULL, "%s", text);
-    cr_assert(strstr(text, "and what cannot be read") != NULL, "%s", text);
+    cr_assert(strstr(text, "readable frames") != NULL, "%s", text);
+    cr_assert(strstr(text, "and some unreadable data") != NULL, "%s", text);
     cr_assert(strstr(text, "2001-09-09T01:5") != NULL, "the time range: %s", text);
     cr_assert_eq(verify(dir, &error), 0, "%s", error.text);
     snprintf(quarantine, sizeof quarantine, "%s/quarantine", dir);
@@ -320,8 +320,8 @@ Test(files, repair_behind_snapshot, .init = cr_redirect_stdout)
     make_snapshot(dir, 7, positions[290]);
     cr_assert_eq(repair(dir, place, true, &error), 0, "%s", error.text);
     text = said();
-    cr_assert(strstr(text, "lost are 10 frames") != NULL, "%s", text);
-    cr_assert(strstr(text, "the node begins with the snapshot") != NULL, "%s", text);
+    cr_assert(strstr(text, "will be lost: 10 readable frames") != NULL, "%s", text);
+    cr_assert(strstr(text, "the node will start from the snapshot") != NULL, "%s", text);
     cr_assert_eq(verify(dir, &error), 0, "%s", error.text);
     cr_assert_eq(start(dir, positions[290]), 0);
 }

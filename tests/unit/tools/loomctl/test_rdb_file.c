@@ -73,9 +73,9 @@ Test(rdb_file, every_kind_of_record)
     read_all(file, with_checksum(file, redis, sizeof redis - 1), said, sizeof said);
     cr_assert_str_eq(said, "a 0 513\n-2 1 2000\nzzzzzzzzzz 3 0\nd 5 0\ne 18 0\nf 15 0\ng 21 0\n"
                            "h 26 0\ni 27 0\nj 24 0\nk 25 0\n- 245 0\n"
-                           "-: a module's own data\nl: a value of a module\n"
+                           "-: auxiliary data of a module\nl: a value of a module\n"
                            "m: an array, a type that only Redis has\n"
-                           "-: a module's notes on the next key\nn 0 3\n"
+                           "-: module metadata for the next key\nn 0 3\n"
                            "o: a database above 15\nstream 3");
 }
 
@@ -88,7 +88,7 @@ Test(rdb_file, versions)
     read_all("REDIS0003\0\1k\1v\377", 15, said, sizeof said);
     cr_assert_str_eq(said, "k 0 0\nstream 0");
     read_all("REDIS0009\6\1k", 12, said, sizeof said);
-    cr_assert(strstr(said, "offset 9, database 0, key \"k\": type 6 is unknown") == said, "%s", said);
+    cr_assert(strstr(said, "offset 9, database 0, key \"k\": unknown RDB value type 6") == said, "%s", said);
     cr_assert_eq(read_all("REDIS0015\377", 10, said, sizeof said), LOOM_E_UNSUPPORTED);
     cr_assert_eq(read_all("VALKEY081\377", 10, said, sizeof said), LOOM_E_UNSUPPORTED);
 }

@@ -225,7 +225,7 @@ Test(archive, every_bit_and_every_length)
     bytes = buffer.bytes;
     for (buffer.bytes = 0; buffer.bytes < bytes; buffer.bytes++) {
         cr_assert_eq(check_buffer(&error), LOOM_E_CORRUPT, "length %zu", buffer.bytes);
-        cr_assert(strstr(error.text, "not complete"), "%s", error.text);
+        cr_assert(strstr(error.text, "truncated"), "%s", error.text);
     }
     buffer.bytes = bytes + 1;
     cr_assert_eq(check_buffer(&error), LOOM_E_CORRUPT);
@@ -472,7 +472,7 @@ Test(archive, the_same_name_twice)
     forge_member("a.dat", 5, 0);
     forge_end(2, 0);
     cr_assert_eq(unpack(&fake->disk, "/d", &error), LOOM_E_CORRUPT);
-    cr_assert(strstr(error.text, "a.dat is twice"), "%s", error.text);
+    cr_assert(strstr(error.text, "contains a.dat twice"), "%s", error.text);
     cr_assert_eq(fake_disk_count(fake, ""), 0);
     fake_disk_free(fake);
 }

@@ -113,7 +113,10 @@ static bool verdict(const char *bytes, size_t n)
     free(copy);
     cr_assert(rc == 0 || rc == LOOM_E_CORRUPT, "%d", rc);
     cr_assert_eq(rc != 0, error.text[0] != '\0');
-    if (rc != 0) cr_assert(strstr(error.text, "log entry") == error.text, "%s", error.text);
+    if (rc != 0)
+        cr_assert(strstr(error.text, "corrupt log entry") == error.text ||
+                      strstr(error.text, "unsupported log entry") == error.text,
+                  "%s", error.text);
     return rc == 0;
 }
 

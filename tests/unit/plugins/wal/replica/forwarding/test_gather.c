@@ -48,7 +48,7 @@ static const char *merged(struct gather m, int proto, const char *const *texts)
 #define MERGED(kind_, proto, ...)                                                                                      \
     merged((struct gather){.kind = kind_}, proto, (const char *const[]){__VA_ARGS__, NULL})
 
-#define NO_ANSWER "-ERR a part of this command was answered with what is no answer to it\r\n"
+#define NO_ANSWER "-ERR invalid reply from one of the groups that this command spans\r\n"
 
 Test(gather, numbers_are_added)
 {

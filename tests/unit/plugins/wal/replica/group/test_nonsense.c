@@ -27,7 +27,7 @@ Test(nonsense, who_is_accused_of_what_it_never_said_does_not_stop)
     char at[16];
 
     open_three(&kit);
-    for (uint32_t group = 0; group <= 5; group += 5) { /* the last of 0 to 4 is the metadata group's */
+    for (uint32_t group = 0; group <= 5; group += 5) { /* the last of 0 to 4 is the membership group's */
         struct pack p = pack_into(at, sizeof at);
 
         pack_u8(&p, BOOTSTRAP_MSG_LOG_LOST);

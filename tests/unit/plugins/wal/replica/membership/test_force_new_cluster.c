@@ -303,7 +303,7 @@ Test(force_new_cluster, an_election_of_the_registry_is_waited_for)
     kit_crash(&kit, leader);
     kit_run(&kit, 10);
     cr_assert_eq(cluster_recover_unsafe(kit.nodes[other].cluster, true, &error), LOOM_E_BUSY, "%s", error.text);
-    cr_assert(strstr(error.text, "the metadata group has no leader") != NULL, "%s", error.text);
+    cr_assert(strstr(error.text, "the membership group has no leader") != NULL, "%s", error.text);
     cr_assert(strstr(error.text, kit.nodes[leader].name) != NULL, "%s", error.text);
     kit_close(&kit);
 }

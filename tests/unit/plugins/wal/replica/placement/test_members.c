@@ -228,7 +228,7 @@ Test(members, one_goes_on_alone)
     done(add(4, "b"), 1);
     cr_assert_eq(apply(alone(2, 78, 0)), 0, "%s", error.text);
     cr_assert_eq(members_state(&members, 2), MEMBER_JOINING, "its own removal does not count");
-    memset(&members, 0, sizeof members); /* a survivor that was not in the metadata group */
+    memset(&members, 0, sizeof members); /* a survivor that was not in the membership group */
     cr_assert_eq(apply(alone(1, 77, 50)), 0, "%s", error.text);
     cr_assert_eq(members.n, 1);
 }

@@ -7,7 +7,7 @@
 
 TestSuite(plan);
 
-/* A node is a word: its id, of which 1 leads; v votes, s is a standby, o is outside; then what is not as it should be.
+/* A node is a word: its id, of which 1 leads; v votes, s is a learner, o is outside; then what is not as it should be.
  *
  *   d down   q quiet: linked, and no answer   u unwilling   x lost   b a little behind   B far behind
  *   r catches up   f has caught up   a was given up catching up */
@@ -27,7 +27,7 @@ static struct plan_view view_of(const char *nodes, const char *flags)
             *node =
                 (struct plan_node){.id = (uint64_t)(*at - '0'), .linked = true, .responsive = true, .may_lead = true};
         }
-        if (*at == 'v' || *at == 's') node->role = *at == 'v' ? PLAN_VOTER : PLAN_STANDBY;
+        if (*at == 'v' || *at == 's') node->role = *at == 'v' ? PLAN_VOTER : PLAN_LEARNER;
         if (*at == 'd') node->linked = node->responsive = node->may_lead = false;
         if (*at == 'q') node->responsive = false;
         if (*at == 'u') node->may_lead = false;
@@ -140,7 +140,7 @@ static void choose(struct random *random, struct plan_view *all, struct plan_des
         struct plan_node *node = &all->nodes[i];
 
         *node = (struct plan_node){.id = i + 1, .role = i == 0 ? PLAN_VOTER : (enum plan_role)random_below(random, 3)};
-        if (node->role == PLAN_STANDBY) node->catching = (enum raft_catch_up)random_below(random, 4);
+        if (node->role == PLAN_LEARNER) node->catching = (enum raft_catch_up)random_below(random, 4);
         node->lag = random_below(random, 300);
         node->linked = !one_in(random, 4);
         node->responsive = node->linked && !one_in(random, 6);
@@ -175,8 +175,8 @@ static bool take(struct plan_view *all, struct plan plan)
     node->lag = 0;
     switch (plan.step) {
     case PLAN_TRANSFER: all->self = plan.id; return was.role == PLAN_VOTER && was.responsive;
-    case PLAN_CATCH_UP: return was.role == PLAN_STANDBY;
-    case PLAN_ADD: node->role = PLAN_STANDBY; break;
+    case PLAN_CATCH_UP: return was.role == PLAN_LEARNER;
+    case PLAN_ADD: node->role = PLAN_LEARNER; break;
     case PLAN_PROMOTE: node->role = PLAN_VOTER; break;
     default: node->role = PLAN_OUTSIDE;
     }

@@ -20,16 +20,16 @@ struct one {
     int rc;
 };
 
-/* Voters 1 to n_voters, then standbys; the bytes last until the next three calls. */
-static inline struct slice one_config(uint32_t n_voters, uint32_t n_standbys)
+/* Voters 1 to n_voters, then learners; the bytes last until the next three calls. */
+static inline struct slice one_config(uint32_t n_voters, uint32_t n_learners)
 {
     static char bytes[4][1024];
     static unsigned turn;
-    struct raft_config config = {.n = n_voters + n_standbys};
+    struct raft_config config = {.n = n_voters + n_learners};
 
     for (uint32_t i = 0; i < config.n; i++) {
         config.members[i].id = i + 1;
-        config.members[i].role = i < n_voters ? RAFT_VOTER : RAFT_STANDBY;
+        config.members[i].role = i < n_voters ? RAFT_VOTER : RAFT_LEARNER;
         snprintf(config.members[i].address, RAFT_ADDRESS_BYTES, "node-%u", i + 1);
     }
     turn = (turn + 1) % 4;

@@ -33,7 +33,7 @@ static struct raft_config sample(uint32_t n)
 
     for (uint32_t i = 0; i < n; i++) {
         config.members[i].id = UINT64_MAX - i;
-        config.members[i].role = i % 2 ? RAFT_STANDBY : RAFT_VOTER;
+        config.members[i].role = i % 2 ? RAFT_LEARNER : RAFT_VOTER;
         snprintf(config.members[i].address, RAFT_ADDRESS_BYTES, "member-%0*u", (int)(i * 3 + 1), i);
     }
     return config;
@@ -61,9 +61,9 @@ Test(raft_config, has_the_documented_layout)
     static const char expected[] = "\1"                        /* the format */
                                    "\2\0\0\0\0\0\0\0"          /* the number of members */
                                    "\1\0\0\0\0\0\0\0a:1\0\1"   /* a voter */
-                                   "\10\7\6\5\4\3\2\1bc:2\0\0" /* a standby */
+                                   "\10\7\6\5\4\3\2\1bc:2\0\0" /* a learner */
                                    "\0\0\0\0";                 /* padding */
-    const struct raft_config config = {2, {{1, RAFT_VOTER, "a:1"}, {0x0102030405060708, RAFT_STANDBY, "bc:2"}}};
+    const struct raft_config config = {2, {{1, RAFT_VOTER, "a:1"}, {0x0102030405060708, RAFT_LEARNER, "bc:2"}}};
     char bytes[1024];
 
     cr_assert_eq(raft_config_encode(&config, bytes, sizeof bytes), sizeof expected - 1);
@@ -122,7 +122,7 @@ Test(raft_config, what_cannot_be_is_refused_with_a_sentence)
     size = raft_config_encode(&config, bytes, sizeof bytes);
     cr_assert_eq(raft_config_decode(slice_of(bytes, size), &back, &error), LOOM_E_CORRUPT);
     cr_assert_not_null(strstr(error.text, "address twice"));
-    config = sample(1), config.members[0].role = RAFT_STANDBY;
+    config = sample(1), config.members[0].role = RAFT_LEARNER;
     size = raft_config_encode(&config, bytes, sizeof bytes);
     cr_assert_eq(raft_config_decode(slice_of(bytes, size), &back, &error), LOOM_E_CORRUPT);
     cr_assert_not_null(strstr(error.text, "no voter"));
@@ -153,7 +153,7 @@ Test(raft_members, one_joins_catches_up_and_becomes_a_voter)
     cr_assert_eq(raft_config_decode(one.update.entries[0].payload, &config, NULL), 0);
     cr_assert_eq(config.n, 4);
     for (uint32_t i = 0; i < 4; i++) cr_assert_eq(config.members[i].id, i + 1, "the order stays");
-    cr_assert_eq(config.members[3].role, RAFT_STANDBY);
+    cr_assert_eq(config.members[3].role, RAFT_LEARNER);
     cr_assert_eq(raft_match_index(one.raft, 4), 0, "nobody's progress is inherited");
     cr_assert_eq(one_change(&one, RAFT_ADD, 5), LOOM_E_BUSY, "one at a time");
     one_commit_all(&one);
@@ -180,7 +180,7 @@ Test(raft_members, one_joins_catches_up_and_becomes_a_voter)
     raft_close(one.raft);
 }
 
-Test(raft_members, a_standby_that_has_everything_has_caught_up) /* nobody writes */
+Test(raft_members, a_learner_that_has_everything_has_caught_up) /* nobody writes */
 {
     struct one one;
 
@@ -235,7 +235,7 @@ Test(raft_members, g05_nobody_takes_the_place_and_the_progress_of_another)
     raft_close(one.raft);
 }
 
-Test(raft_members, g13_catching_up_is_for_standbys_of_the_one_who_leads)
+Test(raft_members, g13_catching_up_is_for_learners_of_the_one_who_leads)
 {
     struct one one;
 
@@ -286,7 +286,7 @@ Test(raft_members, one_grows_to_three)
     raft_close(one.raft);
 }
 
-Test(raft_members, a_standby_that_has_fallen_behind_is_not_promoted)
+Test(raft_members, a_learner_that_has_fallen_behind_is_not_promoted)
 {
     struct one one;
 
@@ -332,7 +332,7 @@ Test(raft_members, the_next_change_waits_until_a_majority_has_the_last_one)
 
 /* Of four voters one is lost, and the entry that made the fourth one has not come to it: without its vote
  * the two others would be candidates for ever. */
-Test(raft_members, a_standby_votes_for_who_counts_on_it)
+Test(raft_members, a_learner_votes_for_who_counts_on_it)
 {
     struct raft_entry first = {1, 1, RAFT_CONFIG, one_config(3, 1)};
     struct raft_message ask = {.kind = RAFT_VOTE, .peer = 2, .term = 2};
@@ -356,7 +356,7 @@ Test(raft_members, a_standby_votes_for_who_counts_on_it)
     said = one_said(&one, RAFT_VOTE_RESULT, 3);
     cr_assert(said != NULL && !said->vote_result.granted, "once in a term");
     raft_config_latest(one.raft, &config);
-    cr_assert_eq(config.members[3].role, RAFT_STANDBY);
+    cr_assert_eq(config.members[3].role, RAFT_LEARNER);
     one_append(&one, 3, 1, 1, 1, 1, 0, (struct slice){0}); /* there is a leader */
     ask.term = 4;
     ask.vote = (struct raft_vote){.last_index = 9, .last_term = 3, .pre_vote = 1};

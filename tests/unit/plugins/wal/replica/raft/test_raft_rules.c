@@ -175,7 +175,7 @@ Test(raft_rules, appends_do_not_wait_for_answers_but_for_room_in_the_window)
 }
 
 /* 4 is silent; or it answers, but each round takes longer than an election timeout. */
-Test(raft_rules, a_standby_that_does_not_catch_up_is_given_up)
+Test(raft_rules, a_learner_that_does_not_catch_up_is_given_up)
 {
     struct one one;
 

@@ -119,10 +119,10 @@ static void make(uint32_t i)
     start(&nodes[i]);
 }
 
-/* begin - the first leads every group, alone; the second is a standby of each, and has nothing. */
+/* begin - the first leads every group, alone; the second is a learner of each, and has nothing. */
 static void begin(void)
 {
-    struct raft_config config = {.n = 2, .members = {{1, RAFT_VOTER, "one"}, {2, RAFT_STANDBY, "two"}}};
+    struct raft_config config = {.n = 2, .members = {{1, RAFT_VOTER, "one"}, {2, RAFT_LEARNER, "two"}}};
     struct error error;
 
     memset(nodes, 0, sizeof nodes);
