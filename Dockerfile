@@ -1,10 +1,11 @@
-# The image of one node: docker build -t loomcache:1.0 . && docker run -p 7654:7654 loomcache:1.0
-# Other bases: --build-arg DEBIAN=debian:bookworm-slim
+# Builds the image of one LoomCache node. See docs/guides/docker.md.
+#   docker build -t loomcache:1.0 . && docker run -p 7654:7654 loomcache:1.0
+# For Debian 12, add --build-arg DEBIAN=debian:bookworm-slim.
 ARG DEBIAN=debian:trixie-slim
 
 FROM ${DEBIAN} AS build
 WORKDIR /src
-# The packages are a layer of their own: only a change in scripts/ installs them again.
+# The dependencies have their own layer, which is rebuilt only when these two scripts change.
 COPY scripts/setup scripts/apt.sh scripts/
 RUN scripts/setup build
 COPY . .
@@ -17,7 +18,7 @@ FROM ${DEBIAN}
 LABEL org.opencontainers.image.title="LoomCache" \
       org.opencontainers.image.description="A cache that speaks the Redis protocol" \
       org.opencontainers.image.licenses="Apache-2.0"
-# Numbers and not names below, so that an orchestrator can see that it is not root.
+# USER below is numeric, so that an orchestrator can verify that the user is not root.
 RUN groupadd --gid 7654 loomcache && \
     useradd --uid 7654 --gid 7654 --no-create-home --home-dir /var/lib/loomcache \
         --shell /usr/sbin/nologin loomcache && \
@@ -25,34 +26,33 @@ RUN groupadd --gid 7654 loomcache && \
         /var/lib/loomcache/audit
 COPY --from=build /stage/ /
 
-# Inside a container, localhost reaches nobody: clients, health and metrics are on every address,
-# and without a password that needs allow_open (the node warns once as it starts). Who can connect
-# is then decided by which ports are published and by the network. On a network that is not trusted,
-# set LOOMCACHE_SERVER_REQUIREPASS.
-# Every other key is LOOMCACHE_<SECTION>_<KEY> in the same way.
+# A container's loopback interface is unreachable from outside, so all ports listen on every
+# address. Without a password this requires allow_open, and the node logs a warning at startup. Only
+# the published ports and the network then restrict access, so set LOOMCACHE_SERVER_REQUIREPASS on
+# an untrusted network. Every other setting is available as LOOMCACHE_<SECTION>_<KEY>.
 ENV LOOMCACHE_SERVER_BIND=* \
     LOOMCACHE_SERVER_ALLOW_OPEN=true \
     LOOMCACHE_HEALTH_BIND=* \
     LOOMCACHE_EXPORTER_PROMETHEUS_BIND=* \
     LOOMCACHE_PERSISTENCE_DIR=/var/lib/loomcache/wal
-# A setting of a disabled plugin stops the start. These defaults of the image are ignored instead.
+# The node normally refuses a setting of a disabled plugin. It ignores these variables instead.
 ENV LOOMCACHE_PLUGINS_OPTIONAL_VARIABLES=\
 LOOMCACHE_HEALTH_BIND,LOOMCACHE_EXPORTER_PROMETHEUS_BIND,LOOMCACHE_PERSISTENCE_DIR
 
-# That user has no capabilities; and the node forbids itself new privileges and installs a seccomp
-# filter, whatever the runtime is told (server.confine).
+# This user has no capabilities. The node also sets no_new_privs and installs its own seccomp filter
+# (server.sandbox), regardless of the container runtime's options.
 USER 7654:7654
 WORKDIR /var/lib/loomcache
-# Written only with LOOMCACHE_SERVER_PERSISTENCE_ENABLED=true or LOOMCACHE_NODES. An audit record
-# needs a volume of its own; the rest may be read-only (docker run --read-only). A volume that is
-# empty takes this folder's owner.
+# The node writes to this volume only with LOOMCACHE_SERVER_PERSISTENCE_ENABLED=true or
+# LOOMCACHE_NODES. An audit log needs its own volume. The rest of the file system can be read-only
+# (docker run --read-only). An empty volume inherits the owner of this directory.
 VOLUME /var/lib/loomcache/wal
 EXPOSE 7654 8080 9090
-# An orderly stop in eight phases; docker stop waits 10 s by default: give it 30.
+# SIGTERM starts a graceful shutdown. docker stop waits only 10 s by default, so use --time=30.
 STOPSIGNAL SIGTERM
-# Probes the health port, or the client port if the monitoring plugin is disabled. The probe reads
-# only the environment. If a file or the command line changes the port or disables monitoring, give
-# the same arguments to the probe (--health-cmd).
+# The health check queries the health port, or the client port if the monitoring plugin is disabled.
+# It reads only the environment. If a file or the command line changes the port or disables
+# monitoring, pass the same arguments to the check with --health-cmd.
 HEALTHCHECK --interval=10s --timeout=3s --start-period=5s --retries=3 \
     CMD ["/usr/local/bin/loomcache", "--healthcheck"]
 ENTRYPOINT ["/usr/local/bin/loomcache"]

@@ -51,7 +51,7 @@ test-long: build build/dev/build.ninja | setup-long
 	@cmake --build build/dev
 	@scripts/test-long '$(ARGS)'
 
-## test-docker  image, compose and package, as in docs/operations.md; needs an engine or root
+## test-docker  image, compose and package, as in docs/guides/docker.md; needs an engine or root
 test-docker: build/dev/build.ninja | setup-docker
 	@cmake --build build/dev --target lincheck
 	@tests/docker/run $(ARGS) || [ $$? = 77 ]

@@ -1,14 +1,14 @@
-# Three nodes, one cluster, on one machine: for trying it, and for tests.
+# Runs a three-node cluster on one machine, for evaluation and tests. See docs/guides/docker.md.
 #   docker compose up -d --build
-#   docker compose --profile monitoring up -d      (with Prometheus, 9095)
-#   docker compose down                            (-v: the data too)
-# The nodes find each other by the name `loomcache`, which all three answer to.
+#   docker compose --profile monitoring up -d      (adds Prometheus on port 9095)
+#   docker compose down                            (add -v to delete the data too)
+# The nodes discover each other through the DNS name `loomcache`, which resolves to all three.
 
 x-node: &node
   image: loomcache:1.0
   build: .
   restart: unless-stopped
-  # The bounds of the eight phases of a shutdown: docs/operations.md, "Stopping".
+  # This exceeds the time limits of all shutdown phases together. See docs/guides/installation.md.
   stop_grace_period: 60s
   read_only: true
   cap_drop: [ALL]
@@ -24,7 +24,7 @@ x-environment: &environment
   LOOMCACHE_CLUSTER_PORT: "17654"
   LOOMCACHE_DISCOVERY_PLUGIN: dns
   LOOMCACHE_DISCOVERY_DNS_NAME: loomcache
-  # Addresses, as Docker's DNS has no SRV records.
+  # Docker's DNS server has no SRV records, so discovery uses A records.
   LOOMCACHE_DISCOVERY_DNS_SERVICE: ""
   LOOMCACHE_DISCOVERY_DNS_FAMILY: ipv4
   LOOMCACHE_DISCOVERY_DNS_MAX_REFRESH: 5s
@@ -74,7 +74,7 @@ services:
 
 networks:
   default:
-    # The same whatever this folder is called: docs/operations.md names it.
+    # The name is fixed, because docs/guides/docker.md uses it in commands.
     name: loomcache_default
 
 volumes:

@@ -1,7 +1,7 @@
-# prometheus.yml - scrapes the three nodes of compose.yaml, and evaluates the alerts beside it.
-# For other nodes change the targets: a node shows its metrics on [exporter.prometheus] port, 9090.
-# The alerts and the dashboard (grafana/loomcache.json) look at the labels job and instance: one job
-# is one cluster, or one set of single nodes.
+# This Prometheus configuration scrapes the three nodes of compose.yaml and loads the alert rules.
+# For other nodes, change the targets. A node serves metrics on exporter.prometheus.port (9090). The
+# alerts and the dashboard (grafana/loomcache.json) expect one job for each cluster, or for each set
+# of single nodes, and identify a node by its instance label.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

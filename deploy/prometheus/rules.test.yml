@@ -1,11 +1,11 @@
-# rules.test.yml - promtool test rules deploy/prometheus/rules.test.yml
-# Every alert fires here once, and stays silent beside it.
+# Tests that each alert fires when it should, and does not fire in a similar healthy case. Run:
+#   promtool test rules deploy/prometheus/rules.test.yml
 rule_files:
   - rules.yml
 evaluation_interval: 15s
 
 tests:
-  - name: a node that does not answer
+  - name: an unreachable node
     interval: 15s
     input_series:
       - {series: 'up{job="loomcache", instance="a"}', values: '1x20'}
@@ -18,12 +18,12 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: loomcache, instance: b}
             exp_annotations:
-              summary: b has not answered for a minute
+              summary: b has been unreachable for one minute
               description: >-
-                The metrics port does not answer: the node has ended, or the network is cut. Its log and
-                exit code say why; exit code 3 is most often a disk that refused a write.
+                Prometheus cannot scrape the metrics port. The node has exited or the network has failed.
+                Check the node's log and exit code. Exit code 3 usually means a failed disk write.
 
-  - name: writes that are refused
+  - name: rejected writes
     interval: 15s
     input_series:
       - {series: 'loomcache_wal_accepts_writes{job="loomcache", instance="disk"}', values: '1x4 0x20'}
@@ -59,7 +59,7 @@ tests:
           - {labels: '{alertname="LoomcacheMemoryNearLimit", instance="none"}', value: 1}
           - {labels: '{alertname="LoomcacheResidentMemoryHigh", instance="big"}', value: 1}
 
-  - name: a cache that turns over too fast
+  - name: a high eviction rate
     interval: 1m
     input_series:
       - {series: 'loomcache_evictions_total{job="loomcache", instance="storm", policy="lru"}', values: '0+200x30'}
@@ -129,7 +129,7 @@ tests:
   - name: leaders
     interval: 15s
     input_series:
-      # group 0 moves from a to b, group 1 has no leader, group 2 has two
+      # Leadership of group 0 moves from a to b. Group 1 has no leader, and group 2 has two.
       - {series: 'loomcache_raft_leader{job="loomcache", instance="a", group="0"}', values: '1x10 0x10'}
       - {series: 'loomcache_raft_leader{job="loomcache", instance="b", group="0"}', values: '0x10 1x10'}
       - {series: 'loomcache_raft_leader{job="loomcache", instance="a", group="1"}', values: '0x20'}
@@ -143,7 +143,7 @@ tests:
           - {labels: '{alertname="LoomcacheLeaderMissing", group="1"}', value: 1}
           - {labels: '{alertname="LoomcacheTwoLeaders", group="2"}', value: 1}
 
-  - name: a quorum that is lost
+  - name: a lost quorum
     interval: 15s
     input_series:
       - {series: 'loomcache_cluster_quorum{job="lost", instance="a"}', values: '1x4 0x20'}
@@ -175,7 +175,7 @@ tests:
           - {labels: '{alertname="LoomcacheBreakerOpen", peer="b"}', value: 1}
           - {labels: '{alertname="LoomcachePeerSuspected", peer="b"}', value: 1}
 
-  - name: elections without end
+  - name: repeated elections
     interval: 1m
     input_series:
       - {series: 'loomcache_raft_elections_total{job="loomcache", instance="a"}', values: '0+2x40'}
@@ -188,7 +188,7 @@ tests:
         eval_time: 30m
         exp_samples: [{labels: '{alertname="LoomcacheLeadersUnstable", job="loomcache"}', value: 1}]
 
-  - name: one replica heals between two scrapes, another is disputed
+  - name: one replica is repaired between two scrapes, another is disputed
     interval: 1m
     input_series:
       - {series: 'loomcache_check_divergences_total{job="loomcache", instance="a"}', values: '0x5 1x10'}
@@ -202,7 +202,7 @@ tests:
           - {labels: '{alertname="LoomcacheReplicaDiffered", instance="a"}', value: 1}
           - {labels: '{alertname="LoomcacheReplicasDiffer", instance="b"}', value: 1}
 
-  - name: certificates that end in 31, 29 and 6 days, lists in 2 days and in 10 hours
+  - name: certificates that expire in 31, 29 and 6 days, and revocation lists in 2 days and in 10 hours
     interval: 1m
     input_series:
       - series: 'loomcache_tls_expiry_timestamp_seconds{job="loomcache", instance="a", file="cert_file"}'
@@ -224,28 +224,35 @@ tests:
           - exp_labels: {severity: warning, job: loomcache, instance: b, file: cert_file}
             exp_annotations:
               summary: tls.cert_file of b expires within 30 days
-              description: Replace the file; the node reads it by itself.
+              description: >-
+                Replace the file. The node reloads it automatically.
       - eval_time: 1m
         alertname: LoomcacheCertificateExpiresInAWeek
         exp_alerts:
           - exp_labels: {severity: critical, job: loomcache, instance: c, file: ca_file}
             exp_annotations:
               summary: tls.ca_file of c expires within 7 days
-              description: After that no client and no node can connect. Replace the file; the node reads it by itself.
+              description: >-
+                After it expires, clients and nodes cannot connect. Replace the file. The node reloads it
+                automatically.
       - eval_time: 1m
         alertname: LoomcacheRevocationListExpires
         exp_alerts:
           - exp_labels: {severity: critical, job: loomcache, instance: b, file: crl_file}
             exp_annotations:
               summary: tls.crl_file of b expires within a day
-              description: After that every certificate of that authority is refused. Have it issue a new list.
+              description: >-
+                After it expires, the node rejects every certificate from that CA. Issue a new revocation
+                list.
       - eval_time: 10m
         alertname: LoomcacheCertificateNotLoaded
         exp_alerts:
           - exp_labels: {severity: warning, job: loomcache, instance: b}
             exp_annotations:
-              summary: b cannot use its new TLS files
-              description: The former ones stay in charge, but a restart would fail. Its log says what is wrong.
+              summary: b failed to load its new TLS files
+              description: >-
+                The previous certificates are still in use, but a restart would fail. Check the node's log
+                for the cause.
 
   - interval: 1m
     input_series:
@@ -257,5 +264,6 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: loomcache, instance: b}
             exp_annotations:
-              summary: The storage backend of b is full, fails or hangs
-              description: Its /health and its log say which.
+              summary: The storage backend of b is full, failing or unresponsive
+              description: >-
+                Check /health and the node's log for the cause.

@@ -1,7 +1,7 @@
-# rules.yml - alerts on LoomCache nodes for Prometheus. Each says what is wrong, what it costs, and what to
-# look at first. One job is one cluster, or one set of single nodes; `instance` is a node.
-# Tested by rules.test.yml (promtool test rules), and against running nodes by
-# the suite monitoring of tests/e2e/run.
+# Prometheus alert rules for LoomCache. See docs/guides/monitoring.md. The rules expect one job for
+# each cluster, or for each set of single nodes, and identify a node by its instance label.
+# rules.test.yml tests them with promtool, and the e2e suite `monitoring` tests them against running
+# nodes.
 groups:
   - name: loomcache-nodes
     rules:
@@ -10,10 +10,10 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has not answered for a minute"
+          summary: "{{ $labels.instance }} has been unreachable for one minute"
           description: >-
-            The metrics port does not answer: the node has ended, or the network is cut. Its log and exit
-            code say why; exit code 3 is most often a disk that refused a write.
+            Prometheus cannot scrape the metrics port. The node has exited or the network has failed. Check
+            the node's log and exit code. Exit code 3 usually means a failed disk write.
 
       - alert: LoomcacheWritesRefused
         expr: >-
@@ -23,10 +23,9 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} refuses writes"
+          summary: "{{ $labels.instance }} is rejecting writes"
           description: >-
-            No room on the disk (-MISCONF), or none in memory (-OOM). See "Disk full" and "Troubleshooting"
-            in docs/operations.md.
+            The node is out of disk space (-MISCONF) or memory (-OOM). See docs/guides/troubleshooting.md.
 
       - alert: LoomcacheMemoryNearLimit
         expr: >-
@@ -37,8 +36,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has used {{ $value | humanizePercentage }} of storage.max_memory"
           description: >-
-            With eviction.policy = none writes are refused at the limit. Raise storage.max_memory, or choose
-            a policy. (With a policy a full cache is its usual state, and no alarm.)
+            With eviction.policy = none, the node rejects writes at the limit. Raise storage.max_memory, or
+            select an eviction policy.
 
       - alert: LoomcacheResidentMemoryHigh
         expr: >-
@@ -46,10 +45,10 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} takes {{ $value | humanize1024 }}B, half as much again as its limit"
+          summary: "{{ $labels.instance }} uses {{ $value | humanize1024 }}B of memory, over 1.5 times storage.max_memory"
           description: >-
-            Connections, their buffers or a snapshot take the rest: see loomcache_memory_bytes by purpose.
-            A container with a limit near this is about to be killed.
+            Connections, buffers or a snapshot use the extra memory. Check loomcache_memory_bytes by
+            purpose. A container with a memory limit near this size may be killed.
 
       - alert: LoomcacheEvictionStorm
         expr: >-
@@ -58,28 +57,29 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} evicts more than a tenth of its keys every minute"
+          summary: "{{ $labels.instance }} is evicting more than 10% of its keys per minute"
           description: >-
-            What is written leaves before it is read. More memory, shorter expiry, or fewer writers; compare
-            the hit ratio.
+            Keys may be evicted before they are read. Check the hit ratio. Add memory, shorten the expiry
+            times, or reduce the write rate.
 
       - alert: LoomcachePluginSlow
         expr: rate(loomcache_plugin_slow_total[5m]) > 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.kind }} plugin {{ $labels.plugin }} holds up {{ $labels.instance }}"
+          summary: "{{ $labels.kind }} plugin {{ $labels.plugin }} is slowing down {{ $labels.instance }}"
           description: >-
-            More than once a second a call of it computes for longer than plugins.slow, and all who need its
-            thread or its lock wait. The log names the function.
+            More than one call per second runs for longer than plugins.slow, which delays all clients that
+            need the same thread or lock. The node's log names the function.
 
       - alert: LoomcacheConnectionsNearLimit
         expr: loomcache_connections / loomcache_max_connections > 0.9
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: {{ $value | humanizePercentage }} of server.max_clients are connected"
-          description: Beyond the limit clients are turned away. CLIENT LIST says who they are.
+          summary: "{{ $labels.instance }} is using {{ $value | humanizePercentage }} of server.max_clients"
+          description: >-
+            The node rejects new clients at the limit. Inspect the connections with CLIENT LIST.
 
   - name: loomcache-disk
     rules:
@@ -88,8 +88,9 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "The storage backend of {{ $labels.instance }} is full, fails or hangs"
-          description: Its /health and its log say which.
+          summary: "The storage backend of {{ $labels.instance }} is full, failing or unresponsive"
+          description: >-
+            Check /health and the node's log for the cause.
 
       - alert: LoomcacheFsyncSlow
         expr: >-
@@ -98,10 +99,10 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: one fsync in a hundred takes more than 100 ms"
+          summary: "The p99 fsync latency of {{ $labels.instance }} is above 100 ms"
           description: >-
-            Every write waits for it (persistence.sync = always). A disk that others use too, one that is
-            dying, or a network volume at its quota.
+            With persistence.sync = always, every write waits for fsync. Check for a busy or failing disk,
+            or a network volume at its I/O quota.
 
       - alert: LoomcacheSnapshotOld
         expr: >-
@@ -109,17 +110,19 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: the last snapshot is {{ $value | humanizeDuration }} old"
+          summary: "The last snapshot of {{ $labels.instance }} is {{ $value | humanizeDuration }} old"
           description: >-
-            There have been writes since, and a start must apply all of them. BGSAVE takes a snapshot;
-            snapshot.entries says when one is due.
+            Recovery must replay all writes since that snapshot. Run BGSAVE to take a snapshot, and check
+            snapshot.entries.
 
       - alert: LoomcacheSnapshotFailing
         expr: increase(loomcache_snapshot_failures_total[30m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} could not finish a snapshot"
-          description: The log grows until one succeeds. The node's log has the reason; usually it is space.
+          summary: "A snapshot failed on {{ $labels.instance }}"
+          description: >-
+            The write-ahead log grows until a snapshot succeeds. Check the node's log. The usual cause is a
+            full disk.
 
   - name: loomcache-cluster
     rules:
@@ -128,38 +131,40 @@ groups:
         for: 15s
         labels: {severity: critical}
         annotations:
-          summary: "group {{ $labels.group }} of {{ $labels.job }} has no leader"
+          summary: "Raft group {{ $labels.group }} of {{ $labels.job }} has no leader"
           description: >-
-            Its keys cannot be written, nor read without READONLY. An election takes under a second: after
-            that a majority of its members is down or cut off.
+            The group's keys cannot be written, and can be read only after READONLY. An election normally
+            takes less than a second, so a majority of the group is probably down or unreachable.
 
       - alert: LoomcacheTwoLeaders
         expr: sum by (job, group) (loomcache_raft_leader) > 1
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} nodes say that they lead group {{ $labels.group }} of {{ $labels.job }}"
+          summary: "{{ $value }} nodes claim to lead Raft group {{ $labels.group }} of {{ $labels.job }}"
           description: >-
-            Only one can commit; the other is cut off from the majority and has not noticed. If it lasts,
-            look at the network between the nodes.
+            Only one leader can commit writes. The other is cut off from the majority and has not stepped
+            down yet. Check the network between the nodes.
 
       - alert: LoomcacheQuorumLost
         expr: max by (job) (loomcache_cluster_quorum) == 0
         for: 15s
         labels: {severity: critical}
         annotations:
-          summary: "no node of {{ $labels.job }} sees a leader for every group"
+          summary: "{{ $labels.job }} has lost its quorum"
           description: >-
-            A majority is down or cut off: some or all keys cannot be written. Nothing is lost: bring nodes
-            back, or replace one that will not come (docs/operations.md).
+            No node sees a leader for every Raft group, so some or all keys cannot be written. No data has
+            been lost. Restart the missing nodes, or see docs/guides/disaster-recovery.md.
 
       - alert: LoomcacheNodeWithoutQuorum
         expr: (loomcache_cluster_quorum == 0) unless on (job) (max by (job) (loomcache_cluster_quorum) == 0)
         for: 30s
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} sees no leader for some group, others do"
-          description: This node is cut off; its clients get errors, those of other nodes are served.
+          summary: "{{ $labels.instance }} cannot reach the leader of a Raft group"
+          description: >-
+            This node is cut off from the majority, and its clients get errors. Other nodes are still
+            serving clients.
 
       - alert: LoomcacheReplicationLag
         expr: loomcache_raft_replication_lag > 10000
@@ -168,16 +173,18 @@ groups:
         annotations:
           summary: "{{ $labels.peer }} is {{ $value | humanize }} log entries behind {{ $labels.instance }}"
           description: >-
-            A slow disk or network at that peer, or one that is catching up after a start. Beyond what the
-            log keeps it gets a snapshot.
+            The peer has a slow disk or network, or is catching up after a restart. If the leader has
+            already discarded the missing entries, it sends a snapshot.
 
       - alert: LoomcacheBreakerOpen
         expr: loomcache_circuit_breaker_state == 1
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has given up on {{ $labels.peer }} for now"
-          description: Requests are not forwarded there; it is tried again by itself. Is that node up?
+          summary: "The circuit breaker from {{ $labels.instance }} to {{ $labels.peer }} is open"
+          description: >-
+            The node does not forward requests to this peer, and retries it automatically. Check that the
+            peer is running and reachable.
 
       - alert: LoomcachePeerSuspected
         expr: loomcache_peer_phi > 8
@@ -185,26 +192,27 @@ groups:
         labels: {severity: info}
         annotations:
           summary: "{{ $labels.instance }} suspects that {{ $labels.peer }} is down"
-          description: Its heartbeats are late beyond what their past makes likely (phi over 8).
+          description: >-
+            The peer's heartbeats are unusually late. The failure detector's phi value is above 8.
 
       - alert: LoomcacheReplicasDiffer
         expr: loomcache_check_divergent_groups > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value }} groups that are {{ $labels.state }}"
+          summary: "{{ $labels.instance }} has {{ $value }} Raft groups that are {{ $labels.state }}"
           description: >-
-            Its data differ from other members', and it has not been reinstalled. Where a group is disputed no
-            majority agrees, and an operator must choose a copy. See loomctl cluster check.
+            The node's data differs from the other replicas and has not been repaired. In a disputed group
+            no majority agrees, so an operator must choose the correct replica. Run loomctl cluster check.
 
       - alert: LoomcacheReplicaDiffered
         expr: increase(loomcache_check_divergences_total[1h]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} found its data to differ from other members' within the last hour"
+          summary: "The data of {{ $labels.instance }} diverged from other replicas within the last hour"
           description: >-
-            Even if it has healed itself, the cause is still there: bad memory, or a defect. The evidence is in
-            loomctl cluster check.
+            The replica may have been repaired automatically, but the cause remains: faulty memory or a bug.
+            Run loomctl cluster check for details.
 
       - alert: LoomcacheLeadersUnstable
         expr: >-
@@ -215,38 +223,46 @@ groups:
         annotations:
           summary: "{{ $value | humanize }} elections in {{ $labels.job }} within 15 minutes"
           description: >-
-            More than ten for each group: heartbeats come late. A loaded machine, a slow disk, or a
-            cluster.election_timeout that is too short for the network.
+            There were more than ten elections per Raft group, which means that heartbeats arrive late.
+            Check for an overloaded machine, a slow disk, or a cluster.election_timeout that is too short
+            for the network.
 
   - name: loomcache-tls
     rules:
       - alert: LoomcacheCertificateExpiresInAMonth
         expr: 7 * 86400 < loomcache_tls_expiry_timestamp_seconds{file!="crl_file"} - time() <= 30 * 86400
-        # cert-manager renews a certificate of 90 days when 30 are left: that takes a moment.
+        # By default cert-manager renews a 90-day certificate with 30 days left. Allow time for
+        # that.
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "tls.{{ $labels.file }} of {{ $labels.instance }} expires within 30 days"
-          description: Replace the file; the node reads it by itself.
+          description: >-
+            Replace the file. The node reloads it automatically.
 
       - alert: LoomcacheCertificateExpiresInAWeek
         expr: loomcache_tls_expiry_timestamp_seconds{file!="crl_file"} - time() <= 7 * 86400
         labels: {severity: critical}
         annotations:
           summary: "tls.{{ $labels.file }} of {{ $labels.instance }} expires within 7 days"
-          description: After that no client and no node can connect. Replace the file; the node reads it by itself.
+          description: >-
+            After it expires, clients and nodes cannot connect. Replace the file. The node reloads it
+            automatically.
 
       - alert: LoomcacheRevocationListExpires
         expr: loomcache_tls_expiry_timestamp_seconds{file="crl_file"} - time() <= 86400
         labels: {severity: critical}
         annotations:
           summary: "tls.crl_file of {{ $labels.instance }} expires within a day"
-          description: After that every certificate of that authority is refused. Have it issue a new list.
+          description: >-
+            After it expires, the node rejects every certificate from that CA. Issue a new revocation list.
 
       - alert: LoomcacheCertificateNotLoaded
         expr: loomcache_tls_files_refused == 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} cannot use its new TLS files"
-          description: The former ones stay in charge, but a restart would fail. Its log says what is wrong.
+          summary: "{{ $labels.instance }} failed to load its new TLS files"
+          description: >-
+            The previous certificates are still in use, but a restart would fail. Check the node's log for
+            the cause.

@@ -1,5 +1,5 @@
-# Three nodes with TLS on every port, each with a certificate of its own name; a password for clients
-# and a secret between the nodes.
+# Runs three nodes with TLS on every port, a client password and a cluster secret. Each node has a
+# certificate for its own name.
 #   deploy/secured/prepare
 #   docker compose -f deploy/secured/compose.cluster.yaml up -d --build
 #   docker compose -f deploy/secured/compose.cluster.yaml exec loomcache-node1 loomctl cluster status
@@ -15,7 +15,7 @@ x-node: &node
   secrets: [password, cluster-secret]
 
 x-environment: &environment
-  # Who is listed here is enrolled; a node is let in if its certificate has its name.
+  # A node can join only if it is listed here and its certificate contains its name.
   LOOMCACHE_NODES: >-
     loomcache-node1=loomcache-node1:7654,
     loomcache-node2=loomcache-node2:7654,

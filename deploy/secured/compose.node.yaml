@@ -1,4 +1,4 @@
-# One node with TLS on every port and a password; no secret is in the environment.
+# Runs one node with TLS on every port and a password. The environment contains no secrets.
 #   deploy/secured/prepare
 #   docker compose -f deploy/secured/compose.node.yaml up -d --build
 #   REDISCLI_AUTH=$(cat deploy/secured/secrets/password) \
@@ -12,7 +12,7 @@ services:
     read_only: true
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
-    # In the environment, the image's health check knows them too.
+    # The settings are environment variables, so that the image's health check can read them too.
     environment:
       LOOMCACHE_SERVER_ALLOW_OPEN: "false"
       LOOMCACHE_SERVER_REQUIREPASS_FILE: /run/secrets/password
@@ -30,7 +30,8 @@ services:
     volumes:
       - wal:/var/lib/loomcache/wal
       - audit:/var/lib/loomcache/audit
-      # A folder and not three secrets: a file that is replaced in it is seen, and read again.
+      # The directory is mounted instead of three secrets, so that the node sees and reloads
+      # replaced files.
       - ./secrets/loomcache:/etc/loomcache-tls:ro
 
 secrets:

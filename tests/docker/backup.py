@@ -4,7 +4,7 @@ import sys
 import tempfile
 
 from guide import commands
-from scene import GUIDE, PORTS, SOURCE, ask, docker, ready, shell
+from scene import PORTS, SOURCE, ask, docker, ready, shell
 from kit.until import until
 
 WRITER = """
@@ -20,7 +20,7 @@ with Wire(int(sys.argv[2])) as wire:
 def test_backup_by_tar_and_back(scene):
     """While clients write: what was acknowledged before tar began is in the copy, and what is in it
     is the log up to one moment: if the writer's n-th key is there, so are all before it."""
-    backup, *restore = commands(GUIDE, "With tar, from a Docker volume and back")
+    backup, *restore = commands("backup-restore.md", "Back up and restore a Docker volume")
     scene.quick_start()
     for i in range(500):
         assert ask("SET", f"before:{i}", "x" * 100) == "OK"

@@ -4,7 +4,7 @@ import urllib.request
 
 import engine
 from guide import commands
-from scene import COMPOSED, GUIDE, PORTS, PROJECT, SOURCE, http, inspect, log_of, shell
+from scene import COMPOSED, PORTS, PROJECT, SOURCE, http, inspect, log_of, shell
 from kit.cluster import Clients
 from kit.until import until
 from kit.wire import Wire
@@ -50,7 +50,7 @@ class Composed:
 
 def test_compose_cluster(scene):
     """Killed, paused, cut off: each time the other two go on, and no answer given was wrong."""
-    up, asked, status, _, cut_off, connect = commands(GUIDE, "Compose")
+    up, asked, status, _, cut_off, connect = commands("docker.md", "Run a cluster with Compose")
     assert up == "docker compose up -d --build", up
     cluster = Composed(scene.folder)
     cluster.run("--profile", "monitoring", "config", "--quiet")

@@ -1,22 +1,15 @@
-"""guide.py - the commands that a document tells people to type, to be run as they stand there."""
+"""Extracts the shell commands from a page in docs/guides, so that tests can run them as written."""
+import pathlib
 import re
 
+GUIDES = pathlib.Path(__file__).resolve().parents[2] / "docs" / "guides"
 
-def commands(text, heading):
-    """Those under `### heading`, as far as the next heading: indented lines; a line that ends with a
-    backslash goes on. Comments behind two blanks and a # are left to the shell."""
-    part = re.search(rf"^#+ {re.escape(heading)}$\n(.*?)(?=^#+ |\Z)", text, re.M | re.S)
-    if part is None:
-        raise AssertionError(f"the document has no heading '{heading}'")
-    found, pending = [], ""
-    for line in part.group(1).splitlines():
-        if not line.startswith("    "):
-            pending = ""
-            continue
-        pending += line.strip()
-        if pending.endswith("\\"):
-            pending = pending[:-1]
-        else:
-            found.append(pending)
-            pending = ""
-    return found
+
+def commands(page, heading):
+    """Returns the commands in the ```sh blocks of the section `## heading`, one string per command.
+    A line that ends with a backslash is joined with the next line."""
+    section = re.search(rf"^## {re.escape(heading)}$\n(.*?)(?=^## |\Z)", (GUIDES / page).read_text(), re.M | re.S)
+    if section is None:
+        raise AssertionError(f"{page} has no heading '{heading}'")
+    script = "".join(re.findall(r"^```sh\n(.*?)^```$", section[1], re.M | re.S))
+    return [line for line in re.sub(r"\\\n\s*", "", script).splitlines() if line]

@@ -1,4 +1,4 @@
-"""image.py - the image and the quick start of docs/operations.md, as it stands there."""
+"""image.py - the image and the quick start of docs/guides/docker.md, as it stands there."""
 from engine import base_image
 from scene import ABOVE_BASE_MAX, CLOSED, PORTS, WAL, ask, docker, http, inspect, log_of, ready, shell
 from kit.until import until

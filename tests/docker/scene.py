@@ -13,7 +13,6 @@ from kit.until import until
 from kit.wire import Wire
 
 SOURCE = pathlib.Path(__file__).resolve().parents[2]
-GUIDE = (SOURCE / "docs" / "operations.md").read_text()
 ABOVE_BASE_MAX = 25_000_000
 WAL = "/var/lib/loomcache/wal"
 # What the guide calls its things; nobody else's are touched (see claim()).
@@ -107,7 +106,7 @@ class Scene:
 
     def __init__(self, engine):
         self.engine = engine
-        self.guide = commands(GUIDE, "Docker")
+        self.guide = commands("docker.md", "Run a single node")
         self.place = tempfile.TemporaryDirectory(prefix="loom-docker-test.")
         self.folder = pathlib.Path(self.place.name)
 

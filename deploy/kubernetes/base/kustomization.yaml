@@ -1,6 +1,6 @@
-# Three nodes of LoomCache, one cluster. Not for itself: an overlay says how the nodes find each other.
+# Defines a three-node LoomCache cluster. Apply an overlay, which selects the discovery plugin:
 #   kubectl apply -k deploy/kubernetes/overlays/dns      (or overlays/env)
-# Nothing here names a namespace: it is the one that kubectl is told.
+# The manifests name no namespace, so kubectl uses the current one. See docs/guides/kubernetes.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
@@ -8,7 +8,7 @@ resources:
   - statefulset.yaml
   - poddisruptionbudget.yaml
   - networkpolicy.yaml
-# The name gets a hash of the file, so that a change of it restarts the nodes, one after the other.
+# The ConfigMap's name includes a hash of the file, so a change causes a rolling restart.
 configMapGenerator:
   - name: loomcache-config
     files: [loomcache.ini]

@@ -1,5 +1,5 @@
-# Who may connect: to the peers' port only nodes, to the clients' port nodes and pods of this
-# namespace with the label loomcache-client: "true", to metrics and health anybody in the cluster.
+# Only LoomCache pods may connect to the peer port. The client port also admits pods in this
+# namespace with the label loomcache-client: "true". The metrics and health ports are unrestricted.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

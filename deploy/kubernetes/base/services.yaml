@@ -1,5 +1,6 @@
-# The nodes' own names, loomcache-0.loomcache-headless and so on; also of nodes that are not ready, as
-# a cluster could never form otherwise. Its port `cache` is where DNS discovery finds _cache._tcp.
+# This Service gives each pod a DNS name, such as loomcache-0.loomcache-headless. It includes pods
+# that are not ready, because the cluster could not form otherwise. The port named `cache` produces
+# the _cache._tcp SRV records for DNS discovery.
 apiVersion: v1
 kind: Service
 metadata:
@@ -17,7 +18,7 @@ spec:
     - {name: metrics, port: 9090, targetPort: metrics}
     - {name: health, port: 8080, targetPort: health}
 ---
-# For clients: any node that is ready. A node forwards what is not its own.
+# Clients use this Service, which selects any ready pod. A node forwards commands to the leader.
 apiVersion: v1
 kind: Service
 metadata:

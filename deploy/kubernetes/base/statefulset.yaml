@@ -5,8 +5,8 @@ metadata:
 spec:
   serviceName: loomcache-headless
   replicas: 3
-  # In order would be a deadlock: the first node is ready when a majority is there. Updates go one by
-  # one all the same, each when the one before is ready.
+  # OrderedReady would deadlock, because the first pod is not ready until there is a quorum. Rolling
+  # updates still replace one pod at a time.
   podManagementPolicy: Parallel
   minReadySeconds: 5
   selector:
@@ -17,10 +17,11 @@ spec:
       labels:
         app.kubernetes.io/name: loomcache
     spec:
-      # Of a Service called loomcache Kubernetes would make LOOMCACHE_PORT=tcp://...
+      # Otherwise Kubernetes would set LOOMCACHE_PORT=tcp://... for the Service named loomcache.
       enableServiceLinks: false
       automountServiceAccountToken: false
-      # preStop (5 s), and the bounds of the eight phases (48 s): docs/operations.md, "Stopping".
+      # This covers preStop (5 s) and the time limits of the eight shutdown phases (48 s). See
+      # docs/guides/installation.md.
       terminationGracePeriodSeconds: 75
       securityContext:
         runAsNonRoot: true
@@ -29,8 +30,8 @@ spec:
         fsGroup: 7654
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
-      # Two nodes on one machine are one machine away from losing the majority. ScheduleAnyway, so that
-      # a cluster of one machine can try it.
+      # If two pods share a machine, a failure of that machine loses the quorum. ScheduleAnyway
+      # still allows a test on a single machine.
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
@@ -50,12 +51,14 @@ spec:
           env:
             - name: LOOMCACHE_NODE_ID
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            # How the others reach this node: a name that stays when its address changes.
+            # Other nodes connect to this DNS name, which stays the same when the pod's IP address
+            # changes.
             - name: LOOMCACHE_CLUSTER_HOST
               value: $(LOOMCACHE_NODE_ID).loomcache-headless
-            # Whom discovery finds, for each of its ways; the overlay says which: dns asks for the SRV
-            # records of this Service, env reads the list. These are the nodes to begin with: further
-            # ones find any of them, and stand in the cluster's own registry.
+            # The overlay selects the discovery plugin. The dns plugin queries the SRV records of
+            # this Service, and the env plugin reads the list. The list needs only the initial
+            # nodes. A later node contacts any of them, and is then recorded in the cluster's
+            # membership table.
             - {name: LOOMCACHE_DISCOVERY_DNS_NAME, value: loomcache-headless}
             - name: LOOMCACHE_NODES
               value: >-
@@ -67,8 +70,8 @@ spec:
             - {name: peer, containerPort: 17654}
             - {name: metrics, containerPort: 9090}
             - {name: health, containerPort: 8080}
-          # Alive: the process answers; whether it has a majority is no reason to restart it. While the
-          # data are brought back it is alive and not ready.
+          # Liveness requires only that the process responds, because a restart cannot restore a
+          # quorum. During recovery a node is live but not ready.
           startupProbe:
             httpGet: {path: /livez, port: health}
             periodSeconds: 1
@@ -86,7 +89,8 @@ spec:
             failureThreshold: 2
           lifecycle:
             preStop:
-              # Until the Services have forgotten this node, so that nobody finds its port closed.
+              # Wait until the pod is removed from the Service endpoints, so that no client finds a
+              # closed port.
               exec: {command: [sleep, "5"]}
           resources:
             requests: {cpu: "1", memory: 2Gi}

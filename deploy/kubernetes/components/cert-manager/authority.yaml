@@ -1,4 +1,5 @@
-# An authority of the cache's own: who may have a certificate from this Issuer can become a node.
+# Creates a certificate authority (CA) for this cluster only. Anyone that can obtain a certificate
+# from this Issuer can join the cluster as a node.
 apiVersion: cert-manager.io/v1
 kind: Issuer
 metadata:
@@ -15,7 +16,7 @@ spec:
   commonName: loomcache-ca
   secretName: loomcache-ca
   duration: 87600h
-  # With the same key, what it has signed stays good when it is renewed.
+  # The key is reused when the CA is renewed, so existing certificates remain valid.
   privateKey: {algorithm: ECDSA, size: 256, rotationPolicy: Never}
   issuerRef: {kind: Issuer, name: loomcache-root}
 ---

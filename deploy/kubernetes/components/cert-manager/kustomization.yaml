@@ -1,4 +1,4 @@
-# The Secret of components/tls, issued and renewed by cert-manager; needs its CRDs.
+# Lets cert-manager issue and renew the Secret for components/tls. Its CRDs must be installed.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources: [authority.yaml, certificate.yaml]

@@ -1,7 +1,8 @@
-# Clients send a password, and nodes a secret of their own. Make both first; they are in no file:
+# Requires a password from clients and a shared secret from nodes. Create the Secret first:
 #   kubectl create secret generic loomcache-password \
 #     --from-literal=password="$(openssl rand -hex 24)" --from-literal=cluster="$(openssl rand -hex 24)"
-# then, in the overlay's kustomization.yaml:  components: [../../components/password]
+# Then add this line to your overlay's kustomization.yaml:
+#   components: [../../components/password]
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 patches:
@@ -9,7 +10,7 @@ patches:
     patch: |-
       - op: add
         path: /spec/template/spec/volumes/-
-        # 0440: for the pod's fsGroup.
+        # 288 is mode 0440, which lets the pod's fsGroup read the files.
         value: {name: password, secret: {secretName: loomcache-password, defaultMode: 288}}
       - op: add
         path: /spec/template/spec/containers/0/volumeMounts/-
@@ -23,7 +24,7 @@ patches:
       - op: add
         path: /spec/template/spec/containers/0/env/-
         value: {name: LOOMCACHE_CLUSTER_SECRET_FILE, value: /etc/loomcache-password/cluster}
-      # For loomctl in the container.
+      # loomctl inside the container reads this variable.
       - op: add
         path: /spec/template/spec/containers/0/env/-
         value: {name: LOOMCTL_PASSWORD_FILE, value: /etc/loomcache-password/password}

@@ -1,4 +1,4 @@
-# components/servicemonitor for nodes that have components/tls; in its place.
+# Use this component instead of components/servicemonitor if the overlay includes components/tls.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 components: [../servicemonitor]

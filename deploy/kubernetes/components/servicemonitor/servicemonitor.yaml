@@ -1,4 +1,5 @@
-# Job loomcache-headless, one instance a pod: what deploy/prometheus/rules.yml and the dashboard expect.
+# This creates the job loomcache-headless with one instance per pod, as deploy/prometheus/rules.yml
+# and the dashboard expect.
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:

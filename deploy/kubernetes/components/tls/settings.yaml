@@ -1,4 +1,5 @@
-# docs/tls.md explains them. A change takes a `kubectl rollout restart statefulset/loomcache`.
+# docs/guides/tls.md explains these settings. After a change, run:
+#   kubectl rollout restart statefulset/loomcache
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -10,7 +11,7 @@ data:
   LOOMCACHE_TLS_CERT_FILE: /etc/loomcache-tls/tls.crt
   LOOMCACHE_TLS_KEY_FILE: /etc/loomcache-tls/tls.key
   LOOMCACHE_TLS_CA_FILE: /etc/loomcache-tls/ca.crt
-  # Every pod of the StatefulSet may join, if the certificate has its name.
+  # Any pod of the StatefulSet may join, provided that the certificate contains its name.
   LOOMCACHE_TLS_PEER_NAMES: loomcache-*.loomcache-headless
-  # For loomctl in the container.
+  # loomctl inside the container reads this variable.
   LOOMCTL_CACERT: /etc/loomcache-tls/ca.crt

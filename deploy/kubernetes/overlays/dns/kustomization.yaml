@@ -1,4 +1,4 @@
-# The nodes find each other by the SRV records of the headless Service, _cache._tcp.
+# The nodes discover each other through the _cache._tcp SRV records of the headless Service.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [../../base]

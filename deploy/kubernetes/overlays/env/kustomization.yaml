@@ -1,4 +1,4 @@
-# The nodes find each other by the list LOOMCACHE_NODES of the base.
+# The nodes read their peers from LOOMCACHE_NODES, which base/statefulset.yaml defines.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [../../base]
