@@ -55,12 +55,14 @@ def test_every_flag_and_command_has_its_place(_scene):
 def test_the_guides_show_commands_that_exist(scene):
     """Each line with loomctl in the documentation, sent to a port where nobody listens: whatever comes
     of it, the command line is acceptable."""
-    guides = [where.SOURCE / "README.md", *where.SOURCE.glob("docs/*.md"), *where.SOURCE.glob("deploy/*.md")]
+    guides = [where.SOURCE / "README.md", *where.SOURCE.glob("docs/**/*.md"), *where.SOURCE.glob("deploy/*.md")]
     found = set()
     for guide in guides:
-        found |= {(guide.name, line.split("  ")[0].strip()) for line in re.findall(
-            r"^ {4,}(?:\$ |kubectl exec \S+ -- |docker exec \S+ )?loomctl ([^#\n]+)", guide.read_text(), re.M)}
-    assert len(found) > 12, found
+        # The suite `guides` runs the console blocks, so only the sh blocks need this check.
+        script = "".join(re.findall(r"^```sh\n(.*?)^```$", guide.read_text(), re.M | re.S)).replace("\\\n", " ")
+        found |= {(guide.name, line.strip()) for line in re.findall(
+            r"^(?:\w+=\S+ )*(?:kubectl exec \S+ -- |docker exec \S+ )?loomctl ([^#|>&;\n]+)", script, re.M)}
+    assert len(found) > 5, found
     for guide, line in found:
         words = shlex.split(re.sub(r"-([hp]) \S+", "", line))
         done = subprocess.run([where.build() / "loomctl", "-p", "1", *words], capture_output=True, text=True,

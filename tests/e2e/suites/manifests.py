@@ -178,7 +178,7 @@ def test_a_pod_may_do_little_and_lives_without_a_quorum(_scene):
         assert box["livenessProbe"]["httpGet"]["path"] == "/livez"
         assert box["readinessProbe"]["httpGet"]["path"] == "/readyz"
         wait = int(box["lifecycle"]["preStop"]["exec"]["command"][1])
-        # 200 ms, 3, 11, 10, 10, 3 and 10 s: the bounds in docs/operations.md.
+        # 200 ms, 3, 11, 10, 10, 3 and 10 s: the bounds in docs/guides/installation.md.
         assert pod["terminationGracePeriodSeconds"] >= wait + 48
         assert one(all_, "PodDisruptionBudget")["spec"]["maxUnavailable"] == 1
 

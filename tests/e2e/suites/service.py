@@ -89,7 +89,7 @@ def test_the_unit_closes_doors(_scene):
         assert unit[door] == "yes", door
     assert unit["ProtectSystem"] == "strict" and unit["CapabilityBoundingSet"] == ""
     assert re.findall(r"^SystemCallFilter=(.*)", UNIT.read_text(), re.M) == ["@system-service seccomp", "~@privileged"]
-    # The phases' bounds in docs/operations.md: 200 ms, 3, 11, 10, 10 and 10 s.
+    # The phases' bounds in docs/guides/installation.md: 200 ms, 3, 11, 10, 10 and 10 s.
     assert int(unit["TimeoutStopSec"].rstrip("s")) >= 60
 
 
