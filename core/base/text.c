@@ -1,4 +1,4 @@
-/* text.c - see text.h. */
+/* This file implements the growable byte buffer (see text.h). */
 #include "core/base/text.h"
 
 #include <stdarg.h>
@@ -11,16 +11,16 @@
 
 char *text_extend(struct text *text, size_t bytes)
 {
-    size_t room = text->room ? text->room : FIRST_BYTES;
+    size_t capacity = text->capacity ? text->capacity : FIRST_BYTES;
 
     if (bytes > SIZE_MAX / 4 - text->used) text->failed = true;
     if (text->failed) return NULL;
-    while (room - text->used < bytes) room *= 2;
-    char *at = room != text->room ? mem_realloc(MEM_BUFFER, text->at, room) : text->at;
+    while (capacity - text->used < bytes) capacity *= 2;
+    char *at = capacity != text->capacity ? mem_realloc(MEM_BUFFER, text->at, capacity) : text->at;
 
     text->failed = at == NULL;
     if (at == NULL) return NULL;
-    *text = (struct text){at, text->used + bytes, room, false};
+    *text = (struct text){at, text->used + bytes, capacity, false};
     return at + text->used - bytes;
 }
 
@@ -35,7 +35,7 @@ void text_add_va(struct text *text, const char *format, va_list args)
     va_end(measured);
     if (at == NULL) return;
     vsnprintf(at, (size_t)n + 1, format, args);
-    text->used--; /* the NUL */
+    text->used--; /* The terminating NUL does not count as content. */
 }
 
 void text_add(struct text *text, const char *format, ...)

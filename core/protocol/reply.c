@@ -1,4 +1,5 @@
-/* reply.c - see reply.h.  First what is written, then what is sent. */
+/* This file implements the reply buffer (see reply.h). The functions that write replies come first,
+ * followed by the functions that send them. */
 #include "core/protocol/reply.h"
 
 #include <math.h>
@@ -6,27 +7,28 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "core/base/buffer_poison.h"
 #include "core/base/error.h"
-#include "core/base/loan.h"
 #include "core/base/mem.h"
 
-#define KEEP_BYTES (256u << 10) /* a buffer up to this size stays from one use to the next */
+#define KEEP_BYTES (256u << 10) /* A buffer of up to this size is kept for reuse. */
 #define KEEP_BLOBS 64u
 #define FIRST_BYTES 1024u
 #define ERROR_BYTES 512u
 
 static void fail(struct reply *reply, enum reply_failure why)
 {
-    if (reply->failed == REPLY_WELL) reply->failed = (uint8_t)why;
-    reply->end = reply->bytes; /* nothing more goes in */
+    if (reply->failed == REPLY_NO_FAILURE) reply->failed = (uint8_t)why;
+    reply->end = reply->bytes; /* This blocks all further writes. */
 }
 
-/* How far bytes may grow: the buffer's end, or the limit if that is nearer. */
+/* set_end() sets reply->end to the end of the buffer, or to the output limit if that comes
+ * first. */
 static void set_end(struct reply *reply)
 {
-    size_t most = reply->room;
+    size_t most = reply->capacity;
 
-    if (reply->failed != REPLY_WELL) {
+    if (reply->failed != REPLY_NO_FAILURE) {
         most = reply->bytes;
     } else if (reply->limit != 0) {
         size_t left = reply->limit > reply->blob_bytes ? reply->limit - reply->blob_bytes : 0;
@@ -38,27 +40,27 @@ static void set_end(struct reply *reply)
 
 char *reply_grow(struct reply *reply, size_t bytes)
 {
-    size_t room, waiting = reply_waiting(reply);
+    size_t capacity, waiting = reply_waiting(reply);
     char *to;
 
-    if (reply->failed != REPLY_WELL) return NULL;
+    if (reply->failed != REPLY_NO_FAILURE) return NULL;
     if (bytes > SIZE_MAX / 4 - waiting ||
         (reply->limit != 0 && (waiting > reply->limit || bytes > reply->limit - waiting))) {
         fail(reply, REPLY_OVER_LIMIT);
         return NULL;
     }
-    if (reply->room - reply->bytes < bytes) {
-        room = reply->room < FIRST_BYTES ? FIRST_BYTES : reply->room * 2;
-        if (reply->limit != 0 && room > reply->start + reply->limit)
-            room = reply->start + reply->limit;
-        if (room < reply->bytes + bytes) room = reply->bytes + bytes;
-        to = mem_realloc(MEM_BUFFER, reply->at, room);
+    if (reply->capacity - reply->bytes < bytes) {
+        capacity = reply->capacity < FIRST_BYTES ? FIRST_BYTES : reply->capacity * 2;
+        if (reply->limit != 0 && capacity > reply->start + reply->limit)
+            capacity = reply->start + reply->limit;
+        if (capacity < reply->bytes + bytes) capacity = reply->bytes + bytes;
+        to = mem_realloc(MEM_BUFFER, reply->at, capacity);
         if (to == NULL) {
             fail(reply, REPLY_NOMEM);
             return NULL;
         }
         reply->at = to;
-        reply->room = room;
+        reply->capacity = capacity;
     }
     set_end(reply);
     return reply->at + reply->bytes;
@@ -76,20 +78,20 @@ static void drop_blobs(struct reply *reply, uint32_t from)
 void reply_begin(struct reply *reply, int proto, size_t limit_bytes)
 {
     drop_blobs(reply, reply->blob_start);
-    loan_end(reply->at, reply->bytes);
-    if (reply->room > KEEP_BYTES) {
+    buffer_poison(reply->at, reply->bytes);
+    if (reply->capacity > KEEP_BYTES) {
         mem_free(MEM_BUFFER, reply->at);
         reply->at = NULL;
-        reply->room = 0;
+        reply->capacity = 0;
     }
-    if (reply->room_blobs > KEEP_BLOBS) {
+    if (reply->blobs_capacity > KEEP_BLOBS) {
         mem_free(MEM_BUFFER, reply->blobs);
         reply->blobs = NULL;
-        reply->room_blobs = 0;
+        reply->blobs_capacity = 0;
     }
     reply->start = reply->bytes = 0;
     reply->blob_start = reply->n_blobs = 0;
-    reply->failed = REPLY_WELL;
+    reply->failed = REPLY_NO_FAILURE;
     reply->proto = (uint8_t)proto;
     reply->limit = limit_bytes;
     set_end(reply);
@@ -109,7 +111,8 @@ int reply_sink_write(void *reply, const void *bytes, size_t n)
     return ((struct reply *)reply)->failed ? LOOM_E_NOMEM : 0;
 }
 
-/* What has a mark, its bytes, and an end: + simple string, the comma of a double, ( big number. */
+/* reply_line() writes a type byte, text and CRLF. `mark` is '+' for a simple string, ',' for a
+ * double or '(' for a big number. */
 static inline void reply_line(struct reply *reply, char mark, const char *text, size_t n)
 {
     char *at = reply_reserve(reply, n + 3);
@@ -138,7 +141,8 @@ void reply_double(struct reply *reply, double value)
     char text[40];
     int n = 0;
 
-    if (value != 0 && fabs(value) < 1e15 && value == (double)(int64_t)value) { /* most scores */
+    /* Most sorted set scores are integers. */
+    if (value != 0 && fabs(value) < 1e15 && value == (double)(int64_t)value) {
         n = (int)bytes_from_i64(text, (int64_t)value);
     } else if (isnan(value)) {
         n = snprintf(text, sizeof text, "nan");
@@ -202,36 +206,38 @@ void reply_error(struct reply *reply, const char *format, ...)
     reply_commit(reply, at);
 }
 
-/* A place in the list, before the blob is held: a failure leaves nothing behind. */
-static struct reply_blob *blob_place(struct reply *reply)
+/* blob_slot() returns a free element of the blob list, or NULL if memory is exhausted. It is called
+ * before a reference is taken, so that a failure leaks nothing. */
+static struct reply_blob *blob_slot(struct reply *reply)
 {
-    if (reply->n_blobs == reply->room_blobs) {
-        uint32_t room = reply->room_blobs ? reply->room_blobs * 2 : 8;
-        struct reply_blob *blobs = mem_realloc(MEM_BUFFER, reply->blobs, room * sizeof *blobs);
+    if (reply->n_blobs == reply->blobs_capacity) {
+        uint32_t capacity = reply->blobs_capacity ? reply->blobs_capacity * 2 : 8;
+        struct reply_blob *blobs = mem_realloc(MEM_BUFFER, reply->blobs, capacity * sizeof *blobs);
         if (blobs == NULL) {
             fail(reply, REPLY_NOMEM);
             return NULL;
         }
         reply->blobs = blobs;
-        reply->room_blobs = room;
+        reply->blobs_capacity = capacity;
     }
     return &reply->blobs[reply->n_blobs];
 }
 
-/* The blob goes to the end of what is there; the hold is the caller's. */
+/* blob_push() appends a blob to the output. If it returns true, the caller must take a reference to
+ * the blob for the reply. */
 static bool blob_push(struct reply *reply, struct loom_blob *blob, const char *from, size_t n)
 {
     size_t waiting = reply_waiting(reply);
-    struct reply_blob *place;
+    struct reply_blob *slot;
 
-    if (reply->failed != REPLY_WELL) return false;
+    if (reply->failed != REPLY_NO_FAILURE) return false;
     if (reply->limit != 0 && (waiting > reply->limit || n > reply->limit - waiting)) {
         fail(reply, REPLY_OVER_LIMIT);
         return false;
     }
-    place = blob_place(reply);
-    if (place == NULL) return false;
-    *place = (struct reply_blob){reply->bytes, blob, from, n};
+    slot = blob_slot(reply);
+    if (slot == NULL) return false;
+    *slot = (struct reply_blob){reply->bytes, blob, from, n};
     reply->n_blobs++;
     reply->blob_bytes += n;
     set_end(reply);
@@ -276,37 +282,38 @@ void reply_relay(struct reply *reply, struct loom_blob *blob)
 
 size_t reply_later(struct reply *reply)
 {
-    size_t place = reply->bytes;
+    size_t offset = reply->bytes;
 
     if (reply_reserve(reply, REPLY_HEAD_BYTES) != NULL) reply->bytes += REPLY_HEAD_BYTES;
-    return place;
+    return offset;
 }
 
-/* Put the head in its place and close the gap behind it. */
-static void head_at(struct reply *reply, size_t place, char mark, uint64_t n)
+/* head_at() writes a header into the space reserved by reply_later() and closes the gap after
+ * it. */
+static void head_at(struct reply *reply, size_t offset, char mark, uint64_t n)
 {
-    size_t behind = place + REPLY_HEAD_BYTES, gap;
+    size_t after = offset + REPLY_HEAD_BYTES, gap;
     char *end;
 
-    if (reply->failed != REPLY_WELL) return;
-    LOOM_ASSERT(place >= reply->start && behind <= reply->bytes);
-    end = reply_head(reply->at + place, mark, n);
-    gap = (size_t)(reply->at + behind - end);
-    memmove(end, reply->at + behind, reply->bytes - behind);
+    if (reply->failed != REPLY_NO_FAILURE) return;
+    LOOM_ASSERT(offset >= reply->start && after <= reply->bytes);
+    end = reply_head(reply->at + offset, mark, n);
+    gap = (size_t)(reply->at + after - end);
+    memmove(end, reply->at + after, reply->bytes - after);
     reply->bytes -= gap;
-    for (uint32_t i = reply->n_blobs; i > reply->blob_start && reply->blobs[i - 1].at > place; i--)
+    for (uint32_t i = reply->n_blobs; i > reply->blob_start && reply->blobs[i - 1].at > offset; i--)
         reply->blobs[i - 1].at -= gap;
 }
 
-void reply_array_at(struct reply *reply, size_t place, uint64_t n)
+void reply_array_at(struct reply *reply, size_t offset, uint64_t n)
 {
-    head_at(reply, place, '*', n);
+    head_at(reply, offset, '*', n);
 }
 
-void reply_map_at(struct reply *reply, size_t place, uint64_t n)
+void reply_map_at(struct reply *reply, size_t offset, uint64_t n)
 {
-    if (reply->proto == 3) head_at(reply, place, '%', n);
-    else head_at(reply, place, '*', 2 * n);
+    if (reply->proto == 3) head_at(reply, offset, '%', n);
+    else head_at(reply, offset, '*', 2 * n);
 }
 
 void reply_rewind(struct reply *reply, size_t bytes)
@@ -314,20 +321,23 @@ void reply_rewind(struct reply *reply, size_t bytes)
     uint32_t keep = reply->n_blobs;
 
     LOOM_ASSERT(bytes >= reply->start && bytes <= reply->bytes);
-    /* A blob stands between its head and its CRLF, never at the edge of a value. */
+    /* A blob always lies between its header and its CRLF, so it is never exactly at the rewind
+     * position. */
     while (keep > reply->blob_start && reply->blobs[keep - 1].at > bytes) keep--;
     drop_blobs(reply, keep);
     reply->bytes = bytes;
     set_end(reply);
 }
 
-/* One piece after the other as it is sent: bytes up to the next blob, the blob, and so on. */
+/* This iterator returns the output in sending order, alternating between buffered bytes and
+ * blobs. */
 struct walk {
     const struct reply *reply;
-    size_t at;     /* in the reply's bytes */
-    uint32_t next; /* blob */
+    size_t at;     /* Offset in the reply's buffer. */
+    uint32_t next; /* Index of the next blob. */
 };
-/* The next piece, never empty; false: no more.  *ret_blob: NULL for bytes. */
+/* walk_next() stores the next non-empty chunk of output in *ret, or returns false at the end.
+ * *ret_blob is NULL if the chunk is from the buffer. */
 static bool walk_next(struct walk *walk, struct slice *ret, const struct reply_blob **ret_blob)
 {
     const struct reply *r = walk->reply;
@@ -350,42 +360,43 @@ size_t reply_iovecs(const struct reply *reply, size_t offset, struct iovec *ret,
 {
     struct walk walk = {reply, reply->start, reply->blob_start};
     const struct reply_blob *blob;
-    struct slice piece;
+    struct slice chunk;
     size_t n = 0;
 
-    while (n < cap && walk_next(&walk, &piece, &blob)) {
-        if (offset >= piece.bytes) {
-            offset -= piece.bytes;
+    while (n < cap && walk_next(&walk, &chunk, &blob)) {
+        if (offset >= chunk.bytes) {
+            offset -= chunk.bytes;
             continue;
         }
-        ret[n].iov_base = (char *)(uintptr_t)piece.at + offset;
-        ret[n++].iov_len = piece.bytes - offset;
+        ret[n].iov_base = (char *)(uintptr_t)chunk.at + offset;
+        ret[n++].iov_len = chunk.bytes - offset;
         offset = 0;
     }
     return n;
 }
 
-/* Bring what waits to the front once it is the smaller half: each byte moves once on average. */
+/* compact() moves the unsent bytes to the front of the buffer once they are no more than the sent
+ * bytes. Each byte is thus moved at most once on average. */
 static void compact(struct reply *reply)
 {
-    size_t waits = reply->bytes - reply->start;
+    size_t unsent = reply->bytes - reply->start;
 
-    if (reply->start < waits || reply->start == 0) return;
-    memmove(reply->at, reply->at + reply->start, waits);
+    if (reply->start < unsent || reply->start == 0) return;
+    memmove(reply->at, reply->at + reply->start, unsent);
     for (uint32_t i = reply->blob_start; i < reply->n_blobs; i++)
         reply->blobs[i].at -= reply->start;
     reply->start = 0;
-    reply->bytes = waits;
+    reply->bytes = unsent;
 }
 
 static void compact_blobs(struct reply *reply)
 {
-    uint32_t waits = reply->n_blobs - reply->blob_start;
+    uint32_t unsent = reply->n_blobs - reply->blob_start;
 
-    if (reply->blob_start < waits || reply->blob_start == 0) return;
-    memmove(reply->blobs, reply->blobs + reply->blob_start, waits * sizeof *reply->blobs);
+    if (reply->blob_start < unsent || reply->blob_start == 0) return;
+    memmove(reply->blobs, reply->blobs + reply->blob_start, unsent * sizeof *reply->blobs);
     reply->blob_start = 0;
-    reply->n_blobs = waits;
+    reply->n_blobs = unsent;
 }
 
 void reply_cut(struct reply *reply, size_t n)
@@ -417,17 +428,17 @@ void reply_copy(struct reply *to, const struct reply *from, size_t offset, size_
 {
     struct walk walk = {from, from->start, from->blob_start};
     const struct reply_blob *blob;
-    struct slice piece;
+    struct slice chunk;
 
-    while (n > 0 && to->failed == REPLY_WELL && walk_next(&walk, &piece, &blob)) {
-        if (offset >= piece.bytes) {
-            offset -= piece.bytes;
+    while (n > 0 && to->failed == REPLY_NO_FAILURE && walk_next(&walk, &chunk, &blob)) {
+        if (offset >= chunk.bytes) {
+            offset -= chunk.bytes;
             continue;
         }
-        size_t step = piece.bytes - offset < n ? piece.bytes - offset : n;
+        size_t step = chunk.bytes - offset < n ? chunk.bytes - offset : n;
 
-        if (blob == NULL) reply_raw(to, piece.at + offset, step);
-        else if (blob_push(to, blob->blob, piece.at + offset, step)) loom_blob_hold(blob->blob);
+        if (blob == NULL) reply_raw(to, chunk.at + offset, step);
+        else if (blob_push(to, blob->blob, chunk.at + offset, step)) loom_blob_hold(blob->blob);
         offset = 0;
         n -= step;
     }
@@ -437,13 +448,13 @@ void reply_flatten(const struct reply *reply, size_t offset, char *to, size_t n)
 {
     struct walk walk = {reply, reply->start, reply->blob_start};
     const struct reply_blob *blob;
-    struct slice piece;
+    struct slice chunk;
 
-    while (n > 0 && walk_next(&walk, &piece, &blob)) {
-        size_t skip = offset < piece.bytes ? offset : piece.bytes;
-        size_t step = piece.bytes - skip < n ? piece.bytes - skip : n;
+    while (n > 0 && walk_next(&walk, &chunk, &blob)) {
+        size_t skip = offset < chunk.bytes ? offset : chunk.bytes;
+        size_t step = chunk.bytes - skip < n ? chunk.bytes - skip : n;
 
-        memcpy(to, piece.at + skip, step);
+        memcpy(to, chunk.at + skip, step);
         offset -= skip;
         to += step;
         n -= step;
@@ -453,7 +464,7 @@ void reply_flatten(const struct reply *reply, size_t offset, char *to, size_t n)
 void reply_move_rest(struct reply *to, struct reply *from, size_t offset)
 {
     reply_copy(to, from, offset, SIZE_MAX);
-    if (from->failed != REPLY_WELL && to->failed == REPLY_WELL)
+    if (from->failed != REPLY_NO_FAILURE && to->failed == REPLY_NO_FAILURE)
         fail(to, (enum reply_failure)from->failed);
     reply_begin(from, from->proto, from->limit);
 }

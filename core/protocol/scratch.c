@@ -1,17 +1,18 @@
-/* scratch.c - see scratch.h. */
+/* This file implements the bump allocator for scratch memory (see scratch.h). */
 #include "core/protocol/scratch.h"
 
 #include <stdint.h>
 
-#include "core/base/loan.h"
+#include "core/base/buffer_poison.h"
 #include "core/base/mem.h"
 
 #define CHUNK_MIN_BYTES 512u
-#define CHUNK_MAX_BYTES (128u << 10) /* except for a piece that is larger by itself */
+/* A chunk is larger than this only if a single allocation needs it. */
+#define CHUNK_MAX_BYTES (128u << 10)
 
 struct scratch_chunk {
     struct scratch_chunk *older;
-    size_t bytes; /* with this head */
+    size_t bytes; /* Size of the chunk, including this header. */
 };
 
 static void chunk_open(struct scratch *scratch, struct scratch_chunk *chunk)
@@ -62,5 +63,5 @@ void scratch_reset(struct scratch *scratch, size_t keep_bytes)
     if (keep == NULL) return;
     keep->older = NULL;
     chunk_open(scratch, keep);
-    loan_end(scratch->at, (size_t)((keep == newest ? used_to : scratch->end) - scratch->at));
+    buffer_poison(scratch->at, (size_t)((keep == newest ? used_to : scratch->end) - scratch->at));
 }

@@ -1,40 +1,44 @@
-/* conn_blocked.c - see conn_blocked.h. */
+/* This file parks, wakes and unblocks the clients of blocking commands (see conn_blocked.h). */
 #include "core/server/conn_blocked.h"
 
 #include "core/base/mem.h"
 #include "core/command/blocking.h"
 #include "core/command/stats.h"
+#include "core/server/conn_priority.h"
 #include "core/server/conn_requests.h"
-#include "core/server/conn_turn.h"
 #include "core/store/waiter.h"
 
-#define MEMBERSHIP_MS 1000 /* between two looks whether this node still gets the keys' changes */
+/* The interval at which a blocked client checks that this node still applies the writes to its
+ * keys. */
+#define MEMBERSHIP_MS 1000
 
 enum blocked_state { BLOCKED_PARKED, BLOCKED_RUNNING };
 enum blocked_ending { ENDING_NONE, ENDING_TIMEOUT, ENDING_ERROR };
 
 struct blocked {
     struct conn *conn;
-    struct blocking_notice *notice; /* the first */
+    struct blocking_marker *marker; /* The would-block marker from the first attempt. */
     const struct command *command;
     uv_timer_t timer;
-    uint64_t until_ms; /* by uv_now(); 0: for ever */
-    uint64_t ticket;   /* 0: other nodes keep no place for it */
-    uint8_t state;     /* enum blocked_state */
-    uint8_t db;        /* physical: where its waiters are */
+    uint64_t until_ms; /* The deadline on the uv_now() clock, or 0 for no timeout. */
+    /* The id in the other members' wait queues, or 0 if they do not track this client. */
+    uint64_t wait_id;
+    uint8_t state; /* An enum blocked_state. */
+    uint8_t db;    /* The physical database in which the waiters are registered. */
     bool silent;
-    bool due;     /* to run again */
-    bool polling; /* the timer makes it due */
-    bool doubted; /* it runs again because its -WRONGTYPE may have been out of date */
-    /* under the loop's post_lock */
+    bool due;     /* True if the command must be rerun. */
+    bool polling; /* True if the timer triggers the next rerun. */
+    /* True if the command is rerun because its -WRONGTYPE error may have been out of date. */
+    bool retrying_wrong_type;
+    /* The next three members are protected by the loop's post_lock. */
     struct blocked *next_woken;
     bool woken;
-    uint8_t ending; /* enum blocked_ending; read with METRIC_READ() */
+    uint8_t ending; /* An enum blocked_ending. Without the lock, read it with METRIC_READ(). */
     uint32_t n_waiters;
     struct waiter waiters[];
 };
 
-/* ---- being woken ----------------------------------------------------------------------------- */
+/* ---- wake-ups -------------------------------------------------------------------------------- */
 
 static void blocked_wake(struct blocked *b, enum blocked_ending ending)
 {
@@ -64,11 +68,11 @@ void blocked_run_woken(struct loop *loop)
     for (struct blocked *b = loop->woken; b != NULL; b = b->next_woken) {
         b->woken = false;
         b->due = true;
-        requests_look_again(b->conn);
+        requests_mark_ready(b->conn);
     }
     loop->woken = NULL;
     pthread_mutex_unlock(&loop->post_lock);
-    if (turn_clients_run(loop) || any) requests_turn(loop);
+    if (priority_clients_run(loop) || any) requests_process(loop);
 }
 
 bool blocked_unblock(struct server *server, uint64_t client_id, bool with_error)
@@ -81,16 +85,16 @@ bool blocked_unblock(struct server *server, uint64_t client_id, bool with_error)
     return found;
 }
 
-/* ---- time ------------------------------------------------------------------------------------ */
+/* ---- timeouts and polling -------------------------------------------------------------------- */
 
 static void on_blocked_timer(uv_timer_t *timer);
 
-static bool sees_changes(const struct blocked *b)
+static bool applies_key_writes(const struct blocked *b)
 {
     const struct loop *loop = b->conn->loop;
 
     for (uint32_t i = 0; loop->queue != NULL && i < b->n_waiters; i++)
-        if (!loop->server->log->applies(loop->queue, b->waiters[i].partition)) return false;
+        if (!loop->server->wal->applies(loop->queue, b->waiters[i].partition)) return false;
     return true;
 }
 
@@ -100,7 +104,7 @@ static void start_timer(struct blocked *b)
     uint64_t now_ms = uv_now(&loop->uv),
              ms = loop->server->routes_reads ? MEMBERSHIP_MS : UINT64_MAX;
 
-    b->polling |= !sees_changes(b);
+    b->polling |= !applies_key_writes(b);
     if (b->polling) ms = BLOCKED_POLL_MS;
     if (b->until_ms != 0 && (b->until_ms <= now_ms || b->until_ms - now_ms < ms))
         ms = b->until_ms > now_ms ? b->until_ms - now_ms : 0;
@@ -117,9 +121,9 @@ static void on_blocked_timer(uv_timer_t *timer)
     if (!over) start_timer(b);
 }
 
-/* ---- its place in the lines of its keys ------------------------------------------------------ */
+/* ---- wait queues of the keys ----------------------------------------------------------------- */
 
-static void leave_lines(struct blocked *b)
+static void leave_wait_queues(struct blocked *b)
 {
     for (uint32_t i = 0; i < b->n_waiters; i++) {
         struct waiter *waiter = &b->waiters[i];
@@ -131,8 +135,9 @@ static void leave_lines(struct blocked *b)
     }
 }
 
-/* rest_in_lines - it has found nothing, and its turn is over; unless it was called again since. */
-static void rest_in_lines(struct blocked *b)
+/* rearm_waiters() ends the client's priority on its keys after a rerun found no data. It leaves the
+ * priority in place if the client has been woken again in the meantime. */
+static void rearm_waiters(struct blocked *b)
 {
     struct loop *loop = b->conn->loop;
 
@@ -142,47 +147,47 @@ static void rest_in_lines(struct blocked *b)
         bool again = b->due || b->woken;
 
         pthread_mutex_unlock(&loop->post_lock);
-        if (!again) waiter_rest(&b->waiters[i]);
+        if (!again) waiter_clear_signal(&b->waiters[i]);
         partition_unlock(b->waiters[i].partition);
     }
 }
 
-uint64_t blocked_ticket(struct conn *conn)
+uint64_t blocked_wait_id(struct conn *conn)
 {
-    static uint32_t n_tickets;
+    static uint32_t n_wait_ids;
     const struct server *server = conn->loop->server;
 
     if (conn->blocked != NULL)
-        return conn->blocked->ticket != 0 ? conn->blocked->ticket | BLOCKING_AGAIN : 0;
+        return conn->blocked->wait_id != 0 ? conn->blocked->wait_id | BLOCKING_RETRY : 0;
     if (server->cluster == NULL) return 0;
     uint64_t node = hash_key(server->run_id, sizeof server->run_id, 0, 0) >> 33 | 1;
 
-    return node << 32 | __atomic_add_fetch(&n_tickets, 2, __ATOMIC_RELAXED);
+    return node << 32 | __atomic_add_fetch(&n_wait_ids, 2, __ATOMIC_RELAXED);
 }
 
-void blocked_unwait(struct loop *loop, uint64_t ticket, uint8_t db, uint32_t argc,
+void blocked_unwait(struct loop *loop, uint64_t wait_id, uint8_t db, uint32_t argc,
                     const struct slice *argv)
 {
-    struct key_places places;
+    struct key_positions positions;
     char digits[24];
 
     if (METRIC_READ(loop->server->stopping) ||
-        !command_key_places(command_resolve(argc, argv), argc, argv, &places))
+        !command_key_positions(command_resolve(argc, argv), argc, argv, &positions))
         return;
-    struct slice *words = mem_alloc(MEM_CONN, (2 + places.n) * sizeof *words);
+    struct slice *words = mem_alloc(MEM_CONN, (2 + positions.n) * sizeof *words);
 
     if (words == NULL) return;
     words[0] = slice_of(BLOCKING_UNWAIT, sizeof BLOCKING_UNWAIT - 1);
-    words[1] = slice_of(digits, bytes_from_i64(digits, (int64_t)ticket));
-    for (uint32_t i = 0; i < places.n; i++) words[2 + i] = argv[key_places_at(&places, i)];
-    requests_send(loop, db, 2 + places.n, words);
+    words[1] = slice_of(digits, bytes_from_i64(digits, (int64_t)wait_id));
+    for (uint32_t i = 0; i < positions.n; i++) words[2 + i] = argv[key_positions_at(&positions, i)];
+    requests_send(loop, db, 2 + positions.n, words);
     mem_free(MEM_CONN, words);
 }
 
-static int join_lines(struct blocked *b, const struct key_places *places)
+static int join_wait_queues(struct blocked *b, const struct key_positions *positions)
 {
     struct loop *loop = b->conn->loop;
-    const struct loom_wait *wait = &b->notice->wait;
+    const struct loom_wait *wait = &b->marker->wait;
     int rc = 0;
 
     b->db = store_db(loop->server->store, b->conn->session.db);
@@ -190,35 +195,36 @@ static int join_lines(struct blocked *b, const struct key_places *places)
         struct store_key key;
 
         b->waiters[i] = (struct waiter){.type = b->command->type,
-                                        .line = wait->line,
-                                        .ticket = b->ticket,
+                                        .queue_id = wait->line,
+                                        .wait_id = b->wait_id,
                                         .on_removal = wait->on_removal,
                                         .wake = on_key_changed,
                                         .owner = b};
-        store_key_make(loop->server->store, b->notice->argv[key_places_at(places, i)],
+        store_key_make(loop->server->store, b->marker->argv[key_positions_at(positions, i)],
                        b->conn->session.db, &key);
         partition_lock(key.partition, loop->now_ms);
         rc = waiter_add(&b->waiters[i], &key);
         partition_unlock(key.partition);
     }
-    /* A SWAPDB meanwhile has woken no waiter of these. */
+    /* If a SWAPDB ran while the waiters were being added, it did not wake them. */
     if (b->db != store_db(loop->server->store, b->conn->session.db)) blocked_wake(b, ENDING_NONE);
     return rc;
 }
 
-/* follow_database - SWAPDB has given its database's number to another. */
+/* follow_database() moves the waiters if SWAPDB has mapped the client's database number to another
+ * physical database. */
 static int follow_database(struct blocked *b)
 {
-    struct key_places places;
+    struct key_positions positions;
 
     if (b->db == store_db(b->conn->loop->server->store, b->conn->session.db)) return 0;
-    leave_lines(b);
-    b->ticket = 0; /* its proxies are in the lines of the other database */
-    command_key_places(b->command, b->notice->wait.argc, b->notice->argv, &places);
-    return join_lines(b, &places);
+    leave_wait_queues(b);
+    b->wait_id = 0; /* The other members queued this client in the previous database. */
+    command_key_positions(b->command, b->marker->wait.argc, b->marker->argv, &positions);
+    return join_wait_queues(b, &positions);
 }
 
-/* ---- beginning and end ----------------------------------------------------------------------- */
+/* ---- blocking and unblocking ----------------------------------------------------------------- */
 
 static void set_blocked(struct conn *conn, struct blocked *b)
 {
@@ -230,41 +236,43 @@ static void set_blocked(struct conn *conn, struct blocked *b)
     METRIC_ADD(loop->stats.n_blocked, b != NULL ? 1 : UINT64_MAX);
 }
 
-static int blocked_begin(struct conn *conn, struct blocking_notice *notice, uint64_t ticket)
+static int blocked_begin(struct conn *conn, struct blocking_marker *marker, uint64_t wait_id)
 {
-    const struct command *command = command_resolve(notice->wait.argc, notice->argv);
+    const struct command *command = command_resolve(marker->wait.argc, marker->argv);
     struct loop *loop = conn->loop;
     struct blocked *b = NULL;
-    struct key_places places;
+    struct key_positions positions;
 
-    if (command != NULL && command_key_places(command, notice->wait.argc, notice->argv, &places)) {
-        if (notice->wait.n_keys != 0 && notice->wait.n_keys < places.n)
-            places.n = notice->wait.n_keys;
-        b = mem_zalloc(MEM_CONN, sizeof *b + places.n * sizeof *b->waiters);
+    if (command != NULL &&
+        command_key_positions(command, marker->wait.argc, marker->argv, &positions)) {
+        if (marker->wait.n_keys != 0 && marker->wait.n_keys < positions.n)
+            positions.n = marker->wait.n_keys;
+        b = mem_zalloc(MEM_CONN, sizeof *b + positions.n * sizeof *b->waiters);
     }
     if (b == NULL) {
-        mem_free(MEM_CONN, notice);
+        mem_free(MEM_CONN, marker);
         return LOOM_E_NOMEM;
     }
     b->conn = conn;
-    b->notice = notice;
+    b->marker = marker;
     b->command = command;
-    b->ticket = notice->wait.line != 0 ? ticket : 0;
-    b->n_waiters = places.n;
+    b->wait_id = marker->wait.line != 0 ? wait_id : 0;
+    b->n_waiters = positions.n;
     uv_update_time(&loop->uv);
-    /* One more, since the loop's clock is cut to milliseconds: the time is never too short. */
-    if (notice->wait.timeout_ms != 0) b->until_ms = uv_now(&loop->uv) + notice->wait.timeout_ms + 1;
+    /* Add 1 ms, because the loop's clock is truncated to milliseconds and the timeout must never be
+     * too short. */
+    if (marker->wait.timeout_ms != 0) b->until_ms = uv_now(&loop->uv) + marker->wait.timeout_ms + 1;
     uv_timer_init(&loop->uv, &b->timer);
     b->timer.data = b;
     set_blocked(conn, b);
-    return join_lines(b, &places);
+    return join_wait_queues(b, &positions);
 }
 
 static void on_blocked_closed(uv_handle_t *timer)
 {
     struct blocked *b = timer->data;
 
-    mem_free(MEM_CONN, b->notice);
+    mem_free(MEM_CONN, b->marker);
     mem_free(MEM_CONN, b);
 }
 
@@ -274,11 +282,12 @@ void blocked_end(struct conn *conn)
     struct loop *loop = conn->loop;
 
     if (b == NULL) return;
-    METRIC_SET(conn->active_ms, loop->now_ms); /* the wait was no idleness */
-    if (b->ticket != 0)
-        blocked_unwait(loop, b->ticket, conn->session.db, b->notice->wait.argc, b->notice->argv);
-    leave_lines(b);
-    set_blocked(conn, NULL); /* no thread finds it any more */
+    /* Time spent blocked does not count toward the idle timeout. */
+    METRIC_SET(conn->active_ms, loop->now_ms);
+    if (b->wait_id != 0)
+        blocked_unwait(loop, b->wait_id, conn->session.db, b->marker->wait.argc, b->marker->argv);
+    leave_wait_queues(b);
+    set_blocked(conn, NULL); /* After this, no other thread can find or wake b. */
     pthread_mutex_lock(&loop->post_lock);
     if (b->woken) {
         struct blocked **at = &loop->woken;
@@ -293,17 +302,17 @@ void blocked_end(struct conn *conn)
 /* ---- waiting --------------------------------------------------------------------------------- */
 
 bool blocked_park(struct conn *conn, const struct reply *reply, size_t offset, bool silent,
-                  uint64_t ticket)
+                  uint64_t wait_id)
 {
     int rc = LOOM_E_NOMEM;
 
     if (conn->blocked != NULL) {
         rc = follow_database(conn->blocked);
-        if (rc == 0) rest_in_lines(conn->blocked);
+        if (rc == 0) rearm_waiters(conn->blocked);
     } else {
-        struct blocking_notice *notice = blocking_parse(reply, offset);
+        struct blocking_marker *marker = blocking_parse(reply, offset);
 
-        if (notice != NULL) rc = blocked_begin(conn, notice, ticket);
+        if (marker != NULL) rc = blocked_begin(conn, marker, wait_id);
     }
     if (rc != 0) {
         blocked_end(conn);
@@ -311,7 +320,7 @@ bool blocked_park(struct conn *conn, const struct reply *reply, size_t offset, b
     }
     conn->blocked->state = BLOCKED_PARKED;
     conn->blocked->silent = silent;
-    conn->blocked->doubted = false;
+    conn->blocked->retrying_wrong_type = false;
     conn->session.waiting = SESSION_HELD;
     start_timer(conn->blocked);
     return true;
@@ -329,36 +338,40 @@ static bool any_key_is_due(const struct blocked *b)
     return due;
 }
 
-/* wrong_type_passes - what woke it had been replaced by a value of another type when it ran.
- * A node without the data cannot tell that from a destination of the wrong type. */
-static bool wrong_type_passes(struct blocked *b)
+/* wrong_type_is_transient() returns true if a -WRONGTYPE error must not end the wait. That is the
+ * case if the value that woke the client was replaced with another type before the command ran. A
+ * node without the data cannot distinguish this from a destination key of the wrong type, so it
+ * returns false. */
+static bool wrong_type_is_transient(struct blocked *b)
 {
     struct loop *loop = b->conn->loop;
 
-    if (!sees_changes(b) || follow_database(b) != 0) return false;
+    if (!applies_key_writes(b) || follow_database(b) != 0) return false;
     if (!any_key_is_due(b)) {
-        b->doubted = false;
+        b->retrying_wrong_type = false;
         return true;
     }
-    /* The right type may have come after the run.  Once only: a busy source wakes it for ever. */
+    /* A value of the right type may have arrived after the command ran, so retry. Retry only once,
+     * because a busy source key would wake the client forever. */
     pthread_mutex_lock(&loop->post_lock);
-    b->doubted = !b->doubted && (b->due || b->woken);
+    b->retrying_wrong_type = !b->retrying_wrong_type && (b->due || b->woken);
     pthread_mutex_unlock(&loop->post_lock);
-    return b->doubted;
+    return b->retrying_wrong_type;
 }
 
-bool blocked_goes_on(struct conn *conn, struct slice said)
+bool blocked_keeps_waiting(struct conn *conn, struct slice reply)
 {
     struct blocked *b = conn->blocked;
 
-    if (b == NULL) return false; /* there was no memory to park it again */
-    if (slice_begins(said, "-CLUSTERDOWN") || slice_begins(said, "-TRYAGAIN")) {
+    if (b == NULL) return false; /* Parking the client again failed for lack of memory. */
+    if (slice_begins(reply, "-CLUSTERDOWN") || slice_begins(reply, "-TRYAGAIN")) {
         b->polling = true;
-    } else if (!slice_begins(said, "-WRONGTYPE") || !wrong_type_passes(b)) {
-        if (!slice_begins(said, "-")) b->ticket = 0; /* its entry has ended its places */
+    } else if (!slice_begins(reply, "-WRONGTYPE") || !wrong_type_is_transient(b)) {
+        /* Applying the successful command has removed the client from all members' wait queues. */
+        if (!slice_begins(reply, "-")) b->wait_id = 0;
         return false;
     }
-    rest_in_lines(b);
+    rearm_waiters(b);
     b->state = BLOCKED_PARKED;
     conn->session.waiting = SESSION_HELD;
     start_timer(b);
@@ -379,11 +392,13 @@ static void reply_ending(const struct blocked *b, struct loop *loop)
     if (failed) stats_count_error(&loop->executor, b->command, slice_of(error, sizeof error - 1));
     if (b->silent) return;
     if (failed) reply_error(&loop->reply, error);
-    else reply_raw(&loop->reply, b->notice->timeout_reply.at, b->notice->timeout_reply.bytes);
+    else reply_raw(&loop->reply, b->marker->timeout_reply.at, b->marker->timeout_reply.bytes);
 }
 
-/* yields_elsewhere - called on one key, it might take what another has for an earlier client. */
-static bool yields_elsewhere(struct blocked *b)
+/* yields_on_other_key() returns true if the client must wait for an earlier client. A client that
+ * waits on several keys and is woken by one could otherwise take the data that another key holds
+ * for that earlier client. */
+static bool yields_on_other_key(struct blocked *b)
 {
     bool yields = false;
 
@@ -391,7 +406,7 @@ static bool yields_elsewhere(struct blocked *b)
         const struct waiter *w = &b->waiters[i];
 
         partition_lock(w->partition, b->conn->loop->now_ms);
-        yields = waiter_is_behind(w) && turn_client_yield(b->conn, w->partition, w->watch);
+        yields = waiter_is_behind(w) && priority_client_yield(b->conn, w->partition, w->watch);
         partition_unlock(w->partition);
     }
     return yields;
@@ -406,19 +421,20 @@ bool blocked_step(struct conn *conn)
     if (b->state == BLOCKED_PARKED && METRIC_READ(b->ending) != ENDING_NONE) {
         reply_ending(b, loop);
     } else if (b->state == BLOCKED_PARKED) {
-        const struct execute_item item = {b->notice->wait.argc, b->notice->argv, NULL};
+        const struct execute_item item = {b->marker->wait.argc, b->marker->argv, NULL};
         struct reply *reply = &loop->reply;
         size_t before = reply->bytes;
 
-        if (!b->due || yields_elsewhere(b)) return false;
+        if (!b->due || yields_on_other_key(b)) return false;
         b->due = false;
         b->state = BLOCKED_RUNNING;
         session->waiting = SESSION_CLEAR;
         session->reply_skip_next = b->silent && !session->reply_off;
         execute_batch(&loop->executor, session, reply, &item, 1, loop->now_ms);
-        if (session->waiting != SESSION_CLEAR) return false; /* parked, or on its way */
+        /* The client is parked again, or its command is pending in the WAL. */
+        if (session->waiting != SESSION_CLEAR) return false;
         if (reply->bytes > before &&
-            blocked_goes_on(conn, slice_of(reply->at + before, reply->bytes - before))) {
+            blocked_keeps_waiting(conn, slice_of(reply->at + before, reply->bytes - before))) {
             reply_rewind(reply, before);
             return false;
         }

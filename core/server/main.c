@@ -1,16 +1,17 @@
-/* main.c - the program loomcache: one of run, check, describe, commands, healthcheck, help,
- * version. */
+/* This file has main() of the program loomcache. Depending on the command line, it runs a node,
+ * checks or describes the configuration, lists the commands, probes a running node, or prints the
+ * help or the version. */
 #include <stdio.h>
 
 #include "core/base/log.h"
 #include "core/server/config_core.h"
-#include "core/server/confine.h"
 #include "core/server/module.h"
 #include "core/server/process.h"
 #include "core/server/run.h"
+#include "core/server/sandbox.h"
 #include "core/server/watchdog.h"
 
-#define EXIT_CONFIG 2 /* the configuration is not acceptable */
+#define EXIT_CONFIG 2 /* The exit code for an invalid configuration. */
 
 extern char **environ;
 
@@ -20,13 +21,14 @@ static int report_failure(const struct error *error)
     return error->code == LOOM_E_CONFIG ? EXIT_CONFIG : EXIT_START;
 }
 
-/* The runtime may forbid a filter because it has its own: no reason not to start. */
-static void confine_node(struct config *config)
+/* enter_sandbox() treats a failure as a warning only. A container runtime may forbid a seccomp
+ * filter because it has installed its own. */
+static void enter_sandbox(struct config *config)
 {
     struct error error = {0};
 
-    if (config->server.confine && confine_process(&error) != 0)
-        config_warn(config, "[server] confine: %s", error.text);
+    if (config->server.sandbox && sandbox_enter(&error) != 0)
+        config_warn(config, "the sandbox ([server] confine) is incomplete: %s", error.text);
 }
 
 static int run_node(const struct config_args *args)
@@ -43,7 +45,7 @@ static int run_node(const struct config_args *args)
 
     server.config = config;
 
-    confine_node(config);
+    enter_sandbox(config);
     if (server_apply_log(&server, &error) != 0 ||
         watchdog_start(config->plugins.watchdog_ms, config->plugins.slow_ms, &error) != 0) {
         code = report_failure(&error);
@@ -59,14 +61,19 @@ static int run_node(const struct config_args *args)
     return code;
 }
 
+/* run_healthcheck_hook() calls the first healthcheck hook. One always exists, because the admin
+ * plugin provides it and cannot be disabled. */
 static int run_healthcheck_hook(const struct config *config, struct error *error)
 {
-    MODULES_EACH (module)
-        if (module->healthcheck != NULL) return module->healthcheck(config, error);
-    return error_set(error, LOOM_E_CONFIG, "health check: no loaded plugin implements it");
+    const struct module *const *module = modules;
+
+    while (*module != NULL && (*module)->healthcheck == NULL) module++;
+    LOOM_ASSERT(*module != NULL);
+    return (*module)->healthcheck(config, error);
 }
 
-/* What a container engine asks every few seconds: silent and 0, or a sentence and 1. */
+/* healthcheck() implements --healthcheck, which a container engine runs every few seconds. It
+ * returns 0 silently if the node is alive. Otherwise it prints an error and returns 1. */
 static int healthcheck(const struct config_args *args)
 {
     struct error error = {0};
@@ -92,7 +99,7 @@ int main(int argc, char **argv)
     case CONFIG_HELP: config_usage(stdout); return 0;
     case CONFIG_COMMANDS:
         if (server_register_commands(&error) != 0) return report_failure(&error);
-        MODULES_TELL(document_commands, stdout);
+        MODULES_NOTIFY(document_commands, stdout);
         return 0;
     case CONFIG_HEALTHCHECK: return healthcheck(&args);
     case CONFIG_VERSION: printf("loomcache %s\n", LOOM_VERSION); return 0;

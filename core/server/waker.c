@@ -1,7 +1,7 @@
-/* waker.c - see waker.h.
+/* This file implements the waker (see waker.h).
  *
- * Either the sleeper sees `wanted` or the caller sees `asleep` (Dekker, 1965): each writes its own
- * word before it reads the other's. */
+ * No wake-up can be lost: either the loop sees `requested`, or the caller sees `asleep`. Each side
+ * writes its own flag before it reads the other's, as in Dekker's algorithm (1965). */
 #include "core/server/waker.h"
 
 #include <errno.h>
@@ -14,7 +14,8 @@ static void on_poll(uv_poll_t *poll, int status, int events)
     uint64_t n;
 
     (void)status, (void)events;
-    if (read(waker->fd, &n, sizeof n) < 0) return; /* nothing was there */
+    /* The counter was already zero, which is harmless. */
+    if (read(waker->fd, &n, sizeof n) < 0) return;
 }
 
 static void on_busy(uv_idle_t *busy) { (void)busy; }
@@ -23,20 +24,21 @@ static void on_before(uv_prepare_t *before)
 {
     struct waker *waker = before->data;
 
-    if (__atomic_exchange_n(&waker->wanted, 0, __ATOMIC_SEQ_CST) || waker->always)
+    if (__atomic_exchange_n(&waker->requested, 0, __ATOMIC_SEQ_CST) || waker->always)
         waker->run(waker->arg);
     __atomic_store_n(&waker->asleep, 1, __ATOMIC_SEQ_CST);
-    if (!__atomic_load_n(&waker->wanted, __ATOMIC_SEQ_CST)) {
+    if (!__atomic_load_n(&waker->requested, __ATOMIC_SEQ_CST)) {
         uv_idle_stop(&waker->busy);
         return;
     }
     __atomic_store_n(&waker->asleep, 0, __ATOMIC_RELAXED);
-    uv_idle_start(&waker->busy, on_busy); /* who waits for sockets has a turn first */
+    /* Poll the sockets without blocking before run() is called again. */
+    uv_idle_start(&waker->busy, on_busy);
 }
 
-static void on_behind(uv_check_t *behind)
+static void on_after(uv_check_t *after)
 {
-    struct waker *waker = behind->data;
+    struct waker *waker = after->data;
 
     __atomic_store_n(&waker->asleep, 0, __ATOMIC_RELAXED);
 }
@@ -54,11 +56,11 @@ int waker_open(uv_loop_t *loop, struct waker *waker, void (*run)(void *arg), voi
         return rc;
     }
     uv_prepare_init(loop, &waker->before);
-    uv_check_init(loop, &waker->behind);
+    uv_check_init(loop, &waker->after);
     uv_idle_init(loop, &waker->busy);
-    waker->poll.data = waker->before.data = waker->behind.data = waker;
+    waker->poll.data = waker->before.data = waker->after.data = waker;
     uv_prepare_start(&waker->before, on_before);
-    uv_check_start(&waker->behind, on_behind);
+    uv_check_start(&waker->after, on_after);
     return uv_poll_start(&waker->poll, UV_READABLE, on_poll);
 }
 
@@ -66,11 +68,11 @@ void waker_wake(struct waker *waker)
 {
     const uint64_t one = 1;
 
-    if (__atomic_exchange_n(&waker->wanted, 1, __ATOMIC_SEQ_CST)) return;
+    if (__atomic_exchange_n(&waker->requested, 1, __ATOMIC_SEQ_CST)) return;
     if (!__atomic_load_n(&waker->asleep, __ATOMIC_SEQ_CST) ||
         !__atomic_exchange_n(&waker->asleep, 0, __ATOMIC_SEQ_CST))
         return;
-    /* It can only be full, and then the loop is woken all the same. */
+    /* The write fails only if the counter is full, and then the loop wakes up anyway. */
     if (write(waker->fd, &one, sizeof one) < 0) return;
 }
 
@@ -79,7 +81,7 @@ void waker_close(struct waker *waker)
     if (waker->poll.type == UV_UNKNOWN_HANDLE || uv_is_closing((uv_handle_t *)&waker->poll)) return;
     uv_close((uv_handle_t *)&waker->poll, NULL);
     uv_close((uv_handle_t *)&waker->before, NULL);
-    uv_close((uv_handle_t *)&waker->behind, NULL);
+    uv_close((uv_handle_t *)&waker->after, NULL);
     uv_close((uv_handle_t *)&waker->busy, NULL);
 }
 

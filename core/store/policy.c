@@ -1,4 +1,5 @@
-/* policy.c - see policy.h. */
+/* This file manages the instances of the eviction policy, validates their victims and swaps
+ * policies (see policy.h). */
 #include "core/store/policy.h"
 
 #include "core/base/clock.h"
@@ -6,32 +7,37 @@
 #include "core/base/mem.h"
 #include "core/store/store_private.h"
 
-#define SAMPLE_DRAWS 64   /* where some entries are claimed, or are not the policy's */
-#define SEARCH_STEPS 1024 /* of the index, for one of few: some thousand entries */
-#define CLOCK_EVERY 32u   /* moves of a swap between two looks at the clock */
+/* Maximum sampling rounds. Some samples are rejected because they are claimed or belong to another
+ * policy. */
+#define SAMPLE_DRAWS 64
+/* Maximum scan steps in a search for rare candidates. They cover a few thousand entries. */
+#define SEARCH_STEPS 1024
+#define CLOCK_EVERY 32u /* A swap reads the clock after this many moves. */
 
-/* ---- what a policy may ask ------------------------------------------------------------------- */
+/* ---- callbacks for the policy plugin --------------------------------------------------------- */
 
 static bool is_candidate(const struct policy *policy, const loom_entry *e)
 {
-    return !(e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_DRAWN)) &&
+    return !(e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_UNTRACKED)) &&
            policy_of(policy->partition, e) == policy;
 }
 
 struct search {
     const struct policy *policy;
     loom_entry **found;
-    size_t n, room;
+    size_t n, capacity;
 };
 
 static void keep_candidate(void *arg, loom_entry *e)
 {
     struct search *search = arg;
 
-    if (search->n < search->room && is_candidate(search->policy, e)) search->found[search->n++] = e;
+    if (search->n < search->capacity && is_candidate(search->policy, e))
+        search->found[search->n++] = e;
 }
 
-/* search_on - draws miss entries that are few among many; a walk goes on where it stopped. */
+/* search_on() scans the index for candidates, resuming where the last scan stopped. It is needed
+ * because random sampling misses candidates that are rare. */
 static size_t search_on(struct policy *policy, loom_entry **ret, size_t n)
 {
     struct partition *p = policy->partition;
@@ -75,10 +81,10 @@ static uint64_t host_charged(const struct loom_host *host, const loom_entry *e)
     return entry_charge(e);
 }
 
-/* A policy's side arrays count against the limit like entries do. */
+/* A policy's own arrays count against the memory limit, like entries. */
 static void host_charge(void *arg, int64_t bytes)
 {
-    room_use(((struct policy *)arg)->partition, bytes, 0);
+    quota_account(((struct policy *)arg)->partition, bytes, 0);
 }
 
 /* ---- instances ------------------------------------------------------------------------------- */
@@ -100,7 +106,7 @@ static struct policy *policy_new(struct partition *p, const struct store_policy 
     int rc;
 
     if (policy == NULL) {
-        error_set(error, LOOM_E_NOMEM, "no memory for the eviction policy %s",
+        error_set(error, LOOM_E_NOMEM, "cannot create eviction policy %s: out of memory",
                   choice->plugin->name);
         return NULL;
     }
@@ -136,7 +142,7 @@ static void policy_free(struct policy *policy)
     mem_free(MEM_PLUGIN, policy);
 }
 
-/* policy_publish - what is asked without the lock: store_evicts(). */
+/* policy_publish() updates the state that store_evicts() reads without the lock. */
 static void policy_publish(struct partition *p)
 {
     const struct policy *policy = p->policy;
@@ -149,9 +155,9 @@ static void policy_publish(struct partition *p)
 
 int policy_open(struct partition *p, const struct store_policy *choice, struct error *error)
 {
-    struct error unheard;
+    struct error ignored;
 
-    if (error == NULL) error = &unheard;
+    if (error == NULL) error = &ignored;
     p->policy = policy_new(p, choice, error);
     if (p->policy == NULL) return error->code;
     policy_publish(p);
@@ -196,7 +202,7 @@ int store_change_option(struct store *store, const struct plugin *plugin,
 
 /* ---- entries --------------------------------------------------------------------------------- */
 
-bool policy_minds_expiry(const struct partition *p, const loom_entry *e, uint64_t expires_ms)
+bool policy_needs_reinsert(const struct partition *p, const loom_entry *e, uint64_t expires_ms)
 {
     const struct policy *policy =
         (e->size_flags & ENTRY_SIDE) == p->policy->side ? p->policy : p->former;
@@ -242,9 +248,9 @@ static void ignore_remove(void *self, loom_entry *e, uint64_t hash, enum loom_re
     (void)self, (void)e, (void)hash, (void)why;
 }
 static void ignore_restore(void *self, loom_entry *e) { (void)self, (void)e; }
-static loom_entry *give_none(void *self, struct loom_room *room)
+static loom_entry *evict_none(void *self, struct loom_room *request)
 {
-    (void)self, (void)room;
+    (void)self, (void)request;
     return NULL;
 }
 
@@ -255,22 +261,25 @@ static __attribute__((cold)) void count_fault(struct policy *policy)
 
     METRIC_ADD(policy->instance->n_faults, 1);
     if (++policy->n_faults == 1)
-        LOG_WARN("plugin", "eviction policy %s gave a victim that is not its own, in partition %u",
+        LOG_WARN("plugin",
+                 "invalid eviction victim: policy %s returned an entry that does not belong to it, "
+                 "in partition %u",
                  name, p->index);
     if (policy->n_faults < POLICY_FAULTS_MAX) return;
     LOG_ERROR("plugin",
-              "eviction policy %s gave %u victims that are not its own, in partition %u: it is not "
-              "asked any more, and victims are drawn at random; swap it for another",
+              "eviction policy disabled: %s returned %u invalid victims in partition %u. Victims "
+              "are now chosen at random. Switch to another policy",
               name, POLICY_FAULTS_MAX, p->index);
     policy->ops = (struct loom_eviction_ops){.fini = policy->ops.fini,
                                              .inserted = ignore_insert,
                                              .removed = ignore_remove,
-                                             .evict = give_none,
+                                             .evict = evict_none,
                                              .restored = ignore_restore};
     partition_quiet(p, false);
 }
 
-/* is_resident - e may be any address: it is looked at only as far as the arena can be read. */
+/* is_resident() returns true if e is an entry in the index. e may be any address, so it is
+ * dereferenced only within the readable part of the arena. */
 static bool is_resident(struct partition *p, const loom_entry *e, uint64_t *ret_hash)
 {
     if (!arena_readable(&p->arena, e, sizeof *e) ||
@@ -282,45 +291,49 @@ static bool is_resident(struct partition *p, const loom_entry *e, uint64_t *ret_
     return key_index_find(&p->keys, &key) == e;
 }
 
-static loom_entry *ask_victim(struct policy *policy, struct loom_room *room, uint64_t *ret_hash)
+static loom_entry *request_victim(struct policy *policy, struct loom_room *request,
+                                  uint64_t *ret_hash)
 {
     if (policy->n_items == 0 || policy->ops.evict == NULL) return NULL;
     loom_entry *e;
 
-    SLOW_POLICY_CALL(e = policy->ops.evict(policy->self, room));
-    room->refuse = room->refuse && room->refusable && e == NULL;
+    SLOW_POLICY_CALL(e = policy->ops.evict(policy->self, request));
+    request->refuse = request->refuse && request->refusable && e == NULL;
     if (e == NULL || (is_resident(policy->partition, e, ret_hash) && is_candidate(policy, e)))
         return e;
     count_fault(policy);
     return NULL;
 }
 
-/* A policy can choose badly; it cannot stop the server. */
-static loom_entry *draw_victim(struct policy *policy)
+/* sample_victim() picks a random victim when the policy returns none. A faulty policy can thus
+ * choose badly, but it cannot stop the server. */
+static loom_entry *sample_victim(struct policy *policy)
 {
     loom_entry *e;
 
     return policy_sample(policy, &e, 1) == 1 ? e : NULL;
 }
 
-loom_entry *policy_victim(struct partition *p, struct loom_room *room, uint64_t *ret_hash,
-                          bool *ret_drawn)
+loom_entry *policy_victim(struct partition *p, struct loom_room *request, uint64_t *ret_hash,
+                          bool *ret_is_fallback)
 {
     struct policy *policy = p->policy, *former = p->former;
-    loom_entry *e = ask_victim(policy, room, ret_hash);
+    loom_entry *e = request_victim(policy, request, ret_hash);
 
-    *ret_drawn = false;
-    if (e != NULL || room->refuse || policy->ops.evict == NULL) return e;
-    /* What the new policy would never take, the former must not give. */
+    *ret_is_fallback = false;
+    if (e != NULL || request->refuse || policy->ops.evict == NULL) return e;
+    /* If the new policy evicts only keys with a TTL, the former policy must not supply other
+     * keys. */
     if (former != NULL && policy->only_expiring && !former->only_expiring) former = NULL;
-    if (former != NULL && ((e = ask_victim(former, room, ret_hash)) != NULL || room->refuse))
+    if (former != NULL &&
+        ((e = request_victim(former, request, ret_hash)) != NULL || request->refuse))
         return e;
-    e = draw_victim(policy);
-    if (e == NULL && former != NULL) e = draw_victim(former);
+    e = sample_victim(policy);
+    if (e == NULL && former != NULL) e = sample_victim(former);
     if (e == NULL) return NULL;
     METRIC_ADD(p->stats.evict_fallbacks, 1);
     *ret_hash = entry_hash(p, e);
-    *ret_drawn = true;
+    *ret_is_fallback = true;
     return e;
 }
 
@@ -353,13 +366,14 @@ static void swap_end(struct partition *p)
     partition_quiet(p, false);
 }
 
-/* move_unclaimed - one that is claimed leaves or comes back first: the next walk finds it then. */
+/* move_unclaimed() moves one entry to the new policy. It skips a claimed entry, which is either
+ * evicted or restored and then found by the next scan. */
 static void move_unclaimed(void *arg, loom_entry *e)
 {
     struct partition *p = arg;
 
     if ((e->size_flags & ENTRY_SIDE) == p->policy->side ||
-        (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_DRAWN)))
+        (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_UNTRACKED)))
         return;
     uint64_t hash = entry_hash(p, e);
 
@@ -369,14 +383,14 @@ static void move_unclaimed(void *arg, loom_entry *e)
 
 static void move_some(struct partition *p)
 {
-    struct loom_room room = {.struct_size = sizeof room};
+    struct loom_room request = {.struct_size = sizeof request};
     uint64_t hash;
 
     if (p->former->drained) {
         p->swap_cursor = key_index_scan(&p->keys, p->swap_cursor, move_unclaimed, p);
         return;
     }
-    loom_entry *e = ask_victim(p->former, &room, &hash);
+    loom_entry *e = request_victim(p->former, &request, &hash);
 
     p->former->drained = e == NULL;
     if (e == NULL) return;
@@ -435,10 +449,10 @@ int store_swap_policy(struct store *store, const struct store_policy *choice, st
 {
     struct policy *made[STORE_PARTITIONS_MAX];
     uint64_t now_ms = clock_unix_ms();
-    struct error unheard;
+    struct error ignored;
     uint32_t n = 0;
 
-    if (error == NULL) error = &unheard;
+    if (error == NULL) error = &ignored;
     for (bool good = true; good && n < store->n_partitions; n += good) {
         partition_lock(&store->partitions[n], now_ms);
         good = (made[n] = policy_new(&store->partitions[n], choice, error)) != NULL;
@@ -455,7 +469,7 @@ int store_swap_policy(struct store *store, const struct store_policy *choice, st
             p->next = made[i];
             share_limits(p->next);
             if (p->former == NULL) swap_begin(p);
-            swap_work(p); /* which is all of it for a small one */
+            swap_work(p); /* For a small partition, this completes the swap. */
         }
         partition_unlock(p);
     }

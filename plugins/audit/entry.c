@@ -1,4 +1,4 @@
-/* entry.c - see entry.h. */
+/* This file copies audit events and formats them as JSON. */
 #include "plugins/audit/entry.h"
 
 #include <inttypes.h>
@@ -6,10 +6,11 @@
 
 #include "core/base/json.h"
 
-#define NODE_ID_BYTES 64u /* none of which needs an escape */
+/* Maximum length of a node id. Its characters never need JSON escapes. */
+#define NODE_ID_BYTES 64u
 
 _Static_assert(JSON_ESCAPE_BYTES * sizeof(struct entry) + NODE_ID_BYTES + 160 <= CHAIN_BODY_BYTES,
-               "all fits");
+               "a fully escaped entry must fit in CHAIN_BODY_BYTES");
 
 void entry_fill(struct entry *entry, const struct audit_event *event)
 {
@@ -22,7 +23,7 @@ void entry_fill(struct entry *entry, const struct audit_event *event)
     entry->user_bytes = (uint32_t)n;
     if (n > 0) memcpy(entry->user, event->user.at, n);
     snprintf(entry->from, sizeof entry->from, "%s", event->from);
-    snprintf(entry->what, sizeof entry->what, "%s", event->what);
+    snprintf(entry->description, sizeof entry->description, "%s", event->message);
 }
 
 static void add_unless_empty(struct json *json, const char *name, struct slice text)
@@ -39,6 +40,6 @@ size_t entry_format(const struct entry *entry, const char *node_id, char ret[CHA
     add_unless_empty(&json, "user", slice_of(entry->user, entry->user_bytes));
     if (entry->client_id != 0) json_raw(&json, ",\"client\":%" PRIu64, entry->client_id);
     add_unless_empty(&json, "from", slice_of_text(entry->from));
-    add_unless_empty(&json, "what", slice_of_text(entry->what));
+    add_unless_empty(&json, "what", slice_of_text(entry->description));
     return json.used_bytes;
 }

@@ -1,4 +1,4 @@
-/* recorder.c - see recorder.h. */
+/* This file implements the queues and the writer thread of the audit log. */
 #include "plugins/audit/recorder.h"
 
 #include <errno.h>
@@ -13,31 +13,36 @@
 #include "core/base/mem.h"
 #include "plugins/audit/entry.h"
 
-#define AGAIN_MS 1000u /* a disk that has refused; a line about drops */
+/* Interval between retries of a failed write, and between two reports of dropped events. */
+#define RETRY_MS 1000u
 #define ADDRESS_SLOTS 1024u
 
-enum verdict { VERDICT_OPEN, VERDICT_DURABLE, VERDICT_REFUSED };
+enum audit_write_result { WRITE_PENDING, WRITE_SYNCED, WRITE_FAILED };
 
 struct queue {
-    struct entry entries[RECORDER_QUEUE];   /* from n_taken to n_added they are the thread's */
-    enum verdict *verdicts[RECORDER_QUEUE]; /* of the thread that waits for it; or NULL */
+    /* A ring buffer. The writer thread owns the entries from n_taken up to n_added. */
+    struct entry entries[RECORDER_QUEUE];
+    /* For each entry, where to store the result for a waiting thread, or NULL. */
+    enum audit_write_result *waiters[RECORDER_QUEUE];
     uint64_t n_added, n_taken;
-    uint64_t n_unsaid; /* drops that no line tells of yet */
-    uint64_t say_at_ms, retry_at_ms;
-    uint64_t second; /* in which the following refusals were let in */
+    /* Number of dropped events that have not been reported in the audit log yet. */
+    uint64_t n_unreported;
+    uint64_t report_at_ms, retry_at_ms;
+    /* The second (of the monotonic clock) in which the following two counters count denials. */
+    uint64_t second;
     uint32_t n_refusals;
     uint8_t n_refusals_from[ADDRESS_SLOTS];
     struct error failure;
-    struct trail trail; /* the thread's alone */
+    struct chain_writer writer; /* Only the writer thread uses this member. */
 };
 
 struct recorder {
-    struct trail_settings settings;
+    struct chain_writer_settings settings;
     const char *node_id;
-    int dir_fd; /* locked */
+    int dir_fd; /* The audit directory, locked with flock(). */
     pthread_t thread;
     bool running;
-    pthread_mutex_t lock; /* of what follows */
+    pthread_mutex_t lock; /* Protects the following members. */
     pthread_cond_t work, decided;
     bool stopping;
     struct recorder_status status;
@@ -46,7 +51,8 @@ struct recorder {
 
 static uint64_t monotonic_ms(void) { return clock_monotonic_ns() / 1000000; }
 
-/* wait_until - false: the time has come. */
+/* wait_until() waits on the condition until the monotonic time `ms`. It returns false on
+ * timeout. */
 static bool wait_until(struct recorder *r, pthread_cond_t *condition, uint64_t ms)
 {
     const struct timespec until = {(time_t)(ms / 1000), (long)(ms % 1000) * 1000000};
@@ -56,7 +62,8 @@ static bool wait_until(struct recorder *r, pthread_cond_t *condition, uint64_t m
 
 /* ---- reporting ------------------------------------------------------------------------------- */
 
-/* is_flood - by address, so that one who floods does not hide the others. */
+/* is_flood() counts a denial and returns true if it exceeds the rate limit. The limit is applied
+ * per address too, so that a flood from one address does not hide the denials of others. */
 static bool is_flood(struct queue *queue, const char *from)
 {
     const char *port = strrchr(from, ':');
@@ -77,37 +84,37 @@ static bool is_flood(struct queue *queue, const char *from)
     return false;
 }
 
-static bool await_verdict(struct recorder *r, struct queue *queue, uint64_t place)
+static bool await_write(struct recorder *r, struct queue *queue, uint64_t slot)
 {
     uint64_t until_ms = monotonic_ms() + RECORDER_WAIT_MS;
-    enum verdict verdict = VERDICT_OPEN;
+    enum audit_write_result result = WRITE_PENDING;
 
-    queue->verdicts[place] = &verdict;
+    queue->waiters[slot] = &result;
     queue->retry_at_ms = 0;
-    while (verdict == VERDICT_OPEN && wait_until(r, &r->decided, until_ms)) continue;
-    if (verdict == VERDICT_OPEN) queue->verdicts[place] = NULL;
-    return verdict == VERDICT_DURABLE;
+    while (result == WRITE_PENDING && wait_until(r, &r->decided, until_ms)) continue;
+    if (result == WRITE_PENDING) queue->waiters[slot] = NULL;
+    return result == WRITE_SYNCED;
 }
 
 bool recorder_add(struct recorder *r, enum chain chain, const struct audit_event *event, bool wait)
 {
     struct queue *queue = &r->queues[chain];
-    bool is_kept = false;
+    bool is_accepted = false;
 
     pthread_mutex_lock(&r->lock);
-    if (event->outcome == AUDIT_DENIED && is_flood(queue, event->from)) r->status.n_thinned++;
+    if (event->outcome == AUDIT_DENIED && is_flood(queue, event->from)) r->status.n_rate_limited++;
     else if (queue->n_added - queue->n_taken == RECORDER_QUEUE) r->status.n_overflowed++;
-    else is_kept = true;
-    if (is_kept || queue->n_unsaid++ == 0) pthread_cond_signal(&r->work);
-    if (is_kept) {
-        uint64_t place = queue->n_added++ % RECORDER_QUEUE;
+    else is_accepted = true;
+    if (is_accepted || queue->n_unreported++ == 0) pthread_cond_signal(&r->work);
+    if (is_accepted) {
+        uint64_t slot = queue->n_added++ % RECORDER_QUEUE;
 
-        entry_fill(&queue->entries[place], event);
-        if (wait) is_kept = await_verdict(r, queue, place);
+        entry_fill(&queue->entries[slot], event);
+        if (wait) is_accepted = await_write(r, queue, slot);
     }
-    r->status.n_refused += wait && !is_kept;
+    r->status.n_refused += wait && !is_accepted;
     pthread_mutex_unlock(&r->lock);
-    return is_kept;
+    return is_accepted;
 }
 
 void recorder_status(struct recorder *r, struct recorder_status *ret)
@@ -133,92 +140,101 @@ char *recorder_anchor(const struct recorder_status *status, char ret[CHAINS * CH
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
-static void gather_entry(const struct recorder *r, struct trail *trail, const struct entry *entry)
+static void batch_entry(const struct recorder *r, struct chain_writer *writer,
+                        const struct entry *entry)
 {
     char body[CHAIN_BODY_BYTES];
 
-    trail_add(trail, entry->unix_ms, slice_of(body, entry_format(entry, r->node_id, body)));
+    chain_writer_add(writer, entry->unix_ms, slice_of(body, entry_format(entry, r->node_id, body)));
 }
 
-static void gather_note(const struct recorder *r, struct trail *trail, const char *sentence)
+static void batch_problem(const struct recorder *r, struct chain_writer *writer,
+                          const char *message)
 {
     struct entry entry;
 
     entry_fill(&entry,
-               &(struct audit_event){AUDIT_NODE, AUDIT_FAILED, .from = "", .what = sentence});
-    gather_entry(r, trail, &entry);
+               &(struct audit_event){AUDIT_NODE, AUDIT_FAILED, .from = "", .message = message});
+    batch_entry(r, writer, &entry);
 }
 
-/* write_entries - without the lock; *end comes back as the end of those that had room. */
+/* write_entries() writes one batch of entries, up to *end, and runs without the lock. It lowers
+ * *end if not all entries fit in the batch. */
 static int write_entries(const struct recorder *r, struct queue *queue, uint64_t *end,
                          uint64_t n_dropped, bool sync, struct error *error)
 {
-    struct trail *trail = &queue->trail;
+    struct chain_writer *writer = &queue->writer;
     uint64_t at = queue->n_taken;
-    char sentence[64];
-    int rc = trail_begin(trail, error);
+    char message[64];
+    int rc = chain_writer_begin(writer, error);
 
     if (rc != 0) return rc;
-    if (*trail->finding != '\0') {
-        LOG_WARN("audit", "%s: %s", chain_name(trail->chain), trail->finding);
-        gather_note(r, trail, trail->finding);
+    if (*writer->problem != '\0') {
+        LOG_WARN("audit", "audit log problem detected in chain %s: %s", chain_name(writer->chain),
+                 writer->problem);
+        batch_problem(r, writer, writer->problem);
     }
-    snprintf(sentence, sizeof sentence, "%" PRIu64 " events were dropped", n_dropped);
-    if (n_dropped > 0) gather_note(r, trail, sentence);
-    while (at < *end && trail_has_room(trail))
-        gather_entry(r, trail, &queue->entries[at++ % RECORDER_QUEUE]);
+    snprintf(message, sizeof message, "%" PRIu64 " events were dropped", n_dropped);
+    if (n_dropped > 0) batch_problem(r, writer, message);
+    while (at < *end && chain_writer_has_space(writer))
+        batch_entry(r, writer, &queue->entries[at++ % RECORDER_QUEUE]);
     *end = at;
-    return trail_write(trail, sync, error);
+    return chain_writer_write(writer, sync, error);
 }
 
-static void tell_verdicts(struct recorder *r, struct queue *queue, uint64_t end, bool is_durable)
+static void notify_waiters(struct recorder *r, struct queue *queue, uint64_t end, bool is_durable)
 {
     for (uint64_t at = queue->n_taken; at < end; at++) {
-        enum verdict **verdict = &queue->verdicts[at % RECORDER_QUEUE];
+        enum audit_write_result **result = &queue->waiters[at % RECORDER_QUEUE];
 
-        if (*verdict == NULL) continue;
-        **verdict = is_durable ? VERDICT_DURABLE : VERDICT_REFUSED;
-        *verdict = NULL;
+        if (*result == NULL) continue;
+        **result = is_durable ? WRITE_SYNCED : WRITE_FAILED;
+        *result = NULL;
         if (!is_durable) queue->entries[at % RECORDER_QUEUE].outcome = AUDIT_DENIED;
     }
     pthread_cond_broadcast(&r->decided);
 }
 
-/* write_queue - one batch.  The lock is held, but not meanwhile.  false: the disk has refused. */
+/* write_queue() writes one batch and returns false if the write failed. The caller holds the lock,
+ * which is released during the I/O. */
 static bool write_queue(struct recorder *r, enum chain chain)
 {
     struct queue *queue = &r->queues[chain];
     uint64_t end = queue->n_added, now_ms = monotonic_ms();
-    uint64_t n_dropped = now_ms >= queue->say_at_ms || r->stopping ? queue->n_unsaid : 0;
+    uint64_t n_dropped = now_ms >= queue->report_at_ms || r->stopping ? queue->n_unreported : 0;
     bool sync = chain == CHAIN_CHANGES || r->stopping, had_failed = queue->failure.code != 0;
     struct error error = {0};
 
     for (uint64_t at = queue->n_taken; at < end && !sync; at++)
-        sync = queue->verdicts[at % RECORDER_QUEUE] != NULL;
+        sync = queue->waiters[at % RECORDER_QUEUE] != NULL;
     pthread_mutex_unlock(&r->lock);
     int rc = write_entries(r, queue, &end, n_dropped, sync, &error);
 
-    if (rc != 0 && !had_failed) LOG_ERROR("audit", "%s; events wait in memory", error.text);
-    if (rc == 0 && had_failed) LOG_INFO("audit", "%s is written again", chain_name(chain));
+    if (rc != 0 && !had_failed)
+        LOG_ERROR("audit", "%s. Audit events are queued in memory, and the write will be retried",
+                  error.text);
+    if (rc == 0 && had_failed)
+        LOG_INFO("audit", "audit log writes resumed: chain %s", chain_name(chain));
     pthread_mutex_lock(&r->lock);
     queue->failure = error;
-    queue->retry_at_ms = rc == 0 ? 0 : monotonic_ms() + AGAIN_MS;
-    tell_verdicts(r, queue, rc == 0 ? end : queue->n_added, rc == 0);
+    queue->retry_at_ms = rc == 0 ? 0 : monotonic_ms() + RETRY_MS;
+    notify_waiters(r, queue, rc == 0 ? end : queue->n_added, rc == 0);
     if (rc != 0) return false;
     r->status.n_written += end - queue->n_taken;
-    r->status.heads[chain] = queue->trail.head;
+    r->status.heads[chain] = queue->writer.head;
     queue->n_taken = end;
-    queue->n_unsaid -= n_dropped;
-    if (n_dropped > 0) queue->say_at_ms = now_ms + AGAIN_MS;
+    queue->n_unreported -= n_dropped;
+    if (n_dropped > 0) queue->report_at_ms = now_ms + RETRY_MS;
     return true;
 }
 
-/* due_ms - when the queue wants its next batch; UINT64_MAX: it has nothing. */
+/* due_ms() returns the monotonic time at which the queue's next batch is due, or UINT64_MAX if the
+ * queue has nothing to write. */
 static uint64_t due_ms(const struct queue *queue)
 {
     if (queue->n_added > queue->n_taken) return queue->retry_at_ms;
-    if (queue->n_unsaid == 0) return UINT64_MAX;
-    return queue->say_at_ms > queue->retry_at_ms ? queue->say_at_ms : queue->retry_at_ms;
+    if (queue->n_unreported == 0) return UINT64_MAX;
+    return queue->report_at_ms > queue->retry_at_ms ? queue->report_at_ms : queue->retry_at_ms;
 }
 
 static void *recorder_main(void *arg)
@@ -246,7 +262,8 @@ static void *recorder_main(void *arg)
 
 /* ---- opening and closing --------------------------------------------------------------------- */
 
-static struct recorder *recorder_new(const struct trail_settings *settings, const char *node_id)
+static struct recorder *recorder_new(const struct chain_writer_settings *settings,
+                                     const char *node_id)
 {
     struct recorder *r = mem_zalloc(MEM_OTHER, sizeof *r);
 
@@ -258,9 +275,9 @@ static struct recorder *recorder_new(const struct trail_settings *settings, cons
     pthread_cond_init(&r->work, NULL);
     pthread_cond_init(&r->decided, NULL);
     for (int i = 0; i < CHAINS; i++) {
-        r->queues[i].trail.settings = &r->settings;
-        r->queues[i].trail.chain = i;
-        r->queues[i].trail.fd = -1;
+        r->queues[i].writer.settings = &r->settings;
+        r->queues[i].writer.chain = i;
+        r->queues[i].writer.fd = -1;
     }
     return r;
 }
@@ -276,31 +293,34 @@ static int lock_dir(struct recorder *r, struct error *error)
         return 0;
     if (errno == EWOULDBLOCK)
         return error_set(error, LOOM_E_BUSY,
-                         "audit.dir = %.300s is another node's: give each a folder of its own",
+                         "cannot lock audit.dir %.300s: another node is using it. Give each node "
+                         "its own directory",
                          dir);
-    return error_set(error, LOOM_E_IO, "audit.dir = %.300s cannot be used: %s", dir,
-                     strerror(errno));
+    return error_set(error, LOOM_E_IO, "cannot use audit.dir %.300s: %s", dir, strerror(errno));
 }
 
-int recorder_open(const struct trail_settings *settings, const char *node_id, bool is_required,
-                  const char *sentence, struct recorder **ret, struct error *error)
+int recorder_open(const struct chain_writer_settings *settings, const char *node_id,
+                  bool is_required, const char *message, struct recorder **ret, struct error *error)
 {
-    const struct audit_event start = {AUDIT_NODE, AUDIT_DONE, .from = "", .what = sentence};
+    const struct audit_event start = {AUDIT_NODE, AUDIT_DONE, .from = "", .message = message};
     struct recorder *r = recorder_new(settings, node_id);
 
-    if (r == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for the audit record");
+    if (r == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot open the audit log: out of memory");
     int rc = lock_dir(r, error);
 
     for (int i = 0; rc == 0 && i < CHAINS; i++) {
         recorder_add(r, i, &start, false);
         pthread_mutex_lock(&r->lock);
         if (!write_queue(r, i) && is_required)
-            rc = error_set(error, LOOM_E_IO, "%.450s; audit.required is set",
+            rc = error_set(error, LOOM_E_IO,
+                           "%.450s. The node cannot start, because audit.required is set",
                            r->queues[i].failure.text);
         pthread_mutex_unlock(&r->lock);
     }
     if (rc == 0 && pthread_create(&r->thread, NULL, recorder_main, r) != 0)
-        rc = error_set(error, LOOM_E_IO, "cannot start the audit thread: the limit on threads?");
+        rc = error_set(error, LOOM_E_IO,
+                       "cannot start the audit log thread: check the limit on threads (ulimit -u)");
     r->running = rc == 0;
     if (rc == 0) *ret = r;
     else recorder_close(r);
@@ -318,15 +338,18 @@ void recorder_close(struct recorder *r)
     pthread_mutex_unlock(&r->lock);
     if (r->running) {
         pthread_join(r->thread, NULL);
-        LOG_INFO("audit", "the record ends at the anchor %s", recorder_anchor(&r->status, anchor));
+        LOG_INFO("audit", "audit log closed: the final anchor is %s",
+                 recorder_anchor(&r->status, anchor));
     }
     for (int i = 0; i < CHAINS; i++) {
         struct queue *queue = &r->queues[i];
-        uint64_t n_lost = queue->n_added - queue->n_taken + queue->n_unsaid;
+        uint64_t n_lost = queue->n_added - queue->n_taken + queue->n_unreported;
 
         if (r->running && n_lost > 0)
-            LOG_ERROR("audit", "%" PRIu64 " events of %s are lost", n_lost, chain_name(i));
-        trail_close(&queue->trail);
+            LOG_ERROR("audit",
+                      "audit events lost at shutdown: cannot write %" PRIu64 " events to chain %s",
+                      n_lost, chain_name(i));
+        chain_writer_close(&queue->writer);
     }
     if (r->dir_fd >= 0) close(r->dir_fd);
     pthread_cond_destroy(&r->work);

@@ -1,25 +1,26 @@
-/* cmd_cluster.c - CLUSTER, READONLY, READWRITE, ASKING: what clients of Redis Cluster ask.  What
- * they would change is the cluster's own affair here; operators have loomctl cluster. */
+/* This file implements the commands that Redis Cluster clients use: CLUSTER, READONLY, READWRITE
+ * and ASKING, as well as ROLE and REPLICAOF. Subcommands that would change the topology are
+ * refused, because the cluster manages it itself. Operators use loomctl cluster instead. */
 #include "plugins/cluster/clustering.h"
 
 #include <string.h>
 
 #define STEPS_PER_LOCK 256u
 
-bool clustered(struct call *call)
+bool require_cluster(struct call *call)
 {
     if (server_of(call)->cluster != NULL) return true;
     if (strncmp(call->command->name, "loom.", 5) == 0)
-        call_error(call, "this node is not part of a cluster: cluster.enabled = no");
+        call_error(call, "cluster mode is disabled on this node (cluster.enabled = no)");
     else call_error(call, "This instance has cluster support disabled");
     return false;
 }
 
-struct topology *topology_asked(struct call *call)
+struct topology *topology_for_call(struct call *call)
 {
     struct topology *t;
 
-    if (!clustered(call)) return NULL;
+    if (!require_cluster(call)) return NULL;
     t = topology_new(server_of(call)->cluster);
     if (t == NULL) call_failed(call, LOOM_E_NOMEM);
     return t;
@@ -27,7 +28,7 @@ struct topology *topology_asked(struct call *call)
 
 void reply_topology(struct call *call, void (*form)(const struct topology *t, struct reply *reply))
 {
-    struct topology *t = topology_asked(call);
+    struct topology *t = topology_for_call(call);
 
     if (t != NULL) form(t, call->reply);
     topology_free(t);
@@ -35,7 +36,7 @@ void reply_topology(struct call *call, void (*form)(const struct topology *t, st
 
 static void reply_lines(struct call *call, void (*form)(const struct topology *t, struct text *out))
 {
-    struct topology *t = topology_asked(call);
+    struct topology *t = topology_for_call(call);
     struct text text = {0};
 
     if (t == NULL) return;
@@ -44,20 +45,22 @@ static void reply_lines(struct call *call, void (*form)(const struct topology *t
     topology_free(t);
 }
 
-/* ---- the map --------------------------------------------------------------------------------- */
+/* ---- the slot map ---------------------------------------------------------------------------- */
 
-/* A client that asks for the map, in any form, knows what MOVED means from now on. */
+/* run_map() implements CLUSTER SLOTS, SHARDS and NODES. A client that requests the slot map is
+ * assumed to understand MOVED from then on. */
 static void run_map(struct call *call)
 {
-    if (!clustered(call)) return;
+    if (!require_cluster(call)) return;
     call->session->cluster_client = true;
     if (slice_is(call->argv[1], "slots")) reply_topology(call, topology_reply_slots);
     else if (slice_is(call->argv[1], "shards")) reply_topology(call, topology_reply_shards);
     else reply_lines(call, topology_write_nodes);
 }
 
-/* named - the node of argv[2]; NULL: the reply says that there is none. */
-static const struct cluster_node *named(struct call *call, const struct topology *t)
+/* node_from_argument() returns the node with the id in argv[2]. If none exists, it replies with an
+ * error and returns NULL. */
+static const struct cluster_node *node_from_argument(struct call *call, const struct topology *t)
 {
     const struct cluster_node *node = topology_of_id(t, call->argv[2]);
 
@@ -68,7 +71,7 @@ static const struct cluster_node *named(struct call *call, const struct topology
 static void reply_replicas(struct call *call, const struct topology *t,
                            const struct cluster_node *master)
 {
-    size_t place = reply_later(call->reply);
+    size_t header = reply_later(call->reply);
     uint64_t n = 0;
 
     for (size_t i = 0; i < t->n_nodes; i++) {
@@ -80,13 +83,13 @@ static void reply_replicas(struct call *call, const struct topology *t,
         text_free(&text);
         n++;
     }
-    reply_array_at(call->reply, place, n);
+    reply_array_at(call->reply, header, n);
 }
 
 static void run_replicas(struct call *call)
 {
-    struct topology *t = topology_asked(call);
-    const struct cluster_node *node = t != NULL ? named(call, t) : NULL;
+    struct topology *t = topology_for_call(call);
+    const struct cluster_node *node = t != NULL ? node_from_argument(call, t) : NULL;
 
     if (node != NULL && topology_master(t, node) != NULL)
         call_error(call, "The specified node is not a master");
@@ -94,28 +97,28 @@ static void run_replicas(struct call *call)
     topology_free(t);
 }
 
-/* ---- oneself ------------------------------------------------------------------------------- */
+/* ---- this node ------------------------------------------------------------------------------- */
 
 static void run_info(struct call *call) { reply_lines(call, topology_write_info); }
 static void run_links(struct call *call) { reply_topology(call, topology_reply_links); }
 
-/* Also MYSHARDID: a shard has the name of the node that leads it. */
+/* run_myid() implements CLUSTER MYID and MYSHARDID. The id of a shard is the id of its master. */
 static void run_myid(struct call *call)
 {
-    struct topology *t = topology_asked(call);
+    struct topology *t = topology_for_call(call);
     const struct cluster_node *self = t != NULL ? topology_self(t) : NULL, *master = NULL;
 
     if (self != NULL && slice_is(call->argv[1], "myshardid")) master = topology_master(t, self);
     if (self != NULL) reply_text(call->reply, master != NULL ? master->id_text : self->id_text);
-    else if (t != NULL) call_error(call, "this node has no id yet");
+    else if (t != NULL) call_error(call, "cannot return the node id: this node has no id yet");
     topology_free(t);
 }
 
 static void run_failure_reports(struct call *call)
 {
-    struct topology *t = topology_asked(call);
+    struct topology *t = topology_for_call(call);
 
-    if (t != NULL && named(call, t) != NULL) reply_int(call->reply, 0);
+    if (t != NULL && node_from_argument(call, t) != NULL) reply_int(call->reply, 0);
     topology_free(t);
 }
 
@@ -130,7 +133,7 @@ static void run_replicaof(struct call *call)
     if (slice_is(call->argv[1], "no") && slice_is(call->argv[2], "one")) reply_ok(call->reply);
     else if (server_of(call)->cluster != NULL)
         call_error(call, "REPLICAOF not allowed in cluster mode.");
-    else call_error(call, "REPLICAOF is not supported: this node is always a master");
+    else call_error(call, "REPLICAOF is not supported: a standalone node is always a master");
 }
 
 /* ---- slots --------------------------------------------------------------------------------- */
@@ -152,12 +155,12 @@ static bool parse_slot(struct call *call, uint16_t *ret)
     return false;
 }
 
-/* Keys of one slot lie among those of its partition. */
+/* The state of a scan for the keys of one slot. The slot's whole partition must be scanned. */
 struct search {
     uint16_t slot;
     uint8_t db;
     uint64_t n, max;
-    struct reply *reply; /* NULL: they are counted only */
+    struct reply *reply; /* Reply that receives the keys, or NULL to only count them. */
 };
 
 static void search_each(void *arg, loom_entry *e)
@@ -190,7 +193,7 @@ static void run_count_keys(struct call *call)
 {
     struct search search = {.max = UINT64_MAX};
 
-    if (!clustered(call) || !parse_slot(call, &search.slot)) return;
+    if (!require_cluster(call) || !parse_slot(call, &search.slot)) return;
     search_slot(call, &search);
     reply_int(call->reply, (int64_t)search.n);
 }
@@ -200,28 +203,28 @@ static void run_get_keys(struct call *call)
     struct search search = {.reply = call->reply};
     int64_t max;
 
-    if (!clustered(call) || !parse_slot(call, &search.slot)) return;
+    if (!require_cluster(call) || !parse_slot(call, &search.slot)) return;
     if (!bytes_to_i64(call->argv[3], &max) || max < 0) {
         call_error(call, "Invalid number of keys");
         return;
     }
     search.max = (uint64_t)max;
-    size_t place = reply_later(call->reply);
+    size_t header = reply_later(call->reply);
 
     if (max > 0) search_slot(call, &search);
-    reply_array_at(call->reply, place, search.n);
+    reply_array_at(call->reply, header, search.n);
 }
 
-/* ---- what the cluster does by itself ------------------------------------------------------- */
+/* ---- unsupported subcommands ----------------------------------------------------------------- */
 
-static void run_by_itself(struct call *call)
+static void run_unsupported(struct call *call)
 {
     const char *name = strchr(call->command->name, '|') + 1;
 
-    if (!clustered(call)) return;
+    if (!require_cluster(call)) return;
     call_error(call,
-               "CLUSTER %s is not possible here: slots, members and leaders are moved by the "
-               "cluster itself, and by operators with: loomctl cluster",
+               "CLUSTER %s is not supported: the cluster assigns slots, members and leaders "
+               "automatically. Use loomctl cluster to manage it",
                name);
 }
 
@@ -229,52 +232,55 @@ static void run_by_itself(struct call *call)
 
 static void run_readonly(struct call *call)
 {
-    if (!clustered(call)) return;
+    if (!require_cluster(call)) return;
     call->session->cluster_client = call->session->readonly = true;
     reply_ok(call->reply);
 }
 
 static void run_readwrite(struct call *call)
 {
-    if (!clustered(call)) return;
+    if (!require_cluster(call)) return;
     call->session->readonly = false;
     reply_ok(call->reply);
 }
 
-/* Slots are never half moved here: nothing is ever asked with it. */
+/* ASKING has no effect, because a slot is never partly migrated and no ASK redirection is sent. */
 static void run_asking(struct call *call)
 {
-    if (clustered(call)) reply_ok(call->reply);
+    if (require_cluster(call)) reply_ok(call->reply);
 }
 
 /* ---- the table ----------------------------------------------------------------------------- */
 
-#define ROW(name, run, arity, since, syntax, ...)                                                  \
-    CMD_ROW("cluster|" name, run, arity, COMMAND_LOADING, "cluster", since, syntax, __VA_ARGS__)
+#define SUBCOMMAND(name, run, arity, since, syntax, ...)                                           \
+    CMD_DEF("cluster|" name, run, arity, COMMAND_LOADING, "cluster", since, syntax, __VA_ARGS__)
 #define REFUSED(name, since)                                                                       \
-    CMD_ROW("cluster|" name, run_by_itself, -2, COMMAND_ADMIN, "cluster", since, "[argument ...]", \
-            "Refused: see loomctl cluster.")
+    CMD_DEF("cluster|" name, run_unsupported, -2, COMMAND_ADMIN, "cluster", since,                 \
+            "[argument ...]", "Not supported. Use loomctl cluster to manage the cluster.")
 
-static const struct command cmd_rows_cluster[] = {
-    ROW("info", run_info, 2, "3.0.0", "", "Says how the cluster is, as lines of name:value."),
-    ROW("myid", run_myid, 2, "3.0.0", "", "Replies this node's id."),
-    ROW("myshardid", run_myid, 2, "7.2.0", "", "Replies the id of the node that leads here."),
-    ROW("nodes", run_map, 2, "3.0.0", "", "Lists the nodes, one per line."),
-    ROW("slots", run_map, 2, "3.0.0", "", "Replies which nodes have which slots."),
-    ROW("shards", run_map, 2, "7.0.0", "", "Replies which nodes have which slots, by leader."),
-    ROW("replicas", run_replicas, 3, "5.0.0", "node-id", "Lists the replicas of a node.",
-        .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
-    ROW("slaves", run_replicas, 3, "3.0.0", "node-id", "The same as CLUSTER REPLICAS.",
-        .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
-    ROW("links", run_links, 2, "7.0.0", "", "Lists the links to other nodes."),
-    ROW("keyslot", run_keyslot, 3, "3.0.0", "key", "Replies the slot of a key."),
-    CMD_ROW("cluster|countkeysinslot", run_count_keys, 3, COMMAND_OWN_LOCKS, "cluster", "3.0.0",
-            "slot", "Counts the keys that this node has of a slot, by looking at many."),
-    CMD_ROW("cluster|getkeysinslot", run_get_keys, 4, COMMAND_OWN_LOCKS, "cluster", "3.0.0",
-            "slot count", "Lists keys that this node has of a slot, by looking at many."),
-    ROW("count-failure-reports", run_failure_reports, 3, "3.0.0", "node-id",
-        "Replies 0: nodes do not vote on each other's failures.",
-        .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
+static const struct command cluster_subcommands[] = {
+    SUBCOMMAND("info", run_info, 2, "3.0.0", "",
+               "Returns the state of the cluster as name:value lines."),
+    SUBCOMMAND("myid", run_myid, 2, "3.0.0", "", "Returns the id of this node."),
+    SUBCOMMAND("myshardid", run_myid, 2, "7.2.0", "",
+               "Returns the shard id, which is the id of this node's master."),
+    SUBCOMMAND("nodes", run_map, 2, "3.0.0", "", "Lists the nodes, one per line."),
+    SUBCOMMAND("slots", run_map, 2, "3.0.0", "", "Returns the mapping of slots to nodes."),
+    SUBCOMMAND("shards", run_map, 2, "7.0.0", "",
+               "Returns the mapping of slots to shards, one per master."),
+    SUBCOMMAND("replicas", run_replicas, 3, "5.0.0", "node-id", "Lists the replicas of a node.",
+               .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
+    SUBCOMMAND("slaves", run_replicas, 3, "3.0.0", "node-id", "An alias of CLUSTER REPLICAS.",
+               .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
+    SUBCOMMAND("links", run_links, 2, "7.0.0", "", "Lists the connections to other nodes."),
+    SUBCOMMAND("keyslot", run_keyslot, 3, "3.0.0", "key", "Returns the hash slot of a key."),
+    CMD_DEF("cluster|countkeysinslot", run_count_keys, 3, COMMAND_OWN_LOCKS, "cluster", "3.0.0",
+            "slot", "Counts the local keys in a slot by scanning its partition."),
+    CMD_DEF("cluster|getkeysinslot", run_get_keys, 4, COMMAND_OWN_LOCKS, "cluster", "3.0.0",
+            "slot count", "Lists the local keys in a slot by scanning its partition."),
+    SUBCOMMAND("count-failure-reports", run_failure_reports, 3, "3.0.0", "node-id",
+               "Always returns 0, because nodes do not exchange failure reports.",
+               .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
     REFUSED("addslots", "3.0.0"),
     REFUSED("addslotsrange", "7.0.0"),
     REFUSED("bumpepoch", "3.0.0"),
@@ -289,31 +295,32 @@ static const struct command cmd_rows_cluster[] = {
     REFUSED("saveconfig", "3.0.0"),
     REFUSED("set-config-epoch", "3.0.0"),
     REFUSED("setslot", "3.0.0"),
-    ROW("help", cmd_help, 2, "5.0.0", "", "Lists the subcommands."),
+    SUBCOMMAND("help", cmd_help, 2, "5.0.0", "", "Lists the subcommands."),
     CMD_END,
 };
 
 #define FAST (COMMAND_FAST | COMMAND_LOADING)
 
-const struct command command_rows_cluster[] = {
-    CMD_CONTAINER("cluster", cmd_rows_cluster, "cluster", "3.0.0",
-                  "Which node has what, for clients that know several."),
-    CMD_CONTAINER("loom.cluster", cmd_rows_loom_cluster, "cluster", "1.0.0",
-                  "Looks after the cluster, for loomctl cluster."),
-    CMD_ROW("readonly", run_readonly, 1, FAST, "cluster", "3.0.0", "",
-            "Lets followers answer this connection's reads, with what they have.",
+const struct command command_defs_cluster[] = {
+    CMD_CONTAINER("cluster", cluster_subcommands, "cluster", "3.0.0",
+                  "A container for Redis Cluster commands."),
+    CMD_CONTAINER("loom.cluster", loom_cluster_subcommands, "cluster", "1.0.0",
+                  "A container for the administration commands that loomctl cluster uses."),
+    CMD_DEF("readonly", run_readonly, 1, FAST, "cluster", "3.0.0", "",
+            "Allows followers to serve this connection's reads, possibly with stale data.",
             .acl.categories = LOOM_CATEGORY_CONNECTION),
-    CMD_ROW("readwrite", run_readwrite, 1, FAST, "cluster", "3.0.0", "", "Takes READONLY back.",
+    CMD_DEF("readwrite", run_readwrite, 1, FAST, "cluster", "3.0.0", "",
+            "Disables READONLY mode for this connection.",
             .acl.categories = LOOM_CATEGORY_CONNECTION),
-    CMD_ROW("asking", run_asking, 1, FAST, "cluster", "3.0.0", "",
-            "Accepted, without effect: slots do not move key by key.",
+    CMD_DEF("asking", run_asking, 1, FAST, "cluster", "3.0.0", "",
+            "Has no effect, because slots are not migrated key by key.",
             .acl.categories = LOOM_CATEGORY_CONNECTION),
-    CMD_ROW("role", run_role, 1, FAST, "server", "2.8.12", "",
-            "Replies whether this node leads anything, and who follows.",
+    CMD_DEF("role", run_role, 1, FAST, "server", "2.8.12", "",
+            "Returns the replication role of this node, with its master or replicas.",
             .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
-    CMD_ROW("replicaof", run_replicaof, 3, COMMAND_ADMIN, "server", "5.0.0", "<host port | NO ONE>",
-            "NO ONE is accepted, anything else refused."),
-    CMD_ROW("slaveof", run_replicaof, 3, COMMAND_ADMIN, "server", "1.0.0", "<host port | NO ONE>",
-            "The same as REPLICAOF."),
+    CMD_DEF("replicaof", run_replicaof, 3, COMMAND_ADMIN, "server", "5.0.0", "<host port | NO ONE>",
+            "Accepts only NO ONE, which has no effect."),
+    CMD_DEF("slaveof", run_replicaof, 3, COMMAND_ADMIN, "server", "1.0.0", "<host port | NO ONE>",
+            "An alias of REPLICAOF."),
     CMD_END,
 };

@@ -1,4 +1,4 @@
-/* cmd_read.c - commands that read a hash. */
+/* This file implements the commands that read a hash. */
 #include <stdlib.h>
 
 #include "plugins/command_hashes/hashes.h"
@@ -72,7 +72,7 @@ static void reply_all(struct loom_call *call, enum parts parts)
     else loom_reply_array(call, hashes_count(&hash));
     for (collection_seek(&hash.all, HASH_VALUES, 0, &at);
          at.valid && (small || !loom_reply_full(call)); cursor_next(&at))
-        if (!some_expired || !hashes_hides(&hash.all, &at.element))
+        if (!some_expired || !hashes_is_expired(&hash.all, &at.element))
             reply_parts(call, &at.element, parts);
 }
 
@@ -80,7 +80,7 @@ static void run_hgetall(struct loom_call *call) { reply_all(call, BOTH); }
 static void run_hkeys(struct loom_call *call) { reply_all(call, NAMES); }
 static void run_hvals(struct loom_call *call) { reply_all(call, VALUES); }
 
-/* The ranks in HASH_VALUES of the fields that have expired, ascending. */
+/* The ranks in HASH_VALUES of the expired fields that are still stored, in ascending order. */
 struct gaps {
     uint64_t *ranks, n;
 };
@@ -104,7 +104,8 @@ static int find_gaps(struct hash *hash, struct gaps *ret)
     return 0;
 }
 
-/* rank: among the fields that have not expired. */
+/* reply_ranked() replies with the field at `rank`, counting only the fields that have not
+ * expired. */
 static void reply_ranked(struct hash *hash, const struct gaps *gaps, uint64_t rank,
                          enum parts parts)
 {
@@ -121,14 +122,15 @@ static void reply_ranked(struct hash *hash, const struct gaps *gaps, uint64_t ra
         reply_parts(hash->all.call, &at.element, parts);
 }
 
-/* A negative count: a field may come more than once. */
+/* reply_random() replies with `count` random fields. With a negative count, a field may be returned
+ * more than once. */
 static void reply_random(struct hash *hash, const struct gaps *gaps, int64_t count,
                          enum parts parts)
 {
     struct loom_call *call = hash->all.call;
     uint64_t size = hashes_count(hash);
     const uint64_t *ranks;
-    int64_t n = collection_draws(call, count, size, &ranks);
+    int64_t n = collection_random_ranks(call, count, size, &ranks);
 
     if (n < 0) return;
     loom_reply_array(call, (uint64_t)(parts == BOTH && !call->resp3 ? 2 * n : n));
@@ -144,7 +146,7 @@ static void run_hrandfield(struct loom_call *call)
     struct gaps gaps;
     int64_t count = 0;
 
-    if ((call->argc > 2 && argument_draws(call, "withvalues", &count) != 0) ||
+    if ((call->argc > 2 && argument_random_count(call, "withvalues", &count) != 0) ||
         hashes_open(&hash, call) != 0 || find_gaps(&hash, &gaps) != 0)
         return;
     uint64_t size = hashes_count(&hash);
@@ -164,32 +166,35 @@ static void run_hscan(struct loom_call *call)
     static const struct scan_shape shape = {.type = &hashes_type,
                                             .without_values = "novalues",
                                             .reply_value = reply_scanned,
-                                            .hides = hashes_hides};
+                                            .should_skip = hashes_is_expired};
 
     scan_run(call, &shape);
 }
 
 /* clang-format off */
-const struct loom_command hashes_read_rows[] = {
+const struct loom_command hashes_read_defs[] = {
     {"hget", run_hget, 3, LOOM_CMD_FAST, READS, "2.0.0", "key field",
-     "The value of a field of a hash.", LOOM_ACL_DEFAULT},
+     "Returns the value that a hash holds for one field.", LOOM_ACL_DEFAULT},
     {"hmget", run_hmget, -3, LOOM_CMD_FAST, READS, "2.0.0", "key field [field ...]",
-     "The values of fields of a hash.", LOOM_ACL_DEFAULT},
+     "Returns the values that a hash holds for the given fields.", LOOM_ACL_DEFAULT},
     {"hexists", run_hexists, 3, LOOM_CMD_FAST, READS, "2.0.0", "key field",
-     "Whether a hash has a field.", LOOM_USES(LOOM_USE_METADATA)},
+     "Tests whether a hash contains a field.", LOOM_USES(LOOM_USE_METADATA)},
     {"hstrlen", run_hstrlen, 3, LOOM_CMD_FAST, READS, "3.2.0", "key field",
-     "The length of the value of a field.", LOOM_USES(LOOM_USE_METADATA)},
+     "Returns the length in bytes of the value of a hash field.", LOOM_USES(LOOM_USE_METADATA)},
     {"hlen", run_hlen, 2, LOOM_CMD_FAST, READS, "2.0.0", "key",
-     "How many fields a hash has.", LOOM_USES(LOOM_USE_METADATA)},
-    {"hgetall", run_hgetall, 2, 0, READS, "2.0.0", "key", "All fields and values of a hash.",
+     "Counts the fields of a hash.", LOOM_USES(LOOM_USE_METADATA)},
+    {"hgetall", run_hgetall, 2, 0, READS, "2.0.0", "key",
+     "Returns every field of a hash together with its value.", LOOM_ACL_DEFAULT},
+    {"hkeys", run_hkeys, 2, 0, READS, "2.0.0", "key", "Returns the name of every field of a hash.",
      LOOM_ACL_DEFAULT},
-    {"hkeys", run_hkeys, 2, 0, READS, "2.0.0", "key", "All fields of a hash.", LOOM_ACL_DEFAULT},
-    {"hvals", run_hvals, 2, 0, READS, "2.0.0", "key", "All values of a hash.", LOOM_ACL_DEFAULT},
+    {"hvals", run_hvals, 2, 0, READS, "2.0.0", "key", "Returns the value of every field of a hash.",
+     LOOM_ACL_DEFAULT},
     {"hrandfield", run_hrandfield, -2, 0, READS, "6.2.0", "key [count [WITHVALUES]]",
-     "Fields of a hash, drawn at random.", LOOM_ACL_DEFAULT},
+     "Returns randomly chosen fields of a hash.", LOOM_ACL_DEFAULT},
     {"hscan", run_hscan, -3, 0, READS, "2.8.0",
      "key cursor [MATCH pattern] [COUNT count] [NOVALUES]",
-     "Walk the fields of a hash, some at a time.", LOOM_ACL_DEFAULT},
+     "Returns the next batch of fields of a hash, and a cursor to continue from.",
+     LOOM_ACL_DEFAULT},
     {0},
 };
 /* clang-format on */

@@ -1,20 +1,23 @@
-/* cmd_algebra.c - intersection, union and difference of sets: answered, counted or stored. */
+/* This file computes the intersection, union and difference of sets. The result is returned,
+ * counted or stored, depending on the command. */
 #include "plugins/command_sets/sets.h"
 
 enum operation { INTERSECTION, UNION, DIFFERENCE };
 
-/* The sources are only read until the result is whole, so the destination may be one of them. */
+/* The state of one set operation. Nothing is stored until the result is complete, so the
+ * destination key may also be a source. */
 struct algebra {
     struct loom_call *call;
     struct loom_held *sources;
     uint32_t n_sources;
-    struct collection *result; /* NULL: members are not kept */
-    bool answer;               /* each member, as it is found */
-    uint64_t count, limit;     /* limit 0: none */
+    struct collection *result; /* Set that collects the result, or NULL if none is built. */
+    bool replies_directly; /* True if each member is sent to the client as soon as it is found. */
+    uint64_t count, limit; /* Number of members found so far, and the LIMIT (0 for none). */
 };
 
-/* The keys from this one on.  Every one must be a set or absent, also where the result is clear. */
-static int look_at_sources(struct algebra *a, uint32_t first_key)
+/* load_sources() looks up the source keys, starting at first_key. Every source must be a set or
+ * missing, even if an earlier source already determines the result. */
+static int load_sources(struct algebra *a, uint32_t first_key)
 {
     a->n_sources = a->call->n_keys - first_key;
     a->sources = loom_scratch(a->call, a->n_sources * sizeof *a->sources);
@@ -41,7 +44,8 @@ static void put_smallest_first(struct algebra *a)
     }
 }
 
-/* Is the member in all (wanted) or in none (!wanted) of the sources but the first? */
+/* others_agree() checks the sources other than the first. It returns true if all of them contain
+ * the member (`wanted` is true), or if none does (`wanted` is false). */
 static bool others_agree(const struct algebra *a, struct loom_span member, bool wanted)
 {
     struct collection set;
@@ -64,15 +68,15 @@ static int walk_source(struct algebra *a, uint32_t source, enum operation operat
         if (operation != UNION && !others_agree(a, member.text, operation == INTERSECTION))
             continue;
         if (a->result != NULL && set_add(a->result, member.text) < 0) return LOOM_E_NOMEM;
-        if (a->answer) loom_reply_bulk(a->call, member.text.at, member.text.bytes);
-        if (++a->count == a->limit || (a->answer && loom_reply_full(a->call))) break;
+        if (a->replies_directly) loom_reply_bulk(a->call, member.text.at, member.text.bytes);
+        if (++a->count == a->limit || (a->replies_directly && loom_reply_full(a->call))) break;
     }
     return 0;
 }
 
 static int compute(struct algebra *a, uint32_t first_key, enum operation operation)
 {
-    int rc = look_at_sources(a, first_key);
+    int rc = load_sources(a, first_key);
 
     if (rc == 0 && operation == INTERSECTION) put_smallest_first(a);
     for (uint32_t i = 0; rc == 0 && i < (operation == UNION ? a->n_sources : 1); i++)
@@ -82,14 +86,15 @@ static int compute(struct algebra *a, uint32_t first_key, enum operation operati
 
 static void run_sinter(struct loom_call *call)
 {
-    struct algebra a = {.call = call, .answer = true};
-    size_t place = loom_reply_later(call);
+    struct algebra a = {.call = call, .replies_directly = true};
+    size_t deferred = loom_reply_later(call);
 
-    if (compute(&a, 0, INTERSECTION) == 0) loom_reply_end(call, place, LOOM_SET, a.count);
+    if (compute(&a, 0, INTERSECTION) == 0) loom_reply_end(call, deferred, LOOM_SET, a.count);
 }
 
-/* Through a set of its own, so that a result of integers comes in their order. */
-static void answer_result(struct loom_call *call, enum operation operation)
+/* reply_result() builds the result in a temporary set before replying, so that a result of integers
+ * is returned in sorted order. */
+static void reply_result(struct loom_call *call, enum operation operation)
 {
     struct collection result;
     struct algebra a = {.call = call, .result = &result};
@@ -98,8 +103,8 @@ static void answer_result(struct loom_call *call, enum operation operation)
     if (compute(&a, 0, operation) == 0) set_reply(&result, true);
 }
 
-static void run_sunion(struct loom_call *call) { answer_result(call, UNION); }
-static void run_sdiff(struct loom_call *call) { answer_result(call, DIFFERENCE); }
+static void run_sunion(struct loom_call *call) { reply_result(call, UNION); }
+static void run_sdiff(struct loom_call *call) { reply_result(call, DIFFERENCE); }
 
 static void store_result(struct loom_call *call, enum operation operation)
 {
@@ -145,21 +150,25 @@ static void run_sintercard(struct loom_call *call)
 #define STORE {LOOM_KEY(LOOM_KEY_OVERWRITE, 1), LOOM_KEYS(LOOM_KEY_READ, 2, -1)}
 
 /* clang-format off */
-const struct loom_command set_algebra_rows[] = {
+const struct loom_command set_algebra_defs[] = {
     {"sinter", run_sinter, -2, 0, READ, "1.0.0", "key [key ...]",
-     "The members that all of these sets have.", LOOM_ACL_DEFAULT},
+     "Returns the members that are in all of the given sets.", LOOM_ACL_DEFAULT},
     {"sunion", run_sunion, -2, 0, READ, "1.0.0", "key [key ...]",
-     "The members that any of these sets has.", LOOM_ACL_DEFAULT},
+     "Returns the members that are in at least one of the given sets.", LOOM_ACL_DEFAULT},
     {"sdiff", run_sdiff, -2, 0, READ, "1.0.0", "key [key ...]",
-     "The members that only the first of these sets has.", LOOM_ACL_DEFAULT},
+     "Returns the members of the first set that are in none of the other sets.", LOOM_ACL_DEFAULT},
     {"sinterstore", run_sinterstore, -3, LOOM_CMD_GROWS, STORE, "1.0.0",
-     "destination key [key ...]", "Store the intersection of sets.", LOOM_ACL_DEFAULT},
+     "destination key [key ...]",
+     "Computes the intersection of sets and stores it under the destination key.",
+     LOOM_ACL_DEFAULT},
     {"sunionstore", run_sunionstore, -3, LOOM_CMD_GROWS, STORE, "1.0.0",
-     "destination key [key ...]", "Store the union of sets.", LOOM_ACL_DEFAULT},
+     "destination key [key ...]",
+     "Computes the union of sets and stores it under the destination key.", LOOM_ACL_DEFAULT},
     {"sdiffstore", run_sdiffstore, -3, LOOM_CMD_GROWS, STORE, "1.0.0",
-     "destination key [key ...]", "Store the difference of sets.", LOOM_ACL_DEFAULT},
+     "destination key [key ...]",
+     "Computes the difference of sets and stores it under the destination key.", LOOM_ACL_DEFAULT},
     {"sintercard", run_sintercard, -3, 0, {LOOM_KEYS_COUNTED(LOOM_KEY_READ, 1)}, "7.0.0",
-     "numkeys key [key ...] [LIMIT limit]", "How many members all of these sets have.",
+     "numkeys key [key ...] [LIMIT limit]", "Counts the members that are in all of the given sets.",
      LOOM_ACL_DEFAULT},
     {0},
 };

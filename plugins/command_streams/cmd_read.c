@@ -1,26 +1,31 @@
-/* cmd_read.c - XREAD and XREADGROUP: what is new in several streams, at once or when it comes. */
+/* This file implements XREAD and XREADGROUP, which return the new entries of several streams and
+ * can block until entries arrive. */
 #include "plugins/command_streams/group.h"
 
 #include <string.h>
 
 #define XREAD_SEARCH_FROM 1
-#define XREADGROUP_SEARCH_FROM 4 /* behind GROUP group consumer */
-#define DELIVERY_BATCH 128       /* ids that are noted between two changes of the stream */
-/* A read that finds nothing changes the stream to say that its consumer was seen, and a change
- * wakes those that wait.  So a read that will wait says it only when this has passed. */
+#define XREADGROUP_SEARCH_FROM 4 /* The search for STREAMS starts after "GROUP group consumer". */
+/* Number of delivered IDs that are collected before they are added to the pending entries. */
+#define DELIVERY_BATCH 128
+/* A read that finds nothing still updates its consumer's seen-time. That modifies the stream, which
+ * wakes the blocked clients. A read that is about to block therefore updates the time only if this
+ * interval has passed. */
 #define WAITING_SEEN_STEP_MS 1000
 
 struct reading {
     struct loom_call *call;
     bool grouped, no_ack, blocks;
     struct loom_span group, consumer;
-    uint64_t most; /* entries of each stream; 0: all */
+    uint64_t max_count; /* Maximum number of entries per stream (COUNT), or 0 for no limit. */
     uint64_t timeout_ms;
     uint32_t keys_at, n_streams;
-    struct stream_id *after; /* for each stream; ID_MAX in a group: ">" */
-    bool relative;           /* one of them was "$" or "+" */
-    uint32_t n_answered;
-    size_t place; /* of the reply, if n_answered */
+    /* For each stream, the ID after which to read. ID_MAX represents ">". */
+    struct stream_id *after;
+    bool relative; /* True if any ID argument was "$" or "+". */
+    uint32_t n_replied;
+    /* Handle from loom_reply_later() for the outer reply, once a stream has been added to it. */
+    size_t deferred;
 };
 
 /* ---- arguments ------------------------------------------------------------------------------ */
@@ -47,8 +52,8 @@ static int check_keys(struct reading *r)
     r->n_streams = (call->argc - r->keys_at) / 2;
     while (found < r->keys_at && !span_is(call->argv[found], "streams")) found++;
     if (found + 1 == r->keys_at && r->n_streams == call->n_keys) return 0;
-    return loom_reply_error(call, "ERR GROUP must be the first option where the group or the "
-                                  "consumer is called 'streams'");
+    return loom_reply_error(call, "ERR syntax error, GROUP must be the first option if the group "
+                                  "or the consumer is named 'streams'");
 }
 
 static int parse_reading(struct reading *r)
@@ -57,12 +62,12 @@ static int parse_reading(struct reading *r)
     for (uint32_t arg = 1; arg < call->argc && !r->keys_at; arg++) {
         struct loom_span word = call->argv[arg];
         uint32_t left = call->argc - arg - 1;
-        int64_t most;
+        int64_t count;
         if (left && span_is(word, "streams")) {
             r->keys_at = arg + 1;
         } else if (left && span_is(word, "count")) {
-            if (argument_int(call, ++arg, &most)) return LOOM_E_INVALID;
-            r->most = most < 0 ? 0 : (uint64_t)most;
+            if (argument_int(call, ++arg, &count)) return LOOM_E_INVALID;
+            r->max_count = count < 0 ? 0 : (uint64_t)count;
         } else if (left && span_is(word, "block")) {
             if (argument_timeout(call, ++arg, false, &r->timeout_ms)) return LOOM_E_INVALID;
             r->blocks = true;
@@ -80,7 +85,7 @@ static int parse_reading(struct reading *r)
     return check_keys(r);
 }
 
-/* Checks a stream, its group and its id, and sets r->after[key]. */
+/* resolve_id() validates the group and the ID argument for one stream, and sets r->after[key]. */
 static int resolve_id(struct reading *r, struct stream *s, uint32_t key, struct group *ret_group)
 {
     struct loom_call *call = r->call;
@@ -114,16 +119,18 @@ static int resolve_id(struct reading *r, struct stream *s, uint32_t key, struct 
 
 /* ---- serving -------------------------------------------------------------------------------- */
 
-/* The array of the stream's entries is to follow. */
-static void answer_stream(struct reading *r, uint32_t key)
+/* begin_stream_reply() writes a stream's key to the reply. The caller then writes the array of its
+ * entries. */
+static void begin_stream_reply(struct reading *r, uint32_t key)
 {
     struct loom_span name = r->call->argv[r->keys_at + key];
-    if (!r->n_answered++) r->place = loom_reply_later(r->call);
+    if (!r->n_replied++) r->deferred = loom_reply_later(r->call);
     if (!r->call->resp3) loom_reply_array(r->call, 2);
     loom_reply_bulk(r->call, name.at, name.bytes);
 }
 
-/* A walk that is at the first entry above an id. */
+/* walk_after() starts a walk at the first entry with an ID greater than `id`. It returns false if
+ * there is none. */
 static bool walk_after(struct walk *walk, struct stream *s, struct stream_id id)
 {
     if (stream_id_compare(id, s->header.last) >= 0) return false;
@@ -137,14 +144,15 @@ static void serve_reader(struct reading *r, struct stream *s, uint32_t key)
     struct walk walk;
     uint64_t n = 0;
     if (!walk_after(&walk, s, r->after[key])) return;
-    answer_stream(r, key);
-    size_t place = loom_reply_later(r->call);
+    begin_stream_reply(r, key);
+    size_t deferred = loom_reply_later(r->call);
     do entry_reply(r->call, &walk.chunk, &walk.entry);
-    while (++n != r->most && !loom_reply_full(r->call) && stream_walk_next(&walk));
-    loom_reply_end(r->call, place, LOOM_ARRAY, n);
+    while (++n != r->max_count && !loom_reply_full(r->call) && stream_walk_next(&walk));
+    loom_reply_end(r->call, deferred, LOOM_ARRAY, n);
 }
 
-/* Entries that the group has not had.  1: there were some; 0; or an error. */
+/* deliver_new() delivers entries that the group has not received yet. It returns 1 if there were
+ * any, 0 if there were none, or a negative LOOM_E_* code. */
 static int deliver_new(struct reading *r, struct stream *s, uint32_t key, struct group *group,
                        const struct consumer *consumer)
 {
@@ -154,34 +162,34 @@ static int deliver_new(struct reading *r, struct stream *s, uint32_t key, struct
     int rc;
     if (!walk_after(&walk, s, group->state.last)) return 0;
     struct stream_id first = stream_edge(s, false), ids[DELIVERY_BATCH];
-    answer_stream(r, key);
-    size_t place = loom_reply_later(r->call);
+    begin_stream_reply(r, key);
+    size_t deferred = loom_reply_later(r->call);
     for (bool more = true; more;) {
         unsigned n_ids = 0;
         do {
             entry_reply(r->call, &walk.chunk, &walk.entry);
             stream_group_advance(s, first, group, walk.entry.id);
             ids[n_ids++] = walk.entry.id;
-            more = ++n != r->most && n < s->header.length;
+            more = ++n != r->max_count && n < s->header.length;
         } while (more && n_ids < DELIVERY_BATCH && (more = stream_walk_next(&walk)));
         for (unsigned i = 0; i < n_ids && !r->no_ack; i++)
             if ((rc = pending_put(s, group, ids[i], delivery))) return rc;
         more = more && walk_after(&walk, s, group->state.last);
     }
-    loom_reply_end(r->call, place, LOOM_ARRAY, n);
+    loom_reply_end(r->call, deferred, LOOM_ARRAY, n);
     return (rc = stream_group_save(s, group)) ? rc : 1;
 }
 
-/* Entries that the consumer has had, and has not acknowledged. */
+/* deliver_again() redelivers entries that the consumer has received but not acknowledged. */
 static int deliver_again(struct reading *r, struct stream *s, uint32_t key,
                          const struct group *group, const struct consumer *consumer)
 {
     struct loom_call *call = r->call;
     struct stream_id id = r->after[key];
     uint64_t list = consumer->state.list, n = 0;
-    answer_stream(r, key);
-    size_t place = loom_reply_later(call);
-    for (; (!r->most || n < r->most) && stream_id_increment(&id); n++) {
+    begin_stream_reply(r, key);
+    size_t deferred = loom_reply_later(call);
+    for (; (!r->max_count || n < r->max_count) && stream_id_increment(&id); n++) {
         struct delivery delivery;
         struct cursor at;
         struct walk walk;
@@ -198,7 +206,7 @@ static int deliver_again(struct reading *r, struct stream *s, uint32_t key,
                              (struct delivery){list, (int64_t)call->now_ms, delivery.count + 1});
         if (rc) return rc;
     }
-    loom_reply_end(call, place, LOOM_ARRAY, n);
+    loom_reply_end(call, deferred, LOOM_ARRAY, n);
     return 0;
 }
 
@@ -214,7 +222,7 @@ static int serve_consumer(struct reading *r, struct stream *s, uint32_t key, str
                 : deliver_again(r, s, key, group, &consumer);
     if (rc < 0) return rc;
     if (rc && !r->no_ack) consumer.state.active_ms = now_ms;
-    if (r->n_answered || !r->blocks || elapsed_ms(r->call, old.seen_ms) >= WAITING_SEEN_STEP_MS)
+    if (r->n_replied || !r->blocks || elapsed_ms(r->call, old.seen_ms) >= WAITING_SEEN_STEP_MS)
         consumer.state.seen_ms = now_ms;
     if (memcmp(&old, &consumer.state, sizeof old) && (rc = consumer_save(s, group, &consumer)))
         return rc;
@@ -228,7 +236,9 @@ static int wait_for_entries(const struct reading *r)
     struct loom_call *call = r->call;
     struct loom_wait wait = {.timeout_ms = r->timeout_ms, .on_removal = r->grouped};
     if (r->grouped) wait.line = UINT64_C(1) << 32 | collection_hash(r->group);
-    if (r->relative) { /* "$" is what is last now, not when the command runs again */
+    /* Replace "$" and "+" with explicit IDs, so that they keep their meaning when the command runs
+     * again. */
+    if (r->relative) {
         struct loom_span *argv =
             loom_scratch(call, call->argc * sizeof *argv + r->n_streams * (size_t)ID_TEXT_BYTES);
         if (!argv) return LOOM_E_NOMEM;
@@ -252,7 +262,8 @@ static void read_streams(struct loom_call *call, bool grouped)
     if (parse_reading(&r)) return;
     r.after = r.n_streams <= 4 ? few : loom_scratch(call, r.n_streams * sizeof *r.after);
     if (!r.after) return;
-    for (uint32_t key = 0; key < r.n_streams; key++) /* every error before any change */
+    /* Validate all streams before modifying any. */
+    for (uint32_t key = 0; key < r.n_streams; key++)
         if (stream_open(&s, call, key) || resolve_id(&r, &s, key, &group)) return;
     for (uint32_t key = 0; key < r.n_streams; key++) {
         if (r.n_streams > 1 && (stream_open(&s, call, key) || resolve_id(&r, &s, key, &group)))
@@ -260,8 +271,8 @@ static void read_streams(struct loom_call *call, bool grouped)
         if (!grouped) serve_reader(&r, &s, key);
         else if (serve_consumer(&r, &s, key, &group)) return;
     }
-    if (r.n_answered)
-        loom_reply_end(call, r.place, call->resp3 ? LOOM_MAP : LOOM_ARRAY, r.n_answered);
+    if (r.n_replied)
+        loom_reply_end(call, r.deferred, call->resp3 ? LOOM_MAP : LOOM_ARRAY, r.n_replied);
     else if (!r.blocks || !wait_for_entries(&r)) loom_reply_null_array(call);
 }
 
@@ -275,12 +286,13 @@ static void run_xreadgroup(struct loom_call *call) { read_streams(call, true); }
 const struct loom_command stream_read_commands[] = {
     {"xread", run_xread, -4, LOOM_CMD_BLOCKS, STREAMS(LOOM_KEY_READ, XREAD_SEARCH_FROM), "5.0.0",
      "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]",
-     "The entries of streams above given ids; it may wait for some.", LOOM_ACL_DEFAULT},
+     "Returns the stream entries after the given IDs, and can block until entries arrive.",
+     LOOM_ACL_DEFAULT},
     {"xreadgroup", run_xreadgroup, -7, LOOM_CMD_BLOCKS,
      STREAMS(LOOM_KEY_UPDATE, XREADGROUP_SEARCH_FROM), "5.0.0",
      "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] "
      "STREAMS key [key ...] id [id ...]",
-     "Deliver new or pending entries to a consumer of a group; it may wait for some.",
+     "Delivers new or pending entries to a consumer, and can block until entries arrive.",
      LOOM_USES(LOOM_USE_READ)},
     {0},
 };

@@ -1,18 +1,20 @@
-/* gdsf - greedy dual size frequency (Cherkasova, HP Labs 1998): uses per byte decide, so that one
- * large entry leaves for many small ones.  Each victim's priority becomes the floor of all later
- * ones, which is how old popularity fades.  word.mark.stamp counts an entry's uses. */
+/* This plugin implements GDSF, greedy dual size frequency (Cherkasova, HP Labs 1998). It evicts the
+ * entry with the fewest uses per byte, so one large entry is evicted before many small entries.
+ * Each victim's priority becomes the base of all later priorities, which makes old popularity fade.
+ * word.mark.stamp counts an entry's uses. */
 #include "../common/heap.h"
 
 #define SCALE 1e6
 
 struct gdsf {
     struct heap heap;
-    double floor;
+    double base_priority;
 };
 
 static double priority_of(const struct gdsf *g, const loom_entry *e)
 {
-    return g->floor + e->word.mark.stamp * SCALE / (double)g->heap.env->charged(g->heap.host, e);
+    return g->base_priority +
+           e->word.mark.stamp * SCALE / (double)g->heap.env->charged(g->heap.host, e);
 }
 
 static void restored(void *self, loom_entry *e) { heap_add(self, e, priority_of(self, e)); }
@@ -34,7 +36,7 @@ static void accessed(void *self, loom_entry *e, uint64_t hash)
 static loom_entry *evict(void *self, struct loom_room *room)
 {
     (void)room;
-    return heap_pop(self, &((struct gdsf *)self)->floor);
+    return heap_pop(self, &((struct gdsf *)self)->base_priority);
 }
 
 static const struct loom_eviction_ops ops = {
@@ -54,4 +56,5 @@ static const struct loom_eviction_ops ops = {
 };
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("gdsf", "the fewest uses per byte leave first", &ops))
+            LOOM_OFFER_EVICTION("gdsf", "evicts the entry with the fewest uses per byte first",
+                                &ops))

@@ -1,11 +1,12 @@
-/* module.c - registers the keyspace commands.  Only this file of the plugin needs core/server. */
+/* This file registers the keyspace commands. It is the only file of the plugin that depends on
+ * core/server. */
 #include "core/server/module.h"
 
 #include "plugins/keyspace/keyspace.h"
 
 const struct module keyspace_module = {
     .name = "keyspace",
-    .commands =
-        (const struct command *const[]){command_rows_keys, command_rows_expire, command_rows_scan,
-                                        command_rows_dump, command_rows_object, NULL},
+    .commands = (const struct command *const[]){keyspace_key_commands, keyspace_expire_commands,
+                                                keyspace_scan_commands, keyspace_dump_commands,
+                                                keyspace_object_commands, NULL},
 };

@@ -1,5 +1,6 @@
-/* waiting.c - a client's command waits, without a lock or a thread, until its values are in memory;
- * one that adds to the memory, while the writer is behind. */
+/* This file delays a client's command until its values have been read from the storage backend into
+ * memory. The waiting command holds no lock and blocks no thread. A command that uses more memory
+ * also waits while the tier's writer thread has a backlog. */
 #include <string.h>
 
 #include "core/command/fetch.h"
@@ -7,10 +8,11 @@
 #include "core/server/conn_requests.h"
 #include "plugins/tiering/tiering.h"
 
-/* Values may leave again before the command gets to them.  Then it reads them itself. */
+/* A setback occurs when fetched values are evicted again before the command runs. After this many
+ * setbacks the command runs anyway and reads the values synchronously. */
 #define SETBACKS_MAX 16
 
-enum verdict { RUNS, WAITS, REFUSED };
+enum fetch_decision { RUNS, WAITS, REFUSED };
 
 static bool is_exec(const struct call *call)
 {
@@ -24,18 +26,20 @@ static bool adds_too_much(const struct call *call)
     return !session_in_multi(call->session) && (call->command->flags & COMMAND_GROWS);
 }
 
-/* refuse - before anything has been done or logged.  EXEC says itself that it was discarded. */
-static enum verdict refuse(struct call *call, const char *why)
+/* refuse() rejects a command with IOERR before it has been run or logged. EXEC is allowed to run,
+ * because it reports the discarded transaction itself. */
+static enum fetch_decision refuse(struct call *call, const char *why)
 {
-    if (call->session->waiting != SESSION_CLEAR) return WAITS; /* replies keep their order */
-    transaction_spoil(call->session);
+    /* Wait for the earlier commands, so that the replies stay in order. */
+    if (call->session->waiting != SESSION_CLEAR) return WAITS;
+    transaction_mark_aborted(call->session);
     if (is_exec(call)) return RUNS;
     reply_error(call->reply, "IOERR storage backend %s %s; the command was not run",
                 server_of(call)->config->storage.backend, why);
     return REFUSED;
 }
 
-static enum verdict look_at(struct call *call)
+static enum fetch_decision decide(struct call *call)
 {
     struct session *session = call->session;
     const struct fetched now =
@@ -43,14 +47,15 @@ static enum verdict look_at(struct call *call)
     uint32_t now_ms = (uint32_t)call->now_ms, n_before = session->fetching.n_missing;
 
     if (now.worst == TIER_READY) return adds_too_much(call) ? WAITS : RUNS;
-    if (now.worst == TIER_FAILED) return refuse(call, "does not give a value back");
-    if (now.n_missing != n_before || now.worst == TIER_ASKED) session->fetching.since_ms = now_ms;
-    if (n_before != 0 && now.n_missing >= n_before && now.worst == TIER_ASKED)
+    if (now.worst == TIER_FAILED) return refuse(call, "failed to read a value");
+    if (now.n_missing != n_before || now.worst == TIER_FETCH_STARTED)
+        session->fetching.since_ms = now_ms;
+    if (n_before != 0 && now.n_missing >= n_before && now.worst == TIER_FETCH_STARTED)
         session->fetching.n_setbacks++;
     session->fetching.n_missing = now.n_missing;
     if (now_ms - session->fetching.since_ms <= server_of(call)->config->storage.timeout_ms)
         return WAITS;
-    return refuse(call, "has not answered within storage.timeout");
+    return refuse(call, "timed out (storage.timeout)");
 }
 
 bool waiting_arrived(struct call *call, bool again)
@@ -58,14 +63,14 @@ bool waiting_arrived(struct call *call, bool again)
     struct session *session = call->session;
 
     if (again || !store_has_tier(call->store)) return true;
-    enum verdict verdict = look_at(call);
+    enum fetch_decision decision = decide(call);
 
-    if (verdict == WAITS && !requests_expect_wake(conn_of(session)->loop)) verdict = look_at(call);
-    if (verdict != WAITS) memset(&session->fetching, 0, sizeof session->fetching);
-    return verdict == RUNS;
+    if (decision == WAITS && !requests_expect_wake(conn_of(session)->loop)) decision = decide(call);
+    if (decision != WAITS) memset(&session->fetching, 0, sizeof session->fetching);
+    return decision == RUNS;
 }
 
-/* So the values of a pipeline are read side by side. */
+/* Fetching ahead lets the backend read the values of a whole pipeline concurrently. */
 void waiting_held(const struct call *call)
 {
     const struct command *command = call->command;

@@ -1,8 +1,9 @@
-/* checkpoint_load.c - the records of a checkpoint into an empty store, in bulk.  Not: commands,
- * victims, the log.
+/* This file loads the records of a checkpoint into an empty store in bulk. Loading bypasses
+ * commands, eviction and the WAL.
  *
- * Records are taken in batches: parsed, hashed and prefetched together, so that their cache misses
- * overlap, then inserted under one hold of the lock per run of records of the same partition. */
+ * Records are processed in batches. A batch is parsed, hashed and prefetched together, so that its
+ * cache misses overlap. Consecutive records of the same partition are then inserted under one
+ * acquisition of its lock. */
 #include "plugins/wal/checkpoint_load.h"
 
 #include <string.h>
@@ -18,16 +19,17 @@
 struct loaded {
     struct store_key key;
     struct loom_value value;
-    struct slice piece; /* at not NULL: it goes into the object that the key has, of this type */
+    /* If chunk.at is not NULL, the record continues the key's existing object of this type. */
+    struct slice chunk;
     const struct loom_type *type;
-    size_t offset; /* of its record */
+    size_t offset; /* Offset of the record in the input. */
 };
 
 struct load {
     struct store *store;
     struct slice records;
-    struct unpack rest; /* those that are not parsed yet */
-    uint64_t n, n_done; /* records there should be; that are inserted */
+    struct unpack rest; /* The records that have not been parsed yet. */
+    uint64_t n, n_done; /* Number of records expected, and number processed so far. */
     uint64_t now_ms;
     int (*other)(void *arg, struct slice bytes, struct error *error);
     void *arg;
@@ -40,32 +42,34 @@ static size_t load_offset(const struct load *l) { return (size_t)(l->rest.at - l
 
 static int load_corrupt(const struct load *l, uint64_t i, size_t offset, const char *why)
 {
-    return error_set(l->error, LOOM_E_CORRUPT, "record %llu of %llu, at byte %zu of %zu: %s",
-                     (unsigned long long)i + 1, (unsigned long long)l->n, offset, l->records.bytes,
-                     why);
+    return error_set(
+        l->error, LOOM_E_CORRUPT, "invalid snapshot record %llu of %llu, at byte %zu of %zu: %s",
+        (unsigned long long)i + 1, (unsigned long long)l->n, offset, l->records.bytes, why);
 }
 
-/* load_failed - rc: LOOM_E_NOMEM, or what a type has said of its value. */
+/* load_failed() sets the error for record i. rc is LOOM_E_NOMEM or the error of the data type's
+ * decoder. */
 static int load_failed(const struct load *l, const struct loaded *one, uint64_t i, int rc)
 {
     if (rc != LOOM_E_NOMEM)
-        return load_corrupt(l, i, one->offset, "its value is not one of its type");
+        return load_corrupt(l, i, one->offset, "the value is invalid for its type");
     return error_set(l->error, rc,
-                     "no memory for record %llu of %llu (a key of %u bytes, a value of %llu)",
+                     "cannot load snapshot record %llu of %llu: out of memory (key of %u bytes, "
+                     "value of %llu bytes)",
                      (unsigned long long)i + 1, (unsigned long long)l->n, one->key.key.bytes,
                      (unsigned long long)one->value.bytes);
 }
 
-static int load_piece(struct object *object, struct slice piece)
+static int load_chunk(struct object *object, struct slice chunk)
 {
     return object->type->decode(object->data, &object->heap,
-                                (struct loom_span){piece.at, piece.bytes});
+                                (struct loom_span){chunk.at, chunk.bytes});
 }
 
 static int load_object(const struct checkpoint_record *record, struct loom_value *ret)
 {
     struct object *object = object_new(record->type, 0);
-    int rc = object != NULL ? load_piece(object, record->value) : LOOM_E_NOMEM;
+    int rc = object != NULL ? load_chunk(object, record->value) : LOOM_E_NOMEM;
 
     if (rc != 0) {
         if (object != NULL) loom_blob_drop(&object->blob);
@@ -80,7 +84,8 @@ static int load_object(const struct checkpoint_record *record, struct loom_value
     return 0;
 }
 
-/* load_prepare - how this store keeps such a value. */
+/* load_prepare() converts a parsed record to the store's representation of its key and value, and
+ * prefetches the key's index entry. */
 static int load_prepare(struct load *l, const struct checkpoint_record *record, struct loaded *one)
 {
     one->value = (struct loom_value){.at = record->value.at,
@@ -90,8 +95,8 @@ static int load_prepare(struct load *l, const struct checkpoint_record *record, 
     store_key_make(l->store, record->key, record->db, &one->key);
     store_prefetch(&one->key, 0);
     one->type = record->type;
-    one->piece = record->kind == CHECKPOINT_PIECE ? record->value : slice_of(NULL, 0);
-    if (record->kind == CHECKPOINT_PIECE) return 0;
+    one->chunk = record->kind == CHECKPOINT_OBJECT_CHUNK ? record->value : slice_of(NULL, 0);
+    if (record->kind == CHECKPOINT_OBJECT_CHUNK) return 0;
     if (record->kind == CHECKPOINT_OBJECT) return load_object(record, &one->value);
     if (record->kind == CHECKPOINT_PACKED) one->value.type = types_kind(record->type);
     if (record->value.bytes <= l->store->inline_max) return 0;
@@ -110,13 +115,14 @@ static int take_other(struct load *l)
     struct slice other;
     const char *why = checkpoint_other_parse(&l->rest, &other);
 
-    if (why == NULL && l->other == NULL) why = "its kind is not known here";
+    if (why == NULL && l->other == NULL) why = "unknown record kind";
     if (why != NULL) return load_corrupt(l, l->n_done, offset, why);
     l->n_done++;
     return l->other(l->arg, other, l->error);
 }
 
-/* parse_batch - or one record that is not of an entry: those are taken between batches. */
+/* parse_batch() parses up to BATCH records into l->batch. A record that is not a key ends the
+ * batch, and is passed to other() by the next call. */
 static int parse_batch(struct load *l)
 {
     for (; l->n_batch < BATCH && l->n_done + l->n_batch < l->n; l->n_batch++) {
@@ -135,15 +141,15 @@ static int parse_batch(struct load *l)
     return 0;
 }
 
-static int insert_piece(struct load *l, const struct loaded *one, uint64_t i, loom_entry *e)
+static int insert_chunk(struct load *l, const struct loaded *one, uint64_t i, loom_entry *e)
 {
     struct partition *p = one->key.partition;
     struct object *object;
 
     if (e == NULL || loom_entry_type(e) != LOOM_TYPE_OBJECT || value_type(e) != one->type)
-        return load_corrupt(l, i, one->offset, "it continues a value that has not begun");
+        return load_corrupt(l, i, one->offset, "the record continues a value that does not exist");
     if (object_own(&one->key, &e, &object) != 0) return load_failed(l, one, i, LOOM_E_NOMEM);
-    int rc = load_piece(object, one->piece);
+    int rc = load_chunk(object, one->chunk);
 
     object_recharge(p, object);
     return rc == 0 ? 0 : load_failed(l, one, i, rc);
@@ -154,12 +160,13 @@ static int insert_one(struct load *l, const struct loaded *one, uint64_t i)
     struct partition *p = one->key.partition;
     loom_entry *e = key_index_find(&p->keys, &one->key.key);
 
-    if (one->piece.at != NULL) return insert_piece(l, one, i, e);
-    if (e != NULL) return load_corrupt(l, i, one->offset, "its key was there before");
-    if (partition_install(&one->key, NULL, &one->value, ROOM_BORROW, &e) != 0)
+    if (one->chunk.at != NULL) return insert_chunk(l, one, i, e);
+    if (e != NULL) return load_corrupt(l, i, one->offset, "duplicate key");
+    if (partition_install(&one->key, NULL, &one->value, QUOTA_BORROW, &e) != 0)
         return load_failed(l, one, i, LOOM_E_NOMEM);
     value_account(p, e, 1);
-    if (p->watches.n > 0) watch_bump(p, e, one->key.key.hash, false); /* a client may wait */
+    /* A client may be waiting for this key. */
+    if (p->watches.n > 0) watch_bump(p, e, one->key.key.hash, false);
     return 0;
 }
 
@@ -210,6 +217,6 @@ int checkpoint_load(struct store *store, struct slice records, uint64_t n,
         if (store->tier != NULL) tier_rebalance(store, l.now_ms);
     }
     if (rc == 0 && unpack_left(&l.rest) > 0)
-        rc = load_corrupt(&l, n, load_offset(&l), "it should not be there");
+        rc = load_corrupt(&l, n, load_offset(&l), "unexpected data after the last record");
     return rc;
 }

@@ -1,13 +1,14 @@
-/* cmd_persistence.c - commands about what is on disk: LASTSAVE SAVE BGSAVE BGREWRITEAOF.
+/* This file implements LASTSAVE, SAVE, BGSAVE and BGREWRITEAOF.
  *
- * Redis' two files are one thing here: a snapshot lets the log before it be forgotten, so BGSAVE
- * and BGREWRITEAOF both begin one.  Data are safe without: the log has every write. */
+ * A snapshot serves as both Redis' RDB file and its AOF rewrite, because it allows the WAL before
+ * it to be deleted. So BGSAVE and BGREWRITEAOF both start a snapshot. Durability does not depend on
+ * snapshots, because the WAL has every write. */
 #include "core/base/mem.h"
-#include "core/server/cmd_rows.h"
+#include "core/server/cmd_defs.h"
 #include "core/server/conn_requests.h"
-#include "plugins/wal/durable.h"
+#include "plugins/wal/wal_plugin.h"
 
-/* As Redis: when there was none yet, when the node started. */
+/* As in Redis, LASTSAVE returns the node's start time if no snapshot has been taken. */
 static void run_lastsave(struct call *call)
 {
     struct replica_status status = {0};
@@ -17,14 +18,15 @@ static void run_lastsave(struct call *call)
     reply_int(call->reply, (int64_t)(status.snapshot_last_ms / 1000));
 }
 
-/* false: the reply says why not; busy, if one is being taken already. */
+/* begin_snapshot() starts a snapshot. If it cannot, it replies with an error and returns false.
+ * busy is the error text for the case that a snapshot is already in progress. */
 static bool begin_snapshot(struct call *call, const char *busy)
 {
     struct replica *replica = server_of(call)->replica;
     struct error error = {0};
 
     if (replica == NULL) {
-        call_error(call, "nothing can be saved: persistence is off (server.persistence_enabled)");
+        call_error(call, "cannot save: persistence is off. Set server.persistence_enabled = true");
         return false;
     }
     int rc = replica_snapshot_start(replica, &error);
@@ -52,19 +54,20 @@ static void run_bgrewriteaof(struct call *call)
 
 /* ---- SAVE ------------------------------------------------------------------------------------ */
 
-#define LOOK_MS 10
+#define POLL_MS 10
 
-/* A client that waits for its snapshot; the others are served meanwhile. */
+/* This struct is the state of a SAVE command that polls for the end of its snapshot. Other clients
+ * are served in the meantime. */
 struct saving {
     uv_timer_t timer;
     struct loop *loop;
-    struct promise *request;
-    uint64_t n_taken, n_failed; /* before it */
+    struct pending_reply *request;
+    uint64_t n_taken, n_failed; /* Numbers of successful and failed snapshots before this one. */
 };
 
 static void on_closed(uv_handle_t *handle) { mem_free(MEM_CONN, handle->data); }
 
-static void on_look(uv_timer_t *timer)
+static void on_poll(uv_timer_t *timer)
 {
     struct saving *saving = timer->data;
     const struct server *server = saving->loop->server;
@@ -78,13 +81,15 @@ static void on_look(uv_timer_t *timer)
     if (status.snapshots == saving->n_taken && !failed && !stopping) return;
     reply_begin(&reply, 2, 0);
     if (status.snapshots > saving->n_taken) reply_ok(&reply);
-    else if (failed) reply_error(&reply, "ERR the snapshot failed: the log of the node says why");
-    else reply_error(&reply, "ERR the node stops before the snapshot is done");
+    else if (failed)
+        reply_error(&reply, "ERR the snapshot failed: see the server log for the cause");
+    else
+        reply_error(&reply, "ERR the snapshot was not completed because the node is shutting down");
     requests_answer(saving->request, saving->loop, &reply);
     uv_close((uv_handle_t *)timer, on_closed);
 }
 
-/* wait_for - the reply to this call comes when the snapshot that begins now is over. */
+/* wait_for() defers the reply to call until the snapshot that was just started has ended. */
 static void wait_for(struct call *call, const struct replica_status *before)
 {
     struct saving *saving = mem_zalloc(MEM_CONN, sizeof *saving);
@@ -99,17 +104,18 @@ static void wait_for(struct call *call, const struct replica_status *before)
     saving->n_failed = before->snapshot_failures;
     uv_timer_init(&saving->loop->uv, &saving->timer);
     saving->timer.data = saving;
-    uv_timer_start(&saving->timer, on_look, LOOK_MS, LOOK_MS);
+    uv_timer_start(&saving->timer, on_poll, POLL_MS, POLL_MS);
 }
 
-/* The counters are looked at after it began, so none of an earlier snapshot is taken for it. */
+/* run_save() reads the snapshot counters after its own snapshot has started, so that it cannot
+ * mistake the end of an earlier snapshot for its own. */
 static void run_save(struct call *call)
 {
     struct replica_status status;
 
     if (!begin_snapshot(call, "Background save already in progress")) return;
     replica_status(server_of(call)->replica, &status);
-    if (!status.snapshot_running) { /* it is over already, and counted */
+    if (!status.snapshot_running) { /* The snapshot has already ended and been counted. */
         if (status.snapshot_last_ok) status.snapshots--;
         else status.snapshot_failures--;
     }
@@ -118,20 +124,20 @@ static void run_save(struct call *call)
 
 /* ---- the table ------------------------------------------------------------------------------- */
 
-#define ROW(name, run, arity, flags, since, syntax, ...)                                           \
-    CMD_ROW(name, run, arity, flags, "server", since, syntax, __VA_ARGS__)
+#define DEF(name, run, arity, flags, since, syntax, ...)                                           \
+    CMD_DEF(name, run, arity, flags, "server", since, syntax, __VA_ARGS__)
 
-const struct command command_rows_persistence[] = {
-    ROW("lastsave", run_lastsave, 1, COMMAND_FAST | COMMAND_LOADING, "1.0.0", "",
-        "Replies when the last snapshot was taken, or else when the node started.",
+const struct command command_defs_persistence[] = {
+    DEF("lastsave", run_lastsave, 1, COMMAND_FAST | COMMAND_LOADING, "1.0.0", "",
+        "Returns the Unix time of the last snapshot, or of the node's start if none was taken.",
         .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
-    ROW("save", run_save, 1, COMMAND_ADMIN | COMMAND_NO_MULTI, "1.0.0", "",
-        "Takes a snapshot and replies when it is done; other clients are served meanwhile."),
-    ROW("bgsave", run_bgsave, -1, COMMAND_ADMIN, "1.0.0", "[SCHEDULE]",
-        "Begins a snapshot; refused while one is being taken, and without persistence."),
-    ROW("bgrewriteaof", run_bgrewriteaof, 1, COMMAND_ADMIN, "1.0.0", "",
-        "Begins a snapshot, after which the log before it can go."),
-    CMD_CONTAINER("loom.backup", cmd_rows_backup, "server", "1.0.0",
-                  "Hands out a snapshot, for loomctl backup."),
+    DEF("save", run_save, 1, COMMAND_ADMIN | COMMAND_NO_MULTI, "1.0.0", "",
+        "Takes a snapshot and replies when it is complete. Other clients are not blocked."),
+    DEF("bgsave", run_bgsave, -1, COMMAND_ADMIN, "1.0.0", "[SCHEDULE]",
+        "Starts a snapshot in the background. Fails if one is in progress or persistence is off."),
+    DEF("bgrewriteaof", run_bgrewriteaof, 1, COMMAND_ADMIN, "1.0.0", "",
+        "Starts a snapshot, which allows the older WAL segments to be deleted."),
+    CMD_CONTAINER("loom.backup", cmd_defs_backup, "server", "1.0.0",
+                  "Transfers a snapshot to a client. Used by loomctl backup."),
     CMD_END,
 };

@@ -1,12 +1,14 @@
 #!/usr/bin/env python3
-"""command_names.py BUILD_DIR - core/ contains no name of a plugin's command.
+"""Usage: command_names.py BUILD_DIR
+
+This test checks that core/ does not contain the name of any plugin's command.
 
 The commands come from `loomcache --commands`. A string literal in core/ fails if it is the name of
 a command that the core does not register itself, or a list that consists mostly of such names.
 Comments and sentences may mention commands, because no behaviour can depend on them.
 
 HOMONYMS lists the words that only look like a command. The list may only shrink: an entry that no
-longer occurs fails too. Prints each finding, then "N passed, N failed" in files.
+longer occurs fails too. The test prints each finding, then "N passed, N failed", counted in files.
 """
 import pathlib
 import re
@@ -16,12 +18,12 @@ import sys
 SOURCE = pathlib.Path(__file__).resolve().parents[2]
 
 HOMONYMS = {  # file: its words that do not name a command there
-    "core/base/loan.c": "memory",  # a clobber of inline assembly
+    "core/base/buffer_poison.c": "memory",  # a clobber of inline assembly
     "core/base/log.c": "debug info",  # log levels
     "core/base/mem.c": "config",  # a purpose of allocations
     "core/command/blocking.c": "cluster",  # a group in the documentation
-    "core/command/door.c": "module",  # a group in the documentation
-    "core/command/door_call.c": "del",  # a keyspace event
+    "core/command/command_api.c": "module",  # a group in the documentation
+    "core/command/command_api_call.c": "del",  # a keyspace event
     "core/command/fetch.c": "get",  # an option
     "core/config/config_plugins.c": "memory",  # a storage backend
     "core/plugin/offer.c": "command plugin",  # a kind of plugin
@@ -35,7 +37,7 @@ STRING = r'"(?:\\.|[^"\\])*"'
 # These hold no name that the code uses: comments, characters, includes and the component of a log line.
 SKIPPED = rf"/\*.*?\*/|//[^\n]*|'(?:\\.|[^'\\])+'|#include[^\n]*|\bLOG_[A-Z]+\((?:\w+, )?{STRING},"
 TOKEN = re.compile(rf"{SKIPPED}|({STRING}(?:(?:[\s\\]|PRI\w+)*{STRING})*)", re.DOTALL)
-REGISTERED = re.compile(r'CMD_ROW\(\s*(?:"([^"]+)"|(\w+))')
+REGISTERED = re.compile(r'CMD_DEF\(\s*(?:"([^"]+)"|(\w+))')
 
 
 def all_commands(build):

@@ -1,9 +1,8 @@
-"""engine.py - a Docker engine for tests: the one that answers, else one of our own (see daemon).
+"""This module provides a Docker engine for tests: the running one, or else a private one (see the script daemon).
 
-Our own runs beside everything else: its state, its socket, its bridges and addresses are its own, no
-rule of the packet filter is touched (published ports go through docker's proxy), and with close(), or
-the end of this process, all of it is gone. Without rules, containers reach nothing outside: builds
-use the host's network.
+A private engine has its own state, socket, bridges and addresses. It does not modify packet filter rules; published
+ports go through Docker's proxy. It is removed completely by close() or when this process exits. Without filter rules,
+containers cannot reach the outside, so builds use the host's network.
 """
 import os
 import pathlib
@@ -19,7 +18,7 @@ START_S = 40
 
 
 class NoEngine(Exception):
-    """Why there is none to be had."""
+    """No Docker engine is available. The message gives the reason."""
 
 
 def _quiet(*command):
@@ -28,7 +27,7 @@ def _quiet(*command):
 
 
 def _libraries():
-    """What was only unpacked has its libraries there too; iptables asks for the folder of its own."""
+    """Returns the variables with which unpacked tools find their libraries. iptables needs its own directory."""
     named = {}
     for path in (TOOLS / "usr" / "lib").glob("*/xtables"):
         named = {"LD_LIBRARY_PATH": str(path.parent), "XTABLES_LIBDIR": str(path)}
@@ -36,7 +35,7 @@ def _libraries():
 
 
 class Engine:
-    """After init: `docker` works in the environment of this process."""
+    """Once an Engine is constructed, `docker` works in the environment of this process."""
 
     def __init__(self):
         self.process = self.folder = self.log = None
@@ -47,7 +46,7 @@ class Engine:
             except BaseException:
                 self.close()
                 raise
-        given = os.environ.get("LOOMCACHE_DOCKER_BUILD")  # what it takes on the engine of others
+        given = os.environ.get("LOOMCACHE_DOCKER_BUILD")  # An existing engine may need these build options.
         self.build_options = ["--network", "host"] if self.is_own else (given or "").split()
 
     def _start(self):
@@ -72,7 +71,7 @@ class Engine:
         self._try_out()
 
     def _try_out(self):
-        """A sandbox may let an engine start, but no container: then there is none for us."""
+        """Checks that a container can run, because a sandbox may allow the engine to start but not its containers."""
         program = self.folder / "true"
         (self.folder / "true.c").write_text("int main(void) { return 0; }\n")
         for command in (["cc", "-static", "-o", program, f"{program}.c"],
@@ -94,11 +93,11 @@ class Engine:
 
     def close(self):
         if self.process is not None:
-            self.process.stdin.close()  # how it is told to end
+            self.process.stdin.close()  # This makes the daemon script exit.
             try:
                 self.process.wait(60)
             except subprocess.TimeoutExpired:
-                os.killpg(self.process.pid, signal.SIGKILL)  # the kernel ends what it started
+                os.killpg(self.process.pid, signal.SIGKILL)  # The kernel then ends its children.
                 self.process.wait()
             self.process = None
         if self.folder is not None:
@@ -119,8 +118,7 @@ def find_tool(name):
 
 
 def compose():
-    """(words, environment) of the program that understands compose.yaml: the one of the client
-    that is installed, else Debian's."""
+    """Returns (command, environment) for Compose: the installed client's plugin, or else Debian's docker-compose."""
     if _quiet("docker", "compose", "version"):
         return ["docker", "compose"], dict(os.environ)
     assert find_tool("docker-compose"), "docker-compose is not installed. Run: scripts/setup docker"
@@ -129,7 +127,7 @@ def compose():
 
 
 def base_image(suite):
-    """debian:<suite>-slim: there, pulled, or bootstrapped."""
+    """Ensures that debian:<suite>-slim exists, by pulling or bootstrapping it if necessary."""
     tag = f"debian:{suite}-slim"
     if _quiet("docker", "image", "inspect", tag):
         return

@@ -1,9 +1,10 @@
-/* export.c - every key of a node or cluster into an RDB file that Redis and Valkey load.
+/* This file implements `loomctl export`, which writes all keys of a node or cluster to an RDB file
+ * that Redis and Valkey can load.
  *
- * It is not one moment's copy (walk.h).  The file has the oldest version that holds its values; it
- * is written as FILE.part, read back, synced and then named.  Memory: at most 64 bytes per key of
- * a database, since SCAN may bring a key twice, and a file that has one twice is not loaded.
- */
+ * The export is not a snapshot (see walk.h). The file uses the oldest RDB version that can
+ * represent its values. It is written as FILE.part, verified, synced and renamed. SCAN may return a
+ * key twice, and Redis rejects a file with a duplicate key, so the export keeps up to 64 bytes of
+ * memory per key of the current database. */
 #include "tools/loomctl/commands.h"
 
 #include <errno.h>
@@ -25,8 +26,8 @@
 #define WRITE_BYTES (1u << 20)
 #define CHECKSUM_BYTES 8
 
-struct written {            /* a key, by where it lies in the file */
-    struct index_node node; /* first */
+struct written {            /* A key that has been written, identified by its offset in the file. */
+    struct index_node node; /* This must be the first member. */
     struct written *older;
     uint64_t offset;
 };
@@ -35,10 +36,11 @@ struct export
 {
     struct part_file file;
     struct error *error;
-    struct text pending, scratch; /* what belongs at offset; a key that is read back */
+    /* pending holds bytes not yet written at offset. scratch holds a key read from the file. */
+    struct text pending, scratch;
     uint64_t offset, n_keys;
     unsigned version, db;
-    struct index keys; /* of this database */
+    struct index keys; /* The keys written for the current database. */
     struct written *newest;
 };
 
@@ -49,7 +51,7 @@ static int write_at(struct export *e, struct slice bytes, uint64_t offset)
     int rc = disk_write_all(disk_real(), e->file.fd, offset, bytes.at, bytes.bytes);
 
     if (rc == 0) return 0;
-    return error_set(e->error, LOOM_E_IO, "%s: cannot be written: %s", e->file.part, strerror(-rc));
+    return error_set(e->error, LOOM_E_IO, "cannot write %s: %s", e->file.part, strerror(-rc));
 }
 
 static int write_pending(struct export *e)
@@ -69,7 +71,7 @@ static void put_little_endian(struct export *e, uint64_t value, size_t bytes)
     if (at != NULL) le_put(at, value, bytes);
 }
 
-/* ---- keys that came before ------------------------------------------------------------------- */
+/* ---- duplicate keys -------------------------------------------------------------------------- */
 
 static void forget_written(struct export *e)
 {
@@ -79,8 +81,9 @@ static void forget_written(struct export *e)
     }
 }
 
-/* 1: the file has these bytes there; 0: others; negative: a failure. */
-static int lies_at(struct export *e, struct slice stored, uint64_t offset)
+/* file_matches() returns 1 if the file has the bytes `stored` at offset, 0 if it has other bytes,
+ * or a negative error code. */
+static int file_matches(struct export *e, struct slice stored, uint64_t offset)
 {
     int rc = write_pending(e);
 
@@ -92,12 +95,12 @@ static int lies_at(struct export *e, struct slice stored, uint64_t offset)
     ssize_t n = pread(e->file.fd, at, stored.bytes, (off_t)offset);
 
     if (n < 0)
-        return error_set(e->error, LOOM_E_IO, "%s: cannot be read: %s", e->file.part,
-                         strerror(errno));
+        return error_set(e->error, LOOM_E_IO, "cannot read %s: %s", e->file.part, strerror(errno));
     return slice_equal(slice_of(at, (size_t)n), stored);
 }
 
-/* stored: a key as the file has it.  1: it is there; 0: it is e->newest now, without an offset. */
+/* note_written() looks up a key in its RDB encoding. It returns 1 if the key was already written.
+ * Otherwise it adds the key as e->newest, whose offset the caller sets, and returns 0. */
 static int note_written(struct export *e, struct slice stored)
 {
     uint64_t hash = hash_key(stored.at, stored.bytes, 0, 0);
@@ -105,7 +108,7 @@ static int note_written(struct export *e, struct slice stored)
     int rc;
 
     for (struct index_node *at = index_chain(&e->keys, hash); at != NULL; at = at->next)
-        if (at->hash == hash && (rc = lies_at(e, stored, ((struct written *)at)->offset)) != 0)
+        if (at->hash == hash && (rc = file_matches(e, stored, ((struct written *)at)->offset)) != 0)
             return rc;
     if ((key = malloc(sizeof *key)) != NULL)
         *key = (struct written){.node.hash = hash, .older = e->newest};
@@ -135,8 +138,9 @@ static int export_key(void *arg, const struct walk_key *key)
 
     if (key->name.bytes > UINT16_MAX || payload.bytes <= RDB_TAIL_BYTES ||
         !(rdb_verify(payload) || rdb_is_newer(payload)))
-        return error_set(e->error, LOOM_E_CORRUPT, "the node sent a damaged key or value");
-    /* A key is spelled as a string's value is. */
+        return error_set(e->error, LOOM_E_CORRUPT,
+                         "export failed: the node sent an invalid key or value");
+    /* RDB encodes a key in the same way as a string value. */
     struct slice stored = slice_of(dump + 1, rdb_dump(dump, key->name) - 1 - RDB_TAIL_BYTES);
     unsigned version = (unsigned)le_get(payload.at + payload.bytes - RDB_TAIL_BYTES, 2);
 
@@ -157,7 +161,8 @@ static int export_key(void *arg, const struct walk_key *key)
     return e->pending.used >= WRITE_BYTES || e->pending.failed ? write_pending(e) : 0;
 }
 
-/* A payload of FUNCTION DUMP is the file's records of libraries, and a tail. */
+/* The payload of FUNCTION DUMP consists of the RDB records for the libraries, followed by a
+ * trailer. */
 static int export_libraries(struct export *e, struct walk *walk)
 {
     redisReply *reply;
@@ -170,42 +175,44 @@ static int export_libraries(struct export *e, struct walk *walk)
     return 0;
 }
 
-/* The checksum covers the head, which is known last; so it comes of reading the file back. */
+/* read_back() verifies the file and computes its checksum. The checksum covers the header, which is
+ * known only after all keys have been written. */
 static int read_back(struct export *e, uint64_t *ret_crc)
 {
     struct input input = {.fd = e->file.fd};
     struct rdb_file file;
     struct rdb_record record;
-    struct meter meter;
+    struct progress_bar progress;
     uint64_t n_keys = 0;
     int rc = rdb_file_open(&file, &input, e->error);
 
-    meter_begin(&meter, "reading back");
+    progress_bar_begin(&progress, "verifying");
     while (rc == 0 && (rc = rdb_file_next(&file, &record)) == 0 && record.kind != RDB_RECORD_END) {
-        meter_show(&meter, record.offset, e->offset);
+        progress_bar_show(&progress, record.offset, e->offset);
         rc = interrupt_check(e->error);
         n_keys += record.kind == RDB_RECORD_KEY;
     }
-    meter_clear(&meter);
+    progress_bar_clear(&progress);
     *ret_crc = file.crc;
     rdb_file_close(&file);
     if (rc == 0 && (n_keys != e->n_keys || input.offset != e->offset))
-        rc = error_set(e->error, LOOM_E_CORRUPT, "it does not hold what was written");
+        rc = error_set(e->error, LOOM_E_CORRUPT,
+                       "verification failed: the file differs from the data written");
     return rc == 0 ? 0 : error_wrap(e->error, "%s", e->file.part);
 }
 
 static int finish_file(struct export *e)
 {
-    char head[24];
+    char header[24];
     uint64_t crc = 0;
     int rc;
 
     put_little_endian(e, RDB_OPCODE_END, 1);
     put_little_endian(e, 0, CHECKSUM_BYTES);
-    snprintf(head, sizeof head, e->version >= RDB_FILE_VALKEY ? "VALKEY%03u" : "REDIS%04u",
+    snprintf(header, sizeof header, e->version >= RDB_FILE_VALKEY ? "VALKEY%03u" : "REDIS%04u",
              e->version);
     rc = write_pending(e);
-    if (rc == 0) rc = write_at(e, slice_of(head, RDB_FILE_HEAD_BYTES), 0);
+    if (rc == 0) rc = write_at(e, slice_of(header, RDB_FILE_HEADER_BYTES), 0);
     if (rc == 0) rc = read_back(e, &crc);
     if (rc != 0) return rc;
     e->offset -= CHECKSUM_BYTES;
@@ -217,7 +224,7 @@ int export_run(struct link *link, const struct ctl_args *args, struct error *err
 {
     struct export e = {.file = {.name = args->words[0], .fd = -1},
                        .error = error,
-                       .offset = RDB_FILE_HEAD_BYTES,
+                       .offset = RDB_FILE_HEADER_BYTES,
                        .version = RDB_VERSION_WRITTEN,
                        .db = WALK_DATABASES};
     struct walk walk = {
@@ -240,8 +247,8 @@ int export_run(struct link *link, const struct ctl_args *args, struct error *err
         printf("{\"keys\":%" PRIu64 ",\"bytes\":%" PRIu64 ",\"version\":%u}\n", e.n_keys, e.offset,
                e.version);
     else
-        printf("%s: %" PRIu64
-               " keys, %s, RDB version %u; read key by key, so not one moment's copy\n",
+        printf("%s: %" PRIu64 " keys, %s, RDB version %u. Keys were read one by one, so this is "
+               "not a point-in-time snapshot.\n",
                e.file.name, e.n_keys, print_bytes(e.offset).text, e.version);
     return 0;
 }

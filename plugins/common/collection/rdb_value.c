@@ -1,4 +1,5 @@
-/* rdb_value.c - see rdb_value.h.  plugins/common/rdb.h has the forms of lengths and strings. */
+/* This file implements the RDB readers and writers of rdb_value.h. plugins/common/rdb.h describes
+ * the encodings of lengths and strings. */
 #include "plugins/common/collection/rdb_value.h"
 
 #include "core/base/pack.h"
@@ -92,7 +93,8 @@ uint64_t rdb_read_length(struct rdb_reader *r)
     return r->rc == 0 ? length : 0;
 }
 
-/* digits NULL: an integer's are put into scratch. */
+/* read_string() reads an RDB string. The text of an integer is written to digits, or to scratch
+ * memory if digits is NULL. */
 static struct loom_span read_string(struct rdb_reader *r, char *digits)
 {
     struct slice rest = slice_of(r->rest.at, r->rest.bytes);
@@ -125,9 +127,9 @@ int rdb_read_end(struct rdb_reader *r)
 void rdb_items_begin(struct rdb_items *items, struct rdb_reader *r, enum rdb_container kind)
 {
     if (kind >= RDB_STRINGS) {
-        *items = (struct rdb_items){.reader = r, .kind = kind, .promised = rdb_read_length(r)};
-        if (items->promised > r->rest.bytes) corrupt(r);
-        if (kind == RDB_PAIRS) items->promised *= 2;
+        *items = (struct rdb_items){.reader = r, .kind = kind, .declared = rdb_read_length(r)};
+        if (items->declared > r->rest.bytes) corrupt(r);
+        if (kind == RDB_PAIRS) items->declared *= 2;
         return;
     }
     struct loom_span all = rdb_read_string(r);
@@ -136,23 +138,24 @@ void rdb_items_begin(struct rdb_items *items, struct rdb_reader *r, enum rdb_con
     *items = (struct rdb_items){.reader = r, .kind = kind, .inside = {r->call, all, r->rc}};
     if (kind == RDB_INTSET) {
         items->width = (uint32_t)rdb_read_little(in, 4);
-        items->promised = rdb_read_little(in, 4);
+        items->declared = rdb_read_little(in, 4);
         if (items->width != 2 && items->width != 4 && items->width != 8) corrupt(in);
     } else if (kind == RDB_ZIPMAP) {
         uint64_t pairs = rdb_read_byte(in);
 
-        items->promised = pairs < 254 ? 2 * pairs : UNKNOWN;
+        items->declared = pairs < 254 ? 2 * pairs : UNKNOWN;
     } else {
         if (rdb_read_little(in, 4) != all.bytes) corrupt(in);
         if (kind == RDB_ZIPLIST && rdb_read_little(in, 4) >= all.bytes)
-            corrupt(in); /* its last item */
-        items->promised = rdb_read_little(in, 2);
-        if (items->promised == UINT16_MAX) items->promised = UNKNOWN;
+            corrupt(in); /* The offset of the last item must lie inside the ziplist. */
+        items->declared = rdb_read_little(in, 2);
+        if (items->declared == UINT16_MAX) items->declared = UNKNOWN;
     }
     if (in->rc != 0) corrupt(r);
 }
 
-/* An item is its form, its data, and the length of those two for a reader that walks backwards. */
+/* listpack_item() reads one listpack item. An item consists of an encoding byte, the data, and the
+ * length of both, which allows backward traversal. */
 static struct loom_span listpack_item(struct rdb_reader *in, char *digits)
 {
     static const uint8_t number_bytes[] = {2, 3, 4, 8};
@@ -169,13 +172,15 @@ static struct loom_span listpack_item(struct rdb_reader *in, char *digits)
     else if (form <= 0xf4) item = read_digits(in, number_bytes[form - 0xf1], digits);
     else return corrupt(in);
 
-    size_t bytes = before - in->rest.bytes, said = 0;
+    size_t bytes = before - in->rest.bytes, back_length = 0;
     size_t n = 1u + (bytes > 127) + (bytes >= 16383) + (bytes >= 2097151) + (bytes >= 268435455);
-    while (n-- > 0 && said != bytes) said = said << 7 | (rdb_read_byte(in) & 127);
-    return said == bytes ? item : corrupt(in);
+    while (n-- > 0 && back_length != bytes)
+        back_length = back_length << 7 | (rdb_read_byte(in) & 127);
+    return back_length == bytes ? item : corrupt(in);
 }
 
-/* An item is the length of the one before it, its form and its data. */
+/* ziplist_item() reads one ziplist item. An item consists of the length of the previous item, an
+ * encoding byte and the data. */
 static struct loom_span ziplist_item(struct rdb_items *items, char *digits)
 {
     struct rdb_reader *in = &items->inside;
@@ -196,7 +201,8 @@ static struct loom_span ziplist_item(struct rdb_items *items, char *digits)
     return item;
 }
 
-/* A name is a length and bytes; a value also says how many unused bytes follow it. */
+/* zipmap_item() reads one zipmap item. A name is a length followed by bytes. A value also has a
+ * count of unused bytes that follow it. */
 static struct loom_span zipmap_item(struct rdb_reader *in, bool is_value)
 {
     uint64_t bytes = rdb_read_byte(in);
@@ -224,14 +230,14 @@ bool rdb_items_next(struct rdb_items *items, char digits[SPAN_DIGITS_BYTES], str
 
     if (items->reader->rc != 0) return false;
     if (items->kind >= RDB_STRINGS) {
-        if (items->count == items->promised) return false;
+        if (items->count == items->declared) return false;
         items->count++;
         *ret = read_string(items->reader, digits);
         return items->reader->rc == 0;
     }
     if (in->rest.bytes == 0 || (has_end && (uint8_t)in->rest.at[0] == END)) {
         if (in->rest.bytes != (has_end ? 1u : 0u) ||
-            (items->promised != UNKNOWN && items->promised != items->count))
+            (items->declared != UNKNOWN && items->declared != items->count))
             corrupt(items->reader);
         return false;
     }

@@ -1,11 +1,12 @@
-// node_redis.mjs PACKAGE PORT LOCKED_PORT PASSWORD - the package redis against a server.
+// Usage: node_redis.mjs PACKAGE PORT LOCKED_PORT PASSWORD
+// This program tests the node-redis client against a server. The server on LOCKED_PORT requires PASSWORD.
 import { assert, bytes, check, lockedPort, packageName, password, port, runAll } from './common.mjs';
 
 const { createClient, RESP_TYPES } = await import(packageName);
 
 async function connected(options) {
     const client = createClient({ socket: { port, host: '127.0.0.1' }, ...options });
-    client.on('error', () => {}); // what a command needs to know, it rejects with
+    client.on('error', () => {}); // Each command reports its own error by rejecting.
     await client.connect();
     return client;
 }

@@ -1,4 +1,4 @@
-"""Nodes that are told only their name and LOOMCACHE_NODES, as the pods of a plain StatefulSet are."""
+"""This suite tests nodes configured with only their name and LOOMCACHE_NODES, like the pods of a plain StatefulSet."""
 import json
 
 from kit.cluster import Cluster
@@ -6,7 +6,7 @@ from kit.until import until
 
 
 def start_in_order(scene, cluster):
-    """Each node only when the one before is healthy."""
+    """Starts each node only after the previous one is healthy."""
     listed = ",".join(f"localhost:{port}" for port in cluster.ports)
     for i, port in enumerate(cluster.ports):
         node = cluster.nodes[i] = scene.node(
@@ -20,7 +20,7 @@ def start_in_order(scene, cluster):
 
 
 def answers(node, want, *words):
-    """Asks again while the leadership is still moving."""
+    """Repeats a command until it returns `want`, because leadership may still be moving."""
     with node.wire(limit_s=30) as wire:
         until(lambda: wire.ask(*words) == want, f"{words} to answer {want}", 60)
 
@@ -40,12 +40,12 @@ def test_a_pod_gives_the_host_under_which_it_is_listed(scene):
     port = scene.port_with_peer()
     node = scene.node(server__port=port, wait=False, env={
         "LOOMCACHE_NODE_ID": "pod-1", "LOOMCACHE_NODES": f"pod-10.localhost:{port},pod-1.localhost:{port}"})
-    node.wait_log("this node is pod-1 at pod-1.localhost port")
-    node.kill()  # an orderly stop would wait for the resolver
+    node.wait_log("node pod-1 at pod-1.localhost, peer port")
+    node.kill()  # A graceful shutdown would wait for the DNS resolver.
 
 
 def test_a_contradiction_is_refused(scene):
-    for key, words in (("cluster.enabled", "LOOMCACHE_NODES lists the members of a cluster"),
+    for key, words in (("cluster.enabled", "LOOMCACHE_NODES lists cluster members"),
                        ("server.persistence_enabled", "needs [server] persistence_enabled = true")):
         node = scene.bare("--set", f"{key}=false", env={"LOOMCACHE_NODES": "a,b,c"})
         assert node.ended() == 2 and words in node.log(), node.log()

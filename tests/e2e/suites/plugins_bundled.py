@@ -1,4 +1,4 @@
-"""The bundled plugins: [plugins] disable, the checks of their files, and the data types as third-party plugins."""
+"""This suite tests the bundled plugins: [plugins] disable, file validation, and data types as third-party plugins."""
 import json
 import os
 import pathlib
@@ -40,7 +40,7 @@ def mapped(node):
 
 
 def refusal(scene, *args, **options):
-    """The one line with which a start is refused."""
+    """Asserts that startup fails with exit code 2, and returns the single line of the log."""
     node = scene.node(*args, wait=False, **WITHOUT_MONITORING, **options)
     assert node.ended() == 2, node.log()
     assert len(node.log().splitlines()) == 1, node.log()
@@ -48,7 +48,7 @@ def refusal(scene, *args, **options):
 
 
 def installed_copy(scene):
-    """A copy of the programs and their plugins that a test may damage."""
+    """Returns a copy of the programs and their plugins that a test may damage."""
     directory = scene.folder / "installed"
     shutil.copytree(where.build() / "plugins", directory / "plugins")
     for program in ("loomcache", "loomcache-check"):
@@ -109,7 +109,7 @@ def test_wrong_names_are_refused(scene):
         return refusal(scene, scene.file("node.ini", f"[plugins]\ndisable = {names}\n"))
     assert re.search(r'node.ini:2: .*unknown bundled plugin "hashs"; did you mean hashes\?', refused("hashs"))
     for name in REQUIRED:
-        assert f"plugin {name} ({name}.so) is required by every node. Remove it" in refused(name)
+        assert f"plugin {name} ({name}.so): it is required by every node. Remove it" in refused(name)
     for needed, name in NEEDED_BY.items():
         assert (f"plugin {name} ({file_of(name)}) needs plugin {needed} ({needed}.so), which is disabled. "
                 f"Disable {name} too") in refused(needed)
@@ -117,7 +117,7 @@ def test_wrong_names_are_refused(scene):
 
 @lasting(180)
 def test_settings_of_a_disabled_plugin_are_refused(scene):
-    """The plugins' tables say which settings they have, so this also checks SETTINGS in their CMakeLists.txt."""
+    """The settings are taken from the plugins' own tables, so this also checks SETTINGS in their CMakeLists.txt."""
     def settings(disabled):
         lines = subprocess.check_output([where.program(), "--describe", "--json", "--set",
                                          f"plugins.disable={disabled}"], text=True).splitlines()
@@ -149,14 +149,14 @@ def test_settings_of_a_disabled_plugin_at_run_time(scene):
     assert "LOOMCACHE_PERSISTENCE_DIR" not in node.log()
     with node.wire() as wire:
         assert "needs plugin monitoring" in str(wire.ask("CONFIG", "SET", "exporter.plugins", "statsd"))
-        assert "only a starting node can load" in str(wire.ask("PLUGIN", "LOAD", "cluster.so"))
+        assert "can be loaded only at startup" in str(wire.ask("PLUGIN", "LOAD", "cluster.so"))
     scene.file("node.ini", ini + "[persistence]\nsync = never\n")
     node.process.send_signal(signal.SIGHUP)
     node.wait_log("[persistence] sync: this setting needs plugin wal")
 
 
 def with_other_build_id(scene, data):
-    """A whole file, as another build would have made it."""
+    """Returns a plugin file with a valid checksum but a different build id."""
     at = re.search(rb"LoomCache\0{3}[0-9a-f]{16}", data).end()
     file = scene.file("other.so", data[:at - 16] + b"0123456789abcdef" + data[at:])
     subprocess.check_call([where.build() / "loomcache-stamp", file])
@@ -174,12 +174,13 @@ def test_bad_files_are_refused(scene):
                 (good[:1500] + bytes([good[1500] ^ 1]) + good[1501:], "is damaged: its checksum"),
                 (with_other_build_id(scene, good), "has build id 0123456789abcdef, but this program has build id "),
                 ((where.build() / "tests" / "fixtures" / "toy.so").read_bytes(), "has no build id"),
-                ((file.parent / "sort.so").read_bytes(), "holds plugin sort instead")]:
+                ((file.parent / "sort.so").read_bytes(), "contains a different plugin, sort")]:
             file.unlink(missing_ok=True)
             if data is not None:
                 file.write_bytes(data)
             said = refusal(scene, program=directory / "loomcache")
-            assert f"cannot load plugin {name}: {file} {reason}" in said and "Reinstall" in said, said
+            cause = f"the file {file}" if reason.startswith(("is missing", "contains")) else f"{file}: the file"
+            assert f"cannot load plugin {name}: {cause} {reason}" in said and "Reinstall" in said, said
             remedy = f"add {with_dependents(name).rstrip(', ')} to [plugins] disable"
             assert (remedy in said) == (name not in REQUIRED), said
         if name not in REQUIRED:  # The remedy works.
@@ -194,8 +195,8 @@ def test_other_plugins_of_ours_have_a_checksum_too(scene):
         good = (directory / "plugins" / name).read_bytes()
         os.rename(scene.file("new", good[:4096] + bytes(4000) + good[8096:]), directory / "plugins" / name)
     with node.wire() as wire:
-        assert "eviction_arc.so is damaged" in str(wire.ask("CONFIG", "SET", "eviction.policy", "arc"))
-    assert "eviction_wtinylfu.so is damaged" in refusal(scene, program=directory / "loomcache")
+        assert "eviction_arc.so: the file is damaged" in str(wire.ask("CONFIG", "SET", "eviction.policy", "arc"))
+    assert "eviction_wtinylfu.so: the file is damaged" in refusal(scene, program=directory / "loomcache")
 
 
 def test_errors_point_to_disabled_plugins(scene):
@@ -227,7 +228,7 @@ def test_files_may_be_replaced_under_a_running_node(scene):
 
 @lasting(300)
 def test_command_plugins_load_as_third_party(scene):
-    """Every table and every call is checked then.  Each alone, and all together, answer as Valkey does."""
+    """As third-party plugins, all their tables and calls are validated. Alone and together, they must match Valkey."""
     peer = valkey.start(scene)
     for names, n_commands in [([name], 40) for name in COMMAND_PLUGINS] + [(COMMAND_PLUGINS, 500)]:
         node = scene.node(plugins__commands=",".join(names))
@@ -238,5 +239,5 @@ def test_command_plugins_load_as_third_party(scene):
             assert wire.ask("EVAL", "return redis.call('ZADD', KEYS[1], 1, 'a')", 1, "from a script") == 1
             for name in names:
                 info = pairs(wire.ask("PLUGIN", "INFO", f"command.{name}"))
-                assert (info["instances"], info["faults"]) == (1, 0), info  # A bundled one has no instance.
+                assert (info["instances"], info["faults"]) == (1, 0), info  # A bundled plugin has no instance.
         node.stop()

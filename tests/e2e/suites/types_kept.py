@@ -1,5 +1,8 @@
-"""Values of every type, packed and large, are what they were: after a crash, out of a snapshot that was taken while
-they changed, and on a member that gets a snapshot instead of the log."""
+"""This suite tests that packed and large values of every data type are preserved.
+
+The values are checked after a crash, after loading a snapshot that was taken while they changed, and on a cluster
+member that receives a snapshot instead of the Raft log.
+"""
 import random
 
 from kit.cluster import Cluster
@@ -12,7 +15,7 @@ SCRUBS = "loomcache_check_scrubs_total"
 
 
 def changes(dice, n):
-    """Keys 0 and 1 get most of them and become trees; what is drawn at random has to be drawn alike everywhere."""
+    """Yields n random writes. Keys 0 and 1 get most of them and become trees. Random picks must match on all nodes."""
     for _ in range(n):
         key, name = dice.choice((0, 0, 0, 1, dice.randrange(2, 60))), f"m{dice.randrange(5000)}"
         value = "v" * dice.choice((1, 8, 30, 30, 300, 5000 if dice.random() < .05 else 0))
@@ -69,11 +72,11 @@ def test_on_a_member_that_lags(scene):
             with each.wire() as wire:
                 ask_all(wire, [("SET", "filler", "x" * 100000)] * 6)
                 until(lambda wire=wire: wire.ask("SAVE") == "OK", "a snapshot")
-    cluster.stop_all()  # a leader that has just started has no entries from before its snapshot
+    cluster.stop_all()  # A restarted leader has no log entries from before its snapshot.
     cluster.start_all()
     change(cluster.nodes[away], dice, 2000)
     until(lambda: len({digest(node) for node in cluster.nodes}) == 1, "equal data", 60)
-    assert "takes the place of its data" in cluster.nodes[away].log()
+    assert "installing snapshot: group" in cluster.nodes[away].log()
     for node in cluster.nodes:
         enough = node.metrics()[SCRUBS] + 2
         until(lambda node=node, enough=enough: node.metrics()[SCRUBS] >= enough, "two more scrubs", 60)

@@ -1,4 +1,4 @@
-/* admission.c - see admission.h. */
+/* This file estimates and reserves the memory that a proposed write needs. */
 #include "plugins/wal/replica/group/admission.h"
 
 #include "core/command/admit.h"
@@ -10,26 +10,28 @@ struct measuring {
     struct replica *replica;
     const struct request *request;
     struct stage *stage;
-    struct stage_filling values; /* of the request, where they have gone ahead */
+    /* The request's large values, if they were uploaded before the command. */
+    struct stage_filling values;
     struct dry_run dry;
 };
 
-/* admission_in_flight - may a change of one of the call's keys be proposed and not yet applied?
- * mark: from now on one is.  Keys share places in the table, so it errs towards yes. */
+/* admission_in_flight() returns true if a write to one of the call's keys may have been proposed
+ * but not yet applied. If mark is set, it records this call as such a write. Keys share slots in
+ * the table, so false positives are possible. */
 static bool admission_in_flight(const struct measuring *m, const struct call *call, bool mark)
 {
     struct replica *r = m->replica;
-    struct key_places keys;
-    uint32_t n_places = REPLICA_CHANGED_PLACES / r->n_groups;
+    struct key_positions keys;
+    uint32_t n_slots = REPLICA_CHANGED_SLOTS / r->n_groups;
     bool any = false;
 
-    command_key_places(call->command, call->argc, call->argv, &keys);
+    command_key_positions(call->command, call->argc, call->argv, &keys);
     for (uint32_t i = 0; i < keys.n; i++) {
-        struct slice name = call->argv[key_places_at(&keys, i)];
+        struct slice name = call->argv[key_positions_at(&keys, i)];
         uint16_t slot = m->request->hashed ? m->request->key.slot : hash_slot(name.at, name.bytes);
         const struct group *group = group_of_slot(r, slot);
-        uint64_t *index = &r->changed_at[group->index * n_places +
-                                         (uint32_t)hash_key(name.at, name.bytes, 0, 0) % n_places];
+        uint64_t *index = &r->changed_at[group->index * n_slots +
+                                         (uint32_t)hash_key(name.at, name.bytes, 0, 0) % n_slots];
 
         any |= *index > group->applied;
         if (mark) *index = group->last_index + 1;
@@ -50,9 +52,10 @@ static void admission_add(struct measuring *m, const struct call *call)
             dry->bytes + logged_growth(call->store, 0, (uint64_t)admit_argument_bytes(call));
         bool plain = m->request->hashed && !(call->command->flags & COMMAND_EXPANDS) &&
                      bytes <= dry_run_large_bytes(call->store) &&
-                     logged_has_room(call->store, bytes, items);
+                     logged_has_space(call->store, bytes, items);
 
-        /* A script cannot be tried out; SORT, which only locks like one, can. */
+        /* A script cannot be executed as a dry run. SORT can, because it only locks like a
+         * script. */
         plain |= (call->command->flags & (COMMAND_SCRIPT | COMMAND_EXPANDS)) == COMMAND_SCRIPT;
         if (!plain) execute_dry_run(call, dry);
         if (plain || admission_in_flight(m, call, false)) {
@@ -65,33 +68,38 @@ static void admission_add(struct measuring *m, const struct call *call)
     admission_in_flight(m, call, true);
 }
 
-/* admission_write - as it will be applied: with its values, and out of its LOOM.ONCE. */
+/* admission_write() measures one write in the form in which it will be applied: with its uploaded
+ * values, and unwrapped from LOOM.ONCE. */
 static void admission_write(void *arg, const struct call *write)
 {
     struct measuring *m = arg;
     struct call call = *write, inner;
-    bool lent = m->values.staged != NULL && stage_lend(m->stage, &m->values, &call) == 0;
+    bool borrowed = m->values.staged != NULL && stage_borrow(m->stage, &m->values, &call) == 0;
     char why[200];
 
     if (!dedup_is_command(call.command)) admission_add(m, &call);
     else if (dedup_inner(&call, &inner, why, sizeof why) == NULL) admission_add(m, &inner);
-    if (lent) stage_release(m->stage);
+    if (borrowed) stage_release(m->stage);
 }
 
-/* admission_confine - a script is not refused for want of room, or no queue could ever be emptied.
- * But applying never fails for the limit, so the entry says that there was none. */
-static bool admission_confine(const struct replica *r, const struct request *request,
-                              const struct call *call)
+/* admission_restrict_script() handles a script that arrives when memory is full and eviction is
+ * disabled. The script is not refused, because scripts that remove data (draining a queue, for
+ * example) must still run. Applying never checks the limit, so the entry itself must record that
+ * memory was full. The function therefore replaces the command's name with its name_when_full
+ * variant. It returns true if the script needs no further admission. */
+static bool admission_restrict_script(const struct replica *r, const struct request *request,
+                                      const struct call *call)
 {
-    const struct command *row = call->command;
+    const struct command *def = call->command;
 
-    if (!(row->flags & COMMAND_SCRIPT) || store_evicts(call->store)) return false;
-    /* SORT and FUNCTION LOAD only lock like one; a plugin's has no second name. */
-    if (strcmp(row->group, "scripting") != 0 || row->first_key == 0 || row->door != NULL)
+    if (!(def->flags & COMMAND_SCRIPT) || store_evicts(call->store)) return false;
+    /* SORT and FUNCTION LOAD only lock like scripts, and a plugin's command has no
+     * name_when_full. */
+    if (strcmp(def->group, "scripting") != 0 || def->first_key == 0 || def->api_def != NULL)
         return false;
     int64_t bytes = logged_growth(call->store, 0, (uint64_t)admit_argument_bytes(call));
 
-    if (logged_has_room(call->store, bytes, 1)) return false;
+    if (logged_has_space(call->store, bytes, 1)) return false;
     /* Normalization may have renamed the command in argv[0] without changing call->command. */
     const struct command *named = command_find_in(request->argv[0], epochs_newest());
     const char *name = named != NULL ? named->name_when_full : NULL;
@@ -101,13 +109,14 @@ static bool admission_confine(const struct replica *r, const struct request *req
     return true;
 }
 
-int admission_measure(struct submit_queue *queue, const struct request *request, uint64_t stamp_ms,
-                      struct admission *ret)
+int admission_measure(struct submit_queue *queue, const struct request *request,
+                      uint64_t timestamp_ms, struct admission *ret)
 {
     struct store *store = queue->replica->store;
 
     *ret = (struct admission){0};
-    if (request->chunk_bytes != 0) return 0; /* the stage has a bound of its own */
+    /* The stage, which holds uploaded chunks, has its own limit. */
+    if (request->chunk_bytes != 0) return 0;
     if (!request->logged || (store_max_memory(store) == 0 && store_max_items(store) == 0)) return 0;
     if (request->command->flags & COMMAND_WATCHES) return 0;
     if (request->transaction != NULL && transaction_is_doomed(store, request->transaction))
@@ -119,15 +128,15 @@ int admission_measure(struct submit_queue *queue, const struct request *request,
                               .argc = request->argc,
                               .argv = request->argv,
                               .blobs = request->blobs,
-                              .now_ms = stamp_ms};
+                              .now_ms = timestamp_ms};
     struct measuring m;
 
-    if (admission_confine(queue->replica, request, &call)) return 0;
+    if (admission_restrict_script(queue->replica, request, &call)) return 0;
     m.replica = queue->replica;
     m.request = request;
     m.stage = &group_of_partition(m.replica, request->first_partition)->stage;
     m.values =
-        request->upload != 0 ? stage_look(m.stage, request->upload) : (struct stage_filling){0};
+        request->upload != 0 ? stage_peek(m.stage, request->upload) : (struct stage_filling){0};
     dry_run_init(&m.dry);
     queue->session.db = request->db;
     if (request->transaction != NULL)
@@ -136,30 +145,31 @@ int admission_measure(struct submit_queue *queue, const struct request *request,
     ret->bytes = m.dry.bytes;
     ret->items = m.dry.items;
     if (m.dry.whole_bytes > dry_run_large_bytes(store))
-        return dry_run_admit(store, &m.dry, stamp_ms);
-    if (request->hashed) ret->payer = request->key.partition;
+        return dry_run_admit(store, &m.dry, timestamp_ms);
+    if (request->hashed) ret->evict_from = request->key.partition;
     return 0;
 }
 
 int admission_reserve(const struct admission *admission, struct group *group, struct entry *entry,
                       struct logged_reservation *reservation)
 {
-    struct leaving leaving = {group, entry, RECORD_EVICT};
+    struct key_removal removal = {group, entry, RECORD_EVICT};
 
     if (admission->bytes <= 0 && admission->items <= 0) return 0;
-    /* A victim's database must not be swapped away before its record is applied. */
-    if (METRIC_READ(group->replica->swaps_under_way) > 0) return 0;
-    if (admission->payer != NULL)
-        return logged_reserve(admission->payer, admission->bytes, admission->items, reservation,
-                              group_name_key, &leaving, entry->stamp_ms);
+    /* No keys are evicted while a SWAPDB is in flight. It could swap a victim's database before the
+     * eviction is applied. */
+    if (METRIC_READ(group->replica->swaps_in_flight) > 0) return 0;
+    if (admission->evict_from != NULL)
+        return logged_reserve(admission->evict_from, admission->bytes, admission->items,
+                              reservation, group_record_removal, &removal, entry->timestamp_ms);
     return logged_reserve_spread(group->replica->store, group->first_partition, group->n_partitions,
-                                 admission->bytes, admission->items, reservation, group_name_key,
-                                 &leaving, entry->stamp_ms);
+                                 admission->bytes, admission->items, reservation,
+                                 group_record_removal, &removal, entry->timestamp_ms);
 }
 
-#define ALLOWANCE_EPOCH 3u
+#define QUOTA_EPOCH 3u
 
-uint64_t allowance_to_propose(const struct store *store, const struct epochs *epochs)
+uint64_t quota_to_propose(const struct store *store, const struct epochs *epochs)
 {
-    return epochs->of[EPOCH_OWN_SET] >= ALLOWANCE_EPOCH ? store_max_memory(store) / 2 : 0;
+    return epochs->of[EPOCH_OWN_SET] >= QUOTA_EPOCH ? store_max_memory(store) / 2 : 0;
 }

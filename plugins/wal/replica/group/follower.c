@@ -1,4 +1,4 @@
-/* follower.c - see follower.h. */
+/* This file implements reads at a follower, including the leader's side of the exchange. */
 #include "plugins/wal/replica/group/follower.h"
 
 #include "core/base/random.h"
@@ -8,17 +8,19 @@
 
 enum { READ_ASK = 1, READ_INDEX = 2, READ_COMMIT = 3 };
 
-#define READS_MAX 4096u /* that wait; more are forwarded */
+#define READS_MAX 4096u /* Maximum number of waiting reads. Further reads are forwarded. */
 #define READ_BYTES_MAX (64u << 10)
-#define ASK_BYTES (32u << 10) /* hits that do not fit are not told */
+/* Maximum size of a read-index request. Keys that do not fit are omitted. */
+#define ASK_BYTES (32u << 10)
 #define PAUSE_MS 1000u
 
 /* ---- which reads ----------------------------------------------------------------------------- */
 
-/* What every member answers alike.  SCAN's cursor and what OBJECT knows are one store's. */
+/* These commands give the same result on every member. SCAN and OBJECT are excluded, because their
+ * results depend on the local store. */
 static const struct local_read {
     const char *name;
-    bool hits; /* it is an access for the policy */
+    bool hits; /* True if the command counts as an access for the eviction policy. */
 } local_reads[] = {
     {"get", true},         {"mget", true},         {"exists", false},     {"ttl", false},
     {"pttl", false},       {"type", false},        {"strlen", true},      {"getrange", true},
@@ -37,7 +39,8 @@ static const struct local_read *local_read_of(const struct request *request)
     return NULL;
 }
 
-/* may_stay - one that is repeated has waited enough, perhaps here. */
+/* may_stay() returns true if this follower may serve the request. A resent request is excluded
+ * because it has already waited, possibly in this queue. */
 static bool may_stay(const struct request *request)
 {
     return !request->logged && !request->once && !request->repeated &&
@@ -49,9 +52,9 @@ static bool follows_in(const struct group *group, uint64_t term)
     const struct member *m = group->member;
 
     if (check_is_quarantined(group)) return false;
-    return m->voters.belongs && !member_installing(m) && group->adapter != NULL &&
-           adapter_term(group->adapter) == term &&
-           adapter_state(group->adapter) == ADAPTER_FOLLOWER && adapter_leader(group->adapter) != 0;
+    return m->voters.belongs && !member_installing(m) && group->raft != NULL &&
+           raft_term(group->raft) == term && raft_state(group->raft) == RAFT_FOLLOWER &&
+           raft_leader(group->raft) != 0;
 }
 
 /* ---- the queue ------------------------------------------------------------------------------- */
@@ -66,7 +69,7 @@ static void queue_read(struct follower *f, struct request *request)
     METRIC_SET(f->n, f->n + 1);
 }
 
-/* unqueue_read - the one at this place goes to the end of a list. */
+/* unqueue_read() moves the read at *at to the end of the list `to`. */
 static void unqueue_read(struct follower *f, struct request **at, struct request_list *to)
 {
     struct request *request = *at;
@@ -88,7 +91,8 @@ static struct request *unqueue_first(struct follower *f, uint32_t n)
 
 struct request *follower_take(struct follower *f) { return unqueue_first(f, f->n); }
 
-/* recall_reads - of one client.  Without it: a read sees more than one that was sent behind it. */
+/* recall_reads() moves the waiting reads of one client to the list `to`, for forwarding. Otherwise
+ * a read could see newer data than a later read on the same connection. */
 static void recall_reads(struct follower *f, uint64_t client, struct request_list *to)
 {
     uint32_t n_kept = 0;
@@ -106,7 +110,8 @@ static void recall_reads(struct follower *f, uint64_t client, struct request_lis
     }
 }
 
-/* all_may_stay - the first request, and those of the same client right behind it. */
+/* all_may_stay() returns true if this follower may serve the first request and all consecutive
+ * requests of the same client. */
 static bool all_may_stay(const struct follower *f, const struct request *first)
 {
     uint32_t n = f->n;
@@ -116,33 +121,33 @@ static bool all_may_stay(const struct follower *f, const struct request *first)
     return true;
 }
 
-struct request *follower_sort(struct group *group, uint64_t term, struct request *requests)
+struct request *follower_keep_reads(struct group *group, uint64_t term, struct request *requests)
 {
     struct cluster *c = group->replica->cluster;
     struct follower *f = &group->member->follower;
-    struct request_list away = {NULL, &away.first};
-    bool open = protocol_in_force(c, PROTOCOL_2) && follows_in(group, term) &&
+    struct request_list forwarded = {NULL, &forwarded.first};
+    bool open = protocol_is_active(c, PROTOCOL_2) && follows_in(group, term) &&
                 (f->n == 0 || f->term == term) && METRIC_READ(c->now_ms) >= f->pause_until_ms;
 
     if (open) f->term = term;
     while (requests != NULL) {
         uint64_t client = requests->client;
-        /* What its client has under way may be with the leader, and must come first. */
-        bool behind =
-            requests->follows && (group->member->streams.n_batches > 0 || away.first != NULL);
-        bool stay = open && !behind && all_may_stay(f, requests);
+        /* The client's earlier requests may be in flight at the leader, and they must run first. */
+        bool must_follow =
+            requests->follows && (group->member->sessions.n_batches > 0 || forwarded.first != NULL);
+        bool stay = open && !must_follow && all_may_stay(f, requests);
 
-        if (!stay && requests->follows) recall_reads(f, client, &away);
+        if (!stay && requests->follows) recall_reads(f, client, &forwarded);
         while (requests != NULL && requests->client == client) {
             if (stay) queue_read(f, request_pop(&requests));
-            else request_list_add(&away, request_pop(&requests));
+            else request_list_add(&forwarded, request_pop(&requests));
         }
     }
     if (f->n > 0 && f->n_asked == 0) cluster_wake(c);
-    return away.first;
+    return forwarded.first;
 }
 
-/* ---- asking ---------------------------------------------------------------------------------- */
+/* ---- requesting the read index --------------------------------------------------------------- */
 
 static void pack_hits(struct pack *p, const struct request *request)
 {
@@ -162,7 +167,8 @@ static bool ask_index(struct group *group, struct peer *leader, uint64_t now_ms)
     char at[ASK_BYTES];
     struct pack p = pack_into(at, sizeof at);
 
-    /* Without it: an answer to what this node asked before it restarted is taken for this one. */
+    /* The numbers start at a random value. Otherwise a response to a request from before a restart
+     * could be mistaken for the response to this request. */
     if (f->number == 0) random_entropy(&f->number, sizeof f->number);
     f->n_asked = f->n;
     f->asked_ms = now_ms;
@@ -173,15 +179,16 @@ static bool ask_index(struct group *group, struct peer *leader, uint64_t now_ms)
     pack_u64(&p, f->term);
     for (const struct request *request = f->first; request != NULL; request = request->next)
         pack_hits(&p, request);
-    return peer_tell(leader, LINK_READ, packed(&p));
+    return peer_send_control(leader, LINK_READ, packed(&p));
 }
 
-/* keep_waiting - false: the reads are better forwarded. */
+/* keep_waiting() sends a read-index request if none is in flight. It returns false if the waiting
+ * reads should be forwarded instead. */
 static bool keep_waiting(struct cluster *c, struct group *group, uint64_t now_ms)
 {
     struct follower *f = &group->member->follower;
     struct peer *leader =
-        follows_in(group, f->term) ? peer_of_id(c, adapter_leader(group->adapter)) : NULL;
+        follows_in(group, f->term) ? peer_of_id(c, raft_leader(group->raft)) : NULL;
 
     if (!peer_reachable(leader)) return false;
     if (f->n_asked == 0) return ask_index(group, leader, now_ms);
@@ -190,13 +197,13 @@ static bool keep_waiting(struct cluster *c, struct group *group, uint64_t now_ms
     return false;
 }
 
-void follower_turn(struct cluster *c, struct group *group, uint64_t now_ms)
+void follower_poll(struct cluster *c, struct group *group, uint64_t now_ms)
 {
     struct follower *f = &group->member->follower;
 
     stall_lock(&group->lock);
     if (f->n > 0 && !keep_waiting(c, group, now_ms))
-        streams_put_back(group, follower_take(f), true);
+        forward_sessions_put_back(group, follower_take(f), true);
     pthread_mutex_unlock(&group->lock);
 }
 
@@ -209,24 +216,25 @@ static bool has_index(const struct group *group)
     return f->n_asked > 0 && f->index != 0 && follows_in(group, f->term);
 }
 
-/* The answer says what the leader's next heartbeat would, up to a heartbeat's time
- * later: so the engine gets it as one, once that entry is durable here. */
+/* commit_entry() passes the leader's commit index to the engine as a synthetic heartbeat, once that
+ * entry is durable here. The next real heartbeat would carry the same information, but up to one
+ * heartbeat interval later. */
 static void commit_entry(struct group *group, uint64_t index, uint64_t index_term)
 {
     const struct member *m = group->member;
-    const struct adapter_message heartbeat = {
-        .kind = ADAPTER_APPEND,
-        .peer = adapter_leader(group->adapter),
-        .term = adapter_term(group->adapter),
+    const struct raft_message heartbeat = {
+        .kind = RAFT_APPEND,
+        .peer = raft_leader(group->raft),
+        .term = raft_term(group->raft),
         .append = {.prev_index = index, .prev_term = index_term, .commit = index}};
-    struct adapter_update update;
+    struct raft_update update;
     struct error error;
     int rc;
 
-    if (adapter_persisted_index(group->adapter) < index || !cache_has(&m->cache, index) ||
+    if (raft_persisted_index(group->raft) < index || !cache_has(&m->cache, index) ||
         cache_at(&m->cache, index)->term != index_term)
         return;
-    rc = adapter_receive(group->adapter, &heartbeat, clock_boot_ms(), &update, &error);
+    rc = raft_receive(group->raft, &heartbeat, clock_boot_ms(), &update, &error);
     if (rc == 0) member_handle_ready(group, &update);
     else if (rc != LOOM_E_INVALID) replica_broken(group->replica, &error);
 }
@@ -236,8 +244,8 @@ void follower_commit(struct group *group)
     const struct follower *f = &group->member->follower;
 
     if (has_index(group) && group->commit < f->index) commit_entry(group, f->index, f->index_term);
-    if (group->commit < f->told_index && follows_in(group, f->told_term))
-        commit_entry(group, f->told_index, f->told_term);
+    if (group->commit < f->announced_index && follows_in(group, f->announced_term))
+        commit_entry(group, f->announced_index, f->announced_term);
 }
 
 void follower_run(struct submit_queue *queue, struct group *group)
@@ -255,8 +263,8 @@ void follower_run(struct submit_queue *queue, struct group *group)
     if (f->n > 0) cluster_wake(c);
 }
 
-static void index_heard(struct submit_queue *queue, struct group *group, uint64_t number,
-                        struct unpack *u)
+static void on_read_index(struct submit_queue *queue, struct group *group, uint64_t number,
+                          struct unpack *u)
 {
     struct follower *f = &group->member->follower;
     uint64_t index = unpack_u64(u), term = unpack_u64(u), unix_ms = unpack_u64(u);
@@ -268,15 +276,15 @@ static void index_heard(struct submit_queue *queue, struct group *group, uint64_
     member_advance(queue, group);
 }
 
-static void commit_heard(struct submit_queue *queue, struct group *group, uint64_t index,
-                         struct unpack *u)
+static void on_commit_index(struct submit_queue *queue, struct group *group, uint64_t index,
+                            struct unpack *u)
 {
     struct follower *f = &group->member->follower;
     uint64_t term = unpack_u64(u);
 
-    if (u->bad || index <= f->told_index) return;
-    f->told_index = index;
-    f->told_term = term;
+    if (u->bad || index <= f->announced_index) return;
+    f->announced_index = index;
+    f->announced_term = term;
     member_advance(queue, group);
 }
 
@@ -294,11 +302,11 @@ void follower_answer(const struct group *group, struct peer *peer, uint64_t numb
     pack_u64(&p, group->applied);
     pack_u64(&p, group->applied_term);
     pack_u64(&p, unix_ms);
-    peer_tell(peer, LINK_READ, packed(&p));
+    peer_send_control(peer, LINK_READ, packed(&p));
     cluster_wake(group->replica->cluster);
 }
 
-void follower_tell_commit(struct group *group)
+void follower_announce_commit(struct group *group)
 {
     struct cluster *c = group->replica->cluster;
     struct follower *f = &group->member->follower;
@@ -306,30 +314,30 @@ void follower_tell_commit(struct group *group)
     struct pack p = pack_into(at, sizeof at);
 
     if (!waiters_expected(group->replica->store) || group->applied != group->last_index ||
-        group->applied == f->told_index || group->member->metadata || !member_leads(group) ||
-        !protocol_in_force(c, PROTOCOL_2))
+        group->applied == f->announced_index || group->member->is_membership_group ||
+        !member_leads(group) || !protocol_is_active(c, PROTOCOL_2))
         return;
-    f->told_index = group->applied;
+    f->announced_index = group->applied;
     pack_u8(&p, READ_COMMIT);
     pack_u16(&p, group->index);
     pack_u64(&p, group->applied);
     pack_u64(&p, group->applied_term);
     for (uint32_t i = 0; i < group->member->voters.n_others; i++)
-        peer_tell(peer_of_id(c, group->member->voters.others[i]), LINK_READ, packed(&p));
+        peer_send_control(peer_of_id(c, group->member->voters.others[i]), LINK_READ, packed(&p));
     cluster_wake(c);
 }
 
-static void ask_heard(struct submit_queue *queue, struct group *group, struct peer *peer,
-                      uint64_t number, struct unpack *u)
+static void on_read_index_request(struct submit_queue *queue, struct group *group,
+                                  struct peer *peer, uint64_t number, struct unpack *u)
 {
     uint64_t term = unpack_u64(u);
 
-    if (u->bad || !member_leads(group) || adapter_term(group->adapter) != term) return;
+    if (u->bad || !member_leads(group) || raft_term(group->raft) != term) return;
     reads_confirm(queue, group, peer, number);
     reads_run(queue, group);
 }
 
-static void hits_heard(const struct submit_queue *queue, struct unpack *u)
+static void record_hits(const struct submit_queue *queue, struct unpack *u)
 {
     while (!u->bad && unpack_left(u) > 0) {
         uint8_t db = unpack_u8(u);
@@ -340,30 +348,32 @@ static void hits_heard(const struct submit_queue *queue, struct unpack *u)
         if (u->bad) return;
         store_key_make(queue->replica->store, name, db, &key);
         partition_lock(key.partition, queue->now_ms);
-        partition_find(&key, STORE_WRITE); /* an access; the follower counts the hit */
+        /* This records an access for the eviction policy. The follower counts the keyspace hit. */
+        partition_find(&key, STORE_WRITE);
         partition_unlock(key.partition);
     }
 }
 
-int follower_heard(struct cluster *c, struct peer *peer, struct slice payload, struct error *error)
+int follower_receive(struct cluster *c, struct peer *peer, struct slice payload,
+                     struct error *error)
 {
     struct unpack u = unpack_of(payload);
-    uint8_t what = unpack_u8(&u);
+    uint8_t kind = unpack_u8(&u);
     uint16_t i = unpack_u16(&u);
     uint64_t number = unpack_u64(&u);
 
-    if (i >= c->replica->n_groups || what < READ_ASK || what > READ_COMMIT) u.bad = true;
+    if (i >= c->replica->n_groups || kind < READ_ASK || kind > READ_COMMIT) u.bad = true;
     if (!u.bad) {
         struct group *group = cluster_group_at(c, i);
 
         stall_lock(&group->lock);
-        if (what == READ_ASK) ask_heard(c->queue, group, peer, number, &u);
-        else if (what == READ_INDEX) index_heard(c->queue, group, number, &u);
-        else commit_heard(c->queue, group, number, &u);
+        if (kind == READ_ASK) on_read_index_request(c->queue, group, peer, number, &u);
+        else if (kind == READ_INDEX) on_read_index(c->queue, group, number, &u);
+        else on_commit_index(c->queue, group, number, &u);
         pthread_mutex_unlock(&group->lock);
     }
-    if (what == READ_ASK) hits_heard(c->queue, &u);
+    if (kind == READ_ASK) record_hits(c->queue, &u);
     if (!u.bad) return 0;
-    return error_set(error, LOOM_E_INVALID, "'%s' speaks of a read index in words that cannot be",
+    return error_set(error, LOOM_E_INVALID, "invalid read-index message from peer '%s'",
                      peer->name);
 }

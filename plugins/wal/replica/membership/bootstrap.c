@@ -1,30 +1,32 @@
-/* bootstrap.c - how a cluster comes to be, exactly once, whatever crashes meanwhile: one node
- * founds it as a cluster of one, and the others join that as any later node does (join.c).
+/* This file bootstraps a cluster exactly once, even if nodes crash meanwhile. One node, the
+ * bootstrap node, creates a single-node cluster. The others join it like any later node (join.c).
+ * The diagram shows the states in the file `cluster`:
  *
- *   file `cluster`             votes           has the votes         has begun every group
- *   the founder      nothing <------> accepted -------------> formed -------+
- *                            released                                       v       has opened
- *   the others       nothing <------> accepted -------------------------> joined --------> started
- *                       |                         stands in the registry                      ^
- *                       +------------------- the same, of a cluster that has opened ----------+
- *   peers are told   NONE             ACCEPTED, and the id ..............................  FORMED
+ *                              votes           has enough votes      has created every group
+ *   bootstrap node   nothing <------> accepted -------------> formed -------+
+ *                            released                                       v    opens to clients
+ *   other nodes      nothing <------> accepted -------------------------> joined --------> started
+ *                       |                      is in the membership table                   ^
+ *                       +----------- is in the membership table of an open cluster ---------+
+ *   sent to peers    NONE             ACCEPTED, with the cluster id ......................  FORMED
  *
- * The empty node with the smallest name makes up an id that begins with its own, and votes for it,
- * once it sees enough empty nodes: as many as are expected, and more than half of all that
- * discovery names.  So of a cluster that has grown, a few that were wiped do not begin another one
- * while they cannot see the rest.  Nor do they as soon as they start: discovery may name none but
- * those few, and members that know them call within half a second.
+ * The empty node with the smallest name generates a cluster id that begins with its own node id,
+ * and votes for it. It does so once it sees enough empty nodes: at least cluster.expect, and more
+ * than half of all discovered nodes. A few wiped nodes of a larger cluster therefore do not
+ * bootstrap a second cluster while they are partitioned from the rest. A node also waits briefly
+ * after startup. Discovery may list only the wiped nodes, but existing members connect to them
+ * within half a second.
  *
- * A node has one vote, which is durable, and which its gossip shows; the founder goes on when it
- * has as many.  A founder that sees a cluster, or a smaller id, gives its own up for good, and only
- * then releases those that voted for it.  So no node counts for two clusters, and votes that were
- * split come together.
+ * Each node has one vote, which it stores on disk and reports in its gossip. The bootstrap node
+ * proceeds when the number of votes meets the same two conditions. If it sees an existing cluster
+ * or a smaller cluster id, it permanently abandons its own id, and only then releases its voters.
+ * No node is therefore counted for two clusters, and split votes converge.
  *
- * Clients are let in when the expected nodes have joined and the groups have moved to them, or to
- * enough of them.  The registry's leader decides that; the others hear it.
+ * The cluster opens to clients when the expected nodes have joined and the groups have moved to
+ * them, or to enough of them. The leader of the metadata group decides this, and the others learn
+ * it by gossip.
  *
- *   LINK_BOOTSTRAP  u8 BOOTSTRAP_SAYS_RELEASED | id[16]
- */
+ *   LINK_BOOTSTRAP  u8 BOOTSTRAP_MSG_RELEASE_VOTE | id[16] */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -32,7 +34,9 @@
 #include "plugins/wal/replica/membership/reconciler.h"
 
 #define WARN_EVERY_MS 30000u
-#define LISTEN_MS 1000u /* after the start: members of a cluster that is there call sooner */
+/* A node waits this long after startup before it bootstraps. Members of an existing cluster connect
+ * sooner. */
+#define LISTEN_MS 1000u
 
 static bool may_warn(struct cluster *c, uint64_t now_ms)
 {
@@ -41,26 +45,30 @@ static bool may_warn(struct cluster *c, uint64_t now_ms)
     return true;
 }
 
-/* ---- what the others do ---------------------------------------------------------------------- */
+/* ---- the state of the peers ------------------------------------------------------------------ */
 
 struct survey {
-    uint32_t n_empty, n_votes;  /* that could vote, and that have our id; both with this node */
-    const struct peer *founder; /* of the smallest id that we could vote for */
-    bool first;                 /* of the empty nodes this one has the smallest name */
-    bool busy;                  /* a peer has voted, or more */
-    bool rival;                 /* for a smaller id than ours */
-    bool formed, ours_formed;   /* a peer is of a cluster that has opened; with our id */
+    /* Numbers of nodes that could vote and of nodes that voted for our cluster id. Both include
+     * this node. */
+    uint32_t n_empty, n_votes;
+    /* The compatible bootstrap node with the smallest cluster id, or NULL. */
+    const struct peer *bootstrap_node;
+    bool first; /* True if this node has the smallest name among the empty nodes. */
+    bool busy;  /* True if some peer has voted or is in a cluster. */
+    bool rival; /* True if a peer voted for a smaller cluster id than ours. */
+    /* True if a peer is in an open cluster, and if that cluster has our id, respectively. */
+    bool formed, ours_formed;
 };
 
-static bool is_alike(struct cluster *c, const struct peer *peer, uint64_t now_ms)
+static bool is_compatible(struct cluster *c, const struct peer *peer, uint64_t now_ms)
 {
     uint32_t n_groups = c->replica->n_groups, replicas = c->settings.replicas;
 
     if (peer->n_groups == n_groups && peer->replicas == replicas) return true;
     if (may_warn(c, now_ms))
         LOG_WARN("cluster",
-                 "'%s' has %u groups of %u replicas, this node %u of %u: cluster.groups and "
-                 "cluster.replicas must be the same on all nodes before a cluster can form",
+                 "cannot bootstrap: peer '%s' has %u groups with %u replicas, but this node has %u "
+                 "with %u. cluster.groups and cluster.replicas must be the same on all nodes",
                  peer->name, peer->n_groups, peer->replicas, n_groups, replicas);
     return false;
 }
@@ -78,10 +86,11 @@ static struct survey survey_peers(struct cluster *c, uint64_t now_ms)
             s.ours_formed |= peer_is_ours(c, peer);
         } else if (peer->bootstrap == BOOTSTRAP_ACCEPTED) {
             s.rival |= memcmp(peer->cluster_id, c->id, 16) < 0;
-            if (founder_of(peer->cluster_id) == peer->id && is_alike(c, peer, now_ms) &&
-                (s.founder == NULL || memcmp(peer->cluster_id, s.founder->cluster_id, 16) < 0))
-                s.founder = peer;
-        } else if (peer->pristine && is_alike(c, peer, now_ms)) {
+            if (bootstrap_node_of(peer->cluster_id) == peer->id && is_compatible(c, peer, now_ms) &&
+                (s.bootstrap_node == NULL ||
+                 memcmp(peer->cluster_id, s.bootstrap_node->cluster_id, 16) < 0))
+                s.bootstrap_node = peer;
+        } else if (peer->pristine && is_compatible(c, peer, now_ms)) {
             s.n_empty++;
             s.first &= strcmp(c->replica->node_id, peer->name) < 0;
         }
@@ -95,66 +104,71 @@ static bool are_enough(struct cluster *c, uint32_t n, uint64_t now_ms)
 
     if (n >= c->settings.expect && 2 * n <= n_all && may_warn(c, now_ms))
         LOG_WARN("cluster",
-                 "%u of the %u nodes that discovery names are here, all empty: they do not found a "
-                 "cluster before they are more than half",
+                 "cannot bootstrap yet: only %u of the %u discovered nodes are connected and "
+                 "empty, but more than half are required",
                  n, n_all);
     return n >= c->settings.expect && 2 * n > n_all;
 }
 
 /* ---- votes ----------------------------------------------------------------------------------- */
 
-/* cast_vote - founder NULL: this node. */
-static void cast_vote(struct cluster *c, const struct peer *founder, uint64_t now_ms)
+/* cast_vote() records a vote for the cluster id of `bootstrap_node`. If that is NULL, this node
+ * becomes the bootstrap node and votes for a new id. */
+static void cast_vote(struct cluster *c, const struct peer *bootstrap_node, uint64_t now_ms)
 {
-    struct folder next = folder_anew(c);
+    struct cluster_file next = cluster_file_with_new_id(c);
 
-    if (founder != NULL) memcpy(next.id, founder->cluster_id, 16);
+    if (bootstrap_node != NULL) memcpy(next.id, bootstrap_node->cluster_id, 16);
     else le_put((char *)next.id, c->replica->self, 8);
-    if (!folder_change(c, FOLDER_ACCEPTED, &next)) return;
-    LOG_INFO("cluster", "a cluster is being founded by '%s'",
-             founder != NULL ? founder->name : c->replica->node_id);
+    if (!cluster_file_update(c, CLUSTER_FILE_ACCEPTED, &next)) return;
+    LOG_INFO("cluster", "bootstrap started: the bootstrap node is '%s'",
+             bootstrap_node != NULL ? bootstrap_node->name : c->replica->node_id);
     c->next_warning_ms = now_ms + WARN_EVERY_MS;
 }
 
-static void take_vote_back(struct cluster *c)
+static void withdraw_vote(struct cluster *c)
 {
-    if (folder_change(c, FOLDER_NOTHING, NULL))
-        LOG_INFO("cluster", "the founder has made way for another cluster: this node begins again");
+    if (cluster_file_update(c, CLUSTER_FILE_NOTHING, NULL))
+        LOG_INFO(
+            "cluster",
+            "bootstrap restarted: the bootstrap node abandoned its cluster in favor of another");
 }
 
 void bootstrap_vote_seen(struct cluster *c, struct peer *peer)
 {
-    char at[17] = {BOOTSTRAP_SAYS_RELEASED};
+    char at[17] = {BOOTSTRAP_MSG_RELEASE_VOTE};
 
-    if (peer->bootstrap != BOOTSTRAP_ACCEPTED || founder_of(peer->cluster_id) != c->replica->self ||
-        peer_is_ours(c, peer))
+    if (peer->bootstrap != BOOTSTRAP_ACCEPTED ||
+        bootstrap_node_of(peer->cluster_id) != c->replica->self || peer_is_ours(c, peer))
         return;
     memcpy(at + 1, peer->cluster_id, 16);
-    peer_tell(peer, LINK_BOOTSTRAP, slice_of(at, sizeof at));
+    peer_send_control(peer, LINK_BOOTSTRAP, slice_of(at, sizeof at));
 }
 
-void bootstrap_released(struct cluster *c, const struct peer *peer, struct slice id)
+void bootstrap_receive_release(struct cluster *c, const struct peer *peer, struct slice id)
 {
-    if (c->folder->state == FOLDER_ACCEPTED && founder_of(c->id) == peer->id &&
+    if (c->identity_file->state == CLUSTER_FILE_ACCEPTED && bootstrap_node_of(c->id) == peer->id &&
         slice_equal(id, slice_of(c->id, 16)))
-        take_vote_back(c);
+        withdraw_vote(c);
 }
 
-void bootstrap_roster_heard(struct cluster *c, const struct peer *peer, uint64_t now_ms)
+void bootstrap_receive_roster(struct cluster *c, const struct peer *peer, uint64_t now_ms)
 {
     if (peer->bootstrap != BOOTSTRAP_FORMED && !cluster_belongs(c) && may_warn(c, now_ms))
         LOG_ERROR("cluster",
-                  "'%s' founds a cluster as an earlier release does: a first start needs one "
-                  "release on all nodes; empty its folder, and update it",
+                  "cannot bootstrap: peer '%s' uses the bootstrap procedure of an earlier release. "
+                  "All nodes must run the same release for the first start. Empty the data "
+                  "directory of that node and upgrade it",
                   peer->name);
 }
 
-/* ---- a cluster of one ------------------------------------------------------------------------ */
+/* ---- the initial single-node cluster --------------------------------------------------------- */
 
-static void first_look(struct cluster *c)
+static void inspect_raft_logs(struct cluster *c)
 {
     struct error error;
-    bool empty = true, sole_voter = true; /* of every group that is not empty */
+    /* sole_voter stays true if this node is the only voter of every non-empty group. */
+    bool empty = true, sole_voter = true;
 
     for (uint32_t i = 0; i < c->n_all; i++) {
         struct group *group = cluster_group_at(c, i);
@@ -167,35 +181,36 @@ static void first_look(struct cluster *c)
         pthread_mutex_unlock(&group->lock);
     }
 
-    c->log_known = true;
-    for (uint32_t i = 0; i < cluster_n_peers(c); i++) log_loss_say(c, &c->peers[i]);
-    if (c->folder->state != FOLDER_NOTHING) return;
+    c->wal_examined = true;
+    for (uint32_t i = 0; i < cluster_n_peers(c); i++) log_loss_send_state(c, &c->peers[i]);
+    if (c->identity_file->state != CLUSTER_FILE_NOTHING) return;
     if (empty) {
-        folder_publish(c);
-    } else if (sole_voter) { /* the data of a standalone node: it needs no votes */
-        struct folder next = folder_anew(c);
+        cluster_file_publish(c);
+    } else if (sole_voter) { /* The data comes from a standalone node, which needs no votes. */
+        struct cluster_file next = cluster_file_with_new_id(c);
 
         next.single_until = c->recovered;
-        c->log_known = folder_change(c, FOLDER_FORMED, &next); /* or it is tried again */
+        /* If the file cannot be written, the next tick tries again. */
+        c->wal_examined = cluster_file_update(c, CLUSTER_FILE_FORMED, &next);
     } else {
-        error_set(
-            &error, LOOM_E_CORRUPT,
-            "%s: the file cluster is missing, and its groups have other members: put the file "
-            "back, or wipe the folder: the node joins as a new one",
-            c->replica->dir);
+        error_set(&error, LOOM_E_CORRUPT,
+                  "missing cluster file: %s/cluster does not exist, but the Raft groups have other "
+                  "members. Restore the file, or empty the data directory to rejoin as a new node",
+                  c->replica->dir);
         replica_broken(c->replica, &error);
     }
 }
 
-/* begin_groups - may be done again after a crash: a group that has begun is left alone, and until
- * this is over none moves away. */
+/* begin_groups() bootstraps every empty Raft group with this node as its only voter. It can be
+ * repeated after a crash, because it skips non-empty groups and no group moves to another node
+ * before it has finished. */
 static void begin_groups(struct cluster *c)
 {
-    struct adapter_config config = {1, {{.id = c->replica->self, .role = ADAPTER_VOTER}}};
+    struct raft_config config = {1, {{.id = c->replica->self, .role = RAFT_VOTER}}};
     struct error error;
     int rc = 0;
 
-    snprintf(config.members[0].address, ADAPTER_ADDRESS_BYTES, "%s", c->replica->node_id);
+    snprintf(config.members[0].address, RAFT_ADDRESS_BYTES, "%s", c->replica->node_id);
     for (uint32_t i = 0; rc == 0 && i < c->n_all; i++) {
         struct group *group = cluster_group_at(c, i);
 
@@ -204,16 +219,20 @@ static void begin_groups(struct cluster *c)
         pthread_mutex_unlock(&group->lock);
         if (empty) rc = member_bootstrap(group, &config, &error);
     }
-    if (rc == 0) folder_change(c, FOLDER_JOINED, NULL);
+    if (rc == 0) cluster_file_update(c, CLUSTER_FILE_JOINED, NULL);
     else if (rc != LOOM_E_NOMEM) replica_broken(c->replica, &error);
 }
 
 /* ---- opening --------------------------------------------------------------------------------- */
 
-/* n_expected - c->lock is held.  A standalone node's cluster has no founder, and waits for none. */
+/* n_expected() returns the number of nodes that must join before the cluster opens. A cluster
+ * converted from a standalone node has no bootstrap node and waits for no other node. The caller
+ * holds c->lock. */
 static uint32_t n_expected(const struct cluster *c)
 {
-    return members_state(c->members, founder_of(c->id)) != MEMBER_UNKNOWN ? c->settings.expect : 1;
+    return members_state(c->members, bootstrap_node_of(c->id)) != MEMBER_UNKNOWN
+               ? c->settings.expect
+               : 1;
 }
 
 bool bootstrap_has_all(struct cluster *c)
@@ -224,26 +243,27 @@ bool bootstrap_has_all(struct cluster *c)
     return all;
 }
 
-/* may_open - every group has moved as far as it can.  But while a member is away, which may last,
- * it is enough that a majority of each is as many disks as it will be. */
+/* may_open() returns true if the cluster can open to clients. Normally every group must have moved
+ * as far as it can. A member may stay unreachable for a long time, so in that case it is enough
+ * that the majority of each group has its final size. */
 static bool may_open(struct cluster *c)
 {
     bool may = member_leads(cluster_group_at(c, c->replica->n_groups)) && bootstrap_has_all(c);
-    bool all_here = true;
+    bool all_reachable = true;
 
     pthread_mutex_lock(&c->lock);
     uint32_t n_voters = c->members->replicas < n_expected(c) ? c->members->replicas : n_expected(c);
 
     for (const struct members_node *node = c->members->all; node < c->members->all + c->members->n;
          node++)
-        all_here &= node->id == c->replica->self || peer_reachable(peer_of_id(c, node->id));
+        all_reachable &= node->id == c->replica->self || peer_reachable(peer_of_id(c, node->id));
     for (uint32_t i = 0; may && i < c->n_all; i++) {
         const struct report *report = &c->reconciler->reports[i];
         enum plan_step step = report->plan.step;
 
         may = report_is_current(c, report) && step != PLAN_WAIT_COMMIT && report->n_voters > 0 &&
               report->n_voters / 2 >= n_voters / 2 &&
-              (!all_here || step == PLAN_DONE || step >= PLAN_WAIT_NODE);
+              (!all_reachable || step == PLAN_DONE || step >= PLAN_WAIT_NODE);
     }
     pthread_mutex_unlock(&c->lock);
     return may;
@@ -254,44 +274,48 @@ static void open_cluster(struct cluster *c)
     char id[ID_TEXT_BYTES];
 
     id_text(c->id, id);
-    if (folder_change(c, FOLDER_STARTED, NULL))
-        LOG_INFO("cluster", "the cluster %s has formed, with %u groups of %u replicas", id,
-                 c->folder->n_groups, c->folder->replicas);
+    if (cluster_file_update(c, CLUSTER_FILE_STARTED, NULL))
+        LOG_INFO("cluster", "cluster formed: id %s, %u groups with %u replicas each", id,
+                 c->identity_file->n_groups, c->identity_file->replicas);
 }
 
-/* ---- the turn -------------------------------------------------------------------------------- */
+/* ---- periodic work --------------------------------------------------------------------------- */
 
-void bootstrap_turn(struct cluster *c, uint64_t now_ms)
+void bootstrap_tick(struct cluster *c, uint64_t now_ms)
 {
-    if (!c->log_known) {
+    if (!c->wal_examined) {
         c->listen_until_ms = now_ms + LISTEN_MS;
-        if (c->folder->state != FOLDER_NOTHING) c->next_warning_ms = now_ms + WARN_EVERY_MS;
-        first_look(c);
+        if (c->identity_file->state != CLUSTER_FILE_NOTHING)
+            c->next_warning_ms = now_ms + WARN_EVERY_MS;
+        inspect_raft_logs(c);
     }
-    bool founds = c->folder->state == FOLDER_ACCEPTED && founder_of(c->id) == c->replica->self;
+    bool is_bootstrap_node = c->identity_file->state == CLUSTER_FILE_ACCEPTED &&
+                             bootstrap_node_of(c->id) == c->replica->self;
 
-    /* A folder that is FORMED has data, or soon will: it asks no other cluster to take it. */
-    if (!founds && c->folder->state != FOLDER_FORMED &&
+    /* A node in state CLUSTER_FILE_FORMED has data or soon will, so it must not join another
+     * cluster. */
+    if (!is_bootstrap_node && c->identity_file->state != CLUSTER_FILE_FORMED &&
         (c->pristine || bootstrap_state(c) != BOOTSTRAP_NONE))
-        join_turn(c, now_ms);
+        join_tick(c, now_ms);
     if (bootstrap_state(c) == BOOTSTRAP_FORMED) return;
     const struct survey s = survey_peers(c, now_ms);
 
     if (c->pristine && !s.formed) {
-        if (s.founder != NULL || (!s.busy && now_ms >= c->listen_until_ms &&
-                                  are_enough(c, s.n_empty, now_ms) && s.first))
-            cast_vote(c, s.founder, now_ms);
-    } else if (founds) {
-        if (s.formed || s.rival) take_vote_back(c);
+        if (s.bootstrap_node != NULL || (!s.busy && now_ms >= c->listen_until_ms &&
+                                         are_enough(c, s.n_empty, now_ms) && s.first))
+            cast_vote(c, s.bootstrap_node, now_ms);
+    } else if (is_bootstrap_node) {
+        if (s.formed || s.rival) withdraw_vote(c);
         else if (now_ms >= c->listen_until_ms && are_enough(c, s.n_votes, now_ms))
-            folder_change(c, FOLDER_FORMED, NULL);
-    } else if (c->folder->state == FOLDER_JOINED && (s.ours_formed || may_open(c))) {
+            cluster_file_update(c, CLUSTER_FILE_FORMED, NULL);
+    } else if (c->identity_file->state == CLUSTER_FILE_JOINED && (s.ours_formed || may_open(c))) {
         open_cluster(c);
     }
-    if (c->folder->state == FOLDER_FORMED) begin_groups(c);
+    if (c->identity_file->state == CLUSTER_FILE_FORMED) begin_groups(c);
     if (bootstrap_state(c) == BOOTSTRAP_ACCEPTED && may_warn(c, now_ms))
-        LOG_WARN("cluster",
-                 "the cluster that %016" PRIx64 " founds has not opened: it needs %u nodes of this "
-                 "release, of which %u are here; loomctl cluster status says what it waits for",
-                 founder_of(c->id), c->settings.expect, s.n_votes);
+        LOG_WARN(
+            "cluster",
+            "cannot open the cluster to clients yet: bootstrap node %016" PRIx64
+            " needs %u nodes of this release and has %u. Run loomctl cluster status for details",
+            bootstrap_node_of(c->id), c->settings.expect, s.n_votes);
 }

@@ -1,27 +1,29 @@
-/* force_new_cluster.c - a node goes on alone with what it has, and others join it: in all groups,
- * as a cluster of its own, or in some, in the cluster that there is.
+/* This file implements unsafe recovery: a node makes itself the only member of Raft groups, keeping
+ * its local data, and other nodes then join it. There are three cases:
  *
- *   restored from a backup       no file `cluster`, and groups with members that are not this node
- *   a majority is lost, and      an operator says so, on the survivor that has most: a new cluster
- *   so is that of the registry   id
- *   some groups have lost one    the same, on the survivor of each: the id stays, since the
- *                                registry says, by a majority, that the lost never come back
+ * - The data directory was restored from a backup. It has no file `cluster`, and its groups list
+ *   other members. The node forms a new cluster.
+ * - The metadata group has lost its majority. An operator runs the recovery on the most up-to-date
+ *   survivor, which forms a cluster with a new id.
+ * - Only some data groups have lost their majority. An operator runs the recovery on a survivor of
+ *   each. The cluster id stays, because a majority of the metadata group has recorded that the lost
+ *   nodes can never return.
  *
- *   file `cluster`  ->  the next start: one bundle of the log says to the groups that this node is
- *                       their only member, in a new term; with a new id, to the registry that all
- *                       others are removed
- *                   ->  file `cluster`.  A crash anywhere in between, and it is done again.
+ * The decision is first saved in the file `cluster`. At the next start, one atomic batch in the WAL
+ * makes this node the only member of the groups, in a new term. With a new cluster id, the batch
+ * also removes all other nodes from the membership table. Finally the file `cluster` is updated
+ * again. After a crash between these steps, the procedure is repeated.
  *
- * The new id keeps apart what has parted: a node that comes back from before, or was forced like
- * this elsewhere, is refused with a sentence in the first words of a connection (hello.c).
+ * The new id keeps diverged clusters apart. The handshake (hello.c) refuses a node of the old
+ * cluster, or a node that was recovered separately.
  *
- * So that the right survivor goes on, those that see a group without a leader tell each other what
- * the last entry of each group's log is:
+ * To find the most up-to-date survivor, nodes that see a group without a leader send each other the
+ * last log entry of each group:
  *
  *   LINK_RECONCILE  u8 RECONCILE_LOG_ENDS | u16 n | n x (u64 term | u64 index)
  *
- * 0 and LOG_END_LOADING: a snapshot is being loaded, which a restart would forget.
- */
+ * Term 0 with index LOG_END_LOADING means that the node is installing a snapshot, which a restart
+ * would discard. */
 #include "plugins/wal/replica/membership/reconciler.h"
 
 #include <stdio.h>
@@ -30,58 +32,65 @@
 #include "core/base/mem.h"
 #include "core/base/sm.h"
 
-#define SAY_EVERY_MS 1000u
-#define SETTLE_TIMES 10u /* election timeouts in which leaders are elected, or known to be gone */
-#define ANSWER_MS 500u   /* between the answer to the operator and the end of the process */
+#define SEND_INTERVAL_MS 1000u
+/* A group must be without a leader for this many election timeouts before recovery is allowed. */
+#define SETTLE_ELECTIONS 10u
+/* Delay before the process exits, so that the reply reaches the operator. */
+#define EXIT_DELAY_MS 500u
 #define LOG_END_BYTES (3 + CLUSTER_GROUPS_MAX * 16)
 #define LOG_END_LOADING UINT64_MAX
 
 struct log_end {
-    uint64_t term, index; /* 0: nothing */
+    uint64_t term, index; /* Last entry of the Raft log, or zeros if the log is empty. */
 };
 
-/* The operator's thread moves it to CHECKING and out of it; the cluster's thread from there on.
- * force.groups and force.granted_ms do not change after CHECKING. */
+/* The thread that runs the operator's command moves the state into and out of FORCE_CHECKING. The
+ * cluster thread makes the later transitions. force.groups and force.granted_ms do not change after
+ * FORCE_CHECKING. */
 static const struct sm_state states[] = {
     [FORCE_IDLE] = {"idle", SM_TO(FORCE_CHECKING)},
     [FORCE_CHECKING] = {"checking", SM_TO(FORCE_GRANTED) | SM_TO(FORCE_IDLE)},
     [FORCE_GRANTED] = {"granted", SM_TO(FORCE_SAVED) | SM_TO(FORCE_IDLE)},
-    [FORCE_SAVED] = {"saved", 0}, /* it is in the file: the process ends */
+    [FORCE_SAVED] = {"saved", 0}, /* The decision is on disk, and the process exits. */
 };
 
 /* ---- the file -------------------------------------------------------------------------------- */
 
-bool force_is_new_cluster(const struct cluster *c) { return c->folder->state == FOLDER_DETACHED; }
+bool force_is_new_cluster(const struct cluster *c)
+{
+    return c->identity_file->state == CLUSTER_FILE_DETACHED;
+}
 
 bool force_is_sole_voter(const struct cluster *c, uint32_t group)
 {
     return force_is_new_cluster(c) ||
-           (group < REPLICA_GROUPS_MAX && group_set_has(&c->folder->forced, group));
+           (group < REPLICA_GROUPS_MAX && group_set_has(&c->identity_file->forced, group));
 }
 
-static int force_write(struct cluster *c, enum folder_state state, const struct folder *next,
-                       struct error *error)
+static int force_write(struct cluster *c, enum cluster_file_state state,
+                       const struct cluster_file *next, struct error *error)
 {
-    if (folder_change(c, state, next)) return 0;
-    return error_set(error, LOOM_E_IO, "%s/cluster cannot be written", c->replica->dir);
+    if (cluster_file_update(c, state, next)) return 0;
+    return error_set(error, LOOM_E_IO, "unsafe recovery failed: cannot write %s/cluster",
+                     c->replica->dir);
 }
 
 int force_new_cluster(struct cluster *c, struct error *error)
 {
-    struct folder next = folder_anew(c);
+    struct cluster_file next = cluster_file_with_new_id(c);
 
-    if (next.state == FOLDER_NOTHING) next.single_until = c->recovered;
-    return force_write(c, FOLDER_DETACHED, &next, error);
+    if (next.state == CLUSTER_FILE_NOTHING) next.single_until = c->recovered;
+    return force_write(c, CLUSTER_FILE_DETACHED, &next, error);
 }
 
-/* force_sole_voter - durably: the cluster stays, and in these groups this node is to be the only
- * member. */
+/* force_sole_voter() records on disk that this node is to become the only member of `groups`. The
+ * cluster id does not change. */
 static int force_sole_voter(struct cluster *c, const struct group_set *groups, struct error *error)
 {
-    struct folder next = *c->folder;
+    struct cluster_file next = *c->identity_file;
 
     next.forced = *groups;
-    return force_write(c, FOLDER_STARTED, &next, error);
+    return force_write(c, CLUSTER_FILE_STARTED, &next, error);
 }
 
 int force_done(struct cluster *c, struct error *error)
@@ -89,11 +98,11 @@ int force_done(struct cluster *c, struct error *error)
     return force_sole_voter(c, &(struct group_set){0}, error);
 }
 
-/* ---- what is said in the log ----------------------------------------------------------------- */
+/* ---- the membership command ------------------------------------------------------------------ */
 
 int force_command(struct cluster *c, char *at, struct error *error)
 {
-    struct members_command command = registry_command(c, MEMBERS_DETACH, NULL);
+    struct members_command command = membership_table_command(c, MEMBERS_DETACH, NULL);
     uint32_t n_others = 0;
 
     pthread_mutex_lock(&c->lock);
@@ -102,13 +111,13 @@ int force_command(struct cluster *c, char *at, struct error *error)
         n_others += c->members->all[i].id != c->replica->self;
     pthread_mutex_unlock(&c->lock);
     snprintf(command.text, sizeof command.text,
-             "'%s' went on alone with what it had: a new cluster, %u former members given up",
+             "forced a new single-node cluster on '%s': %u former members were removed",
              c->replica->node_id, n_others);
     LOG_WARN("cluster", "%s", command.text);
     return members_command_encode(&command, at, error);
 }
 
-/* ---- what each survivor has ------------------------------------------------------------------ */
+/* ---- comparing the logs of survivors --------------------------------------------------------- */
 
 static struct log_end log_end_of(struct group *group)
 {
@@ -117,7 +126,7 @@ static struct log_end log_end_of(struct group *group)
     stall_lock(&group->lock);
     if (group->member != NULL && member_installing(group->member)) {
         log_end.index = LOG_END_LOADING;
-    } else if (group->member != NULL && group->adapter != NULL && group->last_index > 0) {
+    } else if (group->member != NULL && group->raft != NULL && group->last_index > 0) {
         const struct cache *cache = &group->member->cache;
 
         log_end.index = group->last_index;
@@ -128,7 +137,7 @@ static struct log_end log_end_of(struct group *group)
     return log_end;
 }
 
-static bool is_whole(struct cluster *c)
+static bool all_groups_have_leaders(struct cluster *c)
 {
     struct cluster_view view;
 
@@ -136,7 +145,7 @@ static bool is_whole(struct cluster *c)
     return view.quorum;
 }
 
-static void tell_log_ends(struct cluster *c)
+static void send_log_ends(struct cluster *c)
 {
     char at[LOG_END_BYTES];
     struct pack p = pack_into(at, sizeof at);
@@ -149,10 +158,10 @@ static void tell_log_ends(struct cluster *c)
         pack_u64(&p, log_end.term);
         pack_u64(&p, log_end.index);
     }
-    peers_tell_all(c, LINK_RECONCILE, packed(&p));
+    peers_send_control_all(c, LINK_RECONCILE, packed(&p));
 }
 
-void force_heard(struct cluster *c, struct peer *peer, struct unpack *u, uint64_t now_ms)
+void force_receive_log_ends(struct cluster *c, struct peer *peer, struct unpack *u, uint64_t now_ms)
 {
     if (unpack_u16(u) != c->n_all || unpack_left(u) < c->n_all * 16) return;
     pthread_mutex_lock(&c->lock);
@@ -167,30 +176,32 @@ void force_heard(struct cluster *c, struct peer *peer, struct unpack *u, uint64_
     pthread_mutex_unlock(&c->lock);
 }
 
-/* compare_logs - of group i; *ret is 1 if another survivor has more than this node, 0 if as much,
- * else -1.  LOOM_E_BUSY: it has not said so lately, or not yet. */
+/* compare_logs() compares the peer's log of group i with ours. It sets *ret to 1 if the peer's log
+ * is more up-to-date, to 0 if they are equal, and to -1 otherwise. It returns LOOM_E_BUSY if the
+ * peer has not reported its logs recently. */
 static int compare_logs(struct cluster *c, const struct peer *peer, uint32_t i, int *ret,
                         struct error *error)
 {
-    struct log_end ours = log_end_of(cluster_group_at(c, i));
+    struct log_end local = log_end_of(cluster_group_at(c, i));
 
     pthread_mutex_lock(&c->lock);
-    bool said =
+    bool reported =
         peer->log_ends_ms != 0 && METRIC_READ(c->now_ms) <= peer->log_ends_ms + RECONCILE_FRESH_MS;
-    struct log_end theirs = said ? peer->log_ends[i] : ours;
+    struct log_end remote = reported ? peer->log_ends[i] : local;
     pthread_mutex_unlock(&c->lock);
-    if (theirs.term != ours.term) *ret = theirs.term > ours.term ? 1 : -1;
-    else *ret = (theirs.index > ours.index) - (theirs.index < ours.index);
-    if (said) return 0;
-    return error_set(
-        error, LOOM_E_BUSY,
-        "'%s' is there too, and has not said yet what it has: try again in a few seconds",
-        peer->name);
+    if (remote.term != local.term) *ret = remote.term > local.term ? 1 : -1;
+    else *ret = (remote.index > local.index) - (remote.index < local.index);
+    if (reported) return 0;
+    return error_set(error, LOOM_E_BUSY,
+                     "unsafe recovery refused: surviving node '%s' has not reported its Raft logs "
+                     "yet. Try again in a few seconds",
+                     peer->name);
 }
 
-/* ---- with a new id --------------------------------------------------------------------------- */
+/* ---- forming a new cluster ------------------------------------------------------------------- */
 
-/* check_groups - what this node has nothing of would be lost whole. */
+/* check_groups() refuses the recovery if this node has no data for some group, because all keys of
+ * that group would be lost. */
 static int check_groups(struct cluster *c, struct error *error)
 {
     uint32_t n = 0, first = 0;
@@ -199,12 +210,14 @@ static int check_groups(struct cluster *c, struct error *error)
         if (log_end_of(cluster_group_at(c, i)).index == 0 && n++ == 0) first = i;
     if (n == 0) return 0;
     return error_set(error, LOOM_E_STATE,
-                     "this node has nothing of %u groups, the first is %u: their keys would be "
-                     "gone; ask another survivor, or add --partial to go on without them",
+                     "unsafe recovery refused: this node has no data for %u groups (the first is "
+                     "group %u), so their keys would be lost. Run the command on another survivor, "
+                     "or add --partial to accept the loss",
                      n, first);
 }
 
-/* check_peer - does another survivor have what we do not? */
+/* check_peer() refuses the recovery if the peer has a more up-to-date log than this node in any
+ * group. */
 static int check_peer(struct cluster *c, const struct peer *peer, struct error *error)
 {
     int more;
@@ -212,74 +225,81 @@ static int check_peer(struct cluster *c, const struct peer *peer, struct error *
     for (uint32_t i = 0; i < c->n_all; i++) {
         if (compare_logs(c, peer, i, &more, error) != 0) return LOOM_E_BUSY;
         if (more > 0)
-            return error_set(error, LOOM_E_STATE,
-                             "'%s' is there too, and has more of group %u than this node: ask that "
-                             "one, or add --partial to go on with what is here",
-                             peer->name, i);
+            return error_set(
+                error, LOOM_E_STATE,
+                "unsafe recovery refused: surviving node '%s' has newer data for group %u. Run the "
+                "command on that node, or add --partial to continue with the data of this node",
+                peer->name, i);
     }
     return 0;
 }
 
-/* ---- in some groups only --------------------------------------------------------------------- */
+/* ---- recovering individual groups ------------------------------------------------------------ */
 
-/* check_lost - a voter that cannot be reached.  0: it never comes back, a majority has said so. */
-static int check_lost(struct cluster *c, uint32_t i, const struct adapter_member *member,
+/* check_lost() returns 0 if an unreachable voter has been removed from the membership table and so
+ * can never return. If the voter is LEAVING, the function proposes its removal and returns
+ * LOOM_E_BUSY. */
+static int check_lost(struct cluster *c, uint32_t i, const struct raft_member *member,
                       struct error *error)
 {
     struct members_command command = {.kind = MEMBERS_REMOVE, .id = member->id};
-    enum member_state state = metadata_state(c, member->id);
+    enum member_state state = membership_table_state(c, member->id);
 
     if (state == MEMBER_REMOVED) return 0;
     if (state != MEMBER_LEAVING)
-        return error_set(
-            error, LOOM_E_STATE,
-            "group %u waits for '%s': if that disk is lost, start the node with an empty "
-            "folder, or have it removed (loomctl cluster remove); then ask again",
-            i, member->address);
-    registry_propose(c, &command, NULL);
-    return error_set(
-        error, LOOM_E_BUSY,
-        "group %u: the disk that '%s' had is being struck off: ask again in a few seconds", i,
-        member->address);
+        return error_set(error, LOOM_E_STATE,
+                         "unsafe recovery refused: group %u is waiting for node '%s'. If its disk "
+                         "is lost, start that node with an empty data directory or remove it "
+                         "(loomctl cluster remove), then try again",
+                         i, member->address);
+    membership_table_propose(c, &command, NULL);
+    return error_set(error, LOOM_E_BUSY,
+                     "unsafe recovery refused: group %u is waiting for the lost member '%s' to be "
+                     "removed from the cluster. Try again in a few seconds",
+                     i, member->address);
 }
 
-/* check_forced_group - may this node go on alone in a group without a leader?  Only where no
- * majority can ever come together, and as the one that has most; of two that have the same, the
- * smaller id. */
+/* check_forced_group() returns 0 if this node may become the only member of a leaderless group.
+ * This requires that the group can never regain a majority, and that this node has the most
+ * up-to-date log. If two logs are equal, the node with the smaller id is chosen. */
 static int check_forced_group(struct cluster *c, uint32_t i, struct error *error)
 {
     struct group *group = cluster_group_at(c, i);
-    uint32_t n_voters = 0, n_here = 0;
-    struct adapter_config config;
+    uint32_t n_voters = 0, n_present = 0;
+    struct raft_config config;
     int rc = 0, more = -1;
 
     stall_lock(&group->lock);
-    adapter_config_now(group->adapter, &config);
+    raft_config_latest(group->raft, &config);
     pthread_mutex_unlock(&group->lock);
     for (uint32_t k = 0; rc == 0 && k < config.n; k++) {
-        const struct adapter_member *member = &config.members[k];
+        const struct raft_member *member = &config.members[k];
         const struct peer *peer = peer_of_id(c, member->id);
-        bool self = member->id == c->replica->self, here = peer_is_present(peer);
+        bool self = member->id == c->replica->self, present = peer_is_present(peer);
 
-        if (member->role == ADAPTER_VOTER) n_voters++, n_here += self || here;
-        if (self || (!here && member->role != ADAPTER_VOTER)) continue;
-        rc = here ? compare_logs(c, peer, i, &more, error) : check_lost(c, i, member, error);
-        if (rc == 0 && here && (more > 0 || (more == 0 && member->id < c->replica->self)))
-            rc = error_set(error, LOOM_E_STATE, "'%s' is to go on with group %u: ask that one",
+        if (member->role == RAFT_VOTER) n_voters++, n_present += self || present;
+        if (self || (!present && member->role != RAFT_VOTER)) continue;
+        rc = present ? compare_logs(c, peer, i, &more, error) : check_lost(c, i, member, error);
+        if (rc == 0 && present && (more > 0 || (more == 0 && member->id < c->replica->self)))
+            rc = error_set(error, LOOM_E_STATE,
+                           "unsafe recovery refused: node '%s' is the survivor that must recover "
+                           "group %u. Run the command on that node",
                            peer->name, i);
     }
-    if (rc == 0 && 2 * n_here > n_voters)
-        rc = error_set(error, LOOM_E_STATE, "group %u has a majority, and elects a leader soon", i);
+    if (rc == 0 && 2 * n_present > n_voters)
+        rc = error_set(
+            error, LOOM_E_STATE,
+            "unsafe recovery refused: group %u has a majority and will elect a leader soon", i);
     return rc;
 }
 
-/* choose_forced_groups - the groups in which this node may.  None: error says why not, of one of
- * them. */
+/* choose_forced_groups() stores in *ret the groups that this node may recover. If there are none,
+ * it returns the error for one of the groups. */
 static int choose_forced_groups(struct cluster *c, struct group_set *ret, struct error *error)
 {
     int rc = error_set(error, LOOM_E_STATE,
-                       "this node has nothing of the groups that have no leader: ask one that has, "
-                       "loomctl cluster status shows them");
+                       "unsafe recovery refused: this node is not a member of any group that has "
+                       "no leader. Run the command on a member (see loomctl cluster status)");
 
     *ret = (struct group_set){0};
     for (uint32_t i = 0; i < c->replica->n_groups; i++) {
@@ -292,75 +312,83 @@ static int choose_forced_groups(struct cluster *c, struct group_set *ret, struct
     return group_set_count(ret) > 0 ? 0 : rc;
 }
 
-/* ---- an operator asks for it ----------------------------------------------------------------- */
+/* ---- the operator's request ------------------------------------------------------------------ */
 
-/* is_over - there has been no leader for so long that none will be elected. */
-static bool is_over(const struct cluster *c, uint64_t since_ms)
+/* election_wait_elapsed() returns true if there has been no leader for so long that none will be
+ * elected. */
+static bool election_wait_elapsed(const struct cluster *c, uint64_t since_ms)
 {
     return since_ms != 0 &&
-           METRIC_READ(c->now_ms) - since_ms >= SETTLE_TIMES * c->settings.election_ms;
+           METRIC_READ(c->now_ms) - since_ms >= SETTLE_ELECTIONS * c->settings.election_ms;
 }
 
 static int check_self(struct cluster *c, struct error *error)
 {
     if (bootstrap_state(c) != BOOTSTRAP_FORMED)
-        return error_set(error, LOOM_E_STATE, "this node belongs to no cluster");
+        return error_set(error, LOOM_E_STATE,
+                         "unsafe recovery refused: this node is not in a cluster");
     if (cluster_is_removed(c))
         return error_set(error, LOOM_E_STATE,
-                         "this node was removed from the cluster: its data are old");
-    if (is_whole(c))
-        return error_set(error, LOOM_E_STATE,
-                         "every group has a leader, so no majority is lost: loomctl cluster remove "
-                         "lets a member go, and a new one may take its place");
-    if (!is_over(c, METRIC_READ(c->force.leaderless_ms)))
+                         "unsafe recovery refused: this node was removed from the cluster, so its "
+                         "data is stale");
+    if (all_groups_have_leaders(c))
         return error_set(
-            error, LOOM_E_BUSY,
-            "a leader was lost only now, and others may be elected: ask again in a few "
-            "seconds");
+            error, LOOM_E_STATE,
+            "unsafe recovery refused: every group has a leader, so no majority is lost. To replace "
+            "a member, use loomctl cluster remove and start a new node");
+    if (!election_wait_elapsed(c, METRIC_READ(c->force.leaderless_ms)))
+        return error_set(error, LOOM_E_BUSY,
+                         "unsafe recovery refused: a leader was lost only recently, and an "
+                         "election may still succeed. Try again in a few seconds");
     for (uint32_t i = 0; i < c->n_all; i++)
         if (log_end_of(cluster_group_at(c, i)).index == LOG_END_LOADING)
             return error_set(error, LOOM_E_BUSY,
-                             "this node loads a snapshot of group %u, which a restart would "
-                             "forget: ask again in a few seconds",
+                             "unsafe recovery refused: this node is installing a snapshot of group "
+                             "%u, which a restart would discard. Try again in a few seconds",
                              i);
     return 0;
 }
 
-/* check_registry - is its majority lost?  Only then the cluster is. */
-static int check_registry(struct cluster *c, struct error *error)
+/* check_membership_group() returns 0 if the metadata group has lost its majority. Only then is a new
+ * cluster needed. */
+static int check_membership_group(struct cluster *c, struct error *error)
 {
-    struct cluster_group registry;
+    struct cluster_group metadata;
     char missing[256] = "";
-    uint32_t n_here = 0;
+    uint32_t n_present = 0;
 
-    cluster_group(c, c->replica->n_groups, &registry);
+    cluster_group(c, c->replica->n_groups, &metadata);
     pthread_mutex_lock(&c->lock);
-    for (uint32_t i = 0; i < registry.n_voters && i < registry.n_members; i++) {
-        uint64_t id = registry.members[i];
+    for (uint32_t i = 0; i < metadata.n_voters && i < metadata.n_members; i++) {
+        uint64_t id = metadata.members[i];
         const struct members_node *node = members_find(c->members, id);
         size_t n = strlen(missing);
 
-        if (id == c->replica->self || peer_is_present(peer_of_id(c, id))) n_here++;
+        if (id == c->replica->self || peer_is_present(peer_of_id(c, id))) n_present++;
         else
-            snprintf(missing + n, sizeof missing - n, "%s'%s'", n > 0 ? ", " : "; it misses ",
-                     node != NULL ? node->name : "one that was removed");
+            snprintf(missing + n, sizeof missing - n, "%s'%s'",
+                     n > 0 ? ", " : "; unreachable voters: ",
+                     node != NULL ? node->name : "(removed node)");
     }
     pthread_mutex_unlock(&c->lock);
-    if (2 * n_here <= registry.n_voters && is_over(c, METRIC_READ(c->force.headless_ms))) return 0;
+    if (2 * n_present <= metadata.n_voters &&
+        election_wait_elapsed(c, METRIC_READ(c->force.membership_leaderless_ms)))
+        return 0;
     return error_set(error, LOOM_E_BUSY,
-                     "the group that keeps the registry has no leader, and may elect one%s: ask "
-                     "again in a few seconds",
+                     "unsafe recovery refused: the metadata group has no leader but may still "
+                     "elect one%s. Try again in a few seconds",
                      missing);
 }
 
-/* check_all - may this node go on alone, and in which groups?  None: in all, as a new cluster. */
+/* check_all() returns 0 if this node may run an unsafe recovery, and stores the affected groups in
+ * *ret. An empty set means all groups, as a new cluster. */
 static int check_all(struct cluster *c, bool partial, struct group_set *ret, struct error *error)
 {
     int rc = check_self(c, error);
 
     if (rc != 0) return rc;
     if (cluster_is_led(c, c->replica->n_groups)) return choose_forced_groups(c, ret, error);
-    rc = check_registry(c, error);
+    rc = check_membership_group(c, error);
     if (rc != 0 || partial) return rc;
     rc = check_groups(c, error);
     for (uint32_t i = 0; rc == 0 && i < cluster_n_peers(c); i++)
@@ -378,8 +406,8 @@ int cluster_recover_unsafe(struct cluster *c, bool partial, struct error *error)
     if (!__atomic_compare_exchange_n(&c->force.state, &idle, FORCE_CHECKING, false,
                                      __ATOMIC_ACQ_REL, __ATOMIC_ACQUIRE))
         return error_set(error, LOOM_E_BUSY,
-                         "somebody has asked for that just now: if the node does not end, ask "
-                         "again in a few seconds");
+                         "unsafe recovery refused: another request is in progress. If the node "
+                         "does not exit, try again in a few seconds");
     rc = check_all(c, partial, &groups, error);
     c->force.groups = groups;
     c->force.granted_ms = METRIC_READ(c->now_ms) | 1;
@@ -388,8 +416,8 @@ int cluster_recover_unsafe(struct cluster *c, bool partial, struct error *error)
     return rc;
 }
 
-/* force_save - with a new id nothing of the old cluster is believed from here on.  The groups learn
- * it at the start. */
+/* force_save() writes the decision to the file `cluster`. If it creates a new cluster id, messages
+ * from the old cluster are rejected from now on. The Raft groups change at the next start. */
 static bool force_save(struct cluster *c)
 {
     uint32_t n = group_set_count(&c->force.groups);
@@ -400,32 +428,39 @@ static bool force_save(struct cluster *c)
         LOG_ERROR("cluster", "%s", error.text);
         return false;
     }
-    if (n > 0) LOG_WARN("cluster", "an operator lets this node go on alone in %u groups", n);
-    else LOG_WARN("cluster", "an operator has given up the other members: this node goes on alone");
+    if (n > 0)
+        LOG_WARN("cluster",
+                 "unsafe recovery requested by an operator: this node will become the only member "
+                 "of %u groups",
+                 n);
+    else
+        LOG_WARN("cluster", "unsafe recovery requested by an operator: this node will form a new "
+                            "single-node cluster without the other members");
     return true;
 }
 
-static void note_gap(uint64_t *since_ms, bool led, uint64_t now_ms)
+static void track_leaderless(uint64_t *since_ms, bool led, uint64_t now_ms)
 {
     if (led) METRIC_SET(*since_ms, 0);
     else if (METRIC_READ(*since_ms) == 0) METRIC_SET(*since_ms, now_ms);
 }
 
-/* watch_leaders - which groups have a leader; and where not all have one, say what this node
- * has. */
+/* watch_leaders() tracks how long groups have been without a leader. While any group has none, it
+ * sends the ends of this node's Raft logs to all peers. */
 static void watch_leaders(struct cluster *c, uint64_t now_ms)
 {
-    bool whole;
+    bool all_led;
 
-    if (bootstrap_state(c) != BOOTSTRAP_FORMED || now_ms < c->force.next_tell_ms) return;
-    c->force.next_tell_ms = now_ms + SAY_EVERY_MS;
-    whole = is_whole(c);
-    note_gap(&c->force.leaderless_ms, whole, now_ms);
-    note_gap(&c->force.headless_ms, whole || cluster_is_led(c, c->replica->n_groups), now_ms);
-    if (!whole) tell_log_ends(c);
+    if (bootstrap_state(c) != BOOTSTRAP_FORMED || now_ms < c->force.next_notify_ms) return;
+    c->force.next_notify_ms = now_ms + SEND_INTERVAL_MS;
+    all_led = all_groups_have_leaders(c);
+    track_leaderless(&c->force.leaderless_ms, all_led, now_ms);
+    track_leaderless(&c->force.membership_leaderless_ms,
+                     all_led || cluster_is_led(c, c->replica->n_groups), now_ms);
+    if (!all_led) send_log_ends(c);
 }
 
-void force_turn(struct cluster *c, uint64_t now_ms)
+void force_tick(struct cluster *c, uint64_t now_ms)
 {
     enum force_state state = __atomic_load_n(&c->force.state, __ATOMIC_ACQUIRE);
     struct error error;
@@ -435,9 +470,10 @@ void force_turn(struct cluster *c, uint64_t now_ms)
         state = force_save(c) ? FORCE_SAVED : FORCE_IDLE;
         SM_MOVE(states, c->force.state, state);
     }
-    if (state != FORCE_SAVED || now_ms < c->force.granted_ms + ANSWER_MS) return;
+    if (state != FORCE_SAVED || now_ms < c->force.granted_ms + EXIT_DELAY_MS) return;
     error_set(&error, LOOM_E_STATE,
-              "%s: lost members were given up, and this node goes on alone: start it again",
+              "unsafe recovery prepared in %s: the lost members will be removed at the next start. "
+              "Restart this node",
               c->replica->dir);
     replica_broken(c->replica, &error);
 }

@@ -1,4 +1,4 @@
-/* peer.c - see peer.h. */
+/* This file implements the table of peers and the record of group leaders (peer.h). */
 #include "plugins/wal/replica/cluster_private.h"
 
 #include <stdio.h>
@@ -6,8 +6,9 @@
 #include "core/base/mem.h"
 #include "core/base/sm.h"
 
-#define HIGH_BYTES (16u << 20) /* of what waits for one peer */
-#define FORGET_MS 60000u       /* a stranger's place is free after so long */
+#define HIGH_BYTES (16u << 20) /* High watermark of the send queue for one peer. */
+/* The slot of a non-member can be reused after it has been disconnected for this long. */
+#define FORGET_MS 60000u
 /* ---- the table ------------------------------------------------------------------------------- */
 
 void peers_open_all(struct cluster *c)
@@ -40,7 +41,7 @@ struct peer *peer_of_id(struct cluster *c, uint64_t id)
     return NULL;
 }
 
-/* is_free - the lock is held. */
+/* is_free() returns true if the slot can be assigned to another node. The caller holds c->lock. */
 static bool is_free(const struct cluster *c, const struct peer *peer, uint64_t now_ms)
 {
     enum member_state state;
@@ -51,7 +52,7 @@ static bool is_free(const struct cluster *c, const struct peer *peer, uint64_t n
     return state == MEMBER_UNKNOWN || state == MEMBER_REMOVED;
 }
 
-struct peer *peer_place(struct cluster *c, uint64_t id, uint64_t now_ms)
+struct peer *peer_find_or_add(struct cluster *c, uint64_t id, uint64_t now_ms)
 {
     struct peer *peer = peer_of_id(c, id);
 
@@ -78,29 +79,30 @@ struct link_out *cluster_out(struct cluster *c, uint32_t i)
     return i < cluster_n_peers(c) ? c->peers[i].out : NULL;
 }
 
-bool peer_send(struct peer *peer, uint8_t kind, uint16_t stream, const struct slice *parts,
+bool peer_send(struct peer *peer, uint8_t kind, uint16_t channel, const struct slice *parts,
                size_t n_parts)
 {
-    return peer_is_linked(peer) && link_put(peer->out, kind, stream, parts, n_parts);
+    return peer_is_linked(peer) && link_put(peer->out, kind, channel, parts, n_parts);
 }
 
-bool peer_tell(struct peer *peer, enum link_kind kind, struct slice message)
+bool peer_send_control(struct peer *peer, enum link_kind kind, struct slice message)
 {
     bool reads = kind == LINK_ECHO || kind == LINK_READ;
 
     return message.bytes > 0 &&
-           peer_send(peer, kind, reads ? LINK_STREAM_READS : LINK_STREAM_CONTROL, &message, 1);
+           peer_send(peer, kind, reads ? LINK_CHANNEL_READS : LINK_CHANNEL_CONTROL, &message, 1);
 }
 
-void peers_tell_all(struct cluster *c, enum link_kind kind, struct slice message)
+void peers_send_control_all(struct cluster *c, enum link_kind kind, struct slice message)
 {
-    for (uint32_t i = 0; i < cluster_n_peers(c); i++) peer_tell(&c->peers[i], kind, message);
+    for (uint32_t i = 0; i < cluster_n_peers(c); i++)
+        peer_send_control(&c->peers[i], kind, message);
 }
 
 bool peer_admits(const struct peer *peer, uint8_t kind)
 {
     return peer_is_linked(peer) ||
-           (METRIC_READ(peer->link) == PEER_PROVING && kind == LINK_BOOTSTRAP);
+           (METRIC_READ(peer->link) == PEER_AUTHENTICATING && kind == LINK_BOOTSTRAP);
 }
 
 /* ---- links ----------------------------------------------------------------------------------- */
@@ -108,8 +110,8 @@ bool peer_admits(const struct peer *peer, uint8_t kind)
 void peer_set_link(struct peer *peer, enum peer_link link)
 {
     static const struct sm_state states[] = {
-        [PEER_DOWN] = {"down", SM_TO(PEER_PROVING)},
-        [PEER_PROVING] = {"proving", SM_TO(PEER_LINKED) | SM_TO(PEER_DOWN)},
+        [PEER_DOWN] = {"down", SM_TO(PEER_AUTHENTICATING)},
+        [PEER_AUTHENTICATING] = {"proving", SM_TO(PEER_LINKED) | SM_TO(PEER_DOWN)},
         [PEER_LINKED] = {"linked", SM_TO(PEER_DOWN)},
     };
 
@@ -127,7 +129,7 @@ bool peer_reachable(const struct peer *peer)
     return peer_is_linked(peer) && !METRIC_READ(peer->suspected);
 }
 
-void peers_suspect(struct cluster *c, uint64_t now_ms)
+void peers_update_suspicion(struct cluster *c, uint64_t now_ms)
 {
     for (uint32_t i = 0; i < cluster_n_peers(c); i++) {
         struct peer *peer = &c->peers[i];
@@ -139,7 +141,7 @@ void peers_suspect(struct cluster *c, uint64_t now_ms)
 
 /* ---- leaders --------------------------------------------------------------------------------- */
 
-struct leader_hint leader_now(struct cluster *c, uint32_t group)
+struct leader_hint leader_with_term(struct cluster *c, uint32_t group)
 {
     struct leader_hint hint;
 
@@ -149,30 +151,30 @@ struct leader_hint leader_now(struct cluster *c, uint32_t group)
     return hint;
 }
 
-uint64_t leader_of(struct cluster *c, uint32_t group) { return leader_now(c, group).id; }
+uint64_t leader_of(struct cluster *c, uint32_t group) { return leader_with_term(c, group).id; }
 
-void leader_heard(struct cluster *c, uint32_t group, uint64_t term, uint64_t id)
+void leader_update(struct cluster *c, uint32_t group, uint64_t term, uint64_t id)
 {
     struct leader_hint *hint = &c->leaders[group];
-    bool news = false;
+    bool changed = false;
 
     pthread_mutex_lock(&c->lock);
     if (term > hint->term || (term == hint->term && id != 0 && id != hint->id)) {
-        news = id != 0 && id != hint->id;
+        changed = id != 0 && id != hint->id;
         *hint = (struct leader_hint){term, id};
     }
     pthread_mutex_unlock(&c->lock);
-    if (news) cluster_wake(c); /* commands may wait for it */
+    if (changed) cluster_wake(c); /* Commands may be waiting for a leader. */
 }
 
 /* ---- addresses ------------------------------------------------------------------------------- */
 
-void peer_address(const char *host, uint16_t port, char *ret, size_t room)
+void peer_address(const char *host, uint16_t port, char *ret, size_t capacity)
 {
-    snprintf(ret, room, strchr(host, ':') != NULL ? "[%s]:%u" : "%s:%u", host, port);
+    snprintf(ret, capacity, strchr(host, ':') != NULL ? "[%s]:%u" : "%s:%u", host, port);
 }
 
-bool peer_address_split(const char *address, char *ret_host, size_t room, uint16_t *ret_port)
+bool peer_address_split(const char *address, char *ret_host, size_t capacity, uint16_t *ret_port)
 {
     const char *colon = strrchr(address, ':');
     uint64_t port;
@@ -183,7 +185,7 @@ bool peer_address_split(const char *address, char *ret_host, size_t room, uint16
         return false;
     n = (size_t)(colon - address);
     if (n >= 2 && address[0] == '[' && address[n - 1] == ']') address++, n -= 2;
-    if (n == 0 || n >= room) return false;
+    if (n == 0 || n >= capacity) return false;
     memcpy(ret_host, address, n);
     ret_host[n] = '\0';
     *ret_port = (uint16_t)port;
