@@ -4,7 +4,7 @@ import sys
 import tempfile
 
 from guide import commands
-from scene import GUIDE, PORTS, SOURCE, ask, docker, ready, shell
+from scene import PORTS, SOURCE, ask, docker, ready, shell
 from kit.until import until
 
 WRITER = """
@@ -22,7 +22,7 @@ def test_backup_by_tar_and_back(scene):
 
     It also contains a prefix of the WAL: if the writer's n-th key exists, so do all earlier keys.
     """
-    backup, *restore = commands(GUIDE, "With tar, from a Docker volume and back")
+    backup, *restore = commands("backup-restore.md", "Back up and restore a Docker volume")
     scene.quick_start()
     for i in range(500):
         assert ask("SET", f"before:{i}", "x" * 100) == "OK"
